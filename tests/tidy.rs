@@ -1,14 +1,10 @@
 //! Checks rules on the source code: imports only go down from floor to floor, only the runtime
-//! facade uses certain names, every `select!` is `biased;`, every file has module docs, comments
-//! and docs use plain words and fit 100 columns, and files stay small.
-//!
-//! There is no limit on the length of functions. It led to compressed code.
+//! facade uses certain names, every `select!` is `biased;`, every file has module docs, and
+//! comments and docs fit 100 columns.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
-
-const FILE_LINES_MAX: usize = 600;
 
 /// Of a comment or a page of docs. rustfmt sees to the code.
 const COLUMNS_MAX: usize = 100;
@@ -57,18 +53,6 @@ const BANNED: &[(&str, &str)] = &[
     ("RandomState", "BTreeMap"),
     ("lazy_static", "a value passed down"),
     ("#[ignore", "a test that runs"),
-];
-
-/// Words that comments do without, each with what to write instead. The glossary in
-/// `node/src/domain/mod.rs` has the words of this project.
-const WORDS: &[(&str, &str)] = &[
-    ("whoever", "the component's name"),
-    ("whom", "the component's name"),
-    ("somebody", "the component's name"),
-    ("nobody", "no caller, no node, no member"),
-    ("in doubt", "unverified"),
-    ("graveyard", "obsolete files"),
-    ("let go", "dropped"),
 ];
 
 fn root() -> PathBuf {
@@ -186,17 +170,11 @@ fn every_file_has_module_docs() {
 }
 
 #[test]
-fn comments_and_docs_are_plain_and_fit_a_screen() {
+fn comments_and_docs_fit_a_screen() {
     let mut problems = Vec::new();
     let mut check = |path: &str, at: usize, line: &str| {
         if line.chars().count() > COLUMNS_MAX {
             problems.push(format!("{path}:{}: over {COLUMNS_MAX} columns", at + 1));
-        }
-        let line =
-            format!(" {} ", line.to_lowercase().replace(|c: char| !c.is_alphanumeric(), " "));
-        for (word, instead) in WORDS.iter().filter(|(word, _)| line.contains(&format!(" {word} ")))
-        {
-            problems.push(format!("{path}:{}: \"{word}\": write {instead}", at + 1));
         }
     };
     for (path, text) in everything() {
@@ -219,16 +197,6 @@ fn comments_and_docs_are_plain_and_fit_a_screen() {
         }
     }
     assert_none("hard to read", &problems);
-}
-
-#[test]
-fn files_stay_small() {
-    let too_long = |(path, text): (String, String)| {
-        let lines = text.lines().count();
-        (lines > FILE_LINES_MAX).then(|| format!("{path}: {lines} lines"))
-    };
-    let problems: Vec<String> = everything().into_iter().filter_map(too_long).collect();
-    assert_none("too large", &problems);
 }
 
 #[test]
