@@ -46,7 +46,7 @@ use crate::service::anti_entropy::{self, AntiEntropy};
 use crate::service::cluster::{Cluster, View};
 use crate::service::coordinator::{Coordinator, Timeouts};
 use crate::service::founding::{self, FoundingError};
-use crate::service::generation::{Generation, RaiseEvery};
+use crate::service::generation::{self, Generation, RaiseEvery};
 use crate::service::gossip::Gossip;
 use crate::service::governor::{Governor, Rates};
 use crate::service::hints::{self, Handoff};
@@ -56,7 +56,7 @@ use crate::service::peer_service::PeerService;
 use crate::service::replica::partitions::Partitions;
 use crate::service::replica::{Replica, WriteRules};
 use crate::service::ring::transfer::Transfer;
-use crate::service::ring::{RingKeeper, unverify_foreign};
+use crate::service::ring::{RingKeeper, range_of, unverify_foreign};
 use crate::service::roster;
 use crate::service::secrets::{CurrentSecrets, SecretFileError};
 use crate::service::starting::SeedCheck;
@@ -136,7 +136,7 @@ pub struct Node {
     http: Server,
     rpc: RpcServer,
     peers: Peers,
-    /// Saves new addresses of members.
+    /// Saves addresses and generations of members, and acts on what they have saved of this node.
     roster: task::JoinHandle<()>,
     drain: Duration,
 }
@@ -182,13 +182,19 @@ impl Node {
 
         join(&config, &engine, &gossip).await?;
         let local = local_info(&config, &engine, &gossip).with_tls(tls);
+        roster::recall(&config.data, &local).await?;
         let peers = Peers::start(&local, Vec::new(), peer_options(&config));
         let RingState { record, acceptor, holdings, .. } =
             founding::find_ring(&config, &engine, &gossip, &peers, recorded_ring).await?;
         let ring = Ring::new(record);
         unverify_foreign(&engine, &ring, &holdings).await?;
+        load_watermarks(&config, &engine, &ring).await?;
+        let warnings = generation::follow_warnings(engine.clone(), gossip.clone(), local.clone());
         let replica = start_replica(&config, &engine, &ring, &holdings).await?;
         engine.hold_reserve().await;
+        if let Err(error) = engine.change_watermarks(|_| {}).await {
+            tracing::debug!(%error, "the watermarks are saved with their next change");
+        }
         let number = ring.number();
         let connect = connector(&config, &gossip, &peers);
         let cluster = Cluster::new((&config.node, &config.own().datacenter), ring, connect)
@@ -219,7 +225,10 @@ impl Node {
         );
         let rpc = RpcServer::start(rpc_listener, &local, service, &config);
         let drain = Duration::from_millis(config.timeouts.drain_ms);
-        let roster = task::spawn(roster::follow(config.data.clone(), cluster, gossip.clone()));
+        let remember = move |seen| local.remember(seen);
+        let roster =
+            roster::follow_and_tell(config.data.clone(), cluster, gossip.clone(), remember);
+        let roster = task::spawn(future::join(roster, warnings).map(drop));
         let app =
             Arc::new(App::new(config, coordinator, replica, gossip, background, metrics, secrets));
         drop(seed_check);
@@ -365,10 +374,10 @@ async fn join(config: &Config, engine: &Engine, gossip: &Gossip) -> Result<(), S
                 if !mutant("older-folder-is-trusted") {
                     engine.unverify_all().await?;
                 }
-                // The hints of an old copy may have been delivered since, and their keys deleted
-                // and collected: to deliver them again would bring those back. No acked write needs
-                // them, since it has W replicas without this copy.
-                let dropped = engine.drop_hints().await.map_err(|_| storage::ReadError::Closed)?;
+                let dropped = engine.retire_hints(u64::MAX).await;
+                let dropped = dropped.map_err(|error| storage::ReadError::Disk {
+                    reason: error.to_string().into(),
+                })?;
                 event::note("old_hints_dropped", 0, dropped);
                 let renewed = engine.renew_identity().await?;
                 event::note("identity_renewed", 0, renewed.generation);
@@ -381,6 +390,17 @@ async fn join(config: &Config, engine: &Engine, gossip: &Gossip) -> Result<(), S
             JoinState::Joining => {}
         }
     }
+}
+
+async fn load_watermarks(config: &Config, engine: &Engine, ring: &Ring) -> Result<(), StartError> {
+    let unverified = engine.unverified_ranges();
+    let is_verified = |partition: &u32| {
+        let range = range_of(ring, *partition);
+        !unverified.iter().any(|unverified| unverified.overlaps(&range))
+    };
+    let verified: Vec<u32> = (0..ring.partitions()).filter(is_verified).collect();
+    let loaded = engine.load_watermarks(&verified).await;
+    loaded.map_err(|source| StartError::Storage { path: config.data.display().to_string(), source })
 }
 
 async fn start_replica(

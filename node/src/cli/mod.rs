@@ -27,6 +27,7 @@ mod list;
 mod node_file;
 mod node_url;
 mod progress;
+mod quarantine;
 mod repair;
 mod secret;
 mod sentence;
@@ -147,6 +148,8 @@ enum Command {
     HotKeys(hot_keys::Args),
     /// Check the data folder of a stopped node, without changing it
     Fsck(fsck::Args),
+    /// Show, export or acknowledge the damaged tables and values that a node has set aside
+    Quarantine(quarantine::Args),
     /// Write what all nodes know of the last minutes into a tar file: starling debug > bundle.tar
     Debug(debug::Args),
     /// Measure throughput and latency
@@ -189,6 +192,7 @@ pub fn main() -> ExitCode {
         Command::Conflicts(args) => conflicts::run(&args),
         Command::HotKeys(args) => hot_keys::run(&args),
         Command::Fsck(args) => fsck::run(&args),
+        Command::Quarantine(args) => quarantine::run(&args),
         Command::Debug(args) => debug::run(&args),
         Command::Bench(args) => bench::command(args),
         Command::Completions(args) => completions::run(&args),

@@ -1,4 +1,4 @@
-//! Commands of an operator: make a snapshot, compare replicas.
+//! Commands of an operator: make a snapshot, compare replicas, review the quarantine.
 
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use super::App;
 use super::cluster::{Json, as_json};
 use super::problem::Problem;
 use super::query;
+use crate::storage::quarantine::{Counts, FOLDER};
 
 /// Writes a snapshot to the folder `snapshots/{name}` of the data folder, and answers 201 when it
 /// is durable. It is finished even if the client goes away.
@@ -42,4 +43,23 @@ pub async fn repair(State(app): State<Arc<App>>, uri: Uri) -> Result<(StatusCode
         return Err(Problem::no_such_partition(partition.unwrap_or_default()));
     }
     Ok((StatusCode::ACCEPTED, as_json(&json!({"partition": partition}))))
+}
+
+/// Counts what this node has quarantined, and no operator has acknowledged.
+pub(super) async fn quarantine(State(app): State<Arc<App>>) -> Json {
+    quarantined(&app, app.replica.engine().quarantined())
+}
+
+/// Acknowledges all that is in the quarantine, and counts it. Deletes nothing.
+pub(super) async fn acknowledge(State(app): State<Arc<App>>) -> Result<Json, Problem> {
+    let counts = app.replica.engine().acknowledge_quarantine().await.map_err(|error| {
+        Problem::unavailable("quarantine-failed", format!("cannot move its files: {error}"))
+    })?;
+    tracing::info!(counts.tables, counts.values, "an operator acknowledged the quarantine");
+    Ok(quarantined(&app, counts))
+}
+
+fn quarantined(app: &App, Counts { tables, values, overflow, .. }: Counts) -> Json {
+    let folder = app.config.data.join(FOLDER).display().to_string();
+    as_json(&json!({"folder": folder, "tables": tables, "values": values, "overflow": overflow}))
 }

@@ -251,6 +251,11 @@ fn repair(app: &App, stats: &Stats, text: &mut Text) {
     let help = "Writes beside a damaged table that were not kept apart, as hints.bytes_max was \
                 reached.";
     text.counter("starling_unsalvaged_objects", help, stats.unsalvaged);
+    let kept = app.replica.engine().quarantined();
+    let help = "Damaged or missing tables that no operator has acknowledged.";
+    text.gauge("starling_quarantined_tables", help, kept.tables);
+    let help = "Values that an older or damaged copy discarded, and no operator has acknowledged.";
+    text.gauge("starling_quarantined_values", help, kept.values + kept.overflow);
     let help = "Old actors that were dropped from keys' contexts.";
     text.counter("starling_pruned_actors", help, app.replica.pruned());
 }

@@ -343,6 +343,15 @@ fn operators() -> Vec<Named> {
         ("Event", object(&[("time", text()), ("node", text()), ("event", text())])),
         ("Gauges", object(&[("time", text()), ("node", text())])),
         ("Settings", object(&[("cluster", text()), ("node", text())])),
+        (
+            "Quarantine",
+            object(&[
+                ("folder", text()),
+                ("tables", count()),
+                ("values", count()),
+                ("overflow", count()),
+            ]),
+        ),
         ("RepairBegun", object(&[("partition", or_null(count()))])),
         (
             "Snapshot",

@@ -6,8 +6,8 @@
 //! sends the newest generation that it has seen of the other, and [`LocalInfo::is_outdated_by`]
 //! compares.
 //!
-//! The sightings are in memory only, and bounded: a node that lacks one cannot warn, but nothing
-//! breaks.
+//! A node that learns so that it is outdated completes no handshake until it has marked its data as
+//! unverified. The sightings are bounded: a node that lacks one cannot warn, but nothing breaks.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,6 +16,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
 
 use rand::RngCore;
+use tokio::sync::Notify;
 
 use super::changes::Changes;
 use super::introduction::NAME_BYTES_MAX;
@@ -38,6 +39,15 @@ pub struct Sighting {
     pub process: u64,
 }
 
+impl Sighting {
+    /// True if `other` began on an older copy of this process's data folder.
+    pub(super) fn outdates(&self, other: &Self) -> bool {
+        self.node == other.node
+            && self.generation >= other.generation
+            && self.process != other.process
+    }
+}
+
 /// The identity of this process, and the peers that it has met. Clones share the latter.
 #[derive(Clone)]
 pub struct LocalInfo {
@@ -46,6 +56,8 @@ pub struct LocalInfo {
     sighting: Sighting,
     policies: u64,
     met: Arc<Mutex<Met>>,
+    /// Wakes the task that waits in [`outdated`](Self::outdated).
+    warned: Arc<Notify>,
     /// Counts the connections that peers made to this node.
     arrivals: Arc<Changes>,
     /// The fence of this node's ring.
@@ -72,9 +84,9 @@ impl LocalInfo {
         assert!(name.len() <= NAME_BYTES_MAX, "member name is too long: {name}");
         let process = rng::fork("rpc process nonce").next_u64();
         let sighting = Sighting { node, generation, process };
-        let (met, arrivals, fence) = Default::default();
+        let (met, warned, arrivals, fence) = Default::default();
         let (cluster, name) = (cluster.into(), name.into());
-        Self { cluster, name, sighting, policies: 0, met, arrivals, fence, tls: None }
+        Self { cluster, name, sighting, policies: 0, met, warned, arrivals, fence, tls: None }
     }
 
     /// Encrypts all connections. Callers without the secret of the cluster are refused.
@@ -128,8 +140,7 @@ impl LocalInfo {
     /// True if `seen` proves that another process has run with this node's id and the same
     /// generation, or a newer one. The data folder is then an older copy, or is used twice.
     pub fn is_outdated_by(&self, seen: &Sighting) -> bool {
-        let own = &self.sighting;
-        seen.node == own.node && seen.generation >= own.generation && seen.process != own.process
+        seen.outdates(&self.sighting)
     }
 
     /// The process that was last seen as member `name`; `None`: none since this start.
@@ -142,21 +153,44 @@ impl LocalInfo {
         lock(&self.met).by_node.get(&node).copied()
     }
 
+    /// Remembers a process that gossip told of, now or before this start.
+    pub(crate) fn remember(&self, seen: Sighting) {
+        lock(&self.met).remember(seen);
+    }
+
+    /// From now on, a handshake fails if it shows a generation above `generation` that outdates
+    /// this process.
+    pub(crate) fn heed_warnings_above(&self, generation: u64) {
+        lock(&self.met).heeded = Some(generation);
+    }
+
+    /// Waits until a handshake has failed for that. Returns the generation that it showed.
+    pub(crate) async fn outdated(&self) -> u64 {
+        self.warned.notified().await;
+        lock(&self.met).warning
+    }
+
+    /// Takes what a peer has seen of this node. True if the handshake must fail.
+    pub(super) fn is_warned(&self, seen: Option<Sighting>) -> bool {
+        let mut met = lock(&self.met);
+        let Some(heeded) = met.heeded else { return false };
+        if let Some(seen) = seen.filter(|seen| self.is_outdated_by(seen))
+            && seen.generation > met.warning
+        {
+            met.warning = seen.generation;
+            self.warned.notify_one();
+        }
+        met.warning > heeded
+    }
+
     /// Remembers that member `name` was seen.
     pub(super) fn meet(&self, name: &str, seen: Sighting) {
         let mut met = lock(&self.met);
         met.by_name.entry(name.to_owned()).or_insert(Member { last: seen, arrivals: 0 }).last =
             seen;
-        let newest = met.by_node.entry(seen.node).or_insert(seen);
-        // Of two processes with one generation the first is kept, so that the second is warned.
-        if newest.generation < seen.generation {
-            *newest = seen;
-        }
+        met.remember(seen);
         if met.by_name.len() > REMEMBERED_MAX {
             met.by_name.pop_first();
-        }
-        if met.by_node.len() > REMEMBERED_MAX {
-            met.by_node.pop_first();
         }
     }
 
@@ -186,6 +220,23 @@ impl LocalInfo {
 struct Met {
     by_name: BTreeMap<String, Member>,
     by_node: BTreeMap<NodeId, Sighting>,
+    /// The highest generation by which a peer has outdated this process; 0: none has.
+    warning: u64,
+    /// The highest such generation that the node has acted on; `None`: it acts on none.
+    heeded: Option<u64>,
+}
+
+impl Met {
+    fn remember(&mut self, seen: Sighting) {
+        let newest = self.by_node.entry(seen.node).or_insert(seen);
+        // Of two processes with one generation the first is kept, so that the second is warned.
+        if newest.generation < seen.generation {
+            *newest = seen;
+        }
+        if self.by_node.len() > REMEMBERED_MAX {
+            self.by_node.pop_first();
+        }
+    }
 }
 
 struct Member {

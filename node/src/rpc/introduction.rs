@@ -166,7 +166,13 @@ pub(super) async fn call<S: AsyncRead + AsyncWrite + Unpin>(
     } else if other.policies != local.policies() {
         HandshakeRefusal::OtherPolicies
     } else {
-        return Ok(met(local, other, addr));
+        let peer = met(local, other, addr);
+        // Only the welcome tells which folder the peer has. The next hello can warn it.
+        let warning = newest(peer.sighting).filter(|seen| seen.outdates(&peer.sighting));
+        if local.is_warned(peer.saw_us) || (warning.is_some() && warning != hello.saw_you) {
+            return Err(older_folder());
+        }
+        return Ok(peer);
     };
     Err(HandshakeError::Refused(refusal))
 }
@@ -212,9 +218,16 @@ pub(super) async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
         let Introduction { name, cluster, .. } = other;
         return Err(HandshakeError::CallerRefused { name, cluster, refusal });
     }
+    if local.is_warned(other.saw_you) {
+        return Err(older_folder());
+    }
     let welcome = introduction(local, KNOWS_WATCH, local.newest_of(other.sighting.node));
     send(stream, Kind::Welcome, |out| welcome.encode(out)).await?;
     Ok(met(local, other, addr))
+}
+
+fn older_folder() -> HandshakeError {
+    io::Error::other("one side runs on an older copy of its data folder: trying again").into()
 }
 
 fn introduction(local: &LocalInfo, to: &str, saw_you: Option<Sighting>) -> Introduction {

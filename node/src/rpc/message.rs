@@ -32,6 +32,7 @@ use crate::runtime::time::Instant;
 mod calls;
 mod report;
 pub mod ring;
+pub(crate) mod watermarks;
 mod write;
 
 pub use calls::{

@@ -10,11 +10,12 @@
 //! - when another home replica asks whether a key may be [collected](crate::domain::tombstones):
 //!   after that, a copy that still has the key must not be trusted;
 //! - once a period, if anything was written: a copy from before lacks acked writes, and is
-//!   recognized as long as one live member knows the later generation.
+//!   recognized as long as one other member knows the later generation.
 //!
 //! A raise costs a small file, two syncs, a rename, and some 150 bytes of gossip to each member.
 //! Requests that come together share one raise. Large clusters raise less often.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,11 +24,49 @@ use tokio::sync::Notify;
 
 use super::gossip::Gossip;
 use super::worker::{Status, Tasks, Worker};
+use crate::rpc::identity::LocalInfo;
 use crate::runtime::{event, time};
 use crate::storage::Engine;
 
 /// Pause after a failure of the disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// What a raise for a collection adds. Each start adds 1, so an older copy that is restarted many
+/// times before it meets another node still stays behind.
+pub(super) const LEAP: u64 = 1 << 12;
+
+/// Acts on handshakes which show that this process began on an older copy of its folder. Gossip
+/// cannot tell that when no running member has heard of the later generation. Never returns.
+pub(crate) fn follow_warnings(
+    engine: Engine,
+    gossip: Gossip,
+    local: LocalInfo,
+) -> impl Future<Output = ()> {
+    let started_ms = engine.hint_now_ms();
+    local.heed_warnings_above(0);
+    async move {
+        loop {
+            let known = local.outdated().await;
+            tracing::warn!(known, "the data folder is an older copy: comparing it with the others");
+            while let Err(error) = distrust(&engine, started_ms, known).await {
+                tracing::warn!(%error, "cannot mark the data folder as older: trying again");
+                time::sleep(RETRY_AFTER).await;
+            }
+            gossip.raise_generation(engine.identity().generation);
+            local.heed_warnings_above(known);
+        }
+    }
+}
+
+/// Stops trusting what the folder held at `started_ms`, by the clock of hints. Its generation rises
+/// above `known` last, since that hides its age.
+async fn distrust(engine: &Engine, started_ms: u64, known: u64) -> io::Result<()> {
+    engine.unverify_all().await.map_err(io::Error::other)?;
+    event::note("old_hints_dropped", 0, engine.retire_hints(started_ms).await?);
+    let generation = engine.raise_generation(known).await.map_err(io::Error::other)?;
+    event::note("other_process_outdone", known, generation);
+    Ok(())
+}
 
 /// Waits for other processes that may have acked writes under this node's name. For each one, marks
 /// all data of this node as unverified, so that no quorum read misses those writes. Then raises the
@@ -102,14 +141,14 @@ impl Generation {
             let written = self.engine.stats().records;
             if requested || written != records {
                 records = written;
-                self.raise().await;
+                self.raise(if requested { self.now() + LEAP } else { 0 }).await;
             }
             time::sleep(self.raise_every.min).await;
         }
     }
 
-    async fn raise(&self) {
-        match self.engine.raise_generation(0).await {
+    async fn raise(&self, past: u64) {
+        match self.engine.raise_generation(past).await {
             Ok(generation) => {
                 event::note("generation_raised", 0, generation);
                 self.gossip.raise_generation(generation);

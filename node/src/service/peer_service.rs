@@ -24,6 +24,7 @@ use crate::domain::refusal::Refusal;
 use crate::rpc::identity::{PeerInfo, Sighting};
 use crate::rpc::message::{
     Fetched, FoundWrite, KeepHint, Reply, Request, RequestHead, WriteReply, WriteRequest,
+    watermarks,
 };
 use crate::rpc::{Caller, Handled, Handler};
 use crate::runtime::{event, mutant};
@@ -194,8 +195,12 @@ impl Handler for PeerService {
                 later(self.ring.clone().answer(from.peer().name.clone(), request), Reply::Ring)
             }
             Request::GetReport(_) => {
+                if let Some(partitions) = watermarks::requested(request_id) {
+                    let marks = super::anti_entropy::watermarks::reply(&replica, partitions);
+                    return Handled::Now(Ok(Reply::Report(marks)));
+                }
                 let observer = self.observer.clone();
-                later(async move { Ok(observer.report().to_json()) }, Reply::Report)
+                later(async move { Ok(observer.encoded_report()) }, Reply::Report)
             }
             Request::Write(write) => {
                 let size = match &write.content {

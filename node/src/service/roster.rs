@@ -5,6 +5,9 @@
 //! file is replaced as a whole: written under another name, synced, renamed. This is repeated when
 //! a member has moved or the ring has changed ([`follow`]). Else a node that was down while all
 //! others moved would find none.
+//!
+//! It also holds the newest [generation](super::generation) of each data folder that the members
+//! have had. So an older copy of a folder is recognized even after all nodes were stopped.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,11 +20,13 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
+use super::generation::LEAP;
 use super::gossip::Gossip;
 use crate::domain::causality::NodeId;
 use crate::domain::membership::{Health, MemberInfo, View};
+use crate::rpc::identity::{LocalInfo, Sighting};
 use crate::runtime::fs::{self, File, OpenMode};
-use crate::runtime::time;
+use crate::runtime::{mutant, time};
 
 const NAME: &str = "members.json";
 const NEW_NAME: &str = "members.json.new";
@@ -29,6 +34,15 @@ const VERSION: u64 = 1;
 
 /// Shortest time between two replacements of the file.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
+
+/// The same if only generations have risen. Well below the quiet time of a tombstone.
+const SAVE_GENERATIONS_EVERY: Duration = Duration::from_secs(3);
+
+/// The most data folders whose generations are saved.
+const SEEN_MAX: usize = 2048;
+
+/// The newest process of each data folder.
+type Seen = BTreeMap<NodeId, Sighting>;
 
 /// The file has at least so many members, if there are any: proxies fill it up. A node that starts
 /// alone, and knows of one other member only, takes that one for down without asking a third
@@ -58,9 +72,19 @@ pub fn path(folder: &Path) -> PathBuf {
 /// # Errors
 /// [`RosterError`].
 pub async fn load(folder: &Path) -> Result<Vec<MemberInfo>, RosterError> {
+    Ok(load_all(folder).await?.0)
+}
+
+/// Tells `local` the generations that were saved, so that its handshakes warn older copies.
+pub(crate) async fn recall(folder: &Path, local: &LocalInfo) -> Result<(), RosterError> {
+    load_all(folder).await?.1.into_values().for_each(|seen| local.remember(seen));
+    Ok(())
+}
+
+async fn load_all(folder: &Path) -> Result<(Vec<MemberInfo>, Seen), RosterError> {
     let file = match File::open(&folder.join(NAME), OpenMode::Read).await {
         Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
         Err(error) => return Err(error.into()),
     };
     let length = usize::try_from(file.len().await?).unwrap_or(usize::MAX);
@@ -68,6 +92,7 @@ pub async fn load(folder: &Path) -> Result<Vec<MemberInfo>, RosterError> {
     let value: Value =
         serde_json::from_slice(&bytes).map_err(|error| RosterError::Damaged(error.to_string()))?;
     read(&value)
+        .zip(read_seen(&value))
         .ok_or_else(|| RosterError::Damaged("a field is missing or has a wrong type".to_owned()))
 }
 
@@ -76,13 +101,17 @@ pub async fn load(folder: &Path) -> Result<Vec<MemberInfo>, RosterError> {
 /// # Errors
 /// The disk's error. The old file is still there then.
 pub async fn save(folder: &Path, members: &[MemberInfo]) -> io::Result<()> {
+    save_all(folder, members, &Seen::new()).await
+}
+
+async fn save_all(folder: &Path, members: &[MemberInfo], seen: &Seen) -> io::Result<()> {
     let path = folder.join(NAME);
     let new = folder.join(NEW_NAME);
     match fs::remove_file(&new).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let text = serde_json::to_vec_pretty(&write(members))?;
+    let text = serde_json::to_vec_pretty(&write(members, seen))?;
     let file = File::open(&new, OpenMode::CreateNew).await?;
     file.write_all_at_and_sync(0, Bytes::from(text)).await?;
     drop(file);
@@ -93,10 +122,26 @@ pub async fn save(folder: &Path, members: &[MemberInfo]) -> io::Result<()> {
 /// Saves the members of the ring again when one has moved, or the ring has changed. Never returns.
 /// Dropping it leaves the old file or the new one.
 pub async fn follow(folder: PathBuf, cluster: Arc<Cluster>, gossip: Gossip) {
-    let mut saved = load(&folder).await.unwrap_or_default();
+    follow_and_tell(folder, cluster, gossip, |_| {}).await;
+}
+
+/// Like [`follow`], and passes the newest process of each data folder to `tell`.
+pub(crate) async fn follow_and_tell(
+    folder: PathBuf,
+    cluster: Arc<Cluster>,
+    gossip: Gossip,
+    tell: impl Fn(Sighting),
+) {
+    let (mut saved, mut seen) = load_all(&folder).await.unwrap_or_default();
+    let mut saved_seen = seen.clone();
+    let mut saved_at = time::now();
     loop {
         let view = cluster.view();
         let heard = gossip.members();
+        for view in heard.iter().filter(|view| !view.is_self && view.health == Health::Up) {
+            note_seen(&mut seen, &saved, &view.info);
+        }
+        seen.values().copied().for_each(&tell);
         let heard = heard.iter().filter(|view| view.health != Health::Unknown);
         let mut members: BTreeMap<&str, &MemberInfo> = BTreeMap::new();
         for node in view.owners() {
@@ -110,9 +155,10 @@ pub async fn follow(folder: PathBuf, cluster: Arc<Cluster>, gossip: Gossip) {
         let missing = MEMBERS_MIN.saturating_sub(members.len());
         members.extend(proxies.into_iter().take(missing).map(|v| (&*v.info.name, &v.info)));
         let members: Vec<MemberInfo> = members.into_values().cloned().collect();
-        if members.iter().map(place).ne(saved.iter().map(place)) {
-            match save(&folder, &members).await {
-                Ok(()) => saved = members,
+        let is_due = seen != saved_seen && time::now().since(saved_at) >= SAVE_GENERATIONS_EVERY;
+        if is_due || members.iter().map(place).ne(saved.iter().map(place)) {
+            match save_all(&folder, &members, &seen).await {
+                Ok(()) => (saved, saved_seen, saved_at) = (members, seen.clone(), time::now()),
                 Err(error) => {
                     tracing::warn!(%error, "cannot save the addresses of members: trying again");
                 }
@@ -122,12 +168,31 @@ pub async fn follow(folder: PathBuf, cluster: Arc<Cluster>, gossip: Gossip) {
     }
 }
 
+/// Notes the generation of a `live` member. If it had another folder in `before`, that folder is
+/// outdated from now on, even in its last state.
+fn note_seen(seen: &mut Seen, before: &[MemberInfo], live: &MemberInfo) {
+    if live.vnodes == 0 || mutant("generations-are-not-saved") {
+        return;
+    }
+    let MemberInfo { node, generation, process, .. } = *live;
+    if seen.get(&node).is_none_or(|known| known.generation < generation) {
+        seen.insert(node, Sighting { node, generation, process });
+    }
+    let replaced = before.iter().find(|old| old.name == live.name && old.node != node);
+    if let Some(old) = replaced.and_then(|old| seen.get_mut(&old.node)) {
+        old.generation = old.generation.saturating_add(2 * LEAP);
+    }
+    if seen.len() > SEEN_MAX {
+        seen.retain(|id, _| *id == node || before.iter().any(|member| member.node == *id));
+    }
+}
+
 /// Where to find a member.
 fn place(member: &MemberInfo) -> (&str, NodeId, SocketAddr, &str, &str) {
     (&member.name, member.node, member.gossip, &member.rpc, &member.http)
 }
 
-fn write(members: &[MemberInfo]) -> Value {
+fn write(members: &[MemberInfo], seen: &Seen) -> Value {
     let one = |member: &MemberInfo| {
         json!({
             "name": &*member.name,
@@ -141,7 +206,22 @@ fn write(members: &[MemberInfo]) -> Value {
             "vnodes": member.vnodes,
         })
     };
-    json!({"version": VERSION, "members": members.iter().map(one).collect::<Vec<_>>()})
+    let folder = |Sighting { node, generation, process }: &Sighting| json!({"id": node.0.to_string(), "generation": generation, "process": process.to_string()});
+    json!({
+        "version": VERSION,
+        "members": members.iter().map(one).collect::<Vec<_>>(),
+        "seen": seen.values().map(folder).collect::<Vec<_>>(),
+    })
+}
+
+/// Reads the generations. Files of earlier releases have none.
+fn read_seen(value: &Value) -> Option<Seen> {
+    let one = |seen: &Value| {
+        let node = NodeId(seen["id"].as_str()?.parse().ok()?);
+        let process = seen["process"].as_str()?.parse().ok()?;
+        Some((node, Sighting { node, generation: seen["generation"].as_u64()?, process }))
+    };
+    value["seen"].as_array().into_iter().flatten().map(one).collect()
 }
 
 fn read(value: &Value) -> Option<Vec<MemberInfo>> {
@@ -186,6 +266,19 @@ mod tests {
             vnodes,
             load: 0,
         }
+    }
+
+    #[test]
+    fn generations_never_fall_and_a_replaced_folder_is_outdated() {
+        let first = MemberInfo { process: 7, ..member("a", 1) };
+        let before = [first.clone()];
+        let mut seen = Seen::new();
+        note_seen(&mut seen, &before, &first);
+        note_seen(&mut seen, &before, &MemberInfo { generation: 2, process: 8, ..first.clone() });
+        assert_eq!(seen[&first.node], Sighting { node: first.node, generation: 3, process: 7 });
+        note_seen(&mut seen, &before, &MemberInfo { node: NodeId(1), ..first.clone() });
+        assert!(seen[&first.node].generation > first.generation + LEAP);
+        assert_eq!(read_seen(&write(&before, &seen)), Some(seen));
     }
 
     #[test]

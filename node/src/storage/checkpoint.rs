@@ -15,7 +15,7 @@
 //! twice (see [`identity`]).
 //!
 //! The `members.json` of the folder is not in the copy: an older list would send the node to old
-//! addresses. A restored node asks the others. The README says when to add the file.
+//! addresses. A restored node asks the others. `node/docs/recovery.md` says when to add the file.
 //!
 //! Invariants:
 //! - All puts before the moment are in the copy, and none after it. (Hints are independent of each

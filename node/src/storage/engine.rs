@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::{fmt, io};
 
@@ -17,6 +18,7 @@ use super::identity::{EpochBlock, Identity, IdentityFile};
 use super::local_copy::LocalCopy;
 use super::log::append::{Device, Disk};
 use super::opening::{self, Files, Opened};
+use super::quarantine::Quarantine;
 use super::shared::{Shared, Write};
 use super::snapshot::{Page, Snapshot};
 use super::stats::Stats;
@@ -26,6 +28,7 @@ use super::tree::store::Store;
 use super::tree::{MemoryLookup, MemoryPage, flush};
 use super::verified::ranges::TokenRange;
 use super::verified::salvage::salvage;
+use super::watermarks::Watermarks;
 use super::{Options, compaction, reserve};
 use crate::domain::key::Key;
 use crate::domain::object::Object;
@@ -46,6 +49,10 @@ const BACKGROUND_PENDING_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone)]
 pub struct Engine {
     pub(super) shared: Arc<Shared>,
+    pub(super) folder: Arc<Path>,
+    pub(super) quarantine: Arc<Quarantine>,
+    pub(super) watermarks: Arc<StdMutex<Watermarks>>,
+    pub(super) is_older_copy: Arc<AtomicBool>,
     cache: Arc<BlockCache>,
     identity: Arc<StdMutex<Identity>>,
     /// `None` once the engine has ended: then another process may have the folder.
@@ -102,16 +109,15 @@ impl Engine {
         let opened = opening::open(device, dir, (id, is_restored), options, &files).await?;
         let Opened { shared, log, store, cache, lost } = opened;
 
-        let engine = Self::start(shared, cache, identity_file);
+        let engine = Self::start(shared, cache, store.quarantine.clone(), identity_file);
         engine.spawn_tasks(LogWriter::new(log), store, lock);
         if let Some((before, damage)) = &lost {
             salvage(&engine.shared, before, damage).await;
         }
         if is_restored {
             if options.unverified_at_birth {
-                let dropped = engine.drop_hints().await;
-                let ended =
-                    |error: WriteError| OpenError::disk("write", dir)(io::Error::other(error));
+                let dropped = engine.retire_hints(u64::MAX).await;
+                let ended = OpenError::disk("write", dir);
                 event::note("old_hints_dropped", 1, dropped.map_err(ended)?);
             }
             // Only now: until here a crash must leave a folder that is known to be restored.
@@ -122,8 +128,17 @@ impl Engine {
         Ok(engine)
     }
 
-    fn start(shared: Arc<Shared>, cache: Arc<BlockCache>, identity_file: IdentityFile) -> Self {
+    fn start(
+        shared: Arc<Shared>,
+        cache: Arc<BlockCache>,
+        quarantine: Arc<Quarantine>,
+        identity_file: IdentityFile,
+    ) -> Self {
         Self {
+            folder: identity_file.folder().into(),
+            quarantine,
+            watermarks: Arc::default(),
+            is_older_copy: Arc::default(),
             cache,
             identity: Arc::new(StdMutex::new(identity_file.identity())),
             identity_file: Arc::new(Mutex::new(Some(identity_file))),
@@ -185,6 +200,21 @@ impl Engine {
             cache_bytes: cache.bytes,
             ..self.shared.stats()
         }
+    }
+
+    /// Runs `change` to its end, even if the caller gives up, while no other change of a small file
+    /// runs and no other process can have the folder.
+    pub(super) async fn in_folder<T: Send + 'static>(
+        &self,
+        change: impl Future<Output = io::Result<T>> + Send + 'static,
+    ) -> io::Result<T> {
+        let closed = || io::Error::other(WriteError::Closed);
+        let file = self.identity_file.clone();
+        let changing = task::spawn(async move {
+            let open = file.lock().await;
+            if open.is_some() { change.await } else { Err(closed()) }
+        });
+        changing.await.unwrap_or_else(|_| Err(closed()))
     }
 
     pub(super) fn block_bytes(&self) -> usize {

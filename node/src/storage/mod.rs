@@ -16,6 +16,8 @@
 //! | `commits` | pending batches, tickets, the log writer |
 //! | `tree` | memtables, tables, flushes, room in memory |
 //! | `verified` | unverified ranges, damage, what is kept of it |
+//! | `quarantine` | damaged tables and discarded values, kept for an operator |
+//! | `watermarks` | which tombstones were collected |
 //! | `hints` | objects that are kept for other members |
 //! | [`log`], `manifest`, [`table`] | the files, and the rules of recovery |
 //! | [`identity`], [`ring_file`] | the node of the folder, and what it holds of the ring |
@@ -59,7 +61,9 @@ pub mod identity;
 mod local_copy;
 pub mod log;
 mod manifest;
+mod older_copy;
 mod opening;
+pub(crate) mod quarantine;
 mod reclaim;
 mod reserve;
 pub mod ring_file;
@@ -70,6 +74,7 @@ mod stats;
 pub mod table;
 mod tree;
 mod verified;
+pub(crate) mod watermarks;
 
 #[cfg(test)]
 #[cfg(not(madsim))]

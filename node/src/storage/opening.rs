@@ -1,9 +1,10 @@
 //! Opening a folder: the manifest says which tables count and where the log starts, the log brings
 //! back what is in no table yet, and files that neither of them names are removed.
 //!
-//! A table that is missing or damaged as a whole does not keep the node from starting: its range is
-//! [unverified](super::verified) from then on. Damage of the log or of the manifest does: what is
-//! lost there is not known.
+//! A table that is missing or damaged does not keep the node from starting. Its file goes to the
+//! [quarantine](super::quarantine), and its whole blocks stay in use. If any are lost, its range is
+//! [unverified](super::verified) from then on. Damage of the log or of the manifest does stop the
+//! start: what is lost there is not known.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use super::log::segment_number;
 use super::manifest::edit::{Change, State};
 use super::manifest::read::{Found, find};
 use super::manifest::{Manifest, manifest_number, manifest_path};
+use super::quarantine::Quarantine;
 use super::shared::{Contents, Shared};
 use super::table::{BlockCache, TableError, TableId, table_number, table_path};
 use super::tree::memtable::Memtable;
@@ -99,8 +101,16 @@ pub(super) async fn open<D: Device + Clone>(
         obsolete: Arc::new(ObsoleteFiles::default()),
     };
     let known = found.state.clone().unwrap_or_default();
+    let quarantine = Quarantine::open(dir).await;
+    let quarantine = quarantine.map_err(OpenError::disk("list the quarantine of", dir))?;
     let Tables { version, mut unverified_ranges, mut changes, damage } =
-        open_tables(&place, &known).await?;
+        open_tables(&place, &known, &quarantine).await?;
+    if known.tables.keys().any(|id| files.tables.binary_search(id).is_err()) {
+        // The manifest may have lost the edit that replaced the missing table by these.
+        for path in unlisted(dir, files, &known) {
+            quarantine.add_table(&path).await.map_err(OpenError::disk("quarantine", &path))?;
+        }
+    }
     let lost = (!damage.is_empty()).then(|| (known.unverified_ranges.clone(), damage));
     if options.unverified_at_birth && (found.state.is_none() || is_restored) {
         event::note("folder_unverified", 0, u64::from(is_restored));
@@ -132,7 +142,7 @@ pub(super) async fn open<D: Device + Clone>(
         obsolete: place.obsolete.clone(),
     };
     let shared = Arc::new(Shared::new(options, log.durable_through(), contents));
-    let store = Store::new(shared.clone(), place, manifest);
+    let store = Store::new(shared.clone(), quarantine, place, manifest);
     Ok(Opened { shared, log, store, cache, lost })
 }
 
@@ -145,8 +155,12 @@ struct Tables {
     damage: Vec<Damage>,
 }
 
-/// Opens all tables. A table that cannot be read is given up, and its range is unverified.
-async fn open_tables(place: &Place, known: &State) -> Result<Tables, OpenError> {
+/// Opens all tables. The range of a table that has lost entries is unverified.
+async fn open_tables(
+    place: &Place,
+    known: &State,
+    quarantine: &Quarantine,
+) -> Result<Tables, OpenError> {
     let mut tables = Tables {
         version: Version::default(),
         unverified_ranges: known.unverified_ranges.clone(),
@@ -161,7 +175,8 @@ async fn open_tables(place: &Place, known: &State) -> Result<Tables, OpenError> 
             }
             Err(error) => error,
         };
-        match error {
+        let path = table_path(&place.folder, TableId(meta.id));
+        let salvaged = match error {
             TableError::Version { path: file, found, known } => {
                 return Err(OpenError::Version { file, found, known });
             }
@@ -169,16 +184,32 @@ async fn open_tables(place: &Place, known: &State) -> Result<Tables, OpenError> 
             | TableError::Write { path, source, .. } => {
                 return Err(OpenError::Disk { doing: "read", path, source });
             }
-            TableError::Missing(_) | TableError::Foreign { .. } | TableError::Damaged { .. } => {}
+            TableError::Missing(_) | TableError::Foreign { .. } => None,
+            TableError::Damaged { .. } if mutant("damaged-table-is-dropped") => None,
+            TableError::Damaged { .. } => {
+                place.salvage(meta).await.map_err(OpenError::disk("read", &path))?
+            }
+        };
+        quarantine.add_table(&path).await.map_err(OpenError::disk("quarantine", &path))?;
+        let entries = salvaged.as_ref().map_or(0, |live| live.file.table.properties().entries);
+        match salvaged {
+            Some(live) => tables.version.add(live),
+            None => tables.changes.push(Change::Remove(meta.id)),
+        }
+        if entries == meta.entries {
+            tracing::warn!(%error, entries, "a table is damaged: all its entries were salvaged");
+            continue;
         }
         let range: TokenRange = meta.tokens();
         event::note("table_lost", range.first.0, range.last.0);
         tracing::warn!(
             %error,
-            "a table is lost: its range is unverified until it was exchanged with the replicas"
+            salvaged = entries,
+            of = meta.entries,
+            "a table has lost entries: its range is unverified until the replicas were compared"
         );
         tables.unverified_ranges.add(range);
-        tables.changes.extend([Change::Unverified(range), Change::Remove(meta.id)]);
+        tables.changes.push(Change::Unverified(range));
         tables.damage.push(Damage { range, level: meta.level, table: meta.id });
     }
     Ok(tables)

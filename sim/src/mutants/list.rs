@@ -43,6 +43,7 @@ const STORAGE: &[Bug] = &[
     ("ack-before-sync", "a write is acked before it is synced"),
     ("log-is-not-synced", "appends to the log and the manifest are not synced"),
     ("name-of-new-file-is-not-synced", "a new segment is synced, and its name is not"),
+    ("damaged-table-is-dropped", "a table with a damaged footer loses its whole blocks"),
     ("failed-sync-is-ignored", "the log goes on as if no sync had failed"),
     ("end-of-log-is-dropped", "a restart drops the last durable batches"),
     ("interval-sync-is-late", "under an interval, a batch waits too long before its sync"),
@@ -138,6 +139,8 @@ const ANTI_ENTROPY: &[Bug] = &[
     ("no-exchange-is-thorough", "exchanges that must be thorough skip recent writes"),
     ("one-exchange-verifies-a-copy", "a copy is verified after an exchange with one other replica"),
     ("unverified-copy-is-read", "a copy that may lack acked writes counts in reads"),
+    ("absence-proves-a-delete", "a restored copy drops all that a verified one lacks"),
+    ("watermarks-are-not-saved", "a restart forgets which tombstones were collected"),
     ("unverified-copy-spreads-old-values", "a copy that may be old sends its values to the others"),
     (
         "unverified-write-replaces-nothing",
@@ -182,6 +185,7 @@ const MEMBERSHIP: &[Bug] = &[
     ("no-member-helps-to-ping", "a silent member is not pinged through others"),
     ("own-pause-is-not-noticed", "after a pause, a node blames the others for the silence"),
     ("goodbye-is-ignored", "a member that stops is taken for live"),
+    ("generations-are-not-saved", "a restart forgets how new the folders of others are"),
     ("older-folder-is-trusted", "a node that starts on an older copy of its folder trusts it"),
 ];
 

@@ -91,6 +91,7 @@ pub fn fault(what: &FaultKind) -> String {
         FaultKind::RestoredSnapshot { node } => {
             format!("{node} comes back with a snapshot as its data folder")
         }
+        FaultKind::ClusterRestore { .. } => "the whole cluster is restored from backups".to_owned(),
         FaultKind::CopiedFolder { node, .. } => {
             format!("a second process starts on a copy of the folder of {node}")
         }

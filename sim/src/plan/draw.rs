@@ -12,6 +12,7 @@ mod forgetful;
 mod founding;
 mod odd;
 mod other;
+mod restore;
 mod ring;
 mod shape;
 
@@ -70,7 +71,7 @@ struct Swarm {
 /// The plan of `seed`.
 pub fn draw(seed: u64) -> Plan {
     let dice = Dice::new(seed);
-    let shape = Shape::draw(dice);
+    let shape = if restore::is_restored(dice) { Shape::Calm } else { Shape::draw(dice) };
     let nodes = if shape == Shape::Datacenters {
         datacenters::draw_nodes(dice)
     } else if shape == Shape::Relocated {
@@ -215,6 +216,9 @@ pub fn draw(seed: u64) -> Plan {
     after::ask_after(dice, &mut operations);
     operations.sort_by_key(|op| (op.at_ms, op.id));
     plan.operations = operations;
+    if restore::is_restored(dice) {
+        restore::prepend(dice, &mut plan);
+    }
     plan
 }
 
@@ -492,7 +496,7 @@ fn may_mix(kind: &str, zones: u32) -> bool {
     match kind {
         "zone_split" => zones > 1,
         "rolled_back_disk" | "restored_snapshot" | "damaged_file" | "wiped_disk"
-        | "copied_folder" => false,
+        | "copied_folder" | "cluster_restore" => false,
         _ => true,
     }
 }

@@ -387,6 +387,12 @@ pub enum FaultKind {
         /// clients.
         apart: bool,
     },
+    /// An operator writes keys and takes backups. Then the nodes are killed at once, and start one
+    /// after the other, each on its own, a restored or an empty directory.
+    ClusterRestore {
+        /// The nodes, in the order in which they start.
+        nodes: Vec<super::Comeback>,
+    },
     /// The disk fills up.
     DiskFull {
         /// The node.
@@ -398,7 +404,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// The names of all kinds, in the order of their declaration.
-    pub const NAMES: [&'static str; 32] = [
+    pub const NAMES: [&'static str; 33] = [
         "partition",
         "one_way",
         "isolate",
@@ -431,6 +437,7 @@ impl FaultKind {
         "snapshot",
         "restored_snapshot",
         "copied_folder",
+        "cluster_restore",
     ];
 
     /// The names of those that any server should bear. Those that are left out make the disk fail
@@ -465,6 +472,7 @@ impl FaultKind {
             FaultKind::Snapshot { .. }
                 | FaultKind::RestoredSnapshot { .. }
                 | FaultKind::CopiedFolder { .. }
+                | FaultKind::ClusterRestore { .. }
         )
     }
 
@@ -503,6 +511,7 @@ impl FaultKind {
             FaultKind::Snapshot { .. } => "snapshot",
             FaultKind::RestoredSnapshot { .. } => "restored_snapshot",
             FaultKind::CopiedFolder { .. } => "copied_folder",
+            FaultKind::ClusterRestore { .. } => "cluster_restore",
         }
     }
 }

@@ -165,6 +165,9 @@ impl Plan {
             if let FaultKind::FlappingLink { period_ms: ..10, .. } = fault.what {
                 return Err(format!("fault {} flaps faster than every 10 ms", fault.id));
             }
+            if let FaultKind::ClusterRestore { nodes } = &fault.what {
+                super::restore::check(nodes).map_err(|why| format!("fault {}: {why}", fault.id))?;
+            }
             for node in fault.what.nodes() {
                 self.check_node(node)?;
             }
@@ -193,6 +196,7 @@ impl FaultKind {
             | FaultKind::FullRestart { order: nodes, .. }
             | FaultKind::CrashMinority { nodes }
             | FaultKind::PauseMany { nodes } => nodes.clone(),
+            FaultKind::ClusterRestore { nodes } => nodes.iter().map(|one| one.node).collect(),
             FaultKind::OneWay { from, to } => from.iter().chain(to).copied().collect(),
             FaultKind::SlowLink { from, to, .. }
             | FaultKind::LossyLink { from, to, .. }

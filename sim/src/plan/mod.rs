@@ -18,6 +18,7 @@ mod draw;
 mod fault;
 mod json;
 mod operation;
+pub(crate) mod restore;
 mod ring;
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,7 @@ pub use draw::{SMALLEST, draw, draw_for};
 pub use fault::{At, Damage, Fault, FaultKind, Kept, Moment, Trigger};
 pub use json::PlanError;
 pub use operation::{Action, Context, Level, Operation};
+pub use restore::{Comeback, Directory, TableDamage};
 pub use ring::RingChange;
 
 /// The version of the format. Files of another version are refused.

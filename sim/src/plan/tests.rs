@@ -57,6 +57,7 @@ fn every_fault_kind_action_and_setting_is_drawn_within_two_hundred_seeds() {
             "damaged_file",
             "wiped_disk",
             "copied_folder",
+            "cluster_restore",
         ];
         let least = if alone.contains(&name) { 2 } else { 8 };
         assert!(kinds.get(name).is_some_and(|times| *times > least), "{name}: {kinds:?}");

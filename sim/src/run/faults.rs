@@ -8,6 +8,7 @@ mod copy;
 mod effects;
 mod folder;
 mod links;
+mod restore;
 mod script;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -191,6 +192,10 @@ impl Faults {
                 if !begins {
                     self.set_down(place, &[*node], Death::Kill, false);
                 }
+            }
+            FaultKind::ClusterRestore { .. } if begins => {}
+            FaultKind::ClusterRestore { .. } => {
+                self.set_down(place, &fault.what.nodes(), Death::Kill, false)
             }
             FaultKind::CopiedFolder { node, .. } => self.end_copy(place, *node, begins),
             FaultKind::WipedDisk { node } => {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use hyper::Method;
-use starling::client::Request;
+use starling::client::{Request, Response};
 use starling::domain::causality::NodeId;
 use starling::domain::codec::Decoder;
 use starling::domain::object::Object;
@@ -41,16 +41,28 @@ impl Cluster {
         node: NodeNo,
         limit: Duration,
     ) -> Option<u16> {
+        let target = format!("/v1/admin/snapshots/{}", snapshot_name(place));
+        Some(self.send(place, node, Request::new(Method::POST, target), limit).await?.status)
+    }
+
+    /// Sends `request` to `node` as the operator of the fault at `place`. Returns the response, if
+    /// one came in time.
+    pub(super) async fn send(
+        &self,
+        place: usize,
+        node: NodeNo,
+        request: Request,
+        limit: Duration,
+    ) -> Option<Response> {
         let (address, operator) = (self.http_address(node), self.operator(place));
         let plan = std::sync::Arc::clone(&self.plan);
-        let target = format!("/v1/admin/snapshots/{}", snapshot_name(place));
         let (answer, answered) = oneshot::channel();
         machine::start(operator, move || async move {
             let mut client = client(&plan, address);
             let deadline = time::now() + limit;
-            let heard = client.send(Request::new(Method::POST, target), deadline).await;
+            let heard = client.send(request, deadline).await;
             // An error says that the harness has given up waiting.
-            answer.send(heard.ok().map(|response| response.status)).ok();
+            answer.send(heard.ok()).ok();
         });
         answered.await.ok().flatten()
     }

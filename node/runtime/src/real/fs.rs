@@ -101,15 +101,22 @@ impl File {
     /// # Errors
     /// Returns the disk's error; never `UnexpectedEof`.
     pub async fn read_at(&self, offset: u64, len: usize) -> io::Result<Bytes> {
+        self.read_after(read_at_once, offset, len).await
+    }
+
+    /// Reads what `at_once` leaves. Only a blocking read can tell that the file ends: on Linux 5.9
+    /// and 5.10, `RWF_NOWAIT` may return 0 before the end (readv(2), "Bugs").
+    async fn read_after(
+        &self,
+        at_once: impl FnOnce(&StdFile, &mut [u8], u64) -> usize,
+        offset: u64,
+        len: usize,
+    ) -> io::Result<Bytes> {
         let mut buf = BytesMut::zeroed(len);
-        let mut filled = 0;
-        if len <= READ_AT_ONCE_BYTES_MAX {
-            let (n, done) = read_at_once(&self.inner, &mut buf, offset);
-            if done {
-                buf.truncate(n);
-                return Ok(buf.freeze());
-            }
-            filled = n;
+        let is_small = len <= READ_AT_ONCE_BYTES_MAX;
+        let mut filled = if is_small { at_once(&self.inner, &mut buf, offset) } else { 0 };
+        if filled == len {
+            return Ok(buf.freeze());
         }
         let file = self.inner.clone();
         blocking(move || {
@@ -212,23 +219,22 @@ fn write_through(file: &StdFile, mut offset: u64, mut data: &[u8]) -> io::Result
     Ok(())
 }
 
-/// Reads into `buf` what the page cache has from `offset` on. Returns the number of bytes, and
-/// whether that is all: the buffer is full or the file ends.
+/// Reads into `buf` what the page cache has from `offset` on. Returns the number of bytes.
 ///
 /// It ignores errors. `EAGAIN` (not cached) and `EOPNOTSUPP` (tmpfs and others) are normal, and the
 /// blocking read that follows meets all others again.
-fn read_at_once(file: &StdFile, buf: &mut [u8], offset: u64) -> (usize, bool) {
+fn read_at_once(file: &StdFile, buf: &mut [u8], offset: u64) -> usize {
     let mut filled = 0;
     while filled < buf.len() {
         let mut rest = [IoSliceMut::new(&mut buf[filled..])];
         match preadv2(file, &mut rest, offset + filled as u64, ReadWriteFlags::NOWAIT) {
-            Ok(0) => return (filled, true),
+            Ok(0) => break,
             Ok(n) => filled += n,
             Err(Errno::INTR) => {}
-            Err(_) => return (filled, false),
+            Err(_) => break,
         }
     }
-    (filled, true)
+    filled
 }
 
 /// Creates the folder at `path` and its missing parents.
@@ -369,4 +375,18 @@ pub async fn lock_exclusive(path: &Path) -> io::Result<FileLock> {
         }
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_read_without_waiting_is_not_the_end_of_the_file() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
+        let read = crate::task::block_on(1, async {
+            File::open(&path, OpenMode::Read).await?.read_after(|_, _, _| 0, 0, 32 << 10).await
+        });
+        assert_eq!(read.unwrap().unwrap(), std::fs::read(path).unwrap());
+    }
 }

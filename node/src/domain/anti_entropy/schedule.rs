@@ -25,7 +25,7 @@
 //! begin otherwise. The copy is verified after exchanges with all home replicas that are live, and
 //! with at least one:
 //!
-//! - The other side may be unverified too: the exchange brings everything that it holds. So a new
+//! - The other side may be unverified too: it sends what it keeps in exchanges of its own. So a new
 //!   cluster, where every copy is unverified, does not deadlock. Its nodes compare empty
 //!   partitions, one request for each other node, and are verified.
 //! - If no other home replica is live, nothing is verified. A wiped node that is cut off would else

@@ -1,14 +1,14 @@
 //! What happens to keys that only an unverified copy holds.
 //!
 //! A folder that was rolled back, restored or damaged may hold an old value whose tombstone was
-//! [collected](crate::domain::tombstones) in the meantime. Nothing tells this value from a new
-//! write that no other replica has got yet. If the copy sent it, a deleted value would come back:
+//! [collected](crate::domain::tombstones) in the meantime. It may also hold the last copy of a
+//! value that the others have lost. Their *collection watermarks* tell which it is:
 //!
 //! ```text
 //! replica 1   restored from an old backup: k = "old"      unverified
 //! replica 2   k was deleted, its tombstone collected      verified
 //! replica 3   k was deleted, its tombstone collected      verified
-//!             ─▶ no verified copy holds "old", so replica 1 drops it
+//!             ─▶ no verified copy holds "old", and a watermark covers it: replica 1 drops it
 //! ```
 //!
 //! The rules:
@@ -17,7 +17,8 @@
 //!   the other side has, and sets aside the keys that the other side has not seen.
 //! - Those keys are *reconciled* before the exchange ends, and so before the copy is verified. The
 //!   node asks all other live home replicas for them. It keeps what one of them holds, and leaves
-//!   it to that one to send it to the others. The rest is dropped.
+//!   it to that one to send it to the others. Of the rest, it quarantines what the watermark of a
+//!   verified copy covers. All else was never collected: it is kept and sent.
 //! - Writes *since* the copy became unverified are safe: this node minted them, or got them from
 //!   the node that minted them, from a verified copy, or as a hint. They are also stored beside the
 //!   copy, as a hint for the copy itself, each with the context of its client. So they survive a
@@ -34,8 +35,10 @@
 //! data, so the value that it drops might as well have been lost. What it acked while it was
 //! unverified is kept.
 
-use crate::domain::object::Object;
+use crate::domain::causality::Actor;
+use crate::domain::object::{Object, Sibling};
 use crate::domain::policy::Policy;
+use crate::domain::tombstones::watermark::Watermark;
 use crate::runtime::mutant;
 
 /// What another live home replica holds of a key.
@@ -56,7 +59,8 @@ pub struct Reconciled {
     pub send: Object,
 }
 
-/// Decides what this unverified copy keeps of a key.
+/// Decides what this unverified copy keeps of a key, if any value that a verified copy lacks may
+/// have been deleted.
 ///
 /// `own`: all that it holds. `others`: what all other live home replicas hold. `written_since`:
 /// what was written here since the copy became unverified.
@@ -82,11 +86,47 @@ pub fn reconcile(
     Reconciled { keep: merged_with_others(&send), send }
 }
 
+/// Like [`reconcile`], but drops a value only on evidence of its delete. `collected`: the
+/// watermarks of the verified ones among `others`, joined.
+pub(crate) fn reconcile_under(
+    collected: &Watermark,
+    policy: Policy,
+    own: &Object,
+    others: &[PeerCopy],
+    written_since: Option<&Object>,
+) -> Reconciled {
+    let mut reconciled = reconcile(policy, own, others, written_since);
+    let known = &reconciled.keep;
+    let only_here = own.siblings().iter().filter(|own| !known.context().contains(own.dot));
+    let is_deleted = |actor: &Actor| {
+        collected.covers(*actor) && !is_continued(own, known, *actor)
+            || mutant("absence-proves-a-delete")
+    };
+    let (deleted, live): (Vec<Actor>, Vec<Actor>) =
+        only_here.map(|sibling| sibling.dot.actor).partition(is_deleted);
+    if !live.is_empty() {
+        reconciled.keep.merge_under(policy, &own.without(&deleted));
+        reconciled.send = reconciled.keep.clone();
+    }
+    reconciled
+}
+
+/// True if `known` is an earlier state of `own` in which `actor` has written. Then the key was not
+/// collected since, whatever a watermark covers.
+fn is_continued(own: &Object, known: &Object, actor: Actor) -> bool {
+    let is_earlier = |sibling: &Sibling| {
+        let is_replaced = own.context().contains(sibling.dot) && own.sibling(sibling.dot).is_none();
+        is_replaced || sibling.dot.actor == actor
+    };
+    known.context().highest(actor) > 0 && known.siblings().iter().any(is_earlier)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::causality::{Actor, CausalContext, Dot, NodeId};
-    use crate::domain::object::{Content, Sibling};
+    use crate::domain::causality::{CausalContext, Dot, NodeId};
+    use crate::domain::object::Content;
+    use crate::domain::object::pruning::Pruning;
 
     /// Node, epoch and counter.
     type Name = (u64, u64, u64);
@@ -177,6 +217,25 @@ mod tests {
         other.merge(&result.send);
         let dots: Vec<Dot> = other.siblings().iter().map(|sibling| sibling.dot).collect();
         assert_eq!(dots, [dot(OWN), dot(NEW)]);
+    }
+
+    #[test]
+    fn only_a_covered_value_is_dropped() {
+        let (old, new) = (object(&[(OLD, &[])]), object(&[(NEW, &[])]));
+        let mut collected = Watermark::default();
+        collected.add(&old, Pruning::default());
+        let updated = object(&[(OLD, &[]), ((2, 1, 2), &[OLD])]);
+        let beside = object(&[(OLD, &[]), (NEW, &[])]);
+        for (why, own, other, kept) in [
+            ("it was collected", &old, None, &Object::new()),
+            ("the other copy never had it", &new, None, &new),
+            ("each value is judged alone", &beside, None, &new),
+            ("the other copy missed an update", &updated, Some(&old), &updated),
+        ] {
+            let others = [verified(other)];
+            let result = reconcile_under(&collected, Policy::Siblings, own, &others, None);
+            assert_eq!((&result.keep, &result.send), (kept, kept), "{why}");
+        }
     }
 
     #[test]

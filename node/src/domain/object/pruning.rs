@@ -235,6 +235,16 @@ impl Object {
         dropped
     }
 
+    /// The object as if it had seen no write of `actors`. Unlike a delete, this replaces nothing
+    /// when it is merged.
+    pub(crate) fn without(&self, actors: &[Actor]) -> Object {
+        let mut rest = self.clone();
+        rest.siblings.retain(|sibling| !actors.contains(&sibling.dot.actor));
+        rest.context.drop_actors(|actor| actors.contains(&actor));
+        rest.protected.retain(|protected| !actors.contains(&protected.actor));
+        rest
+    }
+
     /// False if the object has so few actors that [`prune`](Self::prune) drops none. This is the
     /// usual case, and costs one comparison.
     pub fn may_be_pruned(&self, pruning: Pruning) -> bool {

@@ -40,7 +40,7 @@
 //!    `T`, or left a hint that the second survey finds.
 //! 4. **An old disk.** A folder that was rolled back, restored or damaged is unverified. A folder
 //!    that was copied before the first survey has a lower generation: each owner has raised its
-//!    own since, on disk, and gossip has told the others. A folder that was copied later holds `T`.
+//!    own since, on disk, and the others have saved it. A folder that was copied later holds `T`.
 //!    An unverified copy confirms nothing and sends nothing old. It is compared with the others
 //!    before it is verified ([`verification`](super::anti_entropy::verification)), and its old
 //!    hints are dropped.
@@ -56,9 +56,7 @@
 //!
 //! # Known limits
 //!
-//! - A rolled-back folder counts as verified if every node that answers at its start has missed its
-//!   last generation: they were cut off from gossip for the whole quiet time, or all were restarted
-//!   since.
+//! - A rolled-back folder counts as verified until it meets a node that knows a later generation.
 //! - A process may answer the second survey and then be paused for longer than the quiet time. It
 //!   could still send an old value that it had read before.
 //! - If two copies of a partition are unverified at one time and there is no third one, each takes
@@ -71,6 +69,7 @@
 pub mod candidates;
 pub mod message;
 mod round;
+pub(crate) mod watermark;
 
 use std::time::Duration;
 

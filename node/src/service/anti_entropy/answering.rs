@@ -37,6 +37,8 @@ pub struct Answering {
     governor: Arc<Governor>,
     schedule: Arc<Mutex<Schedule>>,
     reads: Semaphore,
+    /// When another replica last sent objects for an unverified copy; at first, the start.
+    pub(super) filled_at: Mutex<time::Instant>,
 }
 
 impl Answering {
@@ -47,7 +49,8 @@ impl Answering {
         governor: Arc<Governor>,
         schedule: Arc<Mutex<Schedule>>,
     ) -> Self {
-        Self { replica, metrics, governor, schedule, reads: Semaphore::new(READS_MAX) }
+        let filled_at = Mutex::new(time::now());
+        Self { replica, metrics, governor, schedule, filled_at, reads: Semaphore::new(READS_MAX) }
     }
 
     /// Answers one question.
@@ -132,6 +135,9 @@ impl Answering {
         let mut bytes = 0;
         let mut steps = Steps::default();
         engine.caught_up().await?;
+        if put.iter().any(|(key, _)| is_unverified(key)) {
+            *lock(&self.filled_at) = time::now();
+        }
         for (key, object) in put {
             steps.add(key.size_bytes() + object.size_bytes()).await;
             let merged = self.replica.merge_exchanged(&key, object.clone()).await?;
@@ -141,11 +147,15 @@ impl Answering {
             }
         }
         let mut looked_at = 0;
+        let mut unverified = get.iter().any(is_unverified);
         for key in get {
             if time::now() >= head.deadline || (bytes >= OBJECTS_BYTES && !objects.is_empty()) {
                 break;
             }
-            let object = match engine.local_copy(key).await? {
+            let copy = engine.local_copy(key).await?;
+            // This very read may have met damage.
+            unverified |= !copy.is_verified();
+            let object = match copy {
                 LocalCopy::Verified(object) => object,
                 LocalCopy::Unverified(_) => engine.written_since(key),
             };
@@ -157,7 +167,6 @@ impl Answering {
             }
             looked_at += 1;
         }
-        let unverified = get.iter().any(is_unverified);
         Ok(Answer::Objects { objects, looked_at, unverified })
     }
 }

@@ -24,6 +24,7 @@ pub mod answering;
 mod scan;
 mod scheduler;
 mod session;
+pub(super) mod watermarks;
 
 #[cfg(test)]
 #[cfg(not(madsim))]
@@ -49,9 +50,11 @@ use crate::domain::anti_entropy::exchange::Summary;
 use crate::domain::anti_entropy::schedule::{Place, Schedule};
 use crate::domain::ring::{Home, NodeIndex, PartitionId, RingNumber};
 use crate::domain::throttle::Turn;
+use crate::domain::tombstones::watermark::Watermark;
 use crate::rpc::Peer;
 use crate::runtime::rng;
 use crate::runtime::time::{self, Instant};
+use crate::storage::quarantine::Entries;
 
 /// Limits of anti-entropy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +83,9 @@ impl Default for Options {
 /// Time without any comparison after which a node reports that it is ready although its copy is
 /// unverified.
 pub const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Pause after a hand-off that failed.
+const HAND_OFF_RETRY: Duration = Duration::from_millis(100);
 
 /// One home partition, for people.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +121,11 @@ struct Shared {
     answering: Arc<Answering>,
     schedule: Arc<Mutex<Schedule>>,
     shipped: Mutex<BTreeMap<u32, (u64, u64)>>,
+    /// For unverified partitions: the watermarks of the intact copies that they were rebuilt from,
+    /// with the schedule's resets at that time.
+    inherited: Mutex<BTreeMap<u32, (u64, Watermark)>>,
+    /// Held while values are dropped, so that two sessions do not quarantine the same ones.
+    reconciling: tokio::sync::Mutex<()>,
     request_ids: AtomicU64,
     started_at: Instant,
     /// When data was last compared or scanned; at first, the start.
@@ -232,6 +243,8 @@ impl AntiEntropy {
             answering: Arc::new(answering),
             schedule,
             shipped: Mutex::default(),
+            inherited: Mutex::default(),
+            reconciling: tokio::sync::Mutex::default(),
             request_ids: AtomicU64::new(rng::fork("exchange-request-id").next_u64()),
             started_at: now,
             compared_at: Mutex::new(now),
@@ -331,6 +344,35 @@ impl AntiEntropy {
     /// bytes that came. `is_urgent`: clients wait for it.
     pub async fn copy(&self, holder: NodeIndex, partitions: &[u32], is_urgent: bool) -> u64 {
         session::copy(self.shared.clone(), holder, partitions, is_urgent).await
+    }
+
+    /// Takes the watermarks of `partitions` from their holder, durably, after they were copied.
+    /// False: that failed.
+    pub(super) async fn copy_watermarks(&self, holder: &Peer, partitions: &[u32]) -> bool {
+        let fetched = watermarks::fetch(holder, partitions, self.shared.options.ask_timeout);
+        let Ok(fetched) = fetched.await else { return false };
+        let theirs = fetched.into_iter().map(|(partition, mark)| (partition, mark.watermark));
+        self.shared.replica.engine().change_watermarks(|marks| marks.extend(theirs)).await.is_ok()
+    }
+
+    /// Offers `entries` of an older copy to the home replicas of `partition`, before this node
+    /// removes them. They go to the quarantine if that still fails at `deadline`.
+    pub(super) async fn hand_off(
+        &self,
+        partition: u32,
+        entries: Entries,
+        deadline: Instant,
+    ) -> std::io::Result<()> {
+        while let Err(error) =
+            session::reconciliation::hand_off(&self.shared, partition, &entries).await
+        {
+            tracing::debug!(partition, %error, "cannot hand data of an older copy off");
+            if time::now() >= deadline {
+                return self.shared.replica.engine().quarantine(entries).await;
+            }
+            time::sleep(HAND_OFF_RETRY).await;
+        }
+        Ok(())
     }
 
     /// How fast objects may be moved.

@@ -10,12 +10,13 @@ use futures_util::StreamExt;
 use futures_util::future::{self, BoxFuture};
 use futures_util::stream::FuturesUnordered;
 
-use super::{Shared, session};
+use super::{Shared, lock, session};
 use crate::domain::anti_entropy::partition_tree::{PartitionTree, Progress};
 use crate::domain::ring::NodeIndex;
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{event, mutant, task};
 use crate::service::replica::Replica;
+use crate::storage::watermarks::ByPartition;
 use crate::storage::{Engine, TokenRange};
 
 /// Longest time between two looks at the schedule.
@@ -149,6 +150,7 @@ impl Scheduler {
         let unverified = unverified(replica);
         let again = std::mem::replace(&mut self.damages, damages) != damages;
         shared.schedule().mark_unverified(now, &unverified, again);
+        lock(&shared.inherited).retain(|partition, _| unverified.contains(partition));
         if unverified.is_empty() {
             shared.is_ready.store(true, Ordering::Release);
             return;
@@ -162,7 +164,9 @@ impl Scheduler {
             for range in &ranges {
                 event::note("range_compared", range.first.0, range.last.0);
             }
-            self.verification = Some(Box::pin(mark_verified(engine.clone(), ranges, damages)));
+            let marks = inherited(shared, &verifiable);
+            let marking = mark_verified(engine.clone(), ranges, marks, damages);
+            self.verification = Some(Box::pin(marking));
         }
     }
 
@@ -250,11 +254,27 @@ fn ranges(replica: &Replica, partitions: &[u32]) -> Vec<TokenRange> {
     ranges
 }
 
+/// The watermarks that `partitions` have from now on. A copy that was rebuilt without an intact one
+/// gets an empty watermark: what it lacks may have been lost.
+fn inherited(shared: &Shared, partitions: &[u32]) -> ByPartition {
+    let resets = shared.schedule().resets();
+    let inherited = lock(&shared.inherited);
+    let mark = |partition: &u32| {
+        let current = inherited.get(partition).filter(|(at, _)| *at == resets);
+        (*partition, current.map(|(_, mark)| mark.clone()).unwrap_or_default())
+    };
+    partitions.iter().map(mark).collect()
+}
+
 /// Marks `ranges` as verified, once all that exchanges brought is durable. Damage that is not among
 /// the first `damages` keeps its range unverified.
-async fn mark_verified(engine: Engine, ranges: Vec<TokenRange>, damages: u64) {
+async fn mark_verified(engine: Engine, ranges: Vec<TokenRange>, marks: ByPartition, damages: u64) {
     if engine.synced().await.is_err() {
         return;
+    }
+    if let Err(error) = engine.change_watermarks(|all| all.extend(marks)).await {
+        tracing::warn!(%error, "cannot write the watermarks: trying again");
+        return time::sleep(LOOK_MAX).await;
     }
     let marked =
         future::join_all(ranges.iter().map(|range| engine.mark_verified(*range, damages))).await;

@@ -5,19 +5,20 @@
 //! [copies](copy) a replica that moves here: then this node mirrors its holder, and drops what the
 //! holder does not have.
 
-use std::collections::BTreeMap;
+pub(super) mod reconciliation;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::StreamExt;
 use futures_util::stream;
 
-use super::Shared;
 use super::scan::{self, Steps};
+use super::watermarks;
+use super::{PATIENCE, Shared, lock};
 use crate::domain::anti_entropy::exchange::{Exchange, ExchangeError, Step, Summary};
-use crate::domain::anti_entropy::message::{Answer, Ask, KEYS_MAX, OBJECTS_BYTES, Root, Verdict};
+use crate::domain::anti_entropy::message::{Answer, Ask, Root, Verdict};
 use crate::domain::anti_entropy::schedule::{Batch, Ended, Outcome};
-use crate::domain::anti_entropy::verification::{self, PeerCopy};
 use crate::domain::key::{Key, murmur3};
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
@@ -25,11 +26,12 @@ use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::message::{self, Exchanged, RequestHead};
 use crate::rpc::{CallError, Peer};
 use crate::runtime::{event, mutant, rare, time};
+use crate::storage::watermarks::ByPartition;
 use crate::storage::{LocalCopy, ReadError};
 
 /// Why an exchange ended early. Objects that were merged stay. The schedule begins it again.
 #[derive(Debug, thiserror::Error)]
-enum SessionError {
+pub(super) enum SessionError {
     #[error(transparent)]
     Call(#[from] CallError),
     #[error(transparent)]
@@ -40,6 +42,8 @@ enum SessionError {
     Replica(#[from] Refusal),
     #[error("a key was written while it was reconciled")]
     Written,
+    #[error("cannot write to the quarantine: {0}")]
+    Quarantine(#[source] std::io::Error),
 }
 
 /// Comparisons with one replica.
@@ -56,6 +60,9 @@ struct Session {
     is_urgent: bool,
     /// Bytes of objects that were moved.
     moved_bytes: AtomicU64,
+    /// The other side's watermarks, where its copy had all that this one may have lost when the
+    /// session began.
+    intact: ByPartition,
 }
 
 /// Compares the partitions of `batch`, and tells the schedule how each ended. Returns the replica
@@ -65,8 +72,11 @@ pub(super) async fn run(shared: Arc<Shared>, batch: Batch) -> NodeIndex {
     let resets = Some(shared.schedule().resets());
     // Only this node itself has no peer, and the schedule compares no node with itself.
     let Some(peer) = shared.cluster.view().peer(with).cloned() else { return with };
-    let session = Session::new(shared, (with, peer), resets, thorough);
-    session.compare(&partitions).await;
+    let mut session = Session::new(shared, (with, peer), resets, thorough);
+    match session.find_intact(&partitions).await {
+        Ok(()) => session.compare(&partitions).await,
+        Err(error) => session.fail(&partitions, &error),
+    }
     with
 }
 
@@ -92,17 +102,46 @@ impl Session {
         thorough: bool,
     ) -> Self {
         let moved_bytes = AtomicU64::new(0);
-        Self { shared, with, peer, thorough, resets, is_urgent: false, moved_bytes }
+        Self {
+            shared,
+            with,
+            peer,
+            thorough,
+            resets,
+            is_urgent: false,
+            moved_bytes,
+            intact: ByPartition::new(),
+        }
+    }
+
+    async fn find_intact(&mut self, partitions: &[u32]) -> Result<(), SessionError> {
+        if self.thorough {
+            let marks = watermarks::fetch(&self.peer, partitions, self.shared.options.ask_timeout);
+            for (partition, mark) in marks.await? {
+                if mark.completes(&self.shared.replica, partition) {
+                    self.intact.insert(partition, mark.watermark);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn fail(&self, partitions: &[u32], error: &SessionError) {
+        tracing::debug!(with = self.with.0, %error, "roots were not compared");
+        partitions.iter().for_each(|partition| self.end(*partition, Outcome::Failed));
+    }
+
+    /// True if this copy must wait for keys that an unverified one has held back. That one sends
+    /// them in its own exchange. The wait ends when nothing comes, so no two nodes block each other.
+    fn waits_for_withheld(&self, partition: u32) -> bool {
+        let is_coming = time::now().since(*lock(&self.shared.answering.filled_at)) < PATIENCE;
+        self.thorough && is_coming && !self.intact.contains_key(&partition)
     }
 
     async fn compare(&self, partitions: &[u32]) {
         let verdicts = match self.roots(partitions).await {
             Ok(verdicts) => verdicts,
-            Err(error) => {
-                tracing::debug!(with = self.with.0, %error, "roots were not compared");
-                partitions.iter().for_each(|partition| self.end(*partition, Outcome::Failed));
-                return;
-            }
+            Err(error) => return self.fail(partitions, &error),
         };
         let mut differing = Vec::new();
         for (partition, verdict) in partitions.iter().zip(verdicts) {
@@ -161,7 +200,11 @@ impl Session {
         let outcome = match self.try_exchange(partition, verdict).await {
             Ok(summary) => {
                 event::note("exchange_done", u64::from(partition), summary.sent + summary.received);
-                if summary.skipped > 0 { Outcome::Partial } else { Outcome::Equal }
+                match summary.skipped {
+                    0 => Outcome::Equal,
+                    _ if self.waits_for_withheld(partition) => Outcome::Failed,
+                    _ => Outcome::Partial,
+                }
             }
             Err(error) => {
                 if let SessionError::Call(CallError::Refused(Refusal::NotHolder { ring })) = error {
@@ -269,97 +312,6 @@ impl Session {
         Ok(others)
     }
 
-    /// Reconciles `keys`, which this unverified copy holds and the other side does not. It asks all
-    /// other live home replicas for their copies, and keeps what
-    /// [`verification`](crate::domain::anti_entropy::verification) decides.
-    async fn reconcile(&self, partition: u32, keys: &[Key]) -> Result<(), SessionError> {
-        let replica = &self.shared.replica;
-        let is_copying = self.resets.is_none();
-        let homes = match is_copying {
-            true => vec![(self.with, self.peer.clone())],
-            false => self.shared.other_homes(partition),
-        };
-        if !homes.iter().any(|(node, _)| *node == self.with) {
-            return Err(ExchangeError::NotReady.into());
-        }
-        let mut others = Vec::new();
-        for (node, peer) in homes {
-            others.push(self.copies((node, &peer), partition, keys).await?);
-        }
-        if is_copying && others.iter().flatten().any(|copy| copy.unverified) {
-            // The holder has to verify its copy first.
-            return Err(ExchangeError::NotReady.into());
-        }
-        let mut to_send = Vec::new();
-        replica.engine().salvaged().await;
-        for (at, key) in keys.iter().enumerate() {
-            let LocalCopy::Unverified(Some(own)) = replica.engine().local_copy(key).await? else {
-                continue;
-            };
-            let policy = replica.rules().policies.of(key.bucket());
-            let copies: Vec<PeerCopy> = others.iter().map(|other| other[at].clone()).collect();
-            let written_since = if is_copying { None } else { replica.engine().written_since(key) };
-            let reconciled =
-                verification::reconcile(policy, &own, &copies, written_since.as_deref());
-            if reconciled.keep != *own {
-                if !replica.replace_unverified(key, own.digest(), Arc::new(reconciled.keep)).await?
-                {
-                    return Err(SessionError::Written);
-                }
-                event::note("object_let_go", key.token().0, u64::from(self.with.0));
-            }
-            if copies.iter().any(|copy| !copy.unverified) {
-                note_old_values(key, &reconciled.send, written_since.as_deref());
-            }
-            if !reconciled.send.is_empty() {
-                to_send.push((key.clone(), Arc::new(reconciled.send)));
-            }
-        }
-        while !to_send.is_empty() {
-            let mut put = Vec::new();
-            let mut bytes = 0;
-            while bytes < OBJECTS_BYTES
-                && let Some((key, object)) = to_send.pop()
-            {
-                bytes += key.size_bytes() + object.size_bytes();
-                put.push((key, object));
-            }
-            self.ask(Ask::Objects { partition, put, get: Vec::new() }).await?;
-        }
-        Ok(())
-    }
-
-    /// Reads the copies that `holder` holds of `keys`, in their order.
-    async fn copies(
-        &self,
-        holder: (NodeIndex, &Peer),
-        partition: u32,
-        keys: &[Key],
-    ) -> Result<Vec<PeerCopy>, SessionError> {
-        let mut copies = Vec::with_capacity(keys.len());
-        while copies.len() < keys.len() {
-            let left = &keys[copies.len()..];
-            let get = left[..left.len().min(KEYS_MAX)].to_vec();
-            let ask = Ask::Objects { partition, put: Vec::new(), get };
-            let Answer::Objects { objects, looked_at, unverified } =
-                self.ask_node(holder, ask).await?
-            else {
-                return Err(ExchangeError::UnexpectedAnswer.into());
-            };
-            let looked_at = looked_at as usize;
-            if looked_at == 0 || looked_at > left.len() {
-                return Err(ExchangeError::UnexpectedAnswer.into());
-            }
-            let objects: BTreeMap<Key, Arc<Object>> = objects.into_iter().collect();
-            let copy = |key: &Key| PeerCopy {
-                unverified,
-                object: objects.get(key).map(|object| Object::clone(object)),
-            };
-            copies.extend(left[..looked_at].iter().map(copy));
-        }
-        Ok(copies)
-    }
-
     async fn ask(&self, ask: Ask) -> Result<Answer, SessionError> {
         self.ask_node((self.with, &self.peer), ask).await
     }
@@ -433,20 +385,17 @@ impl Session {
             let name = murmur3(self.shared.cluster.view().name(with).as_bytes()).0;
             event::note("partition_compared", u64::from(partition), name);
         }
+        if let Some(mark) = self.intact.get(&partition).filter(|_| outcome != Outcome::Failed) {
+            let mut inherited = lock(&self.shared.inherited);
+            let (at, known) = inherited.entry(partition).or_default();
+            if *at < resets {
+                (*at, *known) = (resets, mark.clone());
+            } else if *at == resets {
+                known.join(mark);
+            }
+        }
         let ended = Ended { partition, with, resets, thorough, outcome };
         self.shared.schedule().finished(time::now(), ended);
-    }
-}
-
-/// Tells the simulator of values that must not be sent: another copy is verified and lacks them, so
-/// they may be deleted, and they were not written since this copy became unverified.
-fn note_old_values(key: &Key, sent: &Object, written_since: Option<&Object>) {
-    if !event::ARE_READ {
-        return;
-    }
-    let is_new = |dot| written_since.is_some_and(|object| object.sibling(dot).is_some());
-    for sibling in sent.siblings().iter().filter(|sibling| !is_new(sibling.dot)) {
-        event::note("old_value_sent", key.word(), sibling.dot.word());
     }
 }
 

@@ -12,6 +12,7 @@
 //! and without a page nothing is asked. A node that does not answer in time is shown as such.
 
 mod findings;
+mod quarantine;
 mod report;
 mod traffic;
 
@@ -23,6 +24,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::Mutex;
 
 pub use self::findings::Finding;
+use self::quarantine::{FullReport, Quarantined};
 pub use self::report::{Doubt, KeptHints, Report};
 pub use self::traffic::Traffic;
 use super::cluster::{Cluster, View};
@@ -236,6 +238,16 @@ impl Observer {
         }
     }
 
+    /// The report for another node.
+    pub(super) fn encoded_report(&self) -> Vec<u8> {
+        let full = FullReport { report: self.report(), quarantined: self.quarantined() };
+        serde_json::to_vec(&full).expect("names, numbers and texts are valid JSON")
+    }
+
+    fn quarantined(&self) -> Quarantined {
+        Quarantined::of(self.ring.replica().engine())
+    }
+
     /// The cluster as it is now, or was a moment ago.
     pub async fn overview(&self) -> Arc<Overview> {
         let mut last = self.last.lock().await;
@@ -266,6 +278,7 @@ impl Observer {
                 node.answer = Answer::Report(Box::new(report.clone()));
             }
         }
+        let nodes = nodes.into_iter().map(|node| (node, Quarantined::default())).collect();
         self.sum_up(&view, nodes, time::now(), before)
     }
 
@@ -273,11 +286,12 @@ impl Observer {
     fn sum_up(
         &self,
         view: &View,
-        mut nodes: Vec<Node>,
+        mut told: Vec<(Node, Quarantined)>,
         taken_at: Instant,
         before: Option<&Look>,
     ) -> Look {
-        nodes.sort_by(|one, other| one.name.cmp(&other.name));
+        told.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+        let (mut nodes, quarantined): (Vec<Node>, Vec<Quarantined>) = told.into_iter().unzip();
         if let Some(Look { overview, .. }) = before {
             let time = taken_at.since(overview.taken_at);
             nodes.iter_mut().for_each(|node| add_traffic(node, overview, time));
@@ -298,7 +312,10 @@ impl Observer {
         };
         let quorums = self.quorums(view, &nodes);
         let state = State { nodes, ring, quorums };
-        let findings = findings::findings(&state);
+        let mut findings = findings::findings(&state);
+        for (node, quarantined) in state.nodes.iter().zip(quarantined) {
+            findings.extend(quarantined.findings(&node.name));
+        }
         Look { overview: Arc::new(Overview { taken_at, state, findings }), moved }
     }
 
@@ -335,14 +352,17 @@ impl Observer {
     }
 
     /// Asks `node` for its report. `began`: when the first one was asked.
-    async fn ask(&self, mut node: Node, began: Instant) -> Node {
+    async fn ask(&self, mut node: Node, began: Instant) -> (Node, Quarantined) {
         let Some(peer) = self.cluster.peer_called(&node.name) else {
             node.answer = Answer::Report(Box::new(self.report()));
-            return node;
+            return (node, self.quarantined());
         };
+        let mut quarantined = Quarantined::default();
         match node.health {
             Health::Up | Health::Suspect => {}
-            Health::Unknown | Health::Unreachable | Health::Down | Health::Stopped => return node,
+            Health::Unknown | Health::Unreachable | Health::Down | Health::Stopped => {
+                return (node, quarantined);
+            }
         }
         if !peer.is_usable() {
             peer.wait_usable(began + CONNECT_WITHIN).await;
@@ -351,6 +371,7 @@ impl Observer {
         node.answer = match answer {
             Ok(None) => Answer::Earlier,
             Ok(Some(report)) => {
+                quarantined = serde_json::from_slice(&report).unwrap_or_default();
                 Report::from_json(&report).map_or(Answer::Earlier, |r| Answer::Report(Box::new(r)))
             }
             Err(error) => {
@@ -362,7 +383,7 @@ impl Observer {
                 Answer::None
             }
         };
-        node
+        (node, quarantined)
     }
 
     /// Counts the partitions that have too few copies at nodes that answer, or just enough.

@@ -5,6 +5,7 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::transfer::{BATCH, Mover};
 use super::{cannot_write, range_of, wanted};
@@ -12,10 +13,14 @@ use crate::domain::key::Key;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::Role;
 use crate::runtime::event;
+use crate::runtime::time::{self, Instant};
 use crate::service::replica::partitions::up_to;
 
 /// Bytes that are removed at a time.
 const REMOVE_BYTES: usize = 256 << 10;
+
+/// How long an older copy waits for the home replicas of its data. They may wait for this node.
+const HAND_OFF_WITHIN: Duration = Duration::from_secs(5);
 
 impl Mover {
     /// Removes the data of replicas that went, and frees their space. Never returns.
@@ -80,10 +85,17 @@ impl Mover {
         if !engine.drop_written_since().await {
             return Ok(());
         }
+        let deadline = time::now() + HAND_OFF_WITHIN;
         for partition in partitions {
             event::note("partition_removal", u64::from(*partition), 0);
             let range = range_of(view.ring(), *partition);
+            // A copy that was handed over is verified. Of any other, no node has confirmed that it
+            // has the data.
+            let is_unverified = engine.unverified_ranges().iter().any(|lost| lost.overlaps(&range));
             engine.unverify(range, false).await?;
+            if engine.is_older_copy() && is_unverified {
+                self.hand_off(*partition, deadline).await?;
+            }
             loop {
                 let turn = self.governor.turn().await;
                 let bytes = replica.remove_page((range.first, range.last), REMOVE_BYTES).await?;
@@ -102,5 +114,19 @@ impl Mover {
             holding.cleared(wanted(view.ring(), view.me(), partition));
         });
         cleared.await.map_err(cannot_write)
+    }
+
+    /// Offers all data of `partition` to its home replicas, or else quarantines it.
+    async fn hand_off(&self, partition: u32, deadline: Instant) -> Result<(), Refusal> {
+        let engine = self.keeper.replica.engine();
+        let range = range_of(self.keeper.view().ring(), partition);
+        let mut from = Bound::Included(Key::lowest(range.first));
+        loop {
+            let page = engine.scan(from, up_to(range.last), REMOVE_BYTES).await?;
+            let Some((last, _)) = page.last() else { return Ok(()) };
+            from = Bound::Excluded(last.clone());
+            let kept = self.keeper.anti_entropy.hand_off(partition, page, deadline).await;
+            kept.map_err(|error| Refusal::Storage { reason: format!("quarantine: {error}") })?;
+        }
     }
 }

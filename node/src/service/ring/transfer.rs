@@ -309,6 +309,9 @@ impl Mover {
         let damages = engine.damages();
         let moved = keeper.anti_entropy.copy(from, partitions, pause == Pause::On).await;
         keeper.received_bytes.fetch_add(moved, Ordering::Relaxed);
+        if !keeper.anti_entropy.copy_watermarks(peer, partitions).await {
+            return differing;
+        }
         // What is taken over must survive a loss of power here: the holder removes it.
         // The log gives exchanged objects time, unless a caller waits.
         let _waits = engine.barrier();

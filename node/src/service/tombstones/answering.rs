@@ -9,12 +9,13 @@ use crate::domain::ring::{PartitionId, RingNumber};
 use crate::domain::tombstones::message::{Answer, Process, Question, Survey};
 use crate::domain::tombstones::{RunningTime, TICK};
 use crate::rpc::message::RequestHead;
-use crate::runtime::event;
 use crate::runtime::time::{self, Instant};
+use crate::runtime::{event, mutant};
 use crate::service::cluster::Cluster;
 use crate::service::generation::Generation;
 use crate::service::metrics::Metrics;
 use crate::service::replica::Replica;
+use crate::storage::watermarks::ByPartition;
 use crate::storage::{LocalCopy, TokenRange};
 
 /// Answers the questions of other members.
@@ -123,10 +124,33 @@ impl Answering {
         Some(Answer::Survey(Survey { process, generation, began_ms, ended_ms, hinted, held }))
     }
 
+    /// Lets the watermarks cover the entries that this node holds exactly, and returns those.
+    async fn raise_watermarks<'a>(&self, entries: &'a [(Key, u64)]) -> Option<Vec<&'a (Key, u64)>> {
+        let engine = self.replica.engine();
+        let pruning = self.replica.rules().policies.pruning();
+        let view = self.cluster.view();
+        let mut raised = ByPartition::new();
+        let mut held = Vec::new();
+        for entry @ (key, digest) in entries {
+            if let LocalCopy::Verified(Some(object)) = engine.local_copy(key).await.ok()?
+                && (object.digest() == *digest || mutant("collection-removes-newer-writes"))
+            {
+                raised.entry(view.partition_of(key).0).or_default().add(&object, pruning);
+                held.push(entry);
+            }
+        }
+        let raise = move |marks: &mut ByPartition| {
+            for (partition, mark) in raised {
+                marks.entry(partition).or_default().join(&mark);
+            }
+        };
+        engine.change_watermarks(raise).await.ok().map(|()| held)
+    }
+
     /// Removes each entry that this node still holds exactly.
     async fn collect(&self, entries: &[(Key, u64)]) -> Option<Answer> {
         let mut count = 0;
-        for (key, digest) in entries {
+        for (key, digest) in self.raise_watermarks(entries).await? {
             if self.replica.collect(key, *digest).await.ok()? {
                 event::note("tombstone_collected", key.token().0, *digest);
                 count += 1;

@@ -287,6 +287,7 @@ impl<'a, D: Device> Work<'a, D> {
 
     async fn replace(&mut self, removed: Vec<u64>) -> Result<(), Stop> {
         self.finish_table().await?;
+        self.store.keep_damaged(&removed).await?;
         let added = std::mem::take(&mut self.finished);
         let changes = std::mem::take(&mut self.unverified_ranges);
         if !changes.is_empty() {

@@ -141,6 +141,17 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..)?.first_chunk().map(|four| u32::from_be_bytes(*four))
 }
 
+/// The length of the block at the front of `bytes`, by its header; `None`: no block is there.
+pub(super) fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
+    let (stored, len) = (u32_at(bytes, 5)? as usize, u32_at(bytes, 9)? as usize);
+    let is_header = match bytes[4] {
+        STORED => stored == len,
+        LZ4 => stored < len && len <= stored.saturating_mul(LZ4_RATIO_MAX),
+        _ => false,
+    };
+    (is_header && stored > 0 && stored <= bytes.len() - HEADER_BYTES).then(|| HEADER_BYTES + stored)
+}
+
 /// Returns the payload of the block `stored`, which must come from offset `at` of its file. If the
 /// block is not compressed, the payload shares its memory. Otherwise `allocate` returns the memory,
 /// of at least the given length.

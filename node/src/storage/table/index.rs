@@ -31,6 +31,8 @@ pub(super) struct Index {
     blocks: Vec<Entry>,
     /// Tails that are not empty, by number of the block.
     tails: BTreeMap<usize, Box<[u8]>>,
+    /// Damaged bytes before a block, by its number. Only a [rebuilt](super::rebuild) index has any.
+    gaps: BTreeMap<usize, u64>,
 }
 
 impl Index {
@@ -53,6 +55,21 @@ impl Index {
             Some(_) | None => &[],
         };
         self.add(first.token(), tail, stored_bytes as u64);
+    }
+
+    /// Like [`push`](Self::push), for a block at offset `at`, which may be behind a gap.
+    pub(super) fn push_at(
+        &mut self,
+        at: u64,
+        last: Option<&Key>,
+        first: &Key,
+        stored_bytes: usize,
+    ) {
+        let gap = at - self.end();
+        if gap > 0 {
+            self.gaps.insert(self.len(), gap);
+        }
+        self.push(last, first, gap as usize + stored_bytes);
     }
 
     fn add(&mut self, token: Token, tail: &[u8], stored_bytes: u64) {
@@ -101,7 +118,7 @@ impl Index {
 
     pub(super) fn place(&self, block: usize) -> Range<u64> {
         let start = block.checked_sub(1).map_or(0, |before| self.blocks[before].end);
-        start..self.blocks[block].end
+        start + self.gaps.get(&block).unwrap_or(&0)..self.blocks[block].end
     }
 
     /// Returns the only block that may hold this key; `None` if the key is below all blocks.

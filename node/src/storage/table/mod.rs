@@ -95,9 +95,9 @@
 //!   edit of the manifest names it, it is unlisted.
 //! - A read returns what was written, or a [`TableError`] that says which tokens are unverified. It
 //!   never returns another value and never panics, whatever the file holds.
-//! - A damaged block makes only its own tokens unverified. Damage of index, properties or footer
-//!   makes all tokens of the table unverified. Damage of the filter makes none: the table is read
-//!   without it.
+//! - A damaged block makes only its own tokens unverified. After damage of index, properties or
+//!   footer, the index is rebuilt from the blocks; if one of them is lost too, all tokens of the
+//!   table are unverified. Damage of the filter makes none: the table is read without it.
 //! - In memory an open table takes 10 to 20 bits a key for the filter and 16 bytes a block for the
 //!   index: 2.5 MB each for 2,000,000 keys of 1,000 bytes. The index takes more if many keys share
 //!   one `{tag}`.
@@ -117,6 +117,7 @@ mod footer;
 pub mod fuzzing;
 mod index;
 mod reader;
+mod rebuild;
 mod writer;
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use super::cursor::Cursor;
 use super::filter::{Filter, Hashes};
 use super::footer::{FOOTER_BYTES, Footer, NoFooter, VERSION};
 use super::index::Index;
+use super::rebuild::rebuild;
 use super::{ALL_TOKENS, BlockCache, Origin, Properties, TableError};
 use crate::domain::key::{Key, Token};
 use crate::domain::object::Object;
@@ -81,6 +82,21 @@ impl Table {
         }
         let (filter, index, properties) = decode_meta(&path, &footer, &meta, file_bytes)?;
         Ok(Self { path, file, origin, properties, index, filter, cache })
+    }
+
+    /// Opens the whole blocks of a table that [`open`](Self::open) finds damaged; `None`: it has
+    /// none. Its properties count the entries that are left.
+    pub(in crate::storage) async fn salvage(
+        path: &Path,
+        origin: Origin,
+        expected: Properties,
+        cache: Arc<BlockCache>,
+    ) -> io::Result<Option<Self>> {
+        let file = File::open(path, OpenMode::Read).await?;
+        let bytes = file.read_at(0, file.len().await?.min(expected.file_bytes) as usize).await?;
+        let Some((index, properties)) = rebuild(&bytes, origin, expected) else { return Ok(None) };
+        let path = path.to_path_buf();
+        Ok(Some(Self { path, file, origin, properties, index, filter: None, cache }))
     }
 
     /// Folder and number of the table.

@@ -71,8 +71,8 @@ async fn next_start(files: &Image) -> Verdict {
         return Verdict::Refuses;
     };
     contents(&engine).await;
-    let verdict =
-        if engine.unverified_ranges().is_empty() { Verdict::Healthy } else { Verdict::Heals };
+    let is_whole = engine.unverified_ranges().is_empty() && engine.quarantined().tables == 0;
+    let verdict = if is_whole { Verdict::Healthy } else { Verdict::Heals };
     engine.close().await.unwrap();
     verdict
 }

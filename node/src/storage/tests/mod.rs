@@ -8,6 +8,7 @@ mod fsck;
 mod hints;
 mod identity;
 mod model;
+mod quarantine;
 mod salvage;
 mod tables;
 
@@ -122,7 +123,7 @@ type Image = BTreeMap<String, Vec<u8>>;
 async fn image(dir: &Path) -> Image {
     'again: loop {
         let mut files = Image::new();
-        for entry in fs::read_dir(dir).await.unwrap() {
+        for entry in fs::read_dir(dir).await.unwrap().into_iter().filter(|entry| !entry.is_dir) {
             let file = match File::open(&dir.join(&entry.name), OpenMode::Read).await {
                 Ok(file) => file,
                 // The engine removes obsolete files at any time.

@@ -17,6 +17,7 @@ use crate::runtime::{fs, rare};
 use crate::storage::log::append::Device;
 use crate::storage::manifest::Manifest;
 use crate::storage::manifest::edit::{Change, TableMeta};
+use crate::storage::quarantine::Quarantine;
 use crate::storage::shared::Shared;
 use crate::storage::table::{
     BlockCache, Origin, Properties, Table, TableError, TableId, table_path,
@@ -46,6 +47,7 @@ pub(in crate::storage) struct Edit<'a> {
 #[derive(Debug)]
 pub(in crate::storage) struct Store<D> {
     pub(in crate::storage) shared: Arc<Shared>,
+    pub(in crate::storage) quarantine: Arc<Quarantine>,
     place: Place,
     manifest: Mutex<Manifest<D>>,
 }
@@ -84,15 +86,35 @@ impl Place {
         let file = Arc::new(TableFile::new(table, path, self.obsolete.clone()));
         Ok(Live { meta: meta.clone(), file })
     }
+
+    /// Opens what is left of a table that does not [open](Self::open); `None`: nothing is.
+    pub(in crate::storage) async fn salvage(&self, meta: &TableMeta) -> io::Result<Option<Live>> {
+        let path = table_path(&self.folder, TableId(meta.id));
+        let expected = Properties {
+            entries: meta.entries,
+            blocks: 0,
+            raw_bytes: 0,
+            file_bytes: meta.bytes,
+            batches: meta.batches.0..=meta.batches.1,
+            first: meta.first.clone(),
+            last: meta.last.clone(),
+        };
+        let table = Table::salvage(&path, self.origin(meta.id), expected, self.cache.clone());
+        let Some(table) = table.await? else { return Ok(None) };
+        let file = Arc::new(TableFile::new(table, path, self.obsolete.clone()));
+        file.mark_damaged();
+        Ok(Some(Live { meta: meta.clone(), file }))
+    }
 }
 
 impl<D: Device> Store<D> {
     pub(in crate::storage) fn new(
         shared: Arc<Shared>,
+        quarantine: Quarantine,
         place: Place,
         manifest: Manifest<D>,
     ) -> Self {
-        Self { shared, place, manifest: Mutex::new(manifest) }
+        Self { shared, quarantine: Arc::new(quarantine), place, manifest: Mutex::new(manifest) }
     }
 
     /// The data folder.
@@ -141,6 +163,19 @@ impl<D: Device> Store<D> {
     /// Removes the file of a table that was not finished or did not open.
     pub(in crate::storage) async fn discard(&self, origin: Origin) {
         remove(&self.path(origin)).await;
+    }
+
+    /// Quarantines those of `tables` that are damaged. Call it before an edit removes them.
+    pub(in crate::storage) async fn keep_damaged(&self, tables: &[u64]) -> Result<(), TableError> {
+        let version = self.shared.tree.view().version.clone();
+        for live in version.tables() {
+            if live.is_damaged() && tables.contains(&live.meta.id) {
+                let path = live.file.table.path().to_path_buf();
+                let kept = self.quarantine.add_table(&path).await;
+                kept.map_err(|source| TableError::Write { doing: "quarantine", path, source })?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes the edit, however long that takes, and shows it to reads.

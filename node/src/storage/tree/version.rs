@@ -95,6 +95,11 @@ impl TableFile {
         }
     }
 
+    /// Has the table rewritten by compaction, and its file quarantined.
+    pub(super) fn mark_damaged(&self) {
+        self.is_damaged.store(true, Ordering::Release);
+    }
+
     /// Has the file removed after its last reader. Call this once no manifest names the table, and
     /// no crash brings one back that does.
     pub(in crate::storage) fn mark_obsolete(&self) {

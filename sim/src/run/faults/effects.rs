@@ -45,6 +45,7 @@ impl Faults {
             | FaultKind::WipedDisk { .. }
             | FaultKind::RestoredSnapshot { .. }
             | FaultKind::CopiedFolder { .. }
+            | FaultKind::ClusterRestore { .. }
             | FaultKind::DamagedTable { .. }
             | FaultKind::DamagedFile { .. } => Vec::new(),
             FaultKind::Snapshot { .. }

@@ -74,7 +74,7 @@ impl Faults {
     }
 
     /// The files in the node's folder whose names match and that hold something, by name.
-    fn files(&self, node: NodeNo, such: impl Fn(&str) -> bool) -> Vec<DumpEntry> {
+    pub(super) fn files(&self, node: NodeNo, such: impl Fn(&str) -> bool) -> Vec<DumpEntry> {
         let mut files = disk::dump(self.cluster.node_machine(node), FOLDER);
         files.retain(|file| {
             let name = file.path.file_name().and_then(|name| name.to_str()).unwrap_or_default();

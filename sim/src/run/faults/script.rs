@@ -38,6 +38,8 @@ impl Faults {
         } else if let FaultKind::RestoredSnapshot { node } = what {
             let third = Duration::from_millis(self.plan.faults[place].for_ms / 3);
             self.restore(place, *node, third).await;
+        } else if let FaultKind::ClusterRestore { nodes } = what {
+            self.restore_cluster(place, nodes).await;
         } else if let FaultKind::CopiedFolder { node, apart } = what {
             let third = Duration::from_millis(self.plan.faults[place].for_ms / 3);
             self.copy_folder(place, *node, apart.then_some(third)).await;

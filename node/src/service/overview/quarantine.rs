@@ -1,0 +1,54 @@
+//! The part of a node's report that counts its quarantine, and the findings about it.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Finding, Report};
+use crate::storage::Engine;
+
+/// What no operator has acknowledged at one node. Earlier releases send none of it.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Quarantined {
+    quarantined_tables: u64,
+    quarantined_values: u64,
+}
+
+/// A report as it crosses the wire: one JSON object with the fields of both.
+#[derive(Serialize)]
+pub(super) struct FullReport {
+    #[serde(flatten)]
+    pub(super) report: Report,
+    #[serde(flatten)]
+    pub(super) quarantined: Quarantined,
+}
+
+impl Quarantined {
+    pub(super) fn of(engine: &Engine) -> Self {
+        let kept = engine.quarantined();
+        Self { quarantined_tables: kept.tables, quarantined_values: kept.values + kept.overflow }
+    }
+
+    /// The findings about the node called `name`.
+    pub(super) fn findings(self, name: &str) -> Vec<Finding> {
+        let tables = "Entries that could not be salvaged are lost unless another replica or a \
+                      backup has them.";
+        let values = "They are from an older or damaged copy, and seem to be deleted or held \
+                      elsewhere. `starling quarantine export` prints them.";
+        let kinds = [
+            (self.quarantined_tables, "damaged table", tables),
+            (self.quarantined_values, "value", values),
+        ];
+        let finding = |(count, noun, meaning): (u64, &str, &str)| {
+            let plural = if count == 1 { "" } else { "s" };
+            (count > 0).then(|| Finding {
+                what: format!("{name} has quarantined {count} {noun}{plural}"),
+                since: None,
+                todo: format!(
+                    "{meaning} `starling quarantine acknowledge` with the address of {name} ends \
+                     this report."
+                ),
+            })
+        };
+        kinds.into_iter().filter_map(finding).collect()
+    }
+}

@@ -1,0 +1,217 @@
+//! Restored, older and damaged data directories, handled as the manual says.
+
+use std::ops::Range;
+
+use hyper::Method;
+
+use super::*;
+
+/// Few partitions, and tombstones that are collected soon.
+async fn cluster(nodes: usize) -> Processes {
+    let settings = format!("ring: {{partitions: 16}}\nreplication: {{n: {nodes}}}");
+    let mut processes = Processes::start_each(&vec![&*settings; nodes]).await;
+    processes.kill_all();
+    for at in 0..nodes {
+        let config = std::fs::read_to_string(&processes.configs[at]).unwrap();
+        let timeouts = "timeouts: {request_ms: 2000, request_max_ms: 2000}";
+        std::fs::write(&processes.configs[at], config.replace(BUSY_MACHINE, timeouts)).unwrap();
+        processes.boot(at);
+    }
+    processes.ready().await;
+    processes
+}
+
+impl Processes {
+    fn directory(&self, at: usize) -> PathBuf {
+        self.folder.path().join(format!("data{at}"))
+    }
+
+    fn kill_all(&mut self) {
+        (0..self.http.len()).for_each(|at| self.kill(at));
+    }
+
+    /// Runs a command against a node, and returns what it prints.
+    fn command_at(&self, at: usize, words: &str, input: Stdio) -> String {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
+        command.args(words.split(' ')).arg(format!("--node=http://{}", self.http[at]));
+        let output = command.stdin(input).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    }
+
+    async fn until_printed(&self, at: usize, words: &str, text: &str) {
+        until(text, async || {
+            let printed = self.command_at(at, words, Stdio::null());
+            if printed.contains(text) { Ok(()) } else { Err(printed) }
+        })
+        .await;
+    }
+
+    async fn until_metric(&self, at: usize, line: &str) {
+        let mut client = Client::new(self.http[at]);
+        until(line, async || {
+            time::sleep(Duration::from_millis(100)).await;
+            let metrics = client.send(Request::get("/metrics"), soon()).await;
+            let body = metrics.map_err(|error| error.to_string())?.body;
+            let text = String::from_utf8_lossy(&body).into_owned();
+            if text.lines().any(|found| found == line) { Ok(()) } else { Err(text) }
+        })
+        .await;
+    }
+
+    /// Sends a request for each key to all its replicas. Returns how many keys were there.
+    async fn each_key(&self, method: Method, keys: Range<u32>) -> usize {
+        let mut client = Client::new(self.http[0]);
+        let mut found = 0;
+        for key in keys {
+            let level = if method == Method::GET { "r" } else { "w" };
+            let target = format!("/v1/kv/b/{key}?{level}=all&sloppy=false");
+            let request = match method == Method::PUT {
+                true => Request::put(target, format!("[\n\"{key:0>100}\"]")),
+                false => Request::new(method.clone(), target),
+            };
+            found += until("all replicas respond", async || {
+                match client.send(request.clone(), soon()).await.unwrap() {
+                    response if response.status >= 500 => Err(format!("{response:?}")),
+                    response => Ok(usize::from(response.status == 200)),
+                }
+            })
+            .await;
+        }
+        found
+    }
+
+    /// Makes `backup` the data directory of a stopped node; `None`: an empty one.
+    fn put_back(&self, at: usize, backup: Option<&Path>) {
+        std::fs::remove_dir_all(self.directory(at)).unwrap();
+        backup.inspect(|backup| copy(backup, &self.directory(at)));
+    }
+
+    fn snapshot_of(&self, at: usize) -> PathBuf {
+        self.command_at(at, "snapshot --name s", Stdio::null());
+        let kept = self.folder.path().join(format!("snapshot{at}"));
+        copy(&self.directory(at).join("snapshots/s"), &kept);
+        kept
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-R").args([from, to]).status().unwrap().success());
+}
+
+#[test]
+fn every_key_of_any_snapshot_is_restored() {
+    task::block_on(1, async {
+        let mut processes = cluster(3).await;
+        processes.each_key(Method::PUT, 0..10).await;
+        let older = processes.snapshot_of(2);
+        processes.each_key(Method::PUT, 10..100).await;
+        let newer = processes.snapshot_of(1);
+        for third in [Some(&*older), None] {
+            processes.kill_all();
+            for (at, backup) in [None, Some(&*newer), third].into_iter().enumerate() {
+                processes.put_back(at, backup);
+                processes.boot(at);
+            }
+            processes.ready().await;
+            assert_eq!(processes.each_key(Method::GET, 0..100).await, 100);
+            processes.until_printed(0, "status", "All is well").await;
+        }
+    })
+    .unwrap();
+}
+
+#[test]
+fn older_image_that_starts_first_brings_no_deleted_key_back() {
+    task::block_on(1, async {
+        let mut processes = cluster(3).await;
+        processes.each_key(Method::PUT, 0..60).await;
+        let image = processes.folder.path().join("image");
+        processes.signal(2, "STOP");
+        copy(&processes.directory(2), &image);
+        processes.signal(2, "CONT");
+        processes.each_key(Method::DELETE, 0..50).await;
+        for at in 0..3 {
+            processes.until_metric(at, "starling_tombstones_collected_total 50").await;
+        }
+        processes.kill_all();
+        processes.put_back(2, Some(&image));
+        processes.boot(2);
+        processes.until_metric(2, "starling_unverified_partitions 0").await;
+        processes.boot(0);
+        processes.boot(1);
+        processes.ready().await;
+        processes.until_printed(0, "status", "n2 has quarantined").await;
+        assert_eq!(processes.each_key(Method::GET, 0..50).await, 0);
+        assert_eq!(processes.each_key(Method::GET, 50..60).await, 10);
+        processes.until_printed(2, "quarantine show", "0 damaged tables, 50 values").await;
+
+        let mut export = Command::new(env!("CARGO_BIN_EXE_starling"));
+        export.args(["quarantine", "export"]).arg(processes.directory(2)).arg("b");
+        let mut export = export.stdout(Stdio::piped()).spawn().unwrap();
+        let told = processes.command_at(0, "import b", export.stdout.take().unwrap().into());
+        assert!(export.wait().unwrap().success());
+        assert_eq!(processes.each_key(Method::GET, 0..60).await, 60, "{told}");
+    })
+    .unwrap();
+}
+
+#[test]
+fn damaged_footer_of_the_only_replica_loses_nothing_and_is_reported() {
+    task::block_on(1, async {
+        let mut processes = cluster(1).await;
+        processes.each_key(Method::PUT, 0..200).await;
+        let snapshot = processes.snapshot_of(0);
+        processes.kill_all();
+        let files = std::fs::read_dir(&snapshot).unwrap().map(|entry| entry.unwrap().path());
+        let table = files.filter(|path| path.extension() == Some("sst".as_ref())).max().unwrap();
+        let mut bytes = std::fs::read(&table).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        std::fs::write(&table, &bytes).unwrap();
+        processes.put_back(0, Some(&snapshot));
+        processes.boot(0);
+        processes.ready().await;
+        assert_eq!(processes.each_key(Method::GET, 0..200).await, 200);
+        let name = table.file_name().unwrap();
+        let in_use = processes.directory(0).join(name);
+        let is_rewritten = async || (!in_use.exists()).then_some(()).ok_or_else(String::new);
+        until("the table is rewritten", is_rewritten).await;
+
+        processes.kill_all();
+        processes.boot(0);
+        processes.until_printed(0, "status", "n0 has quarantined 1 damaged table").await;
+        assert_eq!(processes.each_key(Method::GET, 0..200).await, 200);
+        processes.until_printed(0, "quarantine acknowledge", "acknowledged: 1 damaged").await;
+        processes.until_printed(0, "status", "All is well").await;
+        let kept = processes.directory(0).join("quarantine/acknowledged-1").join(name);
+        assert!(std::fs::read(kept).unwrap() == bytes);
+    })
+    .unwrap();
+}
+
+#[test]
+fn snapshot_from_before_a_ring_change_reaches_the_present_replicas() {
+    task::block_on(1, async {
+        let mut processes = cluster(1).await;
+        processes.each_key(Method::PUT, 0..50).await;
+        let before = processes.snapshot_of(0);
+        processes.kill_all();
+        processes.put_back(0, None);
+        processes.boot(0);
+        processes.add("").await;
+        processes.command_at(0, "cluster commit --join n1", Stdio::null());
+        // The restored node serves its old ring before it hears of the new one.
+        processes.kill_all();
+        processes.put_back(0, Some(&before));
+        processes.boot(0);
+        processes.until_metric(0, "starling_unverified_partitions 0").await;
+        processes.boot(1);
+        processes.ready().await;
+        processes.http.swap(0, 1);
+        until("the new node reads all keys", async || {
+            let found = processes.each_key(Method::GET, 0..50).await;
+            if found == 50 { Ok(()) } else { Err(format!("{found} keys")) }
+        })
+        .await;
+    })
+    .unwrap();
+}

@@ -1,0 +1,58 @@
+//! Draws plans that restore the whole cluster from a mix of data directories. Clients begin when
+//! the restore is over, so they show that the cluster keeps its promises afterwards.
+
+use super::super::restore::ROUNDS;
+use super::super::{At, Comeback, Directory, Fault, FaultKind, Plan, TableDamage};
+use crate::dice::{Dice, Die};
+
+/// Of a hundred plans, how many are like this.
+const PERCENT: u64 = 6;
+/// Time for the writes, the collection of tombstones, and the checks.
+const RESTORE_MS: u64 = 70_000;
+/// Clients run for this long afterwards.
+const CLIENTS_MS: u64 = 10_000;
+
+/// True if the plan of this seed is like this.
+pub(super) fn is_restored(dice: Dice) -> bool {
+    dice.stream("cluster restore", 0, 0).chance(PERCENT)
+}
+
+/// Puts a restore in front of `plan`, which has no faults.
+pub(super) fn prepend(dice: Dice, plan: &mut Plan) {
+    let mut die = dice.stream("cluster restore", 1, 0);
+    let mut left = plan.node_numbers();
+    // The weight of nodes that keep their own directory: none, some, or most.
+    let own = die.pick(&[0, 0, 4, 16]);
+    let mut nodes = Vec::new();
+    while !left.is_empty() {
+        nodes.push(Comeback {
+            node: left.swap_remove(die.index(left.len())),
+            directory: draw_directory(&mut die, own),
+            damage: die.chance(20).then(|| die.pick(&[TableDamage::Footers, TableDamage::Blocks])),
+            // The longest is past the time for which a new process expects the other members.
+            after_ms: die.weighted(&[(3, 0), (2, 300), (2, 2_000), (2, 14_000)]),
+        });
+    }
+    let for_ms = RESTORE_MS + nodes.iter().map(|node| node.after_ms).sum::<u64>();
+    let what = FaultKind::ClusterRestore { nodes };
+    plan.faults = vec![Fault { id: 0, at: At::Ms(0), for_ms, what }];
+    plan.changes.clear();
+    // What a backup holds is known only if every acked write is on the disk.
+    plan.settings.sync_always = true;
+    plan.operations.retain(|operation| operation.at_ms < CLIENTS_MS);
+    for (id, operation) in (0..).zip(&mut plan.operations) {
+        (operation.id, operation.at_ms) = (id, operation.at_ms + for_ms);
+    }
+    plan.length.faults_ms = for_ms + CLIENTS_MS;
+    plan.length.total_ms = plan.length.faults_ms;
+}
+
+fn draw_directory(die: &mut Die, own: u64) -> Directory {
+    let round = die.index(ROUNDS.into()) as u8;
+    die.weighted(&[
+        (own, Directory::Own),
+        (3, Directory::Snapshot(round)),
+        (3, Directory::Image(round)),
+        (2, Directory::Empty),
+    ])
+}
