@@ -82,7 +82,7 @@ fn deleted_key_has_a_context() {
         assert_eq!(got.status, 404);
         assert!(got.context.is_some(), "a tombstone has a context");
         let never = cluster.send(2, Request::get("/v1/kv/users/nobody")).await;
-        assert_eq!((never.status, never.context), (404, None));
+        assert_eq!((never.status, never.context.is_some()), (404, true));
 
         // A write without a context replaces the delete.
         let again = cluster.send(0, Request::put(KEY, "2")).await;

@@ -16,6 +16,7 @@ mod large;
 mod many;
 mod membership;
 mod ports;
+mod renewal;
 mod repair;
 mod requests;
 mod server;

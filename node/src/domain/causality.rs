@@ -197,6 +197,12 @@ impl CausalContext {
         self.compact();
     }
 
+    /// Adds `dot` and all earlier dots of its actor.
+    pub(crate) fn add_through(&mut self, dot: Dot) {
+        assert!(dot.counter > 0, "dots count from one: {dot:?}");
+        self.join(&Self { vector: vec![(dot.actor, dot.counter)], cloud: Vec::new() });
+    }
+
     /// Adds every dot of `other`.
     pub fn join(&mut self, other: &CausalContext) {
         for &(actor, counter) in &other.vector {

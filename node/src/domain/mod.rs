@@ -63,6 +63,7 @@
 //! |---|---|
 //! | object | all that a replica holds for a key: siblings and a causal context ([`object`]) |
 //! | sibling | a value or tombstone that no other write has replaced |
+//! | renewal | a new expiry for a value that keeps its dot |
 //! | tombstone | a sibling that says "deleted" |
 //! | actor | one process that writes, named by (node id, epoch) ([`causality`]) |
 //! | epoch | a number that a node gives to one actor only; it tells when the actor started |
@@ -197,6 +198,7 @@ pub mod causality;
 pub mod client_latency;
 pub mod codec;
 pub mod context_token;
+pub(crate) mod formats;
 pub mod hash;
 pub mod hint_pace;
 pub mod histogram;

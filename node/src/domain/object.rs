@@ -28,6 +28,9 @@
 pub mod lifetime;
 pub mod lww;
 pub mod pruning;
+pub(crate) mod renewal;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -110,6 +113,8 @@ pub struct Object {
     siblings: Vec<Sibling>,
     /// Old actors that are not pruned yet, sorted: see [`pruning`].
     protected: Vec<Protected>,
+    /// Stamp of the latest [`renewal`] of each sibling that had one.
+    renewals: BTreeMap<Dot, u64>,
 }
 
 /// Format of an encoded object: its first byte.
@@ -120,11 +125,18 @@ const FORMAT_PROTECTED: u8 = 2;
 const HAS_VALUE: u8 = 1;
 /// Flag of a sibling: an expiry follows.
 const EXPIRES: u8 = 2;
+/// Flag of a value that expires: the stamp of a renewal follows the expiry.
+const RENEWED: u8 = 4;
 
 impl Object {
     /// Creates an object that has seen no write.
     pub const fn new() -> Self {
-        Self { context: CausalContext::new(), siblings: Vec::new(), protected: Vec::new() }
+        Self {
+            context: CausalContext::new(),
+            siblings: Vec::new(),
+            protected: Vec::new(),
+            renewals: BTreeMap::new(),
+        }
     }
 
     /// True if the object has seen no write.
@@ -170,7 +182,7 @@ impl Object {
         let dot = new.dot;
         assert!(!self.context.contains(dot), "dot {dot:?} minted twice");
         assert!(!seen.contains(dot), "dot {dot:?} was seen before it was minted");
-        self.siblings.retain(|s| !seen.contains(s.dot) || mutant("write-ignores-its-context"));
+        self.retain(|s| !seen.contains(s.dot) || mutant("write-ignores-its-context"));
         self.insert(new);
         self.context.join(seen);
         self.context.add(dot);
@@ -196,12 +208,12 @@ impl Object {
         }
         let has_changed = self.join_protected(other);
         if self.context.covers(&other.context) && !self.has_sibling_replaced_in(other) {
-            return has_changed;
+            return self.join_renewals(other) || has_changed;
         }
         let keeps_all = mutant("merge-keeps-replaced-values");
         let is_kept =
             |s: &Sibling| !other.context.contains(s.dot) || other.sibling(s.dot).is_some();
-        self.siblings.retain(|sibling| keeps_all || is_kept(sibling));
+        self.retain(|sibling| keeps_all || is_kept(sibling));
         for sibling in &other.siblings {
             let actor = sibling.dot.actor;
             let knows_actor =
@@ -210,6 +222,7 @@ impl Object {
                 self.insert(sibling.clone());
             }
         }
+        self.join_renewals(other);
         self.context.join(&other.context);
         self.check();
         true
@@ -245,6 +258,12 @@ impl Object {
         self.siblings.iter().any(is_replaced)
     }
 
+    /// Drops the siblings that `keep` rejects, with their renewals.
+    fn retain(&mut self, keep: impl Fn(&Sibling) -> bool) {
+        self.siblings.retain(keep);
+        self.renewals.retain(|dot, _| self.siblings.iter().any(|sibling| sibling.dot == *dot));
+    }
+
     fn insert(&mut self, sibling: Sibling) {
         if let Err(at) = self.siblings.binary_search_by_key(&sibling.dot, |s| s.dot) {
             self.siblings.insert(at, sibling);
@@ -267,7 +286,7 @@ impl Object {
             0 => 0,
             count => 10 + DOT_BYTES * count,
         };
-        HEAD + DOT_BYTES * self.context.len() + siblings + protected
+        HEAD + DOT_BYTES * self.context.len() + siblings + protected + 10 * self.renewals.len()
     }
 
     /// Appends the encoding. Equal objects have equal bytes.
@@ -282,9 +301,14 @@ impl Object {
                 Content::Value(bytes) => (Some(bytes), HAS_VALUE),
                 Content::Tombstone => (None, 0),
             };
+            let stamp = self.renewals.get(&sibling.dot);
+            let kind = kind | if stamp.is_some() { RENEWED } else { 0 };
             out.put_u8(kind | if sibling.expires_at_ms.is_some() { EXPIRES } else { 0 });
             if let Some(at) = sibling.expires_at_ms {
                 out.put_varint(at);
+            }
+            if let Some(stamp) = stamp {
+                out.put_varint(*stamp);
             }
             if let Some(bytes) = value {
                 out.put_block(bytes);
@@ -297,14 +321,15 @@ impl Object {
 
     /// [Hash](super::hash) that tells this object from others of its key.
     ///
-    /// It covers the context, the dots of the siblings and the protected actors, but not the
-    /// values: a dot names one write, so equal dots mean equal values. Two different objects have
-    /// the same digest by chance only, one pair in 2^64.
+    /// It covers the context, the dots of the siblings, their renewals and the protected actors,
+    /// but not the values: a dot names one write, so equal dots mean equal values. Two different
+    /// objects have the same digest by chance only, one pair in 2^64.
     pub fn digest(&self) -> u64 {
         let nothing = CausalContext::new();
         let context = if mutant("digest-leaves-context-out") { &nothing } else { &self.context };
         let hash = context.hashed(WordHash::default()).with(self.siblings.len() as u64);
         let hash = self.siblings.iter().map(|sibling| sibling.dot).fold(hash, hash_dot);
+        let hash = self.hash_renewals(hash);
         self.protected.iter().fold(hash, |hash, protected| protected.hashed(hash)).finish()
     }
 
@@ -338,8 +363,10 @@ impl Object {
         let context = CausalContext::decode(from)?;
         let count = from.count(12, "siblings")?;
         let mut siblings: Vec<Sibling> = Vec::with_capacity(count);
+        let mut renewals = BTreeMap::new();
         for _ in 0..count {
-            let sibling = decode_sibling(from)?;
+            let (sibling, stamp) = decode_sibling(from)?;
+            renewals.extend(stamp.map(|stamp| (sibling.dot, stamp)));
             let sorted = siblings.last().is_none_or(|last| last.dot < sibling.dot);
             if !sorted || !context.contains(sibling.dot) {
                 return Err(DecodeError::Invalid("siblings"));
@@ -350,22 +377,28 @@ impl Object {
             FORMAT => Vec::new(),
             _ => Protected::decode_all(from, &context)?,
         };
-        Ok(Self { context, siblings, protected })
+        Ok(Self { context, siblings, protected, renewals })
     }
 }
 
-fn decode_sibling(from: &mut Decoder<'_>) -> Result<Sibling, DecodeError> {
+/// Reads a sibling, and the stamp of its renewal if it had one.
+fn decode_sibling(from: &mut Decoder<'_>) -> Result<(Sibling, Option<u64>), DecodeError> {
     let dot = decode_dot(from)?;
     let written_at_ms = from.varint("write time")?;
     let kind = from.u8("content")?;
-    if kind & !(HAS_VALUE | EXPIRES) != 0 {
+    let is_renewed = kind == HAS_VALUE | EXPIRES | RENEWED;
+    if kind & !(HAS_VALUE | EXPIRES) != 0 && !is_renewed {
         return Err(DecodeError::Invalid("content"));
     }
     let expires_at_ms = if kind & EXPIRES != 0 { Some(from.varint("expiry")?) } else { None };
+    let stamp = if is_renewed { Some(from.varint("renewal")?) } else { None };
+    if stamp == Some(0) {
+        return Err(DecodeError::Invalid("renewal"));
+    }
     let content = if kind & HAS_VALUE != 0 {
         Content::Value(from.owned_block("value")?)
     } else {
         Content::Tombstone
     };
-    Ok(Sibling { dot, content, written_at_ms, expires_at_ms })
+    Ok((Sibling { dot, content, written_at_ms, expires_at_ms }, stamp))
 }

@@ -6,6 +6,7 @@
 //! | context | replaces |
 //! |---|---|
 //! | a token | the values that the client has read |
+//! | the token of a key that was never written | no value; a DELETE with it writes nothing |
 //! | `*`, or a DELETE without one | all values: the node first reads the key for its context |
 //! | a PUT without one | tombstones only; the new value becomes a sibling of the old ones |
 //!
@@ -226,7 +227,7 @@ pub(super) async fn read(
         Some(after) => Box::pin(app.coordinator.read_after(head, key, wanted, after)).await,
     };
     match read.map_err(|error| refused(app, &error, key, wanted.level))? {
-        None => Err(Problem::no_such_key(key, None)),
+        None => show(app, key, &Object::new()),
         Some(object) => show(app, key, &object),
     }
 }
@@ -299,12 +300,35 @@ pub(super) async fn write(
     let Change { replaces, content, expires_at_ms } = change;
     let Seen { context: seen, newest_ms } = match replaces {
         Replaces::Tombstones => Seen::default(),
+        // The client saw nothing to delete. A tombstone would conflict with a value that came
+        // since, or win over it in an lww bucket.
+        Replaces::Seen(seen) if seen.context.is_empty() && content == Content::Tombstone => {
+            return Ok(acked(key, nothing_to_write()));
+        }
         Replaces::Seen(seen) => seen,
         Replaces::All => Box::pin(read_context(app, head, key, wanted.sloppy)).await?,
     };
     let intent = Intent { seen, newest_ms, content, expires_at_ms };
     let written = app.coordinator.write(head, key, intent, wanted).await;
     let reply = written.map_err(|error| refused(app, &error, key, wanted.level))?;
+    Ok(acked(key, reply))
+}
+
+/// The reply to a write that changes nothing, and so needs no acks.
+fn nothing_to_write() -> WriteReply {
+    WriteReply {
+        context: CausalContext::new(),
+        newest_ms: 0,
+        siblings: 0,
+        required: 0,
+        received: 0,
+        hinted: 0,
+        datacenters: Vec::new(),
+    }
+}
+
+/// Returns the response to a write that has its acks.
+fn acked(key: &Key, reply: WriteReply) -> Answer {
     let WriteReply { context, newest_ms, siblings, required, received, hinted, .. } = reply;
     let token = context_token::encode(&context, newest_ms, key);
     let note = note(siblings);
@@ -318,7 +342,7 @@ pub(super) async fn write(
         let _infallible = write!(body, r#","datacenters":{{{counted}}}"#);
     }
     let _infallible = write!(body, r#"}},"siblings":{siblings}{note}}}"#);
-    Ok(Answer { content: Shown::Written(body), token })
+    Answer { content: Shown::Written(body), token }
 }
 
 /// What a client gets when its request was refused. It names the datacenters that are away, if the
@@ -355,11 +379,12 @@ async fn read_context(
     key: &Key,
     sloppy: bool,
 ) -> Result<Seen, Problem> {
-    let object = read_before_write(app, head, key, sloppy).await?;
+    let object = read_before_write(app, head, key, sloppy, None).await?;
     Ok(object.map_or_else(Seen::default, |object| Seen::of(app, key, &object)))
 }
 
-/// Reads what a write depends on. A quorum must answer, or more if `replication.r` says so.
+/// Reads what a write depends on. A quorum must answer, or more if `replication.r` says so. The
+/// result covers `after`.
 ///
 /// # Errors
 /// 503, 504: nothing was written.
@@ -368,6 +393,7 @@ async fn read_before_write(
     head: RequestHead,
     key: &Key,
     sloppy: bool,
+    after: Option<&After>,
 ) -> Result<Option<Arc<Object>>, Problem> {
     let replicas = app.coordinator.cluster().view().copies();
     let count = |level: Level| level.of(replicas).unwrap_or(replicas);
@@ -375,7 +401,11 @@ async fn read_before_write(
     let level = levels.into_iter().max_by_key(|level| count(*level)).unwrap_or(Level::Quorum);
     let level = if mutant("replace-all-reads-one-copy") { Level::One } else { level };
     let required = count(level);
-    let read = app.coordinator.read(head, key, Wanted { level, sloppy, datacenter: None }).await;
+    let wanted = Wanted { level, sloppy, datacenter: None };
+    let read = match after {
+        None => app.coordinator.read(head, key, wanted).await,
+        Some(after) => Box::pin(app.coordinator.read_after(head, key, wanted, after)).await,
+    };
     let object = read.map_err(|error| Problem::nothing_written(&error, key))?;
     if time::now() >= head.deadline {
         let late = Refusal::DeadlineExceeded { required, received: required, hinted: 0 };

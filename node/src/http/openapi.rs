@@ -136,10 +136,15 @@ fn operation(route: &Route, bounds: &Bounds) -> Value {
     let unauthorized = needs_token.then_some(&401);
     for status in ALWAYS.iter().chain(unauthorized).chain(route.problems) {
         let schema = called("Problem");
-        let answer = json!({
+        let mut answer = json!({
             "description": "the problem, and what to do",
             "content": {"application/problem+json": {"schema": schema}},
         });
+        if route.contexts && *status == 404 {
+            let about = "covers no live value: send it with the next write of the key";
+            answer["headers"] =
+                json!({"Causal-Context": {"description": about, "schema": {"type": "string"}}});
+        }
         responses.insert(status.to_string(), answer);
     }
     let mut operation = json!({

@@ -24,6 +24,7 @@ use super::cluster::Cluster;
 use super::secrets::CurrentSecrets;
 use crate::domain::access::secret::Secret;
 use crate::domain::causality::NodeId;
+use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::key::murmur3;
 use crate::domain::membership::{
     Counters, DropReason, Effects, Event, Health, JoinState, Machine, MemberInfo, View,
@@ -261,6 +262,13 @@ impl Gossip {
     /// All members that this node knows, itself included, sorted by name.
     pub fn members(&self) -> Vec<View> {
         self.inner.lock().machine.members(time::now())
+    }
+
+    /// Whether all members of `cluster` can read formats of `level`.
+    pub(crate) fn support(&self, level: FormatLevel, cluster: &Cluster) -> Support {
+        let view = cluster.view();
+        let owners: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
+        self.inner.lock().machine.support(level, &owners)
     }
 
     /// Counts since the start.

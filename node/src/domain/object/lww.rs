@@ -137,16 +137,17 @@ impl Object {
                 }
                 other.siblings.iter().for_each(|sibling| self.insert(sibling.clone()));
                 self.keep_highest();
+                let is_renewed = self.join_renewals(other);
                 self.check();
                 let after = (self.siblings.len(), self.highest());
-                has_new_dots || has_new_protected || before != after
+                has_new_dots || has_new_protected || is_renewed || before != after
             }
         }
     }
 
     fn keep_highest(&mut self) {
         let highest = self.highest();
-        self.siblings.retain(|sibling| Some(rank(sibling)) == highest);
+        self.retain(|sibling| Some(rank(sibling)) == highest);
     }
 }
 

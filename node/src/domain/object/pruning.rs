@@ -46,7 +46,7 @@
 //! replaces less. No dot is minted twice: [`mint`](crate::domain::mint) reuses an actor only if it
 //! cannot have been dropped.
 
-use super::Object;
+use super::{Object, renewal};
 use crate::domain::causality::{Actor, CausalContext, NodeId};
 use crate::domain::codec::{DecodeError, Decoder, Encode};
 use crate::domain::hash::WordHash;
@@ -206,9 +206,10 @@ impl Object {
         true
     }
 
-    /// True if a sibling of `actor` is left.
+    /// True if a sibling of `actor` is left, or a renewal that it stands for.
     fn is_live(&self, actor: Actor) -> bool {
         self.siblings.iter().any(|sibling| sibling.dot.actor == actor)
+            || (actor == renewal::CLOCK && self.is_renewed())
     }
 
     /// Drops the oldest actors from the context, and returns them.

@@ -1,10 +1,15 @@
 //! `PATCH /v1/kv/{bucket}/{key}?ttl=…`: gives a value a new lifetime, without sending the value.
 //!
-//! The node reads the value and writes it again, like a client that has read it. So a value that
-//! another client writes meanwhile is not lost: it becomes a sibling.
+//! The node reads the value and [renews](crate::domain::object::renewal) it. A write that replaces
+//! the value wins over the renewal, whichever comes first.
+//!
+//! While a member runs a release that cannot read renewals, the node writes the value again, as
+//! that release does. Such a write is concurrent with one that has not seen it.
 //!
 //! `Causal-Context` says which value the client means: one that it has read. With `*`, or without a
 //! context, it means whatever is there.
+
+use std::sync::Arc;
 
 use axum::response::Response;
 use hyper::Request;
@@ -14,11 +19,16 @@ use super::super::problem::Problem;
 use super::super::query::Operation;
 use super::super::upload::Upload;
 use super::{Change, Replaces, Seen, expiry, head, parameters, read_before_write, replaces};
-use super::{token_of, write};
+use super::{acked, refused, token_of, write};
+use crate::domain::causality::CausalContext;
+use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::key::Key;
-use crate::domain::object::Content;
 use crate::domain::object::lifetime::{self, NoSuchValue};
-use crate::runtime::time;
+use crate::domain::object::renewal::Renewal;
+use crate::domain::object::{Content, Object};
+use crate::rpc::message::{RequestHead, WriteReply};
+use crate::runtime::{mutant, time};
+use crate::service::coordinator::After;
 
 /// Answers a PATCH.
 ///
@@ -32,10 +42,10 @@ pub(super) async fn answer(
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let parameters = parameters(app, &parts.uri, Operation::Put)?;
-    if parameters.ttl.is_none() {
+    let Some(expires_at_ms) = expiry(parameters.ttl) else {
         let detail = "say for how many seconds from now on the value is to live, such as ?ttl=60";
         return Err(Problem::bad_request("bad-parameter", detail));
-    }
+    };
     let replaces = replaces(&parts.headers, key)?.or_all();
     let too_long = |_| {
         let detail = "PATCH changes only the lifetime of a value and takes no body: write a new \
@@ -48,20 +58,63 @@ pub(super) async fn answer(
     }
     let _under_way = app.begin_request()?;
     let head = head(id, &parameters);
-    let object = read_before_write(app, head, key, parameters.sloppy).await?;
-    let object = object.ok_or_else(|| Problem::no_such_key(key, None))?;
+    let wanted = parameters.wanted();
     let seen = match &replaces {
         Replaces::Seen(seen) => Some(&seen.context),
         Replaces::All | Replaces::Tombstones => None,
     };
-    let value = lifetime::value_of(&object, seen, time::wall_clock_ms());
+    let mut object = read_current(app, head, key, seen, wanted.sloppy).await?;
+    let now_ms = time::wall_clock_ms();
+    let value = lifetime::value_of(&object, seen, now_ms);
     let value = value.map_err(|why| not_prolonged(why, key, token_of(app, key, &object)))?;
-    let change = Change {
-        replaces: Replaces::Seen(Seen::of(app, key, &object)),
-        content: Content::Value(value.clone()),
-        expires_at_ms: expiry(parameters.ttl),
+    if !may_renew(app, &object)? || mutant("keep-alive-is-a-write") {
+        let change = Change {
+            replaces: Replaces::Seen(Seen::of(app, key, &object)),
+            content: Content::Value(value.clone()),
+            expires_at_ms: Some(expires_at_ms),
+        };
+        return Ok(write(app, head, key, change, wanted).await?.into_response());
+    }
+    if !mutant("keep-alive-changes-nothing") {
+        Arc::make_mut(&mut object).renew(Renewal { expires_at_ms, now_ms, tiebreak: id as u16 });
+    }
+    let reply = app.coordinator.renew(head, key, object, wanted).await;
+    let reply = reply.map_err(|error| refused(app, &error, key, wanted.level))?;
+    // Other siblings are expired or equal to the value: the client has nothing to resolve.
+    Ok(acked(key, WriteReply { siblings: 1, ..reply }).into_response())
+}
+
+/// Reads the object to renew. Stale replicas may hold a predecessor of the value that the client
+/// has `seen`. Renewing that one would have no effect, so more replicas are asked then.
+async fn read_current(
+    app: &App,
+    head: RequestHead,
+    key: &Key,
+    seen: Option<&CausalContext>,
+    sloppy: bool,
+) -> Result<Arc<Object>, Problem> {
+    let object = read_before_write(app, head, key, sloppy, None).await?.unwrap_or_default();
+    let is_ahead = |seen: &&CausalContext| {
+        !object.context().covers(seen) && object.siblings().iter().any(|s| seen.contains(s.dot))
     };
-    Ok(write(app, head, key, change, parameters.wanted()).await?.into_response())
+    let Some(seen) = seen.filter(is_ahead) else { return Ok(object) };
+    let after = After { seen: seen.clone(), news: Some(object) };
+    Ok(read_before_write(app, head, key, sloppy, Some(&after)).await?.unwrap_or_default())
+}
+
+/// True if all members can read renewals, or `object` has one already.
+///
+/// # Errors
+/// 503: the release of a member is unknown, so neither a renewal nor a write is safe.
+fn may_renew(app: &App, object: &Object) -> Result<bool, Problem> {
+    if object.is_renewed() {
+        return Ok(true);
+    }
+    match app.gossip.support(FormatLevel::RENEWALS, app.coordinator.cluster()) {
+        Support::All => Ok(true),
+        Support::Partial => Ok(false),
+        Support::Unknown(member) => Err(Problem::release_unknown(&member)),
+    }
 }
 
 fn not_prolonged(why: NoSuchValue, key: &Key, token: String) -> Problem {

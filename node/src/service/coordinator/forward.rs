@@ -141,7 +141,7 @@ impl Coordinator {
     }
 
     /// Number of acks that a write with this level needs, for people.
-    fn acks_needed(&self, level: Level) -> u8 {
+    pub(super) fn acks_needed(&self, level: Level) -> u8 {
         let view = self.cluster.view();
         quorum::required(&view.ring().record().write_needs(level, view.datacenter()))
     }

@@ -11,6 +11,7 @@
 //!       Any other node forwards to the first home replica that takes the write. If that one is
 //!       lost before it answers, the sender gathers the acks itself.                     forward
 //!       One node of each other datacenter gets the copy for all replicas there.            far
+//! PATCH any node coordinates: read, then send the renewed object like a write.            renew
 //! list  a page of keys from each of R home replicas; merge; answer; repair.                list
 //! ```
 //!
@@ -35,6 +36,7 @@ mod forward;
 mod inspect;
 mod list;
 mod read;
+mod renew;
 mod sending;
 mod timeline;
 mod watch;

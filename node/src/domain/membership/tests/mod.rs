@@ -2,6 +2,7 @@
 
 mod datacenters;
 mod detection;
+mod formats;
 mod hostile;
 mod lifecycle;
 mod members;
