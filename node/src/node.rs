@@ -29,6 +29,7 @@ use futures_util::{FutureExt, future};
 use rand::RngCore;
 
 use crate::config::{self, Config};
+use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{self, JoinState, Machine, MemberInfo, Rule};
 use crate::domain::ring::Ring;
 use crate::domain::ring::handover::Holding;
@@ -323,7 +324,7 @@ async fn own_info(config: &Config, engine: &Engine, bound: SocketAddr) -> io::Re
         name: own.name.into(),
         node: identity.node,
         generation: identity.generation,
-        process: rng::fork("process nonce").next_u64(),
+        process: FormatLevel::CURRENT.nonce(rng::fork("process nonce").next_u64()),
         gossip: addresses.first().copied().unwrap_or(bound),
         rpc: own.rpc.into(),
         http: own.http.into(),

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use super::gossip::Gossip;
 use crate::domain::causality::NodeId;
+use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{Health, MemberInfo, View};
 use crate::runtime::fs::{self, File, OpenMode};
 use crate::runtime::time;
@@ -123,8 +124,10 @@ pub async fn follow(folder: PathBuf, cluster: Arc<Cluster>, gossip: Gossip) {
 }
 
 /// Where to find a member.
-fn place(member: &MemberInfo) -> (&str, NodeId, SocketAddr, &str, &str) {
-    (&member.name, member.node, member.gossip, &member.rpc, &member.http)
+fn place(member: &MemberInfo) -> (&str, NodeId, SocketAddr, &str, &str, FormatLevel) {
+    // A new level is saved too: it must be known while the member is down.
+    let level = FormatLevel::of_nonce(member.process);
+    (&member.name, member.node, member.gossip, &member.rpc, &member.http, level)
 }
 
 fn write(members: &[MemberInfo]) -> Value {
@@ -139,6 +142,7 @@ fn write(members: &[MemberInfo]) -> Value {
             "zone": &*member.zone,
             "datacenter": &*member.datacenter,
             "vnodes": member.vnodes,
+            "format_level": FormatLevel::of_nonce(member.process).0,
         })
     };
     json!({"version": VERSION, "members": members.iter().map(one).collect::<Vec<_>>()})
@@ -153,7 +157,7 @@ fn read(value: &Value) -> Option<Vec<MemberInfo>> {
             name: member["name"].as_str()?.into(),
             node: NodeId(member["id"].as_str()?.parse().ok()?),
             generation: member["generation"].as_u64()?,
-            process: 0,
+            process: FormatLevel(member["format_level"].as_u64().unwrap_or(0)).nonce(0),
             gossip: member["gossip"].as_str()?.parse().ok()?,
             rpc: member["rpc"].as_str()?.into(),
             http: member["http"].as_str()?.into(),
@@ -177,7 +181,7 @@ mod tests {
             name: name.into(),
             node: NodeId(u64::MAX),
             generation: 3,
-            process: 0,
+            process: FormatLevel::CURRENT.nonce(0),
             gossip: "[::1]:7001".parse().unwrap(),
             rpc: "db-1.internal:7001".into(),
             http: "db-1.internal:8001".into(),

@@ -36,6 +36,7 @@ use super::message::{
 use super::tree::{LEVEL_STEP, Tree};
 use crate::domain::key::Key;
 use crate::domain::object::Object;
+use crate::domain::object::renewal::mentions_renewals;
 use crate::runtime::mutant;
 
 /// What the caller has to do next.
@@ -332,6 +333,10 @@ impl Exchange {
                 if !seen.covers(held.object.context()) {
                     self.reconcile.push(held.key.clone());
                 }
+            } else if mentions_renewals(&seen) && mentions_renewals(held.object.context()) {
+                // The contexts cannot tell which side lacks a renewal.
+                self.merged_there.insert(held.key.clone());
+                self.put.push_back((held.key.clone(), held.object.clone()));
             } else if seen.covers(held.object.context()) && seen != *held.object.context() {
                 self.get.push_back(held.key.clone());
             } else {

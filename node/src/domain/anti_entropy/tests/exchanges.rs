@@ -12,6 +12,7 @@ use crate::domain::anti_entropy::partition_tree::RECENT;
 use crate::domain::codec::Decoder;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
+use crate::domain::object::renewal::Renewal;
 use crate::runtime::time::Instant;
 
 const NOW: Instant = Instant::from_nanos(1_000_000_000);
@@ -36,6 +37,25 @@ fn difference() -> impl Strategy<Value = Difference> {
         1 => Just(Difference::NewerThere),
         1 => Just(Difference::Siblings),
     ]
+}
+
+#[test]
+fn renewal_is_exchanged_though_the_other_context_covers_it() {
+    let renewed = |mut object: Object, now_ms| {
+        object.renew(Renewal { expires_at_ms: 100, now_ms, tiebreak: 0 });
+        object
+    };
+    let value = write(None, 1, 1, "a");
+    let covered = renewed(value.clone(), 5);
+    let mut covering = renewed(write(None, 2, 1, "b"), 7);
+    covering.merge(&value);
+    assert!(covering.context().covers(covered.context()));
+    for pair in [[&covered, &covering], [&covering, &covered]] {
+        let [mut here, mut there] =
+            pair.map(|object| Replica::of([(key(0), Arc::new(object.clone()))].into()));
+        exchange(&mut here, &mut there, NOW, true).unwrap();
+        assert_eq!(here.data, there.data);
+    }
 }
 
 /// Two replicas that differ in these ways, one key each.
