@@ -115,6 +115,7 @@ pub const NODE: &[&str] = &[
     "torn_tail_cut",
     "tree_built",
     "value_minted",
+    "value_renewed",
     "vector_pruned",
     "write_forwarded",
     "write_minted",

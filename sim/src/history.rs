@@ -191,7 +191,7 @@ pub struct Operation {
 /// What a request does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Kind {
-    /// Reads.
+    /// Reads. With a time to live it [renews](Operation::is_renewal) what it reads.
     Get,
     /// Writes the value.
     Put {
@@ -203,6 +203,16 @@ pub enum Kind {
 }
 
 impl Operation {
+    /// True for a PATCH. It is acked like a write, but adds no value and replaces none.
+    pub const fn is_renewal(&self) -> bool {
+        matches!(self.kind, Kind::Get) && self.asked.ttl_ns.is_some()
+    }
+
+    /// True for a request that changes nothing.
+    pub(crate) const fn is_read(&self) -> bool {
+        matches!(self.kind, Kind::Get) && !self.is_renewal()
+    }
+
     /// True if it was answered with enough acks.
     pub const fn is_acked(&self) -> bool {
         matches!(self.outcome, Outcome::Acked { .. })
@@ -308,7 +318,7 @@ pub struct Got {
     pub strange: Vec<String>,
     /// True if a deleted sibling was shown as well (300).
     pub deleted_shown: bool,
-    /// True if a token came along. A 404 with a token says that a tombstone is known.
+    /// True if a non-empty token came along. With a 404 it says that a tombstone is known.
     pub context: bool,
     /// True if a listing passed over the key: it is deleted, or there is nothing.
     #[serde(default)]

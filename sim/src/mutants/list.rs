@@ -116,6 +116,9 @@ const EXPIRY: &[Bug] = &[
     ("new-value-keeps-the-old-expiry", "a write without a ttl takes over that of the value before"),
     ("forwarded-write-never-expires", "a forwarded write loses its ttl"),
     ("removed-before-it-expires", "a value with a ttl is collected before it expires"),
+    ("keep-alive-is-a-write", "a PATCH writes the value again, so it survives a delete"),
+    ("keep-alive-changes-nothing", "a PATCH is acked, and the old expiry stays"),
+    ("longest-lifetime-wins", "merging drops a PATCH that shortens a lifetime"),
 ];
 
 const HINTS: &[Bug] = &[

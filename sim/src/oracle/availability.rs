@@ -36,7 +36,9 @@
 //! is dead and not known to be.
 //!
 //! A read with `after` may need a write that one node alone has, and the listing of a bucket needs
-//! replicas of every partition. So any fault excuses these too.
+//! replicas of every partition. So any fault excuses these too. The same holds for a PATCH with a
+//! context, which reads with `after`, and for one that is refused before it changes anything: its
+//! node must have heard of every owner.
 //!
 //! A ring that changes excuses nothing either. While a replica moves it may be at its old node or
 //! at its new one, and the failure must be excused for one of the places where the replicas may be.
@@ -113,7 +115,7 @@ impl<'a> Request<'a> {
         let from_ns = op.start_ns.saturating_sub(rules.recovery_ns);
         let near = evidence.disturbances.iter().filter(|d| d.overlaps(from_ns, op.end_ns));
         let standins: &[NodeNo] =
-            if op.asked.sloppy && op.kind != Kind::Get { &at.fallbacks } else { &[] };
+            if op.asked.sloppy && !op.is_read() { &at.fallbacks } else { &[] };
         let parts = if op.asked.reads.is_some() { 2 } else { 1 };
         Request {
             evidence,
@@ -121,7 +123,7 @@ impl<'a> Request<'a> {
             rules,
             // Where N changes, it may be 1 already, and any of the replicas the only one.
             need: if rules.n_changes { op.asked.n } else { op.asked.need },
-            is_read: op.kind == Kind::Get,
+            is_read: op.is_read(),
             timeout_ns: op.asked.timeout_ns / parts,
             homes: &at.homes,
             standins,
@@ -138,7 +140,11 @@ impl<'a> Request<'a> {
     fn excused(&self) -> bool {
         let is_far = self.op.asked.each.is_some() || self.evidence.data_moves_far();
         let is_after = self.op.kind == Kind::Get && self.op.context_from.is_some();
-        let needs_many = is_far || is_after || self.op.asked.lists_bucket();
+        let is_refused = self.op.outcome == Outcome::Refused { status: Some(503) };
+        let needs_many = (self.op.is_renewal() && is_refused)
+            || is_far
+            || is_after
+            || self.op.asked.lists_bucket();
         if needs_many && !self.near.is_empty() {
             return true;
         }

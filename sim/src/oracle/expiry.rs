@@ -5,14 +5,14 @@
 //!
 //! **Excuses** as much more time as clocks that were never wrong may differ, and everything if a
 //! clock was wrong at any time of the run. Excuses a value of which any attempt had no answer: a
-//! node may take that one later.
+//! node may take that one later. Each PATCH that may have found the value counts as an attempt.
 //!
 //! [`lost`](super::lost) sees a value that is gone before its time.
 
 use super::Violation;
 use super::knowledge::{CLOCK_SKEW_NS, Item, KeyView, Reading, has_wrong_clock};
 use super::story::{Story, list};
-use crate::history::{Evidence, OpId};
+use crate::history::{Evidence, OpId, Operation};
 
 pub(super) fn check(
     evidence: &Evidence,
@@ -44,10 +44,12 @@ pub(super) fn check(
 
 fn is_expired(view: &KeyView<'_>, reading: &Reading<'_>, item: Item) -> bool {
     let attempts = view.candidates(item, reading.horizon);
-    let expired = |&at: &usize| {
-        let op = view.attempts[at].op;
+    let expired = |op: &Operation| {
         let gone_ns = op.asked.ttl_ns.map(|ttl| op.end_ns + ttl + CLOCK_SKEW_NS);
         op.is_acked() && gone_ns.is_some_and(|gone_ns| gone_ns <= reading.op.start_ns)
     };
-    !attempts.is_empty() && attempts.iter().all(expired)
+    let has_begun = |renewal: &&Operation| renewal.start_ns <= reading.op.end_ns;
+    let mut writes = attempts.iter().map(|&at| view.attempts[at].op);
+    !attempts.is_empty()
+        && writes.all(|op| expired(op) && view.renewals_of(op).filter(has_begun).all(expired))
 }

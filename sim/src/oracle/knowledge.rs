@@ -23,6 +23,8 @@
 //! - A write that is refused for too many siblings gets a token of all that its coordinator knows.
 //!   The answer shows none of it. So the token surely covers nothing, and may cover all that had
 //!   begun.
+//! - A PATCH is no attempt: it adds no write and replaces none. Its token has the same bounds as
+//!   that of a refused write.
 //! - Where the last write wins, a reply shows one write, and the others that it knows were replaced
 //!   without a token. So its token may cover all that had begun, unless the reply shows nothing.
 //!
@@ -41,7 +43,7 @@
 //!
 //! Two things are known without being shown, and `may` gains them:
 //!
-//! - a value with a time to live, from when it may have expired;
+//! - a value with a time to live, its own or that of a PATCH, from when it may have expired;
 //! - what a delete had seen, from when nodes noted that they collected the key
 //!   ([`Evidence::collected`]).
 //!
@@ -136,6 +138,8 @@ pub(super) struct KeyView<'a> {
     pub(super) refusals: Vec<SiblingRefusal<'a>>,
     /// The read after healing, an index into `readings`.
     pub(super) last: Option<usize>,
+    /// The PATCH requests, refused ones included.
+    renewals: Vec<&'a Operation>,
     /// When each attempt begins, in order, and its operation.
     begins: Vec<(u64, OpId)>,
     /// Attempts that may be known without being shown, each with the time from which on.
@@ -168,6 +172,7 @@ impl<'a> KeyView<'a> {
             readings: Vec::new(),
             refusals: Vec::new(),
             last: None,
+            renewals: ops.iter().copied().filter(|op| op.is_renewal()).collect(),
             begins: begins.collect(),
             hidden: Vec::new(),
             by_item: BTreeMap::new(),
@@ -189,6 +194,15 @@ impl<'a> KeyView<'a> {
             Some(Place::Attempt(_) | Place::SiblingRefusal(_)) | None => None,
         });
         view
+    }
+
+    /// The PATCH requests that may have renewed the value of `write`.
+    pub(super) fn renewals_of(&self, write: &Operation) -> impl Iterator<Item = &'a Operation> {
+        self.renewals.iter().copied().filter(move |renewal| {
+            let is_open = matches!(renewal.outcome, Outcome::Unknown { .. });
+            write.kind != Kind::Delete
+                && (is_open || (renewal.is_acked() && renewal.end_ns >= write.start_ns))
+        })
     }
 
     /// True if pruning excuses that the attempt `at` is shown again at `at_ns`.
@@ -247,8 +261,10 @@ impl<'a> KeyView<'a> {
         let attempt = Attempt { op, item, seen, acked, home_acks, copies, dropped_ns, replaced };
         self.attempts.push(attempt);
         self.by_item.entry(item).or_default().push(at);
-        self.hidden.extend(hidden_from(evidence, op, item).map(|from_ns| (from_ns, at)));
-        if op.asked.ttl_ns.is_some() {
+        let lifetimes = self.renewals_of(op).chain([op]);
+        let hidden_ns = lifetimes.filter_map(|op| hidden_from(evidence, op, item)).min();
+        self.hidden.extend(hidden_ns.map(|from_ns| (from_ns, at)));
+        if item != Item::Deleted && hidden_ns.is_some() {
             // A key whose values have all expired looks like a deleted one.
             self.by_item.entry(Item::Deleted).or_default().push(at);
         }
@@ -386,7 +402,14 @@ impl<'a> KeyView<'a> {
                 (0..self.refusals[at].horizon).for_each(|attempt| known.may.insert(attempt));
                 known
             }
-            None => Known::default(),
+            None => {
+                let mut known = Known::default();
+                if let Some(renewal) = self.renewals.iter().find(|renewal| renewal.id == op) {
+                    let horizon = self.begins.partition_point(|begins| begins.0 <= renewal.end_ns);
+                    (0..horizon).for_each(|attempt| known.may.insert(attempt));
+                }
+                known
+            }
         }
     }
 }
@@ -426,7 +449,7 @@ fn hidden_from(evidence: &Evidence, op: &Operation, item: Item) -> Option<u64> {
 /// Under `sync: interval` an ack comes before the sync. A power loss soon after it may undo the
 /// write. So may the end of the process, which may still hold the write in memory, and a disk in
 /// trouble. Such a write counts as one without an answer.
-fn at_risk(evidence: &Evidence, op: &Operation) -> bool {
+pub(super) fn at_risk(evidence: &Evidence, op: &Operation) -> bool {
     let Rules { sync_always, sync_lag_ns, .. } = evidence.rules;
     let synced_ns = op.end_ns.saturating_add(sync_lag_ns);
     let undoes = |d: &Disturbance| {

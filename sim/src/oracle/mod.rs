@@ -11,6 +11,7 @@
 //! | 3 | after healing, the home replicas of a key are byte-equal | `convergence` |
 //! | 4 | what an acked write or delete replaced never comes back | `resurrection` |
 //! | 4 | no value is shown after its time to live | `expiry` |
+//! | 1, 4 | a value lives as long as its latest PATCH says | `renewal` |
 //! | 5 | siblings shown together are concurrent, and there are not too many | `siblings` |
 //! | 6 | a strict read with R + W > N shows every acked write, or what replaced it | `stale` |
 //! | 6 | a read with `after` knows all that its client has seen, or waits for more | `after` |
@@ -68,6 +69,7 @@ mod not_found;
 mod phantom;
 mod pruned;
 mod refusals;
+mod renewal;
 mod resurrection;
 mod siblings;
 mod stale;
@@ -165,6 +167,7 @@ pub fn judge_counting(evidence: &Evidence) -> Result<(Vec<Violation>, Counted), 
         phantom::check(evidence, &view, &story, &mut found);
         resurrection::check(evidence, &view, &story, &mut found);
         expiry::check(evidence, &view, &story, &mut found);
+        renewal::check(evidence, &view, &story, &mut found);
         siblings::check(evidence, &view, &story, &mut found);
         stale::check(evidence, &view, &story, &mut found);
         after::check(evidence, &view, &ops, &story, &mut found);

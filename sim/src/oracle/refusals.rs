@@ -7,7 +7,7 @@
 //! **Excuses** nothing: no fault makes a request valid or invalid. Three statuses depend on more
 //! than the request, and other checks judge them: 409 (too many siblings)
 //! [`siblings`](super::siblings), 408 (a slow body) and 429 (a full node)
-//! [`availability`](super::availability).
+//! [`availability`](super::availability). A PATCH may find no value (404) or another one (409).
 
 use super::Violation;
 use super::story::{Story, answer, request};
@@ -32,7 +32,7 @@ pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Viol
 
 /// Why a refusal with `status` is wrong, if it is.
 fn undeserved(op: &Operation, status: u16) -> Option<(u8, String)> {
-    if matches!(status, 408 | 409 | 429) {
+    if matches!(status, 408 | 409 | 429) || (status == 404 && op.is_renewal()) {
         return None;
     }
     match op.asked.flaw {

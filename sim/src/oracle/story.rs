@@ -126,13 +126,14 @@ pub(crate) fn request(op: &Operation) -> String {
     let mut text = match op.kind {
         Kind::Get if op.asked.lists_bucket() => "LIST of the bucket".to_string(),
         Kind::Get if op.asked.listed => "LIST".to_string(),
+        Kind::Get if op.is_renewal() => "PATCH".to_string(),
         Kind::Get => "GET".to_string(),
         Kind::Put { value } => format!("PUT {value}"),
         Kind::Delete => "DELETE".to_string(),
     };
     // Writing to a string cannot fail.
     if let Some(from) = op.context_from {
-        let how = if op.kind == Kind::Get { "after" } else { "with" };
+        let how = if op.is_read() { "after" } else { "with" };
         let _ = write!(text, " {how} the token of {from}");
     }
     if let Some(ttl_ns) = op.asked.ttl_ns {
@@ -141,7 +142,7 @@ pub(crate) fn request(op: &Operation) -> String {
     if op.asked.waits_ns > 0 && !op.asked.listed {
         let _ = write!(text, ", waits {}", seconds(op.asked.waits_ns));
     }
-    let letter = if op.kind == Kind::Get { 'r' } else { 'w' };
+    let letter = if op.is_read() { 'r' } else { 'w' };
     let _ = write!(text, ", {letter}={}/{}", op.asked.need, op.asked.n);
     if op.asked.sloppy {
         text.push_str(" sloppy");

@@ -45,8 +45,8 @@ fn shape(evidence: &Evidence, at: usize, op: &Operation) -> Option<&'static str>
     let before = at.checked_sub(1).map(|at| &evidence.history.ops[at]);
     let answered = matches!(op.outcome, Outcome::Got(_) | Outcome::Acked { .. });
     let fits = match op.outcome {
-        Outcome::Got(_) | Outcome::NextPage => op.kind == Kind::Get,
-        Outcome::Acked { .. } => op.kind != Kind::Get,
+        Outcome::Got(_) | Outcome::NextPage => op.is_read(),
+        Outcome::Acked { .. } => !op.is_read(),
         Outcome::Refused { .. } | Outcome::Unknown { .. } => true,
     };
     if op.id.0 as usize != at {

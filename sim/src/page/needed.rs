@@ -136,7 +136,7 @@ pub(super) fn requests(names: &Names<'_>, key: Option<KeyIndex>) -> Vec<String> 
         if touching <= REQUESTS_MAX { all.iter().filter(of_key).collect() } else { Vec::new() }
     };
     told.extend(chosen.into_iter().map(|op| {
-        let action = op.action.name().replace('_', " ");
+        let action = if op.is_renewal() { "patch" } else { op.action.name() }.replace('_', " ");
         let level = op.level.map_or(String::new(), |level| format!(", level {level}"));
         if op.action == Action::Ask {
             return format!("{} asks {} for {}", op.client, op.node, op.key);

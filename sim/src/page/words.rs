@@ -34,6 +34,7 @@ const KINDS: &[(&str, usize, &str)] = &[
     ("fallback_coordinates", COPIES, "coordinates a write of {key} as a fallback"),
     ("final_copy", COPIES, "a final copy is read"),
     ("lost_write_found", COPIES, "finds a forwarded write of {key} that was answered late"),
+    ("value_renewed", COPIES, "gives the value of {key} a new lifetime"),
     ("many_siblings", COPIES, "{key} has many siblings: {b}"),
     ("minted_unverified", COPIES, "mints on an unverified copy"),
     ("read_unverified", COPIES, "does not count a reply for {key}: that copy is unverified"),

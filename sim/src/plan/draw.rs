@@ -12,6 +12,7 @@ mod forgetful;
 mod founding;
 mod odd;
 mod other;
+mod renewals;
 mod ring;
 mod shape;
 
@@ -205,6 +206,7 @@ pub fn draw(seed: u64) -> Plan {
     if is_forgetful {
         forgetful::renew_keys(dice, &mut operations);
     }
+    renewals::add(dice, &plan, &mut operations);
     if shape.changes_copies() {
         // Only then does every read meet every write.
         operations.iter_mut().for_each(|op| (op.sloppy, op.level) = (Some(false), None));

@@ -43,7 +43,7 @@ pub enum Action {
     Get,
     /// Writes a value.
     Put {
-        /// The size of the value, about.
+        /// The size of the value, about. 0 with a time to live: a PATCH, which sends no value.
         bytes: u64,
         /// The context that goes with the write.
         context: Context,
@@ -110,6 +110,13 @@ pub enum Level {
     Each,
     /// This number.
     Count(u32),
+}
+
+impl Operation {
+    /// True for a PATCH, which gives the value that is there a new time to live.
+    pub const fn is_renewal(&self) -> bool {
+        matches!(self.action, Action::Put { bytes: 0, .. }) && self.ttl_s.is_some()
+    }
 }
 
 impl Action {

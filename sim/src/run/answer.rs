@@ -7,11 +7,11 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use starling::client::{ClientError, Response};
 
-use crate::history::{Got, Kind, Outcome, ValueId};
+use crate::history::{Got, Outcome, ValueId};
 
 /// The outcome that the client saw. `recognise` finds values by their bytes.
 pub(super) fn outcome(
-    kind: Kind,
+    is_read: bool,
     heard: &Result<Response, ClientError>,
     recognise: impl Fn(&[u8]) -> Option<ValueId>,
 ) -> Outcome {
@@ -27,9 +27,7 @@ pub(super) fn outcome(
             | ClientError::Deadline { sent: true, .. }
             | ClientError::TooLarge { .. },
         ) => Outcome::Unknown { status: None, required: None, received: None },
-        Ok(response) if kind == Kind::Get => {
-            got(response, recognise).unwrap_or_else(|| failure(response))
-        }
+        Ok(response) if is_read => got(response, recognise).unwrap_or_else(|| failure(response)),
         Ok(response) => acked(response).unwrap_or_else(|| failure(response)),
     }
 }

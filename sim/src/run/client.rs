@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::Method;
 use starling::client::{Client, ClientError, Request, Response, kv_target};
+use starling::domain::context_token;
+use starling::domain::key::Key;
 use starling_world::{machine, time, trace};
 use tokio::sync::mpsc;
 
@@ -73,9 +76,22 @@ pub(super) struct Ask {
     pub(super) replaces_all: bool,
     /// True for a key that a listing covers.
     pub(super) listed: bool,
+    /// True for a PATCH. Its kind is that of a GET, since it writes no value.
+    pub(super) renews: bool,
 }
 
 impl Ask {
+    fn is_read(&self) -> bool {
+        self.kind == Kind::Get && !self.renews
+    }
+
+    /// True if `token` covers no write, like that of a key that was never written.
+    fn is_empty_token(&self, token: &str) -> bool {
+        let key = self.key.split_once('/').and_then(|(bucket, name)| Key::new(bucket, name).ok());
+        let decoded = key.and_then(|key| context_token::decode(token, &key).ok());
+        decoded.is_some_and(|(context, _)| context.is_empty())
+    }
+
     /// The causal context to send: a token, or `*` for all that is there. A GET sends it as
     /// `after`.
     pub(super) fn token(&self) -> Option<String> {
@@ -219,6 +235,7 @@ impl Session {
             waits_ms: 0,
             replaces_all: false,
             listed: false,
+            renews: operation.is_renewal(),
         };
         match operation.action {
             // The command line refuses a plan for another server.
@@ -232,6 +249,9 @@ impl Session {
                     let most_ms = budget::request_max_ms(&self.plan);
                     ask.waits_ms = if ask.context.is_some() { waits_ms.min(most_ms) } else { 0 };
                 }
+            }
+            Action::Put { context, .. } if ask.renews => {
+                ask.context = self.context(&operation.key, context);
             }
             Action::Put { bytes, context } => {
                 self.write(&mut ask, operation.id, bytes);
@@ -311,6 +331,7 @@ impl Session {
             waits_ms: 0,
             replaces_all: false,
             listed: false,
+            renews: false,
         };
         self.attempt(&ask, node, None).await
     }
@@ -417,12 +438,17 @@ impl Session {
         ask: &Ask,
         heard: &Result<Response, ClientError>,
     ) -> Outcome {
-        let outcome = answer::outcome(ask.kind, heard, |bytes| self.recorder.recognise(bytes));
+        let recognise = |bytes: &[u8]| self.recorder.recognise(bytes);
+        let mut outcome = answer::outcome(ask.is_read(), heard, recognise);
+        let token = heard.as_ref().ok().and_then(|response| response.context.clone());
+        let token = token.filter(|token| !ask.is_empty_token(token));
+        if let Outcome::Got(got) = &mut outcome {
+            got.context &= token.is_some();
+        }
         // A write that is refused for its siblings gets the context that resolves them.
-        if let Ok(response) = heard
-            && let Outcome::Got(_) | Outcome::Acked { .. } | Outcome::Refused { status: Some(409) } =
-                outcome
-            && let Some(token) = response.context.clone()
+        if let Outcome::Got(_) | Outcome::Acked { .. } | Outcome::Refused { status: Some(409) } =
+            outcome
+            && let Some(token) = token
         {
             let received = Received { from: Some(id), at_ms: time::wall_clock_ms(), token };
             self.first_contexts.entry(ask.key.clone()).or_insert_with(|| received.clone());
@@ -434,17 +460,14 @@ impl Session {
 
     pub(super) fn asked(&self, ask: &Ask) -> Asked {
         let settings = &self.plan.settings;
-        let usual = match ask.kind {
-            Kind::Get => settings.read_quorum,
-            Kind::Put { .. } | Kind::Delete => settings.write_quorum,
-        };
+        let usual = if ask.is_read() { settings.read_quorum } else { settings.write_quorum };
         let most = self.plan.changes_copies().then(|| self.plan.copies_max() as u8);
         let level = ask.level.unwrap_or(usual);
         Asked {
             listed: ask.listed,
             need: match most {
                 // Such a write may need the quorums of two rings.
-                Some(most) if ask.kind != Kind::Get => most,
+                Some(most) if !ask.is_read() => most,
                 Some(most) => level.count(u32::from(most)) as u8,
                 None => settings.count(level) as u8,
             },
@@ -453,7 +476,7 @@ impl Session {
             sloppy: ask.sloppy.unwrap_or(true),
             timeout_ns: self.client_plan.patience_ms * 1_000_000,
             ttl_ns: ttl_s(ask).map(|seconds| u64::from(seconds) * 1_000_000_000),
-            reads: ask.replaces_all.then(|| {
+            reads: (ask.replaces_all || ask.renews).then(|| {
                 let quorum = settings.count(Level::Quorum);
                 most.unwrap_or(quorum.max(settings.count(settings.read_quorum)) as u8)
             }),
@@ -469,11 +492,9 @@ impl Session {
         let usual = self.client_plan.patience_ms == self.plan.settings.request_timeout_ms;
         let timeout = (!usual).then(|| self.client_plan.patience_ms.to_string());
         let ttl = ttl_s(ask).map(|seconds| seconds.to_string());
-        let quorum = if ask.kind == Kind::Get { "r" } else { "w" };
-        let (after, context) = match ask.kind {
-            Kind::Get => (ask.token(), None),
-            Kind::Put { .. } | Kind::Delete => (None, ask.token()),
-        };
+        let quorum = if ask.is_read() { "r" } else { "w" };
+        let (after, context) =
+            if ask.is_read() { (ask.token(), None) } else { (None, ask.token()) };
         let wait = (ask.waits_ms > 0).then(|| format!("{}ms", ask.waits_ms));
         let parameters: Vec<(&str, &str)> =
             [(quorum, &level), ("sloppy", &sloppy), ("timeout_ms", &timeout), ("ttl", &ttl)]
@@ -484,6 +505,7 @@ impl Session {
         let (bucket, name) = ask.key.split_once('/').expect("a plan's keys hold a slash");
         let target = kv_target(bucket, name, &parameters);
         let request = match ask.kind {
+            Kind::Get if ask.renews => Request::new(Method::PATCH, target),
             Kind::Get => Request::get(target),
             Kind::Put { .. } => Request::put(target, ask.body.clone()),
             Kind::Delete => Request::delete(target),
@@ -496,6 +518,7 @@ impl Session {
 const fn ttl_s(ask: &Ask) -> Option<u32> {
     match ask.kind {
         Kind::Put { .. } => ask.ttl_s,
+        Kind::Get if ask.renews => ask.ttl_s,
         Kind::Get | Kind::Delete => None,
     }
 }
@@ -504,7 +527,7 @@ const fn ttl_s(ask: &Ask) -> Option<u32> {
 fn is_simple(operation: &Operation) -> bool {
     match operation.action {
         Action::Get => operation.after_ms.unwrap_or(0) == 0,
-        Action::Put { .. } | Action::Brim { .. } | Action::Delete { .. } => true,
+        Action::Put { .. } | Action::Brim { .. } | Action::Delete { .. } => !operation.is_renewal(),
         Action::Update { .. } | Action::List { .. } | Action::ListBucket { .. } | Action::Ask => {
             false
         }

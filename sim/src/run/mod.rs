@@ -124,6 +124,8 @@ pub(crate) fn run_other<S: System>(plan: &Plan, keeping: Keeping, system: &Arc<S
 /// Runs `plan` with nodes of today's version and of the one that `before` boots.
 pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
     let mut plan = plan.clone();
+    // A restart may be a downgrade, and the last release cannot read renewals.
+    plan.operations.retain(|operation| !operation.is_renewal());
     // Nodes of the last release refuse reads with `after`, and listings of a bucket.
     for operation in &mut plan.operations {
         operation.after_ms = None;
@@ -425,6 +427,7 @@ fn requests(evidence: &Evidence) -> BTreeMap<String, Outcomes> {
     let mut requests: BTreeMap<String, Outcomes> = BTreeMap::new();
     for operation in &evidence.history.ops {
         let asked = match operation.kind {
+            Kind::Get if operation.is_renewal() => "patch",
             Kind::Get => "get",
             Kind::Put { .. } => "put",
             Kind::Delete => "delete",

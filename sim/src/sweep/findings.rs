@@ -48,7 +48,11 @@ impl Finding {
 /// The kinds of faults and requests in `plan`.
 fn shape(plan: &Plan) -> String {
     let faults: BTreeSet<&str> = plan.faults.iter().map(|fault| fault.what.name()).collect();
-    let requests: BTreeSet<&str> = plan.operations.iter().map(|op| name(&op.action)).collect();
+    let requests: BTreeSet<&str> = plan
+        .operations
+        .iter()
+        .map(|op| if op.is_renewal() { "patch" } else { name(&op.action) })
+        .collect();
     let kinds: Vec<&str> = faults.into_iter().chain(requests).collect();
     kinds.join(" + ")
 }

@@ -11,6 +11,7 @@ mod mutants;
 mod notation;
 mod object;
 mod pruned;
+mod renewal;
 mod steps;
 mod tables;
 

@@ -10,6 +10,7 @@
 //! g: get => none                 404 (`gone`: 404 with a token; `?text`: an unknown value)
 //! h: get @5-200 => unknown 503   from 5 ms to 200 ms; so many others begin every 10 ms and take 5
 //! h: put 1 t500 => acked         with a time to live of 500 ms
+//! h: patch t500 => acked         gives the value that is there 500 ms from now on
 //! h: put 1 * => acked            replaces all that a quorum sees then
 //! h: put 1 large => refused 413  too large; `wrong`: with a token of another key
 //! h: get from a ~300 => 2        answers with what a covers, or waits 300 ms for something newer

@@ -1,0 +1,87 @@
+//! Adds PATCH requests: sessions with keep-alives and a logout, and keep-alives of other keys.
+//!
+//! It only adds operations, from RNG streams of its own, so all others stay as they are.
+
+use crate::dice::{Dice, Die};
+use crate::machine::{ClientNo, NodeNo};
+
+use super::super::{Action, Context, Level, Operation, Plan};
+
+/// Times to live, in seconds: some end between two requests, and one outlasts the run.
+const TTLS_S: [u32; 5] = [1, 3, 6, 15, 1_000];
+
+/// Adds the operations, in a quarter of the seeds.
+pub(super) fn add(dice: Dice, plan: &Plan, operations: &mut Vec<Operation>) {
+    let mut rng = dice.stream("renewals", 0, 0);
+    if !rng.chance(25) {
+        return;
+    }
+    let mut added = Vec::new();
+    let percent = rng.pick(&[0, 5, 20]);
+    for operation in operations.iter().filter(|operation| !operation.action.is_listing()) {
+        let mut rng = dice.stream("renewals", 1, u64::from(operation.id));
+        if rng.chance(percent) {
+            added.push(keep_alive(&mut rng, plan, &operation.key, operation.at_ms));
+        }
+    }
+    for number in 0..rng.within(1, 6) {
+        added.extend(session(&mut dice.stream("renewals", 2, number), plan, number));
+    }
+    added.retain(|operation| operation.at_ms < plan.length.faults_ms);
+    let first_id = operations.iter().map(|operation| operation.id + 1).max().unwrap_or(0);
+    operations.extend((first_id..).zip(added).map(|(id, op)| Operation { id, ..op }));
+}
+
+/// A login, keep-alives and reads, then a write with the login's context that races a keep-alive.
+fn session(rng: &mut Die, plan: &Plan, number: u64) -> Vec<Operation> {
+    let lww = plan.settings.last_write.first().filter(|_| rng.chance(50));
+    let key = format!("{}/session{number}", lww.map_or("b", String::as_str));
+    let mut at_ms = rng.within(0, plan.length.faults_ms / 2);
+    let login = Operation {
+        action: Action::Put { bytes: 30, context: Context::None },
+        ttl_s: rng.pick(&[None, Some(3), Some(6)]),
+        ..read(rng, plan, &key, at_ms)
+    };
+    let client = login.client;
+    let mut operations = vec![login];
+    for _ in 0..rng.within(1, 8) {
+        at_ms += rng.magnitude(1, 2_000);
+        let patch = keep_alive(rng, plan, &key, at_ms);
+        at_ms += rng.pick(&[0, 300, 1_500, 3_500]);
+        let check = Operation { client: patch.client, ..read(rng, plan, &key, at_ms) };
+        operations.extend([patch, check]);
+    }
+    if rng.chance(70) {
+        let context = Context::First;
+        let action = rng.pick(&[Action::Delete { context }, Action::Put { bytes: 30, context }]);
+        operations.push(keep_alive(rng, plan, &key, at_ms));
+        operations.push(Operation { client, action, ..read(rng, plan, &key, at_ms) });
+        operations.push(read(rng, plan, &key, at_ms + 500));
+    }
+    operations
+}
+
+fn keep_alive(rng: &mut Die, plan: &Plan, key: &str, at_ms: u64) -> Operation {
+    let context = rng.pick(&[Context::None, Context::First, Context::Last]);
+    Operation {
+        action: Action::Put { bytes: 0, context },
+        ttl_s: Some(rng.pick(&TTLS_S)),
+        ..read(rng, plan, key, at_ms)
+    }
+}
+
+/// A GET by any client at any node.
+fn read(rng: &mut Die, plan: &Plan, key: &str, at_ms: u64) -> Operation {
+    Operation {
+        id: 0,
+        at_ms,
+        client: ClientNo(rng.within(1, plan.clients.len() as u64) as u32),
+        node: NodeNo(rng.within(1, plan.nodes.len() as u64) as u32),
+        key: key.to_owned(),
+        action: Action::Get,
+        ttl_s: None,
+        level: rng.pick(&[None, None, None, Some(Level::One)]),
+        sloppy: rng.pick(&[None, Some(false)]),
+        after_ms: None,
+    }
+}
