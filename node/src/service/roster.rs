@@ -23,6 +23,7 @@ use super::cluster::Cluster;
 use super::generation::LEAP;
 use super::gossip::Gossip;
 use crate::domain::causality::NodeId;
+use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{Health, MemberInfo, View};
 use crate::rpc::identity::{LocalInfo, Sighting};
 use crate::runtime::fs::{self, File, OpenMode};
@@ -188,8 +189,10 @@ fn note_seen(seen: &mut Seen, before: &[MemberInfo], live: &MemberInfo) {
 }
 
 /// Where to find a member.
-fn place(member: &MemberInfo) -> (&str, NodeId, SocketAddr, &str, &str) {
-    (&member.name, member.node, member.gossip, &member.rpc, &member.http)
+fn place(member: &MemberInfo) -> (&str, NodeId, SocketAddr, &str, &str, FormatLevel) {
+    // A new level is saved too: it must be known while the member is down.
+    let level = FormatLevel::of_nonce(member.process);
+    (&member.name, member.node, member.gossip, &member.rpc, &member.http, level)
 }
 
 fn write(members: &[MemberInfo], seen: &Seen) -> Value {
@@ -204,6 +207,7 @@ fn write(members: &[MemberInfo], seen: &Seen) -> Value {
             "zone": &*member.zone,
             "datacenter": &*member.datacenter,
             "vnodes": member.vnodes,
+            "format_level": FormatLevel::of_nonce(member.process).0,
         })
     };
     let folder = |Sighting { node, generation, process }: &Sighting| json!({"id": node.0.to_string(), "generation": generation, "process": process.to_string()});
@@ -233,7 +237,7 @@ fn read(value: &Value) -> Option<Vec<MemberInfo>> {
             name: member["name"].as_str()?.into(),
             node: NodeId(member["id"].as_str()?.parse().ok()?),
             generation: member["generation"].as_u64()?,
-            process: 0,
+            process: FormatLevel(member["format_level"].as_u64().unwrap_or(0)).nonce(0),
             gossip: member["gossip"].as_str()?.parse().ok()?,
             rpc: member["rpc"].as_str()?.into(),
             http: member["http"].as_str()?.into(),
@@ -257,7 +261,7 @@ mod tests {
             name: name.into(),
             node: NodeId(u64::MAX),
             generation: 3,
-            process: 0,
+            process: FormatLevel::CURRENT.nonce(0),
             gossip: "[::1]:7001".parse().unwrap(),
             rpc: "db-1.internal:7001".into(),
             http: "db-1.internal:8001".into(),

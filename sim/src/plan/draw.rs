@@ -13,6 +13,7 @@ mod founding;
 mod odd;
 mod other;
 mod restore;
+mod renewals;
 mod ring;
 mod shape;
 
@@ -206,6 +207,7 @@ pub fn draw(seed: u64) -> Plan {
     if is_forgetful {
         forgetful::renew_keys(dice, &mut operations);
     }
+    renewals::add(dice, &plan, &mut operations);
     if shape.changes_copies() {
         // Only then does every read meet every write.
         operations.iter_mut().for_each(|op| (op.sloppy, op.level) = (Some(false), None));
