@@ -10,6 +10,7 @@ use super::node_file::{self, NewCluster, NewNode};
 use super::{Exit, Failure, block_on, config, print, program};
 use crate::config::address::{HostPort, is_loopback};
 use crate::config::{Config, DEFAULT_DATACENTER};
+use crate::domain::shell;
 
 /// Arguments of `starling init`.
 #[derive(Debug, clap::Args)]
@@ -222,9 +223,9 @@ fn next_steps(args: &Args, cluster: &NewCluster, program: &str) -> String {
     let nodes = &cluster.nodes[..];
     let dir = args.dir.strip_prefix(".").unwrap_or(&args.dir);
     let files: Vec<String> =
-        nodes.iter().map(|node| node.file(dir).display().to_string()).collect();
+        nodes.iter().map(|node| shell::quote(&node.file(dir).to_string_lossy())).collect();
     let secret = match cluster.secret {
-        Some(_) => dir.join(node_file::SECRET).display().to_string(),
+        Some(_) => shell::quote(&dir.join(node_file::SECRET).to_string_lossy()),
         None => String::new(),
     };
     let is_new = args.join.is_none();

@@ -14,10 +14,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::list::present;
+use super::list::{present, printable};
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print_bytes};
 use crate::client::{Request, Response, kv_target};
+use crate::domain::key::Printable;
+use crate::domain::shell;
 use crate::http::query;
 
 mod prolong;
@@ -139,7 +141,17 @@ impl KeyArgs {
     }
 
     fn name(&self) -> String {
-        format!("{}/{}", self.bucket, self.key)
+        format!("{}/{}", Printable(&self.bucket), Printable(&self.key))
+    }
+
+    /// Returns the command lines that read this key and resolve its siblings.
+    fn commands(&self) -> (String, String) {
+        let names = format!("{} {}", shell::quote(&self.bucket), shell::quote(&self.key));
+        if self.bucket.starts_with('-') || self.key.starts_with('-') {
+            let put = format!("starling put --context TOKEN -- {names} VALUE");
+            return (format!("starling get -- {names}"), put);
+        }
+        (format!("starling get {names}"), format!("starling put {names} VALUE --context TOKEN"))
     }
 }
 
@@ -282,16 +294,15 @@ fn siblings_text(at: &KeyArgs, siblings: &[Sibling<'_>], context: &str) -> Strin
     let mut lines = format!("{name} has {} siblings, written concurrently:\n", siblings.len());
     for sibling in siblings {
         let value = match sibling.value {
-            Some(value) => value.get(),
+            Some(value) => &printable(value),
             None if sibling.deleted => "(deleted)",
             None => "(unknown)",
         };
         let when = sibling.written_at.as_deref().map(|at| format!("  # {at}")).unwrap_or_default();
         lines.push_str(&format!("  {value}{when}\n"));
     }
-    let bucket = &at.bucket;
-    let key = &at.key;
-    format!("{lines}{context}\nto resolve it: starling put {bucket} {key} VALUE --context TOKEN")
+    let (_, put) = at.commands();
+    format!("{lines}{context}\nto resolve it: {put}")
 }
 
 pub(super) fn put(args: &PutArgs) -> Result<Exit, Failure> {
@@ -322,9 +333,9 @@ fn value_of(argument: &str) -> Result<Bytes, Failure> {
     match serde_json::from_str::<&RawValue>(argument) {
         Ok(_) => Ok(Bytes::copy_from_slice(argument.as_bytes())),
         Err(error) => {
-            let quoted = serde_json::Value::from(argument);
+            let quoted = shell::quote(&serde_json::Value::from(argument).to_string());
             Err(Failure::usage(format!(
-                "the value is not JSON: {error}\n  text needs two pairs of quotes: '{quoted}'"
+                "the value is not JSON: {error}\n  text needs two pairs of quotes: {quoted}"
             )))
         }
     }
@@ -374,13 +385,11 @@ fn output_of_write(
     };
     let mut stderr = format!("{done}: {received} acks{hinted}, {required} required");
     if written.siblings > 1 {
-        let bucket = &at.bucket;
-        let key = &at.key;
+        let (get, put) = at.commands();
         let count = written.siblings;
         stderr.push_str(&format!(
             "\nthe key now has {count} siblings; to resolve it, read it, and write with that \
-             context:\n  starling get {bucket} {key}\n  \
-             starling put {bucket} {key} VALUE --context TOKEN"
+             context:\n  {get}\n  {put}"
         ));
     }
     if let Some(context) = &answer.context {

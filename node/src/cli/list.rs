@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, print};
 use crate::client::Request;
-use crate::domain::key::Printable;
+use crate::domain::key::{Printable, misleads};
 
 /// Time for one page.
 const TIMEOUT: Duration = Duration::from_secs(61);
@@ -105,6 +105,19 @@ pub(super) fn one_line(json: &RawValue) -> String {
     json.get().replace(['\n', '\r'], " ")
 }
 
+/// Puts JSON on one line for a terminal. Control characters in its strings become JSON escapes.
+pub(super) fn printable(json: &RawValue) -> String {
+    let mut line = String::new();
+    for letter in json.get().chars() {
+        match letter {
+            '\n' | '\r' | '\t' => line.push(' '),
+            _ if misleads(letter) => line.push_str(&format!("\\u{:04x}", u32::from(letter))),
+            _ => line.push(letter),
+        }
+    }
+    line
+}
+
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     block_on(list(args))
 }
@@ -139,7 +152,7 @@ async fn list(args: &Args) -> Result<Exit, Failure> {
 fn line(item: &Item<'_>) -> String {
     let key = Printable(&item.key);
     match item.value {
-        Some(value) => format!("{key}\t{}\n", one_line(value)),
+        Some(value) => format!("{key}\t{}\n", printable(value)),
         None => format!("{key}\t({} values)\n", item.siblings.len()),
     }
 }

@@ -209,6 +209,7 @@ pub mod policy;
 pub mod quorum;
 pub mod refusal;
 pub mod ring;
+pub(crate) mod shell;
 pub mod throttle;
 pub mod tombstones;
 

@@ -10,6 +10,7 @@ use super::super::node_url::NodeUrl;
 use super::super::program;
 use super::super::status::{duration, size};
 use super::DEFAULT_NODE;
+use crate::domain::shell;
 use crate::service::ring::commit::Asked;
 
 /// With three copies, one machine may die: no data is lost, and requests go on.
@@ -135,7 +136,7 @@ impl Plan {
         let mut line = format!("{program} cluster commit --after {after} --digest {digest}");
         let mut add = |option: &str, values: Vec<String>| {
             if !values.is_empty() {
-                line += &format!(" --{option} {}", values.join(","));
+                line += &format!(" --{option} {}", shell::quote(&values.join(",")));
             }
         };
         add("join", asked.join.clone());
@@ -151,7 +152,7 @@ impl Plan {
             line += " --fewer-zones";
         }
         if node.to_string() != DEFAULT_NODE {
-            line += &format!(" --node {node}");
+            line += &format!(" --node {}", shell::quote(&node.to_string()));
         }
         line
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::super::program;
 use super::process::NodeProcess;
+use crate::domain::shell;
 
 /// Describes a started cluster, and which commands to try.
 pub(super) fn started(dir: &Path, nodes: &[NodeProcess]) -> String {
@@ -33,7 +34,7 @@ fn count(nodes: usize) -> String {
 fn growth(dir: &Path, nodes: &[NodeProcess], program: &str) -> String {
     let dir = match dir == Path::new(super::DIR) {
         true => String::new(),
-        false => format!(" --dir {}", dir.display()),
+        false => format!(" --dir {}", shell::quote(&dir.to_string_lossy())),
     };
     let name = nodes.get(1).map_or("n2", |node| &node.name);
     format!(
@@ -84,7 +85,7 @@ pub(super) fn ended(node: &NodeProcess, status: &str) -> String {
         log.display(),
         node.log_tail(),
         program(),
-        config.display()
+        shell::quote(&config.to_string_lossy())
     )
 }
 

@@ -113,5 +113,5 @@ fn text_without_quotes_is_refused() {
     assert_eq!(value_of("[1, 2]").unwrap(), "[1, 2]");
     let refused = value_of("it's").unwrap_err();
     assert_eq!(refused.exit, Exit::Usage);
-    assert!(refused.message.ends_with(r#"text needs two pairs of quotes: '"it's"'"#));
+    assert!(refused.message.ends_with(r#"text needs two pairs of quotes: '"it'\''s"'"#));
 }
