@@ -5,6 +5,7 @@
 //! | `STARLING_SECRET_FILE` | the secret file of the cluster; it is enough alone |
 //! | `STARLING_TOKEN` | an access token |
 //! | `STARLING_AUTHORITY` | a file with certificates: `starling secret --authority` prints one |
+//! | `STARLING_SECURITY__TLS` | `none`: the cluster has no TLS, so send tokens in plaintext |
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -75,7 +76,10 @@ impl Credentials {
         };
         let wrong =
             |_| Failure::usage(format!("{ACCESS_TOKEN} holds no access token: copy it again"));
-        let authorization = text.map(|text| bearer(text.trim())).transpose().map_err(wrong)?;
+        let authorization = text
+            .map(|text| bearer(text.trim_start_matches('\u{feff}').trim()))
+            .transpose()
+            .map_err(wrong)?;
         let trust = match (host, secrets) {
             (None, _) => None,
             (Some(_), Some(secrets)) => Some(trust(&secrets)?),
@@ -101,6 +105,11 @@ impl Credentials {
         let renewed = bearer(&renewal.token(now_s).ok()?).ok();
         self.authorization.clone_from(&renewed);
         renewed
+    }
+
+    /// True if connections use TLS.
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.trust.is_some()
     }
 
     /// A client of the node at `address`.
@@ -133,7 +142,7 @@ fn trust_in_authority(host: &str) -> Result<Trust, Failure> {
         )));
     };
     let path = Path::new(&path);
-    let wrong = |error: String| Failure::usage(format!("{}: {error}", path.display()));
+    let wrong = |error: String| Failure::usage(format!("{}: {error}", secrets::redacted(path)));
     let certificates = CertificateDer::pem_file_iter(path).map_err(|e| wrong(e.to_string()))?;
     let certificates: Result<Vec<_>, _> = certificates.collect();
     let certificates = certificates.map_err(|error| wrong(error.to_string()))?;

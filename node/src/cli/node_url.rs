@@ -1,6 +1,8 @@
 //! The `--node` argument, and requests to that node.
 
 use std::fmt;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -9,17 +11,23 @@ use serde::Deserialize;
 
 use super::credentials::{Credentials, can_trust, secret_file};
 use super::{Exit, Failure};
-use crate::client::{Request, Response};
+use crate::client::{ClientError, Request, Response};
 use crate::config::Config;
 use crate::config::address::{HostPort, is_loopback};
+use crate::domain::key::Printable;
 use crate::runtime::{net, time};
 
+mod transport;
+
 /// Address of a node's HTTP interface: `http://127.0.0.1:8001`. Without a scheme it is `https` for
-/// other machines, if the command knows which nodes to trust.
+/// other machines, if the command knows which nodes to trust. A command with credentials also
+/// upgrades `http`: see [`transport`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NodeUrl {
     at: HostPort,
     is_encrypted: bool,
+    /// True if `is_encrypted` comes from the node's config file, and so is final.
+    is_configured: bool,
     /// The secret file of its cluster, if it is known.
     secret_file: Option<PathBuf>,
 }
@@ -37,9 +45,9 @@ impl FromStr for NodeUrl {
         let at: HostPort = at.parse().map_err(wrong)?;
         let is_encrypted = match scheme {
             Some(scheme) => scheme == "https",
-            None => !is_loopback(&at.host) && can_trust(),
+            None => !is_loopback(&at.host) && can_trust() && !transport::is_tls_off(),
         };
-        Ok(NodeUrl { at, is_encrypted, secret_file: None })
+        Ok(NodeUrl { at, is_encrypted, is_configured: false, secret_file: None })
     }
 }
 
@@ -56,9 +64,33 @@ impl NodeUrl {
             }
         }
         node.is_encrypted = config.encrypts_clients();
+        node.is_configured = true;
         node.secret_file =
             Some(config.secret_file.clone()).filter(|path| !path.as_os_str().is_empty());
         Ok(node)
+    }
+
+    /// Returns the credentials for connections to this node at `address`, with TLS where
+    /// [`transport`] demands it. Every command that makes its own connections gets them here.
+    ///
+    /// # Errors
+    /// A token or a file cannot be used, or nothing says which nodes to trust.
+    pub(super) async fn credentials(
+        &self,
+        address: SocketAddr,
+        deadline: time::Instant,
+    ) -> Result<Credentials, Failure> {
+        let secret_file = self.secret_file.clone().or_else(secret_file);
+        let is_upgraded = !self.is_encrypted
+            && !self.is_configured
+            && transport::needs_tls(address, deadline).await?;
+        let host = (self.is_encrypted || is_upgraded).then_some(&*self.at.host);
+        Credentials::of_command(host, secret_file.as_deref()).await.map_err(|mut failure| {
+            if is_upgraded && !can_trust() {
+                failure.message.push_str(transport::PLAINTEXT_HINT);
+            }
+            failure
+        })
     }
 }
 
@@ -91,34 +123,29 @@ pub(super) async fn ask(
     let address = addresses.first().ok_or_else(|| {
         Failure::unavailable(format!("{host} has no address; check the name in --node"))
     })?;
-    let secret_file = node.secret_file.clone().or_else(secret_file);
-    let host = &*node.at.host;
-    let encrypted_to = node.is_encrypted.then_some(host);
-    let mut credentials = Credentials::of_command(encrypted_to, secret_file.as_deref()).await?;
-    let mut answer = credentials.client(*address).send(request.clone(), deadline).await;
-    if answer.as_ref().is_ok_and(is_not_encrypted) && (secret_file.is_some() || can_trust()) {
-        // The address alone does not tell, such as that of a node on this machine.
-        credentials = Credentials::of_command(Some(host), secret_file.as_deref()).await?;
-        answer = credentials.client(*address).send(request, deadline).await;
-    }
-    answer.map_err(|error| {
-        Failure::unavailable(format!(
-            "{error}\n  try another node with --node, or see: starling dev"
-        ))
-    })
+    let credentials = node.credentials(*address, deadline).await?;
+    let answer = credentials.client(*address).send(request, deadline).await;
+    answer.map_err(|error| no_response(&error))
 }
 
-/// True if the node wants an encrypted connection.
-fn is_not_encrypted(answer: &Response) -> bool {
-    let problem: Problem = serde_json::from_slice(&answer.body).unwrap_or_default();
-    answer.status == 400 && problem.r#type == "not-encrypted"
+/// Makes a failure of a request that got no response.
+fn no_response(error: &ClientError) -> Failure {
+    let hint = match speaks_no_tls(error) {
+        true => transport::PLAINTEXT_HINT,
+        false => "\n  try another node with --node, or see: starling dev",
+    };
+    Failure::unavailable(format!("{error}{hint}"))
+}
+
+/// True if a handshake got something other than TLS back. A wrong certificate is not such a case.
+fn speaks_no_tls(error: &ClientError) -> bool {
+    let ClientError::Connect { source, .. } = error else { return false };
+    source.kind() == ErrorKind::UnexpectedEof || source.to_string().contains("does not encrypt")
 }
 
 /// Problem document (RFC 9457) of an answer. Every field may be missing.
 #[derive(Debug, Default, Deserialize)]
 struct Problem {
-    #[serde(default)]
-    r#type: String,
     #[serde(default)]
     title: Option<String>,
     #[serde(default)]
@@ -146,7 +173,7 @@ pub(super) fn failure(doing: &str, answer: &Response) -> Failure {
         (_, Some(seconds)) => format!("\n  try again in {seconds} s"),
         (_, None) => String::new(),
     };
-    Failure { exit, message: format!("{doing}: {text}{hint}") }
+    Failure { exit, message: format!("{}: {}{hint}", Printable(doing), Printable(&text)) }
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use crate::config::{Config, Security};
 use crate::cryptography::check_processor;
 use crate::domain::access::secret::{FILE_BYTES_MAX, Secrets, SecretsError};
+use crate::domain::shell;
 use crate::runtime::fs::{File, OpenMode};
 use crate::runtime::{task, time};
 use crate::tls::{self, OwnCertificate, OwnCertificateError, Tls};
@@ -47,7 +48,8 @@ pub enum SecretFileError {
     /// It cannot be read.
     #[error(
         "cannot read the secret file {path}: {source}; copy it from another node, or for a new \
-         cluster type `starling secret > {path}`"
+         cluster type `starling secret > {}`",
+        shell::quote(.path)
     )]
     Unread {
         /// The file.
@@ -56,7 +58,10 @@ pub enum SecretFileError {
         source: std::io::Error,
     },
     /// Other users of the machine may read or change it.
-    #[error("other users may read or change {path}, which is secret: type `chmod 600 {path}`")]
+    #[error(
+        "other users may read or change {path}, which is secret: type `chmod 600 {}`",
+        shell::quote(.path)
+    )]
     NotPrivate {
         /// The file.
         path: String,
@@ -115,6 +120,12 @@ impl CurrentSecrets {
         let Some(secrets) = read_for(config).await? else { return Ok(Self::default()) };
         check_processor().map_err(SecretFileError::Processor)?;
         let path = config.secret_file.clone();
+        if path.starts_with("/run/credentials") {
+            tracing::warn!(
+                "the secret file is a copy that systemd made at start (LoadCredential): token \
+                 revocation and secret rotation need a restart until secret_file names the original"
+            );
+        }
         let read_again = move || {
             let path = path.clone();
             async move { read(&path).await }
@@ -201,7 +212,7 @@ pub async fn read_for(config: &Config) -> Result<Option<Secrets>, SecretFileErro
 /// # Errors
 /// [`SecretFileError`], which says what to do.
 pub async fn read(path: &Path) -> Result<Secrets, SecretFileError> {
-    let shown = || path.display().to_string();
+    let shown = || redacted(path);
     let unread = |source| SecretFileError::Unread { path: shown(), source };
     let file = File::open(path, OpenMode::Read).await.map_err(unread)?;
     if !file.is_private().await.map_err(unread)? {
@@ -211,6 +222,22 @@ pub async fn read(path: &Path) -> Result<Secrets, SecretFileError> {
     let bytes = file.read_at(0, FILE_BYTES_MAX + 1).await.map_err(unread)?;
     let secrets = Secrets::from_file(&bytes);
     secrets.map_err(|source| SecretFileError::Wrong { path: shown(), source })
+}
+
+/// Formats `path` for a message. A secret or token that was given in place of a path is hidden.
+pub(crate) fn redacted(path: &Path) -> String {
+    /// Secrets and tokens are longer than this, and names of files seldom are.
+    const CREDENTIAL_BYTES_MIN: usize = 64;
+
+    let text = path.display().to_string();
+    let is_credential = |name: &str| {
+        name.len() >= CREDENTIAL_BYTES_MIN
+            && (name.contains("starling_secret_") || name.contains("starling_access_"))
+    };
+    match text.split('/').any(is_credential) {
+        true => "(a secret or token in place of a file name)".to_owned(),
+        false => text,
+    }
 }
 
 /// Reads the operator's own certificate and its key.

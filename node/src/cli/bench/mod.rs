@@ -29,7 +29,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::credentials::{Credentials, secret_file};
+use super::credentials::Credentials;
+use super::node_url::NodeUrl;
 use super::{Exit, Failure};
 use crate::tls::Handshakes;
 pub(super) use bare::BareArgs;
@@ -196,16 +197,15 @@ async fn run(args: BenchArgs) -> Result<String, BenchError> {
         }
     } else if !args.target.is_empty() {
         let mut addresses = Vec::new();
+        let mut credentials = Credentials::default();
         for target in &args.target {
-            addresses.push(resolve(target).await?);
+            let address = resolve(target).await?;
+            addresses.push(address);
+            // If one target needs TLS, all get it.
+            if !credentials.is_encrypted() {
+                credentials = credentials_for(target, address).await?;
+            }
         }
-        let host = args.target.iter().find_map(|target| target.strip_prefix("https://"));
-        let host = host.map(|at| at.rsplit_once(':').map_or(at, |(host, _)| host));
-        let credentials =
-            Credentials::of_command(host, secret_file().as_deref()).await.map_err(|failure| {
-                let (target, reason) = (args.target.join(","), failure.message);
-                BenchError::Target { target, reason }
-            })?;
         let name = args.target.join(",");
         targets.push(Target { name, addresses, credentials, _processes: None });
     }
@@ -247,6 +247,13 @@ impl Target {
     fn reached(&self) -> (Vec<SocketAddr>, Credentials) {
         (self.addresses.clone(), self.credentials.clone())
     }
+}
+
+async fn credentials_for(target: &str, address: SocketAddr) -> Result<Credentials, BenchError> {
+    let bad = |reason: String| BenchError::Target { target: target.to_owned(), reason };
+    let node: NodeUrl = target.trim_end_matches('/').parse().map_err(bad)?;
+    let deadline = crate::runtime::time::now() + Duration::from_secs(10);
+    node.credentials(address, deadline).await.map_err(|failure| bad(failure.message))
 }
 
 async fn resolve(target: &str) -> Result<SocketAddr, BenchError> {
