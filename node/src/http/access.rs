@@ -9,8 +9,12 @@
 //! Both checks come before the node reads the request's body. Only the keys of a batch are in the
 //! body, so each of its operations is checked when it begins. The answer to a refused request does
 //! not depend on whether there is such a key.
+//!
+//! A client can keep a request open, with `wait=` or with a slow body. Its token is then checked
+//! again, since it may have expired, been revoked, or lost its secret meanwhile.
 
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
@@ -22,6 +26,9 @@ use crate::domain::access::rights::Right;
 use crate::domain::access::token::{AccessToken, Refused};
 use crate::domain::key::Key;
 use crate::runtime::time;
+
+/// Longest time between two checks of a waiting request's token. The wall clock may jump.
+const RECHECK_EVERY: Duration = Duration::from_secs(60);
 
 /// What a client needs to use a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +129,48 @@ impl Caller {
             Self::Unknown => Err(Problem::no_access_token()),
         }
     }
+}
+
+/// Runs `read` for as long as the token of the request on `connection` is valid.
+///
+/// # Errors
+/// 401, as soon as it is not. The result of `read` is then dropped.
+pub(super) async fn while_valid<T>(
+    app: &App,
+    connection: &Connection,
+    read: impl Future<Output = T>,
+) -> Result<T, Problem> {
+    let mut read = std::pin::pin!(read);
+    let mut secrets = app.secrets.clone();
+    while let Some(valid_for) = recheck(app, connection)? {
+        tokio::select! {
+            biased;
+            result = &mut read => return recheck(app, connection).map(|_| result),
+            () = secrets.changed() => {}
+            () = time::sleep(valid_for.min(RECHECK_EVERY)) => {}
+        }
+    }
+    Ok(read.await)
+}
+
+/// Checks the token of the request on `connection` again. Returns the time until it expires, or
+/// `None` if the node needs no tokens.
+///
+/// # Errors
+/// 401.
+pub(super) fn recheck(app: &App, connection: &Connection) -> Result<Option<Duration>, Problem> {
+    if !app.needs_access_tokens {
+        return Ok(None);
+    }
+    let secrets = app.secrets.get().ok_or_else(|| Problem::bad_access_token(&Refused::Invalid))?;
+    let now_s = time::wall_clock_ms() / 1000;
+    // A connection has one request at a time, so its last token is that of this request.
+    let last = connection.access_token.lock().unwrap_or_else(PoisonError::into_inner);
+    let token = last.verify_again(&secrets, now_s).map_err(|refused| {
+        app.metrics.http_access_refused.increment();
+        Problem::bad_access_token(&refused)
+    })?;
+    Ok(Some(Duration::from_secs(token.expires_at_s - now_s)))
 }
 
 /// Returns the access token in `headers`.

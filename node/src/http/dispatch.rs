@@ -17,21 +17,25 @@ use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::http::header::{CACHE_CONTROL, CONNECTION};
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method};
+use axum::http::{HeaderName, HeaderValue, Method};
 use axum::response::{IntoResponse, Response};
 use hyper::Request;
 use hyper::body::Incoming;
 use tower_service::Service;
 
-use super::access::Caller;
+use super::access::{self, Caller};
 use super::body_memory::ALWAYS_GRANTED_BYTES;
 use super::connections::{Connection, Entry};
 use super::problem::Problem;
 use super::upload::Upload;
-use super::{App, REQUEST_ID, batch, changes, copies, foreign_pages, kv, list, ops, routes};
+use super::{App, REQUEST_ID, batch, changes, copies, foreign_pages, kv, list, ops, query, routes};
 use crate::domain::key::Printable;
+use crate::domain::policy::Policy;
 use crate::runtime::time;
 use crate::service::metrics::Answers;
+
+/// Header of reads in a last-write-wins bucket. It tells clients that they cannot merge there.
+const CONFLICT_POLICY: HeaderName = HeaderName::from_static("conflict-policy");
 
 /// Answers the requests of a connection.
 #[derive(Clone)]
@@ -134,14 +138,25 @@ async fn dispatch(
     let reads = matches!(request.method, Method::GET | Method::HEAD);
     let response = if kv::is_key(path) {
         let started = time::now();
+        let reads_lww = reads && is_lww(app, path);
+        let waits = reads && request.uri.query().is_some_and(|query| query.contains("wait="));
         let request = Request::from_parts(request, &mut *upload);
-        let response = kv::answer(app, id, &caller, request).await;
+        let response = if waits {
+            let read = kv::answer(app, id, &caller, request);
+            Box::pin(access::while_valid(app, connection, read)).await?
+        } else {
+            kv::answer(app, id, &caller, request).await
+        };
         let now = time::now();
         let took = now.since(started).saturating_sub(upload.waited());
         let histogram = if reads { &app.metrics.get_seconds } else { &app.metrics.put_seconds };
         histogram.record(took);
         app.metrics.foreground.note(now, reads, took);
-        response?
+        if reads_lww {
+            ([(CONFLICT_POLICY, HeaderValue::from_static("lww"))], response).into_response()
+        } else {
+            response?
+        }
     } else if path == batch::PATH {
         // A batch reserves the memory of its answer itself.
         let request = Request::from_parts(request, upload);
@@ -168,6 +183,15 @@ async fn dispatch(
     let (head, body) = response.into_parts();
     let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
     Ok(Response::from_parts(head, memory.until_sent(body).into()))
+}
+
+/// True if `path`, which is `/v1/kv/{bucket}/{key}`, is in a last-write-wins bucket.
+fn is_lww(app: &App, path: &str) -> bool {
+    if app.config.buckets.is_empty() {
+        return false;
+    }
+    let bucket = query::bucket_of(path.split('/').nth(3).unwrap_or_default());
+    bucket.is_ok_and(|bucket| app.replica.rules().policies.of(&bucket) == Policy::LastWrite)
 }
 
 /// Formats a request id as 16 hex digits.

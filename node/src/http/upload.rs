@@ -14,10 +14,10 @@ use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming};
 
-use super::App;
 use super::body_memory::Reservation;
 use super::connections::{Connection, Phase};
 use super::problem::Problem;
+use super::{App, access};
 use crate::runtime::time;
 
 /// Body of a request, which may still be on its way.
@@ -60,7 +60,7 @@ impl<'a> Upload<'a> {
     /// that `too_large` makes of the limit.
     ///
     /// # Errors
-    /// 400, 408, 413, 503.
+    /// 400, 401, 408, 413, 503.
     pub(super) async fn receive(
         &mut self,
         app: &App,
@@ -91,6 +91,7 @@ impl<'a> Upload<'a> {
         self.waited = time::now().since(started);
         let received = rest.map_err(|time::Elapsed| Problem::body_too_slow(allowed))??;
         self.is_read = true;
+        access::recheck(app, self.connection)?;
         Ok(received)
     }
 

@@ -5,6 +5,9 @@ use std::process::{Command, Output};
 
 use super::*;
 
+mod commands;
+mod lapse;
+
 /// Runs a command in `folder`, with one variable of the environment.
 fn starling(folder: &Path, variable: (&str, &str), arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));

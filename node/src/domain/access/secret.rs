@@ -230,7 +230,8 @@ impl FromStr for Secrets {
     fn from_str(text: &str) -> Result<Self, SecretsError> {
         let mut secrets: Vec<Secret> = Vec::new();
         let mut revoked = BTreeSet::new();
-        for (at, line) in text.lines().enumerate() {
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        for (at, line) in text.split(['\n', '\r']).enumerate() {
             let wrong = |problem: String| SecretsError::Line { line: at + 1, problem };
             let line = line.split('#').next().unwrap_or_default().trim();
             if line.is_empty() {

@@ -174,6 +174,16 @@ impl LastAccessToken {
         self.last = Some(Accepted { text, token: token.clone(), secrets: secrets.clone() });
         Ok(token)
     }
+
+    /// Verifies the last accepted token again, for a request that is still running.
+    pub(crate) fn verify_again(
+        &self,
+        secrets: &Secrets,
+        now_s: u64,
+    ) -> Result<AccessToken, Refused> {
+        let last = self.last.as_ref().ok_or(Refused::Invalid)?;
+        AccessToken::verify(&String::from_utf8_lossy(&last.text), secrets, now_s)
+    }
 }
 
 /// Takes the same time wherever the texts differ. Otherwise a client that shares the connection of
