@@ -245,7 +245,8 @@ async fn put(
     let _under_way = app.begin_request()?;
     let head = head(id, &parameters);
     let content = content_of(app, key, &value.bytes)?;
-    let change = Change { replaces, content, expires_at_ms: expiry(parameters.ttl) };
+    let expires_at_ms = super::expires_at::requested(&parts.headers)?.or(expiry(parameters.ttl));
+    let change = Change { replaces, content, expires_at_ms };
     Ok(write(app, head, key, change, parameters.wanted()).await?.into_response())
 }
 

@@ -52,6 +52,7 @@ mod copies;
 pub mod date;
 pub mod debug;
 pub mod dispatch;
+mod expires_at;
 mod foreign_pages;
 pub mod io;
 pub mod kv;

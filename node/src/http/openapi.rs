@@ -130,6 +130,11 @@ fn operation(route: &Route, bounds: &Bounds) -> Value {
             answer["headers"]["Expires-At"] =
                 json!({"description": about, "schema": schemas::time()});
         }
+        if matches!(route.method, "get" | "head") && route.contexts {
+            let about = "lww in a last-write-wins bucket, also with status 404; else left out";
+            answer["headers"]["Conflict-Policy"] =
+                json!({"description": about, "schema": {"type": "string"}});
+        }
         responses.insert(status.to_string(), answer);
     }
     let needs_token = route.needs != Needs::Nothing;
@@ -198,6 +203,13 @@ fn parameters(route: &Route, bounds: &Bounds) -> Vec<Value> {
             "description": "the token of the last answer about this key: a write replaces what it \
                             covers; *: all that is there",
             "schema": schemas::context(),
+        }));
+    }
+    if route.contexts && route.method == "put" {
+        parameters.push(json!({
+            "name": "Expires-At", "in": "header", "required": false,
+            "description": "when the value expires, as a read has returned it; overrides ttl",
+            "schema": schemas::time(),
         }));
     }
     parameters
