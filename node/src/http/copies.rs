@@ -103,9 +103,11 @@ fn values(object: &Object) -> Vec<Value> {
         let written_at = rfc3339(sibling.written_at_ms);
         match value {
             // Stored values are valid JSON and so valid UTF-8: they were checked when written.
-            Some(value) => {
-                json!({"text": String::from_utf8_lossy(value), "written_at": written_at})
-            }
+            Some(value) => json!({
+                "text": String::from_utf8_lossy(value),
+                "written_at": written_at,
+                "expires_at": sibling.expires_at_ms.map(rfc3339),
+            }),
             None => json!({"deleted": true, "written_at": written_at}),
         }
     });

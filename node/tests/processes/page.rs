@@ -19,9 +19,12 @@ fn page_names_a_dead_node_and_settles_a_conflict_by_clicks() {
         // Two writers that have not seen each other.
         let mut client = Client::new(address);
         for value in [r#"["milk"]"#, r#"["eggs", 1.50]"#] {
-            let put = client.send(Request::put("/v1/kv/cart/7", value), soon()).await.unwrap();
+            let put =
+                client.send(Request::put("/v1/kv/cart/7?ttl=9000", value), soon()).await.unwrap();
             assert_eq!(put.status, 200);
         }
+        let both = client.send(Request::get("/v1/kv/cart/7"), soon()).await.unwrap();
+        let both: serde_json::Value = serde_json::from_slice(&both.body).unwrap();
         page.enter("bucket", "cart");
         page.enter("key", "7");
         assert!(page.click("#find", "Look it up"));
@@ -40,6 +43,20 @@ fn page_names_a_dead_node_and_settles_a_conflict_by_clicks() {
         .await;
         let read = client.send(Request::get("/v1/kv/cart/7"), soon()).await.unwrap();
         assert_eq!((read.status, &read.body[..]), (200, &br#"["eggs", 1.50]"#[..]));
+        assert_eq!(both["siblings"][1]["expires_at"], read.expires_at.unwrap());
+
+        // What the page shows and drafts has the stored numbers and names.
+        let fields = r#""__proto__":{"a":[]},"n":[1e400,-0,1234567890.123456789],"s":"\ud800,\"]""#;
+        let deep = "[".repeat(5000) + &"]".repeat(5000);
+        for (one, other, draft) in [
+            (&*format!("{{{fields}}}"), r#"{"b": 1.0}"#, &*format!(r#"{{{fields},"b":1.0}}"#)),
+            ("[9007199254740993,1]", "[1, 1e-400]", "[9007199254740993,1,1e-400]"),
+            (&deep, "[]", &deep),
+        ] {
+            let values = serde_json::json!([{"text": one}, {"text": other}]);
+            assert_eq!(page.value(&format!("merged({values})")), draft);
+            assert_eq!(page.value(&format!(r"pretty({values}[0].text).replace(/\s/g, '')")), one);
+        }
 
         // The page looks every 2 s, so it names the node within 6 s if its third look does.
         processes.kill(2);

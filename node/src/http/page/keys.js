@@ -5,7 +5,13 @@
 /** The key that is shown; `null`: none. */
 let found = null;
 
-const pathOf = ({ bucket, key }) => `${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`;
+function pathOf({ bucket, key }) {
+  // A browser resolves these as parts of the path, even when they are escaped.
+  if ([bucket, key].some(name => name === "." || name === "..")) {
+    throw new Error('A browser cannot request the names "." and "..". Use starling get.');
+  }
+  return `${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`;
+}
 
 async function lookUp(wanted) {
   byId("answer").setAttribute("aria-busy", "true");
@@ -20,18 +26,58 @@ async function lookUp(wanted) {
   drawRing();
 }
 
+/** Values that are nested deeper are shown without indentation, which would fill the page. */
+const INDENTS_MAX = 20;
+
+/** Splits valid JSON into tokens. Values are never parsed, since that would round numbers. */
+const jsonTokens = text => text.match(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{},:]|[^\s[\]{},:]+/g);
+
+const opensJson = token => token === "[" || token === "{";
+const closesJson = token => token === "]" || token === "}";
+
 /** Text of the value as it is stored, with line breaks where that is easier to read. */
 function pretty(text) {
-  // A number of more than 15 digits would change.
-  if (text.length < 60 || /\d{16}|\d\.\d*0\b|\d[eE]/.test(text)) return text;
-  return JSON.stringify(JSON.parse(text), null, 2);
+  if (text.length < 60) return text;
+  let shown = "";
+  let depth = 0;
+  let last = "";
+  for (const token of jsonTokens(text)) {
+    if (closesJson(token)) depth -= 1;
+    if (last === "," || opensJson(last) !== closesJson(token)) shown += `\n${"  ".repeat(depth)}`;
+    shown += token === ":" ? ": " : token;
+    if (opensJson(token)) depth += 1;
+    if (depth > INDENTS_MAX) return text;
+    last = token;
+  }
+  return shown;
+}
+
+/** The items of a JSON array, or the fields of an object, each as a list of tokens. */
+function jsonMembers(text) {
+  const members = [[]];
+  let depth = 0;
+  for (const token of jsonTokens(text).slice(1, -1)) {
+    if (opensJson(token)) depth += 1;
+    if (closesJson(token)) depth -= 1;
+    if (token === "," && depth === 0) members.push([]);
+    else members.at(-1).push(token);
+  }
+  return members.filter(tokens => tokens.length > 0);
 }
 
 const valueText = value =>
   value.deleted ? make("p", {}, "Deleted.") : make("pre", {}, pretty(value.text));
 
-const written = ({ written_at: at }) =>
-  make("span", { class: "small" }, `written ${at.replace("T", " ").replace(/\..*/, "")} UTC`);
+const inUtc = at => `${at.replace("T", " ").replace(/\..*/, "")} UTC`;
+
+const written = ({ written_at: at, expires_at: until }) => make("span", { class: "small" },
+  `written ${inUtc(at)}${until ? `, expires ${inUtc(until)}` : ""}`);
+
+/** When the last of these values expires; `null`: one of them never does. */
+function latestExpiry(values) {
+  const times = values.filter(value => !value.deleted).map(value => value.expires_at);
+  return times.every(Boolean) ? times.sort().at(-1) : null;
+}
 
 function copyCard({ node, holds, values, is_answer: isAnswer }) {
   const state = {
@@ -65,30 +111,32 @@ function answerOf({ answer }) {
     make("label", { for: "merged" }, "Or write one value in place of all:"),
     text,
     make("div", {}, make("button", { type: "button",
-      onclick: () => settle(context, { text: text.value }) }, "Write this value")),
+      onclick: () => settle(context, { text: text.value, expires_at: latestExpiry(values) }) },
+    "Write this value")),
   ];
 }
 
 /** A first draft: all items of lists, all fields of objects. Else the first value. */
 function merged(values) {
   const texts = values.filter(value => !value.deleted).map(value => value.text);
-  if (texts.some(text => /\d{16}/.test(text))) return texts[0];
-  const parsed = texts.map(text => JSON.parse(text));
-  if (parsed.every(Array.isArray)) {
-    return JSON.stringify([...new Set(parsed.flat().map(item => JSON.stringify(item)))]
-      .map(item => JSON.parse(item)));
-  }
-  const isObject = value => value !== null && typeof value === "object" && !Array.isArray(value);
-  return parsed.every(isObject) ? JSON.stringify(Object.assign({}, ...parsed)) : texts[0];
+  const allBegin = bracket => texts.every(text => text.trimStart().startsWith(bracket));
+  const members = texts.flatMap(jsonMembers);
+  if (allBegin("[")) return `[${[...new Set(members.map(item => item.join("")))].join(",")}]`;
+  if (!allBegin("{")) return texts[0];
+  const fields = new Map(members.map(field => [JSON.parse(field[0]), field.join("")]));
+  return `{${[...fields.values()].join(",")}}`;
 }
 
-/** Writes the value with the context of the read that is shown. */
+/** Writes the value with its expiry, and with the context of the read that is shown. */
 async function settle(context, value) {
   const { bucket, key } = found;
   await tell(async () => {
     const { siblings } = await ask(`/v1/kv/${pathOf(found)}`, {
       method: value.deleted ? "DELETE" : "PUT",
-      headers: { "Causal-Context": context },
+      headers: {
+        "Causal-Context": context,
+        ...(value.expires_at ? { "Expires-At": value.expires_at } : {}),
+      },
       ...(value.deleted ? {} : { body: value.text }),
     });
     await lookUp({ bucket, key });
