@@ -31,7 +31,10 @@ export class Bucket {
    *
    * `change` gets the present value and returns another. It runs once. If the answer to the write
    * is lost, the same write is repeated, and `merge` makes one value of the two. It also merges
-   * what others write at the same time. With `ttl` the key lives for so many seconds.
+   * what others write at the same time.
+   *
+   * With `ttl` the key lives for so many seconds. Without, it keeps its expiry. A last-write-wins
+   * bucket is {@link Refused}: it drops concurrent writes before they can be merged.
    */
   update<Seen>(
     key: string,
@@ -55,10 +58,34 @@ export class Bucket {
 
   /**
    * Returns the keys that begin with `prefix`, in order. It must hold a whole tag, such as
-   * `{ada}/`. Without `merge`, a key with several values is a {@link Conflict}.
+   * `{ada}/`.
+   *
+   * A key fails if `merge` cannot read it, or with a {@link Conflict} if it has several values and
+   * there is no merge. The listing goes on: see {@link ListOptions.onError}.
    */
-  list(prefix: string): AsyncGenerator<Entry<any>, void>;
-  list<Seen>(prefix: string, merge: Merge<Seen>): AsyncGenerator<Entry<Seen>, void>;
+  list(prefix: string, merge?: undefined, options?: ListOptions): AsyncGenerator<Entry<any>, void>;
+  list<Seen>(
+    prefix: string,
+    merge: Merge<Seen>,
+    options?: ListOptions,
+  ): AsyncGenerator<Entry<Seen>, void>;
+}
+
+export interface ListOptions {
+  /** Gets each key that fails. Without it, the first error is thrown after the last key. */
+  onError?: (key: string, error: unknown) => unknown;
+}
+
+/**
+ * A number that a `number` would change, such as `0.1234567890123456789` or `1e400`. It is written
+ * with all its digits. Integers beyond `Number.MAX_SAFE_INTEGER` are read as `bigint` instead.
+ */
+export class JsonNumber {
+  constructor(text: string);
+  /** The number as it is stored. */
+  readonly text: string;
+  /** Returns the nearest `number`. */
+  valueOf(): number;
 }
 
 /** A key with its value. */
@@ -73,7 +100,10 @@ export interface Entry<Seen> {
 export class StarlingError extends Error {}
 
 /** The key has no value. */
-export class NotFound extends StarlingError {}
+export class NotFound extends StarlingError {
+  /** A `delete` with this context removes nothing that was written after the read. */
+  context: string;
+}
 
 /** The key has several values, and the caller gave no merge. */
 export class Conflict extends StarlingError {

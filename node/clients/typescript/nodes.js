@@ -5,6 +5,7 @@
 // last one has surely written nothing.
 
 import { Refused, Unavailable } from "./errors.js";
+import { parse } from "./json.js";
 
 /** Time for which a node is asked last, after it did not answer or could not do it. */
 const REST_MS = 10_000;
@@ -30,7 +31,15 @@ export class Nodes {
     if (urls.length === 0) {
       throw new TypeError("a store needs the address of a node, such as http://10.0.0.1:8001");
     }
-    this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
+    if (urls.some((url) => String(url).includes("starling_access_"))) {
+      throw new TypeError("an address holds an access token: pass it as the option `token`");
+    }
+    // Checked here, since the error of `fetch` would print it.
+    const bearer = String(token || "").trim();
+    if (/[^ -~]/.test(bearer)) {
+      throw new TypeError("the token has a line break or another invalid character: copy it again");
+    }
+    this.#headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
     // In random order, so that clients spread over the nodes.
     const nodes = urls.map((url) => ({
       url: new URL(url).origin,
@@ -84,19 +93,21 @@ export class Nodes {
   }
 
   /** Sends a request to one node, once. */
-  async #askOne(node, { method, path, query, context, value }, timeout) {
+  async #askOne(node, { method, path, query, context, value, expiresAt }, timeout) {
     const isWrite = method !== "GET";
     // The node gives up a little earlier, so that it can say why.
     const timeoutMs = Math.min(Math.max(Math.floor(timeout * 0.9), 1), TIMEOUT_MAX_MS);
     const target = `${node.url}${path}?${new URLSearchParams({ ...query, timeout_ms: timeoutMs })}`;
-    const headers = context ? { ...this.#headers, "Causal-Context": context } : this.#headers;
+    const headers = { ...this.#headers };
+    if (context) headers["Causal-Context"] = context;
+    if (expiresAt) headers["Expires-At"] = expiresAt;
     let response;
     let answer;
     try {
       const signal = AbortSignal.timeout(Math.max(Math.ceil(timeout), 1));
       response = await fetch(target, { method, headers, body: value, signal });
       // This fails for the page of a proxy, which is no JSON.
-      answer = await response.json();
+      answer = parse(await response.text());
     } catch (error) {
       const outcomeUnknown = isWrite && !NOT_CONNECTED.test(error.cause?.code);
       const message = `${node.url}: ${error.cause?.message || error.message}`;
@@ -105,7 +116,13 @@ export class Nodes {
     const { status } = response;
     const problem = status >= 400 ? answer : {};
     if (status === 200 || status === 300 || problem.type === "no-such-key") {
-      return { status, context: response.headers.get("Causal-Context") ?? "", body: answer };
+      return {
+        status,
+        context: response.headers.get("Causal-Context") ?? "",
+        expiresAt: response.headers.get("Expires-At"),
+        isLww: response.headers.get("Conflict-Policy") === "lww",
+        body: answer,
+      };
     }
     const message = problem.detail ?? `${node.url} answers with HTTP status ${status}`;
     if (status < 500 && status !== 408 && status !== 429) {

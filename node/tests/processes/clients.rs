@@ -20,6 +20,7 @@ use super::{BUSY_MACHINE, Processes, free_row, ports, serve, until};
 
 mod generated;
 mod rust;
+mod values;
 
 /// Plays the cases with the client for one language.
 struct Player {

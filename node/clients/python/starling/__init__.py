@@ -9,6 +9,7 @@
 """
 
 from . import merges
+from ._json import JsonNumber
 from .client import Bucket, Entry, Store
 from .errors import Conflict, NotFound, Refused, StarlingError, Unavailable
 
@@ -16,6 +17,7 @@ __all__ = [
     "Bucket",
     "Conflict",
     "Entry",
+    "JsonNumber",
     "NotFound",
     "Refused",
     "StarlingError",

@@ -13,9 +13,16 @@ from typing import Any
 class StarlingError(Exception):
     """Any error of this client."""
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Process pools pickle errors. The default would call `__init__` with the text alone.
+        return _restore, (type(self), *self.args), self.__dict__
+
 
 class NotFound(StarlingError):
     """The key has no value."""
+
+    context = ""
+    """A `delete` with this context removes nothing that was written after the read."""
 
 
 class Conflict(StarlingError):
@@ -31,7 +38,7 @@ class Conflict(StarlingError):
 
 class Refused(StarlingError):
     """The store does not accept the request, such as one without the right token. The text is the
-    store's own, and says what to do."""
+    store's own, and says what to do. The client itself refuses with the kind `lww-bucket`."""
 
     def __init__(self, text: str, status: int, kind: str) -> None:
         super().__init__(text)
@@ -48,3 +55,7 @@ class Unavailable(StarlingError):
         super().__init__(text)
         self.outcome_unknown = outcome_unknown
         """True if a write may have taken effect, or may still do so. False: it never will."""
+
+
+def _restore(kind: type[StarlingError], *args: Any) -> StarlingError:
+    return kind.__new__(kind, *args)

@@ -21,12 +21,15 @@ The clients for other languages store the same, so they can share keys.
 
 from __future__ import annotations
 
-import json
+import math
 import secrets
 import threading
 from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Any, Generic, TypeVar
+
+from ._json import JsonNumber, dumps, loads
+from ._process import PerProcess
 
 T = TypeVar("T")
 
@@ -81,7 +84,7 @@ class _Entries(Merge[T]):
         merged: dict[str, Any] = {}
         for value in values:
             if not isinstance(value, dict) or not all(self._is_entry(e) for e in value.values()):
-                raise ValueError(f"this was not written with the same merge: {json.dumps(value)}")
+                raise ValueError(f"this was not written with the same merge: {dumps(value)}")
             for name, entry in value.items():
                 merged[name] = self._newer(merged[name], entry) if name in merged else entry
         return merged
@@ -91,7 +94,7 @@ class _Numbers(_Entries[T]):
     """Numbers that only move away from zero. So the newer one is farther from it."""
 
     def _is_entry(self, entry: Any) -> bool:
-        return isinstance(entry, (int, float))
+        return _is_number(entry)
 
     def _newer(self, one: int, other: int) -> int:
         return max(one, other, key=lambda number: (abs(number), number))
@@ -101,27 +104,30 @@ class _Counter(_Numbers[int]):
     """A sum. Each entry belongs to one process. For subtractions it has another one."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
-        # Entries of this process, with the number that it last gave each.
-        self._own: dict[str, int] = {}
+        # Entries of this process, with the number that it last gave each, and their lock. If a
+        # forked child went on with its parent's entry, one of two equal steps would be lost.
+        self._own: PerProcess[tuple[dict[str, int], threading.Lock]] = PerProcess(
+            lambda: ({}, threading.Lock())
+        )
 
     def read(self, value: dict[str, int]) -> int:
         return sum(value.values())
 
     def write(self, value: dict[str, int], wanted: int) -> dict[str, int]:
-        step = wanted - self.read(value)
+        step = _number(wanted) - self.read(value)
         if step == 0:
             return value
-        with self._lock:
+        last, lock = self._own.get()
+        with lock:
             # This process goes on with an entry only if it finds there what it last wrote. If not,
             # a write is still under way or was lost, and the next one could give the same number.
-            own = (id for id, number in value.items() if self._own.get(id) == number)
+            own = (id for id, number in value.items() if last.get(id) == number)
             id = next((id for id in own if value[id] * step > 0), None) or _new_id()
             number = value.get(id, 0) + step
-            self._own.pop(id, None)
-            self._own[id] = number
-            if len(self._own) > OWN_MAX:
-                del self._own[next(iter(self._own))]
+            last.pop(id, None)
+            last[id] = number
+            if len(last) > OWN_MAX:
+                del last[next(iter(last))]
         return {**value, id: number}
 
 
@@ -133,6 +139,8 @@ class _Set(_Numbers[AbstractSet[str]]):
         return {text for text, changes in value.items() if changes > 0}
 
     def write(self, value: dict[str, int], wanted: AbstractSet[str]) -> dict[str, int]:
+        if not all(isinstance(text, str) for text in wanted):
+            raise TypeError("a set holds only strings")
         written = dict(value)
         for text in sorted(self.read(value) ^ wanted):
             changes = abs(value.get(text, 0)) + 1
@@ -145,7 +153,8 @@ class _Map(_Entries["dict[str, Any]"]):
     a field one wins, the same for all clients. A removed field has a version and no value."""
 
     def _is_entry(self, entry: Any) -> bool:
-        return isinstance(entry, dict) and "version" in entry
+        version = entry.get("version") if isinstance(entry, dict) else None
+        return isinstance(version, list) and [type(part) for part in version] == [int, str]
 
     def _newer(self, one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
         return max(one, other, key=lambda entry: entry["version"])
@@ -153,7 +162,7 @@ class _Map(_Entries["dict[str, Any]"]):
     def read(self, value: dict[str, Any]) -> dict[str, Any]:
         fields = {name: field["value"] for name, field in value.items() if "value" in field}
         # A copy, since the application may change it.
-        copy: dict[str, Any] = json.loads(json.dumps(fields))
+        copy: dict[str, Any] = loads(dumps(fields))
         return copy
 
     def write(self, value: dict[str, Any], wanted: dict[str, Any]) -> dict[str, Any]:
@@ -164,7 +173,7 @@ class _Map(_Entries["dict[str, Any]"]):
             after = {"value": wanted[name]} if name in wanted else {}
             before = {"value": present[name]} if name in present else {}
             # They are compared as JSON, since 1 and True are equal in Python.
-            if json.dumps(after) != json.dumps(before):
+            if dumps(after) != dumps(before):
                 changes = value[name]["version"][0] if name in value else 0
                 written[name] = {**after, "version": [changes + 1, id]}
         return written
@@ -175,7 +184,7 @@ class _Cart(_Entries["dict[str, int]"]):
     entries. So the newer one is lower."""
 
     def _is_entry(self, entry: Any) -> bool:
-        return isinstance(entry, dict)
+        return isinstance(entry, dict) and all(_is_number(left) for left in entry.values())
 
     def _newer(self, one: dict[str, int], other: dict[str, int]) -> dict[str, int]:
         additions = {**one, **other}
@@ -191,7 +200,7 @@ class _Cart(_Entries["dict[str, int]"]):
         present = self.read(value)
         written = dict(value)
         for product in {**present, **wanted}:
-            step = wanted.get(product, 0) - present.get(product, 0)
+            step = _number(wanted.get(product, 0)) - present.get(product, 0)
             additions = dict(value.get(product, {}))
             if step > 0:
                 additions[_new_id()] = step
@@ -202,6 +211,19 @@ class _Cart(_Entries["dict[str, int]"]):
             if additions:
                 written[product] = additions
         return written
+
+
+def _is_number(value: Any) -> bool:
+    """True for a number that a merge can add without changing it first."""
+    if isinstance(value, (bool, JsonNumber)):
+        return False
+    return isinstance(value, int) or (isinstance(value, float) and math.isfinite(value))
+
+
+def _number(wanted: int) -> int:
+    if isinstance(wanted, float) and not _is_number(wanted):
+        raise ValueError(f"this merge cannot count with {wanted}")
+    return wanted
 
 
 def _new_id() -> str:

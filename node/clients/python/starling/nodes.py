@@ -10,6 +10,7 @@ from __future__ import annotations
 import http.client
 import json
 import random
+import re
 import selectors
 import ssl
 import time
@@ -19,6 +20,8 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
+from ._json import loads
+from ._process import PerProcess
 from .errors import Refused, Unavailable
 
 REST_S = 10.0
@@ -50,6 +53,7 @@ class Request:
     context: str = ""
     value: bytes | None = None
     may_repeat: bool = True
+    expires_at: str | None = None
 
 
 @dataclass(frozen=True)
@@ -59,18 +63,27 @@ class Answer:
     status: int
     context: str
     body: Any
+    expires_at: str | None = None
+    is_lww: bool = False
 
 
 class Nodes:
     """The nodes of a cluster."""
 
     def __init__(self, urls: Iterable[str], token: str | None, tls: ssl.SSLContext) -> None:
-        headers = {"Authorization": f"Bearer {token}"} if token else {}
-        self._nodes = [_Node(url, headers, tls) for url in urls]
-        if not self._nodes:
+        headers = _authorization(token)
+        addresses = list(urls)
+
+        def create() -> list[_Node]:
+            nodes = [_Node(url, headers, tls) for url in addresses]
+            # So that clients spread over the nodes, even if the application seeds `random`.
+            random.SystemRandom().shuffle(nodes)
+            return nodes
+
+        # Two processes on one connection would read each other's responses.
+        self._nodes = PerProcess(create)
+        if not self._nodes.get():
             raise ValueError("a store needs the address of a node, such as http://10.0.0.1:8001")
-        # So that clients spread over the nodes.
-        random.shuffle(self._nodes)
 
     def ask(self, request: Request, timeout_s: float, deadline: float) -> Answer:
         """Returns the first answer.
@@ -99,7 +112,7 @@ class Nodes:
         begins again."""
         while True:
             now = time.monotonic()
-            for node in sorted(self._nodes, key=lambda node: max(node.rests_until, now)):
+            for node in sorted(self._nodes.get(), key=lambda node: max(node.rests_until, now)):
                 if time.monotonic() >= deadline:
                     return
                 yield node
@@ -110,6 +123,8 @@ class _Node:
     """One node, with its unused connections."""
 
     def __init__(self, url: str, headers: Mapping[str, str], tls: ssl.SSLContext) -> None:
+        if "starling_access_" in url:
+            raise ValueError("an address holds an access token: pass it as `token`")
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f"{url!r} is no address of a node: write it as http://10.0.0.1:8001")
@@ -130,7 +145,7 @@ class _Node:
             may_have_written = request.method != "GET"
             response, body = self._exchange(connection, request, deadline)
             # This fails for the page of a proxy, which is no JSON.
-            answer = json.loads(body.decode(errors="replace"))
+            answer = loads(body.decode(errors="replace"))
         except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
             self.rests_until = time.monotonic() + REST_S
             raise Unavailable(f"{self._url}: {error}", may_have_written) from error
@@ -139,7 +154,9 @@ class _Node:
         problem = answer if status >= 400 and isinstance(answer, dict) else {}
         kind = problem.get("type", "")
         if status in (200, 300) or kind == "no-such-key":
-            return Answer(status, response.getheader("Causal-Context", ""), answer)
+            context = response.getheader("Causal-Context", "")
+            is_lww = response.getheader("Conflict-Policy") == "lww"
+            return Answer(status, context, answer, response.getheader("Expires-At"), is_lww)
         text = problem.get("detail", f"{self._url} answers with HTTP status {status}")
         if status < 500 and status not in (408, 429):
             raise Refused(text, status, kind)
@@ -173,6 +190,8 @@ class _Node:
         headers = dict(self._headers)
         if request.context:
             headers["Causal-Context"] = request.context
+        if request.expires_at:
+            headers["Expires-At"] = request.expires_at
         sock = connection.sock
         body = b""
         try:
@@ -184,6 +203,9 @@ class _Node:
                 if len(body) > ANSWER_BYTES_MAX:
                     raise http.client.HTTPException("its answer is too long")
                 sock.settimeout(max(deadline - time.monotonic(), 0.001))
+            if response.length:
+                # The beginning of a number is valid JSON too.
+                raise http.client.IncompleteRead(body, response.length)
             response.close()
         except BaseException:
             connection.close()
@@ -216,6 +238,14 @@ class _Connection(http.client.HTTPConnection):
         self.sock.sendall(self._request)
         self._request = b""
         return super().getresponse()
+
+
+def _authorization(token: str | None) -> dict[str, str]:
+    """Returns the header for a token. It is checked here, since `http.client` would print it."""
+    token = (token or "").lstrip("\ufeff").strip()
+    if not re.fullmatch("[ -~]*", token):
+        raise ValueError("the token has a line break or another invalid character: copy it again")
+    return {"Authorization": f"Bearer {token}"} if token else {}
 
 
 def _is_readable(sock: Any) -> bool:

@@ -18,13 +18,18 @@
 //! It runs on tokio. [`Bucket::update`] says how to change a value safely.
 
 mod error;
+mod finite;
+mod json;
 pub mod merges;
 mod nodes;
+mod raw;
 mod stream;
 
+use std::collections::VecDeque;
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use hyper::Method;
@@ -35,17 +40,26 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 pub use error::Error;
 use merges::Merge;
-use nodes::{Answer, Nodes, Request};
+use nodes::{Nodes, Request};
+pub use raw::RawEntry;
+use raw::{Item, Page};
 
 /// Characters to escape in a path or query: all but the unreserved ones (RFC 3986).
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-/// Options of a [`Store`].
-#[derive(Clone, Debug)]
+/// Errors that a listing holds back until its end. With more, it returns the oldest at once.
+const DEFERRED_MAX: usize = 10_000;
+
+/// Longest TTL that a node accepts: 100 years.
+const TTL_MAX_S: u64 = 100 * 365 * 24 * 3600;
+
+/// Options of a [`Store`]. Debug output hides the token.
+#[derive(Clone)]
 pub struct Options {
     /// An access token.
     pub token: Option<String>,
@@ -54,6 +68,16 @@ pub struct Options {
     pub authority: Option<PathBuf>,
     /// Time for each call.
     pub timeout: Duration,
+}
+
+impl fmt::Debug for Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Options")
+            .field("token", &self.token.as_ref().map(|_| "(hidden)"))
+            .field("authority", &self.authority)
+            .field("timeout", &self.timeout)
+            .finish()
+    }
 }
 
 impl Default for Options {
@@ -93,7 +117,9 @@ pub struct Listing {
     prefix: String,
     /// Parameter with which the next page begins. `None`: there is none.
     next: Option<String>,
-    entries: std::vec::IntoIter<Entry>,
+    items: std::vec::IntoIter<Item>,
+    /// Errors of the keys that could not be read.
+    deferred: VecDeque<Error>,
 }
 
 impl Store {
@@ -149,6 +175,9 @@ impl Bucket {
     /// write is lost, the same write is repeated, and `merge` makes one value of the two. It also
     /// merges what others write at the same time.
     ///
+    /// The key keeps its expiry, unless [`expiring_after`](Self::expiring_after) sets a new one. A
+    /// last-write-wins bucket is refused: it drops concurrent writes before they can be merged.
+    ///
     /// # Errors
     /// [`Error::Refused`]: nothing was written. [`Error::Unavailable`] says if something may have
     /// been. [`Error::Foreign`].
@@ -159,21 +188,32 @@ impl Bucket {
         merge: &M,
     ) -> Result<M::Seen, Error> {
         let deadline = self.nodes.deadline();
-        let mut found = self.read(key, deadline).await?;
-        let old = found.stored(merge)?;
+        let answer = self.nodes.ask(&Request::get(&self.path_of(key)), deadline).await?;
+        if answer.is_lww {
+            let text = "update cannot merge in a last-write-wins bucket, which drops concurrent \
+                        writes: use put, or a bucket that keeps siblings";
+            let (text, kind) = (text.to_owned(), "lww-bucket".to_owned());
+            return Err(Error::Refused { text, status: 400, kind });
+        }
+        let mut found = RawEntry::of_read(key, answer)?;
+        let old = found.decode()?.stored(merge)?;
         let wanted = change(merge.read(&old));
         let mut value = merge.write(old, wanted);
         let mut siblings = self.write(&found, &value, deadline).await?;
         while siblings == 0 {
             // The key had too many siblings for one more. The next write replaces them.
+            let expires_at = found.expires_at;
             found = self.read(key, deadline).await?;
-            value = merge.merge(vec![found.stored(merge)?, value]);
+            if found.values.is_empty() {
+                found.expires_at = expires_at;
+            }
+            value = merge.merge(vec![found.decode()?.stored(merge)?, value]);
             siblings = self.write(&found, &value, deadline).await?;
         }
         if siblings > 1
             && let Ok(found) = self.read(key, deadline).await
             && !found.values.is_empty()
-            && let Ok(merged) = found.stored(merge)
+            && let Ok(merged) = found.decode().and_then(|entry| entry.stored(merge))
         {
             // Others wrote at the same time. If this fails, the next update merges.
             value = merged;
@@ -187,11 +227,22 @@ impl Bucket {
     /// # Errors
     /// [`Error::NotFound`], [`Error::Refused`], [`Error::Unavailable`].
     pub async fn get(&self, key: &str) -> Result<Entry, Error> {
-        let found = self.read(key, self.nodes.deadline()).await?;
+        let found = self.get_raw(key).await?;
         if found.values.is_empty() {
             return Err(Error::NotFound { key: found.key });
         }
-        Ok(found)
+        found.decode()
+    }
+
+    /// Returns the values of a key as JSON text. It also reads what [`get`](Self::get) refuses
+    /// because a [`Value`] cannot hold it exactly, such as a number beyond 64 bits.
+    ///
+    /// A missing key is no error here: it has no values, and a context.
+    ///
+    /// # Errors
+    /// [`Error::Refused`], [`Error::Unavailable`].
+    pub async fn get_raw(&self, key: &str) -> Result<RawEntry, Error> {
+        self.read(key, self.nodes.deadline()).await
     }
 
     /// Writes any JSON. It replaces what was read with `context`, or everything if that is `*`.
@@ -199,14 +250,27 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Refused`]: nothing was written. [`Error::Unavailable`] says if it may have been.
+    /// [`Error::Invalid`]: [`get`](Self::get) could not read the value again, such as NaN.
     pub async fn put(
         &self,
         key: &str,
         value: &impl Serialize,
         context: &str,
     ) -> Result<String, Error> {
-        let answer = self.send(key, value, context, false, self.nodes.deadline()).await?;
-        Ok(answer.context)
+        self.put_text(key, json::encode(value)?, context).await
+    }
+
+    /// Writes JSON text unchanged, otherwise like [`put`](Self::put).
+    ///
+    /// # Errors
+    /// [`Error::Refused`]: nothing was written. [`Error::Unavailable`] says if it may have been.
+    pub async fn put_raw(
+        &self,
+        key: &str,
+        value: &RawValue,
+        context: &str,
+    ) -> Result<String, Error> {
+        self.put_text(key, value.get().to_owned(), context).await
     }
 
     /// Deletes what was read with `context`, or with an empty one what is there.
@@ -226,57 +290,47 @@ impl Bucket {
     pub fn list(&self, prefix: &str) -> Listing {
         let prefix = format!("prefix={}&", utf8_percent_encode(prefix, ESCAPED));
         let next = Some(String::new());
-        Listing { bucket: self.clone(), prefix, next, entries: Vec::new().into_iter() }
+        Listing {
+            bucket: self.clone(),
+            prefix,
+            next,
+            items: Vec::new().into_iter(),
+            deferred: VecDeque::new(),
+        }
     }
 
-    async fn read(&self, key: &str, deadline: Instant) -> Result<Entry, Error> {
-        let path = self.path_of(key);
-        let Answer { status, context, body } =
-            self.nodes.ask(&Request::get(&path), deadline).await?;
-        let values = match status {
-            200 => vec![body],
-            404 => Vec::new(),
-            _ => values_of(&body),
-        };
-        Ok(Entry { key: key.to_owned(), values, context })
+    async fn read(&self, key: &str, deadline: Instant) -> Result<RawEntry, Error> {
+        RawEntry::of_read(key, self.nodes.ask(&Request::get(&self.path_of(key)), deadline).await?)
     }
 
     /// Replaces what was `found`. Returns how many siblings the key has now, or 0 if it had too
     /// many for one more.
     async fn write(
         &self,
-        found: &Entry,
+        found: &RawEntry,
         value: &impl Serialize,
         deadline: Instant,
     ) -> Result<u64, Error> {
-        match self.send(&found.key, value, &found.context, true, deadline).await {
-            Ok(answer) => Ok(answer.body["siblings"].as_u64().unwrap_or(1)),
+        let path = self.path_of(&found.key);
+        let expires_at = found.expires_at.as_deref().filter(|_| self.ttl_s.is_none());
+        // Older nodes ignore `Expires-At` and use the TTL.
+        let ttl_s = self.ttl_s.or_else(|| seconds_until(expires_at?));
+        let put = Request::put(&path, json::encode(value)?, ttl_s);
+        let request = Request { context: &found.context, expires_at, may_repeat: true, ..put };
+        match self.nodes.ask(&request, deadline).await {
+            Ok(answer) => {
+                let written: Value = answer.parse().unwrap_or_default();
+                Ok(written["siblings"].as_u64().unwrap_or(1))
+            }
             Err(Error::Refused { status: 409, .. }) => Ok(0),
             Err(error) => Err(error),
         }
     }
 
-    async fn send(
-        &self,
-        key: &str,
-        value: &impl Serialize,
-        context: &str,
-        may_repeat: bool,
-        deadline: Instant,
-    ) -> Result<Answer, Error> {
-        let value = serde_json::to_vec(value);
-        let value =
-            value.map_err(|error| Error::Invalid(format!("the value is no JSON: {error}")))?;
+    async fn put_text(&self, key: &str, value: String, context: &str) -> Result<String, Error> {
         let path = self.path_of(key);
-        let request = Request {
-            method: Method::PUT,
-            query: self.ttl_s.map(|ttl| format!("ttl={ttl}&")).unwrap_or_default(),
-            context,
-            value: Bytes::from(value),
-            may_repeat,
-            ..Request::get(&path)
-        };
-        self.nodes.ask(&request, deadline).await
+        let request = Request { context, ..Request::put(&path, value, self.ttl_s) };
+        Ok(self.nodes.ask(&request, self.nodes.deadline()).await?.context)
     }
 
     fn path_of(&self, key: &str) -> String {
@@ -303,7 +357,8 @@ impl Entry {
     /// Merges all values to one.
     ///
     /// # Errors
-    /// [`Error::Foreign`]: a value was not written with this merge.
+    /// [`Error::Foreign`]: a value was not written with this merge. [`Error::Refused`]: a sum is
+    /// out of range.
     pub fn merged<M: Merge>(&self, merge: &M) -> Result<M::Seen, Error> {
         Ok(merge.read(&self.stored(merge)?))
     }
@@ -313,33 +368,39 @@ impl Entry {
             let stored = serde_json::from_value(value.clone());
             stored.map_err(|source| Error::Foreign { value: value.clone(), source })
         });
-        Ok(merge.merge(stored.collect::<Result<_, _>>()?))
+        let merged = merge.merge(stored.collect::<Result<_, _>>()?);
+        if merge.overflows(&merged) {
+            return Err(raw::unreadable(&self.key, "a sum does not fit in 64 bits"));
+        }
+        Ok(merged)
     }
 }
 
 impl Listing {
     /// Returns the next key, or `None` after the last one.
     ///
+    /// Keys that [`Bucket::get`] cannot read exactly come after all others, each as an error.
+    ///
     /// # Errors
     /// [`Error::Refused`], [`Error::Unavailable`]: call it again to go on.
     pub async fn next(&mut self) -> Result<Option<Entry>, Error> {
         loop {
-            if let Some(entry) = self.entries.next() {
-                return Ok(Some(entry));
+            for item in self.items.by_ref() {
+                match RawEntry::of_item(item).decode() {
+                    Ok(entry) => return Ok(Some(entry)),
+                    Err(error) => self.deferred.push_back(error),
+                }
             }
-            let Some(start) = &self.next else { return Ok(None) };
+            let has_room = self.deferred.len() <= DEFERRED_MAX;
+            let Some(start) = self.next.as_ref().filter(|_| has_room) else {
+                return self.deferred.pop_front().map_or(Ok(None), Err);
+            };
             let query = format!("{}{start}", self.prefix);
             let request = Request { query, ..Request::get(&self.bucket.path) };
-            let page = self.bucket.nodes.ask(&request, self.bucket.nodes.deadline()).await?.body;
-            self.next = page["next"].as_str().map(|token| format!("start={token}&"));
-            let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            let items = page["items"].as_array().into_iter().flatten();
-            let entries = items.map(|item| Entry {
-                key: text(&item["key"]),
-                values: values_of(item),
-                context: text(&item["context"]),
-            });
-            self.entries = entries.collect::<Vec<_>>().into_iter();
+            let answer = self.bucket.nodes.ask(&request, self.bucket.nodes.deadline()).await?;
+            let page: Page = answer.parse()?;
+            self.next = page.next.map(|token| format!("start={token}&"));
+            self.items = page.items.into_iter();
         }
     }
 }
@@ -347,12 +408,27 @@ impl Listing {
 impl<'a> Request<'a> {
     fn get(path: &'a str) -> Self {
         let (query, value) = (String::new(), Bytes::new());
-        Self { method: Method::GET, path, query, context: "", value, may_repeat: true }
+        Self {
+            method: Method::GET,
+            path,
+            query,
+            context: "",
+            expires_at: None,
+            value,
+            may_repeat: true,
+        }
+    }
+
+    fn put(path: &'a str, value: String, ttl_s: Option<u64>) -> Self {
+        let query = ttl_s.map(|ttl| format!("ttl={ttl}&")).unwrap_or_default();
+        let value = Bytes::from(value);
+        Self { method: Method::PUT, query, value, may_repeat: false, ..Self::get(path) }
     }
 }
 
-/// Returns the values of a key, as an answer shows them. Deleted siblings have none.
-fn values_of(shown: &Value) -> Vec<Value> {
-    let siblings = shown["siblings"].as_array().map_or(std::slice::from_ref(shown), Vec::as_slice);
-    siblings.iter().filter_map(|sibling| sibling.get("value").cloned()).collect()
+/// Returns the TTL that ends nearest to a time in RFC 3339.
+fn seconds_until(expires_at: &str) -> Option<u64> {
+    let left = humantime::parse_rfc3339(expires_at).ok()?.duration_since(SystemTime::now());
+    let rounded = left.unwrap_or_default() + Duration::from_millis(500);
+    Some(rounded.as_secs().clamp(1, TTL_MAX_S))
 }

@@ -28,6 +28,12 @@ pub trait Merge {
 
     /// Returns the value to store after `value`, so that the application sees `wanted`.
     fn write(&self, value: Self::Stored, wanted: Self::Seen) -> Self::Stored;
+
+    /// True if [`read`](Self::read) cannot show `value` because a sum is out of range. The client
+    /// then refuses to read or update the key.
+    fn overflows(&self, _value: &Self::Stored) -> bool {
+        false
+    }
 }
 
 /// A number that many clients add to and subtract from.
@@ -104,6 +110,10 @@ fn farther_from_zero(one: i64, other: i64) -> i64 {
     if distance(one) > distance(other) { one } else { other }
 }
 
+fn sum<T: Copy + Into<i128>>(entries: &BTreeMap<String, T>) -> i128 {
+    entries.values().map(|number| (*number).into()).sum()
+}
+
 impl Merge for Counter {
     type Stored = BTreeMap<String, i64>;
     type Seen = i64;
@@ -113,33 +123,44 @@ impl Merge for Counter {
     }
 
     fn read(&self, value: &Self::Stored) -> i64 {
-        value.values().fold(0, |sum, number| sum.saturating_add(*number))
+        let sum = sum(value);
+        i64::try_from(sum).unwrap_or(if sum < 0 { i64::MIN } else { i64::MAX })
+    }
+
+    fn overflows(&self, value: &Self::Stored) -> bool {
+        i64::try_from(sum(value)).is_err()
     }
 
     fn write(&self, mut value: Self::Stored, wanted: i64) -> Self::Stored {
-        /// Entries of this process, with the number that it last gave each.
-        static OWN: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
+        /// Entries of this process, with the number that it last gave each. The process id
+        /// keeps a forked child from counting in the entries of its parent.
+        static OWN: Mutex<BTreeMap<String, (u32, i64)>> = Mutex::new(BTreeMap::new());
 
         let step = wanted.saturating_sub(self.read(&value));
         if step == 0 {
             return value;
         }
+        let pid = std::process::id();
         // A panic under the lock leaves the map whole.
         let mut own = OWN.lock().unwrap_or_else(PoisonError::into_inner);
         // This process goes on with an entry only if it finds there what it last wrote. If not, a
         // write is still under way or was lost, and the next one could give the same number.
         let is_own = |(id, number): &(&String, &i64)| {
-            own.get(*id) == Some(*number) && number.signum() == step.signum()
+            own.get(*id) == Some(&(pid, **number))
+                && number.signum() == step.signum()
+                && number.checked_add(step).is_some()
         };
         let found = value.iter().find(is_own).map(|(id, number)| (id.clone(), *number));
         let (id, number) = found.unwrap_or_else(|| (new_id(), 0));
         let number = number.saturating_add(step);
-        own.insert(id.clone(), number);
+        own.insert(id.clone(), (pid, number));
         if own.len() > OWN_MAX {
             own.pop_first();
         }
+        drop(own);
         value.insert(id, number);
-        value
+        // A step beyond 64 bits takes more than one entry.
+        self.write(value, wanted)
     }
 }
 
@@ -183,7 +204,8 @@ impl Merge for Map {
         let id = new_id();
         for (name, field) in &mut value {
             let now = wanted.remove(name);
-            if now != field.value {
+            // As text, since 0.0 and -0.0 are equal values.
+            if now.as_ref().map(Value::to_string) != field.value.as_ref().map(Value::to_string) {
                 *field =
                     Field { value: now, version: (field.version.0.saturating_add(1), id.clone()) };
             }
@@ -200,6 +222,10 @@ impl Merge for Cart {
 
     fn merge(&self, values: Vec<Self::Stored>) -> Self::Stored {
         entries(values, |one, other| entries(vec![one, other], u64::min))
+    }
+
+    fn overflows(&self, value: &Self::Stored) -> bool {
+        value.values().any(|additions| u64::try_from(sum(additions)).is_err())
     }
 
     fn read(&self, value: &Self::Stored) -> Self::Seen {

@@ -15,7 +15,9 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Method, Uri};
 use rustls::pki_types::ServerName;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
@@ -48,6 +50,8 @@ pub(crate) struct Request<'a> {
     /// More parameters, each with a `&` after it.
     pub(crate) query: String,
     pub(crate) context: &'a str,
+    /// When the value expires, as a read has returned it.
+    pub(crate) expires_at: Option<&'a str>,
     pub(crate) value: Bytes,
     pub(crate) may_repeat: bool,
 }
@@ -56,7 +60,20 @@ pub(crate) struct Request<'a> {
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) context: String,
-    pub(crate) body: Value,
+    pub(crate) expires_at: Option<String>,
+    /// True if the key is in a last-write-wins bucket.
+    pub(crate) is_lww: bool,
+    pub(crate) body: Box<RawValue>,
+}
+
+impl Answer {
+    /// Parses the body.
+    pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        serde_json::from_str(self.body.get()).map_err(|error| Error::Unavailable {
+            reason: format!("unexpected response: {error}"),
+            outcome_unknown: false,
+        })
+    }
 }
 
 /// The nodes of a cluster.
@@ -76,6 +93,8 @@ struct Node {
 }
 
 struct State {
+    /// The process that opened the connections.
+    pid: u32,
     rests_until: Instant,
     /// Unused connections, with the time of their last use.
     unused: Vec<(SendRequest<Full<Bytes>>, Instant)>,
@@ -91,7 +110,7 @@ impl Nodes {
         timeout: Duration,
     ) -> Result<Self, Error> {
         let authorization = token.map(|token| {
-            let header = HeaderValue::try_from(format!("Bearer {token}"));
+            let header = HeaderValue::try_from(format!("Bearer {}", token.trim()));
             header.map_err(|_| Error::Invalid("the token has characters of no token".to_owned()))
         });
         let mut authorization = authorization.transpose()?;
@@ -160,6 +179,10 @@ impl Node {
         authorization: Option<HeaderValue>,
         tls: Option<&Arc<rustls::ClientConfig>>,
     ) -> Result<Self, Error> {
+        if url.contains("starling_access_") {
+            let text = "an address holds an access token: pass it in Options::token";
+            return Err(Error::Invalid(text.to_owned()));
+        }
         let wrong = || {
             let text = "is no address of a node: write it as http://10.0.0.1:8001";
             Error::Invalid(format!("{url} {text}"))
@@ -178,13 +201,20 @@ impl Node {
             }
             _ => return Err(wrong()),
         };
-        let state = State { rests_until: Instant::now(), unused: Vec::new() };
+        let state =
+            State { pid: std::process::id(), rests_until: Instant::now(), unused: Vec::new() };
         Ok(Self { url, host, authorization, tls, state: Mutex::new(state) })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A panic under the lock leaves the state whole.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if state.pid != std::process::id() {
+            // After a fork. Dropping the connections would wake the runtime of the parent.
+            std::mem::forget(std::mem::take(&mut state.unused));
+            state.pid = std::process::id();
+        }
+        state
     }
 
     /// Sends a request once. After `Unavailable` the node rests.
@@ -203,10 +233,10 @@ impl Node {
             }
             Err(_) => return unavailable(format!("{}: no answer", self.url), may_have_written),
         };
-        let Answer { status, body, .. } = &answer;
-        let field = |name: &str| body[name].as_str().unwrap_or_default().to_owned();
-        let is_problem = *status >= 400;
-        let kind = if is_problem { field("type") } else { String::new() };
+        let status = &answer.status;
+        let problem = if *status >= 400 { answer.parse().unwrap_or_default() } else { Value::Null };
+        let field = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
+        let kind = field("type");
         if matches!(status, 200 | 300) || kind == "no-such-key" {
             return Ok(answer);
         }
@@ -243,6 +273,9 @@ impl Node {
         if !request.context.is_empty() {
             headers.insert("causal-context", HeaderValue::from_str(request.context)?);
         }
+        if let Some(expires_at) = request.expires_at {
+            headers.insert("expires-at", HeaderValue::from_str(expires_at)?);
+        }
         *is_sent = true;
         let answer = sender.try_send_request(message).await.map_err(|mut error| {
             // hyper gives a request back if it sent nothing of it.
@@ -250,12 +283,14 @@ impl Node {
             error.into_error()
         })?;
         let status = answer.status().as_u16();
-        let context = answer.headers().get("causal-context").and_then(|token| token.to_str().ok());
-        let context = context.unwrap_or_default().to_owned();
+        let header = |name: &str| answer.headers().get(name).and_then(|text| text.to_str().ok());
+        let context = header("causal-context").unwrap_or_default().to_owned();
+        let expires_at = header("expires-at").map(str::to_owned);
+        let is_lww = header("conflict-policy") == Some("lww");
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
         self.state().unused.push((sender, Instant::now()));
         // This fails for the page of a proxy, which is no JSON.
-        Ok(Answer { status, context, body: serde_json::from_slice(&body)? })
+        Ok(Answer { status, context, expires_at, is_lww, body: serde_json::from_slice(&body)? })
     }
 
     async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {

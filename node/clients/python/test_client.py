@@ -1,0 +1,148 @@
+"""Tests against the node at `NODE_URL`, which has a last-write-wins bucket `lww`."""
+
+from __future__ import annotations
+
+import copy
+import http.client
+import json
+import multiprocessing
+import os
+import pickle
+import socket
+import threading
+import unittest
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+from starling import NotFound, Refused, Store, Unavailable, merges
+
+URL = os.environ["NODE_URL"]
+
+
+class ClientTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.name = uuid4().hex
+        self.store = Store([URL], timeout=90)
+        self.bucket = self.store.bucket(self.name)
+
+    def raw(self, method: str, key: str, text: str = "") -> tuple[str, str | None]:
+        """Returns the body and the expiry of a response, without the client."""
+        with closing(http.client.HTTPConnection(URL.removeprefix("http://"))) as connection:
+            connection.request(method, f"/v1/kv/{self.name}/{key}", text.encode())
+            response = connection.getresponse()
+            self.assertEqual(response.status, 200)
+            return response.read().decode(), response.getheader("Expires-At")
+
+    def count(self, ttl: int | None = None) -> str | None:
+        self.bucket.update("n", lambda n: n + 1, merges.counter, ttl=ttl)
+        return self.raw("GET", "n")[1]
+
+    def test_forked_workers_read_their_own_keys_and_all_count(self) -> None:
+        fork = multiprocessing.get_context("fork")
+        all_have_read = fork.Barrier(4, timeout=60)
+
+        def add(count: int) -> int:
+            all_have_read.wait()
+            return count + 1
+
+        def work(key: str) -> None:
+            found = {self.bucket.get(key).value for _ in range(25)}
+            self.bucket.update("n", add, merges.counter)
+            self.assertEqual(found, {key})
+
+        for key in "abcd":
+            self.bucket.put(key, key)
+        self.count()
+        workers = [fork.Process(target=work, args=(key,)) for key in "abcd"]
+        for worker in workers:
+            worker.start()
+        for worker in workers:
+            worker.join()
+        self.assertEqual([worker.exitcode for worker in workers], [0] * 4)
+        self.assertEqual(self.bucket.get("n", merges.counter).value, 5)
+
+    def test_update_keeps_other_fields(self) -> None:
+        table = json.loads((Path(__file__).parents[1] / "values.json").read_text("utf-8"))
+        more = ["-0", "7" * 5000, "[" * 4000 + '{"a":1e400,"b":"]"}' + "]" * 4000]
+        texts = table["everywhere"] + table["beyond_serde_json"] + more
+        for index, text in enumerate(texts):
+            key = f"{{t}}{index}"
+            field = f'"odd":{{"value":{text},"version":[1,"a"]}}'
+            self.raw("PUT", key, f"{{{field}}}")
+            self.bucket.update(key, lambda fields: {**fields, "other": 1}, merges.map)
+            self.assertIn(field, self.raw("GET", key)[0])
+        self.assertEqual(len(list(self.bucket.list("{t}", merges.map))), len(texts))
+
+    def test_copied_numbers_keep_their_digits(self) -> None:
+        self.raw("PUT", "k", "[0.1234567890123456789012]")
+        self.bucket.put("k", copy.deepcopy(self.bucket.get("k").value), "*")
+        self.assertEqual(self.raw("GET", "k")[0], "[0.1234567890123456789012]")
+
+    def test_what_cannot_be_read_again_is_not_stored(self) -> None:
+        cycle: list[Any] = []
+        cycle.append(cycle)
+        for value in [float("nan"), [float("inf")], {1: "a", "1": "b"}, cycle]:
+            self.assertRaises(ValueError, self.bucket.put, "{t}", value)
+        self.assertRaises(TypeError, self.bucket.update, "{t}", lambda _: {1}, merges.set)
+        cart = {"milk": float("nan")}
+        self.assertRaises(ValueError, self.bucket.update, "{t}", lambda _: cart, merges.cart)
+        self.assertEqual(list(self.bucket.list("{t}")), [])
+
+    def test_listing_goes_on_after_an_odd_key(self) -> None:
+        self.bucket.put("{t}a", "no counter")
+        self.bucket.put("{t}b", {"a": 2})
+        listing = self.bucket.list("{t}", merges.counter)
+        self.assertEqual(next(listing).value, 2)
+        self.assertRaises(ValueError, next, listing)
+        failed: dict[str, Exception] = {}
+        listing = self.bucket.list("{t}", merges.counter, on_error=failed.setdefault)
+        self.assertEqual([entry.key for entry in listing], ["{t}b"])
+        self.assertEqual(list(failed), ["{t}a"])
+
+    def test_update_keeps_the_latest_expiry(self) -> None:
+        expires_at = self.count(ttl=9000)
+        self.assertEqual(self.count(), expires_at)
+        self.bucket.put("n", {"a": 1}, ttl=5000)
+        self.assertEqual(self.count(), expires_at)
+        self.assertNotIn(self.count(ttl=20_000), [expires_at, None])
+        self.bucket.put("n", {"b": 1})
+        self.assertIsNone(self.count())
+
+    def test_update_refuses_an_lww_bucket(self) -> None:
+        with self.assertRaisesRegex(Refused, "last-write-wins") as refused:
+            self.store.bucket("lww").update(self.name, lambda n: n + 1, merges.counter)
+        from_worker = pickle.loads(pickle.dumps(refused.exception))
+        self.assertEqual(from_worker.kind, "lww-bucket")
+        self.assertEqual(str(from_worker), str(refused.exception))
+
+    def test_context_of_a_missing_key_deletes_nothing_later(self) -> None:
+        self.bucket.delete("k", self.bucket.put("k", 1))
+        with self.assertRaises(NotFound) as missing:
+            self.bucket.get("k")
+        self.bucket.put("k", 2)
+        self.bucket.delete("k", missing.exception.context)
+        self.assertEqual(self.bucket.get("k").value, 2)
+
+    def test_token_is_trimmed_and_in_no_error(self) -> None:
+        Store([URL], token="hunter2\r\n", timeout=90).bucket(self.name).put("k", 1)
+        for url, token in [(URL, "hunter2\nx"), (URL, "hunter2…"), ("starling_access_hunter2", "")]:
+            with self.assertRaises(ValueError) as refused:
+                Store([url], token=token).bucket(self.name).get("k")
+            self.assertNotIn("hunter2", repr(refused.exception))
+
+    def test_truncated_response_is_no_value(self) -> None:
+        def respond(server: socket.socket) -> None:
+            with server.accept()[0] as connection:
+                connection.recv(4096)
+                connection.sendall(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\n12")
+
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            threading.Thread(target=respond, args=(server,), daemon=True).start()
+            store = Store([f"http://127.0.0.1:{server.getsockname()[1]}"], timeout=0.9)
+            self.assertRaises(Unavailable, store.bucket("b").get, "k")
+
+
+if __name__ == "__main__":
+    unittest.main()
