@@ -98,3 +98,24 @@ fn node_of_the_debian_package_has_valid_settings() {
     let config = config("debian/node.yml", Variables::new(), "serve");
     assert_eq!(config.data, Path::new("/var/lib/starling"), "the unit's StateDirectory");
 }
+
+/// Revocation and rotation work only if the node reads the file that the operator edits.
+#[test]
+fn no_deployment_freezes_the_secret() {
+    let unit = read("debian/starling.service");
+    assert!(unit.contains("\nEnvironment=STARLING_SECRET_FILE=/etc/starling/secret\n"));
+
+    // A mount of the file alone would keep the old one after an editor has replaced it.
+    let directory = |file: &str| file.rsplit_once('/').unwrap().0.to_owned();
+    for service in documents("compose/compose.yml")[0]["services"].as_object().unwrap().values() {
+        let target = directory(service["environment"]["STARLING_SECRET_FILE"].as_str().unwrap());
+        let mut mounts = service["volumes"].as_array().unwrap().iter();
+        assert!(mounts.any(|mount| mount["type"] == "bind" && mount["target"] == target));
+    }
+    for file in ["kubernetes/nodes.yaml", "kubernetes/proxies.yaml"] {
+        let container = &documents(file)[0]["spec"]["template"]["spec"]["containers"][0];
+        let target = directory(&variables_of_pod(container, "pod")["STARLING_SECRET_FILE"]);
+        let mut mounts = container["volumeMounts"].as_array().unwrap().iter();
+        assert!(mounts.any(|mount| mount["mountPath"] == target && mount["subPath"].is_null()));
+    }
+}

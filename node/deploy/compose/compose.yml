@@ -1,10 +1,11 @@
 # Three nodes and a proxy on one machine. Make the cluster's secret once, then start them:
 #
 #     starling secret > ~/secret
-#     echo "SECRET=$(tail -n 1 ~/secret)" > .env
+#     sudo install -D -m 600 -o 10001 ~/secret /etc/starling-compose/secret
+#     echo SECRET_DIR=/etc/starling-compose >> .env
 #     docker compose up --detach
 #
-# Keep .env: nodes with another secret cannot talk to these.
+# To revoke a token or rotate the secret, edit the file in SECRET_DIR.
 name: starling
 
 x-node: &node
@@ -15,12 +16,6 @@ x-node: &node
   configs:
     - source: node.yml
       target: /etc/starling/node.yml
-  # The node refuses a secret that all users of the container may read.
-  secrets:
-    - source: secret
-      uid: "10001"
-      gid: "10001"
-      mode: 0400
   restart: unless-stopped
   # Longer than timeouts.drain_ms. Docker kills what runs on.
   stop_grace_period: 30s
@@ -28,6 +23,15 @@ x-node: &node
 # Not in node.yml, so that commands find it too: docker compose exec n1 starling status
 x-secret: &secret
   STARLING_SECRET_FILE: /run/secrets/secret
+
+# The directory is mounted, so that nodes see changes. A Compose secret is a copy or a mount of one
+# file, and stays the same when that file is replaced.
+x-secret-mount: &secret-mount
+  type: bind
+  source: ${SECRET_DIR:?name the directory of the secret file, see node/deploy/README.md}
+  target: /run/secrets
+  read_only: true
+  bind: { selinux: z }
 
 services:
   n1:
@@ -37,7 +41,7 @@ services:
       STARLING_NODE: n1
       STARLING_ADVERTISE__HTTP: n1:8001
       STARLING_ADVERTISE__RPC: n1:7001
-    volumes: [n1:/data]
+    volumes: [n1:/data, *secret-mount]
 
   n2:
     <<: *node
@@ -46,7 +50,7 @@ services:
       STARLING_NODE: n2
       STARLING_ADVERTISE__HTTP: n2:8001
       STARLING_ADVERTISE__RPC: n2:7001
-    volumes: [n2:/data]
+    volumes: [n2:/data, *secret-mount]
 
   n3:
     <<: *node
@@ -55,7 +59,7 @@ services:
       STARLING_NODE: n3
       STARLING_ADVERTISE__HTTP: n3:8001
       STARLING_ADVERTISE__RPC: n3:7001
-    volumes: [n3:/data]
+    volumes: [n3:/data, *secret-mount]
 
   # The door for clients: it passes requests on, past nodes that are down.
   proxy:
@@ -66,17 +70,12 @@ services:
       STARLING_NODE: proxy
       STARLING_ADVERTISE__HTTP: proxy:8001
       STARLING_ADVERTISE__RPC: proxy:7001
-    volumes: [proxy:/data]
+    volumes: [proxy:/data, *secret-mount]
     ports: ["127.0.0.1:8001:8001"]
 
 configs:
   node.yml:
     file: node.yml
-
-# A secret from a file would keep the file's owner, and the container's user could not read it.
-secrets:
-  secret:
-    environment: SECRET
 
 volumes:
   n1:
