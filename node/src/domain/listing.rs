@@ -192,7 +192,7 @@ pub fn merge(listing: &Listing, policy: Policy, pages: &[(NodeIndex, Page)]) -> 
     let is_covered =
         |key: &Key| listing.holds(key) && through.is_none_or(|end| listing.is_up_to(key, end));
     let entries = pages.iter().map(|(node, page)| (*node, &*page.entries));
-    let mut entries = answers(policy, &entries.collect::<Vec<_>>(), is_covered);
+    let mut entries = answers(|_| policy, &entries.collect::<Vec<_>>(), is_covered);
     if listing.reverse {
         entries.reverse();
     }
@@ -204,7 +204,7 @@ type Held<'a> = (NodeIndex, &'a [(Key, Arc<Object>)]);
 
 /// Merges what replicas hold of each key that `is_covered`, in the order of the keys.
 fn answers(
-    policy: Policy,
+    policy: impl Fn(&Key) -> Policy,
     pages: &[Held<'_>],
     is_covered: impl Fn(&Key) -> bool,
 ) -> Vec<(Key, ReadAnswer)> {
@@ -217,7 +217,7 @@ fn answers(
     let entries = keys.into_iter().map(|(key, objects)| {
         let nodes = pages.iter().map(|(node, _)| *node);
         let replies = nodes.zip(objects.into_iter().map(Option::<&Arc<Object>>::cloned));
-        (key.clone(), ReadAnswer::of(policy, &replies.collect::<Vec<_>>()))
+        (key.clone(), ReadAnswer::of(policy(key), &replies.collect::<Vec<_>>()))
     });
     entries.collect()
 }

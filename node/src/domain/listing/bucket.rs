@@ -15,6 +15,8 @@
 //! A cursor is a place on the ring. It names no node and no partition, so it stays valid while
 //! nodes come and go. A key that exists during the whole listing is listed exactly once (property
 //! test).
+//!
+//! The empty bucket name stands for all buckets. The name in a cursor is then `bucket 0x00 name`.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -26,6 +28,12 @@ use super::super::policy::Policy;
 use super::super::quorum::ReadAnswer;
 use super::super::ring::NodeIndex;
 use super::answers;
+
+/// Stands for all buckets in a listing. No bucket has this name.
+pub(crate) const ALL_BUCKETS: &str = "";
+
+/// Name of the cursor that ends a partition in a listing of all buckets. It is no key's raw form.
+const END: &str = "/";
 
 /// Where a page begins: behind the key of this token and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,14 +65,12 @@ impl Cursor {
     pub fn parse(bucket: &str, text: &str) -> Option<Self> {
         let (token, name) = text.strip_prefix(bucket)?.strip_prefix('/')?.split_once('/')?;
         let token = Token(u64::from_str_radix(token, 16).ok()?);
-        let is_valid =
-            name.is_empty() || Key::new(bucket, name).is_ok_and(|key| key.token() == token);
+        let key = match name.split_once('\0') {
+            Some((of_key, name)) if bucket == ALL_BUCKETS => Key::new(of_key, name),
+            Some(_) | None => Key::new(bucket, name),
+        };
+        let is_valid = name.is_empty() || key.is_ok_and(|key| key.token() == token);
         is_valid.then(|| Self { token, name: name.to_owned() })
-    }
-
-    /// True if `key` lies before the cursor.
-    fn has_passed(&self, key: &Key) -> bool {
-        (key.token(), key.name()) <= (self.token, &self.name)
     }
 }
 
@@ -105,7 +111,10 @@ impl BucketListing {
     /// Bound of the first key to read. It lies behind the keys of the same token that belong to
     /// buckets before this one.
     pub fn start(&self) -> Bound<Key> {
-        let raw = [self.bucket.as_bytes(), b"\0", self.from.name.as_bytes()].concat();
+        let raw = match self.is_of_all() && !self.from.name.is_empty() {
+            true => self.from.name.clone().into_bytes(),
+            false => [self.bucket.as_bytes(), b"\0", self.from.name.as_bytes()].concat(),
+        };
         Bound::Excluded(Key::bound(self.from.token, raw.into()))
     }
 
@@ -113,8 +122,8 @@ impl BucketListing {
     /// cursor: the client may have no right to see it.
     fn cursor_behind(&self, key: &Key) -> Option<Cursor> {
         let token = key.token();
-        if key.bucket() == self.bucket {
-            return Some(Cursor { token, name: key.name().to_owned() });
+        if self.lists(key) {
+            return Some(Cursor { token, name: String::from_utf8_lossy(self.name_of(key)).into() });
         }
         if key.bucket() < self.bucket.as_str() {
             return Some(Cursor::before(token));
@@ -123,15 +132,54 @@ impl BucketListing {
     }
 
     fn holds(&self, key: &Key) -> bool {
-        key.bucket() == self.bucket && !self.from.has_passed(key) && key.token() <= self.last
+        self.lists(key) && !self.is_before(key, &self.from) && key.token() <= self.last
+    }
+
+    fn is_of_all(&self) -> bool {
+        self.bucket == ALL_BUCKETS
+    }
+
+    /// True if the listing includes the bucket of `key`.
+    fn lists(&self, key: &Key) -> bool {
+        self.is_of_all() || key.bucket() == self.bucket
+    }
+
+    /// The name that `key` has in a cursor.
+    fn name_of<'a>(&self, key: &'a Key) -> &'a [u8] {
+        if self.is_of_all() { key.raw() } else { key.name().as_bytes() }
+    }
+
+    fn is_before(&self, key: &Key, cursor: &Cursor) -> bool {
+        (key.token(), self.name_of(key)) <= (cursor.token, cursor.name.as_bytes())
+    }
+
+    /// Marks a replica's page of all buckets as such: it always ends with a cursor that has a name.
+    ///
+    /// An earlier release takes the request for that of a bucket without keys. Its empty page must
+    /// not count, and never has such a cursor.
+    pub(crate) fn mark(&self, mut page: BucketPage) -> BucketPage {
+        if self.is_of_all() && page.next.is_none() {
+            page.next = Some(Cursor { token: self.last, name: END.to_owned() });
+        }
+        page
     }
 
     /// Merges the pages of the replicas under the bucket's policy. The merged page ends where the
     /// shortest one does.
     pub fn merge(&self, policy: Policy, pages: &[(NodeIndex, BucketPage)]) -> MergedPage {
+        self.merge_by(|_| policy, pages)
+    }
+
+    /// Like [`merge`](Self::merge), with a policy for each key.
+    pub(crate) fn merge_by(
+        &self,
+        policy: impl Fn(&Key) -> Policy,
+        pages: &[(NodeIndex, BucketPage)],
+    ) -> MergedPage {
         let next = pages.iter().filter_map(|(_, page)| page.next.as_ref()).min().cloned();
-        let is_covered =
-            |key: &Key| self.holds(key) && next.as_ref().is_none_or(|next| next.has_passed(key));
+        let is_covered = |key: &Key| {
+            self.holds(key) && next.as_ref().is_none_or(|next| self.is_before(key, next))
+        };
         let entries = pages.iter().map(|(node, page)| (*node, &*page.entries));
         let entries = answers(policy, &entries.collect::<Vec<_>>(), is_covered);
         MergedPage { entries, next }
@@ -139,11 +187,17 @@ impl BucketListing {
 }
 
 impl BucketPage {
+    /// Undoes [`BucketListing::mark`]. `None`: the page comes from an earlier release.
+    pub(crate) fn unmark(self) -> Option<Self> {
+        let next = self.next.filter(|next| !next.name.is_empty())?;
+        Some(Self { entries: self.entries, next: (next.name != END).then_some(next) })
+    }
+
     /// Adds what a replica has read next, in order. Returns false if the page is full.
     pub fn take(&mut self, listing: &BucketListing, read: Vec<(Key, Arc<Object>)>) -> bool {
         for (key, object) in read {
             self.next = listing.cursor_behind(&key);
-            if key.bucket() == listing.bucket {
+            if listing.lists(&key) {
                 self.entries.push((key, object));
             }
             if self.entries.len() >= listing.entries.max(1) as usize {
@@ -267,6 +321,7 @@ mod tests {
         #[test]
         fn every_key_of_a_bucket_is_listed_once(
             replicas in replicas(), entries in 1..5_u32, limits in (1..4_usize, 1..4_usize),
+            bucket in prop::sample::select(vec!["b", ALL_BUCKETS]),
         ) {
             let mut listed = Vec::new();
             let mut next = Some(Cursor::before(Token(0)));
@@ -274,12 +329,14 @@ mod tests {
                 let partition: PartitionId = partition_of(from.token, PARTITIONS);
                 let (_, last) = token_range(partition, PARTITIONS);
                 // A client gets the cursor as text.
-                let from = Cursor::parse("b", &from.to_text("b")).unwrap();
-                let bucket = "b".to_owned();
+                let from = Cursor::parse(bucket, &from.to_text(bucket)).unwrap();
+                let bucket = bucket.to_owned();
                 let listing = BucketListing { bucket, from: from.clone(), last, entries, bytes: 0 };
                 let pages = replicas.iter().enumerate().map(|(at, replica)| {
                     // The replicas do not stop at the same key.
-                    (NodeIndex(at as u16), page(replica, &listing, (limits.0 + at, limits.1)))
+                    let page = listing.mark(page(replica, &listing, (limits.0 + at, limits.1)));
+                    let page = if listing.is_of_all() { page.unmark().unwrap() } else { page };
+                    (NodeIndex(at as u16), page)
                 });
                 let merged = listing.merge(Policy::Siblings, &pages.collect::<Vec<_>>());
                 listed.extend(merged.entries.into_iter().map(|(key, answer)| (key, answer.object)));
@@ -287,11 +344,19 @@ mod tests {
                 prop_assert!(next.as_ref().is_none_or(|next| *next > from), "no progress");
             }
             let mut wanted: BTreeMap<Key, Object> = BTreeMap::new();
-            for (key, object) in replicas.iter().flatten().filter(|(key, _)| key.bucket() == "b") {
+            let is_listed = |key: &Key| [key.bucket(), ALL_BUCKETS].contains(&bucket);
+            for (key, object) in replicas.iter().flatten().filter(|(key, _)| is_listed(key)) {
                 wanted.entry(key.clone()).or_default().merge(object);
             }
             let wanted = wanted.into_iter().map(|(key, object)| (key, Some(Arc::new(object))));
             prop_assert_eq!(listed, wanted.collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn page_of_an_earlier_release_does_not_count_for_all_buckets() {
+        for next in [None, Cursor::behind(Token(7))] {
+            assert_eq!(BucketPage { entries: Vec::new(), next }.unmark(), None);
         }
     }
 

@@ -9,6 +9,7 @@
 //! handed over. A home replica whose copy is unverified does not count. Stale replicas are repaired
 //! afterwards, for [`REPAIRS_MAX`] keys of a page at the most: anti-entropy repairs the others.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -17,7 +18,7 @@ use futures_util::stream::FuturesUnordered;
 use super::Coordinator;
 use super::read::Source;
 use crate::domain::key::{Key, Token};
-use crate::domain::listing::bucket::{BucketListing, Cursor, MergedPage};
+use crate::domain::listing::bucket::{ALL_BUCKETS, BucketListing, BucketPage, Cursor, MergedPage};
 use crate::domain::listing::{self, Listing, Merged};
 use crate::domain::quorum::{Level, ReadAnswer, ReadTally, TallyState};
 use crate::domain::refusal::Refusal;
@@ -34,6 +35,20 @@ const QUESTIONS_MAX: usize = 256;
 
 /// Time after which a page of a bucket asks no further partition.
 const PAGE_TIME: Duration = Duration::from_millis(500);
+
+/// Keys of a page of all buckets. It bounds the memory of a page of very small values.
+const SCAN_ENTRIES: u32 = 4_096;
+
+/// Why there is no page of all buckets.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ScanError {
+    /// Too few replicas responded: retry.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// Too few replicas are left without this node: upgrade it.
+    #[error("node {0} runs a release that cannot list all buckets: upgrade it first")]
+    EarlierRelease(String),
+}
 
 impl Coordinator {
     /// Returns the next page of `listing`, from R home replicas.
@@ -57,7 +72,8 @@ impl Coordinator {
         level: Level,
     ) -> Result<Merged, Refusal> {
         let request = |replica| List { replica, listing: listing.clone() };
-        let pages = self.pages(head, listing.prefix.token(), level, request).await?;
+        let pages =
+            self.pages(head, listing.prefix.token(), level, request, |_, page| Some(page)).await?;
         let policy = self.replica.rules().policies.of(listing.prefix.bucket());
         let merged = listing::merge(listing, policy, &pages);
         self.repair_some(head, &merged.entries);
@@ -126,11 +142,50 @@ impl Coordinator {
         level: Level,
     ) -> Result<MergedPage, Refusal> {
         let request = |replica| ListBucket { replica, listing: listing.clone() };
-        let pages = self.pages(head, listing.last, level, request).await?;
+        let pages = self.pages(head, listing.last, level, request, |_, page| Some(page)).await?;
         let policy = self.replica.rules().policies.of(&listing.bucket);
         let merged = listing.merge(policy, &pages);
         self.repair_some(head, &merged.entries);
         Ok(merged)
+    }
+
+    /// Returns about `bytes` of the keys of all buckets after `from`, from R home replicas of its
+    /// partition. The page has no `next` if it reaches the token `end`.
+    pub(crate) async fn scan(
+        &self,
+        head: RequestHead,
+        from: Cursor,
+        end: Token,
+        bytes: usize,
+        level: Level,
+    ) -> Result<MergedPage, ScanError> {
+        self.metrics.listings.increment();
+        let view = self.cluster.view();
+        let last = view.ring().token_range(view.ring().partition_of(from.token)).1.min(end);
+        let bucket = ALL_BUCKETS.to_owned();
+        let listing =
+            BucketListing { bucket, from, last, entries: SCAN_ENTRIES, bytes: bytes as u32 };
+        let request = |replica| ListBucket { replica, listing: listing.clone() };
+        let earlier = OnceLock::new();
+        let accept = |node, page: BucketPage| {
+            let page = page.unmark();
+            if page.is_none() {
+                earlier.get_or_init(|| self.cluster.view().name(node).to_owned());
+            }
+            page
+        };
+        let pages = self.repeat_if_resized(|| self.pages(head, last, level, request, accept)).await;
+        let pages = pages.map_err(|refusal| {
+            earlier.into_inner().map_or(ScanError::Refused(refusal), ScanError::EarlierRelease)
+        })?;
+        let policies = &self.replica.rules().policies;
+        let MergedPage { entries, next } =
+            listing.merge_by(|key| policies.of(key.bucket()), &pages);
+        self.repair_some(head, &entries);
+        Ok(MergedPage {
+            entries,
+            next: next.or_else(|| Cursor::behind(last).filter(|_| last < end)),
+        })
     }
 
     /// Repairs stale replicas of the first [`REPAIRS_MAX`] keys that need it.
@@ -147,13 +202,14 @@ impl Coordinator {
     }
 
     /// Returns the pages of enough home replicas of the partition of `token`. `request` makes the
-    /// question for one.
+    /// question for one. `accept` returns the page of a node if it counts.
     async fn pages<C: AnsweredHere + Sync>(
         &self,
         head: RequestHead,
         token: Token,
         level: Level,
         request: impl Fn(ReplicaId) -> C,
+        accept: impl Fn(NodeIndex, C::Reply) -> Option<C::Reply>,
     ) -> Result<Vec<(NodeIndex, C::Reply)>, Refusal> {
         let view = self.cluster.view();
         let needs = view.ring().record().read_needs(level, view.datacenter());
@@ -168,6 +224,7 @@ impl Coordinator {
         if let (Some(replica), Some(slot), Some(node)) = (held, slot, view.me()) {
             sources.push(Source { slot, home: Home { node, replica }, is_fallback: false });
         }
+        let accept = |node, page: Option<C::Reply>| accept(node, page?);
         let mut pages = Vec::new();
         let mut waiting = FuturesUnordered::new();
         let mut ask_more_at = time::now() + self.timeouts.slow_read;
@@ -187,7 +244,7 @@ impl Coordinator {
             }
             tokio::select! {
                 biased;
-                Some((slot, node, page)) = waiting.next() => match page {
+                Some((slot, node, page)) = waiting.next() => match accept(node, page) {
                     // A node counts once, though a replica may have moved to it meanwhile.
                     Some(page) if !tally.has_replied(node) => {
                         tally.reply(slot, node, None);

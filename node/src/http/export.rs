@@ -1,0 +1,134 @@
+//! `GET /v1/export`: lists the keys of all buckets in one pass, for `starling backup`.
+//!
+//! The ring is cut into [`RANGES`] equal token ranges, which a client can list in parallel. A page
+//! has about [`PAGE_BYTES`] of one partition, as [lines](super::export_line). It may be empty
+//! although more follow.
+
+use axum::http::Method;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::access::Caller;
+use super::list::PAGE_BYTES;
+use super::problem::Problem;
+use super::query::{self, Operation};
+use super::{App, export_line};
+use crate::domain::key::Token;
+use crate::domain::listing::bucket::{ALL_BUCKETS, Cursor};
+use crate::domain::ring::{PartitionId, token_range};
+use crate::rpc::message::RequestHead;
+use crate::runtime::time;
+use crate::service::coordinator::ScanError;
+
+/// Path of the route.
+pub(crate) const PATH: &str = "/v1/export";
+/// Its query parameters.
+pub(super) const QUERY: &str = "range, start, r, timeout_ms";
+/// Number of token ranges. Manifests of backups depend on it.
+pub(crate) const RANGES: usize = 16;
+/// Type of the problem when too many replicas run an earlier release.
+pub(crate) const UPGRADE_NEEDED: &str = "upgrade-needed";
+
+/// Tells clusters apart, also those of one name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ClusterIdentity {
+    pub(crate) name: String,
+    /// The ids of its members.
+    members: Vec<String>,
+}
+
+impl ClusterIdentity {
+    pub(super) fn of(app: &App) -> Self {
+        let members = app.gossip.members().iter().map(|view| view.info.node.to_string()).collect();
+        Self { name: app.config.cluster.clone(), members }
+    }
+
+    /// True if both are one cluster, in which members may have joined or left.
+    #[cfg(not(madsim))]
+    pub(crate) fn matches(&self, other: &Self) -> bool {
+        self.name == other.name && self.members.iter().any(|id| other.members.contains(id))
+    }
+}
+
+/// Responds with one page.
+///
+/// # Errors
+/// 400, 403, 404, 405, 503, 504.
+pub(super) async fn answer(
+    app: &App,
+    id: u64,
+    caller: &Caller,
+    request: &Parts,
+) -> Result<Response, Problem> {
+    if request.method != Method::GET {
+        return Ok(Problem::wrong_method(&request.method, PATH).allowing("GET"));
+    }
+    // No right can name this bucket, so only the right to read all buckets covers it.
+    caller.may_read_all("*")?;
+    let ([range, start], rest) = split_query(request.uri.query(), QUERY, ["range", "start"])?;
+    let replicas = app.coordinator.cluster().view().copies();
+    let parameters = query::parse(Some(&rest), Operation::Read, &app.config, replicas)?;
+    let (from, last) = bounds(range, start)?;
+    let any = query::named("any", "any")?;
+    let _under_way = app.begin_request()?;
+    let head = RequestHead { request_id: id, deadline: time::now() + parameters.timeout };
+    let page = app.coordinator.scan(head, from, last, PAGE_BYTES, parameters.level).await;
+    let page = page.map_err(|error| match error {
+        ScanError::Refused(refusal) => Problem::from_refusal(&refusal, &any),
+        ScanError::EarlierRelease(_) => Problem::unavailable(UPGRADE_NEEDED, error),
+    })?;
+    let now_ms = time::wall_clock_ms();
+    let lines = page
+        .entries
+        .iter()
+        .filter_map(|(key, answer)| export_line::format(key, answer.object.as_deref()?, now_ms));
+    let items = lines.collect::<Vec<_>>().join(",");
+    let next = json!(page.next.map(|next| query::page_token(&next.to_text(ALL_BUCKETS))));
+    let cluster = json!(ClusterIdentity::of(app));
+    let body = format!("{{\"cluster\":{cluster},\"next\":{next},\"items\":[{items}]}}\n");
+    Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// Returns where the page begins, and the last token of its range.
+fn bounds(range: Option<&str>, start: Option<&str>) -> Result<(Cursor, Token), Problem> {
+    let (first, last) = match range.map(|range| (range, range.parse::<usize>())) {
+        None => (Token(0), Token(u64::MAX)),
+        Some((_, Ok(at @ ..RANGES))) => token_range(PartitionId(at as u32), RANGES as u32),
+        Some((range, _)) => {
+            let detail = format!("range={range} is not allowed: use 0 to {}", RANGES - 1);
+            return Err(Problem::bad_request("bad-parameter", detail));
+        }
+    };
+    let Some(start) = start else { return Ok((Cursor::before(first), last)) };
+    let from = Cursor::parse(ALL_BUCKETS, &query::place_of(start.to_owned(), '/')?);
+    let from = from.filter(|from| (first..=last).contains(&from.token));
+    Ok((from.ok_or_else(|| Problem::no_such_page(start))?, last))
+}
+
+/// Returns the values of the parameters `own`, and the rest of the query.
+///
+/// # Errors
+/// 400 for a parameter that `allowed` does not list.
+pub(super) fn split_query<'a, const N: usize>(
+    query: Option<&'a str>,
+    allowed: &str,
+    own: [&str; N],
+) -> Result<([Option<&'a str>; N], String), Problem> {
+    let mut values = [None; N];
+    let mut rest = Vec::new();
+    for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if !allowed.split(", ").any(|known| known == name) {
+            let detail = format!("there is no parameter {name} here: use {allowed}");
+            return Err(Problem::bad_request("unknown-parameter", detail));
+        }
+        match own.iter().position(|own| *own == name) {
+            Some(at) => values[at] = Some(value),
+            None => rest.push(pair),
+        }
+    }
+    Ok((values, rest.join("&")))
+}
