@@ -208,7 +208,9 @@ pub mod object;
 pub mod policy;
 pub mod quorum;
 pub mod refusal;
+pub(crate) mod restore;
 pub mod ring;
+pub(crate) mod shell;
 pub mod throttle;
 pub mod tombstones;
 

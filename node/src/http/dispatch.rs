@@ -26,6 +26,8 @@ use tower_service::Service;
 use super::access::Caller;
 use super::body_memory::ALWAYS_GRANTED_BYTES;
 use super::connections::{Connection, Entry};
+use super::export;
+use super::import;
 use super::problem::Problem;
 use super::upload::Upload;
 use super::{App, REQUEST_ID, batch, changes, copies, foreign_pages, kv, list, ops, routes};
@@ -146,6 +148,11 @@ async fn dispatch(
         // A batch reserves the memory of its answer itself.
         let request = Request::from_parts(request, upload);
         return Box::pin(batch::answer(app, id, &caller, request)).await;
+    } else if path == import::PATH {
+        let request = Request::from_parts(request, upload);
+        return Box::pin(import::answer(app, id, &caller, request)).await;
+    } else if path == export::PATH {
+        Box::pin(export::answer(app, id, &caller, &request)).await?
     } else if path == changes::PLAN || path == changes::COMMIT {
         return Box::pin(changes::answer(app, Request::from_parts(request, upload))).await;
     } else if let Some(bucket) = kv::bucket_of(path) {

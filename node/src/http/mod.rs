@@ -19,6 +19,8 @@
 //! kv             /v1/kv/{bucket}/{key}    one key
 //! list           /v1/kv/{bucket}          many keys, page by page
 //! batch          /v1/batch                many keys
+//! export         /v1/export               all buckets, for a backup
+//! import         /v1/admin/import         the keys of a backup
 //! cluster        /v1/cluster…             what the node knows of the cluster
 //! overview       /v1/cluster/overview     what all nodes tell about themselves
 //! copies         /v1/cluster/copies/…     each replica's own copy of a key
@@ -52,7 +54,10 @@ mod copies;
 pub mod date;
 pub mod debug;
 pub mod dispatch;
+pub(crate) mod export;
+pub(crate) mod export_line;
 mod foreign_pages;
+pub(crate) mod import;
 pub mod io;
 pub mod kv;
 pub mod list;

@@ -257,6 +257,8 @@ fn meaning(name: &str, bounds: &Bounds) -> (&'static str, Value) {
         "start" => ("the next of the page before, or a key of the tag", text()),
         "after" => ("the next of the page before, or bucket/key", text()),
         "bucket" => ("of this bucket alone", schemas::bucket()),
+        "range" => ("only this token range", from_to(0, super::export::RANGES as u64 - 1)),
+        "dry_run" => ("write nothing", json!({"type": "boolean", "default": false})),
         "seconds" => ("of so many seconds, until now", from_to(0, u64::from(u32::MAX))),
         "partition" => ("this one alone", from_to(0, u64::from(u32::MAX))),
         _ => ("", text()),

@@ -11,6 +11,7 @@ use super::access::Needs;
 use super::problem::Problem;
 use super::query::{self, Operation};
 use super::{App, admin, batch, changes, cluster, debug, metrics, openapi, ops, overview, page};
+use super::{export, import};
 
 /// One method of one path.
 pub(super) struct Route {
@@ -143,6 +144,30 @@ pub(super) const ROUTES: &[Route] = &[
         body: Some("Batch"),
         contexts: false,
         answers: &[(200, "one result for each, with a status of its own", Shape::Json("Results"))],
+        problems: &[408, 413, 503],
+        handler: None,
+    },
+    Route {
+        method: "get",
+        path: export::PATH,
+        summary: "List the keys of all buckets, for a backup",
+        needs: Needs::Keys,
+        query: export::QUERY,
+        body: None,
+        contexts: false,
+        answers: &[(200, "a page of items, which may be empty", Shape::Json("Export"))],
+        problems: &[404, 503, 504],
+        handler: None,
+    },
+    Route {
+        method: "post",
+        path: import::PATH,
+        summary: "Restore the exported keys that have no value",
+        needs: Needs::Admin,
+        query: import::QUERY,
+        body: Some("Import"),
+        contexts: false,
+        answers: &[(200, "one result for each item", Shape::Json("Imported"))],
         problems: &[408, 413, 503],
         handler: None,
     },

@@ -8,7 +8,7 @@ use crate::domain::key::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
 
 /// Returns every schema by its name.
 pub(super) fn all() -> Value {
-    let groups = [keys(), batches(), cluster(), operators()];
+    let groups = [keys(), batches(), backups(), cluster(), operators()];
     let mut all = Map::new();
     for (name, schema) in groups.into_iter().flatten() {
         all.insert(name.to_owned(), schema);
@@ -134,6 +134,25 @@ fn keys() -> Vec<Named> {
                 ("detail", json!({"type": "string", "description": "a sentence with what to do"})),
             ]),
         ),
+    ]
+}
+
+fn backups() -> Vec<Named> {
+    let cluster = ("cluster", object(&[("name", text()), ("members", list(&text()))]));
+    let version = [
+        ("value?", json!({})),
+        ("value_text?", text()),
+        ("deleted?", truth()),
+        ("written_at?", time()),
+        ("expires_at?", time()),
+    ];
+    let named = [("bucket", bucket()), ("key", key()), ("siblings?", list(&object(&version)))];
+    let items = ("items", list(&object(&[&named[..], &version].concat())));
+    let result = object(&[("status", count()), ("outcome?", text())]);
+    vec![
+        ("Export", object(&[cluster.clone(), items.clone(), ("next", or_null(text()))])),
+        ("Import", object(&[items])),
+        ("Imported", object(&[cluster, ("results", list(&result))])),
     ]
 }
 

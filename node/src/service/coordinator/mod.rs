@@ -35,6 +35,7 @@ mod forward;
 mod inspect;
 mod list;
 mod read;
+mod restore;
 mod sending;
 mod timeline;
 mod watch;
@@ -64,6 +65,7 @@ use crate::runtime::{event, rng};
 
 pub use after::After;
 pub use inspect::Copy;
+pub(crate) use list::ScanError;
 pub use write::Wanted;
 
 /// How long a coordinator waits.

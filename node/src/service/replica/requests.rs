@@ -164,7 +164,7 @@ impl AnsweredHere for ListBucket {
         replica.partitions.check_access(token, access)?;
         let page = replica.list_bucket(&self.listing).await?;
         replica.partitions.check_access(token, access)?;
-        page.ok_or(Refusal::Unverified { held: None })
+        page.map(|page| self.listing.mark(page)).ok_or(Refusal::Unverified { held: None })
     }
 }
 
