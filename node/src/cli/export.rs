@@ -15,6 +15,7 @@ use super::list::{Pages, one_line};
 use super::node_url::NodeUrl;
 use super::progress::Progress;
 use super::{Exit, Failure, block_on, note, print, program};
+use crate::domain::shell::quote;
 use crate::runtime::time;
 
 /// Time for which a page is asked for again while the cluster does not answer.
@@ -79,7 +80,7 @@ async fn export(args: &Args) -> Result<Exit, Failure> {
 /// Adds the command that goes on where the export ended.
 fn unfinished(failed: Failure, bucket: &str, start: Option<&str>) -> Failure {
     let Some(start) = start else { return failed };
-    let program = program();
+    let (program, bucket, start) = (program(), quote(bucket), quote(start));
     let rest = format!("the rest is missing: {program} export {bucket} --start {start} >> FILE");
     Failure { message: format!("{}\n  {rest}", failed.message), ..failed }
 }

@@ -26,7 +26,6 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::export::{PATIENCE, PAUSE};
-use super::list::{one_line, present};
 use super::node_url::{NodeUrl, ask, failure};
 use super::progress::Progress;
 use super::{Exit, Failure, block_on, note};
@@ -34,6 +33,7 @@ use crate::client::{Request, Response};
 use crate::domain::key::Printable;
 use crate::http::batch::{BATCH_BYTES, OPERATIONS_MAX, PATH};
 use crate::http::date::parse_rfc3339;
+use crate::http::export_line::Item;
 use crate::runtime::time;
 
 #[cfg(test)]
@@ -58,27 +58,6 @@ pub(super) struct Args {
     /// Any node of the cluster
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
     node: NodeUrl,
-}
-
-/// A line of an export, or what a batch has read.
-#[derive(Debug, Deserialize)]
-struct Item<'a> {
-    /// Only in a line.
-    #[serde(default)]
-    key: String,
-    #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<&'a RawValue>,
-    expires_at: Option<String>,
-    #[serde(borrow, default)]
-    siblings: Vec<Sibling<'a>>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Sibling<'a> {
-    /// `None`: it is deleted.
-    #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<&'a RawValue>,
-    expires_at: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -119,21 +98,18 @@ enum Step {
     Keep,
 }
 
-impl Item<'_> {
-    /// Returns all values that are not deleted.
-    ///
-    /// # Errors
-    /// The text that is no time.
-    fn values(&self) -> Result<Vec<Value>, String> {
-        let siblings = self.siblings.iter().map(|one| (one.value, one.expires_at.as_deref()));
-        let all = std::iter::once((self.value, self.expires_at.as_deref())).chain(siblings);
-        let values = all.filter_map(|(value, expires_at)| Some((value?, expires_at)));
-        let values = values.map(|(value, expires_at)| {
-            let time = |text| parse_rfc3339(text).ok_or_else(|| text.to_owned());
-            Ok(Value { json: one_line(value), expires_at_ms: expires_at.map(time).transpose()? })
-        });
-        values.collect()
-    }
+/// Returns all values of a line, or of what a batch has read, that are not deleted.
+///
+/// # Errors
+/// The text that is no time.
+fn values_in(item: &Item<'_>) -> Result<Vec<Value>, String> {
+    let values = item.versions().filter_map(|one| Some((one.json()?, one.expires_at.as_deref())));
+    let values = values.map(|(json, expires_at)| {
+        let time = |text| parse_rfc3339(text).ok_or_else(|| text.to_owned());
+        let json = json.trim_ascii().replace(['\n', '\r'], " ");
+        Ok(Value { json, expires_at_ms: expires_at.map(time).transpose()? })
+    });
+    values.collect()
 }
 
 /// Reads one line of an export.
@@ -144,10 +120,10 @@ fn entry_of(text: &[u8], line: usize) -> Result<Entry, Failure> {
     };
     let item: Item<'_> = serde_json::from_slice(text)
         .map_err(|error| wrong(format!("is not {{\"key\":…,\"value\":…}}: {error}")))?;
-    if item.key.is_empty() || (item.value.is_none() && item.siblings.is_empty()) {
+    if item.key.is_empty() || item.versions().next().is_none() {
         return Err(wrong("needs a key, and a value or siblings".to_owned()));
     }
-    let values = item.values().map_err(|text| {
+    let values = values_in(&item).map_err(|text| {
         let text = Printable(&text);
         wrong(format!("expires at {text}: use the form 2030-01-01T00:00:00.000Z"))
     })?;
@@ -364,7 +340,8 @@ fn values_of(result: &RawValue) -> Result<Vec<Value>, Box<Response>> {
         Some(answer) => Err(Box::new(answer)),
         None => {
             let item: Option<Item<'_>> = serde_json::from_str(result.get()).ok();
-            item.and_then(|item| item.values().ok()).ok_or_else(|| Box::new(answer_of(500, result)))
+            item.and_then(|item| values_in(&item).ok())
+                .ok_or_else(|| Box::new(answer_of(500, result)))
         }
     }
 }

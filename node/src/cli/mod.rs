@@ -6,6 +6,7 @@
 //!
 //! The simulator does not contain this module: it uses processes, stdin and the terminal.
 
+mod backup;
 mod bench;
 mod cluster;
 mod completions;
@@ -28,6 +29,7 @@ mod node_file;
 mod node_url;
 mod progress;
 mod repair;
+mod restore;
 mod secret;
 mod sentence;
 mod serve;
@@ -66,6 +68,8 @@ impl Exit {
     const NEEDS_ACTION: Exit = Exit::Conflict;
     /// For `cluster may-stop`: requests would fail without the node.
     const MUST_RUN: Exit = Exit::NotFound;
+    /// For `backup` and `restore`: the backup is missing, incomplete or damaged.
+    const NOT_WHOLE: Exit = Exit::NotFound;
     /// For `health`: the node is not ready, or not live.
     const UNHEALTHY: Exit = Exit::NotFound;
 }
@@ -88,7 +92,7 @@ impl Failure {
     }
 }
 
-/// Starling: a replicated key-value store that takes writes while nodes are down
+/// Starling: a replicated key-value store that accepts writes while nodes are down
 #[derive(Debug, Parser)]
 #[command(name = "starling", version, about, after_help = AFTER_HELP)]
 struct Cli {
@@ -97,19 +101,19 @@ struct Cli {
 }
 
 const AFTER_HELP: &str = "\
-Exit codes: 0 done, 1 no such key, 2 conflict (siblings), 3 unavailable, 4 nothing new came,
-64 wrong usage.
+Exit codes: 0 success, 1 no such key, 2 conflict (siblings), 3 unavailable, 4 wait timed out,
+64 usage error.
 Start with: starling dev (to try things out) or starling init (a cluster of your own)";
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Write the configuration files of a new cluster, ready to run
+    /// Generate the configuration files of a new cluster
     Init(init::Args),
     /// Run a node until SIGTERM or Ctrl-C
     Serve(serve::Args),
-    /// Run a proxy: a member that holds no data and passes requests to the others
+    /// Run a proxy: a member that stores no data and forwards requests
     Proxy(serve::Args),
-    /// Run a small cluster on this machine, to try things out
+    /// Run a local development cluster
     Dev(dev::Args),
     /// Read a key; its value goes to stdout
     Get(keys::GetArgs),
@@ -117,43 +121,47 @@ enum Command {
     Put(keys::PutArgs),
     /// Delete a key
     Delete(keys::DeleteArgs),
-    /// Give a value a new lifetime, without sending the value
+    /// Set a new TTL on a value, without resending the value
     Prolong(keys::ProlongArgs),
     /// List the keys of a bucket, or those of a tag, with their values
     List(list::Args),
-    /// Print all keys of a bucket, one JSON object a line
+    /// Export a bucket to stdout as NDJSON
     Export(export::Args),
-    /// Write the keys that an export printed
+    /// Import an NDJSON export from stdin into a bucket
     Import(import::Args),
-    /// Show the cluster as one of its nodes sees it
+    /// Back up all buckets of a running cluster into a directory, or verify a backup
+    Backup(backup::Args),
+    /// Restore a backup, or part of it, into a running cluster; existing values are kept
+    Restore(restore::Args),
+    /// Show the cluster status as one node sees it
     Status(status::Args),
-    /// Say if a node is ready: exit code 0, or 1 and the reason
+    /// Check a node's readiness: exit code 0, or 1 and the reason
     Health(health::Args),
-    /// Add, remove and weigh nodes while the cluster serves
+    /// Add, remove and reweight nodes, with online rebalancing
     Cluster(cluster::Args),
-    /// Print a new secret for a cluster: starling secret > secret
+    /// Generate a cluster secret: starling secret > secret
     Secret(secret::Args),
-    /// Make an access token, which says what a client may do
+    /// Create an access token with the given permissions
     Token(token::Args),
-    /// Print an example configuration, or check a file
+    /// Print an example configuration, or validate a file
     Config(config::Args),
-    /// Make a consistent copy of a node's data while it serves, for a backup
+    /// Take a consistent snapshot of one running node's data directory
     Snapshot(snapshot::Args),
-    /// Compare a node's data with the other replicas now, and show the progress
+    /// Run anti-entropy repair on a node now, and show its progress
     Repair(repair::Args),
-    /// List all keys of the cluster that have more than one value
+    /// List all keys of the cluster that have siblings
     Conflicts(conflicts::Args),
-    /// Show the keys that clients of a node use most
+    /// Show a node's most requested keys
     HotKeys(hot_keys::Args),
-    /// Check the data folder of a stopped node, without changing it
+    /// Check the data directory of a stopped node, without changing it
     Fsck(fsck::Args),
-    /// Write what all nodes know of the last minutes into a tar file: starling debug > bundle.tar
+    /// Collect a diagnostics bundle from all nodes: starling debug > bundle.tar
     Debug(debug::Args),
     /// Measure throughput and latency
     Bench(bench::BenchArgs),
-    /// Print completions for a shell
+    /// Generate shell completions
     Completions(completions::Args),
-    /// Write man pages
+    /// Generate man pages
     Man(completions::ManArgs),
     /// Run the bare server that `bench --bare` compares with
     #[command(hide = true)]
@@ -178,6 +186,8 @@ pub fn main() -> ExitCode {
         Command::List(args) => list::run(&args),
         Command::Export(args) => export::run(&args),
         Command::Import(args) => import::run(&args),
+        Command::Backup(args) => backup::run(&args),
+        Command::Restore(args) => restore::run(&args),
         Command::Status(args) => status::run(&args),
         Command::Health(args) => health::run(&args),
         Command::Cluster(args) => cluster::run(&args),
@@ -317,6 +327,9 @@ mod tests {
             "starling list b {t}/ --reverse --r all --json --node http://h:1",
             "starling export b --node http://h:1 --start abc",
             "starling import b --node http://h:1",
+            "starling backup d --node http://h:1,http://h:2 --r all --jobs 8",
+            "starling backup d --verify",
+            "starling restore d --bucket a --bucket b --prefix p --dry-run",
             "starling completions zsh",
             "starling man /tmp/x",
             "starling conflicts",
@@ -337,6 +350,9 @@ mod tests {
         for line in [
             "starling",
             "starling fly",
+            "starling backup d --jobs 0",
+            "starling backup d --r most",
+            "starling restore d --verify --dry-run",
             "starling init n1",
             "starling init n1=10.0.0.1 --nodes 3",
             "starling serve",

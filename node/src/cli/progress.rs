@@ -13,6 +13,16 @@ impl Progress {
         Self { is_terminal: stderr().is_terminal() }
     }
 
+    /// True if stderr is a terminal.
+    pub(super) fn is_shown(&self) -> bool {
+        self.is_terminal
+    }
+
+    /// Removes the line that another thread shows, to make room for a message.
+    pub(super) fn clear() {
+        drop(Self::new());
+    }
+
     /// Replaces the line.
     pub(super) fn show(&self, text: &str) {
         if self.is_terminal {
