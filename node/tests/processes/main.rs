@@ -13,6 +13,7 @@ use starling::client::{self, Client, Request};
 use starling::runtime::{task, time};
 
 mod access;
+mod backup;
 mod browser;
 mod clients;
 mod datacenters;
