@@ -210,6 +210,7 @@ pub mod object;
 pub mod policy;
 pub mod quorum;
 pub mod refusal;
+pub(crate) mod restore;
 pub mod ring;
 pub(crate) mod shell;
 pub mod throttle;

@@ -37,6 +37,7 @@ mod inspect;
 mod list;
 mod read;
 mod renew;
+mod restore;
 mod sending;
 mod timeline;
 mod watch;
@@ -66,6 +67,7 @@ use crate::runtime::{event, rng};
 
 pub use after::After;
 pub use inspect::Copy;
+pub(crate) use list::ScanError;
 pub use write::Wanted;
 
 /// How long a coordinator waits.
