@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::status::counted;
 use super::{Exit, Failure, block_on, print};
 use crate::config::Config;
+use crate::domain::access::secret::Secret;
 use crate::runtime::fs::{File, OpenMode};
 use crate::service::secrets;
 
@@ -57,6 +58,14 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
 /// # Errors
 /// The file cannot be read, or has errors.
 pub(super) async fn load(path: &Path, over: &[(&str, &str)]) -> Result<Config, Failure> {
+    Ok(load_with_gossip_secret(path, over).await?.0)
+}
+
+/// [`load`] that also returns the deprecated `gossip.secret`.
+pub(super) async fn load_with_gossip_secret(
+    path: &Path,
+    over: &[(&str, &str)],
+) -> Result<(Config, Option<Secret>), Failure> {
     let text = read(path).await?;
     let own = |name: &std::ffi::OsString| name.to_string_lossy().starts_with("STARLING_");
     let lossy = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
@@ -73,12 +82,16 @@ pub(super) async fn load(path: &Path, over: &[(&str, &str)]) -> Result<Config, F
 /// # Errors
 /// The file cannot be read, or has errors.
 pub(super) async fn load_file(path: &Path) -> Result<Config, Failure> {
-    parse(path, &read(path).await?, &BTreeMap::new())
+    Ok(parse(path, &read(path).await?, &BTreeMap::new())?.0)
 }
 
 /// Reads a configuration from the `text` of the file at `path`.
-fn parse(path: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<Config, Failure> {
-    let mut config = Config::from_yaml(text, env)
+fn parse(
+    path: &Path,
+    text: &str,
+    env: &BTreeMap<String, String>,
+) -> Result<(Config, Option<Secret>), Failure> {
+    let (mut config, gossip_secret) = Config::with_gossip_secret(text, env)
         .map_err(|errors| Failure::usage(format!("{}: {errors}", path.display())))?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let paths = [
@@ -93,7 +106,7 @@ fn parse(path: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<Conf
             *path = folder.join(&path);
         }
     }
-    Ok(config)
+    Ok((config, gossip_secret))
 }
 
 /// Reads the text file at `path`.

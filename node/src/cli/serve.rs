@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use super::{Exit, Failure, block_on, block_on_threads, config, crash};
 use crate::config::Config;
 use crate::config::address::HostPort;
+use crate::domain::access::secret::Secret;
 use crate::logging;
 use crate::node::Node;
 use crate::runtime::{net, signal, task};
@@ -36,7 +37,7 @@ pub(super) fn run(args: &Args, role: Role) -> Result<Exit, Failure> {
         Role::Node => &[],
         Role::Proxy => &[("STARLING_VNODES", "0")],
     };
-    let config = block_on(config::load(&args.config, over))?;
+    let (config, gossip_secret) = block_on(config::load_with_gossip_secret(&args.config, over))?;
     if role == Role::Proxy && config.own().vnodes > 0 {
         return Err(Failure::usage(format!(
             "{}: members lists node {} with vnodes above 0, so it holds data and cannot be a proxy",
@@ -47,10 +48,14 @@ pub(super) fn run(args: &Args, role: Role) -> Result<Exit, Failure> {
     logging::init(&config.log).map_err(|error| Failure::unavailable(error.to_string()))?;
     crash::end_after_panics(&config);
     let threads = config.threads;
-    block_on_threads(threads, serve(config, args.stop_with_stdin))?
+    block_on_threads(threads, serve(config, gossip_secret, args.stop_with_stdin))?
 }
 
-async fn serve(mut config: Config, stop_with_stdin: bool) -> Result<Exit, Failure> {
+async fn serve(
+    mut config: Config,
+    gossip_secret: Option<Secret>,
+    stop_with_stdin: bool,
+) -> Result<Exit, Failure> {
     let name = config.node.clone();
     if let Some(address) = reachable_address(&config).await {
         let name = std::mem::replace(&mut config.advertise.rpc, address.to_string());
@@ -61,7 +66,7 @@ async fn serve(mut config: Config, stop_with_stdin: bool) -> Result<Exit, Failur
         biased;
         // A start may wait long for other nodes.
         () = &mut stop => return Ok(Exit::Ok),
-        started = Node::start(config) => started,
+        started = Node::start_with(config, gossip_secret) => started,
     };
     let node =
         node.map_err(|error| Failure::unavailable(format!("cannot start node {name}: {error}")))?;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::ConfigErrors;
+use super::deprecated::GOSSIP_SECRET;
 use super::errors::nearest;
 use super::read::{Tree, check, find, path};
 use super::schema::Allowed;
@@ -29,7 +30,7 @@ pub(super) fn overlay(
 ) {
     for (variable, text) in variables {
         let Some(name) = variable.strip_prefix(PREFIX) else { continue };
-        if variable == ACCESS_TOKEN || variable == AUTHORITY {
+        if variable == ACCESS_TOKEN || variable == AUTHORITY || variable == GOSSIP_SECRET {
             continue;
         }
         let name = name.to_ascii_lowercase();

@@ -20,17 +20,18 @@ use super::address::HostPort;
 use super::errors::nearest;
 use super::schema::{Allowed, Default, Section, Setting};
 use super::settings::SECTIONS;
-use super::{BUCKETS_MAX, Config, ConfigErrors, MEMBERS_MAX, env, rules};
+use super::{BUCKETS_MAX, Config, ConfigErrors, MEMBERS_MAX, deprecated, env, rules};
+use crate::domain::access::secret::Secret;
 use crate::domain::key::BUCKET_BYTES_MAX;
 use crate::domain::quorum::Level;
 
 pub(super) type Tree = Map<String, Value>;
 
-/// See [`Config::from_yaml`].
+/// See [`Config::with_gossip_secret`].
 pub(super) fn from_yaml(
     text: &str,
     variables: &BTreeMap<String, String>,
-) -> Result<Config, ConfigErrors> {
+) -> Result<(Config, Option<Secret>), ConfigErrors> {
     let mut errors = ConfigErrors::default();
     let mut file = match parse(text) {
         Ok(file) => file,
@@ -39,12 +40,14 @@ pub(super) fn from_yaml(
             return Err(errors);
         }
     };
+    let secret = deprecated::take_gossip_secret(&mut file, variables, &mut errors);
     env::overlay(&mut file, variables, &mut errors);
     complete(&mut file, &mut errors);
     match serde_json::from_value(Value::Object(file)) {
         Ok(config) => {
             rules::check(&config, &mut errors);
-            errors.or(config)
+            let secret = secret.filter(|_| config.secret_file.as_os_str().is_empty());
+            errors.or((config, secret))
         }
         // A number that the settings allow and this machine does not.
         Err(error) => {
@@ -284,7 +287,9 @@ impl Serialize for Level {
 fn quorum(value: &Value) -> Option<Level> {
     match value.as_str() {
         Some("one") => Some(Level::One),
-        Some("quorum") => Some(Level::Quorum),
+        Some("quorum" | "local") => Some(Level::Quorum),
+        Some("each") => Some(Level::Each),
+        Some("global") => Some(Level::Global),
         Some("all") => Some(Level::All),
         Some(_) => None,
         None => {

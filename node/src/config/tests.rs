@@ -460,3 +460,34 @@ fn every_allowed_value_fits_the_type_of_its_setting() {
         }
     }
 }
+
+#[test]
+fn every_level_of_a_request_is_a_setting_too() {
+    for (word, level) in
+        [("local", Level::Quorum), ("each", Level::Each), ("global", Level::Global)]
+    {
+        let text = format!("{SMALL}replication: {{ w: {word} }}");
+        let config = Config::from_yaml(&text, &env(&[("STARLING_REPLICATION__R", word)])).unwrap();
+        assert_eq!((config.replication.r, config.replication.w), (level, level));
+    }
+}
+
+#[test]
+fn deprecated_gossip_secret_is_neither_dropped_silently_nor_shown() {
+    let file = |secret: &str| format!("{SMALL}gossip: {{ secret: {secret} }}");
+    let read = |secret: &str, variables: &[(&str, &str)]| {
+        Config::with_gossip_secret(&file(secret), &env(variables)).map(|(_, secret)| secret)
+    };
+    let hush = read("hush", &[]).unwrap();
+    // Computed in Python from RFC 5869. Another value would split a cluster during an upgrade.
+    assert_eq!(hush.as_ref().unwrap().fingerprint(), "92bd4766");
+    assert_eq!(read("other", &[("STARLING_GOSSIP__SECRET", "hush")]), Ok(hush));
+    assert_eq!(read("''", &[]), Ok(None));
+    assert_eq!(read("hush", &[("STARLING_SECRET_FILE", "secret")]), Ok(None));
+    for wrong in ["4711", "[4711]", &"x4711".repeat(52)] {
+        let error = read(wrong, &[]).unwrap_err().to_string();
+        assert!(error.contains("gossip.secret: allowed") && !error.contains("4711"), "{error}");
+    }
+    assert!(Config::from_yaml(&file("''"), &no_env()).is_ok());
+    assert!(Config::from_yaml(&file("hush"), &no_env()).unwrap_err().at("gossip.secret"));
+}

@@ -64,7 +64,7 @@ pub async fn members(State(app): State<Arc<App>>) -> Json {
         }
     }
     let (unverified, partitions) = app.anti_entropy.progress();
-    as_json(&json!({
+    as_json(&super::deprecated::cluster_fields(json!({
         "cluster": app.config.cluster,
         "node": app.config.node,
         "id": identity.node.to_string(),
@@ -95,7 +95,7 @@ pub async fn members(State(app): State<Arc<App>>) -> Json {
         },
         "requests_in_flight": app.in_flight(),
         "transition": app.transition.as_ref().map(|transition| transition.status(&app)),
-    }))
+    })))
 }
 
 fn member(app: &App, view: &View) -> Value {
@@ -236,7 +236,7 @@ pub async fn repair(State(app): State<Arc<App>>) -> Json {
         })
         .collect();
     let pace = app.anti_entropy.pace();
-    as_json(&json!({
+    as_json(&super::deprecated::repair_fields(json!({
         "node": app.config.node,
         "period_ms": app.config.anti_entropy.period_ms,
         "busy": app.anti_entropy.is_busy(),
@@ -247,7 +247,7 @@ pub async fn repair(State(app): State<Arc<App>>) -> Json {
         "forgotten": app.metrics.tombstones_collected.get(),
         "unverified": stats.iter().filter(|stats| stats.unverified).count(),
         "partitions": partitions,
-    }))
+    })))
 }
 
 /// `GET /v1/cluster/ring`: every partition's preference list, and each node's share.

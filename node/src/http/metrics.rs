@@ -47,6 +47,7 @@ pub async fn metrics(State(app): State<Arc<App>>) -> impl IntoResponse {
     ring(&app, &mut text);
     repair(&app, &stats, &mut text);
     datacenters(&app, &mut text);
+    super::deprecated::add_metrics(&app, &stats, &mut text);
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(CONTENT_TYPE, kind)], text.finish())
 }
@@ -131,14 +132,20 @@ fn tables(stats: &Stats, text: &mut Text) {
     text.gauge("starling_cache_bytes", "Size of the blocks in the cache.", stats.cache_bytes);
 }
 
-/// Gossip, and the members that it knows. Gossip remembers those that were removed or have left for
-/// good too: they do not count.
-fn members(app: &App, text: &mut Text) {
+/// The health of each member. Gossip remembers those that were removed or have left for good too:
+/// they do not count.
+pub(super) fn health_of_members(app: &App) -> Vec<Health> {
     let cluster = app.coordinator.cluster().view();
     let ring = cluster.ring();
     let is_needed = |name: &str| ring.index_of(name).is_some_and(|node| ring.is_owner(node));
     let mut views = app.gossip.members();
     views.retain(|view| view.health == Health::Up || is_needed(&view.info.name));
+    views.iter().map(|view| view.health).collect()
+}
+
+/// Gossip, and the members that it knows.
+fn members(app: &App, text: &mut Text) {
+    let states = health_of_members(app);
     let help = "Members, by what this node believes of them.";
     let mut members = text.metric(Kind::Gauge, "starling_members", help);
     for health in [
@@ -149,7 +156,7 @@ fn members(app: &App, text: &mut Text) {
         Health::Stopped,
         Health::Unknown,
     ] {
-        let count = views.iter().filter(|view| view.health == health).count();
+        let count = states.iter().filter(|state| **state == health).count();
         members.add(&[("state", health.word())], count);
     }
     let gossip = app.gossip.counters();
