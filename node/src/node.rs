@@ -16,6 +16,8 @@
 //! `timeouts.drain_ms`. Connections to peers have [a second](rpc::Options::goodbye_timeout) to
 //! close, so a node that is cut off stops soon too.
 
+mod deprecated;
+
 mod gauges;
 mod must_stop;
 mod run;
@@ -29,6 +31,7 @@ use futures_util::{FutureExt, future};
 use rand::RngCore;
 
 use crate::config::{self, Config};
+use crate::domain::access::secret::Secret;
 use crate::domain::membership::{self, JoinState, Machine, MemberInfo, Rule};
 use crate::domain::ring::Ring;
 use crate::domain::ring::handover::Holding;
@@ -148,7 +151,17 @@ impl Node {
     /// # Errors
     /// [`StartError`], which says what to do.
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with(config, None).await
+    }
+
+    /// [`start`](Self::start) with the deprecated `gossip.secret`. That protects only the traffic
+    /// between nodes: access tokens and TLS for clients need a secret file.
+    pub(crate) async fn start_with(
+        config: Config,
+        gossip_secret: Option<Secret>,
+    ) -> Result<Self, StartError> {
         let secrets = CurrentSecrets::start(&config).await?;
+        let secrets = gossip_secret.map_or(Ok(secrets), CurrentSecrets::of_gossip_secret)?;
         let engine = open_storage(&config).await?;
         let started = Self::start_on(engine.clone(), config, secrets).await;
         if started.is_err()

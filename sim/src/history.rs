@@ -18,6 +18,8 @@
 //! - [`Outcome::Refused`] needs a proof that the request is never executed. Without one it is
 //!   [`Outcome::Unknown`].
 
+pub use super::deprecated::in_history::*;
+
 mod fault;
 mod membership;
 mod ring;

@@ -29,6 +29,9 @@
 //! Only `run` and what [`cli`] does with it need the simulated world (`cfg(madsim)`); the rest is
 //! compiled and tested in both.
 
+mod deprecated;
+pub use deprecated::*;
+
 pub mod cli;
 pub mod coverage;
 #[cfg(madsim)]

@@ -8,6 +8,8 @@
 //! The result is the same on every machine and in every release, since nodes of different releases
 //! compare digests. It does not protect against an attacker who chooses the words.
 
+pub use super::deprecated::in_hash::*;
+
 /// Fractional part of the golden ratio: a number without a pattern.
 pub(crate) const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 /// Fractional part of pi. A factor has to be odd, or the lowest bits would be lost.

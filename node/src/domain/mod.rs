@@ -190,6 +190,9 @@
 //! [`mutant`]: crate::runtime::mutant
 //! [`rare`]: crate::runtime::rare
 
+mod deprecated;
+pub use deprecated::*;
+
 pub mod access;
 pub mod anti_entropy;
 pub mod budget;

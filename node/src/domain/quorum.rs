@@ -7,6 +7,8 @@
 //!
 //! Sources: DeCandia et al., "Dynamo" (2007), section 4.5; Riak's get and put cores.
 
+pub use super::deprecated::in_quorum::*;
+
 mod datacenters;
 mod tally;
 

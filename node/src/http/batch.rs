@@ -7,6 +7,8 @@
 //! All answers stay in memory until the last one is ready. So after [`BATCH_BYTES`] of answers,
 //! further reads are refused, and the client asks for them again.
 
+pub use super::deprecated::in_batch::*;
+
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, StatusCode};

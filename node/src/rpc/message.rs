@@ -12,6 +12,10 @@
 //! Keys, objects and contexts have the encodings of [`domain`](crate::domain). Every message has
 //! exactly one encoding. Deadlines travel as the time that remains, since clocks differ.
 
+// Release 4ed1480 had it here.
+#[doc(hidden)]
+pub use crate::domain::refusal::Refusal;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +28,6 @@ use crate::domain::codec::{DecodeError, Decoder, Encode};
 use crate::domain::listing::Page;
 use crate::domain::listing::bucket::BucketPage;
 use crate::domain::object::Object;
-use crate::domain::refusal::Refusal;
 use crate::domain::ring::{NodeIndex, ReplicaId};
 use crate::domain::tombstones::message as tombstones;
 use crate::runtime::time::Instant;

@@ -31,6 +31,9 @@
 //! What it does not do: choose peers, repeat a request unless [asked to](Peer::call_with_retry), or
 //! encrypt: [`tls`](crate::tls) does.
 
+mod deprecated;
+pub use deprecated::*;
+
 pub mod frame;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]

@@ -1,9 +1,11 @@
 //! Counters and latencies of this node since its start. `http::metrics` shows them.
 
+pub use super::deprecated::in_metrics::*;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::domain::histogram::{BOUNDS_US, Histogram, bucket_of};
+use crate::domain::histogram::{self, BOUNDS_US, bucket_of};
 use crate::domain::ring::DatacenterId;
 use crate::runtime::time::Instant;
 
@@ -44,8 +46,8 @@ impl Durations {
     }
 
     /// The durations so far.
-    pub fn get(&self) -> Histogram {
-        Histogram {
+    pub fn get(&self) -> histogram::Histogram {
+        histogram::Histogram {
             counts: self.counts.each_ref().map(|count| count.load(Ordering::Relaxed)),
             sum_us: self.sum_us.load(Ordering::Relaxed),
         }

@@ -34,6 +34,9 @@
 //! All work beside serving requests is a list of [`worker`]s. Services carry out effects. They
 //! decide nothing that the domain could decide.
 
+mod deprecated;
+pub use deprecated::*;
+
 mod acks;
 pub mod anti_entropy;
 pub mod cluster;

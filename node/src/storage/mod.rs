@@ -44,6 +44,9 @@
 //!   ([`Engine::mark_verified`]).
 //! - It does not repair a damaged log or manifest: it refuses to open.
 
+mod deprecated;
+pub use deprecated::*;
+
 mod backward;
 pub mod checkpoint;
 mod commits;

@@ -14,6 +14,10 @@
 //! Not in the plan: packet delays, and which unsynced writes survive a power loss. They follow from
 //! `seed` and from the name of what they concern.
 
+// Release 4ed1480 had them here.
+#[doc(hidden)]
+pub use crate::machine::{ClientNo, Machine, NodeNo};
+
 mod draw;
 mod fault;
 mod json;
@@ -24,8 +28,6 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 use starling::domain::key::Key;
-
-use crate::machine::{ClientNo, NodeNo};
 
 pub use draw::{SMALLEST, draw, draw_for};
 pub use fault::{At, Damage, Fault, FaultKind, Kept, Moment, Trigger};

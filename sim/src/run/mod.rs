@@ -17,6 +17,8 @@
 //! All of it runs inside the simulated world, on one thread. The locks are here because futures
 //! must be `Send`. None is held across an await.
 
+pub use super::deprecated::in_run::*;
+
 mod answer;
 mod budget;
 mod claims;

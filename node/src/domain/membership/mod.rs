@@ -49,6 +49,8 @@
 //! Not done here: members are never removed, and one that is down for a year keeps its partitions.
 //! Gossip is not encrypted. Members that lie are believed.
 
+pub use super::deprecated::in_membership::*;
+
 mod datacenters;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]

@@ -20,6 +20,8 @@
 //! replicas that are up. It still coordinates requests and takes writes, so after [`PATIENCE`]
 //! without any comparison it reports that it is ready.
 
+pub use super::deprecated::in_anti_entropy::*;
+
 pub mod answering;
 mod scan;
 mod scheduler;
@@ -41,7 +43,7 @@ use tokio::sync::Notify;
 use self::answering::Answering;
 use self::scheduler::Scheduler;
 use super::cluster::Cluster;
-use super::governor::{Governor, Pace};
+use super::governor::Governor;
 use super::metrics::Metrics;
 use super::replica::Replica;
 use super::worker::{Progress, Status, Tasks, Worker, absent_members};
@@ -334,7 +336,7 @@ impl AntiEntropy {
     }
 
     /// How fast objects may be moved.
-    pub fn pace(&self) -> Pace {
+    pub fn pace(&self) -> super::governor::Pace {
         self.shared.governor.pace()
     }
 }

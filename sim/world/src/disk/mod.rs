@@ -28,6 +28,10 @@
 //! What it does not have: symbolic links, permissions, times, removal of folders, or more than one
 //! process at a time. Its capacity counts the lengths of files, not blocks.
 
+mod deprecated;
+#[cfg(madsim)]
+pub use deprecated::*;
+
 #[cfg(madsim)]
 mod control;
 mod crash;
