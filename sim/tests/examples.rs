@@ -67,3 +67,10 @@ fn plan_of_one_server_does_not_run_with_another() {
     assert_eq!(output.status.code(), Some(4));
     assert!(text(&output).contains("this plan is for another server"), "{}", text(&output));
 }
+
+#[test]
+fn system_written_for_c791a8d_runs() {
+    let name = "system-c791a8d";
+    let output = example(name, &folder(name), false, &["sweep", "--seeds", "200..210"]);
+    assert!(output.status.success() && text(&output).contains("10: all ok"), "{}", text(&output));
+}

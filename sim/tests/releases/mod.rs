@@ -1,0 +1,61 @@
+//! Plans and flags of each release still work. `tests/releases/README.md` says how they were made.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use starling_sim::plan::Plan;
+
+use super::{sim, text};
+
+const RELEASES: &str = include_str!("../../../tests/releases/list");
+
+fn folders() -> impl Iterator<Item = PathBuf> {
+    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases");
+    RELEASES.lines().map(move |release| all.join(release))
+}
+
+/// True if `new` is `old`, perhaps with more fields.
+fn keeps(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Object(old), _) => old.iter().all(|(name, value)| keeps(value, &new[name])),
+        (Value::Array(old), Value::Array(new)) => {
+            old.len() == new.len() && old.iter().zip(new).all(|(old, new)| keeps(old, new))
+        }
+        _ => old == new,
+    }
+}
+
+#[test]
+fn released_plans_are_read_whole_and_pass() {
+    for folder in folders() {
+        for file in fs::read_dir(folder.join("plans")).unwrap() {
+            let file = file.unwrap().path();
+            let old = fs::read_to_string(&file).unwrap();
+            let new = Plan::from_json(&old).unwrap().to_json();
+            assert!(keeps(&old.parse().unwrap(), &new.parse().unwrap()), "{}", file.display());
+            if cfg!(madsim) {
+                let output = sim(&["replay"]).arg(&file).output().unwrap();
+                assert!(output.status.success(), "{}: {}", file.display(), text(&output));
+            }
+        }
+    }
+}
+
+#[test]
+fn released_commands_have_their_flags() {
+    for folder in folders() {
+        for line in fs::read_to_string(folder.join("sim-flags.txt")).unwrap().lines() {
+            let (command, flag) = line.strip_prefix("flag ").unwrap().split_once(": ").unwrap();
+            let help = sim(&[]).args(command.split_whitespace()).arg("--help").output().unwrap();
+            let has_flag = text(&help).split([' ', ',', ']', '\n']).any(|word| word == flag);
+            assert!(help.status.success() && has_flag, "{line} is gone: {}", text(&help));
+        }
+    }
+}
+
+#[test]
+fn mixed_clusters_run_the_last_release() {
+    let mixed = include_str!("../../mixed/last-release");
+    assert!(mixed.starts_with(RELEASES.lines().last().unwrap()), "{mixed}");
+}
