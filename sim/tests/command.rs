@@ -2,6 +2,8 @@
 
 use std::process::{Command, Output};
 
+mod releases;
+
 fn sim(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_starling-sim"));
     command.args(arguments);

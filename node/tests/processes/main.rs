@@ -24,6 +24,7 @@ mod page;
 #[path = "../../../tests/real/ports.rs"]
 mod ports;
 mod prometheus;
+mod releases;
 mod ring;
 mod stop;
 #[path = "../../../tests/real/wait.rs"]
