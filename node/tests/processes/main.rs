@@ -26,6 +26,7 @@ mod page;
 mod ports;
 mod prometheus;
 mod recovery;
+mod releases;
 mod ring;
 mod stop;
 #[path = "../../../tests/real/wait.rs"]

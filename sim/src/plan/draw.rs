@@ -12,8 +12,8 @@ mod forgetful;
 mod founding;
 mod odd;
 mod other;
-mod restore;
 mod renewals;
+mod restore;
 mod ring;
 mod shape;
 
