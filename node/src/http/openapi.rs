@@ -204,7 +204,7 @@ fn parameters(route: &Route, bounds: &Bounds) -> Vec<Value> {
 }
 
 /// Description of `after` in reads of a key.
-const AFTER: &str = "the Causal-Context of an earlier answer about this key: this one covers at \
+const AFTER: &str = "the Causal-Context of an earlier response about this key: this one covers at \
                      least as much";
 
 /// Pattern of allowed names of snapshots.
@@ -229,34 +229,37 @@ fn meaning(name: &str, bounds: &Bounds) -> (&'static str, Value) {
     let text = || json!({"type": "string", "minLength": 1});
     match name {
         "r" => (
-            "replicas near the node that must answer: one, quorum (or local), all or a number; each: a \
+            "R, the local replicas that must respond: one, quorum (or local), all or a number; each: a \
              quorum in each datacenter; global: a quorum of all",
             level(),
         ),
         "w" => (
-            "replicas near the node that must ack: one, quorum (or local), all or a number; each: a \
+            "W, the local replicas that must ack: one, quorum (or local), all or a number; each: a \
              quorum in each datacenter; global: a quorum of all",
             level(),
         ),
-        "sloppy" => ("whether fallbacks count", json!({"type": "boolean", "default": true})),
+        "sloppy" => (
+            "whether fallback nodes count towards the quorum; default: true",
+            json!({"type": "boolean", "default": true}),
+        ),
         "timeout_ms" => {
-            ("milliseconds until the answer is given up", from_to(1, bounds.timeout_max_ms))
+            ("timeout of the request, in milliseconds", from_to(1, bounds.timeout_max_ms))
         }
         "wait" => (
             "with after: how long to wait for a write that it does not cover, such as 30s; at most \
              as long as timeout_ms may be",
             json!({"type": "string", "pattern": "^[0-9]+(ms|s)$"}),
         ),
-        "ttl" => ("seconds until the value is gone", schemas::ttl()),
-        "limit" => ("things on a page", from_to(1, PAGE_MAX as u64)),
-        "reverse" => ("from the last to the first", json!({"type": "boolean", "default": false})),
+        "ttl" => ("seconds until the value expires", schemas::ttl()),
+        "limit" => ("the most items on a page", from_to(1, PAGE_MAX as u64)),
+        "reverse" => ("list in descending order", json!({"type": "boolean", "default": false})),
         "prefix" => (
-            "what the keys begin with; it holds one {tag} whole; without it, all keys are listed",
+            "key prefix, which must contain a whole {tag}; without it, all keys are listed",
             schemas::prefix(),
         ),
-        "start" => ("the next of the page before, or a key of the tag", text()),
-        "after" => ("the next of the page before, or bucket/key", text()),
-        "bucket" => ("of this bucket alone", schemas::bucket()),
+        "start" => ("`next` of the previous page, or a key of the tag", text()),
+        "after" => ("for conflicts: `next` of the previous page, or bucket/key", text()),
+        "bucket" => ("only this bucket", schemas::bucket()),
         "seconds" => ("of so many seconds, until now", from_to(0, u64::from(u32::MAX))),
         "partition" => ("this one alone", from_to(0, u64::from(u32::MAX))),
         _ => ("", text()),

@@ -148,7 +148,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
     shows(
         "/v1/cluster",
-        "The members, and what is believed of them",
+        "The members and their health, as this node sees them",
         Needs::Metrics,
         &[(200, "all that were heard of", Shape::Json("Cluster"))],
         &[503],
@@ -172,7 +172,7 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     shows(
         "/v1/cluster/where/{bucket}/{*key}",
-        "Where a key lives",
+        "The partition and preference list of a key",
         Needs::Metrics,
         &[(200, "its replicas, whether or not there is such a key", Shape::Json("Place"))],
         &[503],
@@ -192,7 +192,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
     shows(
         "/v1/cluster/work",
-        "What this node does beside serving, and what that waits for",
+        "Background work of this node, and what blocks it",
         Needs::Metrics,
         &[(200, "each kind of background work", Shape::Json("Work"))],
         &[503],
@@ -200,7 +200,7 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     shows(
         "/v1/cluster/hints",
-        "What is kept for members that are away",
+        "Hinted handoff: the hints that this node stores",
         Needs::Metrics,
         &[(200, "each of them", Shape::Json("Hints"))],
         &[503],
@@ -208,7 +208,7 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     shows(
         "/v1/cluster/repair",
-        "How replicas are compared and healed",
+        "Progress of anti-entropy",
         Needs::Metrics,
         &[(200, "each home partition of this node", Shape::Json("Repair"))],
         &[503],
@@ -235,7 +235,7 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     shows(
         "/v1/cluster/change",
-        "How far the changes of the ring are",
+        "Progress of rebalancing",
         Needs::Metrics,
         &[(200, "each node that holds data", Shape::Json("Change"))],
         &[503],
@@ -307,7 +307,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
     shows(
         "/health/live",
-        "Whether the process works",
+        "Liveness probe",
         Needs::Nothing,
         &[(200, "it does", Shape::Line)],
         &[],
@@ -315,7 +315,7 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     shows(
         "/health/ready",
-        "Whether the node serves, or why not",
+        "Readiness probe, with the reason if it fails",
         Needs::Nothing,
         &[(200, "it does", Shape::Line)],
         &[503],
@@ -323,7 +323,7 @@ pub(super) const ROUTES: &[Route] = &[
     ),
     shows(
         "/metrics",
-        "What the node counts",
+        "Metrics for Prometheus",
         Needs::Metrics,
         &[(200, "OpenMetrics text", Shape::Metrics)],
         &[503],
@@ -333,7 +333,7 @@ pub(super) const ROUTES: &[Route] = &[
         query: query::SECONDS,
         ..shows(
             "/debug/events",
-            "What happened in the last minute",
+            "Recent events from the flight recorder",
             Needs::Admin,
             &[(200, "an event a line", Shape::Lines("Event"))],
             &[503],
@@ -344,7 +344,7 @@ pub(super) const ROUTES: &[Route] = &[
         query: query::SECONDS,
         ..shows(
             "/debug/gauges",
-            "40 numbers of the node, every 5 seconds of the last 15 minutes",
+            "40 gauges of the node, every 5 seconds of the last 15 minutes",
             Needs::Admin,
             &[(200, "a sample a line", Shape::Lines("Gauges"))],
             &[503],

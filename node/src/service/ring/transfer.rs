@@ -109,10 +109,10 @@ impl Worker for Transfer {
         let view = self.keeper.view();
         let is_open = !view.ring().record().is_closed();
         let doing = match (moves.to_receive, moves.to_give) {
-            (0, 0) if is_open => "waits until all replicas are where they should be",
-            (0, 0) => "has nothing to move",
-            (0, _) => "gives partitions away",
-            (_, _) => "receives partitions",
+            (0, 0) if is_open => "rebalancing: waits for other nodes",
+            (0, 0) => "no rebalancing in progress",
+            (0, _) => "rebalancing: sends partitions",
+            (_, _) => "rebalancing: receives partitions",
         };
         let owners = view.owners().into_iter();
         let away: Vec<&str> =
