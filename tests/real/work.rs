@@ -29,7 +29,7 @@ fn tombstones_wait_for_a_member_that_is_away() {
             cluster
                 .until(name, "/v1/cluster/work", |work| {
                     let reason = worker(work, "tombstones")["waits_for"].as_str();
-                    reason.is_some_and(|reason| reason.starts_with("n3, which is away"))
+                    reason.is_some_and(|reason| reason.starts_with("n3, which is unavailable"))
                 })
                 .await;
         }

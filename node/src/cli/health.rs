@@ -15,13 +15,13 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `starling health`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The node to ask
+    /// URL of the node
     #[arg(value_name = "URL", default_value = "http://127.0.0.1:8001", conflicts_with = "config")]
     node: NodeUrl,
-    /// Ask the node of this configuration file, on this machine
+    /// Check the node of this configuration file, on this machine
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Ask only if the process works. A node that starts or stops is live and not ready
+    /// Check liveness only. A node that starts or stops is live and not ready
     #[arg(long)]
     live: bool,
 }

@@ -15,10 +15,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `starling hot-keys`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The node to ask
+    /// URL of the node
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
     node: NodeUrl,
-    /// Print the answer of the node, which is JSON
+    /// Print the node's JSON response
     #[arg(long)]
     json: bool,
 }

@@ -13,7 +13,7 @@ use crate::tls::authority_pem;
 /// Arguments of `starling secret`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Print the certificate of the authority of this secret file. It is not secret. Programs
+    /// Print the CA certificate of this secret file. It is not secret. Programs
     /// verify nodes with it: curl --cacert
     #[arg(long, value_name = "FILE")]
     authority: Option<PathBuf>,

@@ -26,10 +26,10 @@ const WIDTH: usize = 80;
 /// Arguments of `starling status`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The node to ask
+    /// URL of the node
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
     node: NodeUrl,
-    /// Print the answer of the node, which is JSON
+    /// Print the node's JSON response
     #[arg(long)]
     json: bool,
 }
@@ -145,7 +145,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         return Ok(Exit::Ok);
     }
     let mut cluster: Cluster = serde_json::from_slice(&answer.body).map_err(|error| {
-        Failure::unavailable(format!("{doing}: unexpected answer: {error}; see it with --json"))
+        Failure::unavailable(format!("{doing}: unexpected response: {error}; see it with --json"))
     })?;
     let hints: Hints = detail(&args.node, "/v1/cluster/hints");
     let work: Work = detail(&args.node, "/v1/cluster/work");
@@ -175,7 +175,7 @@ fn page(cluster: &Cluster, hints: &Hints, colours: bool) -> String {
         let digest = or_dash(&cluster.ring.digest);
         let replicas = match has_several_datacenters(&cluster.members) {
             true => copies_in(&cluster.ring.datacenters),
-            false => format!("{} of each key", counted(n, "replica")),
+            false => format!("replication factor {n}"),
         };
         let ring = format!("ring {digest}: {partitions} partitions, {replicas}");
         page.push_str(&paragraph(&ring, ""));
@@ -192,7 +192,11 @@ fn page(cluster: &Cluster, hints: &Hints, colours: bool) -> String {
 /// What the asked node does beside serving: a line for each kind of work, and what holds it up.
 fn background_work(workers: &[WorkerStatus]) -> String {
     let mut lines = String::new();
-    for worker in workers {
+    // Raising the generation is bookkeeping that never ends. It matters only if it is blocked.
+    let is_routine = |worker: &WorkerStatus| {
+        worker.name.as_deref() == Some("generation") && worker.waits_for.is_none()
+    };
+    for worker in workers.iter().filter(|worker| !is_routine(worker)) {
         let mut line = format!("{}: {}", or_dash(&worker.name), or_dash(&worker.doing));
         if let (Some(done), Some(all)) = (worker.done, worker.all) {
             line.push_str(&format!(", {done} of {all} {} done", or_dash(&worker.of)));
@@ -208,13 +212,14 @@ fn background_work(workers: &[WorkerStatus]) -> String {
 /// Describes the asked node itself, a sentence each.
 fn foot(cluster: &Cluster, hints: &Hints) -> Vec<String> {
     let storage = &cluster.storage;
-    let mut own = format!("asked {}", or_dash(&cluster.node));
+    let mut own = format!("node {}", or_dash(&cluster.node));
     if let Some(version) = &cluster.version {
         own.push_str(&format!(", version {version}"));
     }
     if let Some(keys) = storage.keys {
         own.push_str(&format!(": {}", counted(keys, "key")));
-        for (what, bytes) in [("in memory", storage.memtable_bytes), ("of log", storage.log_bytes)]
+        for (what, bytes) in
+            [("in memtables", storage.memtable_bytes), ("of commit log", storage.log_bytes)]
         {
             if let Some(bytes) = bytes {
                 own.push_str(&format!(", {} {what}", size(bytes)));
@@ -223,13 +228,13 @@ fn foot(cluster: &Cluster, hints: &Hints) -> Vec<String> {
     }
     let mut foot = vec![own];
     if let Some(reason) = &storage.stalled {
-        foot.push(format!("its log takes no writes and is retried: {reason}"));
+        foot.push(format!("the commit log is stalled: {reason}"));
     }
     if let (Some(unverified @ 1..), Some(all)) = (storage.unverified_partitions, storage.partitions)
     {
         foot.push(format!(
             "{unverified} of {all} partitions are unverified: reads of them count only the other \
-             replicas until this one has been compared with them"
+             replicas until anti-entropy has verified this one"
         ));
     }
     foot.extend(cluster.transition.as_ref().map(transition));
@@ -454,7 +459,7 @@ mod tests {
         let hints: Hints = serde_json::from_str(hints).unwrap();
         insta::assert_snapshot!(page(&cluster, &hints, false), @r"
         cluster demo: 2 of 3 members up
-        ring 00c0ffee00c0ffee: 1024 partitions, 3 replicas of each key
+        ring 00c0ffee00c0ffee: 1024 partitions, replication factor 3
 
         MEMBER     STATUS  SINCE  RTT     ZONE     SHARE   HTTP
         a          up      -      -       default  33.3 %  127.0.0.1:8001
@@ -463,7 +468,7 @@ mod tests {
           └ connection refused
         p          up      1 min  0.2 ms  z        proxy   [::1]:8003
 
-        asked a, version 0.1.0: 12 keys, 3.0 MiB in memory, 900 B of log
+        node a, version 0.1.0: 12 keys, 3.0 MiB in memtables, 900 B of commit log
         keeps 3 hints for long-name: 2.0 KiB (waiting, 1 min 1 s to go)
         ");
         assert!(page(&cluster, &hints, true).contains("\x1b[31mdown\x1b[0m"));
@@ -486,7 +491,7 @@ mod tests {
         e1      up      -      -    east        a     50.0 %  10.0.0.1:8001
         w1      up      -      -    west        a     50.0 %  10.1.0.1:8001
 
-        asked e1
+        node e1
         keeps 3 hints for all of west: 2.0 KiB (waiting)
         ");
     }
@@ -501,7 +506,7 @@ mod tests {
         MEMBER  STATUS  SINCE  RTT  ZONE  SHARE  HTTP
         -       -       -      -    -     -      -
 
-        asked -
+        node -
         "#);
     }
 
@@ -516,7 +521,7 @@ mod tests {
         assert_eq!(page.lines().find(|line| line.chars().count() > WIDTH), None, "{page}");
         insta::assert_snapshot!(page, @r"
         cluster demo: 1 of 2 members up
-        ring 00c0ffee00c0ffee: 65536 partitions, 3 replicas of each key
+        ring 00c0ffee00c0ffee: 65536 partitions, replication factor 3
 
         MEMBER      STATUS   SINCE  RTT        ZONE       SHARE    HTTP
         stor…pe-01  suspect  23 h   1234.5 ms  eu-c…ne-b  100.0 %  ip-10-0-0-…ernal:8001
@@ -524,9 +529,9 @@ mod tests {
             suspected by storage-node-02 and storage-node-03
         stor…pe-02  up       -      -          eu-c…ne-a  proxy    10.0.0.2:8001
 
-        asked a: 1 key
+        node a: 1 key
         12 of 85 partitions are unverified: reads of them count only the other replicas
-        until this one has been compared with them
+        until anti-entropy has verified this one
         ");
     }
 
@@ -534,7 +539,7 @@ mod tests {
     fn page_shows_why_the_log_is_stalled() {
         let body = r#"{"storage":{"keys":1,"stalled":"/data/log-1: No space left on device"}}"#;
         let page = page(&serde_json::from_str(body).unwrap(), &Hints::default(), false);
-        assert!(page.contains("takes no writes and is retried: /data/log-1: No space"), "{page}");
+        assert!(page.contains("commit log is stalled: /data/log-1: No space"), "{page}");
     }
 
     #[test]
@@ -556,7 +561,7 @@ mod tests {
             );
             let body = format!(r#"{{"node":"a","transition":{transition}}}"#);
             let page = page(&serde_json::from_str(&body).unwrap(), &Hints::default(), false);
-            page.split_once("asked a\n").unwrap().1.to_owned()
+            page.split_once("node a\n").unwrap().1.to_owned()
         };
         insta::assert_snapshot!(page_of("\"10.0.0.7\"") + &page_of("null"), @r"
         transition: 12 requests came without https or an access token, the last one 1
@@ -569,12 +574,13 @@ mod tests {
     #[test]
     fn background_work_says_what_it_waits_for() {
         let work = r#"{"workers":[
-            {"name":"compaction","doing":"has no tables to merge","done":null,"all":null},
+            {"name":"compaction","doing":"idle","done":null,"all":null},
+            {"name":"generation","doing":"raises the generation of the data folder, which is 1"},
             {"name":"tombstones","doing":"removes deleted and expired keys","done":3,"all":12,"of":"keys",
              "waits_for":"n3, which is away: a key is removed only after every member said that it is not needed"}]}"#;
         let work: Work = serde_json::from_str(work).unwrap();
         insta::assert_snapshot!(background_work(&work.workers), @r"
-        compaction: has no tables to merge
+        compaction: idle
         tombstones: removes deleted and expired keys, 3 of 12 keys done
           └ waits for n3, which is away: a key is removed only after every member said
             that it is not needed

@@ -25,7 +25,7 @@ pub(super) struct Args {
     /// Name of the client that gets it, for messages
     #[arg(long, value_name = "NAME", value_parser = name)]
     name: String,
-    /// Keys that it may read: a bucket (cart), keys that begin so (cart/a*), or all (*)
+    /// Keys that it may read: a bucket (cart), a prefix (cart/a*), or all (*)
     #[arg(long, value_name = "KEYS")]
     read: Vec<KeyPattern>,
     /// Keys that it may write and delete, as in --read

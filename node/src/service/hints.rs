@@ -319,7 +319,7 @@ impl Worker for Handoff {
         let progress = worker::Progress { done: delivered, all, of: "hints" };
         let waits_for = if !away.is_empty() {
             let verb = if away.len() == 1 { "is" } else { "are" };
-            Some(format!("{}, which {verb} away", listed(&away)))
+            Some(format!("{}, which {verb} unavailable", listed(&away)))
         } else if !paused.is_empty() {
             Some(format!("{} to accept hints: the last one failed", listed(&paused)))
         } else {

@@ -92,9 +92,9 @@ impl Worker for Compaction {
     fn status(&self) -> Status {
         let stats = self.0.stats();
         let doing = match (stats.compacting, stats.tables_level0) {
-            (true, new) => format!("merges tables, {new} of them new"),
-            (false, 0) => "has no tables to merge".to_owned(),
-            (false, new) => format!("has {new} new tables, too few to merge yet"),
+            (true, new) => format!("compacts SSTables, {new} in level 0"),
+            (false, 0) => "idle".to_owned(),
+            (false, new) => format!("idle, SSTables in level 0: {new}"),
         };
         let waits_for = stats.tables_stalled.map(|reason| format!("the disk: {reason}"));
         Status { doing, progress: None, waits_for }
@@ -106,14 +106,14 @@ impl Worker for Compaction {
 }
 
 /// The members that hold partitions and are away, as part of a sentence: "n2 and n3, which are
-/// away". `None`: all are there.
+/// unavailable". `None`: all are there.
 pub(super) fn absent_members(cluster: &Cluster) -> Option<String> {
     let view = cluster.view();
     let owners = view.owners().into_iter();
     let absent: Vec<&str> =
         owners.filter(|node| !view.is_live(*node)).map(|node| view.name(node)).collect();
     let verb = if absent.len() == 1 { "is" } else { "are" };
-    (!absent.is_empty()).then(|| format!("{}, which {verb} away", listed(&absent)))
+    (!absent.is_empty()).then(|| format!("{}, which {verb} unavailable", listed(&absent)))
 }
 
 /// Names as part of a sentence: "n1, n2 and 5 more".

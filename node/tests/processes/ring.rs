@@ -68,7 +68,7 @@ fn node_joins_and_another_leaves_while_no_request_fails() {
         processes.kill(3);
         until("n2 must not stop while n3 is down", async || {
             let (code, text) = cluster(&processes, 0, "may-stop n2");
-            let says_why = text.contains("n3 is away");
+            let says_why = text.contains("n3 is unavailable");
             if code == Some(1) && says_why { Ok(()) } else { Err(format!("{code:?} {text}")) }
         })
         .await;

@@ -40,15 +40,15 @@ pub(super) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show what a change would move. Changes nothing
+    /// Show what a ring change would move (a dry run)
     Plan(PlanArgs),
-    /// Make a change, and show how the data moves
+    /// Commit a ring change, and show the progress of rebalancing
     Commit(CommitArgs),
-    /// Show how far the present change is, until all data has moved
+    /// Show the progress of rebalancing until it ends
     Watch(WatchArgs),
-    /// Have a node give its data to the others, so that it can be removed
+    /// Decommission a node: move its data to the others
     Leave(LeaveArgs),
-    /// Ask whether a node can stop without failing requests. Exit code 0: yes, 1: no
+    /// Check whether a node can stop without failing requests. Exit code 0: yes, 1: no
     MayStop(MayStopArgs),
 }
 
@@ -58,7 +58,7 @@ struct PlanArgs {
     change: ChangeArgs,
     #[command(flatten)]
     at: At,
-    /// Print the answer of the node, which is JSON
+    /// Print the node's JSON response
     #[arg(long)]
     json: bool,
 }
@@ -73,7 +73,7 @@ struct CommitArgs {
     /// Digest of the plan. `plan` prints it
     #[arg(long, value_name = "DIGEST", requires = "after")]
     digest: Option<String>,
-    /// Return as soon as the change is decided. Data moves later
+    /// Return as soon as the change is decided. Rebalancing goes on
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
@@ -84,7 +84,7 @@ struct CommitArgs {
 struct WatchArgs {
     #[command(flatten)]
     at: At,
-    /// Print the answers of the node, which are JSON, one a line
+    /// Print the node's JSON responses, one a line
     #[arg(long)]
     json: bool,
 }
@@ -110,14 +110,14 @@ struct MayStopArgs {
     name: String,
     #[command(flatten)]
     at: At,
-    /// Print the answer of the node, which is JSON
+    /// Print the node's JSON response
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, clap::Args)]
 struct At {
-    /// The node to ask. Any one will do
+    /// URL of any node
     #[arg(long, value_name = "URL", default_value = DEFAULT_NODE)]
     node: NodeUrl,
 }
@@ -128,10 +128,10 @@ struct ChangeArgs {
     /// Nodes that are to hold data. "all": every running node that holds none
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     join: Vec<String>,
-    /// Nodes that are to give their data to the others
+    /// Nodes to decommission. They move their data to the others
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     leave: Vec<String>,
-    /// Nodes whose machines are gone for good. The others rebuild their copies
+    /// Nodes whose machines are gone for good. The others rebuild their replicas
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     remove: Vec<String>,
     /// Nodes that are gone for good together with the majority, or with the only copies of keys.
@@ -144,14 +144,14 @@ struct ChangeArgs {
     /// Weight of a node, such as n3=512. With twice the weight it holds twice the data
     #[arg(long, value_name = "NAME=NUMBER", value_delimiter = ',')]
     weight: Vec<Setting<u32>>,
-    /// Zone of a node, such as n3=b. Copies of a key go to different zones
+    /// Zone of a node, such as n3=b. Replicas of a key go to different zones
     #[arg(long, value_name = "NAME=ZONE", value_delimiter = ',')]
     zone: Vec<Setting<String>>,
-    /// The new number of copies of each key, such as 3, or west=3 if there are several datacenters.
+    /// The new replication factor, such as 3, or west=3 if there are several datacenters.
     /// west=0 removes that datacenter. Nodes may join together with it
     #[arg(long, value_name = "NUMBER")]
     copies: Option<Copies>,
-    /// Allow that copies lie in fewer zones than now
+    /// Allow replicas to span fewer zones than now
     #[arg(long)]
     fewer_zones: bool,
 }
@@ -252,7 +252,7 @@ async fn commit(args: &CommitArgs) -> Result<Exit, Failure> {
     watch::follow(node, false).await
 }
 
-/// Plans a change, prints the plan and commits it. Data moves later.
+/// Plans a change, prints the plan and commits it. Rebalancing goes on.
 ///
 /// # Errors
 /// The change is refused, or too few nodes answer.

@@ -164,7 +164,7 @@ impl Moving {
         let name = self.name.clone();
         if !self.answers {
             let text = match away.contains(&&*name) {
-                true => "is away: start it, since its data cannot move",
+                true => "is unavailable: start it, since its data cannot move",
                 false => "connects to the others",
             };
             let text = text.to_owned();
@@ -320,10 +320,10 @@ mod tests {
         insta::assert_snapshot!(picture(&rows), @"
         n1  ██████████░░░░░░░░░░  still gives 128 partitions away, 10 s left; may wait for n3
         n2  ████████████████████  delivers 3 hints that it keeps for others
-        n3  --------------------  is away: start it, since its data cannot move
+        n3  --------------------  is unavailable: start it, since its data cannot move
         n4  █████░░░░░░░░░░░░░░░  has 192 of 768 partitions, 100.0 MiB at 10.0 MiB/s, 30 s left; may wait for n3
         ");
-        insta::assert_snapshot!(line(&rows, 8), @"ring 8: n1 still gives 128 partitions away, 10 s left; may wait for n3; n3 is away: start it, since its data cannot move; n4 has 192 of 768 partitions, 100.0 MiB at 10.0 MiB/s, 30 s left; may wait for n3");
+        insta::assert_snapshot!(line(&rows, 8), @"ring 8: n1 still gives 128 partitions away, 10 s left; may wait for n3; n3 is unavailable: start it, since its data cannot move; n4 has 192 of 768 partitions, 100.0 MiB at 10.0 MiB/s, 30 s left; may wait for n3");
         let at_first = before.rows(&before, Duration::ZERO);
         insta::assert_snapshot!(picture(&at_first), @"
         n1  ░░░░░░░░░░░░░░░░░░░░  still gives 256 partitions away

@@ -37,9 +37,8 @@ function showOverview() {
     showVerdict("wrong", worst.what, since + worst.todo, others.map(sentence));
   } else {
     const holders = nodes.filter(node => node.holds_data).length;
-    const copies = counted(ring.copies, "copy").replace("copys", "copies");
-    showVerdict("well", "All is well", `${counted(holders, "node")} ` +
-      `${holders === 1 ? "keeps" : "keep"} ${copies} of each key.`, []);
+    showVerdict("well", "All is well",
+      `${counted(holders, "storage node")}, replication factor ${ring.copies}.`, []);
   }
   say(byId("about"), `Cluster ${cluster}, as ${node} sees it (version ${version})`);
   drawRing();
@@ -47,8 +46,8 @@ function showOverview() {
   byId("beliefs").replaceChildren(beliefPicture(nodes),
     ...beliefWords(nodes).map(line => make("p", { class: "soft" }, line)));
   byId("healing").replaceChildren(
-    graph("Writes kept for nodes that are away", samples, sample => sample.hints),
-    graph("Partitions to compare or to move", samples, sample => sample.left));
+    graph("Pending hints", samples, sample => sample.hints),
+    graph("Partitions to verify or rebalance", samples, sample => sample.left));
   showChange();
   document.documentElement.dataset.state = "ready";
 }
@@ -68,7 +67,7 @@ function stateOf(node) {
   const since = node.since_ms === null ? "" : ` for ${duration(node.since_ms)}`;
   if (isAway(node)) {
     const isKnown = !["up", "suspect"].includes(node.health);
-    return (isKnown ? node.health : "does not answer") + since;
+    return (isKnown ? node.health : "no response") + since;
   }
   if (node.answers !== "report") return "up, of an earlier version";
   return node.health + since + (node.holds_data ? "" : ", holds no data");
@@ -79,7 +78,7 @@ function traffic(kind) {
   const { per_s: rate, p99_ms: p99 } = kind;
   const within = p99 === null ? "over 5 s" : p99 < 1 ? `${p99 * 1000} µs` : `${p99} ms`;
   return [`${rate >= 10 ? Math.round(rate) : rate}/s`,
-    rate > 0 ? make("span", { class: "small" }, `99 % in ${within}`) : null];
+    rate > 0 ? make("span", { class: "small" }, `p99 ${within}`) : null];
 }
 
 function showNodes(nodes) {
@@ -89,7 +88,7 @@ function showNodes(nodes) {
       node.name === overview.node || !node.http ? node.name
         : make("a", { href: `${location.protocol}//${node.http}/` }, node.name),
       make("span", { class: "small" }, stateOf(node))),
-    isAway(node) ? make("td", { class: "wrong", colspan: 3 }, "does not answer")
+    isAway(node) ? make("td", { class: "wrong", colspan: 3 }, "no response")
       : [make("td", {}, traffic(node.reads)), make("td", {}, traffic(node.writes)),
         make("td", {}, size(node.data_bytes || 0), make("span", { class: "small" },
           counted(node.held || 0, "partition")))]);
@@ -116,10 +115,10 @@ function showChange() {
   const moving = nodes.filter(node => node.to_receive || node.to_give);
   const steps = moving.map(node => make("li", {}, `${node.name}: ` + [
     node.to_receive && `${counted(node.to_receive, "partition")} to receive`,
-    node.to_give && `${counted(node.to_give, "partition")} to give away`,
+    node.to_give && `${counted(node.to_give, "partition")} to send`,
   ].filter(Boolean).join(", ")));
-  const text = ring.open ? `The ring changes, and clients are served meanwhile.` :
-    `Nothing moves. Ring ${ring.number} has ${counted(ring.partitions, "partition")}.`;
+  const text = ring.open ? `Rebalancing is in progress. Clients are served meanwhile.` :
+    `No rebalancing. Ring ${ring.number} has ${counted(ring.partitions, "partition")}.`;
   byId("change").replaceChildren(make("p", {}, text), make("ul", {}, steps));
   offerNodes();
 }

@@ -90,13 +90,13 @@ function beliefPicture(nodes) {
         draw("text", { transform: turn }, short(node.name, 10)));
     }
     if (node.answers !== "report") {
-      picture.append(box(row, 0, nodes.length, "silent", `${node.name} tells nothing`));
+      picture.append(box(row, 0, nodes.length, "silent", `${node.name} sent no report`));
       return;
     }
     nodes.forEach((other, column) => {
       const doubt = node.doubts && node.doubts[other.name];
       if (!doubt && !isNamed) return;
-      const title = `${node.name} takes ${other.name} for ${doubt || "up"}`;
+      const title = `${node.name} sees ${other.name} as ${doubt || "up"}`;
       picture.append(box(row, column, 1, doubt || "hears", title));
       if (doubt && isNamed) {
         picture.append(draw("text", { x: left + (column + 0.5) * cell, y: top + middle,
@@ -122,8 +122,8 @@ function beliefWords(nodes) {
     }
   }
   const silent = nodes.filter(node => node.answers !== "report").map(node => node.name);
-  if (silent.length > 0 && silent.length <= 4) lines.push(`${listed(silent)} told nothing.`);
-  return lines.length > 0 ? lines : ["All nodes hear each other."];
+  if (silent.length > 0 && silent.length <= 4) lines.push(`${listed(silent)} sent no report.`);
+  return lines.length > 0 ? lines : ["Every node sees all others as up."];
 }
 
 /** A number over the time since the page was opened. */

@@ -321,7 +321,7 @@ fn hints_are_removed_once_their_owner_has_them() {
         assert_eq!(stage.kept(), 500);
         assert_eq!(handoff.stats()[0].state, State::Waiting);
         assert_eq!(handoff.stats()[0].drain_s, None);
-        assert_eq!(handoff.status().waits_for.as_deref(), Some("n2, which is away"));
+        assert_eq!(handoff.status().waits_for.as_deref(), Some("n2, which is unavailable"));
 
         stage.comes_up("n2");
         until("all delivered", || stage.kept() == 0).await;

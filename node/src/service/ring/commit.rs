@@ -203,7 +203,7 @@ impl RingKeeper {
                 ));
             } else if !is_removed && !view.is_live(node) {
                 refused.push(format!(
-                    "{name} is away, and may have writes that only it and {} have: start it first",
+                    "{name} is unavailable, and may have writes that only it and {} have: start it",
                     removed.join(", ")
                 ));
             }
@@ -220,7 +220,7 @@ impl RingKeeper {
             if is_lost && (view.is_live(voter.node) || view.is_up(voter.node)) {
                 refused.push(format!("{name} is up: --lost is for machines that never come back"));
             } else if !is_lost && !view.is_live(voter.node) {
-                refused.push(format!("{name} is away: start it, or give it up too with --lost"));
+                refused.push(format!("{name} is unavailable: start it, or add it to --lost"));
             }
         }
     }

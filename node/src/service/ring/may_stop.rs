@@ -20,7 +20,7 @@ impl RingKeeper {
             if other != name && unverified != Some(0) {
                 missing.insert(view.ring().index_of(&other), unverified);
                 reasons.push(match unverified {
-                    None => format!("{other} is away"),
+                    None => format!("{other} is unavailable"),
                     Some(count) => format!("{other} still compares {count} partitions with others"),
                 });
             }
