@@ -19,7 +19,6 @@ struct Measurement {
 #[derive(Clone, Copy)]
 struct Figure {
     what: &'static str,
-    wanted: &'static str,
     /// Texts that follow one another in the output. The figure stands behind the last one.
     behind: &'static [&'static str],
     /// How many other numbers stand between that text and the figure.
@@ -30,21 +29,13 @@ struct Figure {
 }
 
 /// A figure without a unit, right behind its text.
-const fn plain(
-    what: &'static str,
-    wanted: &'static str,
-    behind: &'static [&'static str],
-) -> Figure {
-    Figure { what, wanted, behind, skip: 0, scale: 1.0, unit: "" }
+const fn plain(what: &'static str, behind: &'static [&'static str]) -> Figure {
+    Figure { what, behind, skip: 0, scale: 1.0, unit: "" }
 }
 
 /// A row of the table that compares the storage engine with fjall: the ratio is its third number.
-const fn engine(
-    what: &'static str,
-    wanted: &'static str,
-    behind: &'static [&'static str],
-) -> Figure {
-    Figure { skip: 2, unit: " times fjall", ..plain(what, wanted, behind) }
+const fn engine(what: &'static str, behind: &'static [&'static str]) -> Figure {
+    Figure { skip: 2, unit: " times fjall", ..plain(what, behind) }
 }
 
 const SHARE: &[&str] = &["\"share_of_first\":"];
@@ -52,25 +43,30 @@ const SHARE: &[&str] = &["\"share_of_first\":"];
 const MEASUREMENTS: &[Measurement] = &[
     Measurement {
         command: "node bench --spawn 3 --bare --json --reads 1 --r 1",
-        figures: &[plain("GET with R=1, as a share of a bare HTTP server", "0.80", SHARE)],
+        figures: &[plain("GET, R=1: throughput relative to a bare HTTP server", SHARE)],
     },
     Measurement {
         command: "node bench --spawn 3 --bare --json --reads 1 --r 2",
-        figures: &[plain("GET with R=2, as a share of a bare HTTP server", "0.65", SHARE)],
+        figures: &[plain("GET, R=2: throughput relative to a bare HTTP server", SHARE)],
     },
     Measurement {
         command: "node bench --spawn 3 --bare --json --reads 0 --w 2 --connections 192",
-        figures: &[plain("PUT with W=2, 192 connections, the same share", "0.35", SHARE)],
+        figures: &[plain(
+            "PUT, W=2, 192 connections: throughput relative to a bare HTTP server",
+            SHARE,
+        )],
     },
     Measurement {
         command: "node bench --spawn 3 --bare --json --reads 0 --w 2",
-        figures: &[plain("PUT with W=2, 64 connections, the same share", "0.35", SHARE)],
+        figures: &[plain(
+            "PUT, W=2, 64 connections: throughput relative to a bare HTTP server",
+            SHARE,
+        )],
     },
     Measurement {
         command: "node bench --spawn 3 --json --reads 0 --w 2 --rate 6000",
         figures: &[Figure {
             what: "PUT at 6,000 a second: p99",
-            wanted: "5 ms",
             behind: &["\"put\":", "\"p99_us\":"],
             skip: 0,
             scale: 1e-3,
@@ -80,24 +76,21 @@ const MEASUREMENTS: &[Measurement] = &[
     Measurement {
         command: "node bench --spawn 3 --bare --json --reads 1 --r 1 --keys 300000",
         figures: &[plain(
-            "GET with R=1 of 300,000 keys, most on disk, the same share",
-            "0.58",
+            "GET, R=1, 300,000 keys, most on disk: throughput relative to a bare HTTP server",
             SHARE,
         )],
     },
     Measurement {
         command: "node bench --spawn 3 --secure --json --reads 1 --r 1",
         figures: &[plain(
-            "GET with TLS and access tokens, as a share of GET without",
-            "0.85",
+            "GET with TLS and access tokens: throughput relative to GET without",
             SHARE,
         )],
     },
     Measurement {
         command: "node bench --spawn 3 --secure --json --reads 0 --w 2 --connections 192",
         figures: &[plain(
-            "PUT with TLS and access tokens, as a share of PUT without",
-            "0.93",
+            "PUT with TLS and access tokens: throughput relative to PUT without",
             SHARE,
         )],
     },
@@ -105,49 +98,49 @@ const MEASUREMENTS: &[Measurement] = &[
         command: "node bench --spawn 3 --json --rate 1000 --outage 60s",
         figures: &[
             plain(
-                "one node is away: its hints drain in so many outages",
-                "1",
+                "hinted handoff: time to drain, relative to the outage",
                 &["\"drain_to_outage\":"],
             ),
-            plain("p99 while they drain, over that before", "1.5", &["\"p99_replay_to_before\":"]),
+            plain("hinted handoff: p99 relative to before", &["\"p99_replay_to_before\":"]),
         ],
     },
     Measurement {
         command: "node bench --spawn 3 --json --keys 200000 --rate 500 --outage 3s --wipe",
         figures: &[
             Figure {
-                what: "a node with an empty disk gets its data back",
-                wanted: "20 MB/s",
+                what: "rebuild of a node with an empty disk",
                 behind: &["\"heal_bytes_per_s\":"],
                 skip: 0,
                 scale: 1e-6,
                 unit: " MB/s",
             },
-            plain("p99 meanwhile, over that before", "1.5", &["\"p99_replay_to_before\":"]),
+            plain("rebuild: p99 relative to before", &["\"p99_replay_to_before\":"]),
         ],
     },
     Measurement {
         command: "run --release --manifest-path tests/engine_bench/Cargo.toml",
         figures: &[
-            engine("storage engine: load", "1", &["\nload, sync every 10 ms"]),
-            engine("overwrite", "1", &["\noverwrite at random"]),
-            engine("get of a key that is there", "1.2", &["\nget, present"]),
-            engine("get of a key that is not", "1", &["\nget, absent"]),
-            engine("put with a sync each, one writer", "1", &["\nput with a sync each, 1 writer"]),
-            engine("the same with 64 writers", "8", &["\nput with a sync each, 64 writers"]),
+            engine("storage engine: load", &["\nload, sync every 10 ms"]),
+            engine("storage engine: overwrite", &["\noverwrite at random"]),
+            engine("storage engine: get, key present", &["\nget, present"]),
+            engine("storage engine: get, key absent", &["\nget, absent"]),
+            engine("storage engine: synced put, 1 writer", &["\nput with a sync each, 1 writer"]),
+            engine(
+                "storage engine: synced put, 64 writers",
+                &["\nput with a sync each, 64 writers"],
+            ),
         ],
     },
     Measurement {
         command: "sim replay seeds/every-fault-on-five-nodes.json",
         figures: &[plain(
-            "simulated seconds a real second, five nodes, one core",
-            "300",
+            "simulator: simulated seconds per second, five nodes, one core",
             &["\ntime ", " at once:"],
         )],
     },
     Measurement {
         command: "sim sweep --count 200 --base 1",
-        figures: &[plain("seeds a second", "5", &["\ntime ", " at once:", " to 1,"])],
+        figures: &[plain("simulator: seeds per second", &["\ntime ", " at once:", " to 1,"])],
     },
 ];
 
@@ -157,7 +150,7 @@ fn main() -> ExitCode {
         words.is_empty() || words.iter().any(|word| measurement.command.contains(word.as_str()))
     };
     let chosen: Vec<&Measurement> = MEASUREMENTS.iter().filter(is_chosen).collect();
-    let mut table = "| what | measured | wanted |\n|---|---|---|\n".to_owned();
+    let mut table = "| what | measured |\n|---|---|\n".to_owned();
     let mut commands = String::new();
     let mut failed = 0;
     for (at, measurement) in chosen.iter().enumerate() {
@@ -181,7 +174,7 @@ fn main() -> ExitCode {
     }
     let text = format!("{}\n{table}\nIn this order, by:\n\n{commands}", head());
     match std::fs::write(FILE, text) {
-        Ok(()) => println!("\nwritten to tests/figures.md"),
+        Ok(()) => println!("\nwritten to tests/figures.md; `cargo manual` updates the README"),
         Err(error) => {
             println!("cannot write {FILE}: {error}");
             return ExitCode::FAILURE;
@@ -204,7 +197,7 @@ fn row(figure: &Figure, output: &str) -> String {
         || "no figure".to_owned(),
         |number| format!("{}{}", short(number * figure.scale), figure.unit),
     );
-    format!("| {} | {measured} | {} |\n", figure.what, figure.wanted)
+    format!("| {} | {measured} |\n", figure.what)
 }
 
 /// The number behind `texts`, which follow one another in `output`, after `skip` other numbers.
