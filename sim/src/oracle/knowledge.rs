@@ -1,7 +1,7 @@
 //! What each context token of a key covers, as far as clients can tell.
 //!
-//! The store hands out opaque tokens. This much of their meaning is its contract (node/README.md),
-//! and no code of the node is used here:
+//! The store hands out opaque tokens. This much of their meaning is its contract
+//! (node/docs/consistency.md), and no code of the node is used here:
 //!
 //! - An *attempt* is a PUT or DELETE request that may have been executed. It makes at most one
 //!   write.

@@ -1,10 +1,10 @@
 //! The oracle: decides from the outside whether the store kept its promises.
 //!
 //! Its input is [`Evidence`]: what clients sent and heard, which faults were injected, what home
-//! replicas hold after healing, and sampled gauges. It shares no code with the node. It decodes no
-//! token, and compares copies as bytes.
+//! replicas hold after healing, and sampled gauges. It has its own model of causality, decodes no
+//! token, and compares copies as bytes. It uses the node's decoder to look into a stored copy.
 //!
-//! | point | promise in README.md | file |
+//! | point | invariant in `sim/docs/invariants.md` | file |
 //! |---|---|---|
 //! | 1, 11 | no acked write is lost; 11 if a power loss came after it began | `lost` |
 //! | 2 | a value that is read was written to that key | `phantom` |
@@ -84,20 +84,21 @@ pub use wellformed::Malformed;
 use knowledge::KeyView;
 use story::Story;
 
-/// What the store promises, in the order of the points: as in README.md.
+/// The name and statement of each invariant, in the order of the points: as in
+/// `sim/docs/invariants.md`.
 const PROMISES: [&str; 12] = [
-    "No lost write. An acked write is on every home replica, or replaced by one that had seen it.",
-    "No invented value. What is read was written.",
-    "Convergence. Replicas become equal to the byte, without any client.",
-    "No resurrection. What was deleted or replaced stays so.",
-    "Causality. Only concurrent values stand beside each other.",
-    "Fresh reads. With R+W>N a read returns the latest write acked in its datacenter.",
-    "Availability. A request fails only if too few of the nodes that it needs can be reached.",
-    "Detection. Dead nodes are noticed, and living ones are not taken for dead.",
-    "Hints. What one node keeps for another arrives.",
-    "Agreement. All nodes have the same members and know where each key lives.",
-    "Durability. An acked write survives the loss of power on all machines.",
-    "Bounds. Memory, queues and connections stay within their limits.",
+    "lost-write: An acked write survives, unless a write that had seen it replaces it.",
+    "phantom-value: Every value that is read was written to that key.",
+    "convergence: After faults end, replicas become byte-equal without any client request.",
+    "resurrection: A deleted, replaced or expired value does not come back.",
+    "causality: Only concurrent values are siblings.",
+    "stale-read: With R+W>N and sloppy=false, a read reflects every write acked in its datacenter.",
+    "availability: A request fails only if too few of the nodes that it needs are reachable.",
+    "failure-detection: Dead nodes are marked down in time, and live ones are not.",
+    "hinted-handoff: A hint is kept until its write is on the home replicas.",
+    "agreement: All nodes agree on the members and on the ring.",
+    "durability: With sync: always, an acked write survives a power loss on all machines.",
+    "bounds: Memory, queues and connections stay within their limits.",
 ];
 
 /// What the store promises at `point`, from 1 to 12.
@@ -108,7 +109,7 @@ pub fn promise(point: u8) -> &'static str {
 /// A broken promise.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Violation {
-    /// The number of the promise in README.md, from 1 to 12.
+    /// The number of the invariant in `sim/docs/invariants.md`, from 1 to 12.
     pub point: u8,
     /// The key; `None`: it concerns none.
     pub key: Option<KeyIndex>,

@@ -18,12 +18,12 @@ use super::judge;
 use crate::history::Evidence;
 
 #[test]
-fn the_promises_are_those_of_the_readme() {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md");
-    let readme = std::fs::read_to_string(path).unwrap().replace("**", "");
+fn the_promises_are_those_of_the_manual() {
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/invariants.md");
+    let page = std::fs::read_to_string(path).unwrap().replace('`', "");
     for point in 1..=12 {
-        let promise = format!("\n{point}. {}\n", super::promise(point));
-        assert!(readme.contains(&promise), "README.md has another promise {point}");
+        let promise = format!("| {point} | {} |", super::promise(point).replacen(": ", " | ", 1));
+        assert!(page.contains(&promise), "sim/docs/invariants.md lacks {promise}");
     }
 }
 
