@@ -1,4 +1,4 @@
-//! Starling: a Dynamo-style key-value store. The README says what it promises.
+//! Starling: a Dynamo-style key-value store. `node/docs/consistency.md` has its guarantees.
 //!
 //! The modules form floors, and imports only go down (`tests/tidy.rs` checks this):
 //!

@@ -1,4 +1,4 @@
-//! A small replicated lock service and its test. `README.md` here explains it.
+//! A small replicated lock service and its test. `sim/docs/your-system.md` explains it.
 //!
 //! Each server remembers on disk who has a lock. A client has it once a majority says so, so two
 //! clients never do. With `BUG=1` the servers say yes before their disks have it for good.

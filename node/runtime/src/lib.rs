@@ -1,6 +1,6 @@
 //! The facade between a server and the operating system: sockets, timers, tasks, files, clocks,
 //! signals and random numbers. Starling's node uses nothing else of these, and another server can
-//! do the same to run in the simulator (`sim/examples/README.md`).
+//! do the same to run in the simulator (`sim/docs/your-system.md`).
 //!
 //! Two implementations have the same signatures:
 //!

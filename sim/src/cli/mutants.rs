@@ -20,7 +20,7 @@ use super::sweep::{jobs, plans_in};
 use super::{CommandError, MutantArguments};
 
 /// The page with the table.
-const PAGE: &str = "sim/README.md";
+const PAGE: &str = "sim/docs/mutation-testing.md";
 
 /// How long one run may take. Some mutants run for ever.
 const RUN_LIMIT: Duration = Duration::from_secs(90);

@@ -1,4 +1,4 @@
-//! The table of mutants in `sim/README.md`, and on the terminal.
+//! The table of mutants in `sim/docs/mutation-testing.md`, and on the terminal.
 //!
 //! It can be read again, so that a run of a few mutants replaces their rows alone.
 
