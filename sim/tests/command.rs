@@ -98,7 +98,7 @@ fn a_plan_has_one_digest_alone_and_as_the_17th_of_a_sweep() {
 fn twins_find_each_leak() {
     use starling_sim::twins::{LEAK, LEAKS};
     let twins = || sim(&["twins", "--seeds", "3"]);
-    assert!(twins().output().unwrap().status.success());
+    assert!(sim(&["check-determinism", "--seeds", "3"]).output().unwrap().status.success());
     for (leak, is_found) in LEAKS {
         let output = twins().env(LEAK, leak).output().unwrap();
         let told = text(&output);
@@ -113,7 +113,7 @@ fn a_report_is_one_page_that_works_offline() {
     let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/src/run/canonical.json");
     let page = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("report.html");
     let output = sim(&["report", plan, "--output", page.to_str().unwrap()]).output().unwrap();
-    assert_eq!(text(&output), format!("Every promise was kept.\n{}\n", page.display()));
+    assert_eq!(text(&output), format!("No invariant was violated.\n{}\n", page.display()));
     let html = std::fs::read_to_string(page).unwrap();
     assert!(html.contains("takes the write v1 of b/k1"));
     // The name of a language, which no browser opens.
@@ -121,6 +121,24 @@ fn a_report_is_one_page_that_works_offline() {
     for other in ["http:", "https:", "src=", "url(", "@import"] {
         assert!(!html.contains(other), "the page needs {other}");
     }
+}
+
+#[cfg(madsim)]
+#[test]
+fn the_demo_finds_shrinks_and_reports_its_bug() {
+    let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("demo");
+    if folder.exists() {
+        std::fs::remove_dir_all(&folder).unwrap();
+    }
+    std::fs::create_dir_all(&folder).unwrap();
+    let output = sim(&["demo"]).current_dir(&folder).output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    let read = |name| std::fs::read_to_string(folder.join("target/sim-failures").join(name));
+    let requests =
+        |name| starling_sim::plan::Plan::from_json(&read(name).unwrap()).unwrap().operations.len();
+    assert!(requests("demo.min.json") < requests("demo.json"), "{}", text(&output));
+    let page = read("demo.html").unwrap();
+    assert!(page.contains(r#""is_ok":false"#) && page.contains(r#""is_minimal":true"#));
 }
 
 /// The plan of a seed, cut to a tenth of its length.

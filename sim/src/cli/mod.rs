@@ -6,6 +6,7 @@
 
 mod coverage;
 mod crashes;
+mod demo;
 mod detectors;
 mod import;
 mod large;
@@ -42,7 +43,7 @@ this program was built without cfg(madsim): there is no simulated world in it.
 `cargo sim` sets the cfg by `--config build.rustflags`, which RUSTFLAGS or CARGO_ENCODED_RUSTFLAGS in
 the environment overrides. Unset them, or add the cfg: RUSTFLAGS=\"$RUSTFLAGS --cfg madsim\" cargo sim …";
 
-/// Runs whole Starling clusters under seeded faults and judges them by what their clients saw.
+/// Deterministic simulation testing: runs Starling clusters under seeded faults, checks invariants.
 #[derive(Debug, Parser)]
 #[command(name = "cargo sim", bin_name = "cargo sim", disable_help_subcommand = true)]
 struct Arguments {
@@ -50,7 +51,7 @@ struct Arguments {
     command: Command,
 }
 
-/// Runs simulated clusters of a server under seeded faults, and judges them.
+/// Deterministic simulation testing: runs a server under seeded faults, checks its invariants.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true)]
 struct OtherArguments {
@@ -78,17 +79,17 @@ enum Common {
         /// Where the plans are.
         #[arg(default_value = "seeds")]
         folder: PathBuf,
-        /// Runs at once; default: one for each core.
+        /// Parallel runs; default: one for each core.
         #[arg(long, short)]
         jobs: Option<usize>,
         #[command(flatten)]
         outputs: OutputArguments,
     },
-    /// Removes from a failing plan what the failure does not need, and writes the rest beside it.
+    /// Shrinks a failing plan by delta debugging, and writes the result beside it.
     Minimize {
         /// A seed or a plan file.
         what: String,
-        /// Runs at once; default: one for each core.
+        /// Parallel runs; default: one for each core.
         #[arg(long, short)]
         jobs: Option<usize>,
         /// Keeps the result as seeds/NAME.json, with its story, as a test for when the bug is
@@ -96,7 +97,8 @@ enum Common {
         #[arg(long, value_name = "NAME")]
         keep: Option<String>,
     },
-    /// Runs each seed twice in different surroundings, and names the first event that differs.
+    /// Checks determinism: runs each seed in two environments, and names the first difference.
+    #[command(visible_alias = "check-determinism")]
     Twins(TwinArguments),
     /// Prints a plan as JSON, one fault and one operation a line.
     Plan {
@@ -109,13 +111,20 @@ enum Common {
 enum Command {
     #[command(flatten)]
     Common(Common),
-    /// Runs many seeds, and prints which events of nodes never met.
+    /// Plants a bug, sweeps until a seed finds it, shrinks the plan and writes a report.
+    Demo {
+        /// The bug; `cargo sim mutants --list` shows the names.
+        #[arg(default_value = demo::MUTANT, value_parser = parse_mutant)]
+        mutant: Mutant,
+    },
+    /// Runs many seeds, and prints the pairs of events that never coincided on a node.
     Coverage(CoverageArguments),
     /// Crashes the storage engine at every point of short runs, and opens what is left.
     Crashes(CrashArguments),
-    /// Measures the failure detector: detection times, mistakes, traffic.
+    /// Measures the failure detector: detection times, false positives, traffic.
     ///
-    /// The rows of foca and chitchat need a build with --features compare; see sim/README.md.
+    /// The rows of foca and chitchat need a build with --features compare; see
+    /// sim/docs/measurements.md.
     Detectors(DetectorArguments),
     /// Runs a large cluster of whole nodes at rest: all find each other, and none is taken for
     /// down.
@@ -123,9 +132,9 @@ enum Command {
     /// Measures how often a read with R+W<=N misses the last write, with delays that LinkedIn
     /// measured.
     Staleness(StalenessArguments),
-    /// Runs clusters with nodes of today's version and of an earlier one, which change places.
+    /// Tests rolling upgrades and downgrades: runs clusters of this version and an earlier one.
     Mixed(MixedArguments),
-    /// Plants bugs in the nodes, one at a time, and prints how many seeds it takes to find each.
+    /// Mutation testing: plants one bug at a time, and prints how many seeds it takes to find it.
     Mutants(MutantArguments),
     /// Makes a plan that replays an incident: `cargo sim import bundle.tar > incident.json`.
     Import(ImportArguments),
@@ -139,7 +148,7 @@ struct ReportArguments {
     /// Where the page is written; default: target/sim-failures/NAME.html.
     #[arg(short, long, conflicts_with = "text")]
     output: Option<PathBuf>,
-    /// Prints the essence, and writes no page.
+    /// Prints a summary, and writes no page.
     #[arg(long)]
     text: bool,
     /// Explains the whole plan, without minimizing it first. This takes seconds.
@@ -159,7 +168,7 @@ struct SweepArguments {
     /// The first seed; default: from the clock, and printed.
     #[arg(long)]
     base: Option<u64>,
-    /// Runs at once; default: one for each core.
+    /// Parallel runs; default: one for each core.
     #[arg(long, short)]
     jobs: Option<usize>,
     /// Begins no further seed after this time, such as 60s, 10m, 1h.
@@ -265,13 +274,13 @@ struct MutantArguments {
     /// Tries one mutant of each class that is easy to find, and fails if one is not found.
     #[arg(long, conflicts_with = "names")]
     quick: bool,
-    /// Runs at once; default: one for each core.
+    /// Parallel runs; default: one for each core.
     #[arg(long, short)]
     jobs: Option<usize>,
     /// Begins no further run after this time, such as 60s, 10m, 1h.
     #[arg(long, value_parser = parse_duration)]
     time_budget: Option<Duration>,
-    /// Writes the rows to the table in sim/README.md.
+    /// Writes the rows to the table in sim/docs/mutation-testing.md.
     #[arg(long)]
     write: bool,
     /// Prints the names of all mutants, and runs nothing.
@@ -295,7 +304,7 @@ struct CoverageArguments {
     /// The seeds: A..B (without B), or one.
     #[arg(long, default_value = "0..1000", value_parser = parse_range)]
     seeds: std::ops::Range<u64>,
-    /// Runs at once; default: one for each core.
+    /// Parallel runs; default: one for each core.
     #[arg(long, short)]
     jobs: Option<usize>,
 }
@@ -314,7 +323,7 @@ struct DetectorArguments {
     /// The seed of every draw.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// A taste of it, in seconds.
+    /// A shorter measurement, which takes seconds.
     #[arg(long)]
     quick: bool,
     /// The sizes of cluster, such as 3,10; default: all.
@@ -410,6 +419,7 @@ fn dispatch(command: Command) -> Result<u8, CommandError> {
     }
     match command {
         Command::Common(command) => common(&Subject::starling(), command),
+        Command::Demo { mutant } => demo::demo(mutant),
         Command::Coverage(arguments) => coverage::coverage(&arguments),
         Command::Crashes(arguments) => Ok(crashes::crashes(&arguments)),
         Command::Large(arguments) => Ok(large::large(&arguments)),
@@ -452,7 +462,7 @@ enum CommandError {
     Bundle(PathBuf, BundleError),
     #[error("no plan in {0}: a folder of plans holds files named *.json")]
     NoPlans(PathBuf),
-    #[error("{0} does not fail, so there is nothing to cut down")]
+    #[error("{0} does not fail, so there is nothing to minimize")]
     NoFailure(String),
     #[error("cannot run a sweep: {0}")]
     System(std::io::Error),
@@ -562,6 +572,36 @@ mod tests {
     fn the_command_line_is_consistent() {
         use clap::CommandFactory as _;
         Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn the_guide_lists_every_command() {
+        use clap::CommandFactory as _;
+        let guide = include_str!("../../docs/guide.md");
+        for command in Arguments::command().get_subcommands() {
+            for name in command.get_name_and_visible_aliases() {
+                assert!(guide.contains(&format!("`{name}`")), "sim/docs/guide.md lacks {name}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_commands_in_the_manual_are_valid() {
+        let sim = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+        let pages = std::fs::read_dir(sim.join("docs")).unwrap().map(|page| page.unwrap().path());
+        let pages = pages.chain([sim.join("../README.md"), sim.join("README.md")]);
+        let mut checked = 0;
+        for page in pages.filter(|page| page.extension().is_some_and(|e| e == "md")) {
+            let text = std::fs::read_to_string(&page).unwrap().replace("\\\n", " ");
+            for line in text.lines().filter(|line| line.starts_with("cargo sim ")) {
+                let words = line.split(['#', '>']).next().unwrap().split_whitespace().skip(1);
+                if let Err(error) = Arguments::try_parse_from(words) {
+                    panic!("{}: {line}: {error}", page.display());
+                }
+                checked += 1;
+            }
+        }
+        assert!(checked > 20, "only {checked} commands were found");
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub(super) fn twins(arguments: &TwinArguments) -> Result<u8, CommandError> {
         seeds.clone().filter(|seed| digest(&one, *seed) != digest(&other, *seed)).collect();
     let all = seeds.end - seeds.start;
     let Some(first) = differing.first() else {
-        output::line(&format!("twins      {all} seeds: the same everywhere"));
+        output::line(&format!("twins      {all} seeds: deterministic"));
         return Ok(0);
     };
     let (one, other) = both(&format!("replay {first} -v"))?;

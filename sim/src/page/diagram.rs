@@ -278,7 +278,7 @@ pub(super) const fn effect(effect: Effect) -> &'static str {
         Effect::RolledBack => "disk rolled back",
         Effect::SilentLoss => "data lost silently",
         Effect::Damaged => "data damaged",
-        Effect::Paused => "stands still",
+        Effect::Paused => "paused",
         Effect::Isolated => "cut off",
         Effect::DiskTrouble => "disk in trouble",
         Effect::ClockWrong => "clock wrong",

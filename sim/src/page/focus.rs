@@ -50,7 +50,7 @@ impl Focus {
             (Some(complaint), _) => Self::of_text(names, complaint),
             (None, Some(violation)) => Self::of_violation(names, violation),
             (None, None) if record.report.verdict == Verdict::Ok => {
-                Self { sentence: "Every promise was kept.".to_owned(), ..Self::default() }
+                Self { sentence: "No invariant was violated.".to_owned(), ..Self::default() }
             }
             (None, None) => Self::of_text(names, &record.report.explanation),
         };

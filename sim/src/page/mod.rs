@@ -105,7 +105,7 @@ impl<'a> Explanation<'a> {
         let mut lines = vec![focus.sentence.clone()];
         lines.extend(focus.details.iter().map(|details| shorten(details, 600)));
         lines.extend(
-            focus.point.map(|(point, promise)| format!("Promise {point} is broken. {promise}")),
+            focus.point.map(|(point, promise)| format!("Violated invariant {point}, {promise}")),
         );
         let keys = &names.record.evidence.history.keys;
         if focus.key.and_then(|key| keys.get(key.0 as usize)).is_some_and(|info| info.last_write) {

@@ -52,8 +52,8 @@ pub fn fault(what: &FaultKind) -> String {
             [node] => format!("{node} loses its power"),
             nodes => format!("{} lose their power", all(nodes)),
         },
-        FaultKind::Pause { node } => format!("{node} stands still"),
-        FaultKind::LongPause { node } => format!("{node} stands still for long"),
+        FaultKind::Pause { node } => format!("{node} is paused"),
+        FaultKind::LongPause { node } => format!("{node} is paused for a long time"),
         FaultKind::HoursPass { hours } => format!("all clocks jump {hours} hours ahead"),
         FaultKind::ClockDrift { node, ppm } => {
             let how = if *ppm < 0 { "slow" } else { "fast" };

@@ -81,11 +81,11 @@ class Diagram {
       "diagram has the focus. Keys: + − zoom, ← → move, N and P step through events, 0 shows " +
       "the whole run."));
     this.element = make("section", {},
-      make("h2", {}, "Machines in time"),
+      make("h2", {}, "Timeline"),
       make("p", { class: "soft" },
         "Time runs to the right, and each lane is a machine. Lines are messages, bars in the " +
         "lanes of clients are requests (red: they prove the failure), grey lanes are down or " +
-        "stand still."),
+        "paused."),
       this.source.left_out > 0
         ? make("p", {}, `${this.source.left_out} events and messages are left out: those ` +
           "furthest in time from events of the failing key.")
@@ -263,7 +263,7 @@ class Diagram {
     for (const [lane, from, to, text] of this.source.bands) {
       if (lane === 0 || to < this.from || from > this.to) continue;
       const [left, right] = [Math.max(this.x(from), LABEL_PX), this.x(to)];
-      const off = /^(down|without power|stands still)/.test(text);
+      const off = /^(down|without power|paused)/.test(text);
       pen.fillStyle = color(off ? "band-down" : "band");
       pen.globalAlpha = 0.8;
       pen.fillRect(left, this.y(lane) - LANE_PX / 2 + 2, Math.max(right - left, 1.5), LANE_PX - 4);

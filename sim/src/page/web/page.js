@@ -32,7 +32,7 @@ function verdict() {
   const more = data.findings.length;
   return make("header", { class: data.is_ok ? "verdict ok" : "verdict" },
     make("h1", {}, data.sentence),
-    data.point && make("p", {}, make("b", {}, `Promise ${data.point[0]} is broken. `),
+    data.point && make("p", {}, make("b", {}, `Violated invariant ${data.point[0]}, `),
       data.point[1]),
     ...data.details.map(text => make("p", { class: "soft" }, text)),
     data.story && data.story.length > 0
@@ -53,10 +53,9 @@ function needed() {
     make("li", {}, make("b", {}, what), make("span", { class: "soft" },
       ` · ${begins}${length < 0.05 ? "" : `, for ${length.toFixed(1)} s`}`));
   return make("section", {},
-    make("h2", {}, data.is_minimal ? "What the failure needs" : "The plan"),
+    make("h2", {}, data.is_minimal ? "Minimized plan" : "The plan"),
     data.is_minimal
-      ? make("p", { class: "soft" }, "This is left of the plan without all that the failure " +
-        "does not need.")
+      ? make("p", { class: "soft" }, "Everything that the failure does not need was removed.")
       : null,
     make("div", { class: "columns" },
       make("div", {},
@@ -79,7 +78,7 @@ function needed() {
 function life() {
   if (data.life.length === 0) return null;
   const section = make("section", {},
-    make("h2", {}, data.key ? "The life of the write" : "What happened to the cluster"));
+    make("h2", {}, data.key ? "History of the write" : "What happened to the cluster"));
   section.append(make("p", { class: "soft" },
     `${data.about_life} Click on a line to see that moment in the diagram.`));
   const step = ({ t, who, text, tone }) => make("li", {}, make("button", {
@@ -119,7 +118,7 @@ function beliefs() {
   const legend = [["good", "up"], ["group-2", "suspect"], ["bad", "down"],
     ["group-3", "unreachable or stopped"], ["band", "truth: a fault between them"]];
   diagram.follower = make("section", {},
-    make("h2", {}, "What nodes believed of each other"),
+    make("h2", {}, "Failure detection"),
     data.beliefs.length === 0
       ? make("p", {}, "No node suspected another.")
       : make("div", {},
