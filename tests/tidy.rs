@@ -1,6 +1,6 @@
 //! Checks rules on the source code: imports only go down from floor to floor, only the runtime
-//! facade uses certain names, every `select!` is `biased;`, every file has module docs, and
-//! comments and docs fit 100 columns.
+//! facade uses certain names, every `select!` is `biased;`, every file has module docs, comments
+//! and docs fit 100 columns, and the links of the manual work.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
@@ -60,6 +60,17 @@ fn root() -> PathBuf {
 }
 
 fn sources(folder: &Path) -> Vec<(String, String)> {
+    files(folder, "rs")
+}
+
+/// The path and text of each page of the manual.
+fn pages() -> Vec<(String, String)> {
+    let readme = ("README.md".to_owned(), fs::read_to_string(root().join("README.md")).unwrap());
+    let folders = ["node", "sim", "tests", "seeds"].iter();
+    folders.flat_map(|folder| files(&root().join(folder), "md")).chain([readme]).collect()
+}
+
+fn files(folder: &Path, extension: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_path_buf()];
     while let Some(folder) = folders.pop() {
@@ -68,10 +79,11 @@ fn sources(folder: &Path) -> Vec<(String, String)> {
         entries.sort();
         for path in entries {
             if path.is_dir() {
-                if path.file_name().is_some_and(|name| name != "target") {
+                let name = path.file_name().unwrap().to_string_lossy();
+                if !name.starts_with('.') && !["target", "node_modules"].contains(&&*name) {
                     folders.push(path);
                 }
-            } else if path.extension().is_some_and(|e| e == "rs") {
+            } else if path.extension().is_some_and(|e| e == extension) {
                 let name = path.strip_prefix(root()).unwrap().display().to_string();
                 found.push((name, fs::read_to_string(&path).unwrap()));
             }
@@ -182,21 +194,70 @@ fn comments_and_docs_fit_a_screen() {
             check(&path, at, line);
         }
     }
-    for path in [
-        "README.md",
-        "node/README.md",
-        "node/clients/README.md",
-        "node/deploy/README.md",
-        "sim/README.md",
-        "sim/examples/README.md",
-        "seeds/README.md",
-    ] {
-        let text = fs::read_to_string(root().join(path)).unwrap();
-        for (at, line) in text.lines().enumerate().filter(|(_, l)| !l.starts_with('|')) {
-            check(path, at, line);
+    for (path, text) in pages() {
+        let is_table_or_picture = |line: &str| line.starts_with(['|', '!']);
+        for (at, line) in text.lines().enumerate().filter(|(_, l)| !is_table_or_picture(l)) {
+            check(&path, at, line);
         }
     }
     assert_none("hard to read", &problems);
+}
+
+/// The lines of a page that are outside of fenced code.
+fn prose(page: &str) -> impl Iterator<Item = &str> {
+    page.split("```").step_by(2).flat_map(str::lines)
+}
+
+/// True if `file` exists, and has a heading that GitHub gives this anchor. Empty: no anchor.
+fn exists(file: &Path, anchor: &str) -> bool {
+    let anchor_of = |heading: &str| {
+        let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        words.replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "")
+    };
+    let has_heading =
+        |page: String| prose(&page).any(|line| line.starts_with('#') && anchor_of(line) == anchor);
+    if anchor.is_empty() { file.exists() } else { fs::read_to_string(file).is_ok_and(has_heading) }
+}
+
+#[test]
+fn links_lead_to_files_and_headings() {
+    let mut problems = Vec::new();
+    for (path, text) in pages() {
+        let page = root().join(&path);
+        let links = prose(&text).flat_map(|line| line.split("](").skip(1));
+        for link in links.filter_map(|rest| rest.split(')').next()) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let file = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            if !link.contains("://") && !exists(&file, anchor) {
+                problems.push(format!("{path}: {link}"));
+            }
+        }
+    }
+    assert_none("a broken link", &problems);
+}
+
+#[test]
+fn pages_that_code_and_alerts_name_exist() {
+    let mut problems = Vec::new();
+    for (path, text) in everything().into_iter().chain(files(&root().join("node/deploy"), "yml")) {
+        for word in text.split(|c: char| !c.is_alphanumeric() && !"/.#-_".contains(c)) {
+            let word = word.trim_end_matches('.');
+            let (file, anchor) = word.split_once('#').unwrap_or((word, ""));
+            let is_ours = file.starts_with("node/") || file.starts_with("sim/");
+            if is_ours && file.ends_with(".md") && !exists(&root().join(file), anchor) {
+                problems.push(format!("{path}: {word}"));
+            }
+        }
+    }
+    assert_none("no such page", &problems);
+}
+
+#[test]
+fn readme_links_to_every_page_of_docs() {
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let is_missing = |path: &String| path.contains("/docs/") && !readme.contains(path.as_str());
+    let missing: Vec<String> = pages().into_iter().map(|(p, _)| p).filter(is_missing).collect();
+    assert_none("not in the README's table of pages", &missing);
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod debug;
 mod encryption;
 mod export;
 mod load;
+mod manual;
 mod page;
 #[path = "../../../tests/real/ports.rs"]
 mod ports;
@@ -199,7 +200,9 @@ fn soon() -> time::Instant {
 /// Finds `count` free ports in a row, such that the ports 1000 below are free too. Returns the
 /// first one. All are below those of `ports`, which other tests use.
 fn free_row(count: u16) -> u16 {
-    let first = std::process::id() % 1000;
+    // Tests that run at the same time begin at different rows.
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let first = (std::process::id() as usize + 7 * CALLS.fetch_add(1, Ordering::Relaxed)) % 1000;
     let rows = (0..1000).map(|step| 3000 + (first + step) as u16 % 1000 * 6);
     let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let row_is_free = |row: &u16| (*row..row + count).all(|port| free(port) && free(port - 1000));
