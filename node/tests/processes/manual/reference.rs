@@ -188,6 +188,8 @@ fn metrics_are_current() {
             "info" => "_info",
             _ => "",
         };
+        // A counter whose name clashes with a deprecated gauge is served without its type.
+        let kind = if kind == "unknown" { "counter" } else { kind };
         text += &row(&[&format!("`{name}{suffix}`"), kind, &code(labels), help]);
     }
     keep_current("node/docs/monitoring.md", &text);
