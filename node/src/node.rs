@@ -39,7 +39,7 @@ use crate::domain::ring::handover::Holding;
 use crate::domain::ring::vote::Acceptor;
 use crate::domain::tombstones::{FOLLOW_UP_MAX, quiet};
 use crate::http::dispatch::Dispatcher;
-use crate::http::server::{Limits, Server};
+use crate::http::server::{ClientTls, Limits, Server};
 use crate::http::starting::CurrentDispatcher;
 use crate::http::{App, Background, router};
 use crate::rpc::identity::LocalInfo;
@@ -190,9 +190,15 @@ impl Node {
         let dispatcher = CurrentDispatcher::starting(seed_check.progress());
         let http_listener = listen("http", &config.http).await?;
         let limits = Limits::from_config(&config);
-        let for_clients = tls.clone().filter(|_| config.encrypts_clients());
-        let http =
-            Server::start(http_listener, dispatcher.clone(), limits, metrics.clone(), for_clients);
+        let for_clients =
+            tls.clone().map(|tls| ClientTls { tls, is_required: config.encrypts_clients() });
+        let http = Server::start_with(
+            http_listener,
+            dispatcher.clone(),
+            limits,
+            metrics.clone(),
+            for_clients,
+        );
 
         join(&config, &engine, &gossip).await?;
         let local = local_info(&config, &engine, &gossip).with_tls(tls);

@@ -99,6 +99,15 @@ impl Limits {
     }
 }
 
+/// TLS for clients. A node with a secret always offers it, so commands need no way back to
+/// plaintext.
+#[derive(Clone)]
+pub(crate) struct ClientTls {
+    pub(crate) tls: Tls,
+    /// False: the same port takes plaintext too.
+    pub(crate) is_required: bool,
+}
+
 /// Serves HTTP on one listener until [`Server::stop`].
 pub struct Server {
     connections: Arc<Connections>,
@@ -114,6 +123,18 @@ impl Server {
         limits: Limits,
         metrics: Arc<Metrics>,
         tls: Option<Tls>,
+    ) -> Self {
+        let tls = tls.map(|tls| ClientTls { tls, is_required: true });
+        Self::start_with(listener, current, limits, metrics, tls)
+    }
+
+    /// Like [`start`](Self::start), with TLS that may be optional.
+    pub(crate) fn start_with(
+        listener: TcpListener,
+        current: CurrentDispatcher,
+        limits: Limits,
+        metrics: Arc<Metrics>,
+        tls: Option<ClientTls>,
     ) -> Self {
         let connections = Arc::new(Connections::new(limits.connections));
         let accepting =
@@ -150,7 +171,7 @@ impl Server {
 
 async fn accept(
     listener: TcpListener,
-    (current, tls): (CurrentDispatcher, Option<Tls>),
+    (current, tls): (CurrentDispatcher, Option<ClientTls>),
     limits: Limits,
     connections: Arc<Connections>,
     metrics: Arc<Metrics>,
@@ -186,11 +207,15 @@ async fn accept(
 
 /// Begins to decrypt what the client sends, if connections are encrypted. `None`: the connection
 /// has ended.
-async fn decrypt(tls: Option<Tls>, stream: TcpStream, connection: &Connection) -> Option<Stream> {
-    let Some(tls) = tls else { return Some(Stream::plain(stream)) };
-    let is_transition = tls.is_transition();
+async fn decrypt(
+    tls: Option<ClientTls>,
+    stream: TcpStream,
+    connection: &Connection,
+) -> Option<Stream> {
+    let Some(ClientTls { tls, is_required }) = tls else { return Some(Stream::plain(stream)) };
+    let takes_plain = !is_required || tls.is_transition();
     // A client that takes too long is closed like one that sends its headers slowly.
-    connection.enter(Phase::Head);
+    connection.enter(if is_required { Phase::Head } else { Phase::Idle });
     let accepted = tokio::select! {
         biased;
         accepted = tls.accept_client(stream) => accepted,
@@ -202,7 +227,7 @@ async fn decrypt(tls: Option<Tls>, stream: TcpStream, connection: &Connection) -
             connection.enter(Phase::Idle);
             Some(stream)
         }
-        Ok(Accepted::Plain(stream)) if is_transition => {
+        Ok(Accepted::Plain(stream)) if takes_plain => {
             connection.enter(Phase::Idle);
             Some(stream)
         }

@@ -4,8 +4,8 @@
 //! without access tokens. Later they refuse them. So the operator has to know if such requests
 //! still come, and from where.
 //!
-//! Requests for `/v1/cluster…` do not count. They come from commands, which begin to encrypt when a
-//! node asks for it.
+//! Requests for `/v1/cluster…` do not count. They come from commands, which encrypt once they have
+//! credentials.
 
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};

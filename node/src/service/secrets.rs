@@ -138,7 +138,7 @@ impl CurrentSecrets {
             false => {
                 if !config.encrypts_clients() {
                     tracing::warn!(
-                        "security.certificate is not used, since clients do not encrypt here: set \
+                        "security.certificate is set, but clients need not encrypt here: set \
                          security.tls to required"
                     );
                 }

@@ -7,11 +7,11 @@
 //! | `https://`, or `STARLING_SECURITY__TLS=required` | TLS |
 //! | `STARLING_SECURITY__TLS=none`, or the node's config file says so | plaintext |
 //! | no secret, token or authority is set | plaintext |
-//! | the address is not loopback | TLS |
-//! | loopback | what the port speaks, found by a probe without credentials |
+//! | a secret or an authority is set | TLS, which every node with a secret offers |
+//! | only a token is set, and the address is not loopback | none: the command fails |
+//! | only a token is set | plaintext, unless a probe without it finds that the port requires TLS |
 //!
-//! So no response from another machine has a say, and a failed handshake is never retried in
-//! plaintext.
+//! So no response turns TLS off, and a failed handshake is never retried in plaintext.
 
 use std::net::SocketAddr;
 
@@ -53,7 +53,7 @@ pub(super) async fn needs_tls(address: SocketAddr, deadline: Instant) -> Result<
     if !can_trust() && variable(ACCESS_TOKEN).is_none() {
         return Ok(false);
     }
-    if !address.ip().is_loopback() {
+    if can_trust() || !address.ip().is_loopback() {
         return Ok(true);
     }
     // A TLS port responds to plaintext with 400, or closes the connection.

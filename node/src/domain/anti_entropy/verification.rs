@@ -106,6 +106,8 @@ pub(crate) fn reconcile_under(
         only_here.map(|sibling| sibling.dot.actor).partition(is_deleted);
     if !live.is_empty() {
         reconciled.keep.merge_under(policy, &own.without(&deleted));
+    }
+    if reconciled.keep.adopt_renewals(own) || !live.is_empty() {
         reconciled.send = reconciled.keep.clone();
     }
     reconciled
@@ -127,6 +129,7 @@ mod tests {
     use crate::domain::causality::{CausalContext, Dot, NodeId};
     use crate::domain::object::Content;
     use crate::domain::object::pruning::Pruning;
+    use crate::domain::object::renewal::Renewal;
 
     /// Node, epoch and counter.
     type Name = (u64, u64, u64);
@@ -226,11 +229,14 @@ mod tests {
         collected.add(&old, Pruning::default());
         let updated = object(&[(OLD, &[]), ((2, 1, 2), &[OLD])]);
         let beside = object(&[(OLD, &[]), (NEW, &[])]);
+        let mut renewed = old.clone();
+        renewed.renew(Renewal { expires_at_ms: 9, now_ms: 1, tiebreak: 0 });
         for (why, own, other, kept) in [
             ("it was collected", &old, None, &Object::new()),
             ("the other copy never had it", &new, None, &new),
             ("each value is judged alone", &beside, None, &new),
             ("the other copy missed an update", &updated, Some(&old), &updated),
+            ("the other copy missed a renewal", &renewed, Some(&old), &renewed),
         ] {
             let others = [verified(other)];
             let result = reconcile_under(&collected, Policy::Siblings, own, &others, None);

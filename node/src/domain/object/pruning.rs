@@ -240,7 +240,7 @@ impl Object {
     /// when it is merged.
     pub(crate) fn without(&self, actors: &[Actor]) -> Object {
         let mut rest = self.clone();
-        rest.siblings.retain(|sibling| !actors.contains(&sibling.dot.actor));
+        rest.retain(|sibling| !actors.contains(&sibling.dot.actor));
         rest.context.drop_actors(|actor| actors.contains(&actor));
         rest.protected.retain(|protected| !actors.contains(&protected.actor));
         rest

@@ -78,6 +78,16 @@ impl Object {
         !self.renewals.is_empty()
     }
 
+    /// Takes the later renewals of the siblings that `other` has too, and nothing else of it. True
+    /// if there was one.
+    pub(crate) fn adopt_renewals(&mut self, other: &Object) -> bool {
+        let has_changed = self.join_renewals(other);
+        if let Some(&counter) = self.renewals.values().max().filter(|_| has_changed) {
+            self.context.add_through(Dot { actor: CLOCK, counter });
+        }
+        has_changed
+    }
+
     /// Takes the later renewals of `other`, once the siblings are merged. True if there was one.
     pub(super) fn join_renewals(&mut self, other: &Object) -> bool {
         let mut has_changed = false;

@@ -64,8 +64,8 @@ fn too_few_copies(state: &State) -> Option<Finding> {
         what: format!("Some keys have lost their quorum, since {} {verb} not answer", names(&away)),
         since: longest(&away),
         todo: format!(
-            "Start what is away. Until then reads in {short} of {partitions} partitions may fail, or \
-             miss writes."
+            "Start the nodes that are down. Until then reads in {short} of {partitions} partitions \
+             may fail, or miss writes."
         ),
     })
 }
@@ -144,7 +144,7 @@ fn unheard(state: &State) -> Vec<Finding> {
 
 fn standing_change(state: &State) -> Option<Finding> {
     (state.ring.is_open && state.ring.still_for >= STANDS_STILL).then(|| Finding {
-        what: "The change of the ring stands still".to_owned(),
+        what: "Rebalancing has stalled".to_owned(),
         since: Some(state.ring.still_for),
         todo: "`starling cluster watch` shows which node it waits for.".to_owned(),
     })
@@ -282,7 +282,7 @@ mod tests {
         n2 takes no writes: No space left on device
         n3 is down
         n1 does not hear n2, which is up
-        The change of the ring stands still
+        Rebalancing has stalled
         Writes for n2 still wait on n1, though it is up
         n1 compares its data with the other copies
         ");

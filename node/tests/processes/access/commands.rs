@@ -78,6 +78,13 @@ fn nothing_secret_is_sent_before_tls() {
             assert_eq!(sent.is_empty(), variables == [TOKEN], "{command}: {sent:?}");
             assert!(sent.iter().all(is_handshake), "{command}: {sent:?}");
 
+            if variables != [TOKEN] {
+                // A tunnel lets another machine respond on loopback.
+                run(folder, variables, &format!("starling {command} http://{plain_port}"));
+                let sent: Vec<String> = at_plain_port.try_iter().collect();
+                assert!(!sent.is_empty() && sent.iter().all(is_handshake), "{command}: {sent:?}");
+            }
+
             run(folder, variables, &format!("starling {command} http://{tls_port}"));
             let sent: String = at_tls_port.try_iter().collect();
             assert!(!sent.contains("Bearer") && !sent.contains("private"), "{command}: {sent}");
@@ -96,13 +103,15 @@ fn nothing_secret_is_sent_before_tls() {
 }
 
 #[test]
-fn http_url_still_reaches_a_node_with_tls() {
+fn http_url_still_reaches_a_node_with_a_secret() {
     task::block_on(1, async {
-        let node = super::lapse::start("required").await;
-        let line = format!("starling put b k 7 --node http://{}", node.http[0]);
-        stdout(&run(node.folder.path(), &[SECRET], &line));
-        let line = format!("starling get b k --node http://{}", node.http[0]);
-        assert_eq!(stdout(&run(node.folder.path(), &[SECRET], &line)), "7");
+        for tls in ["required", "auto", "none"] {
+            let node = super::lapse::start(tls).await;
+            let line = format!("starling put b k 7 --node http://{}", node.http[0]);
+            stdout(&run(node.folder.path(), &[SECRET], &line));
+            let line = format!("starling get b k --node http://{}", node.http[0]);
+            assert_eq!(stdout(&run(node.folder.path(), &[SECRET], &line)), "7");
+        }
     })
     .unwrap();
 }
