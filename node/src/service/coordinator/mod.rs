@@ -224,7 +224,10 @@ impl Coordinator {
             event::note("replica_moved", u64::from(partition.0), u64::from(node.0));
             let part = u64::from(request.replica().0) << 48 ^ u64::from(partition.0) << 16;
             let question = head.request_id ^ part;
-            event::note("asked_in_vain", question, u64::from(node.0));
+            // A replica that is new in the ring has no earlier holder to ask.
+            if view.ring().candidates(partition, request.replica()).len() > 1 {
+                event::note("asked_in_vain", question, u64::from(node.0));
+            }
             self.cluster.note_not_holder(partition, request.replica(), node, ring);
             // A replica has no holder for some milliseconds while it is handed over.
             if time::now() + retry.pause >= give_up_at {
