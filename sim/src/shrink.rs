@@ -84,7 +84,15 @@ impl Kind {
                 }
             }
         }
-        let smaller = Plan::from_json(&text.to_string()).ok()?;
+        let mut smaller = Plan::from_json(&text.to_string()).ok()?;
+        // A plan with more replicas than nodes fails for that reason alone.
+        let owners = smaller.owners().len() as u32;
+        if smaller.settings.replicas > owners
+            && plan.settings.replicas as usize <= plan.owners().len()
+        {
+            smaller.settings.replicas = owners;
+            smaller = Plan::from_json(&smaller.to_json()).ok()?;
+        }
         (smaller != *plan).then_some(smaller)
     }
 }
@@ -201,6 +209,8 @@ mod tests {
                 for part in kind.parts(&plan).into_iter().take(20) {
                     let smaller = kind.without(&plan, std::slice::from_ref(&part));
                     assert!(smaller.is_some(), "seed {seed}: {part} of {kind:?}");
+                    let fits = |plan: Plan| plan.settings.replicas as usize <= plan.owners().len();
+                    assert!(smaller.is_some_and(fits), "seed {seed}: too few nodes without {part}");
                 }
             }
         }
