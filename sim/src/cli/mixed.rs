@@ -97,6 +97,7 @@ fn workspace_of_both(earlier: &str, root: &str) -> String {
     let rest: Vec<&str> = rest.lines().filter(is_ours).collect();
     let ours = format!(
         "[workspace.dependencies]\n\
+         starling-client = {{ path = \"{root}/node/clients/rust\" }}\n\
          starling-runtime = {{ path = \"{root}/node/runtime\" }}\n\
          starling-world = {{ path = \"{root}/sim/world\" }}"
     );

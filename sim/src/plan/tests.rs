@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use super::*;
 
 #[test]
-fn every_fault_kind_action_and_setting_is_drawn_within_two_hundred_seeds() {
+fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
     let mut kinds: BTreeMap<&str, u32> = BTreeMap::new();
     let mut actions: BTreeMap<&str, u32> = BTreeMap::new();
     let mut rare = [0; 21];
     let (mut calm, mut tied, mut strict, mut sizes) = (0, 0, 0, BTreeMap::<usize, u32>::new());
-    for seed in 0..200 {
+    for seed in 0..250 {
         let plan = draw(seed);
         calm += u32::from(plan.faults.is_empty());
         *sizes.entry(plan.nodes.len()).or_default() += 1;

@@ -64,7 +64,7 @@ use crate::measure::quality::Quality;
 use crate::mutants;
 use crate::oracle::{self, Counted, Violation};
 use crate::page::{Asked, Event, Record};
-use crate::plan::{Action, Plan};
+use crate::plan::{FaultKind, Plan};
 use crate::report::{Outcomes, Report, Verdict};
 use crate::system::System;
 use crate::twins;
@@ -128,13 +128,8 @@ pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
     let mut plan = plan.clone();
     // A restart may be a downgrade, and the last release cannot read renewals.
     plan.operations.retain(|operation| !operation.is_renewal());
-    // Nodes of the last release refuse reads with `after`, and listings of a bucket.
-    for operation in &mut plan.operations {
-        operation.after_ms = None;
-        if let Action::ListBucket { .. } = operation.action {
-            operation.action = Action::Get;
-        }
-    }
+    // The last release loses keys when several directories are restored.
+    plan.faults.retain(|fault| !matches!(fault.what, FaultKind::ClusterRestore { .. }));
     run_nodes(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))))
 }
 

@@ -132,7 +132,7 @@ impl Session {
     }
 
     /// True if this copy must wait for keys that an unverified one has held back. That one sends
-    /// them in its own exchange. The wait ends when nothing comes, so no two nodes block each other.
+    /// them in its own exchange. The wait ends when nothing comes, so it cannot deadlock.
     fn waits_for_withheld(&self, partition: u32) -> bool {
         let is_coming = time::now().since(*lock(&self.shared.answering.filled_at)) < PATIENCE;
         self.thorough && is_coming && !self.intact.contains_key(&partition)
