@@ -22,7 +22,7 @@ pub(super) const CLASSES: &[(&str, &[Bug])] = &[
     ("security", SECURITY),
 ];
 
-/// One of each class, which one of the first ten seeds finds.
+/// One of each class, which one of the first 64 seeds finds.
 pub(super) const EASY: &[&str] = &[
     "older-table-wins",
     "write-answers-one-ack-early",

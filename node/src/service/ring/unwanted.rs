@@ -8,6 +8,7 @@ use super::range_of;
 use super::transfer::{LOOK_EVERY, Mover};
 use crate::domain::ring::PartitionId;
 use crate::domain::ring::handover::{Holding, Role};
+use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
 
 /// Time for which a replica that no ring wants any more is still there: requests that began before
@@ -48,7 +49,7 @@ impl Mover {
         let mut unwanted_since: Option<Instant> = None;
         loop {
             let number = Some(keeper.view().ring().number());
-            if checked != number {
+            if checked != number && !mutant("removed-node-keeps-its-data") {
                 match self.give_up_strays().await {
                     Ok(()) => checked = number,
                     Err(error) => tracing::warn!(%error, "cannot give up replicas: trying again"),
