@@ -43,6 +43,7 @@ pub mod import;
 pub mod machine;
 pub mod measure;
 pub mod mutants;
+mod observed;
 pub mod oracle;
 pub mod output;
 pub mod page;

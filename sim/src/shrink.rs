@@ -7,7 +7,7 @@
 
 use serde_json::Value;
 
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario, scenario};
 
 /// The most requests of which single fields are taken out.
 const DETAILED_MAX: usize = 50;
@@ -45,6 +45,11 @@ impl Kind {
 
     /// The places in `plan` that may go. Each is a JSON pointer, and can go alone.
     pub fn parts(self, plan: &Plan) -> Vec<String> {
+        self.parts_of(&plan.clone().into())
+    }
+
+    /// As [`parts`](Self::parts), for a whole plan file.
+    pub(crate) fn parts_of(self, plan: &Scenario) -> Vec<String> {
         let elements = |list: &str, count: usize| -> Vec<String> {
             (0..count).map(|at| format!("/{list}/{at}")).collect()
         };
@@ -59,7 +64,7 @@ impl Kind {
                 [vec!["/length".to_owned()], elements("faults", plan.faults.len())].concat()
             }
         };
-        let can_go = |part: &String| self.without(plan, std::slice::from_ref(part)).is_some();
+        let can_go = |part: &String| self.cut(plan, std::slice::from_ref(part)).is_some();
         match self {
             // There are many, and each can go.
             Kind::Faults | Kind::Operations => parts,
@@ -72,6 +77,11 @@ impl Kind {
     /// `plan` without `parts`, which are in the order of [`parts`](Self::parts). `None`: that is no
     /// plan, or the same one.
     pub fn without(self, plan: &Plan, parts: &[String]) -> Option<Plan> {
+        self.cut(&plan.clone().into(), parts).map(|smaller| smaller.plan)
+    }
+
+    /// As [`without`](Self::without), for a whole plan file.
+    pub(crate) fn cut(self, plan: &Scenario, parts: &[String]) -> Option<Scenario> {
         let mut text: Value = serde_json::from_str(&plan.to_json()).ok()?;
         // From the end, so that the places of the others stay as they are.
         for part in parts.iter().rev() {
@@ -84,23 +94,29 @@ impl Kind {
                 }
             }
         }
-        let mut smaller = Plan::from_json(&text.to_string()).ok()?;
+        let mut smaller = Scenario::from_json(&text.to_string()).ok()?;
         // A plan with more replicas than nodes fails for that reason alone.
         let owners = smaller.owners().len() as u32;
         if smaller.settings.replicas > owners
             && plan.settings.replicas as usize <= plan.owners().len()
         {
             smaller.settings.replicas = owners;
-            smaller = Plan::from_json(&smaller.to_json()).ok()?;
+            smaller.check().ok()?;
         }
         (smaller != *plan).then_some(smaller)
     }
 }
 
 /// All fields of settings, links, nodes, clients and of a few requests.
-fn details(plan: &Plan) -> Vec<String> {
+fn details(plan: &Scenario) -> Vec<String> {
     let Ok(text) = serde_json::from_str::<Value>(&plan.to_json()) else { return Vec::new() };
     let mut found = vec!["/founding".to_owned()];
+    for (name, value) in scenario::fields_of(&plan.extras) {
+        match value.as_array() {
+            Some(list) => found.extend((0..list.len()).map(|at| format!("/{name}/{at}"))),
+            None => found.push(format!("/{name}")),
+        }
+    }
     let mut objects = vec!["/settings".to_owned(), "/links".to_owned()];
     for list in ["nodes", "clients", "operations"] {
         let count = text[list].as_array().map_or(0, Vec::len);

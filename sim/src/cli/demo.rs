@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::mutants::Mutant;
 use crate::output;
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario};
 use crate::report::{Report, Verdict};
 use crate::sweep::{self, Options};
 
@@ -47,8 +47,8 @@ pub(super) fn demo(mutant: Mutant) -> Result<u8, CommandError> {
 }
 
 /// Returns the plan of the lowest seed that fails with `mutant`.
-fn first_failing(subject: &Subject, mutant: Mutant) -> Result<Option<Plan>, CommandError> {
-    let plan_of = |seed| Plan { mutant: Some(mutant.name.to_owned()), ..subject.draw(seed) };
+fn first_failing(subject: &Subject, mutant: Mutant) -> Result<Option<Scenario>, CommandError> {
+    let plan_of = |seed| subject.draw(seed).with_mutant(Some(mutant.name));
     // One run at a time, so that every machine finds the same seed.
     let options = Options {
         jobs: 1,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::machine::Machine;
 use crate::output::{self, Status};
 use crate::page::fault_in_words;
-use crate::plan::{Expect, Fault, Plan};
+use crate::plan::{Expect, Fault, Scenario};
 use crate::report::{Report, Verdict};
 use crate::shrink::Kind;
 use crate::sweep::{self, Options};
@@ -45,7 +45,9 @@ pub(super) fn minimize(
     if let Some(name) = kept_as {
         let file = Path::new("seeds").join(name).with_extension("json");
         let about = story(&small);
-        let kept = Plan { about, expect: None, mutant: None, ..small.plan };
+        let mut kept = small.plan;
+        kept.guards.mutant = kept.plan.mutant.take();
+        (kept.about, kept.expect) = (about, None);
         std::fs::write(&file, kept.to_json())
             .map_err(|error| CommandError::Output(file.clone(), error))?;
         output::line(&format!("kept       {}: read its story, and say it better", file.display()));
@@ -74,7 +76,7 @@ pub(super) fn file_of(what: &str) -> PathBuf {
 
 /// A plan that fails as a larger one did.
 pub(super) struct Small {
-    pub(super) plan: Plan,
+    pub(super) plan: Scenario,
     pub(super) report: Report,
     /// Where it was written.
     pub(super) file: PathBuf,
@@ -87,7 +89,7 @@ pub(super) struct Small {
 pub(super) fn shrink(
     subject: &Subject,
     file: &Path,
-    plan: Plan,
+    plan: Scenario,
     wanted_jobs: Option<usize>,
 ) -> Result<Small, CommandError> {
     let jobs = super::sweep::jobs(wanted_jobs);
@@ -98,7 +100,8 @@ pub(super) fn shrink(
     output::line(&format!("{} fails: {}", file.display(), failure.line()));
     let mut search =
         Search { subject, jobs, wanted: symptom(&failure), status: Status::default(), runs: 0 };
-    let mut small = Plan { expect: None, ..plan };
+    let mut small = plan;
+    small.expect = None;
     // Fewer requests may need fewer faults, and fewer nodes fewer requests.
     for _ in 0..ROUNDS_MAX {
         let before = small.clone();
@@ -133,8 +136,8 @@ struct Search<'a> {
 impl Search<'_> {
     /// Removes the parts of one kind that the failure does not need: halves, then quarters, … then
     /// single ones.
-    fn cut(&mut self, mut plan: Plan, kind: Kind) -> Result<Plan, CommandError> {
-        let mut parts = kind.parts(&plan);
+    fn cut(&mut self, mut plan: Scenario, kind: Kind) -> Result<Scenario, CommandError> {
+        let mut parts = kind.parts_of(&plan);
         let mut size = parts.len().div_ceil(2);
         while size > 0 {
             // From the end, so that the places of what was not tried yet do not change.
@@ -145,9 +148,9 @@ impl Search<'_> {
                 starts.dedup();
                 let smaller = |start: &usize| {
                     let piece = *start..(*start + size).min(end);
-                    Some((kind.without(&plan, &parts[piece.clone()])?, piece))
+                    Some((kind.cut(&plan, &parts[piece.clone()])?, piece))
                 };
-                let mut tried: Vec<(Plan, Range<usize>)> =
+                let mut tried: Vec<(Scenario, Range<usize>)> =
                     starts.iter().filter_map(smaller).collect();
                 let reports = run_all(
                     self.subject,
@@ -171,9 +174,9 @@ impl Search<'_> {
     }
 
     /// Runs `plan` without each of its faults. Returns a line for each: how the run ends then.
-    fn without_each_fault(&mut self, plan: &Plan) -> Result<Vec<String>, CommandError> {
-        let parts = Kind::Faults.parts(plan);
-        let without = |part| Kind::Faults.without(plan, std::slice::from_ref(part));
+    fn without_each_fault(&mut self, plan: &Scenario) -> Result<Vec<String>, CommandError> {
+        let parts = Kind::Faults.parts_of(plan);
+        let without = |part| Kind::Faults.cut(plan, std::slice::from_ref(part));
         let reports = run_all(self.subject, parts.iter().filter_map(without).collect(), self.jobs)?;
         self.runs += reports.len();
         let line = |(fault, report): (&Fault, &Report)| {
@@ -183,7 +186,7 @@ impl Search<'_> {
         Ok(plan.faults.iter().zip(&reports).map(line).collect())
     }
 
-    fn show(&mut self, plan: &Plan) {
+    fn show(&mut self, plan: &Scenario) {
         let runs = self.runs;
         self.status.update(|| {
             format!(
@@ -197,16 +200,20 @@ impl Search<'_> {
 }
 
 /// Runs all of `plans`, a process each. Returns the reports in the same order.
-fn run_all(subject: &Subject, plans: Vec<Plan>, jobs: usize) -> Result<Vec<Report>, CommandError> {
+fn run_all(
+    subject: &Subject,
+    plans: Vec<Scenario>,
+    jobs: usize,
+) -> Result<Vec<Report>, CommandError> {
     let options =
         Options { jobs, time_budget: None, case_limit: Duration::from_secs(120), keep_going: true };
     let mut reports: Vec<Option<Report>> = plans.iter().map(|_| None).collect();
-    let run = |case: &(usize, Plan)| {
+    let run = |case: &(usize, Scenario)| {
         let plan = case.1.clone();
         sweep::guarded(move || subject.run(&plan))
     };
-    let ended = |case: &(usize, Plan), report: &Report| reports[case.0] = Some(report.clone());
-    let cases: Vec<(usize, Plan)> = plans.into_iter().enumerate().collect();
+    let ended = |case: &(usize, Scenario), report: &Report| reports[case.0] = Some(report.clone());
+    let cases: Vec<(usize, Scenario)> = plans.into_iter().enumerate().collect();
     sweep::sweep(cases, options, run, ended, |_| {}).map_err(CommandError::System)?;
     Ok(reports.into_iter().map(|report| report.expect("every case ends with a report")).collect())
 }

@@ -28,7 +28,7 @@ use clap::{Parser, Subcommand};
 use crate::import::BundleError;
 use crate::mutants::{self as planted, Mutant};
 use crate::output;
-use crate::plan::{self, Plan};
+use crate::plan::{self, Scenario};
 use crate::report::Verdict;
 use crate::system::System;
 
@@ -71,6 +71,9 @@ enum Common {
         /// Prints the trace: each event with its time and machine.
         #[arg(short, long)]
         verbose: bool,
+        /// Plants this bug in all nodes; `cargo sim mutants --list` shows the names.
+        #[arg(long, value_parser = parse_mutant)]
+        mutant: Option<Mutant>,
     },
     /// Minimizes a failing seed or plan file, and writes a page that explains the failure.
     Report(ReportArguments),
@@ -438,7 +441,7 @@ fn common(subject: &Subject, command: Common) -> Result<u8, CommandError> {
     match command {
         Common::Sweep(arguments) => sweep::seeds(subject, &arguments),
         Common::Corpus { folder, jobs, outputs } => sweep::corpus(subject, &folder, jobs, &outputs),
-        Common::Replay { what, verbose } => replay::replay(subject, &what, verbose),
+        Common::Replay { what, verbose, mutant } => replay::replay(subject, &what, verbose, mutant),
         Common::Report(arguments) => report::report(subject, &arguments),
         Common::Minimize { what, jobs, keep } => minimize::minimize(subject, &what, jobs, keep),
         Common::Twins(arguments) => twins::twins(&arguments),
@@ -501,17 +504,17 @@ impl CommandError {
 }
 
 /// The plan of a seed, or the plan in a file.
-fn plan_of(subject: &Subject, what: &str) -> Result<Plan, CommandError> {
+fn plan_of(subject: &Subject, what: &str) -> Result<Scenario, CommandError> {
     match what.parse() {
         Ok(seed) => Ok(subject.draw(seed)),
         Err(_) => read_plan(std::path::Path::new(what)),
     }
 }
 
-fn read_plan(path: &std::path::Path) -> Result<Plan, CommandError> {
+fn read_plan(path: &std::path::Path) -> Result<Scenario, CommandError> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| CommandError::NotFound(path.display().to_string(), error))?;
-    Plan::from_json(&text).map_err(|error| CommandError::Plan(path.to_owned(), error))
+    Scenario::from_json(&text).map_err(|error| CommandError::Plan(path.to_owned(), error))
 }
 
 fn parse_members(text: &str) -> Result<usize, String> {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crate::mutants::{self, Hunt, Mutant, Run, Table};
 use crate::output::{self, Status};
-use crate::plan::{self, Expect, Plan};
+use crate::plan::{Expect, Scenario};
 use crate::report::{Report, Verdict};
 use crate::sweep::{self, Options, Progress};
 
@@ -32,7 +32,7 @@ const AT_A_TIME: usize = 16;
 /// A plan that is tried with each mutant.
 enum Source {
     Seed(u64),
-    File(PathBuf, Box<Plan>),
+    File(PathBuf, Box<Scenario>),
 }
 
 impl Source {
@@ -43,9 +43,9 @@ impl Source {
         }
     }
 
-    fn plan(&self) -> Plan {
+    fn plan(&self) -> Scenario {
         match self {
-            Source::Seed(seed) => plan::draw(*seed),
+            Source::Seed(seed) => Scenario::draw(*seed),
             Source::File(_, plan) => plan.as_ref().clone(),
         }
     }
@@ -189,7 +189,7 @@ impl Search {
         let is_open = |case: &Case| self.hunts.borrow()[case.hunt].catch().is_none();
         let run = |case: &Case| {
             let mutant = self.hunts.borrow()[case.hunt].mutant.name.to_owned();
-            let plan = Plan { mutant: Some(mutant), ..self.sources[case.place].plan() };
+            let plan = self.sources[case.place].plan().with_mutant(Some(&mutant));
             sweep::guarded(|| self.subject.run(&plan))
         };
         let mut saved = Ok(());
@@ -240,7 +240,8 @@ fn save(name: &str, source: &Source, report: &Report) -> Result<String, CommandE
     let file = folder.join(format!("{name}.json"));
     let digest = Some(report.digest.clone()).filter(|digest| !digest.is_empty());
     let expect = Expect { verdict: report.verdict.name().to_owned(), digest };
-    let plan = Plan { mutant: Some(name.to_owned()), expect: Some(expect), ..source.plan() };
+    let mut plan = source.plan().with_mutant(Some(name));
+    plan.expect = Some(expect);
     std::fs::create_dir_all(folder)
         .and_then(|()| std::fs::write(&file, plan.to_json()))
         .map_err(|error| CommandError::Failure(file.clone(), error))?;

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::mutants::Mutant;
 use crate::output;
-use crate::plan::Plan;
+use crate::plan::Scenario;
 use crate::report::Report;
 use crate::sweep::{Summary, guarded};
 
@@ -12,15 +13,27 @@ use super::subject::Subject;
 use super::{CommandError, OutputArguments, plan_of};
 
 /// Runs the seed, the plan file, or the folder of plan files that `what` names.
-pub(super) fn replay(subject: &Subject, what: &str, verbose: bool) -> Result<u8, CommandError> {
+pub(super) fn replay(
+    subject: &Subject,
+    what: &str,
+    verbose: bool,
+    mutant: Option<Mutant>,
+) -> Result<u8, CommandError> {
     let path = Path::new(what);
     if path.is_dir() {
+        if mutant.is_some() {
+            return Err(CommandError::Mutant("--mutant needs one plan, not a folder".to_owned()));
+        }
         return super::sweep::corpus(subject, path, None, &OutputArguments::default());
     }
-    Ok(one(subject, &plan_of(subject, what)?, what, verbose))
+    let mut plan = plan_of(subject, what)?;
+    if let Some(mutant) = mutant {
+        plan = plan.with_mutant(Some(mutant.name));
+    }
+    Ok(one(subject, &plan, what, verbose))
 }
 
-fn one(subject: &Subject, plan: &Plan, name: &str, verbose: bool) -> u8 {
+fn one(subject: &Subject, plan: &Scenario, name: &str, verbose: bool) -> u8 {
     let mut trace = Vec::new();
     let started = Instant::now();
     let mut report = guarded(|| {
@@ -47,7 +60,7 @@ fn one(subject: &Subject, plan: &Plan, name: &str, verbose: bool) -> u8 {
 }
 
 /// Says whether the run is the one that the plan's file recorded.
-fn recorded_line(plan: &Plan, report: &Report) -> Option<String> {
+fn recorded_line(plan: &Scenario, report: &Report) -> Option<String> {
     let expect = plan.expect.as_ref()?;
     if expect.verdict != report.verdict.name() {
         let now = report.verdict.name();

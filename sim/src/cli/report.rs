@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::output;
 use crate::page::{Case, Explanation, Passing, Record};
-use crate::plan::Plan;
+use crate::plan::Scenario;
 use crate::report::{Report, Verdict};
 use crate::sweep;
 
@@ -60,14 +60,14 @@ pub(super) fn report(subject: &Subject, arguments: &ReportArguments) -> Result<u
 }
 
 /// Runs `plan` in a process of its own, as a sweep does. So no run changes the next one.
-fn run(subject: &Subject, plan: &Plan) -> Record {
+fn run(subject: &Subject, plan: &Scenario) -> Record {
     sweep::alone(LIMIT, || subject.record(plan))
         .unwrap_or_else(|error| Record::broken(Report::broken(Verdict::Crash, error.to_string())))
 }
 
 /// The first run that passes without one fault, the last one first. At last it tries a run without
 /// any fault.
-fn nearest_passing(subject: &Subject, plan: &Plan) -> Option<Passing> {
+fn nearest_passing(subject: &Subject, plan: &Scenario) -> Option<Passing> {
     let count = plan.faults.len();
     let single = (0..count).rev().take(TRIES_MAX - 1).map(|place| place..place + 1);
     let all = (count > 1).then_some(0..count);

@@ -3,7 +3,7 @@
 
 use crate::events;
 use crate::page::Record;
-use crate::plan::{self, Action, FaultKind, Plan};
+use crate::plan::{self, Action, FaultKind, Scenario};
 use crate::report::{Report, Verdict};
 use crate::system::System;
 
@@ -12,7 +12,7 @@ use crate::run::{self, Ended, Keeping};
 
 /// Runs a plan.
 #[cfg(madsim)]
-type Run = Box<dyn Fn(&Plan, Keeping) -> Ended + Sync>;
+type Run = Box<dyn Fn(&Scenario, Keeping) -> Ended + Sync>;
 
 /// What is tested.
 pub(super) struct Subject {
@@ -24,7 +24,7 @@ pub(super) struct Subject {
     pub(super) events: Vec<&'static str>,
     /// True for Starling's node.
     is_starling: bool,
-    draw: Box<dyn Fn(u64) -> Plan>,
+    draw: Box<dyn Fn(u64) -> Scenario>,
     #[cfg(madsim)]
     run: Run,
 }
@@ -37,9 +37,9 @@ impl Subject {
             faults: FaultKind::NAMES.to_vec(),
             events: [events::NODE, events::RARE, events::CLIENTS, events::ORACLE].concat(),
             is_starling: true,
-            draw: Box::new(plan::draw),
+            draw: Box::new(Scenario::draw),
             #[cfg(madsim)]
-            run: Box::new(run::run),
+            run: Box::new(run::run_scenario),
         }
     }
 
@@ -52,7 +52,7 @@ impl Subject {
             // Nor may n1 restart before it was asked where keys live.
             plan.changes.clear();
             plan.founding = None;
-            plan
+            plan.into()
         };
         Self {
             command: std::env::args().next().unwrap_or_default(),
@@ -74,7 +74,7 @@ impl Subject {
             events: Vec::new(),
             is_starling: false,
             draw: Box::new(move |seed| {
-                plan::draw_for(seed, drawn.servers(), &drawn.keys(), &drawn.faults())
+                plan::draw_for(seed, drawn.servers(), &drawn.keys(), &drawn.faults()).into()
             }),
             #[cfg(madsim)]
             run: Box::new(move |plan, keeping| run::run_other(plan, keeping, &system)),
@@ -82,12 +82,12 @@ impl Subject {
     }
 
     /// The plan of `seed`.
-    pub(super) fn draw(&self, seed: u64) -> Plan {
+    pub(super) fn draw(&self, seed: u64) -> Scenario {
         (self.draw)(seed)
     }
 
     /// A report that says why `plan` cannot run here; `None`: it can.
-    fn refusal(&self, plan: &Plan) -> Option<Report> {
+    fn refusal(&self, plan: &Scenario) -> Option<Report> {
         let is_other = plan.operations.iter().any(|op| op.action == Action::Ask);
         let why = if !cfg!(madsim) {
             super::WRONG_BUILD
@@ -104,30 +104,30 @@ impl Subject {
 #[cfg(madsim)]
 impl Subject {
     /// Runs `plan`.
-    pub(super) fn run(&self, plan: &Plan) -> Report {
+    pub(super) fn run(&self, plan: &Scenario) -> Report {
         self.run_keeping(plan, Keeping::Nothing).0
     }
 
     /// Runs `plan`. Returns its trace and what nodes logged, too.
-    pub(super) fn run_verbose(&self, plan: &Plan) -> (Report, Vec<String>) {
+    pub(super) fn run_verbose(&self, plan: &Scenario) -> (Report, Vec<String>) {
         self.run_keeping(plan, Keeping::TraceAndLogs)
     }
 
     /// Runs `plan`. The report names the mutants that the run came to.
-    pub(super) fn run_noting_mutants(&self, plan: &Plan) -> Report {
+    pub(super) fn run_noting_mutants(&self, plan: &Scenario) -> Report {
         self.run_keeping(plan, Keeping::Mutants).0
     }
 
     /// Runs `plan`. The report says which events met.
-    pub(super) fn run_noting_pairs(&self, plan: &Plan) -> Report {
+    pub(super) fn run_noting_pairs(&self, plan: &Scenario) -> Report {
         self.run_keeping(plan, Keeping::Pairs).0
     }
 
-    fn run_keeping(&self, plan: &Plan, keeping: Keeping) -> (Report, Vec<String>) {
+    fn run_keeping(&self, plan: &Scenario, keeping: Keeping) -> (Report, Vec<String>) {
         if let Some(refusal) = self.refusal(plan) {
             return (refusal, Vec::new());
         }
-        let other = self.draw(plan.seed + 1);
+        let other = self.draw(plan.seed.wrapping_add(1));
         let run = &self.run;
         let ended = crate::twins::perform(|| run(plan, keeping), || drop(run(&other, keeping)));
         (ended.report, ended.lines)
@@ -135,7 +135,7 @@ impl Subject {
 
     /// Runs `plan`, and returns all that is known of the run. A panic is a verdict, and all there
     /// is.
-    pub(super) fn record(&self, plan: &Plan) -> Record {
+    pub(super) fn record(&self, plan: &Scenario) -> Record {
         if let Some(refusal) = self.refusal(plan) {
             return Record::broken(refusal);
         }
@@ -156,23 +156,23 @@ impl Subject {
 /// Says that there is no simulated world in this build.
 #[cfg(not(madsim))]
 impl Subject {
-    pub(super) fn run(&self, plan: &Plan) -> Report {
+    pub(super) fn run(&self, plan: &Scenario) -> Report {
         self.refusal(plan).expect("nothing runs in this build")
     }
 
-    pub(super) fn run_verbose(&self, plan: &Plan) -> (Report, Vec<String>) {
+    pub(super) fn run_verbose(&self, plan: &Scenario) -> (Report, Vec<String>) {
         (self.run(plan), Vec::new())
     }
 
-    pub(super) fn run_noting_mutants(&self, plan: &Plan) -> Report {
+    pub(super) fn run_noting_mutants(&self, plan: &Scenario) -> Report {
         self.run(plan)
     }
 
-    pub(super) fn run_noting_pairs(&self, plan: &Plan) -> Report {
+    pub(super) fn run_noting_pairs(&self, plan: &Scenario) -> Report {
         self.run(plan)
     }
 
-    pub(super) fn record(&self, plan: &Plan) -> Record {
+    pub(super) fn record(&self, plan: &Scenario) -> Record {
         Record::broken(self.run(plan))
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::mutants::Mutant;
 use crate::output::{self, Status};
-use crate::plan::{Expect, Plan, SMALLEST};
+use crate::plan::{Expect, SMALLEST, Scenario};
 use crate::report::{Report, Verdict};
 use crate::sweep::{self, Finding, Findings, Options, Progress, Summary};
 
@@ -20,7 +20,7 @@ const MINIMIZED_MAX: usize = 5;
 /// One run of a sweep.
 enum Case {
     Seed { seed: u64, small_engine: bool, mutant: Option<Mutant> },
-    File(PathBuf, Box<Plan>),
+    File(PathBuf, Box<Scenario>),
 }
 
 impl Case {
@@ -31,7 +31,7 @@ impl Case {
         }
     }
 
-    fn plan(&self, subject: &Subject) -> Plan {
+    fn plan(&self, subject: &Subject) -> Scenario {
         match self {
             Case::Seed { seed, small_engine, mutant } => {
                 let mut plan = subject.draw(*seed);
@@ -93,7 +93,7 @@ pub(super) fn corpus(
 }
 
 /// Reads all plans in `folder`, in the order of their names.
-pub(super) fn plans_in(folder: &Path) -> Result<Vec<(PathBuf, Box<Plan>)>, CommandError> {
+pub(super) fn plans_in(folder: &Path) -> Result<Vec<(PathBuf, Box<Scenario>)>, CommandError> {
     let entries = std::fs::read_dir(folder)
         .map_err(|error| CommandError::NotFound(folder.display().to_string(), error))?;
     let mut files: Vec<PathBuf> = entries
@@ -168,12 +168,12 @@ fn minimize(
     folder: &Path,
 ) -> Result<(), CommandError> {
     for finding in findings.failed.iter_mut().take(MINIMIZED_MAX) {
-        let plan = Plan { expect: None, ..read_plan(&finding.plan)? };
+        let plan = read_plan(&finding.plan)?;
         let name = finding.plan.file_stem().unwrap_or_default();
         let small = shrink(subject, &folder.join(name).with_extension("json"), plan, Some(jobs))?;
         finding.plan = small.file;
         finding.report = small.report;
-        finding.minimal = Some(small.plan);
+        finding.minimal = Some(small.plan.plan);
     }
     Ok(())
 }

@@ -11,17 +11,18 @@
 
 use std::collections::BTreeSet;
 
-use super::Violation;
 use super::knowledge::{Attempt, KeyView};
 use super::story::Story;
-use crate::history::{Evidence, Kept, Outcome};
+use crate::history::{Kept, Outcome};
 use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     let Some(kept) = &evidence.kept else { return };
     let of_key: Vec<&Kept> = kept.iter().filter(|kept| kept.key == view.key).collect();

@@ -15,18 +15,20 @@
 use super::Violation;
 use super::knowledge::KeyView;
 use super::story::{Story, seconds};
-use crate::history::{Disturbance, Effect, Evidence, Kind, Operation, Outcome, Target};
+use crate::history::{Disturbance, Effect, Kind, Operation, Outcome, Target};
 use crate::machine::Machine;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// The time in which a write wakes a request.
 const WAKE_NS: u64 = 500_000_000;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     ops: &[&Operation],
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     for reading in &view.readings {
         let Some(from) = reading.op.context_from else { continue };
@@ -51,7 +53,7 @@ pub(super) fn check(
 
 /// Accuses a request that did not wake when a write came.
 fn slept(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     op: &Operation,
     story: &Story<'_>,
@@ -86,7 +88,7 @@ fn slept(
 /// the read need: their clients, the asked nodes, and the home replicas. Where replicas move, these
 /// are all.
 fn is_calm(
-    evidence: &Evidence,
+    evidence: &Observed,
     (write, read): (&Operation, &Operation),
     (from_ns, to_ns): (u64, u64),
 ) -> bool {

@@ -12,9 +12,11 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
-use crate::history::{Cleared, Evidence, Health, Held, Listed, Membership, RingTaken, Rings, View};
+use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
-pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     found.extend(two_rings(&evidence.rings.taken).map(accuse));
     found.extend(two_holders(&evidence.rings).map(accuse));
     found.extend(cleared_early(evidence).map(accuse));
@@ -71,7 +73,8 @@ fn two_holders(rings: &Rings) -> Option<String> {
 
 /// A node that gave its replica away, and removed the data while no other node held it. Where N
 /// changes, no node may ever hold it again: then it was one too many.
-fn cleared_early(Evidence { rings, rules, .. }: &Evidence) -> Option<String> {
+fn cleared_early(evidence: &Observed) -> Option<String> {
+    let (rings, rules) = (&evidence.rings, evidence.rules);
     for Cleared { partition, node, at_ns } in &rings.cleared {
         let of_partition = |held: &&Held| held.partition == *partition && !is_removed(rings, held);
         let mut held = rings.held.iter().filter(of_partition);

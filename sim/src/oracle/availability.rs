@@ -45,12 +45,12 @@
 
 use super::Violation;
 use super::story::{Story, answer, request, seconds};
-use crate::history::{
-    Disturbance, Effect, Evidence, Homes, Kind, Operation, Outcome, Rules, Target,
-};
+use crate::history::{Disturbance, Effect, Homes, Kind, Operation, Outcome, Rules, Target};
 use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
-pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
     for op in evidence.history.ops.iter().filter(|op| failed(op)) {
         let from_ns = op.start_ns.saturating_sub(evidence.rules.recovery_ns);
         // While replicas move, the request must work wherever they are.
@@ -77,7 +77,7 @@ fn failed(op: &Operation) -> bool {
 }
 
 /// True if the asked node was full and said so.
-fn shed(evidence: &Evidence, op: &Operation) -> bool {
+fn shed(evidence: &Observed, op: &Operation) -> bool {
     if !matches!(op.outcome, Outcome::Refused { status: Some(429 | 503) }) {
         return false;
     }
@@ -94,7 +94,7 @@ fn shed(evidence: &Evidence, op: &Operation) -> bool {
 /// A failed request, and the faults that may excuse it.
 #[derive(Clone)]
 struct Request<'a> {
-    evidence: &'a Evidence,
+    evidence: &'a Observed,
     op: &'a Operation,
     rules: Rules,
     /// R or W.
@@ -110,7 +110,7 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    fn new(evidence: &'a Evidence, op: &'a Operation, at: &'a Homes) -> Self {
+    fn new(evidence: &'a Observed, op: &'a Operation, at: &'a Homes) -> Self {
         let rules = evidence.rules;
         let from_ns = op.start_ns.saturating_sub(rules.recovery_ns);
         let near = evidence.disturbances.iter().filter(|d| d.overlaps(from_ns, op.end_ns));

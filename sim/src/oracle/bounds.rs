@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 use super::story::seconds;
-use crate::history::{Evidence, Sample};
+use crate::history::Sample;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
-pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let mut over: BTreeMap<_, Vec<&Sample>> = BTreeMap::new();
     for sample in evidence.samples.iter().filter(|s| s.value > s.bound) {
         over.entry((sample.node, sample.gauge.as_str())).or_default().push(sample);

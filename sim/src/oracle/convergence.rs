@@ -13,11 +13,12 @@
 use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object};
 
-use super::Violation;
 use super::story::{Story, answer};
-use crate::history::{Evidence, FinalState, Outcome, ReplicaCopy};
+use crate::history::{FinalState, Outcome, ReplicaCopy};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
-pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
     for state in &evidence.finals {
         let Some(read) = evidence.history.ops.get(state.read.0 as usize) else { continue };
         let problem = match &read.outcome {
@@ -52,7 +53,7 @@ pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Viol
     }
 }
 
-fn may_leave_tombstones(evidence: &Evidence, state: &FinalState) -> bool {
+fn may_leave_tombstones(evidence: &Observed, state: &FinalState) -> bool {
     evidence.rules.no_exchanges && evidence.collected.iter().any(|(key, _)| *key == state.key)
 }
 

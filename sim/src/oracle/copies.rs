@@ -8,17 +8,17 @@
 //! of a hint's owner once a hint of the key was too old. Judges nothing under `sync: interval`,
 //! where an owner may lose what it was handed, nor while any hint is left.
 
-use super::Violation;
 use super::knowledge::{KeyView, Known};
 use super::story::{Story, list};
-use crate::history::Evidence;
 use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     let left = evidence.hints.iter().filter_map(|hints| hints.left.as_ref()).flatten();
     if !evidence.rules.sync_always || left.into_iter().any(|row| row.count > 0) {

@@ -30,15 +30,17 @@ use std::collections::BTreeSet;
 use super::Violation;
 use super::story::seconds;
 use crate::history::{
-    Belief, Disturbance, Effect, Ending, Evidence, Fault, Health, Membership, Process, Target,
+    Belief, Disturbance, Effect, Ending, Fault, Health, Membership, Process, Target,
 };
 use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// The longest time between a process's goodbye and its end: `timeouts.drain_ms` for clients, the
 /// same for peers, and what its disk takes.
 const LEAVING_NS: u64 = 25_000_000_000;
 
-pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
     let watch = Watch { membership, disturbances: &evidence.disturbances };
     for node in watch.nodes() {
@@ -73,7 +75,7 @@ impl Watch<'_> {
     }
 
     /// Applies rule 1 to every death of `node`.
-    fn judge_deaths(&self, node: NodeNo, found: &mut Vec<Violation>) {
+    fn judge_deaths(&self, node: NodeNo, found: &mut Ledger) {
         let processes: Vec<&Process> = self.processes_of(node).collect();
         for (place, process) in processes.iter().enumerate() {
             let Some((died_ns, _)) = process.end else { continue };
@@ -183,7 +185,7 @@ impl Watch<'_> {
     }
 
     /// Applies rule 2.
-    fn judge_mistake(&self, belief: &Belief, found: &mut Vec<Violation>) {
+    fn judge_mistake(&self, belief: &Belief, found: &mut Ledger) {
         let at_ns = belief.at_ns;
         let bound_ns = self.membership.down_within_ns;
         let before = Span { from_ns: at_ns.saturating_sub(bound_ns), to_ns: at_ns };
@@ -247,7 +249,7 @@ impl Watch<'_> {
     }
 
     /// Applies rule 3.
-    fn judge_end(&self, found: &mut Vec<Violation>) {
+    fn judge_end(&self, found: &mut Ledger) {
         let end_ns = self.membership.end_ns;
         let bound_ns = self.membership.down_within_ns;
         let last = Span { from_ns: end_ns.saturating_sub(bound_ns), to_ns: end_ns };

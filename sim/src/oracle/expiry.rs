@@ -9,16 +9,17 @@
 //!
 //! [`lost`](super::lost) sees a value that is gone before its time.
 
-use super::Violation;
 use super::knowledge::{CLOCK_SKEW_NS, Item, KeyView, Reading, has_wrong_clock};
 use super::story::{Story, list};
-use crate::history::{Evidence, OpId, Operation};
+use crate::history::{OpId, Operation};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     if has_wrong_clock(evidence) {
         return;

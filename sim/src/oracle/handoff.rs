@@ -25,15 +25,15 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 use super::story::seconds;
-use crate::history::{
-    Disturbance, Effect, Evidence, Fault, HintChange, HintNote, Hints, KeyIndex, Target,
-};
+use crate::history::{Disturbance, Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
 use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// One hint: its holder, its owner and its key.
 type Place = (NodeNo, NodeNo, KeyIndex);
 
-pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(hints) = &evidence.hints else { return };
     for left in hints.left.iter().flatten().filter(|left| left.count > 0) {
         found.push(violation(format!(
@@ -53,13 +53,13 @@ pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
 }
 
 struct Case<'a> {
-    evidence: &'a Evidence,
+    evidence: &'a Observed,
     hints: &'a Hints,
 }
 
 impl Case<'_> {
     /// Applies rule 2: the last note of a hint must not be that it was stored.
-    fn judge_end(&self, steps: &[&HintNote], found: &mut Vec<Violation>) {
+    fn judge_end(&self, steps: &[&HintNote], found: &mut Ledger) {
         let Some(last) = steps.last().filter(|step| step.what == HintChange::Stored) else {
             return;
         };
@@ -80,7 +80,7 @@ impl Case<'_> {
     }
 
     /// Applies rule 3: the oldest part of what expired was old enough.
-    fn judge_age(&self, steps: &[&HintNote], found: &mut Vec<Violation>) {
+    fn judge_age(&self, steps: &[&HintNote], found: &mut Ledger) {
         let mut since: Option<u64> = None;
         let shared = steps.first().is_some_and(|step| self.name(step.key).contains('{'));
         for step in steps {
@@ -98,7 +98,7 @@ impl Case<'_> {
         }
     }
 
-    fn judge_expiry(&self, since_ns: u64, step: &HintNote, found: &mut Vec<Violation>) {
+    fn judge_expiry(&self, since_ns: u64, step: &HintNote, found: &mut Ledger) {
         let holder = Machine::Node(step.holder);
         let suffered = |faults: &[Fault]| {
             let mut since = self.evidence.disturbances.iter();

@@ -55,11 +55,11 @@ use super::bits::Bits;
 use super::meeting::{Loss, Replies};
 use super::pruned::{self, Replaced};
 use crate::history::{
-    Disturbance, Effect, Evidence, Got, HintChange, History, KeyIndex, Kind, OpId, Operation,
-    Outcome, Target,
+    Disturbance, Effect, Got, HintChange, History, KeyIndex, Kind, OpId, Operation, Outcome, Target,
 };
 use crate::history::{Rules, ValueId};
 use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
 
 /// What a reader can tell apart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -158,7 +158,7 @@ enum Place {
 
 impl<'a> KeyView<'a> {
     /// Works through the operations of `key`. The history must be well formed.
-    pub(super) fn new(evidence: &'a Evidence, key: KeyIndex, ops: &[&'a Operation]) -> Self {
+    pub(super) fn new(evidence: &'a Observed, key: KeyIndex, ops: &[&'a Operation]) -> Self {
         let events = events(&evidence.history, ops);
         let begins = events.iter().filter_map(|event| match event {
             Event::Begins(op, _) => Some((op.start_ns, op.id)),
@@ -233,7 +233,7 @@ impl<'a> KeyView<'a> {
         items.iter().flat_map(of).take(6).map(|&at| self.attempts[at].op.id)
     }
 
-    fn begin(&mut self, evidence: &Evidence, op: &'a Operation, item: Item) {
+    fn begin(&mut self, evidence: &Observed, op: &'a Operation, item: Item) {
         let at = self.attempts.len();
         let seen = self.seen(evidence, op);
         let (acked, home_acks, copies) = match op.outcome {
@@ -283,7 +283,7 @@ impl<'a> KeyView<'a> {
         self.readings.push(Reading { op, got, items, horizon, token });
     }
 
-    fn refuse(&mut self, evidence: &Evidence, op: &'a Operation) {
+    fn refuse(&mut self, evidence: &Observed, op: &'a Operation) {
         let seen = self.seen(evidence, op);
         self.by_op.insert(op.id, Place::SiblingRefusal(self.refusals.len()));
         self.refusals.push(SiblingRefusal { op, seen, horizon: self.attempts.len() });
@@ -345,7 +345,7 @@ impl<'a> KeyView<'a> {
     }
 
     /// What the write `op` covers, which begins or is refused now.
-    fn seen(&self, evidence: &Evidence, op: &Operation) -> Known {
+    fn seen(&self, evidence: &Observed, op: &Operation) -> Known {
         match (op.context_from, op.asked.reads) {
             (Some(from), _) => self.token(from),
             (None, Some(need)) => self.all_there(evidence, op, need),
@@ -354,7 +354,7 @@ impl<'a> KeyView<'a> {
     }
 
     /// What a write covers that first reads from `need` replicas.
-    fn all_there(&self, evidence: &Evidence, op: &Operation, need: u8) -> Known {
+    fn all_there(&self, evidence: &Observed, op: &Operation, need: u8) -> Known {
         let end_ns = match op.outcome {
             Outcome::Unknown { .. } => u64::MAX,
             Outcome::Got(_)
@@ -429,12 +429,12 @@ fn items(got: &Got) -> Vec<Item> {
 pub(super) const CLOCK_SKEW_NS: u64 = 100_000_000;
 
 /// True if the clock of any machine was wrong at any time.
-pub(super) fn has_wrong_clock(evidence: &Evidence) -> bool {
+pub(super) fn has_wrong_clock(evidence: &Observed) -> bool {
     evidence.disturbances.iter().any(|d| d.fault.what == Effect::ClockWrong)
 }
 
 /// From when on a write may be known and not shown, though nothing replaced it; `None`: never.
-fn hidden_from(evidence: &Evidence, op: &Operation, item: Item) -> Option<u64> {
+fn hidden_from(evidence: &Observed, op: &Operation, item: Item) -> Option<u64> {
     let expires_ns = op.asked.ttl_ns.map(|ttl_ns| match has_wrong_clock(evidence) {
         true => op.start_ns,
         false => (op.start_ns + ttl_ns).saturating_sub(CLOCK_SKEW_NS),
@@ -449,7 +449,7 @@ fn hidden_from(evidence: &Evidence, op: &Operation, item: Item) -> Option<u64> {
 /// Under `sync: interval` an ack comes before the sync. A power loss soon after it may undo the
 /// write. So may the end of the process, which may still hold the write in memory, and a disk in
 /// trouble. Such a write counts as one without an answer.
-pub(super) fn at_risk(evidence: &Evidence, op: &Operation) -> bool {
+pub(super) fn at_risk(evidence: &Observed, op: &Operation) -> bool {
     let Rules { sync_always, sync_lag_ns, .. } = evidence.rules;
     let synced_ns = op.end_ns.saturating_add(sync_lag_ns);
     let undoes = |d: &Disturbance| {
@@ -469,7 +469,7 @@ pub(super) fn at_risk(evidence: &Evidence, op: &Operation) -> bool {
 /// the copy of the disk was taken is in the copy, unless a fallback held it and handed it over
 /// since, or the home replica moved to this node since. Reads still know what a rollback undid: the
 /// node answers none until it has asked the others.
-fn rolled_back(evidence: &Evidence, op: &Operation, hinted: u8) -> (u8, u8) {
+fn rolled_back(evidence: &Observed, op: &Operation, hinted: u8) -> (u8, u8) {
     let acked_ns = op.end_ns.saturating_add(evidence.rules.sync_lag_ns);
     let came_later = |d: &Disturbance| match d.fault.at {
         Target::Machine(Machine::Node(node)) => {
@@ -502,7 +502,7 @@ fn rolled_back(evidence: &Evidence, op: &Operation, hinted: u8) -> (u8, u8) {
 /// Reads still know the write: the damaged replica's answers count for no R until it has asked the
 /// others. Damage from before the write undoes an ack only if the node noted that it had no room to
 /// save the write when it found the damage.
-fn damaged(evidence: &Evidence, op: &Operation) -> u8 {
+fn damaged(evidence: &Observed, op: &Operation) -> u8 {
     let since = evidence.disturbances.iter().filter(|d| d.start_ns >= op.start_ns);
     let damaged: Vec<&Disturbance> = since.filter(|d| d.fault.what == Effect::Damaged).collect();
     let notes = evidence.unsalvaged.iter().filter(|note| note.0 == op.key && note.2 >= op.start_ns);
@@ -516,7 +516,7 @@ fn damaged(evidence: &Evidence, op: &Operation) -> u8 {
 ///
 /// An old hint may be dropped, but only when every home replica except the hint's owner has the
 /// write.
-fn kept_copies(evidence: &Evidence, op: &Operation) -> u8 {
+fn kept_copies(evidence: &Observed, op: &Operation) -> u8 {
     let info = evidence.history.keys.get(op.key.0 as usize);
     let others = info.map_or(0, |info| info.homes.len().saturating_sub(1));
     let others = u8::try_from(others).unwrap_or(u8::MAX);
@@ -524,7 +524,7 @@ fn kept_copies(evidence: &Evidence, op: &Operation) -> u8 {
 }
 
 /// True if a node dropped an old hint of this key after `op` began.
-fn dropped_hint_since(evidence: &Evidence, op: &Operation) -> bool {
+fn dropped_hint_since(evidence: &Observed, op: &Operation) -> bool {
     // Keys that share a tag share a token, and nodes note only the token.
     let tag = |key: KeyIndex| {
         let name = evidence.history.keys.get(key.0 as usize).map_or("", |info| info.name.as_str());

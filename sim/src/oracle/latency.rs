@@ -10,16 +10,17 @@
 //! each has its own time and that of all that were under way with it. Slow links between
 //! datacenters excuse only requests that need several of them.
 
-use super::Violation;
 use super::story::{Story, request, seconds};
-use crate::history::{Disturbance, Effect, Evidence, Kind, Operation, Outcome, Rules};
+use crate::history::{Disturbance, Effect, Kind, Operation, Outcome, Rules};
 use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// The first pause of a node that asks replicas again.
 const PAUSE_NS: u64 = 25_000_000;
 
 /// Adds the answers that took too long to `found`. Returns the number of answers that it judged.
-pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Violation>) -> u64 {
+pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) -> u64 {
     if evidence.rules.tight {
         return 0;
     }
@@ -52,7 +53,7 @@ pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Viol
 }
 
 /// The longest time of `op` if it waits for no other request.
-fn own_ns(evidence: &Evidence, op: &Operation) -> u64 {
+fn own_ns(evidence: &Observed, op: &Operation) -> u64 {
     let Rules { answer_ns, far_ns, .. } = evidence.rules;
     let own_ns = if is_local(evidence, op) { answer_ns } else { answer_ns.saturating_add(far_ns) };
     if op.kind == Kind::Get && op.context_from.is_some() {
@@ -64,7 +65,7 @@ fn own_ns(evidence: &Evidence, op: &Operation) -> u64 {
 }
 
 /// True if the request needs no other datacenter than that of the asked node.
-fn is_local(evidence: &Evidence, op: &Operation) -> bool {
+fn is_local(evidence: &Observed, op: &Operation) -> bool {
     let of = |node: NodeNo| evidence.datacenters.get(node.index());
     let key = evidence.history.keys.get(op.key.0 as usize);
     let mut homes = key.into_iter().flat_map(|key| &key.homes);
@@ -74,7 +75,7 @@ fn is_local(evidence: &Evidence, op: &Operation) -> bool {
 }
 
 /// True if nothing was wrong anywhere while `op` was under way, nor shortly before.
-fn is_calm(evidence: &Evidence, op: &Operation) -> bool {
+fn is_calm(evidence: &Observed, op: &Operation) -> bool {
     let from_ns = op.start_ns.saturating_sub(evidence.rules.recovery_ns);
     let is_harmless =
         |d: &Disturbance| matches!(d.fault.what, Effect::ClockWrong | Effect::DatagramsRough);
@@ -83,7 +84,7 @@ fn is_calm(evidence: &Evidence, op: &Operation) -> bool {
 }
 
 /// The other requests that were under way with `op`.
-fn under_way<'a>(evidence: &'a Evidence, op: &Operation) -> impl Iterator<Item = &'a Operation> {
+fn under_way<'a>(evidence: &'a Observed, op: &Operation) -> impl Iterator<Item = &'a Operation> {
     let together = |other: &&Operation| other.start_ns < op.end_ns && other.end_ns > op.start_ns;
     evidence.history.ops.iter().filter(together).filter(|other| other.id != op.id)
 }

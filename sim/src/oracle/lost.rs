@@ -18,13 +18,15 @@
 use super::Violation;
 use super::knowledge::{Attempt, KeyView, Reading};
 use super::story::{Story, list, seconds};
-use crate::history::{Effect, Evidence, Target};
+use crate::history::{Effect, Target};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     let Some(last) = view.last.map(|at| &view.readings[at]) else { return };
     for (at, attempt) in view.attempts.iter().enumerate() {
@@ -35,7 +37,7 @@ pub(super) fn check(
 }
 
 fn accuse(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     lost: &Attempt<'_>,
     last: &Reading<'_>,
@@ -70,7 +72,7 @@ fn accuse(
 }
 
 /// The machine and time of the first power loss after `ns`.
-fn power_loss_after(evidence: &Evidence, ns: u64) -> Option<(String, u64)> {
+fn power_loss_after(evidence: &Observed, ns: u64) -> Option<(String, u64)> {
     let later = evidence.disturbances.iter().filter(|d| d.start_ns >= ns);
     let losses = later.filter_map(|d| match d.fault.at {
         Target::Machine(machine) if d.fault.what == Effect::PowerLoss => {

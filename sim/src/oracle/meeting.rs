@@ -18,12 +18,13 @@
 use std::collections::BTreeSet;
 
 use super::knowledge::{Attempt, KeyView, Reading};
-use crate::history::{Disturbance, Effect, Evidence, Fault, Target};
+use crate::history::{Disturbance, Effect, Fault, Target};
 use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
 
 /// True if a replica that answered `reading` must know `attempt`, which was acked before it began.
 pub(super) fn meets(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     attempt: &Attempt<'_>,
     reading: &Reading<'_>,
@@ -48,7 +49,7 @@ pub(super) struct Loss {
 
 impl Loss {
     /// All of a run.
-    pub(super) fn all(evidence: &Evidence) -> Vec<Self> {
+    pub(super) fn all(evidence: &Observed) -> Vec<Self> {
         let loss = |d: &Disturbance| {
             let Target::Machine(Machine::Node(node)) = d.fault.at else { return None };
             match d.fault.what {
@@ -90,7 +91,7 @@ impl Replies {
     /// True if one of them must know `attempt`, which was acked before the read began.
     pub(super) fn know(
         self,
-        evidence: &Evidence,
+        evidence: &Observed,
         view: &KeyView<'_>,
         attempt: &Attempt<'_>,
     ) -> bool {
@@ -143,7 +144,7 @@ impl Replies {
 /// True if `home` could exchange nothing with any node of `far` in this time, and one of these was
 /// up. So it had to wait for that one.
 fn are_cut_off(
-    evidence: &Evidence,
+    evidence: &Observed,
     home: NodeNo,
     far: &[NodeNo],
     (from_ns, to_ns): (u64, u64),
@@ -161,7 +162,7 @@ fn are_cut_off(
 }
 
 /// True if other nodes may have taken `node` for down at some time from `from_ns` to `to_ns`.
-fn was_away(evidence: &Evidence, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
+fn was_away(evidence: &Observed, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
     let node = Machine::Node(node);
     let has_broken_link =
         |fault: Fault| fault.broken_link().is_some_and(|(from, to)| from == node || to == node);

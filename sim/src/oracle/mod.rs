@@ -49,6 +49,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{Evidence, KeyIndex, OpId, Operation};
+use crate::observed::Observed;
 
 mod acks;
 mod after;
@@ -63,6 +64,7 @@ mod expiry;
 mod handoff;
 mod knowledge;
 mod latency;
+mod ledger;
 mod lost;
 mod meeting;
 mod not_found;
@@ -80,6 +82,7 @@ mod wellformed;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use ledger::{Check, Ledger};
 pub(crate) use story::{answer, request};
 pub use wellformed::Malformed;
 
@@ -106,6 +109,11 @@ const PROMISES: [&str; 12] = [
 /// What the store promises at `point`, from 1 to 12.
 pub fn promise(point: u8) -> &'static str {
     PROMISES[usize::from(point) - 1]
+}
+
+/// The name of the invariant `point`.
+pub(crate) fn name(point: u8) -> &'static str {
+    promise(point).split_once(':').map_or("", |(name, _)| name)
 }
 
 /// A broken promise.
@@ -158,9 +166,15 @@ pub struct Counted {
 /// # Errors
 /// [`Malformed`] when the evidence contradicts itself.
 pub fn judge_counting(evidence: &Evidence) -> Result<(Vec<Violation>, Counted), Malformed> {
+    let (ledger, counted) = judge_observed(&evidence.clone().into())?;
+    Ok((ledger.violations.into_iter().map(|(_, violation)| violation).collect(), counted))
+}
+
+/// Runs all checks.
+pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), Malformed> {
     wellformed::check(evidence)?;
     let story = Story::new(evidence);
-    let mut found = Vec::new();
+    let mut found = Ledger::default();
     let mut counted = Counted::default();
     for (key, ops) in by_key(evidence) {
         let view = KeyView::new(evidence, key, &ops);
@@ -186,9 +200,9 @@ pub fn judge_counting(evidence: &Evidence) -> Result<(Vec<Violation>, Counted), 
     agreement::check(evidence, &mut found);
     steps::check(evidence, &story, &mut found);
     bounds::check(evidence, &mut found);
-    found.sort_by_key(|v| v.point);
+    found.violations.sort_by_key(|(_, v)| v.point);
     let mut count = [0_usize; 13];
-    found.retain(|v| {
+    found.violations.retain(|(_, v)| {
         count[usize::from(v.point)] += 1;
         count[usize::from(v.point)] <= VIOLATIONS_PER_POINT_MAX
     });

@@ -11,17 +11,18 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use super::Violation;
 use super::knowledge::{KeyView, Reading};
 use super::story::Story;
-use crate::history::{Disturbance, Effect, Evidence, Operation, Target};
+use crate::history::{Disturbance, Effect, Operation, Target};
 use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     if evidence.hints.is_none() {
         // Without hints there are no fallbacks. Stores in the harness's own tests keep none.
@@ -56,7 +57,7 @@ pub(super) fn check(
 }
 
 /// True if a process of `node` ran at any time of the request.
-fn ran(evidence: &Evidence, node: NodeNo, op: &Operation) -> bool {
+fn ran(evidence: &Observed, node: NodeNo, op: &Operation) -> bool {
     let processes = evidence.membership.iter().flat_map(|membership| &membership.processes);
     processes.into_iter().any(|process| {
         let until_ns = process.end.map_or(u64::MAX, |(at_ns, _)| at_ns);
@@ -65,13 +66,13 @@ fn ran(evidence: &Evidence, node: NodeNo, op: &Operation) -> bool {
 }
 
 /// True if a process of `node` was started in this time.
-fn started(evidence: &Evidence, node: NodeNo, when: RangeInclusive<u64>) -> bool {
+fn started(evidence: &Observed, node: NodeNo, when: RangeInclusive<u64>) -> bool {
     let processes = evidence.membership.iter().flat_map(|membership| &membership.processes);
     processes.into_iter().any(|process| process.node == node && when.contains(&process.start_ns))
 }
 
 /// The nodes that the asked node could hear from, itself among them.
-fn reached(evidence: &Evidence, reading: &Reading<'_>) -> BTreeSet<NodeNo> {
+fn reached(evidence: &Observed, reading: &Reading<'_>) -> BTreeSet<NodeNo> {
     let op = reading.op;
     let throughout = |d: &&Disturbance| d.start_ns <= op.start_ns && d.end_ns >= op.end_ns;
     let mut gone = BTreeSet::new();

@@ -10,13 +10,15 @@
 use super::Violation;
 use super::knowledge::{Item, KeyView, Reading};
 use super::story::{Story, list};
-use crate::history::{Evidence, Kind, OpId, Outcome};
+use crate::history::{Kind, OpId, Outcome};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     for reading in &view.readings {
         for text in &reading.got.strange {
@@ -36,7 +38,7 @@ pub(super) fn check(
 }
 
 fn accuse(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     reading: &Reading<'_>,
     item: Item,
@@ -51,7 +53,7 @@ fn accuse(
 
 /// Where a phantom may come from, in words, and an operation that shows it.
 fn origin(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     item: Item,
     story: &Story<'_>,

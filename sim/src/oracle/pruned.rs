@@ -27,7 +27,8 @@
 use super::knowledge::KeyView;
 use super::story::Story;
 use super::{resurrection, siblings};
-use crate::history::{Evidence, Operation, Outcome};
+use crate::history::{Operation, Outcome};
+use crate::observed::Observed;
 
 /// The first write that replaced another.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +40,7 @@ pub(super) struct Replaced {
 }
 
 /// The times at which nodes dropped an actor that the write `op` may have.
-pub(super) fn dropped_ns(evidence: &Evidence, op: &Operation) -> Vec<u64> {
+pub(super) fn dropped_ns(evidence: &Observed, op: &Operation) -> Vec<u64> {
     let until_ns = match op.outcome {
         Outcome::Acked { .. } => op.end_ns,
         Outcome::Got(_) | Outcome::NextPage | Outcome::Refused { .. } | Outcome::Unknown { .. } => {
@@ -54,7 +55,7 @@ pub(super) fn dropped_ns(evidence: &Evidence, op: &Operation) -> Vec<u64> {
 
 /// The write that surely was the first to replace the attempt `at`; `None`: there is none, or
 /// pruning does not concern the attempt.
-pub(super) fn replaced(evidence: &Evidence, view: &KeyView<'_>, at: usize) -> Option<Replaced> {
+pub(super) fn replaced(evidence: &Observed, view: &KeyView<'_>, at: usize) -> Option<Replaced> {
     // Where the last write wins, a write may replace another without having seen it.
     if view.attempts[at].dropped_ns.is_empty() || view.last_write {
         return None;
@@ -72,15 +73,15 @@ pub(super) fn replaced(evidence: &Evidence, view: &KeyView<'_>, at: usize) -> Op
 }
 
 /// The number of accusations that would come in addition if nothing had been pruned.
-pub(super) fn excused(evidence: &Evidence, view: KeyView<'_>, story: &Story<'_>) -> u64 {
+pub(super) fn excused(evidence: &Observed, view: KeyView<'_>, story: &Story<'_>) -> u64 {
     if view.attempts.iter().all(|attempt| attempt.dropped_ns.is_empty()) {
         return 0;
     }
     let count = |view: &KeyView<'_>| {
-        let mut found = Vec::new();
+        let mut found = super::Ledger::default();
         resurrection::check(evidence, view, story, &mut found);
         siblings::check(evidence, view, story, &mut found);
-        found.len() as u64
+        found.violations.len() as u64
     };
     let (with, mut strict) = (count(&view), view);
     strict.attempts.iter_mut().for_each(|attempt| attempt.dropped_ns.clear());

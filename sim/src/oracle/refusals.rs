@@ -9,11 +9,12 @@
 //! [`siblings`](super::siblings), 408 (a slow body) and 429 (a full node)
 //! [`availability`](super::availability). A PATCH may find no value (404) or another one (409).
 
-use super::Violation;
 use super::story::{Story, answer, request};
-use crate::history::{Evidence, Flaw, Operation, Outcome};
+use crate::history::{Flaw, Operation, Outcome};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
-pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
     for op in &evidence.history.ops {
         let accusation = match op.outcome {
             Outcome::Refused { status: Some(status @ 400..500) } => undeserved(op, status),

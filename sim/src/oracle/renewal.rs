@@ -16,13 +16,15 @@
 use super::Violation;
 use super::knowledge::{CLOCK_SKEW_NS, KeyView, Reading, at_risk, has_wrong_clock};
 use super::story::{Story, answer, request};
-use crate::history::{Effect, Evidence, Operation, Outcome};
+use crate::history::{Effect, Operation, Outcome};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     let has_silent_loss = evidence.disturbances.iter().any(|d| d.fault.what == Effect::SilentLoss);
     if has_wrong_clock(evidence) || has_silent_loss || !view.losses.is_empty() {
@@ -33,7 +35,7 @@ pub(super) fn check(
 }
 
 fn violation(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     reading: &Reading<'_>,
     story: &Story<'_>,
@@ -63,7 +65,7 @@ fn violation(
     Some(story.violation(point, view.key, vec![read.id, known.id, write.id], explanation))
 }
 
-fn must_know(evidence: &Evidence, read: &Operation, renewal: &Operation) -> bool {
+fn must_know(evidence: &Observed, read: &Operation, renewal: &Operation) -> bool {
     let Outcome::Acked { received, hinted, .. } = renewal.outcome else { return false };
     // With `each`, the acks of several datacenters are added up.
     let overlaps = !read.asked.sloppy

@@ -15,13 +15,15 @@ use super::bits::Bits;
 use super::knowledge::{Item, KeyView, Reading};
 use super::meeting::meets;
 use super::story::{Story, list};
-use crate::history::{Evidence, OpId};
+use crate::history::OpId;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     for (at, reading) in view.readings.iter().enumerate() {
         let last = view.last == Some(at);
@@ -43,7 +45,7 @@ pub(super) fn check(
 }
 
 /// The attempts that `reading` must not show any more.
-fn dead(evidence: &Evidence, view: &KeyView<'_>, reading: &Reading<'_>, last: bool) -> Bits {
+fn dead(evidence: &Observed, view: &KeyView<'_>, reading: &Reading<'_>, last: bool) -> Bits {
     let mut dead = Bits::default();
     for killer in killers(evidence, view, reading, last) {
         dead.add(&view.attempts[killer].seen.must);
@@ -53,7 +55,7 @@ fn dead(evidence: &Evidence, view: &KeyView<'_>, reading: &Reading<'_>, last: bo
 
 /// The attempts that `reading` must know.
 fn killers<'v>(
-    evidence: &'v Evidence,
+    evidence: &'v Observed,
     view: &'v KeyView<'_>,
     reading: &'v Reading<'_>,
     last: bool,
@@ -66,7 +68,7 @@ fn killers<'v>(
 }
 
 fn accuse(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     reading: &Reading<'_>,
     item: Item,

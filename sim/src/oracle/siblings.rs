@@ -27,16 +27,18 @@ use std::collections::BTreeSet;
 use super::Violation;
 use super::knowledge::{Item, KeyView, Reading, SiblingRefusal};
 use super::story::{Story, list};
-use crate::history::{Evidence, OpId, Outcome};
+use crate::history::{OpId, Outcome};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// The number of earlier writes that are told with a wrong ack.
 const TOLD: usize = 5;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     for reading in &view.readings {
         if view.last_write && reading.items.len() > 1 {

@@ -17,13 +17,15 @@ use super::Violation;
 use super::knowledge::{Attempt, KeyView};
 use super::meeting::meets;
 use super::story::{Story, list};
-use crate::history::{Evidence, Outcome};
+use crate::history::Outcome;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 pub(super) fn check(
-    evidence: &Evidence,
+    evidence: &Observed,
     view: &KeyView<'_>,
     story: &Story<'_>,
-    found: &mut Vec<Violation>,
+    found: &mut Ledger,
 ) {
     for attempt in &view.attempts {
         let op = attempt.op;

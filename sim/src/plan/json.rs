@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::{Action, At, FaultKind, Level, Plan, Settings, VERSION};
+use super::extras::Extras;
+use super::{Action, At, FaultKind, Level, Plan, Scenario, Settings, VERSION};
 use crate::events;
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::mutants;
@@ -34,20 +35,30 @@ impl Plan {
     /// # Errors
     /// [`PlanError`] says what to correct.
     pub fn from_json(text: &str) -> Result<Self, PlanError> {
-        let plan: Plan = serde_json::from_str(text)?;
-        if plan.version != VERSION {
-            return Err(PlanError::Version(plan.version));
+        let Scenario { plan, extras, guards: _ } = Scenario::from_json(text)?;
+        if extras != Extras::default() {
+            let why = "it has fields that a `Plan` lacks: read it with `Scenario::from_json`";
+            return Err(PlanError::Contradiction(why.to_owned()));
         }
-        plan.check().map_err(PlanError::Contradiction)?;
         Ok(plan)
     }
 
     /// The plan as text; ends with a newline.
     pub fn to_json(&self) -> String {
+        object(&self.fields(None, []))
+    }
+
+    /// The fields of the plan's file as text, with `guards` and `extras` in their places.
+    pub(super) fn fields(
+        &self,
+        guards: Option<String>,
+        extras: impl IntoIterator<Item = String>,
+    ) -> Vec<String> {
         let mut fields = vec![field("version", &self.version), field("seed", &self.seed)];
         if !self.about.is_empty() {
             fields.push(field("about", &self.about));
         }
+        fields.extend(guards);
         if let Some(expect) = &self.expect {
             fields.push(field("expect", expect));
         }
@@ -70,13 +81,14 @@ impl Plan {
         if !self.changes.is_empty() {
             fields.push(lines("changes", &self.changes));
         }
+        fields.extend(extras);
         fields.push(lines("faults", &self.faults));
         fields.push(lines("operations", &self.operations));
-        format!("{{\n{}\n}}\n", fields.join(",\n"))
+        fields
     }
 
     /// Says what is impossible in the plan.
-    fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), String> {
         let settings = &self.settings;
         if let Some(mutant) = &self.mutant {
             mutants::find(mutant)?;
@@ -231,11 +243,15 @@ fn compact(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("a plan has string keys alone, so it can be written")
 }
 
-fn field(name: &str, value: &impl Serialize) -> String {
+pub(super) fn object(fields: &[String]) -> String {
+    format!("{{\n{}\n}}\n", fields.join(",\n"))
+}
+
+pub(super) fn field(name: &str, value: &impl Serialize) -> String {
     format!("  \"{name}\": {}", compact(value))
 }
 
-fn lines(name: &str, values: &[impl Serialize]) -> String {
+pub(super) fn lines(name: &str, values: &[impl Serialize]) -> String {
     if values.is_empty() {
         return format!("  \"{name}\": []");
     }

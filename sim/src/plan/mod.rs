@@ -19,11 +19,14 @@
 pub use crate::machine::{ClientNo, Machine, NodeNo};
 
 mod draw;
+pub(crate) mod extras;
 mod fault;
+pub(crate) mod guards;
 mod json;
 mod operation;
 pub(crate) mod restore;
 mod ring;
+pub(crate) mod scenario;
 #[cfg(test)]
 mod tests;
 
@@ -36,6 +39,7 @@ pub use json::PlanError;
 pub use operation::{Action, Context, Level, Operation};
 pub use restore::{Comeback, Directory, TableDamage};
 pub use ring::RingChange;
+pub use scenario::Scenario;
 
 /// The version of the format. Files of another version are refused.
 pub const VERSION: u32 = 1;

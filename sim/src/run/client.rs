@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use crate::history::{Asked, Flaw, Kind, OpId, Outcome, ValueId};
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::{Action, ClientPlan, Context, Level, Operation, Plan};
+use crate::plan::{Action, ClientPlan, Context, Level, Operation, Plan, Scenario};
 
 use super::answer;
 use super::budget;
@@ -34,7 +34,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// What a client remembers.
 pub(super) struct Session {
-    pub(super) plan: Arc<Plan>,
+    pub(super) plan: Arc<Scenario>,
     pub(super) recorder: Arc<Recorder>,
     client: ClientNo,
     pub(super) client_plan: ClientPlan,
@@ -104,7 +104,7 @@ impl Ask {
 
 /// Starts every client of the plan. Each stops when the faults end.
 pub(super) fn start_all(
-    plan: &Arc<Plan>,
+    plan: &Arc<Scenario>,
     cluster: &Cluster,
     recorder: &Arc<Recorder>,
     start_ns: u64,
@@ -146,7 +146,7 @@ pub(super) async fn join_all(
 impl Session {
     /// A client without any context.
     pub(super) fn new(
-        plan: &Arc<Plan>,
+        plan: &Arc<Scenario>,
         cluster: &Cluster,
         recorder: &Arc<Recorder>,
         client: ClientNo,

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::history::{Disturbance, Effect, HintsLeft, Sample, View};
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::{Link, Plan};
+use crate::plan::{Link, Plan, Scenario};
 
 use super::encryption::client;
 use super::founding::Founding;
@@ -34,7 +34,7 @@ const RING_OPERATORS: u8 = 3;
 
 /// The machines of a run.
 pub(super) struct Cluster {
-    pub(super) plan: Arc<Plan>,
+    pub(super) plan: Arc<Scenario>,
     /// The keys of the plan.
     pub(super) keys: Arc<[String]>,
     makes: Arc<dyn Nodes>,
@@ -77,7 +77,7 @@ pub(super) enum Death {
 
 impl Cluster {
     /// Adds the machines of `plan` to the world, with their links and clocks. Nothing runs yet.
-    pub(super) fn build(plan: &Arc<Plan>, makes: Arc<dyn Nodes>) -> Arc<Self> {
+    pub(super) fn build(plan: &Arc<Scenario>, makes: Arc<dyn Nodes>) -> Arc<Self> {
         let nodes = plan.node_numbers().into_iter();
         let nodes: Vec<MachineId> =
             nodes.map(|n| machine::add(&n.to_string(), address(n))).collect();

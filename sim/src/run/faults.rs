@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 
 use crate::history::Disturbance;
 use crate::machine::{Machine, NodeNo};
-use crate::plan::{At, Damage, Fault, FaultKind, Plan};
+use crate::plan::{At, Damage, Fault, FaultKind, Scenario};
 
 use folder::Taken;
 pub(super) use folder::{snapshot_folder, snapshot_name};
@@ -31,7 +31,7 @@ use super::lock;
 
 /// The faults of a run.
 pub(super) struct Faults {
-    plan: Arc<Plan>,
+    plan: Arc<Scenario>,
     cluster: Arc<Cluster>,
     state: Mutex<State>,
 }
@@ -57,7 +57,7 @@ struct State {
 }
 
 impl Faults {
-    pub(super) fn new(plan: &Arc<Plan>, cluster: &Arc<Cluster>) -> Self {
+    pub(super) fn new(plan: &Arc<Scenario>, cluster: &Arc<Cluster>) -> Self {
         Self { plan: Arc::clone(plan), cluster: Arc::clone(cluster), state: Mutex::default() }
     }
 

@@ -14,7 +14,7 @@ use crate::history::{
     View,
 };
 use crate::machine::NodeNo;
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario};
 
 use super::budget;
 use super::client::Session;
@@ -47,7 +47,7 @@ pub(super) struct Healed {
 ///
 /// Does nothing if `stuck` has a sentence. Adds a sentence for what did not happen in time.
 pub(super) async fn heal(
-    plan: &Arc<Plan>,
+    plan: &Arc<Scenario>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
     (abilities, changes): (Abilities, &mut Option<Changes>),
@@ -103,7 +103,7 @@ async fn settle_ring(
 }
 
 async fn mend(
-    plan: &Arc<Plan>,
+    plan: &Arc<Scenario>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
     (abilities, since_ns): (Abilities, u64),
@@ -305,7 +305,7 @@ fn show(bytes: Option<&[u8]>, recorder: &Recorder) -> Result<Got, String> {
 /// Reads every key with `r=all` as the observer, each from the next node, until it has an answer.
 /// Returns the answered reads in the order of the keys.
 async fn read_everything(
-    plan: &Arc<Plan>,
+    plan: &Arc<Scenario>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
 ) -> Result<Vec<OpId>, String> {

@@ -34,6 +34,7 @@ mod many;
 mod mixed;
 mod node;
 mod nodes;
+mod observe;
 mod operator;
 mod other;
 mod outsiders;
@@ -62,9 +63,10 @@ use crate::history::{Disturbance, Effect, Evidence, Kind, Outcome, Rings, ValueI
 use crate::machine::NodeNo;
 use crate::measure::quality::Quality;
 use crate::mutants;
-use crate::oracle::{self, Counted, Violation};
+use crate::observed::Observed;
+use crate::oracle::{self, Counted, Ledger, Violation};
 use crate::page::{Asked, Event, Record};
-use crate::plan::{FaultKind, Plan};
+use crate::plan::{FaultKind, Plan, Scenario};
 use crate::report::{Outcomes, Report, Verdict};
 use crate::system::System;
 use crate::twins;
@@ -114,18 +116,23 @@ pub enum Keeping {
 
 /// Runs `plan` with Starling's nodes and judges it.
 pub fn run(plan: &Plan, keeping: Keeping) -> Ended {
+    run_scenario(&plan.clone().into(), keeping)
+}
+
+/// Runs all that a plan file holds with Starling's nodes, and judges it.
+pub fn run_scenario(plan: &Scenario, keeping: Keeping) -> Ended {
     run_nodes(plan, keeping, Arc::new(Starling))
 }
 
 /// Runs `plan` with the servers of `system` and judges it.
-pub(crate) fn run_other<S: System>(plan: &Plan, keeping: Keeping, system: &Arc<S>) -> Ended {
+pub(crate) fn run_other<S: System>(plan: &Scenario, keeping: Keeping, system: &Arc<S>) -> Ended {
     let system = Arc::clone(system);
     execute(plan, keeping, move |plan| other::drive(plan, system))
 }
 
 /// Runs `plan` with nodes of today's version and of the one that `before` boots.
 pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
-    let mut plan = plan.clone();
+    let mut plan = Scenario::from(plan.clone());
     // A restart may be a downgrade, and the last release cannot read renewals.
     plan.operations.retain(|operation| !operation.is_renewal());
     // The last release loses keys when several directories are restored.
@@ -134,7 +141,7 @@ pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
 }
 
 /// Runs `plan` with `nodes` that answer as Starling's do.
-fn run_nodes(plan: &Plan, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
+fn run_nodes(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
     execute(plan, keeping, move |plan| drive(plan, nodes))
 }
 
@@ -165,7 +172,7 @@ impl Ended {
         Record {
             report,
             events: trace.events().map(event).collect(),
-            evidence: driven.evidence,
+            evidence: driven.evidence.evidence,
             violations,
             complaints: [driven.stuck, driven.wrong].concat(),
             asked: driven.asked,
@@ -176,8 +183,9 @@ impl Ended {
 }
 
 /// What is kept of a trace for the oracle.
-static KINDS: LazyLock<Vec<&'static str>> =
-    LazyLock::new(|| [claims::KINDS, steps::KINDS, events::SECOND_LOOKS].concat());
+static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
+    [claims::KINDS, steps::KINDS, events::SECOND_LOOKS, &observe::kinds()].concat()
+});
 
 /// What is kept of a trace to see which events met.
 static KINDS_FOR_PAIRS: LazyLock<Vec<&'static str>> =
@@ -185,9 +193,9 @@ static KINDS_FOR_PAIRS: LazyLock<Vec<&'static str>> =
 
 /// Runs `plan` in a world of its own. `drive` is what happens in it.
 fn execute<F>(
-    plan: &Plan,
+    plan: &Scenario,
     keeping: Keeping,
-    drive: impl FnOnce(Arc<Plan>) -> F + Send + 'static,
+    drive: impl FnOnce(Arc<Scenario>) -> F + Send + 'static,
 ) -> Ended
 where
     F: Future<Output = Driven> + Send,
@@ -217,8 +225,11 @@ where
     });
     let (mut driven, noted, film) = finished.output;
     take_claims(plan, &mut driven, &finished.trace);
-    let Judged { verdict, explanation, violations, counted } = judge(&driven);
+    observe::read(plan, &finished.trace, &mut driven.evidence);
+    let Judged { verdict, explanation, ledger, counted } = judge(&driven);
     let mut events = events(&finished.trace);
+    events.extend(crate::sweep::checks::counters(&ledger));
+    let violations: Vec<Violation> = ledger.violations.into_iter().map(|(_, one)| one).collect();
     events.insert("false_sibling".to_owned(), counted.false_siblings);
     events.insert("timed_answer".to_owned(), counted.timed_answers);
     let event = |event: &trace::Event| (event.at_ns, event.process.machine.number(), event.kind);
@@ -257,7 +268,7 @@ where
 
 /// Adds to the evidence what nodes noted, as far as it has a place for it.
 fn take_claims(plan: &Plan, driven: &mut Driven, trace: &Trace) {
-    let Driven { evidence, values, tells_steps, .. } = driven;
+    let Driven { evidence: Observed { evidence, .. }, values, tells_steps, .. } = driven;
     let claims = Claims::read(plan, &evidence.history.keys, trace);
     let most_siblings = samples::most_siblings(plan, &evidence.history, &claims.found);
     evidence.samples.extend(most_siblings);
@@ -294,7 +305,7 @@ fn take_claims(plan: &Plan, driven: &mut Driven, trace: &Trace) {
 /// What a run leaves for the oracle.
 #[derive(Debug, Default)]
 struct Driven {
-    evidence: Evidence,
+    evidence: Observed,
     /// Sentences about what did not happen in time.
     stuck: Vec<String>,
     /// Sentences about what an operator found wrong.
@@ -311,7 +322,7 @@ struct Driven {
     converged_ms: Option<u64>,
 }
 
-async fn drive(plan: Arc<Plan>, nodes: Arc<dyn Nodes>) -> Driven {
+async fn drive(plan: Arc<Scenario>, nodes: Arc<dyn Nodes>) -> Driven {
     let recorder = Arc::new(Recorder::new(&plan));
     let abilities = nodes.abilities();
     let cluster = Cluster::build(&plan, nodes);
@@ -370,7 +381,8 @@ async fn drive(plan: Arc<Plan>, nodes: Arc<dyn Nodes>) -> Driven {
             rings: Rings { seen: rings, ..Rings::default() },
             datacenters: plan.nodes.iter().map(|node| node.datacenter).collect(),
             rules: budget::rules(&plan),
-        },
+        }
+        .into(),
         stuck,
         wrong,
         asked: Vec::new(),
@@ -386,20 +398,21 @@ struct Judged {
     verdict: Verdict,
     /// The reasons, one paragraph for each.
     explanation: String,
-    violations: Vec<Violation>,
+    ledger: Ledger,
     counted: Counted,
 }
 
 fn judge(driven: &Driven) -> Judged {
-    let (violations, counted) = match oracle::judge_counting(&driven.evidence) {
+    let (ledger, counted) = match oracle::judge_observed(&driven.evidence) {
         Ok(judged) => judged,
         Err(malformed) => {
-            let (violations, counted) = (Vec::new(), Counted::default());
+            let (ledger, counted) = (Ledger::default(), Counted::default());
             let explanation = malformed.to_string();
-            return Judged { verdict: Verdict::Harness, explanation, violations, counted };
+            return Judged { verdict: Verdict::Harness, explanation, ledger, counted };
         }
     };
-    let unsafe_ones = violations.iter().any(|violation| !violation.is_about_liveness());
+    let violations = &ledger.violations;
+    let unsafe_ones = violations.iter().any(|(check, _)| !check.is_liveness);
     let verdict = if unsafe_ones || !driven.wrong.is_empty() {
         Verdict::Safety
     } else if violations.is_empty() && driven.stuck.is_empty() {
@@ -408,12 +421,12 @@ fn judge(driven: &Driven) -> Judged {
         Verdict::Liveness
     };
     let mut paragraphs = [&driven.stuck[..], &driven.wrong].concat();
-    for violation in &violations {
+    for (check, violation) in violations {
         let story = violation.story.iter().map(|line| format!("    {line}"));
-        let head = format!("[point {}] {}", violation.point, violation.explanation);
+        let head = format!("[{}] {}", check.label(), violation.explanation);
         paragraphs.push(std::iter::once(head).chain(story).collect::<Vec<_>>().join("\n"));
     }
-    Judged { verdict, explanation: paragraphs.join("\n\n"), violations, counted }
+    Judged { verdict, explanation: paragraphs.join("\n\n"), ledger, counted }
 }
 
 fn events(trace: &Trace) -> BTreeMap<String, u64> {

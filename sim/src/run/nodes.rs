@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::history::{Ring, View};
 use crate::machine::NodeNo;
-use crate::plan::Plan;
+use crate::plan::Scenario;
 
 /// Makes nodes.
 pub(super) trait Nodes: Send + Sync + 'static {
@@ -48,7 +48,7 @@ pub(super) struct Abilities {
 /// What a node's process gets.
 pub(super) struct Site {
     /// The plan.
-    pub(super) plan: Arc<Plan>,
+    pub(super) plan: Arc<Scenario>,
     /// The node.
     pub(super) node: NodeNo,
     /// The address, if it is not the one that the others know.

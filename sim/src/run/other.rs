@@ -15,7 +15,7 @@ use crate::dice::Dice;
 use crate::history::Evidence;
 use crate::machine::{ClientNo, NodeNo};
 use crate::page::Asked;
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario};
 use crate::system::{Done, Request, Server, System};
 
 use super::cluster::{Cluster, HTTP_PORT, address};
@@ -69,7 +69,7 @@ fn addresses(plan: &Plan) -> Vec<SocketAddr> {
 }
 
 /// Drives a run of `plan`: servers, clients, faults, and the last requests.
-pub(super) async fn drive<S: System>(plan: Arc<Plan>, system: Arc<S>) -> Driven {
+pub(super) async fn drive<S: System>(plan: Arc<Scenario>, system: Arc<S>) -> Driven {
     let cluster = Cluster::build(&plan, Arc::new(Servers(Arc::clone(&system))));
     let faults = Arc::new(Faults::new(&plan, &cluster));
     let asking = Arc::new(Asking { plan, system, history: Mutex::default() });
@@ -99,7 +99,7 @@ pub(super) async fn drive<S: System>(plan: Arc<Plan>, system: Arc<S>) -> Driven 
         seen: format!("{:?}", done.seen),
     };
     Driven {
-        evidence: Evidence { disturbances: faults.take_log(), ..Evidence::default() },
+        evidence: Evidence { disturbances: faults.take_log(), ..Evidence::default() }.into(),
         stuck,
         wrong: judged.err().into_iter().collect(),
         asked: history.iter().map(asked).collect(),
@@ -110,7 +110,7 @@ pub(super) async fn drive<S: System>(plan: Arc<Plan>, system: Arc<S>) -> Driven 
 
 /// What all clients share.
 struct Asking<S: System> {
-    plan: Arc<Plan>,
+    plan: Arc<Scenario>,
     system: Arc<S>,
     history: Mutex<Vec<Done<S::Seen>>>,
 }

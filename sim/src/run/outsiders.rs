@@ -17,7 +17,7 @@ use starling_world::{machine, rng, time};
 use tokio::sync::oneshot;
 
 use crate::machine::NodeNo;
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario};
 
 use super::cluster::{Cluster, RPC_PORT, address};
 use super::{encryption, node};
@@ -32,7 +32,7 @@ const CALLED: NodeNo = NodeNo(1);
 const CLAIMED: NodeNo = NodeNo(2);
 
 /// Calls a node in all ways that it must refuse. Returns a sentence for each that it accepts.
-pub(super) async fn let_in(plan: &Arc<Plan>, cluster: &Cluster) -> Vec<String> {
+pub(super) async fn let_in(plan: &Arc<Scenario>, cluster: &Cluster) -> Vec<String> {
     if !plan.settings.tls || plan.nodes.len() < 2 {
         return Vec::new();
     }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use crate::history::Ring;
 use crate::machine::NodeNo;
-use crate::plan::{Plan, RingChange};
+use crate::plan::{Plan, RingChange, Scenario};
 
 use super::cluster::Cluster;
 use super::encryption::client;
@@ -40,7 +40,7 @@ pub(super) struct Changes {
 
 impl Changes {
     /// Starts the operators of the plan, and watches the rings of all nodes.
-    pub(super) fn start(plan: &Arc<Plan>, cluster: &Arc<Cluster>, start_ns: u64) -> Self {
+    pub(super) fn start(plan: &Arc<Scenario>, cluster: &Arc<Cluster>, start_ns: u64) -> Self {
         let (seen, heard) = (Arc::default(), Arc::default());
         let (tell, made) = oneshot::channel();
         if !plan.changes.is_empty() {

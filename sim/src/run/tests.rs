@@ -229,7 +229,8 @@ fn status(code: u16, body: Bytes, context: Option<&CausalContext>) -> Response<F
 }
 
 fn run(plan: &Plan, bug: Bug) -> Report {
-    run_nodes(plan, Keeping::Nothing, Arc::new(OneMap { bug, map: Arc::default() })).report
+    run_nodes(&plan.clone().into(), Keeping::Nothing, Arc::new(OneMap { bug, map: Arc::default() }))
+        .report
 }
 
 /// The plan of `seed`, without what the one map does not support.

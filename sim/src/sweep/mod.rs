@@ -5,6 +5,7 @@
 //! end in time, is a finding with its seed. What a case does is a function from the case to a
 //! [`Report`].
 
+pub(crate) mod checks;
 mod findings;
 mod guard;
 mod process;

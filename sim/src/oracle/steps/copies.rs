@@ -14,12 +14,13 @@
 
 use std::collections::BTreeSet;
 
-use super::super::Violation;
 use super::{Process, accuse, moves_or_is_far, name};
-use crate::history::{Did, Evidence, Health, KeyIndex, Step};
+use crate::history::{Did, Health, KeyIndex, Step};
 use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
-pub(super) fn check(evidence: &Evidence, process: &Process<'_>, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, process: &Process<'_>, found: &mut Ledger) {
     let is_fixed = !moves_or_is_far(evidence);
     let started_ns = process.steps.first().map_or(0, |step| step.at_ns);
     let mut compared: BTreeSet<(KeyIndex, NodeNo)> = BTreeSet::new();
@@ -52,7 +53,7 @@ pub(super) fn check(evidence: &Evidence, process: &Process<'_>, found: &mut Vec<
 }
 
 /// True if the process takes `member` for up.
-fn is_up(evidence: &Evidence, at: &Step, member: NodeNo, started_ns: u64) -> bool {
+fn is_up(evidence: &Observed, at: &Step, member: NodeNo, started_ns: u64) -> bool {
     let beliefs = evidence.membership.iter().flat_map(|membership| &membership.beliefs);
     let mut of_both = beliefs.filter(|b| (b.observer, b.subject) == (at.node, member));
     let last = of_both.rfind(|b| (started_ns..=at.at_ns).contains(&b.at_ns));

@@ -10,10 +10,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::Violation;
 use super::{accuse, name};
-use crate::history::{Did, Evidence, HintChange, KeyIndex};
+use crate::history::{Did, HintChange, KeyIndex};
 use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// A hint that was sent.
 #[derive(Default)]
@@ -22,7 +23,7 @@ struct Sent {
     taken_by: BTreeSet<NodeNo>,
 }
 
-pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let mut sent: BTreeMap<(NodeNo, KeyIndex, NodeNo), Sent> = BTreeMap::new();
     for step in &evidence.steps {
         let node = step.node;
@@ -51,7 +52,7 @@ pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
 
 /// Why the hint must not be dropped.
 fn wrong(
-    evidence: &Evidence,
+    evidence: &Observed,
     key: KeyIndex,
     (owner, how): (NodeNo, HintChange),
     sent: &Sent,

@@ -16,7 +16,9 @@ use std::collections::BTreeMap;
 use super::super::Violation;
 use super::super::story::seconds;
 use super::{Process, accuse};
-use crate::history::{Did, Effect, Evidence, Step, Vote};
+use crate::history::{Did, Effect, Step, Vote};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// What became of a batch.
 #[derive(Clone, Copy)]
@@ -26,7 +28,7 @@ struct Batch {
     free_ns: u64,
 }
 
-pub(super) fn check(evidence: &Evidence, process: &Process<'_>, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, process: &Process<'_>, found: &mut Ledger) {
     let batches = batches(process);
     let mut writing = 0;
     let mut synced = 0;
@@ -69,7 +71,7 @@ fn batches(process: &Process<'_>) -> BTreeMap<u64, Batch> {
 }
 
 /// Applies rule 3.
-fn late(evidence: &Evidence, ack: &Step, batch: Batch) -> Option<Violation> {
+fn late(evidence: &Observed, ack: &Step, batch: Batch) -> Option<Violation> {
     let from_ns = ack.at_ns.max(batch.free_ns);
     let waited_ns = batch.begun_ns.saturating_sub(from_ns);
     let paused = Effect::Paused.on(ack.node);

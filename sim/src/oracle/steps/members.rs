@@ -12,20 +12,19 @@
 //! **Excuses** for 2 a process that was started, ended or paused once more at that time, and for 3
 //! other faults of that node, and fewer than two others that knew it and had no fault then.
 
-use super::super::Violation;
 use super::super::story::seconds;
 use super::{accuse, concerns, faults};
-use crate::history::{
-    Did, Disturbance, Effect, Ending, Evidence, Health, Membership, Process, Step, Target,
-};
+use crate::history::{Did, Disturbance, Effect, Ending, Health, Membership, Process, Step, Target};
 use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// A member that was heard within this many intervals is not down, whatever others report.
 const SILENT_MIN: u64 = 2;
 /// A pause of so many intervals makes a round of gossip late, whenever it began.
 const LONG: u64 = 4;
 
-pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
     if evidence.steps.is_empty() {
         return;
@@ -61,7 +60,7 @@ pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
 /// Applies rule 3 to the time in which `node` was down: when its process ended, if no other node
 /// heard the goodbye.
 fn left_unheard(
-    evidence: &Evidence,
+    evidence: &Observed,
     membership: &Membership,
     node: NodeNo,
     down: &Disturbance,
@@ -104,7 +103,7 @@ fn left_unheard(
 }
 
 fn is_unnoticed(
-    evidence: &Evidence,
+    evidence: &Observed,
     membership: &Membership,
     node: NodeNo,
     pause: &Disturbance,

@@ -31,8 +31,10 @@ use std::collections::BTreeMap;
 use super::Violation;
 use super::story::{Story, seconds};
 use crate::events::SECOND_LOOKS;
-use crate::history::{Did, Disturbance, Effect, Evidence, Fault, KeyIndex, Step, Target};
+use crate::history::{Did, Disturbance, Effect, Fault, KeyIndex, Step, Target};
 use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// The points and the words for [`SECOND_LOOKS`], in the same order.
 const FOUND_WRONG: [(u8, &str); SECOND_LOOKS.len()] = [
@@ -44,7 +46,7 @@ const FOUND_WRONG: [(u8, &str); SECOND_LOOKS.len()] = [
     (6, "answered a read with a copy that may lack acked writes"),
 ];
 
-pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
     for process in processes(evidence) {
         log::check(evidence, &process, found);
         copies::check(evidence, &process, found);
@@ -69,7 +71,7 @@ struct Process<'a> {
 }
 
 /// The steps of each process, in the order of the nodes.
-fn processes(evidence: &Evidence) -> Vec<Process<'_>> {
+fn processes(evidence: &Observed) -> Vec<Process<'_>> {
     let mut of_nodes: BTreeMap<NodeNo, Vec<&Step>> = BTreeMap::new();
     for step in &evidence.steps {
         of_nodes.entry(step.node).or_default().push(step);
@@ -87,18 +89,18 @@ fn accuse(point: u8, step: &Step, words: &str) -> Violation {
     Violation { point, key: None, ops: Vec::new(), explanation, story: Vec::new() }
 }
 
-fn name(evidence: &Evidence, key: KeyIndex) -> &str {
+fn name(evidence: &Observed, key: KeyIndex) -> &str {
     evidence.history.keys.get(key.0 as usize).map_or("?", |info| &info.name)
 }
 
 /// The faults at some moment of this time, without those that excuse nothing.
-fn faults(evidence: &Evidence, from_ns: u64, to_ns: u64) -> impl Iterator<Item = &Disturbance> {
+fn faults(evidence: &Observed, from_ns: u64, to_ns: u64) -> impl Iterator<Item = &Disturbance> {
     let during = evidence.disturbances.iter().filter(move |d| d.overlaps(from_ns, to_ns));
     during.filter(|d| !matches!(d.fault.what, Effect::ClockWrong | Effect::DatagramsRough))
 }
 
 /// True if replicas may be elsewhere than in the end, or in several datacenters.
-fn moves_or_is_far(evidence: &Evidence) -> bool {
+fn moves_or_is_far(evidence: &Observed) -> bool {
     let several = evidence.datacenters.windows(2).any(|pair| pair[0] != pair[1]);
     several || !evidence.rings.seen.is_empty() || evidence.rules.n_changes
 }

@@ -8,14 +8,15 @@
 //! more, since a node that was out of room takes no writes for a while. Where replicas move,
 //! nothing is judged.
 
-use super::super::Violation;
 use super::{accuse, faults, moves_or_is_far, name};
-use crate::history::{Did, Disturbance, Effect, Evidence, Kept};
+use crate::history::{Did, Disturbance, Effect, Kept};
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// What a repair may take beyond the time in which a fallback takes over.
 const LATE_NS: u64 = 1_000_000_000;
 
-pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let (Some(kept), Some(membership)) = (&evidence.kept, &evidence.membership) else { return };
     if evidence.rules.tight || moves_or_is_far(evidence) {
         return;

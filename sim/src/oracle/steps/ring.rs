@@ -12,10 +12,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::Violation;
 use super::{accuse, faults};
-use crate::history::{Did, Evidence, Step, Vote};
+use crate::history::{Did, Step, Vote};
 use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
 /// So often in a row one request may hear from one node that it does not hold the replica.
 const IN_VAIN_MAX: u32 = 3;
@@ -29,14 +30,14 @@ struct Asked {
     first_ns: u64,
 }
 
-pub(super) fn check(evidence: &Evidence, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     moved_early(evidence, found);
     decided_early(evidence, found);
     not_found(evidence, found);
 }
 
 /// Applies rule 1.
-fn moved_early(evidence: &Evidence, found: &mut Vec<Violation>) {
+fn moved_early(evidence: &Observed, found: &mut Ledger) {
     let mut wanted: BTreeSet<(u64, u64)> = BTreeSet::new();
     for step in &evidence.steps {
         if let Did::WantReplica { partition, root } = step.what {
@@ -51,7 +52,7 @@ fn moved_early(evidence: &Evidence, found: &mut Vec<Violation>) {
 }
 
 /// Applies rule 2.
-fn decided_early(evidence: &Evidence, found: &mut Vec<Violation>) {
+fn decided_early(evidence: &Observed, found: &mut Ledger) {
     let mut accepted: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
     let mut lost: BTreeSet<u64> = BTreeSet::new();
     for step in &evidence.steps {
@@ -76,7 +77,7 @@ fn decided_early(evidence: &Evidence, found: &mut Vec<Violation>) {
 }
 
 /// Applies rule 3.
-fn not_found(evidence: &Evidence, found: &mut Vec<Violation>) {
+fn not_found(evidence: &Observed, found: &mut Ledger) {
     let mut asked: BTreeMap<(NodeNo, u64), Asked> = BTreeMap::new();
     for step in &evidence.steps {
         let Did::MissReplica { question, at } = step.what else { continue };
@@ -94,7 +95,7 @@ fn not_found(evidence: &Evidence, found: &mut Vec<Violation>) {
 }
 
 /// True if nothing excuses that the node asked in vain from `first_ns` until this step.
-fn is_calm(evidence: &Evidence, step: &Step, first_ns: u64) -> bool {
+fn is_calm(evidence: &Observed, step: &Step, first_ns: u64) -> bool {
     let from_ns = first_ns.saturating_sub(evidence.rules.detection_ns);
     let until_ns = step.at_ns + RING_NS;
     let mut taken = evidence.rings.taken.iter().filter(|taken| taken.node == step.node);

@@ -18,10 +18,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::Violation;
 use super::super::story::{Story, seconds};
 use super::{concerns, faults, moves_or_is_far};
-use crate::history::{Evidence, KeyIndex, Kind, OpId, Outcome, ValueId, Written};
+use crate::history::{KeyIndex, Kind, OpId, Outcome, ValueId, Written};
 use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::oracle::Ledger;
 
-pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Violation>) {
+pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
     doubled(evidence, story, found);
     let hinted = evidence.writes.iter().filter(|write| write.is_hint);
     let hinted: BTreeSet<(KeyIndex, u64)> = hinted.map(|write| (write.key, write.actor)).collect();
@@ -45,7 +47,7 @@ pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Viol
 }
 
 /// Applies rule 1.
-fn doubled(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Violation>) {
+fn doubled(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
     let mut sent: BTreeMap<ValueId, usize> = BTreeMap::new();
     for op in &evidence.history.ops {
         if let Kind::Put { value } = op.kind
@@ -73,14 +75,14 @@ fn doubled(evidence: &Evidence, story: &Story<'_>, found: &mut Vec<Violation>) {
 }
 
 /// The requests that sent the value of `write`.
-fn ops(evidence: &Evidence, write: &Written) -> Vec<OpId> {
+fn ops(evidence: &Observed, write: &Written) -> Vec<OpId> {
     let Some(value) = write.value else { return Vec::new() };
     let sent = evidence.history.ops.iter().filter(|op| op.kind == Kind::Put { value });
     sent.map(|op| op.id).collect()
 }
 
 /// Applies rule 3.
-fn held_up(evidence: &Evidence, write: &Written, story: &Story<'_>) -> Option<Violation> {
+fn held_up(evidence: &Observed, write: &Written, story: &Story<'_>) -> Option<Violation> {
     let until_ns = write.at_ns + evidence.rules.fallback_ns;
     let end_ns = evidence.membership.as_ref()?.end_ns;
     if write.is_hint || write.hinted_ns.is_some_and(|at| at <= until_ns) || until_ns >= end_ns {

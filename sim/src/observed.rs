@@ -1,0 +1,44 @@
+//! All that the oracle is given: the public [`Evidence`], and what else the world recorded.
+//!
+//! Programs build `Evidence` as a struct literal, so it cannot gain fields. They call
+//! [`judge`](crate::oracle::judge) without the parts here. So the default of each part means
+//! "unknown", and leads to no violation.
+
+pub(crate) mod data;
+pub(crate) mod network;
+pub(crate) mod operator;
+pub(crate) mod protocol;
+
+use std::ops::{Deref, DerefMut};
+
+use crate::history::Evidence;
+
+/// The evidence of one run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observed {
+    pub(crate) evidence: Evidence,
+    pub(crate) network: network::Network,
+    pub(crate) data: data::Data,
+    pub(crate) protocol: protocol::Protocol,
+    pub(crate) operator: operator::Operator,
+}
+
+impl From<Evidence> for Observed {
+    fn from(evidence: Evidence) -> Self {
+        Self { evidence, ..Self::default() }
+    }
+}
+
+impl Deref for Observed {
+    type Target = Evidence;
+
+    fn deref(&self) -> &Evidence {
+        &self.evidence
+    }
+}
+
+impl DerefMut for Observed {
+    fn deref_mut(&mut self) -> &mut Evidence {
+        &mut self.evidence
+    }
+}

@@ -1,0 +1,162 @@
+//! The whole contents of a plan file.
+//!
+//! Programs build a [`Plan`] as a struct literal, so it cannot gain fields. A [`Scenario`] holds a
+//! plan and all further fields of its file.
+
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer as _};
+use serde_json::{Map, Value};
+
+use super::extras::Extras;
+use super::guards::Guards;
+use super::json::{field, lines, object};
+use super::{Plan, PlanError};
+use crate::mutants;
+
+/// A [`Plan`] with all further fields of its file. This is what `cargo sim` draws, runs and saves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Scenario {
+    pub(crate) plan: Plan,
+    pub(crate) extras: Extras,
+    pub(crate) guards: Guards,
+}
+
+impl Scenario {
+    /// The scenario of `seed`.
+    pub fn draw(seed: u64) -> Self {
+        let mut plan = super::draw(seed);
+        let extras = Extras::draw(&mut plan);
+        Self { plan, extras, guards: Guards::default() }
+    }
+
+    /// Reads a plan file and checks that it can run.
+    ///
+    /// # Errors
+    /// [`PlanError`] says what to correct.
+    pub fn from_json(text: &str) -> Result<Self, PlanError> {
+        let mut json = serde_json::Deserializer::from_str(text.trim_start_matches('\u{feff}'));
+        let scenario = json.deserialize_map(File)?;
+        json.end()?;
+        scenario.check()?;
+        Ok(scenario)
+    }
+
+    /// The plan file; ends with a newline.
+    pub fn to_json(&self) -> String {
+        let guards = (!self.guards.is_empty()).then(|| field("guards", &self.guards));
+        let defaults = fields_of(&Extras::default());
+        let mut used = fields_of(&self.extras);
+        used.retain(|name, value| defaults.get(name) != Some(value));
+        let extras = used.iter().map(|(name, value)| match value.as_array() {
+            Some(list) if list.iter().all(Value::is_object) => lines(name, list),
+            Some(_) | None => field(name, value),
+        });
+        object(&self.plan.fields(guards, extras))
+    }
+
+    /// This scenario with `mutant` switched on, or with none.
+    pub(crate) fn with_mutant(mut self, mutant: Option<&str>) -> Self {
+        self.plan.mutant = mutant.map(str::to_owned);
+        self
+    }
+
+    /// Says what is impossible in it.
+    pub(crate) fn check(&self) -> Result<(), PlanError> {
+        if self.version != super::VERSION {
+            return Err(PlanError::Version(self.version));
+        }
+        if let Some(mutant) = &self.guards.mutant {
+            mutants::find(mutant).map_err(PlanError::Contradiction)?;
+        }
+        self.plan.check().map_err(PlanError::Contradiction)?;
+        self.extras.check(&self.plan).map_err(PlanError::Contradiction)
+    }
+}
+
+impl From<Plan> for Scenario {
+    fn from(plan: Plan) -> Self {
+        Self { plan, extras: Extras::default(), guards: Guards::default() }
+    }
+}
+
+impl Deref for Scenario {
+    type Target = Plan;
+
+    fn deref(&self) -> &Plan {
+        &self.plan
+    }
+}
+
+impl DerefMut for Scenario {
+    fn deref_mut(&mut self) -> &mut Plan {
+        &mut self.plan
+    }
+}
+
+/// The fields of `extras` by name, the unused ones too.
+pub(crate) fn fields_of(extras: &Extras) -> Map<String, Value> {
+    let fields = serde_json::to_value(extras).and_then(serde_json::from_value);
+    fields.expect("extras are a struct with string keys alone")
+}
+
+/// Reads a plan file in one pass. `#[serde(flatten)]` would lose the line numbers of errors.
+struct File;
+
+impl<'de> Visitor<'de> for File {
+    type Value = Scenario;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Scenario, A::Error> {
+        let known = fields_of(&Extras::default());
+        let mut split = Split { map, known, extras: Map::new(), guards: None };
+        let plan = Plan::deserialize(MapAccessDeserializer::new(&mut split))?;
+        let extras = Extras::deserialize(split.extras).map_err(de::Error::custom)?;
+        Ok(Scenario { plan, extras, guards: split.guards.unwrap_or_default() })
+    }
+}
+
+/// Passes the fields of a [`Plan`] on, and keeps the others.
+struct Split<A> {
+    map: A,
+    known: Map<String, Value>,
+    extras: Map<String, Value>,
+    guards: Option<Guards>,
+}
+
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for Split<A> {
+    type Error = A::Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, A::Error> {
+        while let Some(name) = self.map.next_key::<String>()? {
+            let is_duplicate = if name == "guards" {
+                self.guards.replace(self.map.next_value()?).is_some()
+            } else if self.known.contains_key(&name) {
+                let value: Value = self.map.next_value()?;
+                // An error here still has its line.
+                Extras::deserialize(Map::from_iter([(name.clone(), value.clone())]))
+                    .map_err(|error| de::Error::custom(format!("`{name}`: {error}")))?;
+                self.extras.insert(name.clone(), value).is_some()
+            } else {
+                return seed.deserialize(name.into_deserializer()).map(Some);
+            };
+            if is_duplicate {
+                return Err(de::Error::custom(format!("duplicate field `{name}`")));
+            }
+        }
+        Ok(None)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
+        self.map.next_value_seed(seed)
+    }
+}
