@@ -1,16 +1,33 @@
-//! How long things may take, computed from a plan's settings. The run and the oracle both use it,
-//! so "too late" means the same to both.
-
-use std::time::Duration;
-
-use starling::config::OBJECT_BYTES_MAX;
-use starling::domain::tombstones::quiet;
-use starling::rpc;
-use starling::service::coordinator::Timeouts;
-use starling::storage::SYNC_LAG_MAX;
+//! How long things may take. The run and the oracle both use it, so "too late" means the same to
+//! both.
+//!
+//! Each bound consists of constants and of the plan's settings. None is read from the node's code:
+//! a node that gets slower must not move its own bound.
 
 use crate::history::{Hints, HintsLeft, Membership, Rules, View};
 use crate::plan::{ClientPlan, FaultKind, Link, Links, Plan, Settings};
+
+/// The longest time from an ack to its fsync with `sync: interval`.
+const SYNC_LAG_NS: u64 = 10_000_000;
+
+/// The time after any fault until background work has caught up. Requests must succeed earlier: the
+/// availability check has a bound for each kind of fault.
+const RECOVERY_NS: u64 = 11_000_000_000;
+
+/// The longest time until the connection to a silent node is closed.
+const DETECTION_NS: u64 = 4_000_000_000;
+
+/// The longest time that a request spends on one node that does not respond.
+const FAILOVER_NS: u64 = 1_525_000_000;
+
+/// The longest time until a write turns from a slow home replica to a fallback.
+const SLOW_ACK_NS: u64 = 300_000_000;
+
+/// How much longer than the longest request a tombstone is kept.
+const QUIET_MS: u64 = 10_000;
+
+/// The documented default of `limits.object_bytes`.
+const OBJECT_BYTES: u64 = (2 << 20) + (256 << 10);
 
 /// The longest pause on a rare path of the node.
 const PAUSE_NS: u64 = 1 << 15 << 10;
@@ -94,8 +111,7 @@ pub(super) fn observer(plan: &Plan) -> ClientPlan {
 /// The longest time until all deleted keys are collected, once every member is up and no hint is
 /// left. A tombstone must be found, wait for the round before, and then for its own quiet time.
 pub(super) fn collect_ms(plan: &Plan) -> u64 {
-    let quiet = quiet(Duration::from_millis(request_max_ms(plan)));
-    u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX) * 5 / 2 + 10_000
+    (request_max_ms(plan) + QUIET_MS) * 5 / 2 + 10_000
 }
 
 /// When a client gives up. It sends its patience as the deadline. The rest is the time in which the
@@ -106,19 +122,16 @@ pub(super) const fn give_up_ms(patience_ms: u64) -> u64 {
 
 /// The durations and limits that the oracle uses.
 pub(super) fn rules(plan: &Plan) -> Rules {
-    let (rpc, timeouts) = (rpc::Options::default(), Timeouts::default());
     Rules {
         sync_always: plan.settings.sync_always,
-        sync_lag_ns: nanos(SYNC_LAG_MAX),
-        // A node finds that a connection is dead, waits, connects, and shakes hands once more.
-        recovery_ns: nanos(rpc.dead_after + rpc.backoff_max + rpc.connect_timeout)
-            + nanos(rpc.handshake_timeout),
-        detection_ns: nanos(rpc.dead_after + rpc.ping_interval),
-        failover_ns: nanos(timeouts.unreachable + timeouts.retry_pause),
+        sync_lag_ns: SYNC_LAG_NS,
+        recovery_ns: RECOVERY_NS,
+        detection_ns: DETECTION_NS,
+        failover_ns: FAILOVER_NS,
         // Connect, ask, forward, replicate, answer: a request and its new connections cross a link
         // 20 times at the most, and each fsync waits for others.
         service_ns: 20 * slowest_us(plan) * 1_000 + 200_000_000,
-        fallback_ns: nanos(timeouts.slow_ack) + 20 * slowest_us(plan) * 1_000 + 200_000_000,
+        fallback_ns: SLOW_ACK_NS + 20 * slowest_us(plan) * 1_000 + 200_000_000,
         answer_ns: answer_ns(plan),
         // As many crossings as between two nodes.
         far_ns: plan.links.across_datacenters.map_or(0, |link| 10 * link.delay_max_us * 1_000),
@@ -146,12 +159,16 @@ fn answer_ns(plan: &Plan) -> u64 {
     let apart = plan.nodes.iter().any(|node| node.zone != plan.nodes[0].zone);
     let between_us = if apart { across_zones.delay_max_us } else { 0 };
     let nodes_us = within_zone.delay_max_us.max(between_us);
-    let (crossings, syncs) = if plan.changes.is_empty() { (10, 20) } else { (24, 30) };
+    let crossings = if plan.changes.is_empty() { 10 } else { 24 };
+    (4 * clients.delay_max_us + crossings * nodes_us) * 1_000 + work_ns(plan)
+}
+
+/// The part of [`answer_ns`] that is not spent on links.
+pub(super) fn work_ns(plan: &Plan) -> u64 {
+    let syncs = if plan.changes.is_empty() { 20 } else { 30 };
     // A copy, and the flush that makes room for it, may each pause on a rare path.
     let pauses = if plan.rare.is_empty() { 0 } else { 2 };
-    (4 * clients.delay_max_us + crossings * nodes_us) * 1_000
-        + syncs * 1_000_000
-        + pauses * PAUSE_NS
+    syncs * 1_000_000 + pauses * PAUSE_NS
 }
 
 /// The least number of siblings that can be too large together.
@@ -159,7 +176,7 @@ fn fewest_siblings_too_large(plan: &Plan) -> u32 {
     // The most bytes that an object needs for a sibling beside its value.
     const BESIDE: u64 = 59;
     let Settings { pair_bytes_max, object_bytes_max, .. } = plan.settings;
-    let limit = object_bytes_max.unwrap_or(OBJECT_BYTES_MAX as u64);
+    let limit = object_bytes_max.unwrap_or(OBJECT_BYTES);
     let beside = limit.saturating_sub(pair_bytes_max) / (pair_bytes_max + BESIDE);
     u32::try_from(beside + 1).unwrap_or(u32::MAX)
 }
@@ -234,8 +251,4 @@ fn slowest_us(plan: &Plan) -> u64 {
         .map(|link: &Link| link.delay_max_us)
         .max()
         .unwrap_or(0)
-}
-
-fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

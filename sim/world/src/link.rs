@@ -167,6 +167,13 @@ impl Links {
         from != to && (spec.blocked || spec.hold)
     }
 
+    /// True if a packet that takes `transit_ns` is later than the link's delay explains, by more
+    /// than a millisecond: it was reordered, or queued behind others.
+    pub(crate) fn is_late(&self, from: MachineId, to: MachineId, transit_ns: u64) -> bool {
+        const SLACK_NS: u64 = 1_000_000;
+        transit_ns > SLACK_NS && transit_ns - SLACK_NS > nanos(self.spec(from, to).delay_max)
+    }
+
     /// Decides what happens to a packet that is sent now.
     pub(crate) fn deliver(
         &mut self,

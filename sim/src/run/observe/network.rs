@@ -1,11 +1,130 @@
 //! Reads the evidence about packets and limits.
 
-use starling_world::trace::Trace;
+use std::collections::{BTreeMap, BTreeSet};
 
+use starling_world::trace::{Event, Trace};
+
+use crate::events::Words;
+use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::observed::Observed;
-use crate::plan::Scenario;
+use crate::observed::network::{Incident, Layout, Network};
+use crate::plan::{Plan, Scenario};
+use crate::run::budget;
 
 /// The kinds of events that [`read`] needs.
-pub(super) const KINDS: &[&str] = &[];
+pub(super) const KINDS: &[&str] = &[
+    "packet_lost",
+    "packet_delayed",
+    "rpc_overloaded",
+    "rpc_queue_full",
+    "hint_refused",
+    "http_connection_timed_out",
+    "read_behind",
+    "read_unverified",
+    "listing_unverified",
+    "range_unverified",
+];
 
-pub(super) fn read(_plan: &Scenario, _trace: &Trace, _observed: &mut Observed) {}
+/// Kinds of packets, in the top byte of an event's second number.
+const SYN: u64 = 1;
+const SYN_ACK: u64 = 2;
+const DATAGRAM: u64 = 6;
+
+/// TCP's first retransmission timeout. It doubles with each further loss.
+const RETRANSMIT_NS: u64 = 200_000_000;
+
+/// The longest effect of a loss: a connection attempt of 1 s fails, and the next follows in 2 s.
+const RECONNECT_NS: u64 = 3_500_000_000;
+
+pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+    let words = Words::new(plan, &observed.history.keys);
+    let layout = layout(plan);
+    let network = &mut observed.network;
+    for event in trace.events() {
+        let Some(at) = machine(plan, event.process.machine.number()) else { continue };
+        if let "packet_lost" | "packet_delayed" = event.kind {
+            if let Some(to) = machine(plan, (event.a >> 32) as u32) {
+                add_packet(network, &layout, (at, to), event);
+            }
+        } else if let Machine::Node(node) = at {
+            for incident in incidents(plan, &words, node, event) {
+                network.add(incident, event.at_ns, event.at_ns);
+            }
+        }
+    }
+    network.layout = Some(layout);
+}
+
+fn add_packet(network: &mut Network, layout: &Layout, link: (Machine, Machine), event: &Event) {
+    let ((from, to), at_ns) = (link, event.at_ns);
+    if event.kind == "packet_delayed" {
+        return network.add(Incident::Delay(from, to), at_ns, at_ns + event.b);
+    }
+    let loss = Incident::Loss(from, to);
+    let stall_ns = match event.b >> 56 {
+        DATAGRAM => return,
+        SYN | SYN_ACK => RECONNECT_NS,
+        _ => {
+            let before_ns = network.longest(loss, at_ns, at_ns);
+            before_ns.map_or(RETRANSMIT_NS, |before_ns| RECONNECT_NS.min(2 * before_ns))
+        }
+    };
+    network.add(loss, at_ns, at_ns + stall_ns + 2 * layout.delay_ns(from, to));
+}
+
+/// What an event of `node` reports. No run reaches a default limit, so only lowered limits count.
+fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Incident> {
+    let limits = &plan.settings;
+    match event.kind {
+        "rpc_overloaded" if limits.peer_requests_max.is_some() => {
+            vec![Incident::PeerRequests(node)]
+        }
+        "rpc_queue_full" if limits.peer_queue_bytes.is_some() => {
+            Vec::from_iter(words.nodes.get(&event.a).map(|peer| Incident::PeerQueue(node, *peer)))
+        }
+        "hint_refused" if limits.hint_bytes_max.is_some() => vec![Incident::HintBytes(node)],
+        "http_connection_timed_out" if limits.http_idle_ms.is_some() => {
+            vec![Incident::IdleTimeout(node)]
+        }
+        "read_behind" => {
+            let keys = words.sharing.get(&event.a).into_iter().flatten();
+            keys.map(|key| Incident::Behind(node, *key)).collect()
+        }
+        "read_unverified" | "listing_unverified" | "range_unverified" => {
+            vec![Incident::Unverified(node)]
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The node or client with this number in the world. The observer is the last client.
+fn machine(plan: &Plan, number: u32) -> Option<Machine> {
+    let nodes = plan.nodes.len() as u32;
+    if number <= nodes {
+        return (number > 0).then_some(Machine::Node(NodeNo(number)));
+    }
+    let client = ClientNo(number - nodes);
+    (client <= plan.observer()).then_some(Machine::Client(client))
+}
+
+fn layout(plan: &Plan) -> Layout {
+    let with_data: BTreeSet<u32> =
+        plan.owners().iter().map(|owner| plan.nodes[owner.index()].datacenter).collect();
+    let mut factors: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
+    for at in plan.nodes.iter().map(|node| node.datacenter) {
+        let first = if with_data.contains(&at) { plan.settings.replicas } else { 0 };
+        factors.entry(at).or_default().insert(first);
+    }
+    for change in &plan.changes {
+        let at = change.datacenter.or(with_data.first().copied()).unwrap_or(1);
+        factors.entry(at).or_default().extend(change.copies);
+    }
+    Layout {
+        nodes: plan.nodes.clone(),
+        links: plan.links,
+        read_level: plan.settings.read_quorum,
+        write_level: plan.settings.write_quorum,
+        factors,
+        work_ns: budget::work_ns(plan),
+    }
+}

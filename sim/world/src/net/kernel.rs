@@ -151,6 +151,10 @@ impl World {
         match self.links.deliver(from, to, packet, self.now()) {
             Delivery::Arrives(at_ns, again) => {
                 self.emit_of_machine(from, "packet_sent", route, label);
+                let transit_ns = at_ns - self.now();
+                if !datagram && self.links.is_late(from, to, transit_ns) {
+                    self.emit_of_machine(from, "packet_delayed", route, transit_ns);
+                }
                 if let Some(again) = again {
                     self.emit_of_machine(from, "packet_duplicated", route, label);
                     let copy = NetEvent::Arrival(Box::new(flight.clone()));
