@@ -217,6 +217,13 @@ pub fn count<T>(metrics: &Metrics, owner: &str, key: &Key, kept: Result<&T, &Ref
     }
 }
 
+/// Tells the simulator the key of the next event about a hint. Keys may share their token.
+pub(super) fn note_key(key: &Key) {
+    if event::ARE_READ {
+        event::note("hint_key", key.word(), 0);
+    }
+}
+
 /// The owner's name in events.
 fn owner_token(owner: &str) -> u64 {
     murmur3(owner.as_bytes()).0

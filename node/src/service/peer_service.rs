@@ -137,6 +137,7 @@ impl Handler for PeerService {
                     }
                     // The hint may be removed only if the write went wherever the replica went.
                     replica.partitions().check_access(token, Access::Held)?;
+                    hints::note_key(&request.key);
                     event::note("delivery_kept", token.0, batch);
                     Ok(())
                 };

@@ -154,6 +154,10 @@ const ANTI_ENTROPY: &[Bug] = &[
         "new writes to a damaged copy are dropped before it is verified",
     ),
     (
+        "dead-replica-stands-for-its-datacenter",
+        "a copy is verified without a remote datacenter when one replica there goes down",
+    ),
+    (
         "burnt-datacenter-answers",
         "a datacenter that lost all disks does not wait for another one before it answers",
     ),

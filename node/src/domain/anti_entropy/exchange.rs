@@ -180,6 +180,11 @@ impl Exchange {
         self.summary
     }
 
+    /// True if it does not skip recent writes.
+    pub(crate) fn is_thorough(&self) -> bool {
+        self.thorough
+    }
+
     /// Returns what the caller has to do next.
     pub fn step(&mut self) -> Step {
         if !self.merge.is_empty() {

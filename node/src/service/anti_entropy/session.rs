@@ -227,6 +227,10 @@ impl Session {
             return Ok(Summary::default());
         };
         let ended = self.perform(partition, &mut exchange).await;
+        if event::ARE_READ && !exchange.is_thorough() {
+            let name = murmur3(self.shared.cluster.view().name(self.with).as_bytes()).0;
+            event::note("exchange_shallow", u64::from(partition), name);
+        }
         let summary = exchange.summary();
         self.shared.shipped(partition, summary);
         ended.map(|()| summary)

@@ -295,6 +295,7 @@ impl Delivery {
         let calls: Vec<_> = homes.iter().filter_map(|home| home.call(head, &request)).collect();
         let here = homes.iter().any(|home| matches!(home, Home::Here));
         let here = here.then(|| (self.replica().clone(), object));
+        super::note_key(&key);
         event::note("hint_sent", key.token().0, owner_token(owner));
         let owner = owner.clone();
         self.governor.hint_sent(bytes);
@@ -342,6 +343,7 @@ impl Delivery {
             }
         }
         session.delivered += 1;
+        super::note_key(&key);
         let key_token = key.token().0;
         let owner_token = owner_token(&owner);
         match route {
@@ -418,6 +420,7 @@ async fn deliver(
         let batch = ticket.batch();
         let durable = time::timeout_at(deadline, ticket.durable()).await;
         durable.map_err(|_late| DeliveryError::Late)?.map_err(failed_here)?;
+        super::note_key(key);
         event::note("delivery_kept", key.token().0, batch);
     }
     for call in calls {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::partitions::Access;
+use crate::domain::hash::WordHash;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
@@ -65,6 +66,11 @@ fn note_siblings(key: &Key, before: Option<&Object>, after: &Object) {
     if !event::ARE_READ {
         return;
     }
+    event::note(
+        "copy_digested",
+        after.digest(),
+        after.context().hashed(WordHash::default()).finish(),
+    );
     let word = key.word();
     event::note("copy_changed", word, after.siblings().len() as u64);
     for sibling in after.siblings() {

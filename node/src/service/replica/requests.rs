@@ -116,6 +116,8 @@ impl AnsweredHere for Fetch {
             LocalCopy::Verified(object) => object,
             LocalCopy::Unverified(object) if mutant("unverified-copy-is-read") => object,
             LocalCopy::Unverified(object) => {
+                // This refusal ends the search for the holder, so only the holder may send it.
+                replica.look_again(self.replica, self.key.token(), true);
                 return Err(Refusal::Unverified { held: object.map(|object| object.digest()) });
             }
         };

@@ -113,6 +113,9 @@ impl Answering {
                 && object.collectable_at_ms().is_some_and(|at| at <= now_ms)
             {
                 held.push(place as u32);
+                if event::ARE_READ {
+                    event::note("tombstone_confirmed", key.token().0, *digest);
+                }
             }
         }
         // The answer must still be true after a loss of power.

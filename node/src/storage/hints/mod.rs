@@ -74,6 +74,9 @@ impl Update<'_> {
         if self.hints.bytes_with(self.owner, self.key, &self.object) <= limit.max(bytes) {
             return Ok(());
         }
+        if event::ARE_READ && self.owner == THIS_COPY {
+            event::note("kept_write_refused", self.key.token().0, 0);
+        }
         Err(match self.owner {
             THIS_COPY => WriteError::WrittenSinceFull { bytes, limit },
             _ => WriteError::HintsFull { bytes, limit },
@@ -87,9 +90,11 @@ impl Update<'_> {
         let encode = |out: &mut BytesMut| Record::encode_hint(owner, key, object, *since_ms, out);
         pending.push(bytes_max, Urgency::Now, encode);
         if event::ARE_READ {
+            event::note("hint_logged", word(owner, key), pending.open_batch());
             // What it has already may come again.
             let kept = self.hints.get(owner, key).map(|hint| hint.object.digest());
             if kept != Some(object.digest()) {
+                event::note("hint_key", key.word(), 0);
                 event::note("hint_grown", key.token().0, murmur3(owner.as_bytes()).0);
             }
         }
@@ -104,6 +109,12 @@ impl HintStore {
         tree: Arc<Tree>,
         hints: Hints,
     ) -> Self {
+        if event::ARE_READ {
+            for ((owner, key), batch) in hints.walk(None, usize::MAX) {
+                event::note("hint_recovered", word(&owner, &key), batch);
+            }
+            event::note("hints_opened", 0, 0);
+        }
         let clock = HintClock::after(&hints);
         Self { options, commits, tree, clock, hints: Mutex::new(hints) }
     }
@@ -280,6 +291,9 @@ impl HintStore {
                         Record::encode_hint(owner, key, &object, since_ms, out);
                     });
                     hints.carried(&position, pending.open_batch());
+                    if event::ARE_READ {
+                        event::note("hint_logged", word(owner, key), pending.open_batch());
+                    }
                     bytes += bytes_max;
                 }
                 last = Some(position);
@@ -303,6 +317,14 @@ fn remove(
         pending.push(bytes_max, Urgency::Soon, |out| {
             Record::encode_hint_done(owner, key, digest, out);
         });
+        if event::ARE_READ {
+            event::note("hint_unlogged", word(owner, key), pending.open_batch());
+        }
     }
     Ok(is_same)
+}
+
+/// The number that stands for a hint in events.
+fn word(owner: &str, key: &Key) -> u64 {
+    key.word() ^ murmur3(owner.as_bytes()).0
 }

@@ -245,6 +245,9 @@ async fn release<D: Device>(store: &Store<D>) -> Result<(), Closing> {
     }
     store.note(&[Change::Log { start: first.number, flushed_through: through }]).await?;
     commits.released(first.number);
+    if event::ARE_READ {
+        event::note("log_cut", 0, first.first_batch);
+    }
     event::note("log_released", released.len() as u64, first.number);
     for segment in released {
         remove_segment(&segment_path(store.folder(), segment.number)).await;

@@ -109,6 +109,9 @@ impl Verification {
             before = unverified.clone();
             let mut unverified = unverified.clone();
             for range in ranges {
+                if event::ARE_READ {
+                    event::note("damage_found", range.first.0, range.last.0);
+                }
                 // A range that is about to be verified must stay unverified where this damage is.
                 if !unverified.covers(*range) || changes.verifying > 0 {
                     event::note("range_unverified", range.first.0, range.last.0);

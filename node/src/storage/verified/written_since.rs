@@ -19,7 +19,7 @@ use std::sync::Arc;
 use super::ranges::TokenRange;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
-use crate::runtime::{mutant, task};
+use crate::runtime::{event, mutant, task};
 use crate::storage::Engine;
 
 /// The owner that the log's records name for writes to this node's own copy. No member has an empty
@@ -55,6 +55,9 @@ impl Engine {
                 let digest = kept.object.digest();
                 if self.shared.hints.remove(THIS_COPY, &kept.key, digest).is_err() {
                     return false;
+                }
+                if event::ARE_READ {
+                    event::note("kept_write_dropped", token.0, 0);
                 }
             }
             task::yield_now().await;
