@@ -122,8 +122,14 @@ impl Scheduler {
         let version = Some(shared.cluster.version());
         let held: Vec<u32> = shared.replica.partitions().all_held().collect();
         // One replica is compared for its whole datacenter: the first that is up.
-        let is_far_due =
-            shared.cluster.view().has_far_replicas() && self.pairs_at + LOOK_MAX <= now;
+        // An unverified copy needs the present one. If it waited for one that has just gone down,
+        // it would count as verified without any exchange with that datacenter.
+        let is_verifying = || {
+            !unverified(&shared.replica).is_empty()
+                && !mutant("dead-replica-stands-for-its-datacenter")
+        };
+        let is_far_due = shared.cluster.view().has_far_replicas()
+            && (self.pairs_at + LOOK_MAX <= now || is_verifying());
         if (version, &held) == (self.known.0, &self.known.1) && !is_far_due {
             return;
         }
