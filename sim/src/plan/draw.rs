@@ -12,6 +12,7 @@ mod forgetful;
 mod founding;
 mod odd;
 mod other;
+pub(super) mod races;
 mod renewals;
 mod restore;
 mod ring;

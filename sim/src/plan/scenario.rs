@@ -29,6 +29,7 @@ impl Scenario {
     /// The scenario of `seed`.
     pub fn draw(seed: u64) -> Self {
         let mut plan = super::draw(seed);
+        super::draw::races::aim(&mut plan);
         let extras = Extras::draw(&mut plan);
         Self { plan, extras, guards: Guards::default() }
     }
