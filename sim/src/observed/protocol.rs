@@ -1,5 +1,102 @@
-//! Evidence about the steps of nodes.
+//! Evidence about the steps of nodes, beyond those in [`Step`](crate::history::Step).
+
+use crate::history::KeyIndex;
+use crate::machine::NodeNo;
 
 /// What is known of the steps of nodes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Protocol {}
+pub(crate) struct Protocol {
+    /// The token of each key. Empty: unknown.
+    pub(crate) tokens: Vec<u64>,
+    /// Events of nodes, in order. Empty in runs with an older version.
+    pub(crate) notes: Vec<Note>,
+    /// What the harness found after healing.
+    pub(crate) probes: Vec<Probe>,
+    /// True if the plan removes a node or changes N. Then nodes refuse peers with an older ring.
+    pub(crate) has_fences: bool,
+}
+
+impl Protocol {
+    /// A number that keys share only if they share their token.
+    pub(crate) fn token(&self, key: KeyIndex) -> u64 {
+        self.tokens.get(key.0 as usize).copied().unwrap_or(key.0.into())
+    }
+}
+
+/// One event of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Note {
+    pub(crate) at_ns: u64,
+    pub(crate) node: NodeNo,
+    pub(crate) what: Noted,
+}
+
+/// What a node did. A `hint` is a hash of its key and owner. `first` and `last` are tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Noted {
+    /// Its process started.
+    Started,
+    /// It synced a file.
+    FileSynced,
+    /// It synced a directory.
+    DirectorySynced,
+    /// It began to write a batch to its log.
+    BatchBegun,
+    /// That batch went into a new segment.
+    SegmentRolled,
+    /// This batch is durable.
+    BatchWritten(u64),
+    /// A write to its log failed.
+    LogStalled,
+    /// It removed all batches before this one from its log.
+    LogCut(u64),
+    /// It stored a hint; `owner` is `None` if that is a datacenter.
+    HintStored { token: u64, owner: Option<NodeNo> },
+    /// It put a hint into a batch.
+    HintLogged { hint: u64, batch: u64 },
+    /// It put the removal of a hint into a batch.
+    HintUnlogged { hint: u64, batch: u64 },
+    /// It found a hint in its log at its start.
+    HintRecovered { hint: u64, batch: u64 },
+    /// It has read all hints from its log.
+    HintsOpened,
+    /// It sent its hint of a key to the datacenter with this hash.
+    RemoteHintSent { key: KeyIndex, owner: u64 },
+    /// It dropped that hint as delivered.
+    RemoteHintDelivered { key: KeyIndex, owner: u64 },
+    /// It found damage in a range.
+    Damaged { first: u64, last: u64 },
+    /// It has compared a range with other replicas, to verify it or to take it over.
+    Compared { first: u64, last: u64 },
+    /// It dropped the separate record of writes to an unverified key with this token.
+    KeptWriteDropped(u64),
+    /// It refused a write to an unverified key with this token, at `hints.bytes_max`.
+    KeptWriteRefused(u64),
+    /// It minted a dot. `is_stored`: the object that it stored has that sibling.
+    Minted { key: KeyIndex, dot: u64, is_stored: bool },
+    /// The dot that it has just minted has this actor.
+    ActorUsed(u64),
+    /// It stored an object with this digest, and this hash of its causal context.
+    Digested { digest: u64, context: u64 },
+    /// It told a collection that it holds exactly this object.
+    TombstoneConfirmed { key: KeyIndex, digest: u64 },
+    /// It collected that object.
+    TombstoneCollected { key: KeyIndex, digest: u64 },
+    /// It decided to hand a replica of this partition over.
+    HandOverBegun(u64),
+    /// It tells the receiver so.
+    HandedOver(u64),
+    /// A request heard that a replica of the partition is elsewhere.
+    Missed { question: u64, partition: u64 },
+}
+
+/// One finding of the harness after healing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Probe {
+    /// It waited for equal and verified replicas without hints, at most for `bound_ms`.
+    Converged { in_time: bool, bound_ms: u64 },
+    /// It compared the hash trees of a node with its data. `wrong`: a partition that differs.
+    Trees { node: NodeNo, wrong: Option<u32> },
+    /// It waited for the collection of all tombstones, at most for `bound_ms`.
+    Collected { left: Option<KeyIndex>, bound_ms: u64 },
+}

@@ -6,30 +6,42 @@
 //! had the same number, two nodes that answered for one replica at the same time, and a node that
 //! removed its data before another one held the replica.
 //!
-//! **Excuses** nothing: the nodes were asked when all were up and had had their time. A run that
-//! was cut short has no lists, and nothing is judged.
+//! **Excuses** a removed node from its removal until it hears of it, and a deleted replica that no
+//! node holds again where N changes. A run that was cut short has no lists.
 
 use std::collections::BTreeMap;
 
 use super::Violation;
+use super::steps::first_of;
 use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const AGREEMENT: Check = Check::liveness(10, "agreement");
+const ONE_RING: Check = Check::safety(10, "one-ring-per-number");
+const ONE_HOLDER: Check = Check::safety(10, "one-holder");
+const HELD_ELSEWHERE: Check = Check::safety(10, "hand-over-before-delete");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
-    found.extend(two_rings(&evidence.rings.taken).map(accuse));
-    found.extend(two_holders(&evidence.rings).map(accuse));
-    found.extend(cleared_early(evidence).map(accuse));
+    found.count_many(ONE_RING, None, evidence.rings.taken.len() as u64);
+    report(found, ONE_RING, two_rings(&evidence.rings.taken));
+    two_holders(&evidence.rings, found);
+    cleared_early(evidence, found);
     let Some(membership) = &evidence.membership else { return };
     let Some(first) = membership.views.first() else { return };
     for view in &membership.views {
         let missed = missed(membership, view).or_else(|| differs(first, view));
-        found.extend(missed.map(accuse));
+        found.count(AGREEMENT, None);
+        report(found, AGREEMENT, missed);
     }
 }
 
-fn accuse(explanation: String) -> Violation {
-    Violation { point: 10, key: None, ops: Vec::new(), explanation, story: Vec::new() }
+fn report(found: &mut Ledger, check: Check, problem: Option<String>) {
+    let Some(explanation) = problem else { return };
+    found.report(
+        check,
+        Violation { point: 10, key: None, ops: Vec::new(), explanation, story: Vec::new() },
+    );
 }
 
 /// Two rings with the same number.
@@ -47,54 +59,65 @@ fn two_rings(taken: &[RingTaken]) -> Option<String> {
     None
 }
 
-/// True if the ring removes the node of `held`, which had not heard of it when it began to hold.
+/// True if the node of `held` was removed while it held the replica, and had not heard of it yet.
 fn is_removed(rings: &Rings, held: &Held) -> bool {
     let mut later = rings.removed.iter().filter(|removed| removed.heard_ns >= held.from_ns);
-    later.any(|removed| removed.node == held.node)
+    later.any(|removed| {
+        removed.node == held.node && held.to_ns.is_none_or(|to_ns| to_ns >= removed.from_ns)
+    })
 }
 
 /// Two nodes that held the same replica at the same time. A removed node does until it hears of it.
-fn two_holders(rings: &Rings) -> Option<String> {
+fn two_holders(rings: &Rings, found: &mut Ledger) {
     let mut last: BTreeMap<(u64, u64), &Held> = BTreeMap::new();
-    for held in rings.held.iter().filter(|held| !is_removed(rings, held)) {
+    for held in &rings.held {
+        if !found.count(ONE_HOLDER, is_removed(rings, held).then_some("removed-node")) {
+            continue;
+        }
         let before = last.insert((held.partition, held.replica), held);
         if let Some(before) = before.filter(|before| before.node != held.node)
             && before.to_ns.is_none_or(|to_ns| to_ns > held.from_ns)
         {
             let until = before.to_ns.map_or("the end".to_owned(), |ns| format!("{} ns", ns));
-            return Some(format!(
+            let problem = format!(
                 "from {} ns on, {} held replica {} of partition {}, and {} held it until {until}.",
                 held.from_ns, held.node, held.replica, held.partition, before.node,
-            ));
+            );
+            report(found, ONE_HOLDER, Some(problem));
         }
     }
-    None
 }
 
 /// A node that gave its replica away, and removed the data while no other node held it. Where N
 /// changes, no node may ever hold it again: then it was one too many.
-fn cleared_early(evidence: &Observed) -> Option<String> {
+fn cleared_early(evidence: &Observed, found: &mut Ledger) {
     let (rings, rules) = (&evidence.rings, evidence.rules);
     for Cleared { partition, node, at_ns } in &rings.cleared {
-        let of_partition = |held: &&Held| held.partition == *partition && !is_removed(rings, held);
+        let of_partition = |held: &&Held| held.partition == *partition;
         let mut held = rings.held.iter().filter(of_partition);
         let own = held.clone().rfind(|held| held.node == *node && held.from_ns <= *at_ns);
         let Some(own) = own.filter(|own| own.is_given) else { continue };
         let next = held.find(|next| {
             next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
         });
+        let why = first_of([
+            (is_removed(rings, own), "removed-node"),
+            (next.is_none() && rules.n_changes, "replica-retired"),
+        ]);
+        if !found.count(HELD_ELSEWHERE, why) {
+            continue;
+        }
         let then = match next {
             Some(next) if next.from_ns <= *at_ns => continue,
             Some(next) => format!("{} had it from {} ns on", next.node, next.from_ns),
-            None if rules.n_changes => continue,
             None => "no other node ever had it".to_owned(),
         };
-        return Some(format!(
+        let problem = format!(
             "at {at_ns} ns, {node} began to remove replica {} of partition {partition}, and {then}.",
             own.replica,
-        ));
+        );
+        report(found, HELD_ELSEWHERE, Some(problem));
     }
-    None
 }
 
 /// What is wrong with a list by itself.

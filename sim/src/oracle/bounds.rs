@@ -10,9 +10,12 @@ use super::Violation;
 use super::story::seconds;
 use crate::history::Sample;
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const BOUNDS: Check = Check::safety(12, "bounds");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+    found.count_many(BOUNDS, None, evidence.samples.len() as u64);
     let mut over: BTreeMap<_, Vec<&Sample>> = BTreeMap::new();
     for sample in evidence.samples.iter().filter(|s| s.value > s.bound) {
         over.entry((sample.node, sample.gauge.as_str())).or_default().push(sample);
@@ -32,12 +35,9 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             seconds(worst.at_ns),
             worst.bound,
         );
-        found.push(Violation {
-            point: 12,
-            key: None,
-            ops: Vec::new(),
-            explanation,
-            story: Vec::new(),
-        });
+        found.report(
+            BOUNDS,
+            Violation { point: 12, key: None, ops: Vec::new(), explanation, story: Vec::new() },
+        );
     }
 }

@@ -13,31 +13,40 @@
 use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object};
 
+use super::Violation;
 use super::story::{Story, answer};
 use crate::history::{FinalState, Outcome, ReplicaCopy};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::observed::protocol::Probe;
+use crate::oracle::{Check, Ledger};
+
+const CONVERGENCE: Check = Check::liveness(3, "convergence");
+const IN_TIME: Check = Check::liveness(3, "healed-in-time");
+const COLLECTED: Check = Check::liveness(3, "tombstones-collected");
+const TREES: Check = Check::safety(3, "hash-trees");
 
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+    probes(evidence, found);
     for state in &evidence.finals {
         let Some(read) = evidence.history.ops.get(state.read.0 as usize) else { continue };
+        let leaves_tombstones = may_leave_tombstones(evidence, state);
+        // With a value anywhere, the replicas must be equal all the same.
+        let is_deleted = || !state.copies.iter().filter_map(|c| c.bytes.as_deref()).any(has_value);
+        found.count(CONVERGENCE, (leaves_tombstones && is_deleted()).then_some("no-anti-entropy"));
         let problem = match &read.outcome {
-            Outcome::Got(got) => {
-                unequal(state, may_leave_tombstones(evidence, state)).or_else(|| {
-                    let empty = state.copies.iter().all(|c| c.bytes.is_none());
-                    let shows = !got.values.is_empty() || !got.strange.is_empty();
-                    let since =
-                        |(key, at_ns): &(_, u64)| *key == state.key && *at_ns >= read.start_ns;
-                    let collected = evidence.collected.iter().any(since);
-                    (empty && (shows || got.context && !collected)).then(|| {
-                        format!(
-                            "{} {}, and yet no home replica holds the key",
-                            read.id,
-                            answer(&read.outcome)
-                        )
-                    })
+            Outcome::Got(got) => unequal(state, leaves_tombstones).or_else(|| {
+                let empty = state.copies.iter().all(|c| c.bytes.is_none());
+                let shows = !got.values.is_empty() || !got.strange.is_empty();
+                let since = |(key, at_ns): &(_, u64)| *key == state.key && *at_ns >= read.start_ns;
+                let collected = evidence.collected.iter().any(since);
+                (empty && (shows || got.context && !collected)).then(|| {
+                    format!(
+                        "{} {}, and yet no home replica holds the key",
+                        read.id,
+                        answer(&read.outcome)
+                    )
                 })
-            }
+            }),
             Outcome::Acked { .. }
             | Outcome::NextPage
             | Outcome::Refused { .. }
@@ -48,8 +57,46 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
         };
         if let Some(problem) = problem {
             let explanation = format!("the home replicas have not converged: {problem}.");
-            found.push(story.violation(3, state.key, vec![read.id], explanation));
+            found.report(CONVERGENCE, story.violation(3, state.key, vec![read.id], explanation));
         }
+    }
+}
+
+/// Counts and reports what the harness found while it waited for the cluster to heal.
+fn probes(evidence: &Observed, found: &mut Ledger) {
+    let probes = &evidence.protocol.probes;
+    for probe in probes {
+        let (check, problem) = match *probe {
+            Probe::Converged { in_time, bound_ms } => {
+                let late = "replicas still differ, a copy is unverified, or a hint is left";
+                (
+                    IN_TIME,
+                    (!in_time).then(|| format!("{} s after healing, {late}.", bound_ms / 1_000)),
+                )
+            }
+            Probe::Trees { node, wrong } => {
+                let words =
+                    |at| format!("{node}'s hash tree of partition {at} does not fit its data.");
+                (TREES, wrong.map(words))
+            }
+            Probe::Collected { left, bound_ms } => {
+                let left = left.and_then(|key| evidence.history.keys.get(key.0 as usize));
+                let late = format!("is not collected {} s after healing", bound_ms / 1_000);
+                (COLLECTED, left.map(|key| format!("the deleted key {} {late}.", key.name)))
+            }
+        };
+        found.count(check, None);
+        if let Some(explanation) = problem {
+            let (ops, story) = (Vec::new(), Vec::new());
+            found.report(check, Violation { point: 3, key: None, ops, explanation, story });
+        }
+    }
+    if evidence.rules.no_exchanges {
+        found.count(IN_TIME, Some("no-anti-entropy"));
+        found.count(COLLECTED, Some("no-anti-entropy"));
+        found.count_many(TREES, Some("no-anti-entropy"), evidence.datacenters.len() as u64);
+    } else if !probes.is_empty() && !probes.iter().any(|p| matches!(p, Probe::Collected { .. })) {
+        found.count(COLLECTED, Some("not-awaited"));
     }
 }
 

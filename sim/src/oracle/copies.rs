@@ -5,14 +5,20 @@
 //! this sees a hint that was dropped too early, even if other copies survive.
 //!
 //! **Excuses** as many copies as faults may have undone acks ([`super::knowledge`]), and the copy
-//! of a hint's owner once a hint of the key was too old. Judges nothing under `sync: interval`,
-//! where an owner may lose what it was handed, nor while any hint is left.
+//! of a hint's owner once a hint of the key was too old. Under `sync: interval`, it also excuses a
+//! write that a node may have acked and lost before its sync. It judges nothing while a hint is
+//! left, which is a violation by itself.
 
+use super::handoff::may_be_unsynced;
 use super::knowledge::{KeyView, Known};
+use super::steps::first_of;
 use super::story::{Story, list};
+use crate::history::Operation;
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const COPIES: Check = Check::safety(9, "hinted-handoff");
 
 pub(super) fn check(
     evidence: &Observed,
@@ -21,16 +27,24 @@ pub(super) fn check(
     found: &mut Ledger,
 ) {
     let left = evidence.hints.iter().filter_map(|hints| hints.left.as_ref()).flatten();
-    if !evidence.rules.sync_always || left.into_iter().any(|row| row.count > 0) {
-        return;
-    }
+    let has_hints = left.into_iter().any(|row| row.count > 0);
     let of_key = evidence.unrepaired.iter().filter(|copy| copy.key == view.key);
     let known: Vec<(NodeNo, Known)> =
         of_key.map(|copy| (copy.node, view.known_by(&copy.got))).collect();
     if known.is_empty() {
         return;
     }
-    for (at, attempt) in view.attempts.iter().enumerate().filter(|(_, attempt)| attempt.acked) {
+    for (at, attempt) in
+        view.attempts.iter().enumerate().filter(|(_, attempt)| attempt.op.is_acked())
+    {
+        let why = first_of([
+            (has_hints, "hints-left"),
+            (!attempt.acked, "acks-undone"),
+            (is_unsynced(evidence, attempt.op), "not-synced"),
+        ]);
+        if !found.count(COPIES, why) {
+            continue;
+        }
         let without = known.iter().filter(|(_, known)| !known.may.contains(at));
         let without: Vec<String> = without.map(|(node, _)| node.to_string()).collect();
         // There may be fewer replicas by now.
@@ -46,6 +60,17 @@ pub(super) fn check(
             known.len() - without.len(),
             without.join(", "),
         );
-        found.push(story.violation(9, view.key, vec![attempt.op.id], explanation));
+        found.report(COPIES, story.violation(9, view.key, vec![attempt.op.id], explanation));
     }
+}
+
+/// True if a node may have acked `op`, and died before it had synced it.
+fn is_unsynced(evidence: &Observed, op: &Operation) -> bool {
+    if evidence.rules.sync_always {
+        return false;
+    }
+    let info = evidence.history.keys.get(op.key.0 as usize);
+    let homes = info.into_iter().flat_map(|info| info.homes.iter().chain(&info.fallbacks).copied());
+    let mut nodes = homes.chain(NodeNo::first(evidence.datacenters.len()));
+    nodes.any(|node| may_be_unsynced(evidence, node, (op.start_ns, op.end_ns)))
 }

@@ -13,8 +13,9 @@
 //! 2. **Not mistaken.** *Accuses* a node that takes a running one for down. *Excuses* it if, within
 //!    the bound before that, the subject itself was down, paused, isolated or had trouble with its
 //!    disk, or its links with two other nodes were cut or bad. One bad link is no excuse, nor is a
-//!    pause of the observer, nor a little loss. "Stopped" is excused if the subject did stop once
-//!    or is about to: a node that paused may read an old goodbye late. "Unreachable" is excused by
+//!    pause of the observer, nor a little loss. "Stopped" is excused if the subject is about to
+//!    stop, or did stop and some node or link had a fault within the bound: a node that paused may
+//!    read an old goodbye late, and pass it on. "Unreachable" is excused by
 //!    one bad link of either node: the others in a small datacenter may be dead.
 //! 3. **In the end.** *Accuses* a node that does not take another for up at the end of the run, if
 //!    both have run for the bound and nothing was wrong in that time.
@@ -28,17 +29,25 @@
 use std::collections::BTreeSet;
 
 use super::Violation;
+use super::steps::first_of;
 use super::story::seconds;
 use crate::history::{
     Belief, Disturbance, Effect, Ending, Fault, Health, Membership, Process, Target,
 };
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const FOUND: Check = Check::liveness(8, "failure-detection");
+const MISTAKEN: Check = Check::safety(8, "false-positive");
+const ALL_UP: Check = Check::liveness(8, "up-after-healing");
 
 /// The longest time between a process's goodbye and its end: `timeouts.drain_ms` for clients, the
 /// same for peers, and what its disk takes.
 const LEAVING_NS: u64 = 25_000_000_000;
+
+/// A case of rule 2 is a running node at one moment. Moments are counted at this interval.
+const CASE_NS: usize = 1_000_000_000;
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
@@ -50,6 +59,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     for belief in membership.beliefs.iter().filter(gone) {
         watch.judge_mistake(belief, found);
     }
+    watch.count_running(found);
     watch.judge_end(found);
 }
 
@@ -82,11 +92,24 @@ impl Watch<'_> {
             let back = processes.get(place + 1).map(|next| next.start_ns);
             let dead = Span { from_ns: died_ns, to_ns: back.unwrap_or(self.membership.end_ns) };
             let mut unaware = BTreeSet::new();
-            for span in self.quiet_spans(node, dead) {
+            let spans = self.quiet_spans(node, dead);
+            let is_short = dead.to_ns.saturating_sub(died_ns) <= self.membership.down_within_ns;
+            let knew = |span: &Span| {
+                self.running(*span).any(|observer| self.knew(observer, node, span.to_ns))
+            };
+            found.count(
+                FOUND,
+                first_of([
+                    (is_short, "back-within-bound"),
+                    (spans.is_empty(), "other-faults"),
+                    (!spans.iter().any(knew), "too-few-observers"),
+                ]),
+            );
+            for span in spans {
                 for observer in self.running(span).filter(|observer| observer.node != node) {
                     if self.is_unaware(observer, node, span.to_ns) && unaware.insert(observer.node)
                     {
-                        found.push(self.accuse_unaware(observer, node, dead, span));
+                        found.report(FOUND, self.accuse_unaware(observer, node, dead, span));
                     }
                 }
             }
@@ -158,10 +181,13 @@ impl Watch<'_> {
         })
     }
 
+    fn knew(&self, observer: &Process, node: NodeNo, at_ns: u64) -> bool {
+        self.beliefs(observer, node).any(|b| b.at_ns <= at_ns && b.state == Health::Up)
+    }
+
     fn is_unaware(&self, observer: &Process, node: NodeNo, at_ns: u64) -> bool {
-        let beliefs = || self.beliefs(observer, node).filter(|b| b.at_ns <= at_ns);
-        let knew = beliefs().any(|belief| belief.state == Health::Up);
-        knew && !beliefs().last().is_some_and(|belief| is_gone(belief.state))
+        let last = self.beliefs(observer, node).filter(|b| b.at_ns <= at_ns).last();
+        self.knew(observer, node, at_ns) && !last.is_some_and(|belief| is_gone(belief.state))
     }
 
     fn accuse_unaware(
@@ -184,8 +210,21 @@ impl Watch<'_> {
         ))
     }
 
-    /// Applies rule 2.
-    fn judge_mistake(&self, belief: &Belief, found: &mut Ledger) {
+    /// Counts the moments at which it would break rule 2 to take a running node for down.
+    fn count_running(&self, found: &mut Ledger) {
+        for process in &self.membership.processes {
+            let end_ns = process.end.map_or(self.membership.end_ns, |(end_ns, _)| end_ns);
+            for at_ns in (process.start_ns..end_ns).step_by(CASE_NS) {
+                let (observer, subject) = (process.node, process.node);
+                let belief = Belief { observer, subject, at_ns, state: Health::Down };
+                found.count(MISTAKEN, self.may_mistake(&belief).err());
+            }
+        }
+    }
+
+    /// The exemption of `belief` from rule 2, or else the nodes whose links with its subject were
+    /// bad.
+    fn may_mistake(&self, belief: &Belief) -> Result<BTreeSet<NodeNo>, &'static str> {
         let at_ns = belief.at_ns;
         let bound_ns = self.membership.down_within_ns;
         let before = Span { from_ns: at_ns.saturating_sub(bound_ns), to_ns: at_ns };
@@ -195,12 +234,22 @@ impl Watch<'_> {
         });
         let left = |process: &Process| {
             let said_by_ns = at_ns.saturating_add(LEAVING_NS);
-            process.end.is_some_and(|(end_ns, how)| how == Ending::Exit && end_ns <= said_by_ns)
+            let late =
+                Span { from_ns: before.from_ns.saturating_sub(self.membership.late_ns), ..before };
+            let may_be_late = self.during(late).any(|d| !is_mild(d.fault));
+            process.end.is_some_and(|(end_ns, how)| {
+                how == Ending::Exit
+                    && end_ns <= said_by_ns
+                    && (may_be_late || end_ns >= late.from_ns)
+            })
         };
         let old_goodbye =
             belief.state == Health::Stopped && self.processes_of(belief.subject).any(left);
-        if !runs || old_goodbye || self.has_fault(belief.subject, before) {
-            return;
+        if !runs {
+            return Err("just-started");
+        }
+        if old_goodbye || self.has_fault(belief.subject, before) {
+            return Err("node-fault");
         }
         let is_unreachable = belief.state == Health::Unreachable;
         let mut hidden = self.hidden_from(belief.subject, before);
@@ -208,12 +257,16 @@ impl Watch<'_> {
             hidden.extend(self.hidden_from(belief.observer, before));
         }
         let needed = if self.membership.members > 2 && !is_unreachable { 2 } else { 1 };
-        if hidden.len() >= needed {
-            return;
-        }
+        if hidden.len() >= needed { Err("link-fault") } else { Ok(hidden) }
+    }
+
+    /// Applies rule 2.
+    fn judge_mistake(&self, belief: &Belief, found: &mut Ledger) {
+        let Ok(hidden) = self.may_mistake(belief) else { return };
+        let (at_ns, bound_ns) = (belief.at_ns, self.membership.down_within_ns);
         let hidden: Vec<String> = hidden.iter().map(NodeNo::to_string).collect();
         let hidden = if hidden.is_empty() { "no node".to_owned() } else { hidden.join(", ") };
-        found.push(violation(format!(
+        found.report(MISTAKEN, violation(format!(
             "{} takes {} for {} at {}, though it has been running and well for {}, and only its \
              links with {hidden} were cut or bad.",
             belief.observer,
@@ -256,17 +309,22 @@ impl Watch<'_> {
         let calm = |d: &Disturbance| {
             is_mild(d.fault) || d.end_ns.saturating_add(self.membership.late_ns) < last.from_ns
         };
-        if end_ns < bound_ns || !self.disturbances.iter().all(calm) {
-            return;
-        }
-        let there: Vec<&Process> = self.running(last).collect();
+        let is_calm = end_ns >= bound_ns && self.disturbances.iter().all(calm);
+        let there: Vec<&Process> = self.running(last).filter(|_| is_calm).collect();
+        let pairs = |nodes: usize| (nodes * nodes.saturating_sub(1)) as u64;
+        found.count_many(ALL_UP, None, pairs(there.len()));
+        found.count_many(
+            ALL_UP,
+            Some("run-ended"),
+            pairs(self.nodes().len()).saturating_sub(pairs(there.len())),
+        );
         for observer in &there {
             for subject in there.iter().filter(|subject| subject.node != observer.node) {
                 let state = self.beliefs(observer, subject.node).last().map(|b| b.state);
                 if state == Some(Health::Up) {
                     continue;
                 }
-                found.push(violation(format!(
+                found.report(ALL_UP, violation(format!(
                     "at the end, {} takes {} for {}, though both have run since {} and nothing has \
                      been wrong for {}.",
                     observer.node,

@@ -9,8 +9,7 @@
 //!
 //! **Excuses** for 2, since the note may come before the hint is in the log: an end of the process
 //! or a power loss until [`Hints::durable_ns`] after the note, not counting the time for which the
-//! machine stood still; under `sync: interval`, any later
-//! power loss; a disk in trouble or rolled back at any time since.
+//! machine stood still or its disk was in trouble; a disk that lost data at any time since.
 //!
 //! **Excuses** for 3: a disk that was rolled back, since old hints return with it. Age is the time
 //! for which the holder ran, so a clock that jumps excuses nothing. A clock that is wrong may run a
@@ -21,25 +20,35 @@
 //!
 //! [`lost`](super::lost) and [`copies`](super::copies) see whether the write itself survives.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
+use super::steps::{DISK_RECOVERY_NS, first_of};
 use super::story::seconds;
 use crate::history::{Disturbance, Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const DRAINED: Check = Check::liveness(9, "hints-drained");
+const KEPT: Check = Check::safety(9, "hint-kept");
+const AGE: Check = Check::safety(9, "hint-age");
 
 /// One hint: its holder, its owner and its key.
 type Place = (NodeNo, NodeNo, KeyIndex);
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(hints) = &evidence.hints else { return };
+    let holders: BTreeSet<_> = hints.steps.iter().map(|step| (step.holder, step.owner)).collect();
+    found.count_many(DRAINED, hints.left.is_none().then_some("run-ended"), holders.len() as u64);
     for left in hints.left.iter().flatten().filter(|left| left.count > 0) {
-        found.push(violation(format!(
-            "after healing, {} still holds {} hints for {}, which is up.",
-            left.holder, left.count, left.owner
-        )));
+        found.report(
+            DRAINED,
+            violation(format!(
+                "after healing, {} still holds {} hints for {}, which is up.",
+                left.holder, left.count, left.owner
+            )),
+        );
     }
     let mut places: BTreeMap<Place, Vec<&HintNote>> = BTreeMap::new();
     for step in &hints.steps {
@@ -60,16 +69,14 @@ struct Case<'a> {
 impl Case<'_> {
     /// Applies rule 2: the last note of a hint must not be that it was stored.
     fn judge_end(&self, steps: &[&HintNote], found: &mut Ledger) {
-        let Some(last) = steps.last().filter(|step| step.what == HintChange::Stored) else {
-            return;
-        };
-        // A run that was cut short may hold anything.
-        let Some(left) = &self.hints.left else { return };
-        let held = left.iter().any(|row| (row.holder, row.owner) == (last.holder, last.owner));
-        if held || self.may_have_lost(last) {
+        let Some(last) = steps.iter().rfind(|step| step.what == HintChange::Stored) else { return };
+        let mut left = self.hints.left.iter().flatten();
+        let held = left.any(|row| (row.holder, row.owner) == (last.holder, last.owner));
+        let has_ended = steps.last().is_some_and(|step| step.what != HintChange::Stored);
+        if !found.count(KEPT, self.may_have_lost(last)) || held || has_ended {
             return;
         }
-        found.push(violation(format!(
+        found.report(KEPT, violation(format!(
             "{} stored a hint for {} of key {} at {}, and it is gone: it was neither delivered nor \
              expired after that, and is not held.",
             last.holder,
@@ -111,62 +118,71 @@ impl Case<'_> {
         // A hint that was delivered after the copy was taken is back, as old as it was.
         let is_older_copy =
             suffered(&[Effect::RolledBack.on(holder), Effect::SilentLoss.on(holder)]);
-        if aged_ns >= least_ns || is_older_copy {
+        if !found.count(AGE, is_older_copy.then_some("disk-lost-data")) || aged_ns >= least_ns {
             return;
         }
-        found.push(violation(format!(
-            "{} dropped a hint for {} of key {} at {} for its age of {}; it may become {} old.",
-            step.holder,
-            step.owner,
-            self.name(step.key),
-            seconds(step.at_ns),
-            seconds(aged_ns),
-            seconds(self.hints.age_ns),
-        )));
+        found.report(
+            AGE,
+            violation(format!(
+                "{} dropped a hint for {} of key {} at {} for its age of {}; it may become {} old.",
+                step.holder,
+                step.owner,
+                self.name(step.key),
+                seconds(step.at_ns),
+                seconds(aged_ns),
+                seconds(self.hints.age_ns),
+            )),
+        );
     }
 
-    /// True if a fault may have kept the hint out of the holder's log, or taken it from there.
-    fn may_have_lost(&self, stored: &HintNote) -> bool {
-        let holder = Machine::Node(stored.holder);
-        let written_ns = self.written_ns(stored);
-        let rules = &self.evidence.rules;
-        let at_holder = |d: &&Disturbance| d.fault.at == Target::Machine(holder);
-        self.evidence.disturbances.iter().filter(at_holder).any(|d| {
-            let is_before_log = (stored.at_ns..=written_ns).contains(&d.start_ns);
-            let is_later = d.end_ns >= stored.at_ns;
-            if d.fault.what == Effect::Down {
-                is_before_log
-            } else if d.fault.what == Effect::PowerLoss {
-                is_before_log || (is_later && !rules.sync_always)
-            } else {
-                // `Damaged` is no excuse: it concerns tables, and hints are in none.
-                let loses_log = [Effect::DiskTrouble, Effect::RolledBack, Effect::SilentLoss];
-                is_later && loses_log.contains(&d.fault.what)
-            }
-        })
-    }
-
-    /// When the hint is in the log at the latest, if nothing goes wrong.
-    fn written_ns(&self, stored: &HintNote) -> u64 {
-        let paused = Effect::Paused.on(Machine::Node(stored.holder));
-        let mut pauses: Vec<&Disturbance> =
-            self.evidence.disturbances.iter().filter(|d| d.fault == paused).collect();
-        pauses.sort_unstable_by_key(|pause| pause.start_ns);
-        let mut written_ns = stored.at_ns.saturating_add(self.hints.durable_ns);
-        let mut counted_ns = stored.at_ns;
-        for pause in pauses {
-            let start_ns = pause.start_ns.max(counted_ns);
-            if start_ns <= written_ns && pause.end_ns > start_ns {
-                written_ns = written_ns.saturating_add(pause.end_ns - start_ns);
-                counted_ns = pause.end_ns;
-            }
-        }
-        written_ns
+    /// Says which fault may have kept the hint out of the holder's log, or taken it from there.
+    fn may_have_lost(&self, stored: &HintNote) -> Option<&'static str> {
+        let HintNote { holder, at_ns, .. } = *stored;
+        // `Damaged` is no excuse: it concerns tables, and hints are in none.
+        let losses = [Effect::RolledBack.on(holder), Effect::SilentLoss.on(holder)];
+        let mut later = self.evidence.disturbances.iter().filter(|d| d.end_ns >= at_ns);
+        first_of([
+            (self.hints.left.is_none(), "run-ended"),
+            (later.any(|d| losses.contains(&d.fault)), "disk-lost-data"),
+            (may_be_unsynced(self.evidence, holder, (at_ns, at_ns)), "not-synced"),
+        ])
     }
 
     fn name(&self, key: KeyIndex) -> &str {
         self.evidence.history.keys.get(key.0 as usize).map_or("?", |info| &info.name)
     }
+}
+
+/// True if `node` may have died before it had synced what it stored in this time.
+pub(super) fn may_be_unsynced(
+    evidence: &Observed,
+    node: NodeNo,
+    (from_ns, to_ns): (u64, u64),
+) -> bool {
+    let own =
+        || evidence.disturbances.iter().filter(|d| d.fault.at == Target::Machine(node.into()));
+    let stall = |d: &Disturbance| {
+        let is_disk = d.fault.what == Effect::DiskTrouble;
+        let end_ns = d.end_ns.saturating_add(if is_disk { DISK_RECOVERY_NS } else { 0 });
+        (is_disk || d.fault.what == Effect::Paused).then_some((d.start_ns, end_ns))
+    };
+    let mut stalls: Vec<(u64, u64)> = own().filter_map(stall).collect();
+    stalls.sort_unstable();
+    let durable_ns = evidence.hints.as_ref().map_or(u64::MAX, |hints| hints.durable_ns);
+    let (mut synced_ns, mut counted_ns) = (to_ns.saturating_add(durable_ns), to_ns);
+    for (start_ns, end_ns) in stalls {
+        let start_ns = start_ns.max(counted_ns);
+        if start_ns <= synced_ns && end_ns > start_ns {
+            synced_ns = synced_ns.saturating_add(end_ns - start_ns);
+            counted_ns = end_ns;
+        }
+    }
+    let deaths = own().filter(|d| matches!(d.fault.what, Effect::Down | Effect::PowerLoss));
+    // A process that was asked to stop counts as down, and stores until it ends.
+    let processes = evidence.membership.iter().flat_map(|membership| &membership.processes);
+    let ends = processes.filter(|process| process.node == node).filter_map(|process| process.end);
+    let mut times = deaths.map(|d| d.start_ns).chain(ends.map(|(end_ns, _)| end_ns));
+    times.any(|at_ns| (from_ns..=synced_ns).contains(&at_ns))
 }
 
 fn violation(explanation: String) -> Violation {

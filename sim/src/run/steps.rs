@@ -21,6 +21,8 @@ pub(super) const KINDS: &[&str] = &[
     "vote_asked",
     "vote_given",
     "votes_counted",
+    "hint_key",
+    "exchange_shallow",
     "hint_grown",
     "hint_sent",
     "hint_delivered",
@@ -60,7 +62,12 @@ impl Steps {
         values: &[(u64, ValueId)],
         trace: &Trace,
     ) -> Self {
-        let reader = Reader { words: Words::new(plan, keys), partitions: plan.settings.partitions };
+        let mut reader = Reader {
+            words: Words::new(plan, keys),
+            partitions: plan.settings.partitions,
+            hint_key: None,
+            shallow: None,
+        };
         let mut ways = Ways { values: values.iter().copied().collect(), ..Ways::default() };
         let mut steps = Vec::new();
         for event in trace.events() {
@@ -72,6 +79,7 @@ impl Steps {
             let node = NodeNo(number);
             let step = |what: Did| Step { at_ns: event.at_ns, node, what };
             steps.extend(reader.steps(event).into_iter().map(step));
+            reader.remember(event);
             ways.take(&reader.words, node, event);
         }
         Self { steps, writes: ways.writes }
@@ -81,13 +89,17 @@ impl Steps {
 struct Reader {
     words: Words,
     partitions: u32,
+    /// The key of the next event about a hint. Those name only its token, which keys may share.
+    hint_key: Option<KeyIndex>,
+    /// The end of the last exchange that left recent writes out.
+    shallow: Option<Event>,
 }
 
 impl Reader {
     fn steps(&self, event: &Event) -> Vec<Did> {
         let (a, b) = (event.a, event.b);
         // A key and a member.
-        let hint = || Some((self.key(a)?, *self.words.nodes.get(&b)?));
+        let hint = || Some((self.hint_key?, *self.words.nodes.get(&b)?));
         let ended = |how| hint().map(|(key, owner)| Did::EndHint { key, owner, how });
         let one = match event.kind {
             "process_start" => Some(Did::Start),
@@ -96,7 +108,7 @@ impl Reader {
             "batch_written" => Some(Did::WriteBatch(b)),
             "copy_kept" | "hint_kept" => Some(Did::Ack { batch: b, is_handed_over: false }),
             "delivery_kept" => {
-                let taken = self.key(a).map(Did::TakeHint);
+                let taken = self.hint_key.map(Did::TakeHint);
                 let ack = Did::Ack { batch: b, is_handed_over: true };
                 return taken.into_iter().chain([ack]).collect();
             }
@@ -110,8 +122,16 @@ impl Reader {
             "hint_reresolved" => ended(HintChange::Reresolved),
             "root_wanted" => Some(Did::WantReplica { partition: a, root: b }),
             "root_given" => Some(Did::GiveReplica { partition: a, root: b }),
-            "copy_behind" => hint().map(|(key, home)| Did::FindBehind { key, home }),
+            "copy_behind" => {
+                let both = self.words.keys.get(&a).zip(self.words.nodes.get(&b));
+                both.map(|(key, home)| Did::FindBehind { key: *key, home: *home })
+            }
             "asked_in_vain" => Some(Did::MissReplica { question: a, at: b }),
+            "partition_compared"
+                if self.shallow == Some(Event { kind: "exchange_shallow", ..*event }) =>
+            {
+                None
+            }
             "partition_compared" => {
                 let Some(with) = self.words.nodes.get(&b).copied() else { return Vec::new() };
                 let shift = 64 - self.partitions.ilog2();
@@ -134,10 +154,12 @@ impl Reader {
         one.into_iter().collect()
     }
 
-    /// The key with this token; `None`: several share it, or the plan has no such key.
-    fn key(&self, token: u64) -> Option<KeyIndex> {
-        let sharing = self.words.sharing.get(&token)?;
-        sharing.first().copied().filter(|_| sharing.len() == 1)
+    fn remember(&mut self, event: &Event) {
+        match event.kind {
+            "hint_key" => self.hint_key = self.words.own.get(&event.a).copied(),
+            "exchange_shallow" => self.shallow = Some(*event),
+            _ => {}
+        }
     }
 
     fn keys(&self, has_token: impl Fn(u64) -> bool) -> impl Iterator<Item = KeyIndex> {

@@ -6,19 +6,30 @@
 //! 2. the same, whatever the policy, if the node that sent the write drops its own copy then;
 //! 3. under `sync: interval`, a batch that the log begins to write later than allowed after an ack
 //!    that counts on it, though it had nothing else to write;
-//! 4. a vote for a ring without a sync since the question.
+//! 4. a vote for a ring without a sync since the question;
+//! 5. a batch in a new segment whose directory was not synced;
+//! 6. a replica that is handed over without a sync since the decision.
 //!
 //! **Excuses** for 3 a pause of the process. Any file counts as the one that should be synced, so
 //! this misses a bug while the node writes tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::Violation;
 use super::super::story::seconds;
-use super::{Process, accuse};
+use super::{Process, report, require};
 use crate::history::{Did, Effect, Step, Vote};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::observed::protocol::{Note, Noted};
+use crate::oracle::{Check, Ledger};
+
+const ACK: Check = Check::safety(11, "sync-before-ack");
+const INTERVAL: Check = Check::liveness(11, "sync-interval");
+const SEGMENT: Check = Check::safety(11, "sync-new-segment");
+const VOTE: Check = Check::safety(10, "sync-before-vote");
+const HAND_OVER: Check = Check::safety(10, "sync-before-hand-over");
+
+/// The exemption for a batch that was durable before the start, or died with the process.
+const UNSEEN: &str = "batch-unseen";
 
 /// What became of a batch.
 #[derive(Clone, Copy)]
@@ -33,7 +44,7 @@ pub(super) fn check(evidence: &Observed, process: &Process<'_>, found: &mut Ledg
     let mut writing = 0;
     let mut synced = 0;
     let mut has_synced = false;
-    for step in &process.steps {
+    for step in process.steps.iter().copied() {
         if let Did::BeginBatch(batch) = step.what {
             writing = batch;
         } else if step.what == Did::Sync {
@@ -41,17 +52,35 @@ pub(super) fn check(evidence: &Observed, process: &Process<'_>, found: &mut Ledg
         } else if step.what == Did::BeginVote {
             has_synced = false;
         } else if let Did::Vote { vote: Vote::Accepted, .. } = step.what {
-            if !has_synced {
-                found.push(accuse(10, step, "voted for a ring, and synced nothing before"));
-            }
+            require(found, VOTE, has_synced, step, "voted for a ring, and synced nothing before");
         } else if let Did::Ack { batch, is_handed_over } = step.what {
-            // Other batches were durable before the start, or died with the process.
-            let Some(known) = batches.get(&batch) else { continue };
+            let known = batches.get(&batch);
             if !is_handed_over && !evidence.rules.sync_always {
-                found.extend(late(evidence, step, *known));
-            } else if synced < batch {
-                found.push(accuse(11, step, "acked a write before it had synced it"));
+                late(evidence, step, known, found);
+            } else if found.count(ACK, known.is_none().then_some(UNSEEN)) && synced < batch {
+                report(found, ACK, step, "acked a write before it had synced it");
             }
+        }
+    }
+}
+
+/// Applies rules 5 and 6 to one process.
+pub(super) fn check_files(process: &[&Note], found: &mut Ledger) {
+    let mut is_named = false;
+    let mut unsaved = BTreeSet::new();
+    for note in process.iter().copied() {
+        if let Noted::BatchBegun | Noted::DirectorySynced = note.what {
+            is_named = note.what == Noted::DirectorySynced;
+        } else if note.what == Noted::SegmentRolled {
+            let words = "wrote to a new segment of its log, and did not sync the directory";
+            require(found, SEGMENT, is_named, note, words);
+        } else if let Noted::HandOverBegun(partition) = note.what {
+            unsaved.insert(partition);
+        } else if note.what == Noted::FileSynced {
+            unsaved.clear();
+        } else if let Noted::HandedOver(partition) = note.what {
+            let words = "handed a replica over, and synced nothing before";
+            require(found, HAND_OVER, !unsaved.contains(&partition), note, words);
         }
     }
 }
@@ -71,17 +100,22 @@ fn batches(process: &Process<'_>) -> BTreeMap<u64, Batch> {
 }
 
 /// Applies rule 3.
-fn late(evidence: &Observed, ack: &Step, batch: Batch) -> Option<Violation> {
+fn late(evidence: &Observed, ack: &Step, batch: Option<&Batch>, found: &mut Ledger) {
+    let Some(batch) = batch else {
+        found.count(INTERVAL, Some(UNSEEN));
+        return;
+    };
     let from_ns = ack.at_ns.max(batch.free_ns);
     let waited_ns = batch.begun_ns.saturating_sub(from_ns);
     let paused = Effect::Paused.on(ack.node);
     let mut during = evidence.disturbances.iter().filter(|d| d.overlaps(from_ns, batch.begun_ns));
-    if waited_ns <= evidence.rules.sync_lag_ns || during.any(|d| d.fault == paused) {
-        return None;
+    let why = during.any(|d| d.fault == paused).then_some("node-fault");
+    if !found.count(INTERVAL, why) || waited_ns <= evidence.rules.sync_lag_ns {
+        return;
     }
     let words = format!(
         "acked a write, and let it wait for {} before it wrote it to its log",
         seconds(waited_ns)
     );
-    Some(accuse(11, ack, &words))
+    report(found, INTERVAL, ack, &words);
 }

@@ -13,11 +13,15 @@
 //! other faults of that node, and fewer than two others that knew it and had no fault then.
 
 use super::super::story::seconds;
-use super::{accuse, concerns, faults};
+use super::{Moment, concerns, faults, first_of, report};
 use crate::history::{Did, Disturbance, Effect, Ending, Health, Membership, Process, Step, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const JUST_HEARD: Check = Check::safety(8, "silent-before-down");
+const OWN_PAUSE: Check = Check::liveness(8, "own-pause-noticed");
+const GOODBYE: Check = Check::liveness(8, "goodbye-heard");
 
 /// A member that was heard within this many intervals is not down, whatever others report.
 const SILENT_MIN: u64 = 2;
@@ -31,40 +35,35 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     }
     for step in &evidence.steps {
         let Did::TakeForDown { member, silent_ns } = step.what else { continue };
+        found.count(JUST_HEARD, None);
         if silent_ns < SILENT_MIN * membership.interval_ns {
             let words = format!(
                 "takes {member} for down, and heard of it only {} before",
                 seconds(silent_ns)
             );
-            found.push(accuse(8, step, &words));
+            report(found, JUST_HEARD, step, &words);
         }
     }
     for pause in evidence.disturbances.iter().filter(|d| d.fault.what == Effect::Paused) {
         let Target::Machine(Machine::Node(node)) = pause.fault.at else { continue };
-        if is_unnoticed(evidence, membership, node, pause) {
-            let step = Step { at_ns: pause.end_ns, node, what: Did::NoticePause };
-            let words = "ran on after a pause, and did not notice that its process had stood still";
-            found.push(accuse(8, &step, words));
+        if pause.end_ns - pause.start_ns >= LONG * membership.interval_ns {
+            own_pause(evidence, membership, node, pause, found);
         }
     }
     for down in evidence.disturbances.iter().filter(|d| d.fault.what == Effect::Down) {
         let Target::Machine(Machine::Node(node)) = down.fault.at else { continue };
-        if let Some(at_ns) = left_unheard(evidence, membership, node, down) {
-            let step = Step { at_ns, node, what: Did::Start };
-            let words = "stopped and said goodbye, and no other node notes that it stopped";
-            found.push(accuse(8, &step, words));
-        }
+        goodbye(evidence, membership, node, down, found);
     }
 }
 
-/// Applies rule 3 to the time in which `node` was down: when its process ended, if no other node
-/// heard the goodbye.
-fn left_unheard(
+/// Applies rule 3 to the time in which `node` was down.
+fn goodbye(
     evidence: &Observed,
     membership: &Membership,
     node: NodeNo,
     down: &Disturbance,
-) -> Option<u64> {
+    found: &mut Ledger,
+) {
     let own = membership.processes.iter().filter(|process| process.node == node);
     let mut left = own.filter_map(|process| match process.end {
         Some((end_ns, Ending::Exit)) if process.start_ns < down.start_ns => {
@@ -72,14 +71,17 @@ fn left_unheard(
         }
         _ => None,
     });
-    let (began_ns, left_ns) =
-        left.find(|(_, end_ns)| (down.start_ns..=down.end_ns).contains(end_ns))?;
+    let Some((began_ns, left_ns)) =
+        left.find(|(_, end_ns)| (down.start_ns..=down.end_ns).contains(end_ns))
+    else {
+        return;
+    };
     let until_ns = left_ns + membership.interval_ns;
     let is_calm = |node: NodeNo| {
         // The harness and the operator may both note that the node is down.
         let mut others =
             faults(evidence, down.start_ns, until_ns).filter(|d| d.fault != down.fault);
-        !others.any(|d| concerns(d.fault, node))
+        !others.any(|d| d.fault.what != Effect::LinkRough && concerns(d.fault, node))
     };
     let knew = |other: &&Process| {
         let mut beliefs = membership.beliefs.iter().filter(|belief| {
@@ -91,6 +93,7 @@ fn left_unheard(
             && evidence.are_near(other.node, node)
             && other.end.is_none_or(|(end_ns, _)| end_ns > until_ns)
             && is_calm(other.node)
+            && !evidence.link_disturbed(node, other.node, down.start_ns, until_ns)
             && beliefs.next_back().is_some_and(|belief| belief.state == Health::Up)
     };
     let is_known = membership.processes.iter().filter(knew).count() >= 2;
@@ -99,15 +102,25 @@ fn left_unheard(
             && belief.state == Health::Stopped
             && (began_ns..=until_ns).contains(&belief.at_ns)
     });
-    (is_calm(node) && is_known && !was_heard && until_ns < membership.end_ns).then_some(left_ns)
+    let why = first_of([
+        (until_ns >= membership.end_ns, "run-ended"),
+        (!is_calm(node), "node-fault"),
+        (!is_known, "too-few-observers"),
+    ]);
+    if found.count(GOODBYE, why) && !was_heard {
+        let words = "stopped and said goodbye, and no other node notes that it stopped";
+        report(found, GOODBYE, Moment(node, left_ns), words);
+    }
 }
 
-fn is_unnoticed(
+/// Applies rule 2.
+fn own_pause(
     evidence: &Observed,
     membership: &Membership,
     node: NodeNo,
     pause: &Disturbance,
-) -> bool {
+    found: &mut Ledger,
+) {
     let interval_ns = membership.interval_ns;
     // Clocks may be a tenth too slow.
     let until_ns = pause.end_ns + 2 * interval_ns;
@@ -123,9 +136,12 @@ fn is_unnoticed(
         let then = (pause.end_ns..=until_ns).contains(&step.at_ns);
         step.node == node && step.what == Did::NoticePause && then
     };
-    pause.end_ns - pause.start_ns >= LONG * interval_ns
-        && until_ns < membership.end_ns
-        && ran
-        && !others.any(|d| d.overlaps(around.0, around.1))
-        && !evidence.steps.iter().any(noticed)
+    let why = first_of([
+        (until_ns >= membership.end_ns, "run-ended"),
+        (!ran || others.any(|d| d.overlaps(around.0, around.1)), "node-fault"),
+    ]);
+    if found.count(OWN_PAUSE, why) && !evidence.steps.iter().any(noticed) {
+        let words = "ran on after a pause, and did not notice that its process had stood still";
+        report(found, OWN_PAUSE, Moment(node, pause.end_ns), words);
+    }
 }

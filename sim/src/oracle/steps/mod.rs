@@ -6,7 +6,11 @@
 //! | file | a node … |
 //! |---|---|
 //! | `log` | syncs before it acks, hands over or votes, and in time under an interval |
-//! | `writes` | makes one write of each request, with a name of its own, and asks fallbacks |
+//! | `writes` | makes one write of each request, with a name of its own |
+//! | `objects` | mints no dot twice, and gives different objects different digests |
+//! | `fallbacks` | stores a hint if a replica is slow |
+//! | `hint_log` | has exactly its hints in its log |
+//! | `tombstones` | collects only what all home replicas hold |
 //! | `hints` | drops a hint only if all of it is where it should be |
 //! | `copies` | counts a copy only after it was compared, and no older folder |
 //! | `repairs` | repairs the copies that a read finds behind |
@@ -14,53 +18,114 @@
 //! | `members` | notices its own pauses, hears goodbyes, and does not take a live member for down |
 //!
 //! **Accuses** also what a node finds wrong itself when it looks at its work again
-//! ([`SECOND_LOOKS`]).
+//! ([`SELF_CHECKS`]).
 //!
 //! **Excuses** only what each file says. Runs with nodes of an older version have no steps.
 
 mod copies;
+mod fallbacks;
+mod hint_log;
 mod hints;
 mod log;
 mod members;
+mod objects;
+mod placement;
 mod repairs;
 mod ring;
+mod tombstones;
 mod writes;
 
 use std::collections::BTreeMap;
 
 use super::Violation;
 use super::story::{Story, seconds};
-use crate::events::SECOND_LOOKS;
 use crate::history::{Did, Disturbance, Effect, Fault, KeyIndex, Step, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::observed::protocol::{Note, Noted};
+use crate::oracle::{Check, Ledger};
 
-/// The points and the words for [`SECOND_LOOKS`], in the same order.
-const FOUND_WRONG: [(u8, &str); SECOND_LOOKS.len()] = [
-    (10, "answered for a replica that it does not hold"),
-    (4, "collected a deleted key, though a member kept a hint for its partition"),
-    (1, "collected a key with a value that nobody had deleted"),
-    (4, "sent a value of an unverified copy that another copy lacks, and may have deleted"),
-    (8, "suspects a member, and has never asked another one to ping any"),
-    (6, "answered a read with a copy that may lack acked writes"),
+const SECOND: u64 = 1_000_000_000;
+
+/// For this long after a disk fault, a node may still retry its log or lack room for writes.
+pub(super) const DISK_RECOVERY_NS: u64 = 10 * SECOND;
+
+/// The self-checks of nodes: the event of a failure, its check, and its words. A case is a process.
+const SELF_CHECKS: [(&str, Check, &str); crate::events::SECOND_LOOKS.len()] = [
+    (
+        "foreign_answered",
+        Check::safety(10, "only-holders-respond"),
+        "answered for a replica that it does not hold",
+    ),
+    (
+        "hinted_collected",
+        Check::safety(4, "hints-block-collection"),
+        "collected a deleted key, though a member kept a hint for its partition",
+    ),
+    (
+        "live_value_collected",
+        Check::safety(1, "live-value-collected"),
+        "collected a key with a value that nobody had deleted",
+    ),
+    (
+        "old_value_sent",
+        Check::safety(4, "unverified-value-sent"),
+        "sent a value of an unverified copy that another copy lacks, and may have deleted",
+    ),
+    (
+        "unhelped_suspicion",
+        Check::safety(8, "indirect-ping"),
+        "suspects a member, and has never asked another one to ping any",
+    ),
+    (
+        "unverified_answered",
+        Check::safety(6, "unverified-copy-read"),
+        "answered a read with a copy that may lack acked writes",
+    ),
 ];
 
+/// A self-check that a program has put into its own evidence.
+const OTHER_SELF_CHECK: Check = Check::safety(10, "self-check");
+
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
-    for process in processes(evidence) {
-        log::check(evidence, &process, found);
-        copies::check(evidence, &process, found);
+    let processes = processes(evidence);
+    for process in &processes {
+        log::check(evidence, process, found);
+        self_checks(process, found);
     }
+    let mut of_nodes: BTreeMap<NodeNo, Vec<&Note>> = BTreeMap::new();
+    for note in &evidence.protocol.notes {
+        of_nodes.entry(note.node).or_default().push(note);
+    }
+    for notes in of_nodes.values() {
+        hint_log::check(evidence, notes, found);
+        objects::check_actors(notes, found);
+        for process in notes.split(|note| note.what == Noted::Started) {
+            log::check_files(process, found);
+            copies::check_kept_writes(process, found);
+        }
+    }
+    copies::check(evidence, &processes, found);
     writes::check(evidence, story, found);
+    fallbacks::check(evidence, story, found);
+    objects::check(evidence, found);
     hints::check(evidence, found);
     ring::check(evidence, found);
     members::check(evidence, found);
     repairs::check(evidence, found);
-    for step in &evidence.steps {
-        let Did::FindWrong(name) = step.what else { continue };
-        let place = SECOND_LOOKS.iter().position(|known| *known == name);
-        let (point, words) = place.map_or((10, name), |place| FOUND_WRONG[place]);
-        found.push(accuse(point, step, words));
+    tombstones::check(evidence, found);
+}
+
+fn self_checks(process: &Process<'_>, found: &mut Ledger) {
+    for (_, check, _) in SELF_CHECKS {
+        found.count(check, None);
+    }
+    for step in process.steps.iter().copied() {
+        let Did::FindWrong(event) = step.what else { continue };
+        match SELF_CHECKS.iter().find(|known| known.0 == event) {
+            Some((_, check, words)) => report(found, *check, step, words),
+            None => require(found, OTHER_SELF_CHECK, false, step, event),
+        }
     }
 }
 
@@ -84,9 +149,65 @@ fn processes(evidence: &Observed) -> Vec<Process<'_>> {
     processes
 }
 
-fn accuse(point: u8, step: &Step, words: &str) -> Violation {
-    let explanation = format!("{} {words}, at {}.", step.node, seconds(step.at_ns));
-    Violation { point, key: None, ops: Vec::new(), explanation, story: Vec::new() }
+/// The node and the time of a step.
+struct Moment(NodeNo, u64);
+
+impl From<&Step> for Moment {
+    fn from(step: &Step) -> Self {
+        Self(step.node, step.at_ns)
+    }
+}
+
+impl From<&Note> for Moment {
+    fn from(note: &Note) -> Self {
+        Self(note.node, note.at_ns)
+    }
+}
+
+/// Reports that a node did what `words` say.
+fn report(found: &mut Ledger, check: Check, at: impl Into<Moment>, words: &str) {
+    let Moment(node, at_ns) = at.into();
+    let explanation = format!("{node} {words}, at {}.", seconds(at_ns));
+    let (ops, story) = (Vec::new(), Vec::new());
+    found.report(check, Violation { point: check.point, key: None, ops, explanation, story });
+}
+
+/// Counts a case as checked, and reports it unless it `holds`.
+fn require(found: &mut Ledger, check: Check, holds: bool, at: impl Into<Moment>, words: &str) {
+    found.count(check, None);
+    if !holds {
+        report(found, check, at, words);
+    }
+}
+
+/// The first exemption that applies.
+pub(super) fn first_of<const N: usize>(all: [(bool, &'static str); N]) -> Option<&'static str> {
+    all.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+}
+
+/// An index of the times at which something happened.
+struct Times<K>(Vec<(K, u64)>);
+
+impl<K: Ord + Copy> Times<K> {
+    fn new(events: impl Iterator<Item = (K, u64)>) -> Self {
+        let mut events: Vec<_> = events.collect();
+        events.sort_unstable();
+        Self(events)
+    }
+
+    /// True if `what` happened in this time, both ends included.
+    fn has(&self, what: K, (from_ns, to_ns): (u64, u64)) -> bool {
+        let next = self.0.partition_point(|event| *event < (what, from_ns));
+        self.0.get(next).is_some_and(|event| *event <= (what, to_ns))
+    }
+}
+
+impl Times<(u64, NodeNo)> {
+    /// When home replicas stored keys, by token and node.
+    fn of_copies(evidence: &Observed) -> Self {
+        let copies = evidence.kept.iter().flatten().filter(|kept| !kept.hinted);
+        Self::new(copies.map(|kept| ((evidence.protocol.token(kept.key), kept.node), kept.at_ns)))
+    }
 }
 
 fn name(evidence: &Observed, key: KeyIndex) -> &str {
@@ -99,10 +220,26 @@ fn faults(evidence: &Observed, from_ns: u64, to_ns: u64) -> impl Iterator<Item =
     during.filter(|d| !matches!(d.fault.what, Effect::ClockWrong | Effect::DatagramsRough))
 }
 
-/// True if replicas may be elsewhere than in the end, or in several datacenters.
-fn moves_or_is_far(evidence: &Observed) -> bool {
-    let several = evidence.datacenters.windows(2).any(|pair| pair[0] != pair[1]);
-    several || !evidence.rings.seen.is_empty() || evidence.rules.n_changes
+/// True if `node` may have been unable to store anything at some moment of this time.
+fn is_impaired(evidence: &Observed, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
+    evidence.disturbances.iter().filter(|d| d.fault.hits(node.into())).any(|d| {
+        let recovery_ns = if d.fault.what == Effect::DiskTrouble { DISK_RECOVERY_NS } else { 0 };
+        d.overlaps(from_ns.saturating_sub(recovery_ns), to_ns)
+    })
+}
+
+/// True if the run may have ended before this time.
+fn ends_before(evidence: &Observed, at_ns: u64) -> bool {
+    evidence.membership.as_ref().is_none_or(|membership| membership.end_ns <= at_ns)
+}
+
+/// The longest delay of an undisturbed packet between two nodes.
+fn delay_ns(evidence: &Observed, one: NodeNo, other: NodeNo) -> u64 {
+    match &evidence.network.layout {
+        Some(layout) => layout.delay_ns(one.into(), other.into()),
+        // That bound allows 20 delays.
+        None => evidence.rules.fallback_ns / 20,
+    }
 }
 
 /// True if the fault is one of `node` or of a link to or from it.

@@ -1,43 +1,64 @@
-//! Point 3: a read repairs the copies that it finds behind.
+//! Checks that a read repairs the stale replicas that it finds.
 //!
-//! **Accuses** a home replica that a read found behind, and that keeps no copy of the key soon
-//! after. Hints and anti-entropy would bring it one later, so no client would notice.
-//!
-//! **Excuses** any fault, and limits that are so tight that nodes refuse each other's requests. A
-//! full or failing disk excuses for [`Rules::recovery_ns`](crate::history::Rules::recovery_ns)
-//! more, since a node that was out of room takes no writes for a while. Where replicas move,
-//! nothing is judged.
+//! Hints and anti-entropy would repair them later, so no client notices if this is left out. A
+//! repair is one request from the coordinator to the replica. Only what happened to those two nodes
+//! and their link is an exemption.
 
-use super::{accuse, faults, moves_or_is_far, name};
-use crate::history::{Did, Disturbance, Effect, Kept};
+use std::collections::BTreeMap;
+
+use super::placement::{Placement, newest, ring_of};
+use super::{SECOND, Times, delay_ns, ends_before, first_of, is_impaired, name, report};
+use crate::history::{Did, Operation};
+use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::observed::protocol::Noted;
+use crate::oracle::{Check, Ledger};
 
-/// What a repair may take beyond the time in which a fallback takes over.
-const LATE_NS: u64 = 1_000_000_000;
+const READ_REPAIR: Check = Check::liveness(3, "read-repair");
+
+/// The bound, without link delays.
+const REPAIR_NS: u64 = 3 * SECOND / 2;
+/// The link delays that the bound allows: a new connection with TLS, and the request.
+const CROSSINGS: u64 = 10;
+/// The assumed duration of a read that no recorded request explains.
+const READ_NS: u64 = 8 * SECOND;
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
-    let (Some(kept), Some(membership)) = (&evidence.kept, &evidence.membership) else { return };
-    if evidence.rules.tight || moves_or_is_far(evidence) {
-        return;
+    let protocol = &evidence.protocol;
+    let copies = Times::of_copies(evidence);
+    let refused = Times::new(protocol.notes.iter().filter_map(|note| {
+        let Noted::KeptWriteRefused(token) = note.what else { return None };
+        Some(((token, note.node), note.at_ns))
+    }));
+    let mut requests: BTreeMap<(u64, NodeNo), Vec<&Operation>> = BTreeMap::new();
+    for op in &evidence.history.ops {
+        requests.entry((protocol.token(op.key), op.node)).or_default().push(op);
     }
     for step in &evidence.steps {
         let Did::FindBehind { key, home } = step.what else { continue };
-        let until_ns = step.at_ns + evidence.rules.fallback_ns + LATE_NS;
-        let is_repair = |kept: &Kept| {
-            let then = (step.at_ns..=until_ns).contains(&kept.at_ns);
-            (kept.key, kept.node, kept.hinted) == (key, home, false) && then
-        };
-        let before_ns = step.at_ns.saturating_sub(evidence.rules.recovery_ns);
-        let excuses =
-            |d: &Disturbance| d.end_ns >= step.at_ns || d.fault.what == Effect::DiskTrouble;
-        let is_calm =
-            until_ns < membership.end_ns && !faults(evidence, before_ns, until_ns).any(excuses);
-        if is_calm && !kept.iter().any(is_repair) {
+        let (node, at_ns, token) = (step.node, step.at_ns, protocol.token(key));
+        // The replica responded after this time, so earlier faults were over.
+        let mut requests = requests.get(&(token, node)).into_iter().flatten();
+        let read = requests.find(|op| (op.start_ns..=op.end_ns).contains(&at_ns));
+        let from_ns = read.map_or(at_ns.saturating_sub(READ_NS), |op| op.start_ns);
+        let until_ns = at_ns + REPAIR_NS + CROSSINGS * delay_ns(evidence, node, home);
+        let placement = Placement::of(evidence, key, node, (from_ns, until_ns));
+        let is_behind = ring_of(evidence, node, at_ns) < newest(evidence, until_ns);
+        let both = [node, home];
+        let why = first_of([
+            (evidence.kept.is_none() || ends_before(evidence, until_ns), "run-ended"),
+            (placement.is_resizing || !placement.fixed.contains(&home), "replica-moves"),
+            (protocol.has_fences && is_behind, "older-ring"),
+            (both.iter().any(|at| is_impaired(evidence, *at, from_ns, until_ns)), "node-fault"),
+            (evidence.link_disturbed(node, home, from_ns, until_ns), "link-fault"),
+            (both.iter().any(|at| evidence.limit_reached(*at, at_ns, until_ns)), "limit-reached"),
+            (refused.has((token, home), (at_ns, until_ns)), "limit-reached"),
+        ]);
+        if found.count(READ_REPAIR, why) && !copies.has((token, home), (at_ns, until_ns)) {
             let key = name(evidence, key);
             let words =
                 format!("found that {home} lacks a write of key {key}, and did not repair it");
-            found.push(accuse(3, step, &words));
+            report(found, READ_REPAIR, step, &words);
         }
     }
 }

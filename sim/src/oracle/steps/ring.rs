@@ -7,28 +7,25 @@
 //! 2. a ring that was decided by half of the voters or fewer;
 //! 3. a node that asks one node for a replica again and again, and never the one that still has it.
 //!
-//! **Excuses** for 2 a voter that has lost its promises, and for 3 any fault, or a newer ring that
-//! the node takes meanwhile.
+//! **Excuses** for 2 a voter that has lost its promises, and for 3 a newer ring than the node's,
+//! or a replica of the partition that has no holder at some moment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{accuse, faults};
+use super::placement::{newest, ring_of};
+use super::{SECOND, faults, first_of, report, require};
 use crate::history::{Did, Step, Vote};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::observed::protocol::Noted;
+use crate::oracle::{Check, Ledger};
+
+const COPIED: Check = Check::safety(10, "copy-before-hand-over");
+const MAJORITY: Check = Check::safety(10, "majority-decides");
+const HOLDER_FOUND: Check = Check::liveness(7, "holder-found");
 
 /// So often in a row one request may hear from one node that it does not hold the replica.
-const IN_VAIN_MAX: u32 = 3;
-/// A newer ring is on its way for so long.
-const RING_NS: u64 = 2_000_000_000;
-
-/// The answers of one node to one question, in a row.
-struct Asked {
-    at: u64,
-    times: u32,
-    first_ns: u64,
-}
+const IN_VAIN_MAX: usize = 3;
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     moved_early(evidence, found);
@@ -42,11 +39,9 @@ fn moved_early(evidence: &Observed, found: &mut Ledger) {
     for step in &evidence.steps {
         if let Did::WantReplica { partition, root } = step.what {
             wanted.insert((partition, root));
-        } else if let Did::GiveReplica { partition, root } = step.what
-            && !wanted.contains(&(partition, root))
-        {
+        } else if let Did::GiveReplica { partition, root } = step.what {
             let words = format!("gave a replica of partition {partition} away uncopied");
-            found.push(accuse(10, step, &words));
+            require(found, COPIED, wanted.contains(&(partition, root)), step, &words);
         }
     }
 }
@@ -68,9 +63,10 @@ fn decided_early(evidence: &Observed, found: &mut Ledger) {
             }
         } else if let Did::Decide { after, voters } = step.what {
             let accepted = accepted.get(&after).map_or(0, BTreeSet::len);
-            if 2 * accepted as u64 <= voters && !lost.contains(&after) {
+            let why = lost.contains(&after).then_some("voter-lost-state");
+            if found.count(MAJORITY, why) && 2 * accepted as u64 <= voters {
                 let words = format!("counts a ring as decided by {accepted} of {voters} voters");
-                found.push(accuse(10, step, &words));
+                report(found, MAJORITY, step, &words);
             }
         }
     }
@@ -78,27 +74,45 @@ fn decided_early(evidence: &Observed, found: &mut Ledger) {
 
 /// Applies rule 3.
 fn not_found(evidence: &Observed, found: &mut Ledger) {
-    let mut asked: BTreeMap<(NodeNo, u64), Asked> = BTreeMap::new();
-    for step in &evidence.steps {
-        let Did::MissReplica { question, at } = step.what else { continue };
-        let first = Asked { at, times: 0, first_ns: step.at_ns };
-        let asked = asked.entry((step.node, question)).or_insert(first);
-        if asked.at != at {
-            *asked = Asked { at, times: 0, first_ns: step.at_ns };
+    let mut partitions = BTreeMap::new();
+    for note in &evidence.protocol.notes {
+        if let Noted::Missed { question, partition } = note.what {
+            partitions.insert(question, partition);
         }
-        asked.times += 1;
-        if asked.times == IN_VAIN_MAX + 1 && is_calm(evidence, step, asked.first_ns) {
+    }
+    let mut misses: BTreeMap<(NodeNo, u64), Vec<&Step>> = BTreeMap::new();
+    for step in &evidence.steps {
+        if let Did::MissReplica { question, .. } = step.what {
+            misses.entry((step.node, question)).or_default().push(step);
+        }
+    }
+    for ((node, question), misses) in misses {
+        let rows = misses.chunk_by(|one, next| one.what == next.what);
+        let Some(row) = rows.max_by_key(|row| row.len()) else { continue };
+        let last = row[IN_VAIN_MAX.min(row.len() - 1)];
+        // The first response may be this old.
+        let (from_ns, to_ns) = (row[0].at_ns.saturating_sub(SECOND), last.at_ns);
+        let is_vacant = match partitions.get(&question) {
+            Some(partition) => is_vacant(evidence, *partition, (from_ns, to_ns)),
+            None => faults(evidence, 0, to_ns).next().is_some(),
+        };
+        let is_behind = ring_of(evidence, node, row[0].at_ns) < newest(evidence, to_ns);
+        let why = first_of([(is_behind, "older-ring"), (is_vacant, "no-holder")]);
+        if found.count(HOLDER_FOUND, why) && row.len() > IN_VAIN_MAX {
             let words = "asks only the node that a replica moves to, and not the one that has it";
-            found.push(accuse(7, step, words));
+            report(found, HOLDER_FOUND, last, words);
         }
     }
 }
 
-/// True if nothing excuses that the node asked in vain from `first_ns` until this step.
-fn is_calm(evidence: &Observed, step: &Step, first_ns: u64) -> bool {
-    let from_ns = first_ns.saturating_sub(evidence.rules.detection_ns);
-    let until_ns = step.at_ns + RING_NS;
-    let mut taken = evidence.rings.taken.iter().filter(|taken| taken.node == step.node);
-    faults(evidence, from_ns, step.at_ns).next().is_none()
-        && !taken.any(|taken| (first_ns..=until_ns).contains(&taken.at_ns))
+/// True if some replica of `partition` did not have one holder throughout this time.
+fn is_vacant(evidence: &Observed, partition: u64, (from_ns, to_ns): (u64, u64)) -> bool {
+    let rings = &evidence.rings;
+    let mut replicas: BTreeMap<u64, bool> = BTreeMap::new();
+    for held in rings.held.iter().filter(|held| held.partition == partition) {
+        let is_removed = rings.removed.iter().any(|r| r.node == held.node && r.from_ns <= to_ns);
+        let lasts = held.from_ns <= from_ns && held.to_ns.is_none_or(|end_ns| end_ns > to_ns);
+        *replicas.entry(held.replica).or_default() |= lasts && !is_removed;
+    }
+    replicas.values().any(|is_held| !is_held)
 }
