@@ -156,6 +156,7 @@ pub const SECOND_LOOKS: &[&str] = &[
 
 /// The rare paths of the node, which a plan can switch on: each is an event too. Sorted.
 pub const RARE: &[&str] = &[
+    "rare_background_full",
     "rare_cache_miss",
     "rare_early_fallback",
     "rare_early_flush",
