@@ -72,6 +72,24 @@ impl Peer {
         self.shared.idle.load(Ordering::Acquire)
     }
 
+    /// True if a call should wait for a connection: the peer is idle, or is being connected on
+    /// demand or for the first time.
+    pub(crate) fn is_pending(&self) -> bool {
+        let channel = lock(&self.shared.channel);
+        let is_awaited = self.shared.options.idle_after.is_some() || channel.last_error.is_none();
+        channel.state == PeerState::Idle || channel.state == PeerState::Connecting && is_awaited
+    }
+
+    /// True if the peer was idle a moment ago, and nothing says that connecting will fail.
+    pub(crate) fn is_waking(&self) -> bool {
+        lock(&self.shared.channel).waking_until.is_some_and(|until| time::now() < until)
+    }
+
+    /// The smoothed round-trip time. `None`: no ping was answered yet.
+    pub(crate) fn rtt(&self) -> Option<Duration> {
+        lock(&self.shared.channel).rtt
+    }
+
     /// True if the peer knows [`Watch`](super::message::Watch). Nodes of the first release do not,
     /// and close the connection when it comes.
     pub fn can_watch(&self) -> bool {
@@ -126,9 +144,7 @@ impl Peer {
         retry: Retry,
     ) -> Result<C::Reply, CallError> {
         let give_up_at = retry.give_up_at.min(head.deadline);
-        if self.is_idle() {
-            self.wait_usable(give_up_at).await;
-        }
+        self.wait_attempt(give_up_at).await;
         loop {
             let result = self.call(head, request).await;
             let again = match &result {
@@ -165,16 +181,29 @@ impl Peer {
 
     /// Waits until the peer is usable, or `deadline`; true if it is usable. Connects an idle peer.
     pub async fn wait_usable(&self, deadline: Instant) -> bool {
-        if self.is_idle() {
-            self.shared.wanted.notify_one();
+        self.wait_while(deadline, || !self.is_usable()).await
+    }
+
+    /// Connects an idle peer, and waits until that has succeeded or failed, or until `deadline`.
+    pub(crate) async fn wait_attempt(&self, deadline: Instant) {
+        if !self.is_usable() {
+            self.wait_while(deadline, || self.is_pending()).await;
         }
-        let usable = async {
+    }
+
+    /// Waits while `condition` holds, and connects whenever the peer is idle. False: it still holds
+    /// at `deadline`.
+    async fn wait_while(&self, deadline: Instant, condition: impl Fn() -> bool) -> bool {
+        let ended = async move {
             let mut seen = self.shared.changes.count();
-            while !self.is_usable() {
+            while condition() {
+                if self.is_idle() {
+                    self.shared.wanted.notify_one();
+                }
                 seen = self.shared.changes.after(seen).await;
             }
         };
-        time::timeout_at(deadline, usable).await.is_ok()
+        time::timeout_at(deadline, ended).await.is_ok()
     }
 }
 
@@ -197,7 +226,7 @@ pub(super) struct Shared {
     pub(super) connect_now: Notify,
     /// Ends the connection task.
     pub(super) stop: Notify,
-    /// Counts changes of [`usable`](Self::usable), of all peers together.
+    /// Counts changes of the state, of all peers together.
     pub(super) changes: Arc<Changes>,
 }
 
@@ -205,6 +234,10 @@ pub(super) struct Shared {
 pub(super) struct Channel {
     pub(super) state: PeerState,
     pub(super) since: Instant,
+    /// Until when a connection on demand is expected to open. `None`: none is being opened.
+    waking_until: Option<Instant>,
+    /// True if the last connection or attempt ended with an error.
+    has_failed: bool,
     /// `None`: not connected.
     pub(super) signs_of_life: Option<SignsOfLife>,
     pub(super) outbox: Outbox,
@@ -237,6 +270,8 @@ impl Shared {
         let channel = Channel {
             state: if idle { PeerState::Idle } else { PeerState::Connecting },
             since,
+            waking_until: None,
+            has_failed: false,
             signs_of_life: None,
             outbox: Outbox::default(),
             pending: Pending::default(),
@@ -343,17 +378,20 @@ impl Shared {
         Ok(())
     }
 
-    /// Sets the state, and wakes the tasks that wait for the peer to become usable, or not to be.
+    /// Sets the state, and wakes the tasks that wait for a change of it.
     pub(super) fn enter(&self, channel: &mut Channel, state: PeerState, now: Instant) {
         let is_unconnected =
             |state| matches!(state, PeerState::Connecting | PeerState::Down | PeerState::Idle);
         if !(is_unconnected(channel.state) && is_unconnected(state)) {
             channel.since = now;
         }
-        channel.state = state;
-        let usable = state == PeerState::Usable;
+        let before = std::mem::replace(&mut channel.state, state);
+        let wakes = (before, state) == (PeerState::Idle, PeerState::Connecting);
+        channel.waking_until =
+            (wakes && !channel.has_failed).then(|| now + self.options.silent_after);
+        self.usable.store(state == PeerState::Usable, Ordering::Release);
         self.idle.store(state == PeerState::Idle, Ordering::Release);
-        if self.usable.swap(usable, Ordering::AcqRel) != usable {
+        if before != state {
             self.changes.add();
         }
     }
@@ -379,6 +417,7 @@ impl Shared {
         channel.counters.disconnects += u64::from(was_connected && state == PeerState::Down);
         let is_news = was_connected || channel.last_error.as_deref() != Some(&*reason);
         channel.last_error = Some(Arc::clone(&reason));
+        channel.has_failed = state != PeerState::Idle;
         self.enter(&mut channel, state, now);
         drop(channel);
         wakers.into_iter().for_each(std::task::Waker::wake);

@@ -59,3 +59,21 @@ fn new_address_is_tried_at_once() {
         assert_eq!(*peer.status().addr, *n2.addr);
     });
 }
+
+#[test]
+fn peer_is_expected_to_answer_while_it_connects_unless_it_failed_before() {
+    run(async {
+        let hour = Duration::from_secs(3600);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let options =
+            Options { handshake_timeout: hour, silent_after: hour, dead_after: hour, ..idle() };
+        let (_peers, peer) = caller(&listener.local_addr().unwrap().to_string(), options);
+        for is_first in [true, false] {
+            until("idle", || peer.is_idle()).await;
+            assert_eq!(peer.call(long(), &fetch("1")).await, Err(NotSent::NotConnected.into()));
+            let _unanswered = listener.accept().await.unwrap();
+            assert!(peer.is_pending());
+            assert_eq!(peer.is_waking(), is_first);
+        }
+    });
+}

@@ -262,7 +262,9 @@ impl View {
     pub fn is_live(&self, node: NodeIndex) -> bool {
         match self.peer(node) {
             None => true,
-            Some(peer) => !self.is_down(node) && (peer.is_usable() || peer.is_idle()),
+            Some(peer) => {
+                !self.is_down(node) && (peer.is_usable() || peer.is_idle() || peer.is_waking())
+            }
         }
     }
 
