@@ -22,12 +22,13 @@ use crate::domain::object::Object;
 use crate::domain::ring::NodeIndex;
 use crate::rpc::message::RequestHead;
 use crate::runtime::time;
+use crate::service::calls;
 use crate::service::coordinator::{Copy, Wanted};
 
 /// What the paths begin with.
 pub(super) const PATH: &str = "/v1/cluster/copies/";
 
-/// Time for all copies. Replicas that are known to be away are not waited for.
+/// Time for a copy, without the time on the link. Replicas that are down are not waited for.
 const COPIES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Answers a request for the copies of a key.
@@ -47,9 +48,15 @@ pub(super) async fn answer(
     let key = query::key_of(path.strip_prefix(PATH).unwrap_or_default())?;
     caller.may(Right::Read, &key)?;
     let _under_way = app.begin_request()?;
-    let head = RequestHead { request_id: id, deadline: time::now() + COPIES_WITHIN };
-    let copies = app.coordinator.copies(head, &key).await;
-    let hints = app.coordinator.hinted_copies(head, &key).await;
+    let head = || {
+        let view = app.coordinator.cluster().view();
+        RequestHead {
+            request_id: id,
+            deadline: calls::deadline(&view, view.owners(), COPIES_WITHIN),
+        }
+    };
+    let copies = app.coordinator.copies(head(), &key).await;
+    let hints = app.coordinator.hinted_copies(head(), &key).await;
 
     let timeout = Duration::from_millis(app.config.timeouts.request_ms);
     let head = RequestHead { request_id: id, deadline: time::now() + timeout };

@@ -15,6 +15,7 @@
 
 use std::time::Duration;
 
+use super::calls::{self, Distance};
 use super::gossip::Gossip;
 use super::ring::first_holdings;
 use crate::config::{self, Config};
@@ -187,9 +188,8 @@ async fn newer_ring(gossip: &Gossip, peers: &Peers, known: RingNumber) -> Option
         let address = gossip.member(&name).map(|view| view.info.rpc).unwrap_or_default();
         let peer = peers.connect(&name, &address);
         peer.set_address(&address);
-        let deadline = time::now() + ANSWER_WITHIN;
-        peer.wait_usable(deadline).await;
-        match peer.call(RequestHead { request_id: 0, deadline }, &GetRing).await {
+        let deadline = calls::peer_deadline(&peer, Distance::Remote, ANSWER_WITHIN);
+        match calls::call(&peer, RequestHead { request_id: 0, deadline }, &GetRing).await {
             Ok(record) => return Some(*record),
             Err(error) => {
                 tracing::debug!(from = %name, %error, "cannot get the ring: trying again");

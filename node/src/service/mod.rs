@@ -32,13 +32,15 @@
 //! | what all nodes told about themselves last | [`overview`] |
 //!
 //! All work beside serving requests is a list of [`worker`]s. Services carry out effects. They
-//! decide nothing that the domain could decide.
+//! decide nothing that the domain could decide. Connections, deadlines and fan-out for calls to
+//! peers are in `calls`.
 
 mod deprecated;
 pub use deprecated::*;
 
 mod acks;
 pub mod anti_entropy;
+pub(crate) mod calls;
 pub mod cluster;
 pub mod conflicts;
 pub mod coordinator;

@@ -178,3 +178,19 @@ fn dead_node_is_removed_and_holds_nothing_when_it_comes_back() {
     })
     .unwrap();
 }
+
+#[test]
+fn first_admin_request_through_an_idle_proxy_reaches_every_node() {
+    task::block_on(2, async {
+        let mut processes = Processes::start_with("ring: {partitions: 16}\n").await;
+        processes.http.iter().copied().for_each(repair);
+        let routes = [("may-stop/n1", r#""may_stop":true"#, 1), ("change", r#""answers":true"#, 3)];
+        for (route, expected, times) in routes {
+            let mut proxy = Client::new(processes.add("vnodes: 0").await);
+            let response = proxy.send(Request::get(format!("/v1/cluster/{route}")), soon()).await;
+            let body: serde_json::Value = serde_json::from_slice(&response.unwrap().body).unwrap();
+            assert_eq!(body.to_string().matches(expected).count(), times, "{route}: {body}");
+        }
+    })
+    .unwrap();
+}

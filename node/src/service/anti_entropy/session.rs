@@ -26,6 +26,7 @@ use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::message::{self, Exchanged, RequestHead};
 use crate::rpc::{CallError, Peer};
 use crate::runtime::{event, mutant, rare, time};
+use crate::service::calls;
 use crate::storage::watermarks::ByPartition;
 use crate::storage::{LocalCopy, ReadError};
 
@@ -335,7 +336,7 @@ impl Session {
         };
         let sent = bytes_of(&ask);
         let request = message::Exchange(ask);
-        let Exchanged { clients_wait, answer } = peer.call(head, &request).await?;
+        let Exchanged { clients_wait, answer } = calls::call(peer, head, &request).await?;
         let moved_bytes = sent + bytes_of_answer(&answer);
         self.moved_bytes.fetch_add(moved_bytes as u64, Ordering::Relaxed);
         self.shared.metrics.repair_bytes.add(moved_bytes as u64);

@@ -18,6 +18,7 @@ use crate::domain::tombstones::watermark::Watermark;
 use crate::rpc::Peer;
 use crate::rpc::message::{GetReport, watermarks};
 use crate::runtime::time;
+use crate::service::calls;
 use crate::service::replica::Replica;
 use crate::storage::TokenRange;
 
@@ -66,7 +67,7 @@ pub(super) async fn fetch(
     let mut marks = BTreeMap::new();
     for page in pages {
         let head = watermarks::head(page[0]..page[page.len() - 1] + 1, time::now() + timeout);
-        if let Some(reply) = peer.call(head, &GetReport).await? {
+        if let Some(reply) = calls::call(peer, head, &GetReport).await? {
             marks.extend(decode(&reply).map_err(|_| ExchangeError::UnexpectedAnswer)?);
         } else {
             // The peer is of a release that keeps no watermarks.

@@ -5,7 +5,11 @@
 //!
 //! ```text
 //! R replies ─▶ home replicas near here ─▶ hints ─▶ pause ─▶ all home replicas ─▶ hints ─▶ pause …
+//!                                    └──▶ watch a home replica near here
 //! ```
+//!
+//! A write from another datacenter is usually on its way here, and arrives before any reply from
+//! there. The watch ends the read at that moment.
 //!
 //! # Writes that no node remembers
 //!
@@ -19,9 +23,9 @@
 //! must be asked after the hints: the other way round, a write could slip past both.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 
 use super::read::{NoReply, Question, Source};
 use super::{Coordinator, Wanted};
@@ -33,9 +37,12 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::Home;
 use crate::rpc::message::RequestHead;
 use crate::runtime::{event, mutant, time};
+use crate::service::calls;
 
 /// The longest pause before the replicas are asked again, in times of the first one.
 const PAUSE_FACTOR_MAX: u32 = 16;
+/// Time for which a replica keeps a watch, even if the read has ended.
+const WATCH_FOR: Duration = Duration::from_secs(1);
 
 /// What an answer must cover.
 #[derive(Debug, Default)]
@@ -47,6 +54,7 @@ pub struct After {
 }
 
 /// The replies so far, merged.
+#[derive(Clone)]
 struct Found<'a> {
     object: Option<Arc<Object>>,
     seen: &'a CausalContext,
@@ -99,25 +107,54 @@ impl Coordinator {
         key: &Key,
         found: &mut Found<'_>,
     ) -> Result<(), Refusal> {
+        // Other datacenters are asked only if the replicas near here cannot help.
+        let view = self.cluster.view();
+        self.ask_each(head, key, &view.homes_here(key), false, found).await;
+        if found.is_enough() {
+            return Ok(());
+        }
+        let watches = view.has_far_replicas() && !mutant("read-after-waits-for-the-wan");
+        let so_far = found.clone();
+        *found = tokio::select! {
+            biased;
+            searched = self.search(head, key, found) => return searched,
+            arrived = self.await_arrival(head, key, so_far), if watches => arrived,
+        };
+        Ok(())
+    }
+
+    /// Watches a home replica near here until `found` is enough.
+    async fn await_arrival<'a>(
+        &self,
+        head: RequestHead,
+        key: &Key,
+        mut found: Found<'a>,
+    ) -> Found<'a> {
+        let mut known =
+            found.object.as_ref().map(|object| object.context().clone()).unwrap_or_default();
+        while !found.is_enough() {
+            let news = self.news(head.request_id, key, &known, WATCH_FOR).await;
+            known.join(news.context());
+            found.add(&news);
+        }
+        found
+    }
+
+    /// Asks all owners for hints and then all home replicas, in rounds.
+    async fn search(
+        &self,
+        head: RequestHead,
+        key: &Key,
+        found: &mut Found<'_>,
+    ) -> Result<(), Refusal> {
         let first_pause = self.timeouts.retry_pause;
         let mut pause = first_pause;
-        // Other datacenters are asked only if the replicas near here cannot help.
-        let mut homes = self.cluster.view().homes_here(key);
-        let mut has_asked_for_hints = false;
         loop {
-            let all_answered = self.ask_each(head, key, &homes, false, found).await;
-            if found.is_enough() {
-                return Ok(());
-            }
-            if all_answered && has_asked_for_hints {
-                event::note("seen_writes_forgotten", key.token().0, 0);
-                return Ok(());
-            }
             let view = self.cluster.view();
-            homes = view.homes(view.partition_of(key));
+            let homes = view.homes(view.partition_of(key));
             let keeps_hints = |node| Home { node, ..homes[0] };
             let others: Vec<Home> = view.owners().into_iter().map(keeps_hints).collect();
-            has_asked_for_hints = self.ask_each(head, key, &others, true, found).await;
+            let has_asked_for_hints = self.ask_each(head, key, &others, true, found).await;
             if found.is_enough() {
                 return Ok(());
             }
@@ -126,6 +163,14 @@ impl Coordinator {
             }
             time::sleep(pause).await;
             pause = (2 * pause).min(PAUSE_FACTOR_MAX * first_pause);
+            let all_answered = self.ask_each(head, key, &homes, false, found).await;
+            if found.is_enough() {
+                return Ok(());
+            }
+            if all_answered && has_asked_for_hints {
+                event::note("seen_writes_forgotten", key.token().0, 0);
+                return Ok(());
+            }
         }
     }
 
@@ -139,12 +184,15 @@ impl Coordinator {
         for_hints: bool,
         found: &mut Found<'_>,
     ) -> bool {
-        // A replica that is silent must not hold up the next round: the others may know more then.
-        let deadline = head.deadline.min(time::now() + self.timeouts.slow_ack);
-        let question = Question { head: RequestHead { deadline, ..head }, key, own: None };
-        let source = |home: &Home| Source { slot: 0, home: *home, is_fallback: for_hints };
-        let mut replies: FuturesUnordered<_> =
-            homes.iter().map(|home| self.ask_source(source(home), &question)).collect();
+        let view = &self.cluster.view();
+        let ask = |home: Home| async move {
+            // A silent replica must not hold up the next round: the others may know more then.
+            let deadline = calls::deadline(view, [home.node], self.timeouts.slow_ack);
+            let head = RequestHead { deadline: deadline.min(head.deadline), ..head };
+            let source = Source { slot: 0, home, is_fallback: for_hints };
+            self.ask_source(source, &Question { head, key, own: None }).await
+        };
+        let mut replies = calls::fan_out(homes.iter().copied().map(ask).collect());
         let mut all_answered = true;
         while let Some((_, reply)) = replies.next().await {
             match reply {

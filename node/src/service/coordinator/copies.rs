@@ -22,6 +22,7 @@ use crate::domain::object::Object;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::message::{Forwarded, KeepHint, Replicate, RequestHead};
 use crate::runtime::{mutant, time};
+use crate::service::calls;
 use crate::service::cluster::View;
 use crate::service::hints;
 
@@ -179,10 +180,7 @@ impl Copies {
         while let Some(fallback) = self.next_fallback(&view) {
             let Some(peer) = view.peer(fallback) else { continue };
             let deadline = (time::now() + timeouts.unreachable).min(self.head.deadline);
-            if peer.is_idle() {
-                peer.wait_usable(deadline).await;
-            }
-            match peer.call(RequestHead { deadline, ..self.head }, &hint).await {
+            match calls::call(peer, RequestHead { deadline, ..self.head }, &hint).await {
                 Ok(()) => return CopyOutcome::Fallback(fallback),
                 Err(error) => {
                     let node = fallback.0;

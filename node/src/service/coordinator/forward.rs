@@ -27,7 +27,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 
 use super::Coordinator;
 use super::timeline::{Answer, Timeline};
@@ -43,6 +42,7 @@ use crate::rpc::message::{
     FindWrite, Forwarded, FoundWrite, RequestHead, WriteReply, WriteRequest,
 };
 use crate::runtime::{event, mutant, time};
+use crate::service::calls;
 use crate::service::replica::Intent;
 
 /// Difference between the ids of two writes. It is odd and about 2^64 divided by the golden ratio,
@@ -158,9 +158,9 @@ impl Coordinator {
         let view = self.cluster.view();
         for &node in nodes {
             let Some(peer) = view.peer(node).filter(|_| view.is_live(node)) else { continue };
-            if peer.is_idle() {
-                let deadline = (time::now() + self.timeouts.slow_ack).min(head.deadline);
-                peer.wait_usable(deadline).await;
+            if !peer.is_usable() {
+                let deadline = calls::deadline(&view, [node], self.timeouts.slow_ack);
+                calls::connect(peer, deadline.min(head.deadline)).await;
             }
             event::note("write_forwarded", key.token().0, u64::from(node.0));
             times.ask(None, node);
@@ -236,7 +236,10 @@ impl Coordinator {
     /// Asks the home replicas for the write that was forwarded as `id`. Repeats that for a while,
     /// since copies may still be on their way.
     async fn find_write(&self, head: RequestHead, key: &Key, id: u64) -> Option<FoundWrite> {
-        let deadline = (time::now() + self.timeouts.slow_ack).min(head.deadline);
+        let view = self.cluster.view();
+        let homes = view.homes_here(key);
+        let nodes = homes.iter().map(|home| home.node);
+        let deadline = calls::deadline(&view, nodes, self.timeouts.slow_ack).min(head.deadline);
         let head = RequestHead { deadline, ..head };
         let request = FindWrite { key: key.clone(), id };
         loop {
@@ -244,8 +247,8 @@ impl Coordinator {
             let homes = view.homes_here(key);
             let live = homes.iter().filter(|home| view.is_live(home.node));
             let peers = live.filter_map(|home| view.peer(home.node));
-            let mut replies: FuturesUnordered<_> =
-                peers.map(|peer| peer.call(head, &request)).collect();
+            let mut replies =
+                calls::fan_out(peers.map(|peer| calls::call(peer, head, &request)).collect());
             while let Some(reply) = replies.next().await {
                 if let Ok(Some(found)) = reply {
                     return Some(found);

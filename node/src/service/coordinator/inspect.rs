@@ -4,8 +4,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future;
-
 use super::Coordinator;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
@@ -13,6 +11,7 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex};
 use crate::rpc::CallError;
 use crate::rpc::message::{Fetch, FetchHinted, Fetched, RequestHead};
+use crate::service::calls;
 
 /// Fallbacks that are asked for hints.
 const FALLBACKS_ASKED: usize = 8;
@@ -49,7 +48,7 @@ impl Coordinator {
             };
             (node.unwrap_or(home.node), copy)
         };
-        future::join_all(view.homes(partition).iter().map(|home| ask(*home))).await
+        calls::all(view.homes(partition).iter().map(|home| ask(*home)).collect()).await
     }
 
     /// The hints for `key` that fallbacks near this node keep.
@@ -66,12 +65,12 @@ impl Coordinator {
                 None => self.replica.hinted(key),
                 Some(peer) => {
                     let request = FetchHinted { key: key.clone() };
-                    peer.call(head, &request).await.ok().flatten()
+                    calls::call(peer, head, &request).await.ok().flatten()
                 }
             };
             Some((node, hint?))
         };
-        let asked = future::join_all(live.take(FALLBACKS_ASKED).map(ask)).await;
+        let asked = calls::all(live.take(FALLBACKS_ASKED).map(ask).collect()).await;
         asked.into_iter().flatten().collect()
     }
 }

@@ -22,6 +22,7 @@ use crate::domain::ring::{Home, NodeIndex};
 use crate::rpc::message::{Fetch, Fetched, RequestHead, Watch};
 use crate::rpc::{CallError, Peer};
 use crate::runtime::time::{self, Instant};
+use crate::service::calls;
 use crate::service::cluster::View;
 use crate::service::replica::requests::AnsweredHere as _;
 
@@ -47,14 +48,20 @@ impl Coordinator {
     ) -> Option<Arc<Object>> {
         tokio::select! {
             biased;
-            news = self.news(request_id, key, seen) => Some(news),
+            news = self.news(request_id, key, seen, ASK_EVERY) => Some(news),
             () = time::sleep_until(until) => None,
             () = self.replica.partitions().watches().closed() => None,
         }
     }
 
-    /// Asks one home replica after the other.
-    async fn news(&self, request_id: u64, key: &Key, seen: &CausalContext) -> Arc<Object> {
+    /// Asks one home replica after the other, and anew after each `wait`.
+    pub(super) async fn news(
+        &self,
+        request_id: u64,
+        key: &Key,
+        seen: &CausalContext,
+        wait: Duration,
+    ) -> Arc<Object> {
         loop {
             let view = self.cluster.view();
             let mut homes = view.homes_here(key).to_vec();
@@ -63,7 +70,7 @@ impl Coordinator {
             let mut was_watched = false;
             for Home { replica, node } in homes {
                 let (key, seen) = (key.clone(), seen.clone());
-                let watch = Watch { replica, key, seen, wait: ASK_EVERY };
+                let watch = Watch { replica, key, seen, wait };
                 match self.ask_for_news(request_id, &view, node, &watch).await {
                     Ok(Some(object)) => return object,
                     Ok(None) => {
@@ -90,13 +97,14 @@ impl Coordinator {
         node: NodeIndex,
         watch: &Watch,
     ) -> Result<Option<Arc<Object>>, CallError> {
-        let head = RequestHead { request_id, deadline: time::now() + watch.wait + ANSWER_LATE };
+        let head = RequestHead {
+            request_id,
+            deadline: calls::deadline(view, [node], watch.wait + ANSWER_LATE),
+        };
         let Some(peer) = view.peer(node) else {
             return Ok(watch.answer(self.replica.clone(), head).await?);
         };
-        if peer.is_idle() {
-            peer.wait_usable(time::now() + self.timeouts.unreachable).await;
-        }
+        calls::connect(peer, calls::deadline(view, [node], self.timeouts.unreachable)).await;
         if !peer.can_watch() {
             return look_for_news(peer, head, watch).await;
         }

@@ -20,13 +20,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use tokio::sync::Mutex;
 
 pub use self::findings::Finding;
 use self::quarantine::{FullReport, Quarantined};
 pub use self::report::{Doubt, KeptHints, Report};
 pub use self::traffic::Traffic;
+use super::calls::{self, Distance};
 use super::cluster::{Cluster, View};
 use super::gossip::Gossip;
 use super::hints::Handoff;
@@ -41,12 +41,8 @@ use crate::runtime::time::{self, Instant};
 /// How long an overview is shown before the nodes are asked again. Pages ask every 2 s, and get a
 /// new one each time.
 pub const FRESH_FOR: Duration = Duration::from_millis(1_700);
-/// Nodes that are asked at once.
-const ASKED_AT_ONCE: usize = 32;
-/// Time for all answers. The first screen of a page waits for it.
+/// Time for a report, without the time on the link. The first screen of a page waits for it.
 const ANSWER_WITHIN: Duration = Duration::from_millis(700);
-/// Part of it in which a node has to take a connection.
-const CONNECT_WITHIN: Duration = Duration::from_millis(300);
 /// Members that one node names in its report as not up. If a whole datacenter is away, the others
 /// are clear without it.
 const DOUBTS_MAX: usize = 100;
@@ -264,9 +260,8 @@ impl Observer {
     async fn look(&self, before: Option<&Look>) -> Look {
         let taken_at = time::now();
         let view = self.cluster.view();
-        let ask = |node: Node| self.ask(node, taken_at);
-        let asked = stream::iter(self.nodes(&view)).map(ask).buffer_unordered(ASKED_AT_ONCE);
-        self.sum_up(&view, asked.collect().await, taken_at, before)
+        let asked = self.nodes(&view).into_iter().map(|node| self.ask(&view, node)).collect();
+        self.sum_up(&view, calls::all(asked).await, taken_at, before)
     }
 
     /// Looks at the cluster without asking anyone: the nodes just told `reports`, by their names.
@@ -351,8 +346,8 @@ impl Observer {
         nodes
     }
 
-    /// Asks `node` for its report. `began`: when the first one was asked.
-    async fn ask(&self, mut node: Node, began: Instant) -> (Node, Quarantined) {
+    /// Asks `node` for its report.
+    async fn ask(&self, view: &View, mut node: Node) -> (Node, Quarantined) {
         let Some(peer) = self.cluster.peer_called(&node.name) else {
             node.answer = Answer::Report(Box::new(self.report()));
             return (node, self.quarantined());
@@ -364,10 +359,11 @@ impl Observer {
                 return (node, quarantined);
             }
         }
-        if !peer.is_usable() {
-            peer.wait_usable(began + CONNECT_WITHIN).await;
-        }
-        let answer = peer.call(GetReport::head(began + ANSWER_WITHIN), &GetReport).await;
+        let datacenter = view.ring().record().datacenter(&node.datacenter);
+        let is_local = datacenter.is_some() && datacenter == view.datacenter();
+        let distance = if is_local { Distance::Local } else { Distance::Remote };
+        let head = GetReport::head(calls::peer_deadline(&peer, distance, ANSWER_WITHIN));
+        let answer = calls::call(&peer, head, &GetReport).await;
         node.answer = match answer {
             Ok(None) => Answer::Earlier,
             Ok(Some(report)) => {

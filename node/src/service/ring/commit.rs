@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use rand::{Rng as _, RngCore};
 
 use super::{ANSWER_WITHIN, RingKeeper};
@@ -17,10 +15,10 @@ use crate::domain::ring::planner::{self, Changes, Copies, Reason, Share};
 use crate::domain::ring::record::Voter;
 use crate::domain::ring::vote::{Answer, Ballot, Election, Question};
 use crate::domain::ring::{Member, NodeIndex, RingNumber, RingRecord};
-use crate::rpc::message::RequestHead;
 use crate::rpc::message::ring::{AskVote, GetMoves, Moves};
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, rng};
+use crate::runtime::{event, mutant, rng};
+use crate::service::calls;
 
 /// Ballots that one commit tries.
 const BALLOTS_MAX: u32 = 8;
@@ -323,28 +321,16 @@ impl RingKeeper {
     /// Asks all voters. Those that do not answer are missing in the result.
     async fn ask(&self, voters: &[Voter], question: Question) -> Vec<(NodeIndex, Answer)> {
         let view = self.view();
-        let head = RequestHead { request_id: 0, deadline: time::now() + ANSWER_WITHIN };
-        let asked = voters.iter().map(|voter| {
-            let (question, view) = (question.clone(), &view);
-            async move {
-                let answer = match view.peer(voter.node) {
-                    None => self.vote(question).await.ok()?,
-                    Some(peer) if view.is_live(voter.node) => {
-                        if peer.is_idle() {
-                            peer.wait_usable(head.deadline).await;
-                        }
-                        *peer.call(head, &AskVote(question)).await.ok()?
-                    }
-                    Some(_) => return None,
-                };
-                Some((voter.node, answer))
-            }
-        });
-        let mut asked: FuturesUnordered<_> = asked.collect();
-        let mut answers = Vec::with_capacity(voters.len());
-        while let Some(answer) = asked.next().await {
-            answers.extend(answer);
-        }
+        let (view, request) = (&view, &AskVote(question));
+        let ask = |node| async move {
+            let answer = match view.peer(node) {
+                None => self.vote(request.0.clone()).await.ok()?,
+                Some(_) => *calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()?,
+            };
+            Some((node, answer))
+        };
+        let answers = calls::all(voters.iter().map(|voter| ask(voter.node)).collect()).await;
+        let mut answers: Vec<_> = answers.into_iter().flatten().collect();
         answers.sort_by_key(|(node, _)| *node);
         answers
     }
@@ -429,18 +415,23 @@ impl RingKeeper {
 
     /// What moves at each node that holds data, by name. `None`: it does not answer.
     pub async fn all_moves(&self) -> Vec<(String, Option<Moves>)> {
-        let view = self.view();
-        let head = RequestHead { request_id: 0, deadline: time::now() + ANSWER_WITHIN };
-        let mut all = Vec::new();
-        for node in view.owners() {
+        let view = &self.view();
+        let ask = |node| async move {
             let moves = match view.peer(node) {
                 None => Some(self.moves()),
-                Some(peer) if view.is_live(node) => peer.call(head, &GetMoves).await.ok(),
-                Some(_) => None,
+                Some(_) => calls::call_member(view, node, 0, ANSWER_WITHIN, &GetMoves).await.ok(),
             };
-            all.push((view.name(node).to_owned(), moves));
+            (view.name(node).to_owned(), moves)
+        };
+        if mutant("owners-share-one-deadline") {
+            let (deadline, mut all) = (time::now() + ANSWER_WITHIN, Vec::new());
+            for node in view.owners() {
+                let (name, moves) = ask(node).await;
+                all.push((name, moves.filter(|_| time::now() < deadline)));
+            }
+            return all;
         }
-        all
+        calls::all(view.owners().into_iter().map(ask).collect()).await
     }
 }
 

@@ -37,6 +37,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use super::anti_entropy::AntiEntropy;
+use super::calls::{self, Distance};
 use super::cluster::{Cluster, View};
 use super::gossip::Gossip;
 use super::replica::Replica;
@@ -52,7 +53,7 @@ use crate::runtime::{event, mutant, rare, time};
 use crate::storage::ring_file::{self, RingState};
 use crate::storage::{Engine, ReadError, TokenRange};
 
-/// Time for an answer about the ring.
+/// Time for an answer about the ring, without the time on the link.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Pause after a ring could not be got or kept.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -108,12 +109,9 @@ impl RingKeeper {
 
     async fn get_ring(&self, from: &str) -> Result<(), String> {
         let Some(peer) = self.cluster.peer_called(from) else { return Ok(()) };
-        let deadline = time::now() + ANSWER_WITHIN;
+        let deadline = calls::peer_deadline(&peer, Distance::Remote, ANSWER_WITHIN);
         let head = RequestHead { request_id: 0, deadline };
-        if !peer.is_usable() {
-            peer.wait_usable(deadline).await;
-        }
-        let record = peer.call(head, &GetRing).await.map_err(|error| error.to_string())?;
+        let record = calls::call(&peer, head, &GetRing).await.map_err(|error| error.to_string())?;
         self.adopt(*record).await.map_err(|error| error.to_string())
     }
 

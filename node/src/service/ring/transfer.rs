@@ -23,10 +23,12 @@ use rand::RngCore;
 use super::{ANSWER_WITHIN, RingKeeper, range_of};
 use crate::domain::ring::handover::{Outcome, Role, Verdict};
 use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
-use crate::rpc::message::RequestHead;
+use crate::rpc::CallError;
+use crate::rpc::message::Call;
 use crate::rpc::message::ring::{PARTITIONS_MAX, TakeOver, Taken, TakenBy, Want, WasTaken};
 use crate::runtime::time::Instant;
 use crate::runtime::{event, rng, time};
+use crate::service::calls;
 use crate::service::governor::Governor;
 use crate::service::worker::{Progress, Status, Tasks, Worker, listed};
 
@@ -130,9 +132,9 @@ impl Worker for Transfer {
 }
 
 impl Mover {
-    fn head(&self) -> RequestHead {
+    async fn call<C: Call>(&self, node: NodeIndex, request: &C) -> Result<C::Reply, CallError> {
         let request_id = self.request_ids.fetch_add(1, Ordering::Relaxed);
-        RequestHead { request_id, deadline: time::now() + ANSWER_WITHIN }
+        calls::call_member(&self.keeper.view(), node, request_id, ANSWER_WITHIN, request).await
     }
 
     fn token(&self) -> u64 {
@@ -201,12 +203,11 @@ impl Mover {
         }
         let folder = keeper.replica.engine().identity().node;
         for (other, wants) in questions {
-            let Some(peer) = view.peer(other).filter(|_| view.is_live(other)) else { continue };
             for wants in wants.chunks(PARTITIONS_MAX) {
                 let wants = wants.to_vec();
                 let request =
                     TakeOver { ring: ring.number(), folder, token: 0, pause_writes: false, wants };
-                let Ok(verdicts) = peer.call(self.head(), &request).await else { continue };
+                let Ok(verdicts) = self.call(other, &request).await else { continue };
                 let mut held = Vec::new();
                 for (want, verdict) in request.wants.iter().zip(verdicts) {
                     match verdict {
@@ -336,7 +337,7 @@ impl Mover {
         let request = TakeOver { ring, folder, token, pause_writes, wants: wants.clone() };
         let mut given = Vec::new();
         if !wants.is_empty()
-            && let Ok(verdicts) = peer.call(self.head(), &request).await
+            && let Ok(verdicts) = self.call(from, &request).await
         {
             for (want, verdict) in wants.iter().zip(verdicts) {
                 match verdict {
@@ -438,10 +439,8 @@ impl Mover {
     }
 
     async fn tell_taken(&self, before: NodeIndex, token: u64, partitions: &[u32]) {
-        let view = self.keeper.view();
-        let Some(peer) = view.peer(before).filter(|_| view.is_live(before)) else { return };
         let request = Taken { token, partitions: partitions.to_vec() };
-        if peer.call(self.head(), &request).await.is_ok() {
+        if self.call(before, &request).await.is_ok() {
             // If this is not written, the node is told once more.
             let noted = self.keeper.change(partitions, |_, holding| holding.noted(token)).await;
             if let Err(error) = noted {
@@ -454,9 +453,8 @@ impl Mover {
     async fn ask_receiver(&self, partition: u32, to: crate::domain::ring::handover::Receiver) {
         let keeper = &self.keeper;
         let view = keeper.view();
-        let Some(peer) = view.peer(to.node).filter(|_| view.is_live(to.node)) else { return };
         let request = WasTaken { token: to.token, partition };
-        let Ok(TakenBy { folder, outcome }) = peer.call(self.head(), &request).await else {
+        let Ok(TakenBy { folder, outcome }) = self.call(to.node, &request).await else {
             return;
         };
         event::note("receiver_asked", u64::from(partition), outcome as u64);

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use futures_util::future;
 use rand::RngCore;
 
 use super::answering::Answering;
@@ -17,6 +16,7 @@ use crate::domain::tombstones::{Candidate, Proof, Round, TICK, entries_for};
 use crate::rpc::message::{CollectTombstones, RequestHead};
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{event, mutant, rare, rng};
+use crate::service::calls;
 use crate::service::cluster::View;
 use crate::service::worker::listed;
 
@@ -215,7 +215,7 @@ impl Driver {
                 Some(Answer::Collected(_)) | None => None,
             }
         });
-        future::join_all(asked).await.into_iter().flatten().collect()
+        calls::all(asked.collect()).await.into_iter().flatten().collect()
     }
 
     /// Tells home replicas what to remove. The proof does not expire: a replica that gets the same
@@ -226,7 +226,7 @@ impl Driver {
         let answers = removals.iter().map(|removal| {
             self.call(removal.home, Question::Collect { entries: removal.entries.clone() })
         });
-        let answers = future::join_all(answers).await;
+        let answers = calls::all(answers.collect()).await;
         for (mut removal, answer) in removals.into_iter().zip(answers) {
             removal.tells -= 1;
             match answer {
@@ -253,7 +253,7 @@ impl Driver {
             return self.answering.clone().answer(head, ring, question).await.ok();
         }
         let peer = view.peer(node)?;
-        peer.call(head, &CollectTombstones { ring, question }).await.ok()
+        calls::call(peer, head, &CollectTombstones { ring, question }).await.ok()
     }
 }
 
