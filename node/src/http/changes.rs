@@ -191,15 +191,9 @@ pub async fn may_stop(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Json, Problem> {
-    let reasons = app.ring.reasons_to_stay(&name, needed(&app)).await;
+    let levels = (app.config.replication.r, app.config.replication.w);
+    let reasons = app.ring.reasons_to_stay_for(&name, levels).await;
     let holds_nothing = || app.gossip.knows(&name).then(Vec::new);
     let reasons = reasons.or_else(holds_nothing).ok_or_else(|| Problem::no_such_node(&name))?;
     Ok(as_json(&json!({"node": name, "may_stop": reasons.is_empty(), "reasons": reasons})))
-}
-
-/// Replicas of a partition that must stay: those that the default quorums need.
-fn needed(app: &App) -> usize {
-    let n = app.ring.view().copies();
-    let levels = [app.config.replication.r, app.config.replication.w];
-    levels.iter().filter_map(|level| level.of(n).ok()).max().map_or(1, usize::from)
 }

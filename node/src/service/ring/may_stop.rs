@@ -1,44 +1,76 @@
 //! Says whether a node may be stopped without harm to clients, such as before its machine restarts.
 //!
-//! It may if each of its partitions keeps enough other replicas that are up and complete.
+//! It may if each of its partitions keeps enough other replicas that are up and complete. A replica
+//! that is moving counts only if that is true of every node that may hold it.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use super::RingKeeper;
-use crate::domain::ring::{Home, PartitionId};
+use crate::domain::quorum::{Level, Need, Slots};
+use crate::domain::ring::{DatacenterId, PartitionId, Ring};
 
 impl RingKeeper {
     /// Says why the node called `name` must not be stopped now, if a partition needs so many
     /// replicas. `None`: it holds no data.
     pub async fn reasons_to_stay(&self, name: &str, needed: usize) -> Option<Vec<String>> {
+        let needs = |ring: &Ring, datacenter| {
+            let of = ring.slots_in(datacenter);
+            vec![Need { of, required: needed.min(usize::from(of.len())) as u8 }]
+        };
+        self.reasons(name, needs).await
+    }
+
+    /// The same for reads and writes of these levels, in the datacenter of that node.
+    pub(crate) async fn reasons_to_stay_for(
+        &self,
+        name: &str,
+        (r, w): (Level, Level),
+    ) -> Option<Vec<String>> {
+        let needs = |ring: &Ring, at| {
+            [ring.record().read_needs(r, Some(at)), ring.record().write_needs(w, Some(at))].concat()
+        };
+        self.reasons(name, needs).await
+    }
+
+    async fn reasons(
+        &self,
+        name: &str,
+        needs: impl FnOnce(&Ring, DatacenterId) -> Vec<Need>,
+    ) -> Option<Vec<String>> {
         let view = self.view();
         let node = view.ring().index_of(name).filter(|node| view.owners().contains(node))?;
         let mut reasons = Vec::new();
-        let mut missing = BTreeMap::new();
+        let mut missing = BTreeSet::new();
         for (other, moves) in self.all_moves().await {
             let unverified = moves.map(|moves| moves.unverified);
             if other != name && unverified != Some(0) {
-                missing.insert(view.ring().index_of(&other), unverified);
+                missing.extend(view.ring().index_of(&other));
                 reasons.push(match unverified {
                     None => format!("{other} is unavailable"),
                     Some(count) => format!("{other} still compares {count} partitions with others"),
                 });
             }
         }
-        let is_short = |partition: &u32| {
-            let homes = view.homes(PartitionId(*partition));
-            let Some(home) = homes.of_node(Some(node)) else { return false };
-            // Requests need replicas of one datacenter.
-            let datacenter = view.ring().datacenter_of(home.replica).unwrap_or_default();
-            let near = &homes[view.ring().homes_part(datacenter)];
-            let stays = |home: &&Home| home.node != node && !missing.contains_key(&Some(home.node));
-            near.iter().filter(stays).count() < needed.min(near.len())
+        let ring = view.ring();
+        let datacenter = ring.record().datacenter(&ring.member(node).datacenter);
+        let needs = needs(ring, datacenter.unwrap_or_default());
+        let unmet = |partition| {
+            let (mut own, mut staying) = (Slots::default(), Slots::default());
+            for (slot, replica) in ring.record().replicas.iter().enumerate() {
+                let holders = ring.candidates(PartitionId(partition), replica.id);
+                if holders.contains(&node) {
+                    own.insert(slot);
+                } else if !holders.iter().any(|holder| missing.contains(holder)) {
+                    staying.insert(slot);
+                }
+            }
+            let affected = needs.iter().filter(|need| !need.of.and(own).is_empty());
+            let unmet = affected.filter(|need| need.of.and(staying).len() < need.required);
+            unmet.map(|need| need.required).max()
         };
-        let short = (0..view.ring().partitions()).filter(is_short).count();
-        if short == 0 {
-            return Some(Vec::new());
-        }
-        let all = view.ring().partitions();
+        let unmet: Vec<u8> = (0..ring.partitions()).filter_map(unmet).collect();
+        let Some(needed) = unmet.iter().max() else { return Some(Vec::new()) };
+        let (short, all) = (unmet.len(), ring.partitions());
         reasons.push(format!(
             "without {name}, {short} of {all} partitions would have fewer than the {needed} replicas \
              that requests need"
