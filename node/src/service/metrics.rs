@@ -211,7 +211,7 @@ counters! {
     writes: "Writes coordinated by this node.",
     forwarded: "Writes forwarded to a home replica.",
     read_repairs: "Outdated replicas updated after a read.",
-    background_skipped: "Read repairs and hints skipped because too many were running.",
+    background_skipped: "Read repairs skipped, and writes whose pending copies became hints, because too many were running.",
     fallback_writes: "Writes coordinated by this node as a fallback.",
     hedged_reads: "Reads that asked one more replica because the first ones were slow.",
     quorum_unmet: "Requests that failed because too few replicas answered.",

@@ -1,6 +1,8 @@
 //! Two datacenters lose each other, and a third one joins them.
 
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 use starling::client::{Client, Request};
@@ -122,6 +124,63 @@ fn data_crosses_the_wide_link_once_for_a_new_datacenter() {
         let moved = total(&processes, "starling_datacenter_exchanged_bytes_total").await;
         let once = (OBJECTS * BYTES) as f64;
         assert!((1.0..1.3).contains(&(moved / once)), "{moved} bytes for {once}");
+    })
+    .unwrap();
+}
+
+/// Writes and reads new keys at `level` until `stop`. Returns their number, or the first failure.
+async fn write_and_read(
+    mut client: Client,
+    level: &str,
+    stop: Arc<AtomicBool>,
+) -> Result<usize, String> {
+    let mut count = 0;
+    while !stop.load(Ordering::Relaxed) {
+        let path = format!("/v1/kv/{level}/{count}?sloppy=false&timeout_ms=20000");
+        for request in [
+            Request::put(format!("{path}&w={level}"), "1"),
+            Request::get(format!("{path}&r={level}")),
+        ] {
+            let response = client.send(request, soon()).await.unwrap();
+            if response.status != 200 {
+                return Err(format!("{path}: {}", String::from_utf8_lossy(&response.body)));
+            }
+        }
+        count += 1;
+    }
+    Ok(count)
+}
+
+#[test]
+fn each_and_global_succeed_while_a_remote_replication_factor_changes() {
+    const EAST: &str = "ring: {partitions: 16}\ndatacenter: east";
+    const WEST: &str = "ring: {partitions: 16}\ndatacenter: west";
+    task::block_on(2, async {
+        let processes = Processes::start_each(&[EAST, EAST, EAST, WEST]).await;
+        let stop = Arc::new(AtomicBool::new(false));
+        let clients = ["each", "global"].map(|level| {
+            task::spawn(write_and_read(Client::new(processes.http[3]), level, stop.clone()))
+        });
+        starling(&processes, "cluster commit --copies east=2");
+        starling(&processes, "cluster commit --copies east=3");
+        stop.store(true, Ordering::Relaxed);
+        for client in clients {
+            assert!(client.await.unwrap().unwrap() > 0);
+        }
+    })
+    .unwrap();
+}
+
+#[test]
+fn may_stop_counts_the_replicas_of_the_named_nodes_datacenter() {
+    const EAST: &str = "ring: {partitions: 16}\ndatacenter: east";
+    const WEST: &str = "ring: {partitions: 16}\ndatacenter: west";
+    task::block_on(2, async {
+        let processes = Processes::start_each(&[EAST, EAST, WEST]).await;
+        // A quorum is one replica in west, and both in east.
+        let (_, verdict) = ask(&processes, 2, Request::get("/v1/cluster/may-stop/n0")).await;
+        assert_eq!(verdict["may_stop"], false, "{verdict}");
+        assert!(verdict["reasons"].to_string().contains("the 2 replicas"), "{verdict}");
     })
     .unwrap();
 }

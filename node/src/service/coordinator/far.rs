@@ -8,6 +8,10 @@
 //!
 //! The node over there sends the copies as a coordinator does, and keeps hints for replicas that
 //! are away. So what it has answered for needs no more care here.
+//!
+//! A request says how many acks to wait for, but not whose. That is ambiguous at level `global`,
+//! and while N changes there. So the first request waits for a number that is enough whichever
+//! replicas ack. If it is slow, hedged requests wait for each smaller number that may be enough.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -15,24 +19,87 @@ use std::sync::Arc;
 
 use super::Coordinator;
 use super::copies::{Copies, CopyOutcome, NOWHERE};
+use super::few::Few;
+use super::sending::Rare;
 use crate::domain::quorum::{Need, Slots};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{DatacenterId, Ring};
 use crate::rpc::CallError;
 use crate::rpc::message::{KeepHint, RequestHead, StoreFar, Stored};
-use crate::runtime::{event, task, time};
+use crate::runtime::{event, mutant, time};
+use crate::service::calls;
+use crate::service::cluster::View;
 use crate::service::hints;
+
+/// The copies of one write that are on their way to other datacenters.
+#[derive(Default)]
+pub(super) struct FarSending {
+    requests: Few<Rare<FarReply>>,
+    hedges: Few<Rare<FarReply>>,
+    /// The datacenters of `requests`.
+    pending: Vec<DatacenterId>,
+}
+
+/// The replicas of one datacenter that have a write.
+pub(super) struct FarReply {
+    pub(super) datacenter: DatacenterId,
+    pub(super) stored: Vec<Stored>,
+    /// False for a hedged request: the other replicas may still ack.
+    pub(super) is_final: bool,
+}
+
+impl FarSending {
+    pub(super) fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    /// The datacenters whose copies have not ended.
+    pub(super) fn pending(&self) -> impl Iterator<Item = DatacenterId> {
+        self.pending.iter().copied()
+    }
+
+    /// Cancels the hedged requests, which only serve the response to the client.
+    pub(super) fn drop_hedges(&mut self) {
+        self.hedges = Few::default();
+    }
+
+    /// Waits for the next reply. `None`: all copies have ended.
+    pub(super) async fn next(&mut self) -> Option<FarReply> {
+        let reply = tokio::select! {
+            biased;
+            reply = self.requests.next() => reply?,
+            Some(reply) = self.hedges.next() => return Some(reply),
+        };
+        self.pending.retain(|at| *at != reply.datacenter);
+        Some(reply)
+    }
+}
 
 /// Number of acks for which a write waits in another datacenter. One at least: then the write is
 /// safe there, and needs no hint.
-pub(super) fn acks_of(ring: &Ring, datacenter: DatacenterId, needs: &[Need]) -> u8 {
-    let inside = ring.slots_in(datacenter);
-    let acks = |need: &Need| match need.of.and(inside) {
-        part if part == need.of => need.required,
-        // Any of them may count.
-        part => part.len(),
-    };
-    needs.iter().map(acks).max().unwrap_or(0).max(1)
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct FarAcks {
+    /// Fewer are never enough.
+    least: u8,
+    /// More never help, whichever replicas these are.
+    most: u8,
+}
+
+impl FarAcks {
+    /// What `needs` ask of the datacenter whose replicas are `inside`.
+    fn of(inside: Slots, needs: &[Need]) -> Self {
+        let mut acks = Self { least: 1, most: 1 };
+        for need in needs.iter().filter(|need| !need.of.and(inside).is_empty()) {
+            let counted = need.of.and(inside).len();
+            let elsewhere = need.of.len() - counted;
+            // Replicas that do not count for this need may be the first to ack.
+            let uncounted =
+                if mutant("remote-acks-ignore-the-resize") { 0 } else { inside.len() - counted };
+            acks.least = acks.least.max(need.required.saturating_sub(elsewhere));
+            acks.most = acks.most.max(need.required.min(counted) + uncounted);
+        }
+        acks
+    }
 }
 
 impl Coordinator {
@@ -79,26 +146,45 @@ impl Coordinator {
             };
             stored.extend(slot.map(|slot| Stored { replica: replicas[slot].id, node, is_hint }));
         }
-        if !copies.is_empty()
-            && let Some(permit) = self.background_permit()
-        {
-            task::spawn(async move {
-                while copies.next().await.is_some() {}
-                drop(permit);
-            });
-        }
+        sender.finish(copies, FarSending::default(), head.deadline).await;
         Ok(stored)
     }
 }
 
 impl Copies {
+    /// Begins to send the copies for all other datacenters.
+    pub(super) fn begin_far(self: &Arc<Self>, view: &View, needs: &[Need]) -> FarSending {
+        let mut far = FarSending::default();
+        for at in view.ring().record().datacenter_ids().filter(|at| Some(*at) != view.datacenter())
+        {
+            let inside = view.ring().slots_in(at);
+            if inside.is_empty() {
+                continue;
+            }
+            let acks = FarAcks::of(inside, needs);
+            far.pending.push(at);
+            far.requests.push(Box::pin(self.clone().send_far(at, acks)));
+            for most in (acks.least..acks.most).filter(|_| !mutant("remote-acks-are-not-hedged")) {
+                far.hedges.push(Box::pin(self.clone().hedge(at, FarAcks { most, ..acks })));
+            }
+        }
+        far
+    }
+
+    /// Sends the copy again once the first request is slow, and waits for fewer acks.
+    async fn hedge(self: Arc<Self>, datacenter: DatacenterId, acks: FarAcks) -> FarReply {
+        let Coordinator { cluster, timeouts, .. } = &*self.coordinator;
+        let view = cluster.view();
+        let asked =
+            view.nodes_of(&self.key, datacenter).into_iter().find(|node| view.is_live(*node));
+        time::sleep_until(calls::deadline(&view, asked, timeouts.slow_ack)).await;
+        let stored = self.store_far(datacenter, acks).await.unwrap_or_default();
+        FarReply { datacenter, stored, is_final: false }
+    }
+
     /// Sends the copy to `datacenter`, and waits for `acks` there. Returns the replicas that have
     /// it. If no node there takes it in time, this node keeps a hint for the datacenter.
-    pub(super) async fn send_far(
-        self: Arc<Self>,
-        datacenter: DatacenterId,
-        acks: u8,
-    ) -> (DatacenterId, Vec<Stored>) {
+    async fn send_far(self: Arc<Self>, datacenter: DatacenterId, acks: FarAcks) -> FarReply {
         let mut far = pin!(self.store_far(datacenter, acks));
         let stored = tokio::select! {
             biased;
@@ -116,14 +202,14 @@ impl Copies {
                 far.await.unwrap_or_default()
             }
         };
-        (datacenter, stored)
+        FarReply { datacenter, stored, is_final: true }
     }
 
     /// Asks one node of `datacenter` after the other, until one takes the copy. `None`: none did.
-    async fn store_far(&self, datacenter: DatacenterId, acks: u8) -> Option<Vec<Stored>> {
+    async fn store_far(&self, datacenter: DatacenterId, acks: FarAcks) -> Option<Vec<Stored>> {
         let Self { coordinator, head, key, object, forwarded, .. } = self;
         let (key, object, forwarded) = (key.clone(), object.clone(), *forwarded);
-        let request = StoreFar { key, object, forwarded, sloppy: self.sloppy, acks };
+        let request = StoreFar { key, object, forwarded, sloppy: self.sloppy, acks: acks.most };
         let bytes = request.key.name().len() + request.object.size_bytes();
         let sent = coordinator.metrics.far.to(datacenter);
         let give_up_at = coordinator.timeouts.retry().give_up_at.min(head.deadline);
@@ -134,15 +220,31 @@ impl Copies {
             if is_gone || nodes.iter().all(|node| view.is_down(*node)) {
                 return None;
             }
+            let is_resizing =
+                view.ring().record().resize.is_some_and(|resize| resize.datacenter == datacenter);
             for node in nodes.into_iter().filter(|node| view.is_live(*node)) {
                 let Some(peer) = view.peer(node) else { continue };
-                if peer.is_idle() {
-                    peer.wait_usable(give_up_at).await;
-                }
+                calls::connect(peer, give_up_at).await;
                 event::note("sent_far", request.key.token().0, u64::from(node.0));
                 sent.sent_bytes.add(bytes as u64);
                 let asked_at = time::now();
                 match peer.call(*head, &request).await {
+                    Ok(stored)
+                        if is_resizing
+                            && stored.len() < usize::from(acks.least)
+                            && !mutant("remote-ring-is-taken-for-the-same") =>
+                    {
+                        // Its ring may have fewer replicas. If that ring is older, the request has
+                        // told it of this one.
+                        coordinator.cluster.note_newer_ring(view.name(node));
+                        break;
+                    }
+                    Err(CallError::Refused(Refusal::NotHolder { ring }))
+                        if ring > view.ring().number() =>
+                    {
+                        coordinator.cluster.note_newer_ring(view.name(node));
+                        break;
+                    }
                     Ok(stored) if !stored.is_empty() => {
                         sent.ack_seconds.record(time::now().since(asked_at));
                         sent.acks
@@ -184,7 +286,7 @@ impl Copies {
         let hint = KeepHint { owner, key, object };
         for node in view.nodes_of(&self.key, view.read_in()) {
             if let Some(peer) = view.peer(node).filter(|_| view.is_live(node))
-                && peer.call(self.head, &hint).await.is_ok()
+                && calls::call(peer, self.head, &hint).await.is_ok()
             {
                 return;
             }
@@ -228,4 +330,28 @@ pub(super) fn counted(ring: &Ring, acked: Slots) -> Vec<(String, u8)> {
         counted.clear();
     }
     counted
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use super::*;
+
+    #[test]
+    fn remote_acks_are_enough_whichever_replicas_send_them() {
+        let need = |required, of: Range<usize>| Need { of: of.collect(), required };
+        // The slots 0 to 2 are local.
+        let cases = [
+            ("quorum", 3..6, vec![need(2, 0..3)], (1, 1)),
+            ("each", 3..6, vec![need(2, 0..3), need(2, 3..6)], (2, 2)),
+            ("each, N 2 and 3", 3..6, vec![need(2, 3..5), need(2, 3..6)], (2, 3)),
+            ("each, N 3 and 5", 3..8, vec![need(2, 3..6), need(3, 3..8)], (3, 4)),
+            ("global", 3..6, vec![need(4, 0..6)], (1, 3)),
+            ("one, served remotely, N 1 and 3", 3..6, vec![need(1, 3..4), need(1, 3..6)], (1, 3)),
+        ];
+        for (case, inside, needs, (least, most)) in cases {
+            assert_eq!(FarAcks::of(inside.collect(), &needs), FarAcks { least, most }, "{case}");
+        }
+    }
 }

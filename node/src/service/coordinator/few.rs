@@ -24,6 +24,10 @@ impl<F> Few<F> {
         self.0.is_empty()
     }
 
+    pub(super) fn iter(&self) -> std::slice::Iter<'_, F> {
+        self.0.iter()
+    }
+
     pub(super) fn iter_mut(&mut self) -> std::slice::IterMut<'_, F> {
         self.0.iter_mut()
     }

@@ -31,6 +31,7 @@
 pub use super::deprecated::in_coordinator::*;
 
 mod after;
+mod background;
 mod copies;
 mod far;
 mod few;
@@ -61,7 +62,7 @@ use super::replica::Replica;
 use super::replica::requests::AnsweredHere;
 use crate::domain::key::Key;
 use crate::domain::refusal::Refusal;
-use crate::domain::ring::{NodeIndex, PartitionId};
+use crate::domain::ring::{NodeIndex, PartitionId, Ring};
 use crate::rpc::message::RequestHead;
 use crate::rpc::{CallError, NotSent, Retry};
 use crate::runtime::time::{self, Instant};
@@ -113,7 +114,8 @@ impl Timeouts {
 }
 
 /// Limit of the read repairs, and of the writes with unsent copies, that go on after their clients
-/// were answered. Further ones are dropped and counted: the next read repairs too.
+/// were answered. Further ones are counted. Such copies become hints. Such repairs are dropped: the
+/// next read repairs too.
 pub const BACKGROUND_MAX: usize = 4096;
 
 /// Pause between two warnings about keys with many siblings.
@@ -248,11 +250,23 @@ impl Coordinator {
         ask: impl Fn() -> F,
     ) -> Result<T, Refusal> {
         loop {
-            let resized = self.cluster.view().ring().record().resized;
-            let answer = ask().await?;
-            if self.cluster.view().ring().record().resized == resized {
-                return Ok(answer);
+            let view = self.cluster.view();
+            let is_resized = |ring: &Ring| ring.record().resized != view.ring().record().resized;
+            tokio::select! {
+                biased;
+                answer = ask() => if !is_resized(self.cluster.view().ring()) {
+                    return answer;
+                },
+                // Replies that will not count are not worth a round trip over the WAN.
+                () = self.await_ring(is_resized), if view.has_far_replicas() => {}
             }
+        }
+    }
+
+    /// Waits until this node has a ring that meets `condition`.
+    async fn await_ring(&self, condition: impl Fn(&Ring) -> bool) {
+        while !condition(self.cluster.view().ring()) {
+            self.cluster.changed().await;
         }
     }
 

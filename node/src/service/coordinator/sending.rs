@@ -80,6 +80,11 @@ impl Sending {
         self.copies.is_empty()
     }
 
+    /// The replicas whose copies have not ended.
+    pub(super) fn pending(&self) -> impl Iterator<Item = ReplicaId> {
+        self.copies.iter().map(|copy| copy.home)
+    }
+
     /// Waits for the next copy that ends. `None`: all have ended.
     pub(super) async fn next(&mut self) -> Option<(Option<usize>, CopyOutcome)> {
         poll_fn(|cx| self.poll_next(cx)).await

@@ -37,7 +37,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use super::copies::{Copies, CopyOutcome, NOWHERE};
-use super::few::Few;
+use super::far::{FarReply, FarSending};
 use super::sending::Sending;
 use super::timeline::{Answer, Timeline};
 use super::{Coordinator, far};
@@ -45,12 +45,11 @@ use crate::domain::causality::CausalContext;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::policy::Policy;
-use crate::domain::quorum::{Level, Need, TallyState, WriteTally};
+use crate::domain::quorum::{Level, Need, Slots, TallyState, WriteTally};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{DatacenterId, Home, NodeIndex, ReplicaId, Ring};
-use crate::rpc::message::{Forwarded, RequestHead, Stored, WriteReply};
-use crate::runtime::time::Instant;
-use crate::runtime::{event, mutant, task, time};
+use crate::rpc::message::{Forwarded, RequestHead, WriteReply};
+use crate::runtime::{event, mutant, time};
 use crate::service::hints;
 use crate::service::replica::{Intent, Minted};
 use crate::storage::Ticket;
@@ -260,8 +259,9 @@ impl Coordinator {
         self.note_siblings(key, object.siblings().len());
         let view = self.cluster.view();
         let ring = view.ring();
-        let needs =
-            ring.record().write_needs(wanted.level, wanted.datacenter.or(view.datacenter()));
+        let datacenter = wanted.datacenter.or(view.datacenter());
+        let needs_of = |ring: &Ring| ring.record().write_needs(wanted.level, datacenter);
+        let needs = needs_of(ring);
         let served = own.replica();
         let homes = view.homes(view.partition_of(key));
 
@@ -274,35 +274,32 @@ impl Coordinator {
         let sender =
             Copies::new(self.clone(), head, key.clone(), object.clone(), forwarded, wanted.sloppy);
         let mut near = sender.begin(others.map(|home| (slot(home.replica), *home)));
-        let far = ring.record().datacenter_ids().filter(|at| Some(*at) != view.datacenter());
-        let far = far.filter(|at| !ring.slots_in(*at).is_empty());
-        let send_far = |at| Box::pin(sender.clone().send_far(at, far::acks_of(ring, at, &needs)));
-        let mut far: Few<_> = far.map(send_far).collect();
+        let mut far = sender.begin_far(&view, &needs);
 
         let mut acks = Acks::new(needs, homes.len(), wanted.sloppy);
         let me = view.me().unwrap_or(NOWHERE);
         let own = pin!(own_copy(me, key, own));
         let own = (served.and_then(slot), own);
-        let is_met = acks.gather(ring, head.deadline, own, &mut near, &mut far, times).await;
-        if !(near.is_empty() && far.is_empty())
-            && let Some(permit) = self.background_permit()
-        {
-            task::spawn(async move {
-                while near.next().await.is_some() {}
-                while far.next().await.is_some() {}
-                drop(permit);
-            });
-        }
+        let is_resized = |now: &Ring| now.record().resized != ring.record().resized;
+        let is_outdated = |now: &Ring| {
+            now.number() != ring.number() && (is_resized(now) || needs_of(now) != needs_of(ring))
+        };
+        let crosses_wan = !far.is_empty();
+        let stop = async {
+            tokio::select! {
+                biased;
+                () = time::sleep_until(head.deadline) => {}
+                // Acks that will not count are not worth a round trip over the WAN.
+                () = self.await_ring(is_outdated), if crosses_wan => {}
+            }
+        };
+        let is_met = acks.gather(ring, pin!(stop), own, &mut near, &mut far, times).await;
+        sender.finish(near, far, head.deadline).await;
 
         let Acks { tally, nodes, .. } = acks;
         let (required, received, hinted) = (tally.required(), tally.received(), tally.hinted());
         let now = self.cluster.view();
-        let needs = |ring: &Ring| {
-            let datacenter = wanted.datacenter.or(view.datacenter());
-            ring.record().write_needs(wanted.level, datacenter)
-        };
-        let is_resized = now.ring().record().resized != ring.record().resized;
-        if is_resized || (!is_met && needs(now.ring()) != needs(ring)) {
+        if is_resized(now.ring()) || (!is_met && is_outdated(now.ring())) {
             // Nodes may have acked it under the next step of a change of N, which needs other acks.
             // Or replicas that had to ack are gone. Those that have it ack again.
             let own = match served.filter(|_| self.replica.partitions().held(key.token()) == served)
@@ -316,7 +313,8 @@ impl Coordinator {
         // A removed node did not know yet that others hold its replicas.
         let mut gone = now.ring().record().removed_after(view.ring().number());
         if !is_met || gone.any(|node| nodes.contains(&node)) {
-            return Err(self.unmet(head.deadline, required, received.len(), hinted));
+            let useful = useful_acks(&needs_of(ring), required, received);
+            return Err(self.unmet(head.deadline, required, useful, hinted.min(useful)));
         }
         let datacenters = far::counted(ring, received);
         let received = received.len();
@@ -329,6 +327,8 @@ struct Acks {
     tally: WriteTally,
     /// The nodes that acked. Each counts once.
     nodes: Vec<NodeIndex>,
+    /// The remote replicas whose outcome is counted. Several replies may name one.
+    settled: Slots,
     /// True if fallbacks count.
     sloppy: bool,
 }
@@ -336,24 +336,23 @@ struct Acks {
 impl Acks {
     fn new(needs: Vec<Need>, homes: usize, sloppy: bool) -> Self {
         let tally = WriteTally::new(needs, (0..homes).collect());
-        Self { tally, nodes: Vec::with_capacity(homes), sloppy }
+        Self { tally, nodes: Vec::with_capacity(homes), settled: Slots::default(), sloppy }
     }
 
     /// Counts outcomes until there are enough acks, or too few can still come. Returns true if
-    /// there are enough. `own`: this node's copy, with its slot.
+    /// there are enough. `own`: this node's copy, with its slot. `stop` ends the wait.
     async fn gather(
         &mut self,
         ring: &Ring,
-        deadline: Instant,
+        mut stop: impl Future<Output = ()> + Unpin,
         (own_slot, mut own): (Option<usize>, impl Future<Output = CopyOutcome> + Unpin),
         near: &mut Sending,
-        far: &mut Few<impl Future<Output = (DatacenterId, Vec<Stored>)> + Unpin>,
+        far: &mut FarSending,
         times: &mut Timeline,
     ) -> bool {
         let since = time::now();
         // A copy that is no replica of this ring counts for nothing.
         let mut is_logged = own_slot.is_none();
-        let mut late = pin!(time::sleep_until(deadline));
         loop {
             match self.tally.state() {
                 TallyState::Met => return true,
@@ -372,16 +371,28 @@ impl Acks {
                     times.has_synced(since);
                     (own_slot, outcome)
                 }
-                Some((datacenter, stored)) = far.next(), if !far.is_empty() => {
-                    for (slot, outcome) in far::outcomes(ring, datacenter, &stored) {
-                        note_answer(times, Some(slot), outcome);
-                        self.count(slot, outcome);
-                    }
+                Some(reply) = far.next(), if !far.is_empty() => {
+                    self.count_far(ring, &reply, times);
                     continue;
                 }
-                () = &mut late => return false,
+                () = &mut stop => return false,
             };
             if let Some(slot) = slot {
+                self.count(slot, outcome);
+            }
+        }
+    }
+
+    fn count_far(&mut self, ring: &Ring, reply: &FarReply, times: &mut Timeline) {
+        for (slot, outcome) in far::outcomes(ring, reply.datacenter, &reply.stored) {
+            let is_ack = match outcome {
+                CopyOutcome::Home(node) => !self.nodes.contains(&node),
+                CopyOutcome::Fallback(node) => self.sloppy && !self.nodes.contains(&node),
+                CopyOutcome::KeptWithoutAck | CopyOutcome::Failed => false,
+            };
+            if (is_ack || reply.is_final) && !self.settled.contains(slot) {
+                self.settled.insert(slot);
+                note_answer(times, Some(slot), outcome);
                 self.count(slot, outcome);
             }
         }
@@ -408,6 +419,16 @@ impl Acks {
             true => self.tally.ack_hinted(slot),
             false => self.tally.ack(slot),
         }
+    }
+}
+
+/// Number of acks that a failed write reports. Spare acks of one datacenter do not make up for
+/// those that another one lacks.
+fn useful_acks(needs: &[Need], required: u8, acked: Slots) -> u8 {
+    let missing = needs.iter().map(|need| need.required.saturating_sub(need.of.and(acked).len()));
+    match missing.max() {
+        Some(missing @ 1..) if acked.len() >= required => required.saturating_sub(missing),
+        Some(_) | None => acked.len(),
     }
 }
 
