@@ -75,7 +75,9 @@ fn what_may_undo_acks_excuses_missing_copies() {
     assert_eq!(points(&missing()), [9]);
     let mut lazy = missing();
     lazy.rules.sync_always = false;
-    assert_eq!(points(&lazy), NONE, "the owner may have lost what it was handed");
+    assert_eq!(points(&lazy), [9], "no node crashed");
+    lazy.disturbances = vec![during(6, 50, Effect::Down.on(node(2)))];
+    assert_eq!(points(&lazy), NONE, "n2 may have lost what it had acked");
     // An old hint is dropped when all others have the write: its owner alone may lack
     // it.
     let all = "a: put 1 w3 sloppy => acked 3h1 \n z: final => 1";

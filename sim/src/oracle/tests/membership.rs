@@ -161,7 +161,9 @@ fn running_nodes_are_not_taken_for_down() {
     membership.beliefs.push(belief("3>4:up@4000"));
     assert_eq!(points(&left), [8], "it was killed");
     left.membership.as_mut().unwrap().processes[0].end = Some((50 * MS, Ending::Exit));
-    assert_eq!(points(&left), NONE, "an old goodbye");
+    assert_eq!(points(&left), [8], "nothing held the goodbye up");
+    let paused = during(40, 2_990, Effect::Paused.on(node(1)));
+    assert_eq!(under(left, &[paused]), NONE, "an old goodbye");
 }
 
 #[test]
@@ -279,7 +281,11 @@ fn a_lost_hint_needs_an_excuse() {
     assert_eq!(paused(205), [9], "then it had time");
     assert_eq!(lost(&[during(110, 300, Effect::Down.on(node(1)))]), [9], "not the holder");
     assert_eq!(lost(&[during(200, 300, Effect::PowerLoss.on(node(4)))]), [9], "synced");
-    assert_eq!(lost(&[during(200, 300, Effect::DiskTrouble.on(node(4)))]), NONE);
+    let crash = during(400, 500, Effect::Down.on(node(4)));
+    let disk = |from_ms| during(from_ms, 300, Effect::DiskTrouble.on(node(4)));
+    assert_eq!(lost(&[disk(110), crash]), NONE);
+    assert_eq!(lost(&[disk(200), crash]), [9], "synced before the disk failed");
+    assert_eq!(lost(&[disk(110)]), [9], "it is still in memory");
     let early = |faults: &[Disturbance]| {
         hints(&[(100, HintChange::Stored), (300, HintChange::Expired)], 0, faults)
     };

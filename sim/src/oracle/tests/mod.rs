@@ -10,6 +10,7 @@ mod model;
 mod mutants;
 mod notation;
 mod object;
+mod protocol;
 mod pruned;
 mod renewal;
 mod steps;

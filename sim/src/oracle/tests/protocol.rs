@@ -1,0 +1,324 @@
+//! The step checks by name: each violation, and both sides of each exemption.
+
+use super::notation::{MS, during, node, parse};
+use crate::history::{
+    Belief, Did, Effect, Health, Held, HintChange, Kept, KeyIndex, Membership, Removed, Ring,
+    RingTaken, Step, Written,
+};
+use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::observed::protocol::{Note, Noted, Probe};
+use crate::oracle::judge_observed;
+
+const KEY: KeyIndex = KeyIndex(0);
+const FAILS: &str = "fails";
+const PASSES: &str = "passes";
+
+/// Five nodes in one datacenter. The home replicas are n1, n2 and n3.
+fn cluster() -> Observed {
+    let mut observed = Observed::from(parse(""));
+    observed.membership = Some(Membership { end_ns: 99_000 * MS, ..Membership::default() });
+    observed.kept = Some(Vec::new());
+    observed.datacenters = vec![1; 5];
+    observed
+}
+
+/// n1 does these steps, one every 10 ms from 20 s on.
+fn stepping(steps: &[Did]) -> Observed {
+    let step = |(at, what): (u64, &Did)| Step { at_ns: at * 10 * MS, node: NodeNo(1), what: *what };
+    let mut observed = cluster();
+    observed.steps = (2_000..).zip(steps).map(step).collect();
+    observed
+}
+
+/// Adds notes of n1, one a millisecond from 20.001 s on.
+fn noting(mut observed: Observed, notes: &[Noted]) -> Observed {
+    let note = |(at, what): (u64, &Noted)| Note { at_ns: at * MS, node: NodeNo(1), what: *what };
+    observed.protocol.notes = (20_001..).zip(notes).map(note).collect();
+    observed
+}
+
+/// The replica of `home` moves to n4 in this time.
+fn moving(mut observed: Observed, home: u32, from_ms: u64, to_ms: u64) -> Observed {
+    for (number, at_ms, nodes) in [(1, 0, &[home][..]), (2, from_ms, &[4, home]), (3, to_ms, &[4])]
+    {
+        let mut table: Vec<_> = NodeNo::first(3).map(|node| vec![node]).collect();
+        table[home as usize - 1] = nodes.iter().copied().map(NodeNo).collect();
+        let (is_closed, holders) = (nodes.len() == 1, vec![table; 2]);
+        observed.rings.seen.push(Ring { number, is_closed, owners: Vec::new(), holders });
+        observed.rings.taken.push(RingTaken {
+            node: NodeNo(1),
+            number,
+            digest: 0,
+            at_ns: at_ms * MS,
+        });
+    }
+    observed
+}
+
+fn faulty(mut observed: Observed, what: Effect, at: u32, until_ms: u64) -> Observed {
+    observed.disturbances.push(during(0, until_ms, what.on(node(at))));
+    observed
+}
+
+fn keeping(mut observed: Observed, at: u32) -> Observed {
+    let kept = Kept { key: KEY, node: NodeNo(at), at_ns: 20_001 * MS, hinted: false };
+    observed.kept.as_mut().unwrap().push(kept);
+    observed
+}
+
+/// [`FAILS`], or else an exemption that the check counted, or else [`PASSES`].
+fn verdict(name: &str, observed: &Observed) -> &'static str {
+    let (ledger, _) = judge_observed(observed).unwrap();
+    if ledger.violations.iter().any(|(check, _)| check.name == name) {
+        assert!(ledger.cases_of(name, None) > 0, "{name} fails in a case that it did not count");
+        return FAILS;
+    }
+    let (_, why) = ledger.cases.keys().rfind(|(check, _)| check.name == name).expect("a case");
+    why.unwrap_or(PASSES)
+}
+
+#[test]
+fn a_repair_is_exempt_only_for_its_own_replica_and_link() {
+    let stale = || stepping(&[Did::FindBehind { key: KEY, home: NodeNo(2) }]);
+    let judge = |observed| verdict("read-repair", &observed);
+    assert_eq!(judge(keeping(stale(), 2)), PASSES);
+    assert_eq!(judge(moving(stale(), 2, 15_000, 25_000)), "replica-moves");
+    assert_eq!(judge(moving(stale(), 3, 15_000, 25_000)), FAILS, "another replica moves");
+    assert_eq!(judge(moving(stale(), 2, 30_000, 35_000)), FAILS, "it moves later");
+    assert_eq!(judge(faulty(stale(), Effect::Down, 2, 21_000)), "node-fault");
+    assert_eq!(judge(faulty(stale(), Effect::Down, 3, 21_000)), FAILS);
+    assert_eq!(judge(faulty(stale(), Effect::DiskTrouble, 2, 11_000)), "node-fault");
+    assert_eq!(judge(faulty(stale(), Effect::Down, 2, 11_000)), FAILS);
+    assert_eq!(judge(noting(stale(), &[Noted::KeptWriteRefused(0)])), FAILS, "n1 refused it");
+    let mut full = noting(stale(), &[Noted::KeptWriteRefused(0)]);
+    full.protocol.notes[0].node = NodeNo(2);
+    assert_eq!(judge(full), "limit-reached");
+    for (to, expected) in [(2, "link-fault"), (3, FAILS)] {
+        let mut cut = stale();
+        cut.disturbances.push(during(0, 21_000, Effect::LinkCut.on_link(node(1), node(to))));
+        assert_eq!(judge(cut), expected);
+    }
+    for (has_fences, expected) in [(true, "older-ring"), (false, FAILS)] {
+        let mut behind = moving(stale(), 3, 20_001, 25_000);
+        behind.protocol.has_fences = has_fences;
+        assert_eq!(judge(behind), expected);
+    }
+}
+
+#[test]
+fn each_replica_gets_a_copy_or_a_hint() {
+    let write = || {
+        let mut observed = keeping(cluster(), 2);
+        let (at_ns, hinted_ns) = (20_000 * MS, Some(20_001 * MS));
+        let node = NodeNo(1);
+        observed.writes.push(Written {
+            key: KEY,
+            node,
+            at_ns,
+            value: None,
+            actor: 0,
+            is_hint: false,
+            hinted_ns,
+        });
+        observed
+    };
+    let hinted = |owner: Option<u32>| {
+        noting(write(), &[Noted::HintStored { token: 0, owner: owner.map(NodeNo) }])
+    };
+    let lacking = || hinted(Some(2));
+    let judge = |observed| verdict("copy-or-hint", &observed);
+    assert_eq!(judge(hinted(Some(3))), PASSES);
+    assert_eq!(judge(keeping(lacking(), 3)), PASSES);
+    assert_eq!(judge(faulty(lacking(), Effect::Paused, 3, 30_000)), FAILS);
+    assert_eq!(judge(faulty(lacking(), Effect::Paused, 1, 20_001)), "node-fault");
+    assert_eq!(judge(faulty(lacking(), Effect::Paused, 1, 20_000)), FAILS);
+    assert_eq!(judge(faulty(lacking(), Effect::Down, 4, 17_000)), "fallback-fault");
+    assert_eq!(judge(faulty(lacking(), Effect::Down, 4, 15_000)), FAILS);
+    assert_eq!(judge(moving(lacking(), 3, 15_000, 25_000)), "replica-moves");
+    assert_eq!(judge(moving(lacking(), 2, 15_000, 25_000)), FAILS);
+    assert_eq!(judge(moving(lacking(), 3, 5_000, 15_000)), FAILS, "n4 holds it by now");
+    for (mut remote, expected) in
+        [(lacking(), FAILS), (hinted(None), PASSES), (keeping(lacking(), 4), PASSES)]
+    {
+        remote.datacenters = vec![1, 1, 2, 2, 2];
+        assert_eq!(judge(remote), expected);
+    }
+}
+
+#[test]
+fn a_copy_is_compared_with_each_datacenter_and_after_the_last_damage() {
+    let verified = |datacenters: [u32; 3]| {
+        let mut observed =
+            stepping(&[Did::Compare { key: KEY, with: NodeNo(2) }, Did::Verify(KEY)]);
+        let up = |subject| Belief {
+            observer: NodeNo(1),
+            subject,
+            at_ns: 20_000 * MS,
+            state: Health::Up,
+        };
+        observed.membership.as_mut().unwrap().beliefs = NodeNo::first(3).map(up).collect();
+        observed.datacenters = datacenters.to_vec();
+        observed
+    };
+    let judge = |observed| verdict("compare-before-verify", &observed);
+    assert_eq!(judge(verified([1, 2, 2])), PASSES);
+    assert_eq!(judge(verified([1, 1, 2])), FAILS);
+    assert_eq!(judge(noting(verified([1, 2, 2]), &[Noted::Damaged { first: 0, last: 9 }])), FAILS);
+    assert_eq!(judge(moving(verified([1; 3]), 3, 15_000, 25_000)), "replica-moves");
+    assert_eq!(judge(moving(verified([1; 3]), 2, 15_000, 25_000)), FAILS);
+}
+
+#[test]
+fn hints_are_delivered_with_several_datacenters_too() {
+    let judge = |mut observed: Observed| {
+        observed.datacenters = vec![1, 1, 2];
+        verdict("deliver-before-drop", &observed)
+    };
+    let (key, owner) = (KEY, NodeNo(2));
+    let (send, end) = (Did::SendHint { key, owner }, |how| Did::EndHint { key, owner, how });
+    assert_eq!(judge(stepping(&[send, end(HintChange::Delivered)])), FAILS);
+    assert_eq!(judge(stepping(&[send, end(HintChange::Expired)])), FAILS);
+    assert_eq!(judge(stepping(&[send, Did::TakeHint(key), end(HintChange::Expired)])), PASSES);
+    let notes =
+        [Noted::RemoteHintSent { key, owner: 7 }, Noted::RemoteHintDelivered { key, owner: 7 }];
+    assert_eq!(judge(keeping(noting(cluster(), &notes), 3)), PASSES);
+    assert_eq!(judge(keeping(noting(cluster(), &notes), 2)), FAILS);
+}
+
+#[test]
+fn events_come_in_order() {
+    use Noted::{
+        ActorUsed, BatchBegun, DirectorySynced, FileSynced, HandOverBegun, HandedOver,
+        KeptWriteDropped, LogCut, LogStalled, SegmentRolled,
+    };
+    let minted = |dot, is_stored| Noted::Minted { key: KEY, dot, is_stored };
+    let digest = |digest, context| Noted::Digested { digest, context };
+    let logged = |batch| Noted::HintLogged { hint: 1, batch };
+    let (damaged, compared) =
+        (Noted::Damaged { first: 0, last: 9 }, Noted::Compared { first: 0, last: 4 });
+    let cases: [(&str, &[Noted], &[Noted]); 8] = [
+        ("unique-dot", &[minted(1, true), minted(2, true)], &[minted(1, true); 2]),
+        ("new-write-wins", &[minted(1, true)], &[minted(1, false)]),
+        ("distinct-digests", &[digest(1, 1); 2], &[digest(1, 1), digest(1, 2)]),
+        ("hint-in-log", &[logged(4), logged(5), LogCut(5)], &[logged(4), LogCut(5)]),
+        (
+            "new-actor-after-loss",
+            &[ActorUsed(1), LogStalled, ActorUsed(2), ActorUsed(2)],
+            &[ActorUsed(1), damaged, ActorUsed(1)],
+        ),
+        (
+            "sync-new-segment",
+            &[BatchBegun, DirectorySynced, SegmentRolled],
+            &[DirectorySynced, BatchBegun, SegmentRolled],
+        ),
+        (
+            "sync-before-hand-over",
+            &[HandOverBegun(1), FileSynced, HandedOver(1)],
+            &[FileSynced, HandOverBegun(1), HandedOver(1)],
+        ),
+        (
+            "writes-since-damage",
+            &[damaged, compared, KeptWriteDropped(4)],
+            &[damaged, compared, KeptWriteDropped(5)],
+        ),
+    ];
+    for (name, right, wrong) in cases {
+        assert_eq!(verdict(name, &noting(cluster(), right)), PASSES, "{name}");
+        assert_eq!(verdict(name, &noting(cluster(), wrong)), FAILS, "{name}");
+    }
+    let restarted = noting(cluster(), &[damaged, Noted::Started, KeptWriteDropped(5)]);
+    assert_eq!(verdict("writes-since-damage", &restarted), "earlier-process");
+}
+
+#[test]
+fn a_dropped_hint_returns_only_if_its_removal_was_lost() {
+    let restart = |written, hint| {
+        let (dropped, back) =
+            (Noted::HintUnlogged { hint: 1, batch: 5 }, Noted::HintRecovered { hint, batch: 2 });
+        noting(
+            cluster(),
+            &[dropped, Noted::BatchWritten(written), Noted::Started, back, Noted::HintsOpened],
+        )
+    };
+    let judge = |observed| verdict("hint-stays-dropped", &observed);
+    assert_eq!(judge(restart(5, 2)), PASSES);
+    assert_eq!(judge(restart(5, 1)), FAILS);
+    assert_eq!(judge(restart(4, 1)), "not-synced");
+    assert_eq!(judge(faulty(restart(5, 1), Effect::RolledBack, 1, 20_003)), "disk-lost-data");
+    assert_eq!(judge(faulty(restart(5, 1), Effect::RolledBack, 1, 19_000)), FAILS);
+}
+
+#[test]
+fn all_replicas_confirm_a_tombstone() {
+    let collected = |confirmed_by: usize| {
+        let mut notes = vec![Noted::TombstoneConfirmed { key: KEY, digest: 7 }; confirmed_by];
+        notes.push(Noted::TombstoneCollected { key: KEY, digest: 7 });
+        let mut observed = noting(cluster(), &notes);
+        for (note, node) in observed.protocol.notes.iter_mut().zip(NodeNo::first(confirmed_by)) {
+            note.node = node;
+        }
+        observed
+    };
+    let judge = |observed| verdict("confirm-before-collect", &observed);
+    assert_eq!(judge(collected(3)), PASSES);
+    assert_eq!(judge(collected(2)), FAILS);
+    assert_eq!(judge(moving(collected(2), 3, 15_000, 25_000)), "replica-moves");
+}
+
+fn held(node: u32, from_ms: u64, to_ms: u64) -> Held {
+    let (from_ns, to_ns) = (from_ms * MS, Some(to_ms * MS));
+    Held { partition: 0, replica: 0, node: NodeNo(node), from_ns, to_ns, is_given: false }
+}
+
+#[test]
+fn a_request_finds_a_holder_if_there_is_one() {
+    let missed = |held_until_ms| {
+        let steps = stepping(&[Did::MissReplica { question: 5, at: 3 }; 4]);
+        let mut observed = noting(steps, &[Noted::Missed { question: 5, partition: 0 }]);
+        observed.rings.held.push(held(2, 0, held_until_ms));
+        observed
+    };
+    let judge = |observed| verdict("holder-found", &observed);
+    assert_eq!(judge(faulty(missed(30_000), Effect::Down, 5, 30_000)), FAILS);
+    assert_eq!(judge(missed(20_010)), "no-holder");
+    assert_eq!(judge(moving(missed(30_000), 2, 20_010, 25_000)), "older-ring");
+}
+
+#[test]
+fn a_removed_node_is_exempt_only_from_its_removal_on() {
+    for (removed_ms, expected) in [(500, "removed-node"), (2_000, FAILS)] {
+        let mut observed = cluster();
+        observed.rings.held = vec![held(1, 0, 1_000), held(2, 600, 9_000)];
+        observed.rings.removed.push(Removed {
+            node: NodeNo(1),
+            from_ns: removed_ms * MS,
+            heard_ns: 5_000 * MS,
+        });
+        assert_eq!(verdict("one-holder", &observed), expected);
+    }
+}
+
+#[test]
+fn a_check_has_the_class_of_its_violation() {
+    let mut observed = cluster();
+    let ring = |digest| RingTaken { node: NodeNo(1), number: 1, digest, at_ns: 0 };
+    observed.rings.taken = vec![ring(1), ring(2)];
+    observed.protocol.probes = vec![
+        Probe::Converged { in_time: false, bound_ms: 0 },
+        Probe::Collected { left: Some(KEY), bound_ms: 0 },
+        Probe::Trees { node: NodeNo(1), wrong: Some(3) },
+        Probe::Trees { node: NodeNo(2), wrong: None },
+    ];
+    let (ledger, _) = judge_observed(&observed).unwrap();
+    let found: Vec<_> = ledger.violations.iter().map(|(c, _)| (c.name, c.is_liveness)).collect();
+    assert_eq!(
+        found,
+        [
+            ("healed-in-time", true),
+            ("tombstones-collected", true),
+            ("hash-trees", false),
+            ("one-ring-per-number", false)
+        ]
+    );
+}
