@@ -71,6 +71,10 @@ const REPLICATION: &[Bug] = &[
     ("remote-acks-ignore-the-resize", "while N changes, a remote datacenter sends too few acks"),
     ("remote-acks-are-not-hedged", "a `global` write waits for every remote replica"),
     ("remote-ring-is-taken-for-the-same", "a write fails if a remote node's ring has another N"),
+    (
+        "disconnect-drops-pending-copies",
+        "a write stops being replicated when its client disconnects",
+    ),
     ("no-read-repair", "reads repair nothing"),
     ("copy-overwrites", "a replica overwrites its object instead of merging"),
     ("merge-takes-another-lock", "a merge and a write of one key do not exclude each other"),

@@ -50,6 +50,14 @@ where
     JoinHandle(madsim::task::spawn(future))
 }
 
+/// Starts `future` as a detached task, unless the process is ending. Unlike [`spawn`], it may be
+/// called in a destructor, which can run after the runtime is gone.
+pub fn spawn_if_running(future: impl Future<Output = ()> + Send + 'static) {
+    if crate::world::try_with(|w| w.current_alive()).flatten().is_some() {
+        spawn(future);
+    }
+}
+
 /// Simulated time of one call of [`run_blocking`], in microseconds.
 const BLOCKING_WORK_US: std::ops::Range<u64> = 20..200;
 

@@ -45,6 +45,14 @@ where
     JoinHandle(tokio::task::spawn(future))
 }
 
+/// Starts `future` as a detached task, unless the process is ending. Unlike [`spawn`], it may be
+/// called in a destructor, which can run after the runtime is gone.
+pub fn spawn_if_running(future: impl Future<Output = ()> + Send + 'static) {
+    if tokio::runtime::Handle::try_current().is_ok() {
+        spawn(future);
+    }
+}
+
 /// Runs `work`, which may block, on another thread.
 ///
 /// # Errors

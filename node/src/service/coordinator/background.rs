@@ -1,9 +1,10 @@
-//! The copies of a write that are still pending when its response is ready.
+//! The copies of a write that are still pending when its response is ready, or its client is gone.
 //!
 //! They go on in a task, of which there are [`BACKGROUND_MAX`](super::BACKGROUND_MAX) at most. At
 //! that limit this node keeps a hint for each pending copy instead. A node without data keeps no
 //! hints: it delays the response, so that the limit on requests in flight sheds load.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
@@ -14,6 +15,37 @@ use super::sending::Sending;
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{mutant, rare, task};
 use crate::service::hints;
+
+/// The copies of a write whose coordinator waits for acks.
+///
+/// A request is dropped when its client closes the connection. The write is in the local log by
+/// then, so its copies must go on: otherwise replicas differ until anti-entropy runs.
+pub(super) struct Pending {
+    pub(super) sender: Arc<Copies>,
+    pub(super) near: Sending,
+    pub(super) far: FarSending,
+}
+
+impl Pending {
+    /// Hands the copies to [`Copies::finish`].
+    pub(super) async fn finish(mut self, deadline: Instant) {
+        self.sender.finish(take(&mut self.near), take(&mut self.far), deadline).await;
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        if self.near.is_empty() && self.far.is_empty() {
+            return;
+        }
+        let (sender, near, far) = (self.sender.clone(), take(&mut self.near), take(&mut self.far));
+        task::spawn_if_running(async move {
+            if !mutant("disconnect-drops-pending-copies") {
+                sender.finish(near, far, time::now()).await;
+            }
+        });
+    }
+}
 
 impl Copies {
     /// Takes over the pending copies. Returns by `deadline`, and at once below the limit.

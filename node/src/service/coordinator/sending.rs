@@ -30,6 +30,7 @@ pub(super) type Rare<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub(super) type Asked = (NodeIndex, PendingReply<Replicate>);
 
 /// The copies of one write that are on their way.
+#[derive(Default)]
 pub(super) struct Sending {
     copies: Few<OneCopy>,
     /// Ends when copies that were not acked until then are slow. `None`: that time has come.

@@ -36,6 +36,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use super::background::Pending;
 use super::copies::{Copies, CopyOutcome, NOWHERE};
 use super::far::{FarReply, FarSending};
 use super::sending::Sending;
@@ -273,8 +274,10 @@ impl Coordinator {
         let others = homes.iter().filter(|home| Some(home.replica) != served).filter(is_near);
         let sender =
             Copies::new(self.clone(), head, key.clone(), object.clone(), forwarded, wanted.sloppy);
-        let mut near = sender.begin(others.map(|home| (slot(home.replica), *home)));
-        let mut far = sender.begin_far(&view, &needs);
+        let near = sender.begin(others.map(|home| (slot(home.replica), *home)));
+        let far = sender.begin_far(&view, &needs);
+        let mut pending = Pending { sender, near, far };
+        let Pending { near, far, .. } = &mut pending;
 
         let mut acks = Acks::new(needs, homes.len(), wanted.sloppy);
         let me = view.me().unwrap_or(NOWHERE);
@@ -293,8 +296,8 @@ impl Coordinator {
                 () = self.await_ring(is_outdated), if crosses_wan => {}
             }
         };
-        let is_met = acks.gather(ring, pin!(stop), own, &mut near, &mut far, times).await;
-        sender.finish(near, far, head.deadline).await;
+        let is_met = acks.gather(ring, pin!(stop), own, near, far, times).await;
+        pending.finish(head.deadline).await;
 
         let Acks { tally, nodes, .. } = acks;
         let (required, received, hinted) = (tally.required(), tally.received(), tally.hinted());
