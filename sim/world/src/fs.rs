@@ -80,6 +80,7 @@ impl File {
         let len = data.len();
         self.call(Work::Write(len), |at| {
             at.emit("disk_write", offset, len as u64);
+            at.world.trace.payload(&data);
             at.disk().write(handle, offset, data)
         })
         .await

@@ -1,7 +1,8 @@
 //! The trace of a run: a digest of all events, counters for each kind, and some events themselves.
 //!
-//! The digest identifies the run. It covers every event, kept or not. Kinds enter it by their
-//! names, so it does not depend on addresses or on the order of first use.
+//! The digest identifies the run. It covers every event, kept or not, and every byte that is sent
+//! or stored, so also all responses to clients. Kinds enter it by their names, so it does not
+//! depend on addresses or on the order of first use.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -115,6 +116,16 @@ impl Trace {
                 self.events.push_back(event);
             }
         }
+    }
+
+    /// Adds bytes that a process sends or stores to the digest.
+    pub(crate) fn payload(&mut self, bytes: &[u8]) {
+        let (words, rest) = bytes.as_chunks::<8>();
+        let mut last = [0; 8];
+        last[..rest.len()].copy_from_slice(rest);
+        words.iter().for_each(|word| self.digest.absorb(u64::from_le_bytes(*word)));
+        self.digest.absorb(u64::from_le_bytes(last));
+        self.digest.absorb(bytes.len() as u64);
     }
 
     fn index_of(&mut self, name: &'static str) -> usize {

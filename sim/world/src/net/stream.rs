@@ -241,7 +241,9 @@ impl End {
                 c.wait_to_write(cx);
                 return Poll::Pending;
             }
-            c.out.push(gather(bufs, room));
+            let data = gather(bufs, room);
+            w.trace.payload(&data);
+            c.out.push(data);
             w.pump(self.id);
             Poll::Ready(Ok(room))
         })

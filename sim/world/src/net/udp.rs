@@ -147,6 +147,7 @@ impl World {
     fn send_datagram(&mut self, id: SocketId, data: Bytes, target: SocketAddr) -> io::Result<()> {
         let Some(socket) = self.net.sockets.get(id) else { return Ok(()) };
         let (here, local) = (socket.owner.machine, socket.local);
+        self.trace.payload(&data);
         let mut target = target;
         let source_ip = self.source_ip(here, target.ip());
         if target.ip().is_unspecified() {

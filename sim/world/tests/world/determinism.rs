@@ -87,6 +87,38 @@ fn digest_depends_on_the_seed() {
     assert_ne!(others[0], others[1]);
 }
 
+#[test]
+fn digest_covers_each_byte_that_is_sent_or_stored() {
+    use starling_world::fs::{File, OpenMode};
+    let digest = |[stream, datagram, stored]: [&'static [u8]; 3]| {
+        let finished = world(1, async move {
+            let (a, _) = two();
+            machine::start(a, move || async move {
+                let _listener = TcpListener::bind("0.0.0.0:80").await.unwrap();
+                TcpStream::connect("a:80").await.unwrap().write_all(stream).await.unwrap();
+                let socket = UdpSocket::bind("0.0.0.0:90").await.unwrap();
+                socket
+                    .send_to(datagram, "10.0.0.2:90".parse::<SocketAddr>().unwrap())
+                    .await
+                    .unwrap();
+                let file = File::open("/file".as_ref(), OpenMode::CreateNew).await.unwrap();
+                file.write_all_at(0, stored.into()).await.unwrap();
+            });
+            exited(&[a]).await;
+        });
+        finished.trace.digest()
+    };
+    let same: [&[u8]; 3] = [b"200 [\"milk\"]"; 3];
+    assert_eq!(digest(same), digest(same));
+    for other in [b"300 [\"milk\"]", b"200 [\"mild\"]"] {
+        for at in 0..3 {
+            let mut changed = same;
+            changed[at] = other;
+            assert_ne!(digest(changed), digest(same), "{changed:?}");
+        }
+    }
+}
+
 const CHILD: &str = "STARLING_WORLD_DIGEST";
 
 #[test]
