@@ -123,7 +123,7 @@ fn steps() -> Vec<Step> {
             "sim mutants --quick --seeds 64",
             Check::Shows,
         ),
-        step("sweep", "seeds 1 to 200", "sim sweep --seeds 1..201", Check::Shows),
+        step("sweep", "seeds 1 to 200", "sim sweep --seeds 1..201 --floors", Check::Shows),
     ]
 }
 

@@ -33,8 +33,8 @@ fn a_wrong_command_line_exits_with_64() {
 fn a_plan_is_printed_as_it_is_read() {
     let output = sim(&["plan", "17"]).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
-    let plan = starling_sim::plan::Plan::from_json(&text(&output)).unwrap();
-    assert_eq!(plan, starling_sim::plan::draw(17));
+    let plan = starling_sim::plan::Scenario::from_json(&text(&output)).unwrap();
+    assert_eq!(plan, starling_sim::plan::Scenario::draw(17));
 }
 
 /// `RUSTFLAGS` in the environment overrides what makes the simulated world; such a build says so.
@@ -136,11 +136,40 @@ fn the_demo_finds_shrinks_and_reports_its_bug() {
     let output = sim(&["demo"]).current_dir(&folder).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
     let read = |name| std::fs::read_to_string(folder.join("target/sim-failures").join(name));
-    let requests =
-        |name| starling_sim::plan::Plan::from_json(&read(name).unwrap()).unwrap().operations.len();
+    let requests = |name| {
+        starling_sim::plan::Scenario::from_json(&read(name).unwrap()).unwrap().operations.len()
+    };
     assert!(requests("demo.min.json") < requests("demo.json"), "{}", text(&output));
     let page = read("demo.html").unwrap();
     assert!(page.contains(r#""is_ok":false"#) && page.contains(r#""is_minimal":true"#));
+}
+
+#[cfg(madsim)]
+#[test]
+fn the_corpus_checks_guards_both_ways() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |guards: &str, arguments: &[&str]| {
+        let plan = include_str!("../src/run/canonical.json");
+        let plan = plan.replacen('{', &format!("{{\"guards\": {guards},"), 1);
+        std::fs::write(folder.path().join("plan.json"), plan).unwrap();
+        let output = sim(arguments).current_dir(&folder).output().unwrap();
+        (output.status.code().unwrap(), text(&output))
+    };
+    let held = r#"{"mutant": "ack-before-sync", "events": ["dot_minted"]}"#;
+    for (guards, code, told) in [
+        (held, 0, "2: all ok"),
+        (r#"{"mutant": "any-certificate-will-do"}"#, 4, "passes with the mutant"),
+        (r#"{"events": ["dot_minted", "table_lost"]}"#, 4, r#"not reach ["table_lost"]"#),
+        (r#"{"mutant": "no-such-bug"}"#, 64, "no-such-bug"),
+        (r#"{"event": ["dot_minted"]}"#, 64, "unknown field `event`"),
+    ] {
+        let output = run(guards, &["corpus", "."]);
+        assert!(output.0 == code && output.1.contains(told), "{guards}: {output:?}");
+    }
+    let (_, told) = run(held, &["minimize", "plan.json"]);
+    assert!(told.contains("0 faults and 1 requests"), "{told}");
+    let (code, told) = run(held, &["corpus", "target/sim-failures"]);
+    assert!(code == 0 && told.contains("1 guard a mutant"), "{told}");
 }
 
 /// The plan of a seed, cut to a tenth of its length.

@@ -10,7 +10,7 @@ use crate::plan::{Plan, Scenario};
 use crate::report::{Report, Verdict};
 use crate::sweep::{self, Options};
 
-use super::minimize::shrink;
+use super::minimize::{Effort, shrink};
 use super::subject::Subject;
 use super::{CommandError, FAILURES, ReportArguments, report};
 
@@ -34,7 +34,7 @@ pub(super) fn demo(mutant: Mutant) -> Result<u8, CommandError> {
         .and_then(|()| std::fs::write(&file, plan.to_json()))
         .map_err(|error| CommandError::Failure(file.clone(), error))?;
 
-    let small = shrink(&subject, &file, plan, None)?;
+    let small = shrink(&subject, &file, plan, Effort::default())?;
     output::line(&format!("shrunk     to {}\n", size(&small.plan)));
     let arguments = ReportArguments {
         what: small.file.display().to_string(),

@@ -18,20 +18,29 @@ use crate::shrink::Kind;
 use crate::sweep::{self, Options};
 
 use super::subject::Subject;
-use super::{CommandError, FAILURES, plan_of};
+use super::{CommandError, FAILURES, guards, plan_of};
 
 /// The most rounds through all kinds of parts.
 const ROUNDS_MAX: usize = 6;
+
+/// What a search may use.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Effort {
+    /// Parallel runs; `None`: one for each core.
+    pub(super) jobs: Option<usize>,
+    /// Runs in all; `None`: no limit.
+    pub(super) runs: Option<usize>,
+}
 
 /// Minimizes the plan that `what` names, and writes the result.
 pub(super) fn minimize(
     subject: &Subject,
     what: &str,
-    wanted_jobs: Option<usize>,
+    effort: Effort,
     kept_as: Option<String>,
 ) -> Result<u8, CommandError> {
     let plan = plan_of(subject, what)?;
-    let small = shrink(subject, &file_of(what), plan, wanted_jobs)?;
+    let small = shrink(subject, &file_of(what), plan, effort)?;
     output::line(&format!("\n{}\n", small.report.explanation));
     small.needed.iter().for_each(|line| output::line(line));
     output::line(&format!(
@@ -44,13 +53,15 @@ pub(super) fn minimize(
     output::line(&format!("again      {} replay {}", subject.command, small.file.display()));
     if let Some(name) = kept_as {
         let file = Path::new("seeds").join(name).with_extension("json");
-        let about = story(&small);
+        let about =
+            if small.plan.about.is_empty() { story(&small) } else { small.plan.about.clone() };
         let mut kept = small.plan;
-        kept.guards.mutant = kept.plan.mutant.take();
+        kept.guards.mutant = kept.plan.mutant.take().or(kept.guards.mutant);
         (kept.about, kept.expect) = (about, None);
         std::fs::write(&file, kept.to_json())
             .map_err(|error| CommandError::Output(file.clone(), error))?;
-        output::line(&format!("kept       {}: read its story, and say it better", file.display()));
+        let todo = if kept.guards.is_empty() { ", and add its `guards`" } else { "" };
+        output::line(&format!("kept       {}: check its `about`{todo}", file.display()));
     }
     Ok(small.report.verdict.exit_code())
 }
@@ -90,17 +101,34 @@ pub(super) fn shrink(
     subject: &Subject,
     file: &Path,
     plan: Scenario,
-    wanted_jobs: Option<usize>,
+    effort: Effort,
 ) -> Result<Small, CommandError> {
-    let jobs = super::sweep::jobs(wanted_jobs);
-    let failure = run_all(subject, vec![plan.clone()], jobs)?.remove(0);
-    if failure.verdict == Verdict::Ok {
-        return Err(CommandError::NoFailure(file.display().to_string()));
+    let jobs = super::sweep::jobs(effort.jobs);
+    let name = file.display().to_string();
+    let mut failure = run_all(subject, vec![plan.clone()], jobs)?.remove(0);
+    let keeps_guards = failure.verdict == Verdict::Ok;
+    if !keeps_guards {
+        output::line(&format!("{name} fails: {}", failure.line()));
+    } else if plan.guards.is_empty() {
+        return Err(CommandError::NoFailure(name));
+    } else if guards::check_plain(&plan, failure.clone()).verdict != Verdict::Ok {
+        return Err(CommandError::LostGuard(name));
+    } else if let Some(mutated) = guards::mutated(&plan) {
+        failure = run_all(subject, vec![mutated], jobs)?.remove(0);
+        if failure.verdict == Verdict::Ok {
+            return Err(CommandError::LostGuard(name));
+        }
     }
-    output::line(&format!("{} fails: {}", file.display(), failure.line()));
-    let mut search =
-        Search { subject, jobs, wanted: symptom(&failure), status: Status::default(), runs: 0 };
-    let mut small = plan;
+    let mut search = Search {
+        subject,
+        jobs,
+        wanted: symptom(&failure),
+        status: Status::default(),
+        runs: 0,
+        runs_max: effort.runs.unwrap_or(usize::MAX),
+        keeps_guards,
+    };
+    let mut small = search.focus(plan, &failure)?;
     small.expect = None;
     // Fewer requests may need fewer faults, and fewer nodes fewer requests.
     for _ in 0..ROUNDS_MAX {
@@ -112,11 +140,14 @@ pub(super) fn shrink(
             break;
         }
     }
-    let needed = search.without_each_fault(&small)?;
+    let needed = if keeps_guards { Vec::new() } else { search.without_each_fault(&small)? };
     search.status.clear();
     let report = run_all(subject, vec![small.clone()], jobs)?.remove(0);
     let digest = Some(report.digest.clone()).filter(|digest| !digest.is_empty());
     small.expect = Some(Expect { verdict: report.verdict.name().to_owned(), digest });
+    // A second file among the regression plans would be run as one.
+    let name = file.file_name().filter(|_| !small.guards.is_empty());
+    let file = name.map_or(file.to_owned(), |name| Path::new(FAILURES).join(name));
     let file = file.with_extension(&MINIMIZED[1..]);
     if let Some(folder) = file.parent() {
         std::fs::create_dir_all(folder).map_err(|e| CommandError::Failure(file.clone(), e))?;
@@ -131,9 +162,42 @@ struct Search<'a> {
     wanted: (Verdict, String),
     status: Status,
     runs: usize,
+    runs_max: usize,
+    /// True: the plan passes, and a smaller one must keep its guards.
+    keeps_guards: bool,
 }
 
 impl Search<'_> {
+    /// The place of the first of `plans` that can replace the original.
+    fn first_alike(&mut self, plans: &[&Scenario]) -> Result<Option<usize>, CommandError> {
+        let mutated = |plan: &Scenario| guards::mutated(plan).filter(|_| self.keeps_guards);
+        let tried = plans.iter().map(|plan| mutated(plan).unwrap_or_else(|| (*plan).clone()));
+        let reports = run_all(self.subject, tried.collect(), self.jobs)?;
+        self.runs += reports.len();
+        for (at, (plan, mut report)) in plans.iter().zip(reports).enumerate() {
+            if symptom(&report) != self.wanted {
+                continue;
+            }
+            if self.keeps_guards && plan.guards.mutant.is_some() {
+                report = run_all(self.subject, vec![(*plan).clone()], 1)?.remove(0);
+                self.runs += 1;
+            }
+            if !self.keeps_guards || guards::check_plain(plan, report).verdict == Verdict::Ok {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Keeps only the requests for the key that `failure` names, if they are enough.
+    fn focus(&mut self, plan: Scenario, failure: &Report) -> Result<Scenario, CommandError> {
+        let first = failure.explanation.lines().next().unwrap_or_default();
+        let mut focused = plan.clone();
+        focused.operations.retain(|op| first.contains(&format!("] key {}: ", op.key)));
+        let can_run = !focused.operations.is_empty() && focused.check().is_ok();
+        Ok(if can_run && self.first_alike(&[&focused])?.is_some() { focused } else { plan })
+    }
+
     /// Removes the parts of one kind that the failure does not need: halves, then quarters, … then
     /// single ones.
     fn cut(&mut self, mut plan: Scenario, kind: Kind) -> Result<Scenario, CommandError> {
@@ -142,7 +206,7 @@ impl Search<'_> {
         while size > 0 {
             // From the end, so that the places of what was not tried yet do not change.
             let mut end = parts.len();
-            while end > 0 {
+            while end > 0 && self.runs < self.runs_max {
                 let starts = (0..self.jobs).map(|job| end.saturating_sub(size * (job + 1)));
                 let mut starts: Vec<usize> = starts.collect();
                 starts.dedup();
@@ -152,13 +216,8 @@ impl Search<'_> {
                 };
                 let mut tried: Vec<(Scenario, Range<usize>)> =
                     starts.iter().filter_map(smaller).collect();
-                let reports = run_all(
-                    self.subject,
-                    tried.iter().map(|(plan, _)| plan.clone()).collect(),
-                    self.jobs,
-                )?;
-                self.runs += reports.len();
-                match reports.iter().position(|report| symptom(report) == self.wanted) {
+                let plans: Vec<&Scenario> = tried.iter().map(|(plan, _)| plan).collect();
+                match self.first_alike(&plans)? {
                     Some(at) => {
                         let (smaller, piece) = tried.swap_remove(at);
                         (plan, end) = (smaller, piece.start);
@@ -200,7 +259,7 @@ impl Search<'_> {
 }
 
 /// Runs all of `plans`, a process each. Returns the reports in the same order.
-fn run_all(
+pub(super) fn run_all(
     subject: &Subject,
     plans: Vec<Scenario>,
     jobs: usize,
@@ -219,12 +278,13 @@ fn run_all(
 }
 
 /// What two failures must have in common to be the same: the verdict, and the first words of the
-/// first finding (`[point 3] key`, `panic at file:line:column`). Another node or client may be in
+/// first finding (`[convergence] key`, `panic at file:line:column`). Another node or client may be in
 /// the place of the one that it names.
 fn symptom(report: &Report) -> (Verdict, String) {
     let word =
         |word| if Machine::try_from(str::to_owned(word)).is_ok() { "a machine" } else { word };
-    let words = report.explanation.split_whitespace().take(3).map(word).collect::<Vec<_>>();
+    let count = if report.explanation.starts_with('[') { 2 } else { 3 };
+    let words = report.explanation.split_whitespace().take(count).map(word).collect::<Vec<_>>();
     (report.verdict, words.join(" "))
 }
 

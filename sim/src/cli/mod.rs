@@ -8,6 +8,7 @@ mod coverage;
 mod crashes;
 mod demo;
 mod detectors;
+mod guards;
 mod import;
 mod large;
 mod minimize;
@@ -77,7 +78,7 @@ enum Common {
     },
     /// Minimizes a failing seed or plan file, and writes a page that explains the failure.
     Report(ReportArguments),
-    /// Replays every plan in seeds/.
+    /// Replays every plan in seeds/, and checks that each still reaches what it guards.
     Corpus {
         /// Where the plans are.
         #[arg(default_value = "seeds")]
@@ -85,10 +86,15 @@ enum Common {
         /// Parallel runs; default: one for each core.
         #[arg(long, short)]
         jobs: Option<usize>,
+        /// Rewrites each plan that misses its target with a seed that reaches it.
+        #[arg(long)]
+        reseed: bool,
         #[command(flatten)]
         outputs: OutputArguments,
     },
     /// Shrinks a failing plan by delta debugging, and writes the result beside it.
+    ///
+    /// A passing plan with `guards` is shrunk while they hold.
     Minimize {
         /// A seed or a plan file.
         what: String,
@@ -99,6 +105,9 @@ enum Common {
         /// fixed.
         #[arg(long, value_name = "NAME")]
         keep: Option<String>,
+        /// Ends the search after about so many runs.
+        #[arg(long)]
+        runs: Option<usize>,
     },
     /// Checks determinism: runs each seed in two environments, and names the first difference.
     #[command(visible_alias = "check-determinism")]
@@ -195,6 +204,9 @@ struct SweepArguments {
     /// Runs one part of all, such as 2/8: every eighth, from the second on.
     #[arg(long, default_value = "1/1", value_parser = parse_shard)]
     shard: Shard,
+    /// Fails if a check exempts more of its cases than its floor allows. Needs 200 seeds or more.
+    #[arg(long)]
+    floors: bool,
     #[command(flatten)]
     outputs: OutputArguments,
 }
@@ -216,6 +228,9 @@ struct OutputArguments {
     /// Prints the digest of each run's trace.
     #[arg(long)]
     digests: bool,
+    /// Prints all counters, checks and exemptions, and all violations of a failing run.
+    #[arg(short, long)]
+    verbose: bool,
     /// Where plans of failing seeds are written.
     #[arg(long, default_value = FAILURES)]
     failures: PathBuf,
@@ -225,7 +240,7 @@ struct OutputArguments {
     /// Writes all runs to this file, as JUnit XML.
     #[arg(long)]
     junit: Option<PathBuf>,
-    /// Writes the failures to this file, as JSON.
+    /// Writes the failures and the counts of all checks to this file, as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
     /// Appends the failures to this file, as Markdown.
@@ -235,9 +250,9 @@ struct OutputArguments {
 
 impl Default for OutputArguments {
     fn default() -> Self {
-        let (digests, minimize) = (false, false);
+        let (digests, verbose, minimize) = (false, false, false);
         let (junit, json, summary) = (None, None, None);
-        Self { digests, failures: FAILURES.into(), minimize, junit, json, summary }
+        Self { digests, verbose, failures: FAILURES.into(), minimize, junit, json, summary }
     }
 }
 
@@ -440,10 +455,17 @@ fn common(subject: &Subject, command: Common) -> Result<u8, CommandError> {
     }
     match command {
         Common::Sweep(arguments) => sweep::seeds(subject, &arguments),
-        Common::Corpus { folder, jobs, outputs } => sweep::corpus(subject, &folder, jobs, &outputs),
+        Common::Corpus { folder, jobs, reseed, outputs } => {
+            if reseed {
+                guards::reseed(subject, &folder, sweep::jobs(jobs))?;
+            }
+            sweep::corpus(subject, &folder, jobs, &outputs)
+        }
         Common::Replay { what, verbose, mutant } => replay::replay(subject, &what, verbose, mutant),
         Common::Report(arguments) => report::report(subject, &arguments),
-        Common::Minimize { what, jobs, keep } => minimize::minimize(subject, &what, jobs, keep),
+        Common::Minimize { what, jobs, keep, runs } => {
+            minimize::minimize(subject, &what, minimize::Effort { jobs, runs }, keep)
+        }
         Common::Twins(arguments) => twins::twins(&arguments),
         Common::Plan { what } => plan_of(subject, &what).map(|plan| {
             output::line(plan.to_json().trim_end());
@@ -467,6 +489,10 @@ enum CommandError {
     NoPlans(PathBuf),
     #[error("{0} does not fail, so there is nothing to minimize")]
     NoFailure(String),
+    #[error("{0} misses what it guards, so it cannot be minimized: try `corpus --reseed`")]
+    LostGuard(String),
+    #[error("--floors is for the invariants of Starling, in runs of one version")]
+    NoFloors,
     #[error("cannot run a sweep: {0}")]
     System(std::io::Error),
     #[error("{0}")]
@@ -492,6 +518,8 @@ impl CommandError {
             | CommandError::NoPlans(_)
             | CommandError::Mutant(_)
             | CommandError::NoVersion(_)
+            | CommandError::LostGuard(_)
+            | CommandError::NoFloors
             | CommandError::NoFailure(_) => USAGE,
             CommandError::System(_)
             | CommandError::WrongBuild

@@ -12,7 +12,7 @@ use crate::plan::Scenario;
 use crate::report::{Report, Verdict};
 use crate::sweep;
 
-use super::minimize::{MINIMIZED, file_of, shrink};
+use super::minimize::{Effort, MINIMIZED, file_of, shrink};
 use super::subject::Subject;
 use super::{CommandError, ReportArguments, plan_of};
 
@@ -31,7 +31,7 @@ pub(super) fn report(subject: &Subject, arguments: &ReportArguments) -> Result<u
     let verdict = record.report.verdict;
     let is_failure = verdict != Verdict::Ok;
     if is_failure && !arguments.whole && !what.ends_with(MINIMIZED) {
-        let small = shrink(subject, &file_of(&what), plan, None)?;
+        let small = shrink(subject, &file_of(&what), plan, Effort::default())?;
         what = small.file.display().to_string();
         plan = small.plan;
         record = run(subject, &plan);

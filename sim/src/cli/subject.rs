@@ -24,6 +24,8 @@ pub(super) struct Subject {
     pub(super) events: Vec<&'static str>,
     /// True for Starling's node.
     is_starling: bool,
+    /// True if the floors of the checks apply.
+    pub(super) has_floors: bool,
     draw: Box<dyn Fn(u64) -> Scenario>,
     #[cfg(madsim)]
     run: Run,
@@ -37,6 +39,7 @@ impl Subject {
             faults: FaultKind::NAMES.to_vec(),
             events: [events::NODE, events::RARE, events::CLIENTS, events::ORACLE].concat(),
             is_starling: true,
+            has_floors: true,
             draw: Box::new(Scenario::draw),
             #[cfg(madsim)]
             run: Box::new(run::run_scenario),
@@ -57,6 +60,7 @@ impl Subject {
         Self {
             command: std::env::args().next().unwrap_or_default(),
             events: vec!["earlier_version"],
+            has_floors: false,
             draw: Box::new(draw),
             run: Box::new(move |plan, keeping| run::run_mixed(plan, keeping, &before)),
             ..Self::starling()
@@ -73,6 +77,7 @@ impl Subject {
             faults: system.faults(),
             events: Vec::new(),
             is_starling: false,
+            has_floors: false,
             draw: Box::new(move |seed| {
                 plan::draw_for(seed, drawn.servers(), &drawn.keys(), &drawn.faults()).into()
             }),

@@ -10,24 +10,57 @@ use crate::plan::{Expect, SMALLEST, Scenario};
 use crate::report::{Report, Verdict};
 use crate::sweep::{self, Finding, Findings, Options, Progress, Summary};
 
-use super::minimize::shrink;
+use super::minimize::{Effort, shrink};
 use super::subject::Subject;
-use super::{CommandError, OutputArguments, Shard, SweepArguments, read_plan};
+use super::{CommandError, OutputArguments, Shard, SweepArguments, guards, read_plan};
 
 /// The most failures of a sweep that are minimized. Each takes up to a minute.
 const MINIMIZED_MAX: usize = 5;
 
 /// One run of a sweep.
 enum Case {
-    Seed { seed: u64, small_engine: bool, mutant: Option<Mutant> },
+    Seed {
+        seed: u64,
+        small_engine: bool,
+        mutant: Option<Mutant>,
+    },
     File(PathBuf, Box<Scenario>),
+    /// A plan with the mutant that it guards. It must fail.
+    Mutated(PathBuf, Box<Scenario>),
 }
 
 impl Case {
+    /// The runs of plan files: two for one that guards a mutant.
+    fn of_files(plans: Vec<(PathBuf, Box<Scenario>)>) -> Vec<Self> {
+        let runs = plans.into_iter().flat_map(|(file, plan)| {
+            let mutated =
+                guards::mutated(&plan).map(|plan| Case::Mutated(file.clone(), plan.into()));
+            std::iter::once(Case::File(file, plan)).chain(mutated)
+        });
+        runs.collect()
+    }
+
+    fn run(&self, subject: &Subject) -> Report {
+        let plan = self.plan(subject);
+        let report = sweep::guarded(|| subject.run(&plan));
+        match self {
+            Case::Seed { .. } => report,
+            Case::File(..) => guards::check_plain(&plan, report),
+            Case::Mutated(..) => guards::check_mutated(&plan, report),
+        }
+    }
+
     fn name(&self) -> String {
         match self {
             Case::Seed { seed, .. } => seed.to_string(),
             Case::File(path, _) => path.display().to_string(),
+            Case::Mutated(path, plan) => {
+                format!(
+                    "{} --mutant {}",
+                    path.display(),
+                    plan.mutant.as_deref().unwrap_or_default()
+                )
+            }
         }
     }
 
@@ -41,13 +74,16 @@ impl Case {
                 }
                 plan
             }
-            Case::File(_, plan) => plan.as_ref().clone(),
+            Case::File(_, plan) | Case::Mutated(_, plan) => plan.as_ref().clone(),
         }
     }
 }
 
 /// Runs the seeds that `arguments` name. Before them come the plans in seeds/, if asked for.
 pub(super) fn seeds(subject: &Subject, arguments: &SweepArguments) -> Result<u8, CommandError> {
+    if arguments.floors && !subject.has_floors {
+        return Err(CommandError::NoFloors);
+    }
     let base = arguments.base.unwrap_or_else(base_from_clock);
     let seeds = arguments.seeds.clone().unwrap_or(base..base.saturating_add(arguments.count));
     let plans = if arguments.corpus { plans_in(Path::new("seeds"))? } else { Vec::new() };
@@ -64,13 +100,24 @@ pub(super) fn seeds(subject: &Subject, arguments: &SweepArguments) -> Result<u8,
         keep_going: arguments.keep_going,
     };
     let (small_engine, mutant) = (arguments.small_engine, arguments.mutant);
-    let all = files as u64 + (seeds.end - seeds.start);
-    let files = plans.into_iter().map(|(file, plan)| Case::File(file, plan));
-    let cases = files.chain(seeds.map(|seed| Case::Seed { seed, small_engine, mutant }));
+    let files = Case::of_files(plans);
+    let all = files.len() as u64 + (seeds.end - seeds.start);
+    let cases =
+        files.into_iter().chain(seeds.map(|seed| Case::Seed { seed, small_engine, mutant }));
     let is_ours = |at: &u64| at % of == number - 1;
     let cases = (0..all).zip(cases).filter(|(at, _)| is_ours(at)).map(|(_, case)| case);
     let total = (all + of - number) / of;
-    go(subject, cases, total, options, &arguments.outputs)
+    let summary = go(subject, cases, total, options, &arguments.outputs)?;
+    if !arguments.floors || summary.verdict() != Verdict::Ok {
+        return Ok(summary.verdict().exit_code());
+    }
+    let missed = sweep::floors::missed(&summary.checks);
+    if missed.is_empty() {
+        output::line("floors     all met");
+        return Ok(0);
+    }
+    missed.iter().for_each(|sentence| output::line(&format!("FAILED     {sentence}")));
+    Ok(Verdict::Harness.exit_code())
 }
 
 /// Replays all plans in `folder`.
@@ -81,7 +128,13 @@ pub(super) fn corpus(
     outputs: &OutputArguments,
 ) -> Result<u8, CommandError> {
     let plans = plans_in(folder)?;
-    let cases: Vec<Case> = plans.into_iter().map(|(file, plan)| Case::File(file, plan)).collect();
+    let mutants = plans.iter().filter(|(_, plan)| plan.guards.mutant.is_some()).count();
+    let nothing = plans.iter().filter(|(_, plan)| plan.guards.is_empty()).count();
+    let (all, events) = (plans.len(), plans.len() - mutants - nothing);
+    output::line(&format!(
+        "plans      {all}: {mutants} guard a mutant, {events} only events, {nothing} nothing"
+    ));
+    let cases = Case::of_files(plans);
     let options = Options {
         jobs: jobs(wanted_jobs),
         time_budget: None,
@@ -89,7 +142,7 @@ pub(super) fn corpus(
         keep_going: true,
     };
     let total = cases.len() as u64;
-    go(subject, cases, total, options, outputs)
+    Ok(go(subject, cases, total, options, outputs)?.verdict().exit_code())
 }
 
 /// Reads all plans in `folder`, in the order of their names.
@@ -107,23 +160,19 @@ pub(super) fn plans_in(folder: &Path) -> Result<Vec<(PathBuf, Box<Scenario>)>, C
     files.into_iter().map(|file| read_plan(&file).map(|plan| (file, Box::new(plan)))).collect()
 }
 
-/// Runs `cases`, writes the plans of those that fail, and prints the summary. Returns the exit
-/// code.
+/// Runs `cases`, writes the plans of those that fail, and prints the summary.
 fn go(
     subject: &Subject,
     cases: impl IntoIterator<Item = Case>,
     total: u64,
     options: Options,
     outputs: &OutputArguments,
-) -> Result<u8, CommandError> {
+) -> Result<Summary, CommandError> {
     let status = std::cell::RefCell::new(Status::default());
     let mut summary = Summary::expecting(&subject.faults, &subject.events);
     let mut written = Ok(());
     let mut findings = Findings::default();
-    let run = |case: &Case| {
-        let plan = case.plan(subject);
-        sweep::guarded(move || subject.run(&plan))
-    };
+    let run = |case: &Case| case.run(subject);
     let ended = |case: &Case, report: &Report| {
         summary.add(&case.name(), report);
         if report.verdict == Verdict::Ok {
@@ -131,7 +180,7 @@ fn go(
             return;
         }
         status.borrow_mut().clear();
-        match tell_failure(subject, case, report, &outputs.failures) {
+        match tell_failure(subject, case, report, outputs) {
             Ok(finding) => findings.failed.push(finding),
             Err(error) => written = Err(error),
         }
@@ -147,17 +196,18 @@ fn go(
     if outputs.minimize {
         minimize(subject, &mut findings, options.jobs, &outputs.failures)?;
     }
-    write(&findings, outputs)?;
-    output::line(summary.render(took, options.jobs).trim_end());
-    for (fingerprint, runs) in findings.groups() {
-        output::line(&format!("failed     {} like this: {fingerprint}", runs.len()));
+    write(&findings, &summary, outputs)?;
+    let render = if outputs.verbose { Summary::render } else { Summary::render_brief };
+    output::line(render(&summary, took, options.jobs).trim_end());
+    for runs in findings.groups().into_values() {
+        output::line(&format!("failed     {} like this: {}", runs.len(), runs[0].title()));
         output::line(&format!(
             "again      {}    (its plan: {})",
             runs[0].again,
             runs[0].plan.display()
         ));
     }
-    Ok(summary.verdict().exit_code())
+    Ok(summary)
 }
 
 /// Finds the smallest plans of the first failures.
@@ -167,10 +217,17 @@ fn minimize(
     jobs: usize,
     folder: &Path,
 ) -> Result<(), CommandError> {
-    for finding in findings.failed.iter_mut().take(MINIMIZED_MAX) {
+    // A plan that lost its guard has no failure to shrink.
+    let is_failure = |finding: &&mut Finding| !finding.report.explanation.starts_with(guards::LOST);
+    for finding in findings.failed.iter_mut().filter(is_failure).take(MINIMIZED_MAX) {
         let plan = read_plan(&finding.plan)?;
         let name = finding.plan.file_stem().unwrap_or_default();
-        let small = shrink(subject, &folder.join(name).with_extension("json"), plan, Some(jobs))?;
+        let small = shrink(
+            subject,
+            &folder.join(name).with_extension("json"),
+            plan,
+            Effort { jobs: Some(jobs), runs: None },
+        )?;
         finding.plan = small.file;
         finding.report = small.report;
         finding.minimal = Some(small.plan.plan);
@@ -179,8 +236,12 @@ fn minimize(
 }
 
 /// Writes what other programs read.
-fn write(findings: &Findings, outputs: &OutputArguments) -> Result<(), CommandError> {
-    let write = |file: &Option<PathBuf>, text: fn(&Findings) -> String, adds: bool| {
+fn write(
+    findings: &Findings,
+    summary: &Summary,
+    outputs: &OutputArguments,
+) -> Result<(), CommandError> {
+    let write = |file: &Option<PathBuf>, text: &dyn Fn(&Findings) -> String, adds: bool| {
         let Some(file) = file else { return Ok(()) };
         let mut options = std::fs::OpenOptions::new();
         let opened = options.create(true).write(true).append(adds).truncate(!adds).open(file);
@@ -188,9 +249,14 @@ fn write(findings: &Findings, outputs: &OutputArguments) -> Result<(), CommandEr
             .and_then(|mut opened| opened.write_all(text(findings).as_bytes()))
             .map_err(|error| CommandError::Output(file.clone(), error))
     };
-    write(&outputs.junit, Findings::junit, false)?;
-    write(&outputs.json, Findings::json, false)?;
-    write(&outputs.summary, Findings::markdown, true)
+    write(&outputs.junit, &Findings::junit, false)?;
+    let json = |findings: &Findings| {
+        let mut value = findings.value();
+        value["checks"] = summary.checks.json();
+        format!("{value:#}\n")
+    };
+    write(&outputs.json, &json, false)?;
+    write(&outputs.summary, &Findings::markdown, true)
 }
 
 /// Prints a failure, and writes its plan to a file.
@@ -198,15 +264,24 @@ fn tell_failure(
     subject: &Subject,
     case: &Case,
     report: &Report,
-    folder: &Path,
+    outputs: &OutputArguments,
 ) -> Result<Finding, CommandError> {
-    let command = &subject.command;
+    let (command, folder) = (&subject.command, &outputs.failures);
     output::line(&format!("\nFAILED  {}  {}", case.name(), report.line()));
-    for line in report.explanation.lines() {
+    let (shown, rest) = match report.explanation.split_once("\n\n") {
+        Some((first, rest)) if !outputs.verbose => (first, rest.split("\n\n").count()),
+        Some(_) | None => (report.explanation.as_str(), 0),
+    };
+    for line in shown.lines() {
         output::line(&format!("  {line}"));
     }
+    if rest > 0 {
+        output::line(&format!("  and {rest} more, which a replay prints"));
+    }
     let (file, again) = match case {
-        Case::File(path, _) => (path.clone(), format!("{command} replay {}", path.display())),
+        Case::File(path, _) | Case::Mutated(path, _) => {
+            (path.clone(), format!("{command} replay {}", case.name()))
+        }
         Case::Seed { seed, small_engine, mutant } => {
             let file = folder.join(format!("{seed}.json"));
             let digest = Some(report.digest.clone()).filter(|digest| !digest.is_empty());

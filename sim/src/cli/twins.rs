@@ -58,6 +58,10 @@ fn both(line: &str) -> Result<(String, String), CommandError> {
 /// Prints where two traces part, and what came before.
 fn tell_difference(one: &str, other: &str) {
     let same = one.lines().zip(other.lines()).take_while(|(one, other)| one == other).count();
+    // The events come first, and the counters after them.
+    if one.lines().take(same).any(|line| line.starts_with("events ")) {
+        return output::line("all events are equal, but the bytes that were sent or stored differ");
+    }
     one.lines().take(same).skip(same.saturating_sub(BEFORE)).for_each(output::line);
     output::line(&format!("one        {}", one.lines().nth(same).unwrap_or("ends")));
     output::line(&format!("the other  {}", other.lines().nth(same).unwrap_or("ends")));

@@ -51,7 +51,7 @@ impl Run {
 
 /// The points of the oracle that accuse the run, or how else it failed.
 fn found_by(report: &Report) -> String {
-    let points: Vec<String> = report.points.iter().map(u8::to_string).collect();
+    let points: Vec<&str> = report.points.iter().copied().map(crate::oracle::name).collect();
     match report.verdict {
         Verdict::Crash => "crash".to_owned(),
         Verdict::Harness => "harness".to_owned(),
@@ -131,7 +131,7 @@ mod tests {
             Run::new(0, &Report { points: points.to_vec(), ..report }).found_by
         };
         assert_eq!(found_by(Verdict::Ok, &[]), None);
-        assert_eq!(found_by(Verdict::Safety, &[1, 11]).as_deref(), Some("1, 11"));
+        assert_eq!(found_by(Verdict::Safety, &[1, 11]).as_deref(), Some("lost-write, durability"));
         assert_eq!(found_by(Verdict::Safety, &[]).as_deref(), Some("operator"));
         assert_eq!(found_by(Verdict::Liveness, &[]).as_deref(), Some("stuck"));
         assert_eq!(found_by(Verdict::Crash, &[3]).as_deref(), Some("crash"));

@@ -113,7 +113,12 @@ pub fn promise(point: u8) -> &'static str {
 
 /// The name of the invariant `point`.
 pub(crate) fn name(point: u8) -> &'static str {
-    promise(point).split_once(':').map_or("", |(name, _)| name)
+    names().nth(usize::from(point).wrapping_sub(1)).unwrap_or("unknown")
+}
+
+/// The names of all invariants, in the order of their points.
+pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+    PROMISES.iter().filter_map(|promise| Some(promise.split_once(':')?.0))
 }
 
 /// A broken promise.
@@ -200,8 +205,9 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     agreement::check(evidence, &mut found);
     steps::check(evidence, &story, &mut found);
     bounds::check(evidence, &mut found);
-    found.violations.sort_by_key(|(_, v)| v.point);
-    let mut count = [0_usize; 13];
+    // Safety first, so that the limit never hides the worst verdict.
+    found.violations.sort_by_key(|(check, v)| (v.point, check.is_liveness));
+    let mut count = [0_usize; PROMISES.len() + 1];
     found.violations.retain(|(_, v)| {
         count[usize::from(v.point)] += 1;
         count[usize::from(v.point)] <= VIOLATIONS_PER_POINT_MAX

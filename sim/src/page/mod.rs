@@ -129,7 +129,7 @@ impl<'a> Explanation<'a> {
         let lead = record.lead().map(|lead| &lead.explanation);
         let others = record.violations.iter().filter(|found| Some(&found.explanation) != lead);
         let others = others.map(|found| {
-            let head = format!("[point {}] {}", found.point, found.explanation);
+            let head = format!("[{}] {}", crate::oracle::name(found.point), found.explanation);
             shorten(&head, 600)
         });
         let complaints = record.complaints.iter().map(|complaint| shorten(complaint, 600));

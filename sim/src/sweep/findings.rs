@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::oracle;
 use crate::plan::{Action, Plan};
 use crate::report::Report;
 
@@ -33,12 +34,22 @@ impl Finding {
     /// What is wrong: the verdict, the points of the oracle or the first words, and the kinds of
     /// faults and requests that it takes.
     pub fn fingerprint(&self) -> String {
+        let points: Vec<String> = self.report.points.iter().map(u8::to_string).collect();
+        self.describe(format!("point {}", points.join(", ")))
+    }
+
+    /// The fingerprint for people: invariants have their names.
+    pub(crate) fn title(&self) -> String {
+        let names: Vec<&str> = self.report.points.iter().copied().map(oracle::name).collect();
+        self.describe(names.join(", "))
+    }
+
+    fn describe(&self, invariants: String) -> String {
         let Report { verdict, points, explanation, .. } = &self.report;
         let what = if points.is_empty() {
             explanation.split_whitespace().take(4).collect::<Vec<_>>().join(" ")
         } else {
-            let points: Vec<String> = points.iter().map(u8::to_string).collect();
-            format!("point {}", points.join(", "))
+            invariants
         };
         let shape = self.minimal.as_ref().map(|plan| format!(", needs {}", shape(plan)));
         format!("{}: {what}{}", verdict.name(), shape.unwrap_or_default())
@@ -91,6 +102,11 @@ impl Findings {
 
     /// For other programs.
     pub fn json(&self) -> String {
+        format!("{:#}\n", self.value())
+    }
+
+    /// What [`json`](Self::json) prints.
+    pub(crate) fn value(&self) -> serde_json::Value {
         let group = |(fingerprint, findings): (String, Vec<&Finding>)| {
             let runs: Vec<_> = findings
                 .iter()
@@ -101,18 +117,18 @@ impl Findings {
                 "fingerprint": fingerprint,
                 "verdict": first.verdict.name(),
                 "points": first.points,
+                "invariants": first.points.iter().copied().map(oracle::name).collect::<Vec<_>>(),
                 "explanation": first.explanation,
                 "runs": runs,
             })
         };
         let groups: Vec<_> = self.groups().into_iter().map(group).collect();
-        let text = json!({
-            "passed": self.passed.len(),
-            "failed": self.failed.len(),
-            "digest": self.digest,
-            "groups": groups,
-        });
-        format!("{text:#}\n")
+        json!({
+                    "passed": self.passed.len(),
+                    "failed": self.failed.len(),
+                    "digest": self.digest,
+                    "groups": groups,
+        })
     }
 
     /// For systems that show tests: `JUnit` XML, with a test for each run.
@@ -151,8 +167,9 @@ impl Findings {
             return format!("**All {passed} simulated runs passed.**\n");
         }
         let mut text = format!("**{failed} of {} simulated runs failed.**\n", passed + failed);
-        for (fingerprint, findings) in self.groups() {
+        for findings in self.groups().into_values() {
             let first = findings[0];
+            let title = first.title();
             let plan = first.plan.display();
             let more = match findings.len() {
                 1 => String::new(),
@@ -160,7 +177,7 @@ impl Findings {
             };
             let _infallible = write!(
                 text,
-                "\n### {fingerprint}{more}\n\n```\n{}\n```\n\nRun it again at this commit, or with its plan `{plan}`:\n\n```\n{}\n```\n",
+                "\n### {title}{more}\n\n```\n{}\n```\n\nRun it again at this commit, or with its plan `{plan}`:\n\n```\n{}\n```\n",
                 first.report.explanation.replace("```", "'''"),
                 first.again,
             );

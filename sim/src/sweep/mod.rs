@@ -7,6 +7,7 @@
 
 pub(crate) mod checks;
 mod findings;
+pub(crate) mod floors;
 mod guard;
 mod process;
 mod summary;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use super::checks::{self, Checks};
 use crate::dice::fnv1a;
 use crate::measure::quality::Quality;
 use crate::report::{Outcomes, Report, Verdict};
@@ -17,6 +18,7 @@ pub struct Summary {
     verdicts: BTreeMap<Verdict, u64>,
     faults: BTreeMap<String, Counter>,
     events: BTreeMap<String, Counter>,
+    pub(crate) checks: Checks,
     requests: BTreeMap<String, Outcomes>,
     detector: Quality,
     /// The times until replicas were equal, one for each run, by the period of anti-entropy.
@@ -52,7 +54,8 @@ impl Summary {
         for (counters, counts) in
             [(&mut self.faults, &report.faults), (&mut self.events, &report.events)]
         {
-            for (kind, times) in counts.iter().filter(|(_, times)| **times > 0) {
+            let ordinary = counts.iter().filter(|(kind, _)| checks::parse(kind).is_none());
+            for (kind, times) in ordinary.filter(|(_, times)| **times > 0) {
                 let counter = counters.entry(kind.clone()).or_default();
                 counter.times += times;
                 counter.runs += 1;
@@ -65,6 +68,7 @@ impl Summary {
         for (asked, outcomes) in &report.requests {
             self.requests.entry(asked.clone()).or_default().add(*outcomes);
         }
+        self.checks.add(report);
         self.detector.add(&report.detector);
         self.converged_ms.entry(report.period_ms).or_default().extend(report.converged_ms);
         self.simulated_ms += report.simulated_ms;
@@ -98,6 +102,7 @@ impl Summary {
             put(&mut page, &format!("\n{}", self.detector.render().trim_end()));
         }
         self.render_convergence(&mut page);
+        self.checks.whole().iter().for_each(|line| put(&mut page, line));
         let mut slowest: Vec<(u64, &str)> =
             self.runs.iter().map(|(name, (ms, _))| (*ms, name.as_str())).collect();
         slowest.sort_unstable_by(|a, b| b.cmp(a));
@@ -108,6 +113,35 @@ impl Summary {
             .collect();
         put(&mut page, &format!("\nslowest    {}", slowest.join(", ")));
         put(&mut page, &format!("digest     {}", self.digest()));
+        self.render_verdict(&mut page, took, jobs);
+        page.trim_start().to_owned()
+    }
+
+    /// The page on one screen: what ran, the faults, the invariants, the verdict.
+    pub(crate) fn render_brief(&self, took: Duration, jobs: usize) -> String {
+        let mut page = String::new();
+        let mut all = Outcomes::default();
+        self.requests.values().for_each(|outcomes| all.add(*outcomes));
+        if all.total() > 0 {
+            let (total, Outcomes { ok, refused, unknown }) = (all.total(), all);
+            put(
+                &mut page,
+                &format!("requests   {total}: {ok} ok, {refused} refused, {unknown} unknown"),
+            );
+        }
+        let mut faults: Vec<_> = self.faults.iter().filter(|(_, fault)| fault.times > 0).collect();
+        faults.sort_by_key(|(_, fault)| std::cmp::Reverse(fault.times));
+        let faults = faults.iter().map(|(name, fault)| format!("{} {name}", fault.times));
+        put_list(&mut page, "faults", faults);
+        let never = |all: &BTreeMap<String, Counter>| all.values().filter(|c| c.times == 0).count();
+        let (faults, events) = (never(&self.faults), never(&self.events));
+        if faults + events > 0 {
+            let line =
+                format!("unreached  {faults} kinds of fault, {events} of event; -v names them");
+            put(&mut page, &line);
+        }
+        self.checks.brief().iter().for_each(|line| put(&mut page, line));
+        put(&mut page, &format!("\ndigest     {}", self.digest()));
         self.render_verdict(&mut page, took, jobs);
         page.trim_start().to_owned()
     }
@@ -183,6 +217,22 @@ fn row<const N: usize>(name: &str, cells: [&str; N]) -> String {
     cells.iter().fold(format!("{name:<width$}"), |line, cell| format!("{line} {cell:>11}"))
 }
 
+/// Writes `items` behind `title`, in lines that fit a terminal.
+fn put_list(page: &mut String, title: &str, items: impl Iterator<Item = String>) {
+    const COLUMNS: usize = 100;
+    let mut lines: Vec<String> = Vec::new();
+    for item in items {
+        match lines.last_mut() {
+            Some(line) if line.len() + item.len() + 3 <= COLUMNS => *line += &format!(", {item}"),
+            Some(_) => lines.push(format!("{:<10} {item}", "")),
+            None => lines.push(format!("{title:<10} {item}")),
+        }
+    }
+    if !lines.is_empty() {
+        put(page, &lines.join(",\n"));
+    }
+}
+
 fn put(page: &mut String, line: &str) {
     writeln!(page, "{line}").expect("a string takes all that is written to it");
 }
@@ -221,6 +271,21 @@ mod tests {
         summary.add("18", &report(Verdict::Liveness, "bb"));
         summary.add("19", &report(Verdict::Safety, "cc"));
         insta::assert_snapshot!(summary.render(Duration::from_millis(500), 2));
+    }
+
+    #[test]
+    fn the_brief_page_fits_a_screen() {
+        let mut summary = Summary::expecting(&FaultKind::NAMES, crate::events::NODE);
+        let mut report = report(Verdict::Ok, "aa");
+        report.faults.extend(FaultKind::NAMES.map(|name| (name.to_owned(), 999)));
+        report.events.insert("checked:stale-read".to_owned(), 5);
+        summary.add("17", &report);
+        let page = summary.render_brief(Duration::from_secs(1), 2);
+        assert!(page.lines().count() <= 32 && page.lines().all(|line| line.len() <= 100), "{page}");
+        for name in FaultKind::NAMES.into_iter().chain(crate::oracle::names()) {
+            assert!(page.contains(name), "{name} is not in {page}");
+        }
+        assert!(page.ends_with("runs       1: all ok\n"), "{page}");
     }
 
     #[test]
