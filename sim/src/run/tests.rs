@@ -86,7 +86,7 @@ impl Nodes for OneMap {
 async fn answer_questions(
     mut questions: tokio::sync::mpsc::UnboundedReceiver<Question>,
     map: Arc<Mutex<Map>>,
-    plan: Arc<Plan>,
+    plan: Arc<crate::plan::Scenario>,
 ) {
     while let Some(question) = questions.recv().await {
         match question {
