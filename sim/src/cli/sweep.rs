@@ -8,6 +8,7 @@ use crate::mutants::Mutant;
 use crate::output::{self, Status};
 use crate::plan::{Expect, SMALLEST, Scenario};
 use crate::report::{Report, Verdict};
+use crate::sweep::checks::Checks;
 use crate::sweep::{self, Finding, Findings, Options, Progress, Summary};
 
 use super::minimize::{Effort, shrink};
@@ -107,11 +108,11 @@ pub(super) fn seeds(subject: &Subject, arguments: &SweepArguments) -> Result<u8,
     let is_ours = |at: &u64| at % of == number - 1;
     let cases = (0..all).zip(cases).filter(|(at, _)| is_ours(at)).map(|(_, case)| case);
     let total = (all + of - number) / of;
-    let summary = go(subject, cases, total, options, &arguments.outputs)?;
+    let (summary, of_seeds) = go(subject, cases, total, options, &arguments.outputs)?;
     if !arguments.floors || summary.verdict() != Verdict::Ok {
         return Ok(summary.verdict().exit_code());
     }
-    let missed = sweep::floors::missed(&summary.checks);
+    let missed = sweep::floors::missed(&of_seeds);
     if missed.is_empty() {
         output::line("floors     all met");
         return Ok(0);
@@ -142,7 +143,7 @@ pub(super) fn corpus(
         keep_going: true,
     };
     let total = cases.len() as u64;
-    Ok(go(subject, cases, total, options, outputs)?.verdict().exit_code())
+    Ok(go(subject, cases, total, options, outputs)?.0.verdict().exit_code())
 }
 
 /// Reads all plans in `folder`, in the order of their names.
@@ -160,21 +161,26 @@ pub(super) fn plans_in(folder: &Path) -> Result<Vec<(PathBuf, Box<Scenario>)>, C
     files.into_iter().map(|file| read_plan(&file).map(|plan| (file, Box::new(plan)))).collect()
 }
 
-/// Runs `cases`, writes the plans of those that fail, and prints the summary.
+/// Runs `cases`, writes the plans of those that fail, and prints the summary. Returns it, and the
+/// counts of the seeds alone: floors do not apply to plan files.
 fn go(
     subject: &Subject,
     cases: impl IntoIterator<Item = Case>,
     total: u64,
     options: Options,
     outputs: &OutputArguments,
-) -> Result<Summary, CommandError> {
+) -> Result<(Summary, Checks), CommandError> {
     let status = std::cell::RefCell::new(Status::default());
     let mut summary = Summary::expecting(&subject.faults, &subject.events);
+    let mut of_seeds = Checks::default();
     let mut written = Ok(());
     let mut findings = Findings::default();
     let run = |case: &Case| case.run(subject);
     let ended = |case: &Case, report: &Report| {
         summary.add(&case.name(), report);
+        if matches!(case, Case::Seed { .. }) {
+            of_seeds.add(report);
+        }
         if report.verdict == Verdict::Ok {
             findings.passed.insert(case.name(), Duration::from_millis(report.real_ms));
             return;
@@ -207,7 +213,7 @@ fn go(
             runs[0].plan.display()
         ));
     }
-    Ok(summary)
+    Ok((summary, of_seeds))
 }
 
 /// Finds the smallest plans of the first failures.

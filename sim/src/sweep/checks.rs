@@ -69,7 +69,7 @@ impl Cases {
 
 impl Checks {
     /// Adds the counts of one run.
-    pub(super) fn add(&mut self, report: &Report) {
+    pub(crate) fn add(&mut self, report: &Report) {
         let mut is_checked: BTreeMap<&str, bool> = BTreeMap::new();
         for (event, count) in &report.events {
             let Some((check, exemption)) = parse(event) else { continue };
