@@ -1,9 +1,11 @@
 //! Reads the evidence about the steps of nodes.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use starling_world::trace::{Event, Trace};
 
 use crate::events::Words;
-use crate::history::KeyIndex;
+use crate::history::{Held, KeyIndex};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted, Probe, Protocol};
@@ -36,6 +38,8 @@ pub(super) const KINDS: &[&str] = &[
     "process_start",
     "range_compared",
     "replica_given",
+    "replica_held",
+    "replica_left",
     "replica_moved",
     "root_given",
     "root_wanted",
@@ -76,6 +80,29 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         }
     }
     observed.protocol = protocol;
+    observed.rings.held.extend(first_holders(plan, trace));
+    observed.rings.held.sort_by_key(|held| held.from_ns);
+}
+
+/// The replicas that nodes held from the first ring on, and gave away. A process that starts in
+/// that ring emits no event for what it holds.
+fn first_holders(plan: &Scenario, trace: &Trace) -> Vec<Held> {
+    let mut processes = BTreeMap::new();
+    let mut first = Vec::new();
+    for &Event { at_ns, process, kind, a: partition, b: replica } in trace.events() {
+        let node = NodeNo(process.machine.number());
+        if kind == "process_start" && node.0 as usize <= plan.nodes.len() {
+            processes.insert(node, (at_ns, BTreeSet::new()));
+        } else if let "replica_held" | "replica_left" = kind
+            && let Some((from_ns, known)) = processes.get_mut(&node)
+            && known.insert(partition)
+            && kind == "replica_left"
+        {
+            let (from_ns, to_ns) = (*from_ns, Some(at_ns));
+            first.push(Held { partition, replica, node, from_ns, to_ns, is_given: true });
+        }
+    }
+    first
 }
 
 /// A number beyond `u32` stands for "none".
