@@ -147,6 +147,7 @@ pub const STEPS: &[&str] = &[
     "partition_compared",
     "pause_noticed",
     "range_compared",
+    "read_overdue",
     "root_given",
     "root_wanted",
     "silent_before_down",

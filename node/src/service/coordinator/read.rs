@@ -132,6 +132,9 @@ impl Coordinator {
             return Err(self.unmet(head.deadline, tally.required(), 0, 0));
         }
         let answer = tally.answer(self.replica.rules().policies.of(key.bucket()));
+        if event::ARE_READ && time::now() >= head.deadline {
+            event::note("read_overdue", key.token().0, 0);
+        }
         // After a pause of this process the replies may be old, and hold values whose tombstones
         // were collected since. A repair would bring those values back.
         if time::now() < head.deadline || mutant("old-reads-repair") {
