@@ -86,6 +86,8 @@ pub(crate) enum Noted {
     HandOverBegun(u64),
     /// It tells the receiver so.
     HandedOver(u64),
+    /// A read of a key with this token got its replies after its deadline.
+    ReadOverdue(u64),
     /// A request heard that a replica of the partition is elsewhere.
     Missed { question: u64, partition: u64 },
 }

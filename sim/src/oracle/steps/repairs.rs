@@ -3,11 +3,13 @@
 //! Hints and anti-entropy would repair them later, so no client notices if this is left out. A
 //! repair is one request from the coordinator to the replica. Only what happened to those two nodes
 //! and their link is an exemption.
+//!
+//! A read past its deadline must not repair: its replies may hold values that were collected since.
 
 use std::collections::BTreeMap;
 
 use super::placement::{Placement, newest, ring_of};
-use super::{SECOND, Times, delay_ns, ends_before, first_of, is_impaired, name, report};
+use super::{SECOND, Times, delay_ns, ends_before, first_of, is_impaired, name, report, require};
 use crate::history::{Did, Operation};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -15,6 +17,7 @@ use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
 const READ_REPAIR: Check = Check::liveness(3, "read-repair");
+const FRESH_REPAIR: Check = Check::safety(4, "no-overdue-repair");
 
 /// The bound, without link delays.
 const REPAIR_NS: u64 = 3 * SECOND / 2;
@@ -30,6 +33,10 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         let Noted::KeptWriteRefused(token) = note.what else { return None };
         Some(((token, note.node), note.at_ns))
     }));
+    let overdue = Times::new(protocol.notes.iter().filter_map(|note| {
+        let Noted::ReadOverdue(token) = note.what else { return None };
+        Some(((token, note.node), note.at_ns))
+    }));
     let mut requests: BTreeMap<(u64, NodeNo), Vec<&Operation>> = BTreeMap::new();
     for op in &evidence.history.ops {
         requests.entry((protocol.token(op.key), op.node)).or_default().push(op);
@@ -37,6 +44,8 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     for step in &evidence.steps {
         let Did::FindBehind { key, home } = step.what else { continue };
         let (node, at_ns, token) = (step.node, step.at_ns, protocol.token(key));
+        let is_fresh = !overdue.has((token, node), (at_ns, at_ns));
+        require(found, FRESH_REPAIR, is_fresh, step, "began a repair after its read's deadline");
         // The replica responded after this time, so earlier faults were over.
         let mut requests = requests.get(&(token, node)).into_iter().flatten();
         let read = requests.find(|op| (op.start_ns..=op.end_ns).contains(&at_ns));

@@ -322,3 +322,12 @@ fn a_check_has_the_class_of_its_violation() {
         ]
     );
 }
+
+#[test]
+fn an_overdue_read_repairs_nothing() {
+    let stale = stepping(&[Did::FindBehind { key: KEY, home: NodeNo(2) }]);
+    let mut observed = noting(stale, &[Noted::ReadOverdue(0)]);
+    assert_eq!(verdict("no-overdue-repair", &observed), PASSES, "that is another read");
+    observed.protocol.notes[0].at_ns = observed.steps[0].at_ns;
+    assert_eq!(verdict("no-overdue-repair", &observed), FAILS);
+}

@@ -37,6 +37,7 @@ pub(super) const KINDS: &[&str] = &[
     "minted_under",
     "process_start",
     "range_compared",
+    "read_overdue",
     "replica_given",
     "replica_held",
     "replica_left",
@@ -178,6 +179,7 @@ impl Reader {
             "tombstone_collected" => {
                 Noted::TombstoneCollected { key: *self.words.keys.get(&a)?, digest: b }
             }
+            "read_overdue" => Noted::ReadOverdue(a),
             "root_given" => Noted::HandOverBegun(a),
             "replica_given" => Noted::HandedOver(a),
             "asked_in_vain" => Noted::Missed { question: a, partition: self.moved },
