@@ -226,6 +226,10 @@ const HTTP: &[Bug] = &[
 
 const LIVENESS: &[Bug] = &[
     ("late-reply-ends-another-call", "the reply to a call that was given up answers the next one"),
+    (
+        "connected-peer-stays-down",
+        "a peer that responds again gets no requests until gossip hears it",
+    ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),
