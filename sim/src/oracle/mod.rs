@@ -77,6 +77,7 @@ mod siblings;
 mod stale;
 mod steps;
 mod story;
+mod waiting;
 mod wellformed;
 
 #[cfg(test)]
@@ -187,12 +188,13 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
         stale::check(evidence, &view, &story, &mut found);
         after::check(evidence, &view, &ops, &story, &mut found);
         acks::check(evidence, &view, &story, &mut found);
-        not_found::check(evidence, &view, &story, &mut found);
+        waiting::check(evidence, &view, &ops, &story, &mut found);
         copies::check(evidence, &view, &story, &mut found);
         counted.false_siblings += pruned::excused(evidence, view, &story);
     }
     convergence::check(evidence, &story, &mut found);
     availability::check(evidence, &story, &mut found);
+    not_found::check(evidence, &story, &mut found);
     refusals::check(evidence, &story, &mut found);
     counted.timed_answers = latency::check(evidence, &story, &mut found);
     detection::check(evidence, &mut found);

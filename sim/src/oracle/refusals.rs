@@ -7,46 +7,47 @@
 //! **Excuses** nothing: no fault makes a request valid or invalid. Three statuses depend on more
 //! than the request, and other checks judge them: 409 (too many siblings)
 //! [`siblings`](super::siblings), 408 (a slow body) and 429 (a full node)
-//! [`availability`](super::availability). A PATCH may find no value (404) or another one (409).
+//! [`availability`](super::availability). [`patch`](super::patch) checks the 404 and 409 of a PATCH.
 
 use super::story::{Story, answer, request};
 use crate::history::{Flaw, Operation, Outcome};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const VALID: Check = Check::safety(7, "valid-request");
+const STATUS: Check = Check::safety(7, "refusal-status");
+const INVALID: Check = Check::safety(12, "invalid-request");
 
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
     for op in &evidence.history.ops {
-        let accusation = match op.outcome {
-            Outcome::Refused { status: Some(status @ 400..500) } => undeserved(op, status),
-            Outcome::Acked { .. } => must_fail(op),
-            Outcome::Got(_)
-            | Outcome::NextPage
-            | Outcome::Refused { .. }
-            | Outcome::Unknown { .. } => None,
+        let mut judge = |check: Check, wrong: Option<String>| {
+            found.count(check, None);
+            if let Some(why) = wrong {
+                let told = format!("{} ({}): {}, {why}.", op.id, request(op), answer(&op.outcome));
+                found.report(check, story.violation(check.point, op.key, vec![op.id], told));
+            }
         };
-        if let Some((point, why)) = accusation {
-            let told = format!("{} ({}): {}, {why}.", op.id, request(op), answer(&op.outcome));
-            found.push(story.violation(point, op.key, vec![op.id], told));
-        }
+        let Some(due) = op.asked.flaw.map(status_of) else {
+            let undeserved = refusal(op).filter(|status| !depends_on_data(op, *status));
+            judge(VALID, undeserved.map(|_| "although the request is valid".to_owned()));
+            continue;
+        };
+        let other = refusal(op).filter(|status| *status != due);
+        judge(STATUS, other.map(|_| format!("where the contract has {due}")));
+        let is_served = matches!(op.outcome, Outcome::Acked { .. } | Outcome::Got(_));
+        judge(INVALID, is_served.then(|| format!("where the contract has it refused with {due}")));
     }
 }
 
-/// Why a refusal with `status` is wrong, if it is.
-fn undeserved(op: &Operation, status: u16) -> Option<(u8, String)> {
-    if matches!(status, 408 | 409 | 429) || (status == 404 && op.is_renewal()) {
-        return None;
-    }
-    match op.asked.flaw {
-        None => Some((7, "although the request is valid".to_owned())),
-        Some(flaw) if status_of(flaw) == status => None,
-        Some(flaw) => Some((7, format!("where the contract has {}", status_of(flaw)))),
-    }
+/// The status, if it is a 4xx that is no failure.
+fn refusal(op: &Operation) -> Option<u16> {
+    let Outcome::Refused { status: Some(status @ 400..500) } = op.outcome else { return None };
+    Some(status).filter(|status| !matches!(status, 408 | 429))
 }
 
-/// Why an ack is wrong, if it is.
-fn must_fail(op: &Operation) -> Option<(u8, String)> {
-    let status = status_of(op.asked.flaw?);
-    Some((12, format!("where the contract has it refused with {status}")))
+/// True if a valid request of this kind may get `status` for what its key holds.
+const fn depends_on_data(op: &Operation, status: u16) -> bool {
+    (status == 409 && !op.is_read()) || (status == 404 && op.is_renewal())
 }
 
 /// The status that the contract names for a request with this flaw.

@@ -254,9 +254,9 @@ fn only_home_replicas_say_not_found() {
         Process { node: NodeNo(2), start_ns: evidence.history.ops[0].start_ns, end: None };
     evidence.membership = Some(Membership { processes: vec![process], ..Membership::default() });
     assert!(!points(&evidence).contains(&6), "it was started anew, and ran");
-    // A way through another node is a way.
+    // A read calls its replicas directly.
     let cut = |from, to| (50, 300, Effect::LinkCut.on_link(node(from), node(to)));
-    assert_eq!(read("n4", &[down(1), cut(2, 4)]), NONE, "through n3");
+    assert_eq!(read("n4", &[down(1), cut(2, 4)]), [6], "n3 does not relay");
     assert_eq!(read("n4", &[down(1), cut(2, 4), cut(3, 2)]), [6]);
     let client = Effect::Isolated.on(ClientNo(1));
     assert_eq!(read("n4", &[down(1), (50, 300, client)]), NONE);

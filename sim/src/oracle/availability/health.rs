@@ -1,0 +1,266 @@
+//! Which machines and links worked during a request.
+//!
+//! A fault counts from its start until a fixed time after its end. Baseline loss and lowered limits
+//! count only where and while they struck. Wrong clocks and up to 1 % of lost datagrams never count.
+
+use std::collections::BTreeMap;
+
+use super::Exemption;
+use crate::history::{Disturbance, Effect, Operation, Target};
+use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+use crate::observed::network::Incident;
+
+const SECOND: u64 = 1_000_000_000;
+
+/// Recovery from a crash or a stop, from the start of the new process: it replays its log, listens
+/// to gossip for one interval, and connects.
+const RESTART_NS: u64 = 3 * SECOND;
+
+/// Recovery from a fault that drops connections silently. A handshake that it hit fails within 2 s,
+/// and the next attempt follows within 2 s. A client keeps a dead connection for up to 4 s.
+const RECONNECT_NS: u64 = 5 * SECOND;
+
+/// Recovery from a disk fault. A flush that failed is retried within 5 s.
+const DISK_NS: u64 = 6 * SECOND;
+
+/// Recovery that waits for several rounds of gossip: a node with a replaced data directory claims
+/// its name, or a proxy, which keeps no connections, learns that a node is up again.
+const GOSSIP_NS: u64 = 10 * SECOND;
+
+/// The longest time for which a node sends requests to a peer that is silent.
+const SILENT_NS: u64 = 2 * SECOND;
+
+/// The faults of a run, by where they were.
+pub(in crate::oracle) struct Faults<'a> {
+    evidence: &'a Observed,
+    /// Those of a link are under its two ends, the lesser first. Those of a machine are under that
+    /// machine twice.
+    by_place: BTreeMap<(Machine, Machine), Vec<&'a Disturbance>>,
+}
+
+/// The state of the cluster in one window of time. Each error is the reason of an exemption.
+#[derive(Clone, Copy)]
+pub(in crate::oracle) struct Health<'a> {
+    faults: &'a Faults<'a>,
+    pub(in crate::oracle) evidence: &'a Observed,
+    from_ns: u64,
+    to_ns: u64,
+}
+
+impl<'a> Faults<'a> {
+    pub(in crate::oracle) fn new(evidence: &'a Observed) -> Self {
+        let mut by_place: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for disturbance in &evidence.disturbances {
+            let place = match disturbance.fault.at {
+                Target::Machine(machine) => (machine, machine),
+                Target::Link { from, to } => (from.min(to), from.max(to)),
+            };
+            by_place.entry(place).or_default().push(disturbance);
+        }
+        Self { evidence, by_place }
+    }
+
+    pub(in crate::oracle) fn during(&self, op: &Operation) -> Health<'_> {
+        self.between(op.start_ns, op.end_ns)
+    }
+
+    pub(in crate::oracle) fn between(&self, from_ns: u64, to_ns: u64) -> Health<'_> {
+        Health { faults: self, evidence: self.evidence, from_ns, to_ns }
+    }
+
+    fn of_link(&self, one: Machine, other: Machine) -> impl Iterator<Item = &'a Disturbance> {
+        self.by_place.get(&(one.min(other), one.max(other))).into_iter().flatten().copied()
+    }
+
+    fn of_node(&self, node: NodeNo) -> impl Iterator<Item = &'a Disturbance> {
+        self.of_link(node.into(), node.into())
+    }
+
+    /// How long `fault` counts after its end; `None`: it never counts.
+    fn recovery_ns(&self, fault: &Disturbance) -> Option<u64> {
+        let is_traced = self.evidence.network.layout.is_some();
+        let bound_ns = match fault.fault.what {
+            Effect::Down if self.replaces_directory(fault) => GOSSIP_NS,
+            Effect::Down => RESTART_NS,
+            Effect::PowerLoss
+            | Effect::Paused
+            | Effect::Isolated
+            | Effect::LinkCut
+            | Effect::LinkBad => RECONNECT_NS,
+            Effect::DiskTrouble => DISK_NS,
+            Effect::LinkRough if !is_traced => 0,
+            Effect::LinkRough
+            | Effect::DatagramsRough
+            | Effect::ClockWrong
+            | Effect::RolledBack
+            | Effect::SilentLoss
+            | Effect::Damaged => return None,
+        };
+        Some(if is_traced { bound_ns } else { self.evidence.rules.recovery_ns })
+    }
+
+    /// True if the node got another data directory during this downtime, or just before it.
+    fn replaces_directory(&self, down: &Disturbance) -> bool {
+        let Target::Machine(Machine::Node(node)) = down.fault.at else { return false };
+        self.of_node(node).any(|loss| {
+            matches!(loss.fault.what, Effect::RolledBack | Effect::SilentLoss)
+                && down.overlaps(loss.end_ns, loss.end_ns.saturating_add(GOSSIP_NS))
+        })
+    }
+}
+
+impl Health<'_> {
+    /// Checks the client of `op`, the node that it contacted, and their link.
+    pub(in crate::oracle) fn contact(self, op: &Operation) -> Result<(), Exemption> {
+        let (client, node) = (Machine::Client(op.client), Machine::Node(op.node));
+        self.faultless((node, node), 0, "contacted-node-fault")?;
+        self.faultless((client, client), 0, "client-fault")?;
+        self.faultless((client, node), 0, "client-fault")?;
+        self.has_rejoined(op.node)?;
+        self.lossless(client, node)
+    }
+
+    /// Checks that `to` works, and that `from` can call it.
+    pub(in crate::oracle) fn call(self, from: NodeNo, to: NodeNo) -> Result<(), Exemption> {
+        let least_ns = if self.is_proxy(from) { GOSSIP_NS } else { 0 };
+        self.faultless((to.into(), to.into()), least_ns, "replica-fault")?;
+        self.has_rejoined(to)?;
+        if from == to {
+            return Ok(());
+        }
+        self.faultless((from.into(), to.into()), least_ns, "link-fault")?;
+        self.lossless(from.into(), to.into())?;
+        let limits = [Incident::PeerRequests(to), Incident::PeerQueue(from, to)];
+        if limits.into_iter().any(|limit| self.has(limit)) { Err("limit-reached") } else { Ok(()) }
+    }
+
+    pub(in crate::oracle) fn has(self, incident: Incident) -> bool {
+        self.evidence.network.has(incident, self.from_ns, self.to_ns)
+    }
+
+    /// True if the incident happened, or if incidents are unknown.
+    pub(super) fn may_have(self, incident: Incident) -> bool {
+        self.evidence.network.layout.is_none() || self.has(incident)
+    }
+
+    /// The longest time of a packet between the two; 0 if links are unknown.
+    pub(in crate::oracle) fn delay_ns(self, one: Machine, other: Machine) -> u64 {
+        let network = &self.evidence.network;
+        let usual_ns = network.layout.as_ref().map_or(0, |layout| layout.delay_ns(one, other));
+        let late = [Incident::Delay(one, other), Incident::Delay(other, one)].into_iter();
+        late.filter_map(|late| network.longest(late, self.from_ns, self.to_ns))
+            .fold(usual_ns, u64::max)
+    }
+
+    /// True if `node` connects to its peers on demand.
+    pub(super) fn is_proxy(self, node: NodeNo) -> bool {
+        self.evidence.network.layout.as_ref().is_some_and(|all| all.nodes[node.index()].proxy)
+    }
+
+    /// True if the world has damaged data of `node`. It may find that at any later time.
+    pub(in crate::oracle) fn is_damaged(self, node: NodeNo) -> bool {
+        let from_ns = self.from_ns.saturating_sub(self.evidence.rules.recovery_ns);
+        let mut faults = self.faults.of_node(node);
+        faults.any(|d| d.fault.what == Effect::Damaged && d.overlaps(from_ns, self.to_ns))
+    }
+
+    /// True if `to` has been silent for so long that `from` sends it no request.
+    pub(super) fn is_absent(self, from: NodeNo, to: NodeNo) -> bool {
+        let silent_ns = match self.evidence.network.layout {
+            Some(_) => SILENT_NS + self.delay_ns(from.into(), to.into()),
+            None => self.evidence.rules.detection_ns,
+        };
+        self.from_ns.checked_sub(silent_ns).is_some_and(|from_ns| {
+            let longer = Self { from_ns, ..self };
+            // Packets that were on a slow link still arrive after their sender is gone.
+            longer.is_cut_off(from, to) && !longer.has(Incident::Delay(to.into(), from.into()))
+        })
+    }
+
+    /// True if `to` surely responded to no call of `from` in the whole window.
+    pub(in crate::oracle) fn is_cut_off(self, from: NodeNo, to: NodeNo) -> bool {
+        let processes = || {
+            let all = self.evidence.membership.iter().flat_map(|members| &members.processes);
+            all.filter(|process| process.node == to && process.start_ns <= self.to_ns)
+        };
+        let silences = |d: &Disturbance| {
+            if matches!(d.fault.what, Effect::Down | Effect::PowerLoss) {
+                // A node that was asked to stop counts as down from then on, and may still respond.
+                processes().all(|process| process.end.is_some_and(|end| end.0 < self.from_ns))
+            } else if d.fault.what == Effect::Paused {
+                // A process that was started since is not paused.
+                processes().all(|process| process.start_ns < d.start_ns)
+            } else {
+                matches!(d.fault.what, Effect::Isolated | Effect::LinkCut)
+            }
+        };
+        let mut faults = self.faults.of_node(to).chain(self.faults.of_link(from.into(), to.into()));
+        from != to
+            && faults.any(|d| d.start_ns <= self.from_ns && d.end_ns >= self.to_ns && silences(d))
+    }
+
+    /// The fault anywhere that ended last among those that had begun.
+    pub(in crate::oracle) fn last_fault(&self) -> Option<&Disturbance> {
+        let begun = self.evidence.disturbances.iter().filter(|d| d.start_ns <= self.to_ns);
+        let is_traced = self.evidence.network.layout.is_some();
+        let is_harmless = |what| {
+            matches!(what, Effect::ClockWrong | Effect::DatagramsRough)
+                || (is_traced && what == Effect::LinkRough)
+        };
+        begun.filter(|d| !is_harmless(d.fault.what)).max_by_key(|d| d.end_ns)
+    }
+
+    /// Fails with `active` if the place has a fault, or with `recovery` if it had one just before.
+    /// Recovery from an injected fault takes `least_ns` at least.
+    fn faultless(
+        self,
+        (one, other): (Machine, Machine),
+        least_ns: u64,
+        active: Exemption,
+    ) -> Result<(), Exemption> {
+        let mut verdict = Ok(());
+        for fault in self.faults.of_link(one, other).filter(|d| d.start_ns <= self.to_ns) {
+            let Some(recovery_ns) = self.faults.recovery_ns(fault) else { continue };
+            if fault.end_ns >= self.from_ns {
+                return Err(active);
+            }
+            let least_ns = if fault.start_ns == 0 { 0 } else { least_ns };
+            if fault.end_ns.saturating_add(recovery_ns.max(least_ns)) >= self.from_ns {
+                verdict = Err("recovery");
+            }
+        }
+        verdict
+    }
+
+    fn lossless(self, one: Machine, other: Machine) -> Result<(), Exemption> {
+        let has_loss = self.has(Incident::Loss(one, other)) || self.has(Incident::Loss(other, one));
+        if has_loss { Err("packet-loss") } else { Ok(()) }
+    }
+
+    /// Fails for a node that was just removed from the ring, and for one that has lost data and
+    /// must wait for a remote datacenter, which alone may still have it.
+    fn has_rejoined(self, node: NodeNo) -> Result<(), Exemption> {
+        let evidence = self.evidence;
+        let mut removals = evidence.rings.removed.iter().filter(|removed| removed.node == node);
+        if removals.any(|r| r.from_ns <= self.to_ns && r.heard_ns + GOSSIP_NS >= self.from_ns) {
+            return Err("removed-node");
+        }
+        let has_lost = self.faults.of_node(node).any(|d| {
+            (d.fault.what == Effect::Damaged && d.start_ns <= self.to_ns)
+                || (d.fault.what == Effect::RolledBack && d.end_ns <= self.to_ns)
+        });
+        let from_ns = self.from_ns.saturating_sub(evidence.rules.recovery_ns);
+        let is_apart = |other: NodeNo| {
+            let link = self.faults.of_link(node.into(), other.into());
+            let mut faults = link.chain(self.faults.of_node(other));
+            faults.any(|d| {
+                d.overlaps(from_ns, self.to_ns)
+                    && (d.fault.broken_link().is_some() || d.fault.silences(other.into()))
+            })
+        };
+        let all = NodeNo::first(evidence.datacenters.len());
+        let mut remote = all.filter(|other| !evidence.are_near(node, *other));
+        if has_lost && remote.any(is_apart) { Err("unverified") } else { Ok(()) }
+    }
+}
