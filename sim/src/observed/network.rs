@@ -29,6 +29,8 @@ pub(crate) struct Layout {
     pub(crate) write_level: Level,
     /// The replication factors that each datacenter has at any time, 0 included.
     pub(crate) factors: BTreeMap<u32, BTreeSet<u32>>,
+    /// When all nodes were ready for the first time.
+    pub(crate) ready_ns: u64,
     /// The longest time that a request spends inside idle nodes.
     pub(crate) work_ns: u64,
 }

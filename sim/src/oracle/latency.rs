@@ -12,6 +12,7 @@
 //! The listing of a bucket takes an unknown number of pages (`many-pages`).
 
 use super::availability::health::{Faults, Health};
+use super::availability::placement::{Placement, datacenter};
 use super::availability::route::Cost;
 use super::availability::{self, Exemption, Routed};
 use super::story::{Story, request, seconds};
@@ -90,5 +91,9 @@ fn idle_ns(evidence: &Observed, op: &Operation, cost: Cost) -> u64 {
     }
     let Rules { answer_ns, far_ns, .. } = evidence.rules;
     let rounds = if op.kind == Kind::Get && op.context_from.is_some() { 2 } else { 1 };
+    let here = datacenter(evidence, op.node);
+    let placement = Placement::of(evidence, op);
+    let is_local = placement.needed(evidence, op).iter().all(|site| site.datacenter == here);
+    let far_ns = if is_local && rounds == 1 { 0 } else { far_ns };
     answer_ns.saturating_add(far_ns).saturating_mul(rounds).saturating_add(cost.ns)
 }

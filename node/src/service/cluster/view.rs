@@ -231,16 +231,13 @@ impl View {
     }
 
     /// True if gossip says that the member is down, has stopped or is unreachable: requests do not
-    /// wait for it. A member that responds on its connection is neither down nor unreachable.
+    /// wait for it. A member that responds on its connection is never down.
     pub fn is_down(&self, node: NodeIndex) -> bool {
         let health = self.health(node);
         let gone = [Health::Down, Health::Stopped, Health::Unreachable];
         // Gossip reaches a member that is down only at random, so its return has no time bound.
-        let responds = || {
-            health != Health::Stopped as u8
-                && self.peer(node).is_some_and(Peer::is_usable)
-                && !mutant("connected-peer-stays-down")
-        };
+        let responds =
+            || self.peer(node).is_some_and(Peer::is_usable) && !mutant("connected-peer-stays-down");
         gone.iter().any(|gone| *gone as u8 == health) && !responds()
     }
 

@@ -13,8 +13,11 @@ use crate::observed::network::Incident;
 
 const SECOND: u64 = 1_000_000_000;
 
+/// The time in which a new cluster opens its last connections, after all nodes are ready.
+const START_NS: u64 = SECOND / 4;
+
 /// Recovery from a crash or a stop, from the start of the new process: it replays its log, listens
-/// to gossip for one interval, and connects.
+/// to gossip for one interval, and connects. After a pause, peers connect again within 2 s.
 const RESTART_NS: u64 = 3 * SECOND;
 
 /// Recovery from a fault that drops connections silently. A handshake that it hit fails within 2 s,
@@ -27,6 +30,9 @@ const DISK_NS: u64 = 6 * SECOND;
 /// Recovery that waits for several rounds of gossip: a node with a replaced data directory claims
 /// its name, or a proxy, which keeps no connections, learns that a node is up again.
 const GOSSIP_NS: u64 = 10 * SECOND;
+
+/// Link crossings until two nodes are connected both ways: one connects when the other has.
+const RECONNECT: u64 = 12;
 
 /// The longest time for which a node sends requests to a peer that is silent.
 const SILENT_NS: u64 = 2 * SECOND;
@@ -81,13 +87,12 @@ impl<'a> Faults<'a> {
     fn recovery_ns(&self, fault: &Disturbance) -> Option<u64> {
         let is_traced = self.evidence.network.layout.is_some();
         let bound_ns = match fault.fault.what {
-            Effect::Down if self.replaces_directory(fault) => GOSSIP_NS,
-            Effect::Down => RESTART_NS,
-            Effect::PowerLoss
-            | Effect::Paused
-            | Effect::Isolated
-            | Effect::LinkCut
-            | Effect::LinkBad => RECONNECT_NS,
+            Effect::Down if fault.end_ns > 0 && self.replaces_directory(fault) => GOSSIP_NS,
+            Effect::Down if fault.end_ns == 0 => self.ready_ns() + START_NS,
+            Effect::Down | Effect::Paused => RESTART_NS,
+            Effect::PowerLoss | Effect::Isolated | Effect::LinkCut | Effect::LinkBad => {
+                RECONNECT_NS
+            }
             Effect::DiskTrouble => DISK_NS,
             Effect::LinkRough if !is_traced => 0,
             Effect::LinkRough
@@ -98,6 +103,10 @@ impl<'a> Faults<'a> {
             | Effect::Damaged => return None,
         };
         Some(if is_traced { bound_ns } else { self.evidence.rules.recovery_ns })
+    }
+
+    fn ready_ns(&self) -> u64 {
+        self.evidence.network.layout.as_ref().map_or(0, |layout| layout.ready_ns)
     }
 
     /// True if the node got another data directory during this downtime, or just before it.
@@ -114,22 +123,23 @@ impl Health<'_> {
     /// Checks the client of `op`, the node that it contacted, and their link.
     pub(in crate::oracle) fn contact(self, op: &Operation) -> Result<(), Exemption> {
         let (client, node) = (Machine::Client(op.client), Machine::Node(op.node));
-        self.faultless((node, node), 0, "contacted-node-fault")?;
-        self.faultless((client, client), 0, "client-fault")?;
-        self.faultless((client, node), 0, "client-fault")?;
+        self.faultless((node, node), None, "contacted-node-fault")?;
+        self.faultless((client, client), None, "client-fault")?;
+        self.faultless((client, node), None, "client-fault")?;
         self.has_rejoined(op.node)?;
         self.lossless(client, node)
     }
 
     /// Checks that `to` works, and that `from` can call it.
     pub(in crate::oracle) fn call(self, from: NodeNo, to: NodeNo) -> Result<(), Exemption> {
-        let least_ns = if self.is_proxy(from) { GOSSIP_NS } else { 0 };
-        self.faultless((to.into(), to.into()), least_ns, "replica-fault")?;
+        let caller = Some((from, to));
+        self.faultless((to.into(), to.into()), caller, "replica-fault")?;
         self.has_rejoined(to)?;
         if from == to {
             return Ok(());
         }
-        self.faultless((from.into(), to.into()), least_ns, "link-fault")?;
+        self.faultless((from.into(), to.into()), caller, "link-fault")?;
+        self.faultless((from.into(), from.into()), caller, "replica-fault")?;
         self.lossless(from.into(), to.into())?;
         let limits = [Incident::PeerRequests(to), Incident::PeerQueue(from, to)];
         if limits.into_iter().any(|limit| self.has(limit)) { Err("limit-reached") } else { Ok(()) }
@@ -212,21 +222,27 @@ impl Health<'_> {
     }
 
     /// Fails with `active` if the place has a fault, or with `recovery` if it had one just before.
-    /// Recovery from an injected fault takes `least_ns` at least.
+    /// For a `call` between two nodes, recovery includes the time of a new connection.
     fn faultless(
         self,
         (one, other): (Machine, Machine),
-        least_ns: u64,
+        call: Option<(NodeNo, NodeNo)>,
         active: Exemption,
     ) -> Result<(), Exemption> {
+        let layout = self.evidence.network.layout.as_ref();
+        let delay_ns = layout.zip(call).map_or(0, |(all, (a, b))| all.delay_ns(a.into(), b.into()));
+        let needs_gossip = call.is_some_and(|(from, _)| self.is_proxy(from));
         let mut verdict = Ok(());
         for fault in self.faults.of_link(one, other).filter(|d| d.start_ns <= self.to_ns) {
             let Some(recovery_ns) = self.faults.recovery_ns(fault) else { continue };
             if fault.end_ns >= self.from_ns {
                 return Err(active);
             }
-            let least_ns = if fault.start_ns == 0 { 0 } else { least_ns };
-            if fault.end_ns.saturating_add(recovery_ns.max(least_ns)) >= self.from_ns {
+            let recovery_ns =
+                if needs_gossip && fault.end_ns > 0 { GOSSIP_NS } else { recovery_ns };
+            if fault.end_ns.saturating_add(recovery_ns).saturating_add(RECONNECT * delay_ns)
+                >= self.from_ns
+            {
                 verdict = Err("recovery");
             }
         }

@@ -17,6 +17,8 @@ pub(in crate::oracle) struct Placement {
     pub(super) owners: BTreeSet<NodeNo>,
     /// Those of them that joined the ring meanwhile.
     pub(super) joiners: BTreeSet<NodeNo>,
+    /// Those of them that neither joined nor left.
+    pub(super) stayers: BTreeSet<NodeNo>,
     /// True if the ring was being changed.
     pub(super) is_changing: bool,
 }
@@ -24,7 +26,7 @@ pub(in crate::oracle) struct Placement {
 /// The replicas of one key in one datacenter.
 #[derive(Clone, Default)]
 pub(in crate::oracle) struct Site {
-    pub(super) datacenter: u32,
+    pub(in crate::oracle) datacenter: u32,
     /// For each replica, the nodes that may have held it: several while it moves. In runs without
     /// ring changes, the primary is first.
     pub(in crate::oracle) replicas: Vec<BTreeSet<NodeNo>>,
@@ -49,10 +51,10 @@ impl Placement {
         if let Some(info) = evidence.history.keys.get(key).filter(|_| rings.is_empty()) {
             add_ring(evidence, &mut sites, info.homes.chunks(1), &info.fallbacks);
         }
+        let stays = |node: &NodeNo| rings.iter().all(|ring| ring.owners.contains(node));
         for site in sites.values_mut() {
             let is_fallback = |node: &NodeNo| {
-                rings.iter().all(|ring| ring.owners.contains(node))
-                    && !site.replicas.iter().any(|holders| holders.contains(node))
+                stays(node) && !site.replicas.iter().any(|holders| holders.contains(node))
             };
             site.fallbacks = site.owners.iter().copied().filter(is_fallback).collect();
             let most = site.replicas.len() as u32;
@@ -70,7 +72,8 @@ impl Placement {
             sites.values().flat_map(|site| &site.owners).chain(listed).copied().collect();
         let is_new = |node: &NodeNo| rings.first().is_some_and(|ring| !ring.owners.contains(node));
         let joiners = owners.iter().copied().filter(is_new).collect();
-        Self { sites: sites.into_values().collect(), owners, joiners, is_changing }
+        let stayers = owners.iter().copied().filter(stays).collect();
+        Self { sites: sites.into_values().collect(), owners, joiners, stayers, is_changing }
     }
 
     /// The datacenters whose replicas may count for `op`.

@@ -39,7 +39,7 @@ const SLOW_FALLBACK_NS: u64 = 1_700 * MS;
 /// What a node allows for a first connection over a WAN: 2.4 s.
 const WAN_CONNECT_NS: u64 = 2_700 * MS;
 
-/// The pause of a read with `after` between two rounds.
+/// The pause before a node calls a replica again.
 const PAUSE_NS: u64 = 25 * MS;
 
 /// Link crossings of a new connection between nodes: TCP, TLS and the handshake.
@@ -168,7 +168,47 @@ impl Route<'_> {
             }
             self.read_in(site, need)
         })?;
-        Ok(cost.then(Cost::of(cost.detours * HEDGE_NS)))
+        let sites = self.placement.needed(self.evidence, self.op);
+        let needs_one =
+            |site: &&Site| quorums(self.evidence, self.op, site).iter().any(|q| q.0 == 1);
+        let has_one_reply = match self.op.asked.each {
+            Some(_) => sites.iter().filter(|site| !site.factors.contains(&0)).count() < 2,
+            None => true,
+        };
+        let witness = self.witness(has_one_reply && sites.iter().any(needs_one))?;
+        Ok(witness.then(cost).then(Cost::of(cost.detours * HEDGE_NS)))
+    }
+
+    /// A strict read of one replica first has two owners confirm the ring, since one alone may have
+    /// been removed. The contacted node may be one of them. Local owners are asked first.
+    fn witness(&self, has_one_reply: bool) -> Result<Cost, Exemption> {
+        let Placement { sites, owners, is_changing, .. } = &self.placement;
+        let asked = self.op.node;
+        let serving = self.serving();
+        let is_needed = has_one_reply
+            && !self.op.asked.sloppy
+            && sites.iter().map(|site| site.replicas.len()).sum::<usize>() > 1
+            && (owners.len() > 2 || *is_changing)
+            && serving.iter().any(|site| site.owners.len() > 1);
+        if !is_needed {
+            return Ok(Cost::default());
+        }
+        let ask = |nodes: &mut dyn Iterator<Item = &NodeNo>| {
+            let mut replies = Replies { count: 0, cost: Cost::default(), why: "ring-unconfirmed" };
+            for node in nodes {
+                if self.health.call(asked, *node).is_ok() {
+                    replies.count += usize::from(self.placement.stayers.contains(node));
+                    replies.cost.ns = replies.cost.ns.max(self.call_ns(asked, *node));
+                } else {
+                    replies.cost.detours += 1;
+                }
+            }
+            replies.at_least(2)
+        };
+        let here = datacenter(self.evidence, asked);
+        let mut local = owners.iter().filter(|node| datacenter(self.evidence, **node) == here);
+        let cost = ask(&mut local).or_else(|_| ask(&mut owners.iter()))?;
+        Ok(self.repeated(cost).then(Cost::of(cost.detours * HEDGE_NS)))
     }
 
     fn read_before_write(&self, need: u8) -> Result<Cost, Exemption> {
@@ -179,6 +219,7 @@ impl Route<'_> {
                 false => need.into(),
             };
             let cost = self.read_in(site, need).at_least(need)?;
+            let before = before.then(self.witness(site.factors.contains(&1))?);
             Ok(before.then(self.repeated(cost)).then(Cost::of(cost.detours * HEDGE_NS)))
         })
     }
@@ -222,7 +263,7 @@ impl Route<'_> {
     /// A request that meets a step of a change of N gets the new ring, and calls the replicas again.
     fn repeated(&self, cost: Cost) -> Cost {
         let is_resizing = self.placement.sites.iter().any(|site| site.factors.len() > 1);
-        Cost { ns: cost.ns * if is_resizing { 3 } else { 1 }, ..cost }
+        if is_resizing { Cost { ns: 3 * cost.ns + PAUSE_NS, ..cost } } else { cost }
     }
 
     fn serving(&self) -> Vec<&Site> {
@@ -444,7 +485,7 @@ impl Route<'_> {
         };
         placement.sites.len() > 1
             && evidence.rings.seen.is_empty()
-            && self.health.last_fault().is_none_or(|fault| fault.end_ns < MS)
+            && self.health.last_fault().is_none_or(|fault| fault.end_ns == 0)
             && !evidence.collected.iter().any(|(key, at_ns)| *key == op.key && *at_ns <= op.end_ns)
             && !evidence.pruned.iter().any(|pruned| pruned.key == op.key)
             && !hints.any(|hint| hint.at_ns <= op.end_ns)

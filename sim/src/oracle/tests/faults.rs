@@ -59,7 +59,7 @@ fn failures_need_an_excuse() {
     let two = during(900, 2000, Effect::DiskTrouble.on(node(3)));
     assert_eq!(fails("get", &[one]), [7], "two of three are enough");
     assert_eq!(fails("get", &[one, two]), NONE, "one of three is not");
-    assert_eq!(fails("get r1", &[one, two]), [7], "unless one is asked for");
+    assert_eq!(fails("get r1 sloppy", &[one, two]), [7], "unless one is asked for");
     assert_eq!(fails("get r3", &[one]), NONE);
     let unverified = during(900, 2000, Effect::Damaged.on(node(2)));
     assert_eq!(fails("get r3", &[unverified]), NONE, "its answer counts for no R");
@@ -136,8 +136,8 @@ fn only_a_full_node_may_refuse_for_being_full() {
         points(&evidence)
     };
     assert_eq!(judged(u64::MAX), [7]);
-    assert_eq!(judged(3), [7], "b has passed its deadline, c is with another node");
-    assert_eq!(judged(2), [0; 0], "a may still be there, and d is");
+    assert_eq!(judged(2), [7], "a and b have their responses, c is with another node");
+    assert_eq!(judged(1), [0; 0], "d is there");
 }
 
 #[test]
@@ -197,11 +197,7 @@ fn sloppy_writes_need_any_w_nodes() {
     let homes = [gone(1), gone(2), gone(3)];
     assert_eq!(fails_sloppy("put 1 sloppy n4", &homes), [7], "a fallback coordinates");
     assert_eq!(fails_sloppy("put 1 sloppy n4 w3", &homes), NONE, "two of three");
-    assert_eq!(
-        fails_sloppy("put 1 sloppy n6", &homes),
-        NONE,
-        "a proxy has nobody to forward it to"
-    );
+    assert_eq!(fails_sloppy("put 1 sloppy n6", &homes), [7], "a proxy forwards it to a fallback");
     let half = [gone(1), gone(2), during(900, 2000, Effect::Paused.on(node(3)))];
     assert_eq!(fails_sloppy("put 1 sloppy n4", &half), NONE, "forwarded to one that is not absent");
     let mut tight = parse("a: put 1 @1000-1050 => unknown");

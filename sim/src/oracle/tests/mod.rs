@@ -2,6 +2,7 @@
 //! broken in 18 ways.
 
 mod after;
+mod availability;
 mod copies;
 mod faults;
 mod gone;

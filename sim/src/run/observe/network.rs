@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling_world::trace::{Event, Trace};
 
 use crate::events::Words;
+use crate::history::History;
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout, Network};
@@ -37,8 +38,12 @@ const RETRANSMIT_NS: u64 = 200_000_000;
 const RECONNECT_NS: u64 = 3_500_000_000;
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+    if observed.steps.is_empty() {
+        // Nodes of an earlier release take part, which do not promise today's bounds.
+        return;
+    }
     let words = Words::new(plan, &observed.history.keys);
-    let layout = layout(plan);
+    let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
     for event in trace.events() {
         let Some(at) = machine(plan, event.process.machine.number()) else { continue };
@@ -107,7 +112,10 @@ fn machine(plan: &Plan, number: u32) -> Option<Machine> {
     (client <= plan.observer()).then_some(Machine::Client(client))
 }
 
-fn layout(plan: &Plan) -> Layout {
+fn layout(plan: &Plan, history: &History) -> Layout {
+    // The times of a plan count from the moment when all nodes were ready.
+    let first_ms = plan.operations.iter().map(|op| op.at_ms).min().unwrap_or(0);
+    let first_ns = history.ops.first().map_or(0, |op| op.start_ns);
     let with_data: BTreeSet<u32> =
         plan.owners().iter().map(|owner| plan.nodes[owner.index()].datacenter).collect();
     let mut factors: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
@@ -125,6 +133,7 @@ fn layout(plan: &Plan) -> Layout {
         read_level: plan.settings.read_quorum,
         write_level: plan.settings.write_quorum,
         factors,
+        ready_ns: first_ns.saturating_sub(first_ms * 1_000_000),
         work_ns: budget::work_ns(plan),
     }
 }
