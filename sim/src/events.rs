@@ -130,6 +130,7 @@ pub const STEPS: &[&str] = &[
     "batch_written",
     "copy_behind",
     "delivery_kept",
+    "fallback_replied",
     "hint_grown",
     "hint_sent",
     "minted_for_hint",

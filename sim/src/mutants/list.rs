@@ -56,6 +56,7 @@ const STORAGE: &[Bug] = &[
 const REPLICATION: &[Bug] = &[
     ("write-answers-one-ack-early", "a write is answered after W-1 acks"),
     ("read-answers-one-reply-early", "a read is answered after R-1 replies"),
+    ("sloppy-read-asks-one-replica", "a sloppy read ignores its R"),
     ("one-node-acks-twice", "two acks of one node both count"),
     (
         "field-changes-its-meaning",
@@ -73,6 +74,7 @@ const REPLICATION: &[Bug] = &[
 ];
 
 const CAUSALITY: &[Bug] = &[
+    ("last-write-ignores-its-clock", "LWW timestamps only count writes, so an older one can win"),
     ("merge-keeps-replaced-values", "merging keeps values that were replaced elsewhere"),
     (
         "merge-compares-only-actors",
@@ -199,6 +201,8 @@ const RINGS: &[Bug] = &[
     ("receiver-answers-early", "a node answers for a replica that it still copies"),
     ("only-the-planned-node-is-asked", "requests do not look for a replica that has not moved yet"),
     ("removed-node-keeps-its-data", "a node that was removed from the ring goes on to hold data"),
+    ("lone-reply-needs-no-witness", "a removed node answers strict reads with R=1 by itself"),
+    ("removed-node-is-not-fenced", "its replicas get new holders before all know of the removal"),
     ("removed-node-counts-in-reads", "the reply of a removed node counts in reads"),
     ("older-rings-are-answered", "requests that were made for an older N are answered"),
     (

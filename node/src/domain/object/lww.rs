@@ -77,7 +77,7 @@ pub fn check(
 /// Computes the stamp of the write `dot` on top of `state`, by a client that has seen `seen`.
 /// `now_ms`: the coordinator's clock.
 pub fn stamp(state: Option<&Object>, seen: Seen<'_>, now_ms: u64, dot: Dot) -> u64 {
-    let mut stamp = now_ms;
+    let mut stamp = if mutant("last-write-ignores-its-clock") { 1 } else { now_ms };
     let highest = state.and_then(Object::highest);
     if let Some((ms, top)) = highest.filter(|_| !mutant("last-write-trusts-its-clock")) {
         stamp = stamp.max(if dot > top { ms } else { ms.saturating_add(1) });

@@ -71,6 +71,7 @@ impl Coordinator {
         listing: &Listing,
         level: Level,
     ) -> Result<Merged, Refusal> {
+        self.confirm_ring(head, Some(listing.prefix.token()), level).await?;
         let request = |replica| List { replica, listing: listing.clone() };
         let pages =
             self.pages(head, listing.prefix.token(), level, request, |_, page| Some(page)).await?;
@@ -102,6 +103,7 @@ impl Coordinator {
             tracing::warn!(node, "its version cannot list whole buckets: upgrade it first");
             return Err(self.unmet(head.deadline, 1, 0, 0));
         }
+        self.confirm_ring(head, None, level).await?;
         let stop_at = time::now() + PAGE_TIME;
         let mut listed = Vec::new();
         let mut listed_bytes = 0;
@@ -151,6 +153,8 @@ impl Coordinator {
 
     /// Returns about `bytes` of the keys of all buckets after `from`, from R home replicas of its
     /// partition. The page has no `next` if it reaches the token `end`.
+    ///
+    /// It does not confirm the ring: an export with `r=one` must work on the last surviving node.
     pub(crate) async fn scan(
         &self,
         head: RequestHead,

@@ -31,6 +31,7 @@
 pub use super::deprecated::in_coordinator::*;
 
 mod after;
+mod confirm;
 mod copies;
 mod far;
 mod few;

@@ -23,7 +23,7 @@ use super::timeline::{Answer, Timeline};
 use super::write::Wanted;
 use crate::domain::key::{Key, murmur3};
 use crate::domain::object::Object;
-use crate::domain::quorum::{ReadAnswer, ReadTally, Slots, TallyState};
+use crate::domain::quorum::{Level, ReadAnswer, ReadTally, Slots, TallyState};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, PartitionId, ReplicaId};
 use crate::rpc::message::{Fetch, FetchHinted, Fetched, Replicate, RequestHead};
@@ -87,8 +87,13 @@ impl Coordinator {
         wanted: Wanted,
         times: &mut Timeline,
     ) -> Result<Option<Arc<Object>>, Refusal> {
+        if !wanted.sloppy {
+            self.confirm_ring(head, Some(key.token()), wanted.level).await?;
+        }
         let view = self.cluster.view();
-        let needs = view.ring().record().read_needs(wanted.level, view.datacenter());
+        let is_hasty = wanted.sloppy && mutant("sloppy-read-asks-one-replica");
+        let level = if is_hasty { Level::One } else { wanted.level };
+        let needs = view.ring().record().read_needs(level, view.datacenter());
         let mut tally = ReadTally::new(needs);
         let mut own = None;
         let known = view.ring().number();
@@ -282,7 +287,12 @@ impl Coordinator {
         match reply {
             // A node counts once: it may hold a replica that it kept hints for a moment ago.
             Ok(_) if tally.has_replied(node) => tally.fail(slot),
-            Ok(object) => tally.reply(slot, node, object),
+            Ok(object) => {
+                if source.is_fallback {
+                    event::note("fallback_replied", question.key.token().0, u64::from(node.0));
+                }
+                tally.reply(slot, node, object);
+            }
             Err(NoReply::Failed(CallError::Refused(Refusal::Unverified { held }))) => {
                 self.note_unverified(node);
                 count_unverified(tally, question.key, (slot, node), held);

@@ -14,6 +14,7 @@
 //! | `autojoin` | a new node that asks for data by itself |
 //! | [`commit`] | plans and commits changes, and closes the ring when all has moved |
 //! | [`transfer`] | the worker that moves replicas |
+//! | `fencing` | the part of it that waits until all nodes know of a removal |
 //! | `removing` | the part of it that removes the data of those that went |
 //! | `unwanted` | the part of it that gives up replicas which no ring wants any more |
 //!
@@ -22,6 +23,7 @@
 
 mod autojoin;
 pub mod commit;
+mod fencing;
 mod may_stop;
 mod removing;
 pub mod transfer;

@@ -20,6 +20,7 @@ use std::time::Duration;
 use futures_util::future::{self, BoxFuture};
 use rand::RngCore;
 
+use super::fencing::Fencing;
 use super::{ANSWER_WITHIN, RingKeeper, range_of};
 use crate::domain::ring::handover::{Outcome, Role, Verdict};
 use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
@@ -53,6 +54,7 @@ pub(super) struct Mover {
     pub(super) governor: Arc<Governor>,
     tokens: std::sync::Mutex<rng::Rng>,
     request_ids: AtomicU64,
+    fencing: Fencing,
 }
 
 /// Nodes that said that they do not hold a partition's replica, under this ring.
@@ -85,6 +87,7 @@ impl Transfer {
             governor,
             tokens: std::sync::Mutex::new(rng::fork("take-over-token")),
             request_ids: AtomicU64::new(rng::fork("transfer-request-id").next_u64()),
+            fencing: Fencing::default(),
         });
         tasks.spawn(keeper.clone().follow_rings());
         tasks.spawn(keeper.clone().close_rings());
@@ -229,6 +232,7 @@ impl Mover {
     async fn sources(&self, not_holders: &mut NotHolders) -> BTreeMap<NodeIndex, Vec<u32>> {
         let view = self.keeper.view();
         let ring = view.ring();
+        self.fencing.observe(ring.record());
         if not_holders.ring != ring.number() {
             *not_holders = NotHolders { ring: ring.number(), nodes: BTreeMap::new() };
         }
@@ -252,7 +256,10 @@ impl Mover {
                 None => orphans.push(partition),
             }
         }
-        if !orphans.is_empty() {
+        if !orphans.is_empty()
+            && self.fencing.is_complete(&self.keeper).await
+            && self.keeper.view().ring().number() == ring.number()
+        {
             self.take_orphans(&orphans).await;
         }
         sources
