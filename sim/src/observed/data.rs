@@ -1,5 +1,110 @@
 //! Evidence about clocks and damaged data.
 
+use std::collections::BTreeMap;
+
+use crate::history::{KeyIndex, Operation};
+use crate::machine::NodeNo;
+
 /// What is known of clocks and damaged data.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Data {}
+pub(crate) struct Data {
+    /// The wall clock of each node, as the world has set it. Empty: unknown.
+    pub(crate) clocks: Vec<Clock>,
+    /// True if the room for hints is far above all data of the run.
+    pub(crate) has_room_to_salvage: bool,
+    /// When a read counted the reply of a fallback; `None`: unknown.
+    pub(crate) fallback_replies: Option<Notes>,
+    /// When a node renewed a value; `None`: unknown.
+    pub(crate) renewals: Option<Notes>,
+}
+
+/// The times of one kind of event, in order, by key and node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Notes(pub(crate) BTreeMap<(KeyIndex, NodeNo), Vec<u64>>);
+
+impl Notes {
+    /// The last event with the key and node of `op`, from its start until `until_ns`.
+    pub(crate) fn last(&self, op: &Operation, until_ns: u64) -> Option<u64> {
+        let times = self.0.get(&(op.key, op.node))?;
+        let times = &times[..times.partition_point(|at_ns| *at_ns <= until_ns)];
+        times.last().copied().filter(|at_ns| *at_ns >= op.start_ns)
+    }
+}
+
+const MILLION: i128 = 1_000_000;
+
+/// A wall clock as a piecewise linear function of true time. A correct one reads the true time.
+#[derive(Clone, Debug)]
+pub(crate) struct Clock {
+    past: Vec<Piece>,
+    present: Piece,
+}
+
+/// A stretch of time in which a clock has no step and one drift.
+#[derive(Clone, Copy, Debug)]
+struct Piece {
+    from_ns: u64,
+    to_ns: u64,
+    /// The reading at `from_ns`.
+    wall_ns: i128,
+    ppm: i128,
+}
+
+impl Piece {
+    fn at(self, at_ns: u64) -> i128 {
+        self.wall_ns + i128::from(at_ns - self.from_ns) * (MILLION + self.ppm) / MILLION
+    }
+}
+
+impl Default for Clock {
+    fn default() -> Self {
+        Self {
+            past: Vec::new(),
+            present: Piece { from_ns: 0, to_ns: u64::MAX, wall_ns: 0, ppm: 0 },
+        }
+    }
+}
+
+impl Clock {
+    /// Records a step. Changes come in order of time.
+    pub(crate) fn step(&mut self, at_ns: u64, by_ms: i64) {
+        self.split(at_ns).wall_ns += i128::from(by_ms) * MILLION;
+    }
+
+    /// Records a new drift.
+    pub(crate) fn drift(&mut self, at_ns: u64, ppm: i64) {
+        self.split(at_ns).ppm = ppm.into();
+    }
+
+    /// The lowest and highest reading of each piece between these times.
+    pub(crate) fn readings(&self, from_ns: u64, to_ns: u64) -> impl Iterator<Item = (i128, i128)> {
+        self.pieces(from_ns, to_ns).map(|piece| (piece.wall_ns, piece.at(piece.to_ns)))
+    }
+
+    /// The first time from `from_ns` on at which it reads `wall_ns` or more.
+    pub(crate) fn reaches(&self, wall_ns: i128, from_ns: u64) -> Option<u64> {
+        self.pieces(from_ns, u64::MAX).find_map(|piece| {
+            let wait_ns = (wall_ns - piece.wall_ns).max(0) * MILLION / (MILLION + piece.ppm);
+            let at_ns = piece.from_ns.checked_add(u64::try_from(wait_ns).ok()?)?;
+            (at_ns <= piece.to_ns).then_some(at_ns)
+        })
+    }
+
+    fn pieces(&self, from_ns: u64, to_ns: u64) -> impl Iterator<Item = Piece> {
+        self.past.iter().chain([&self.present]).filter_map(move |piece| {
+            let (from_ns, to_ns) = (from_ns.max(piece.from_ns), to_ns.min(piece.to_ns));
+            (from_ns <= to_ns).then(|| Piece {
+                from_ns,
+                to_ns,
+                wall_ns: piece.at(from_ns),
+                ..*piece
+            })
+        })
+    }
+
+    fn split(&mut self, at_ns: u64) -> &mut Piece {
+        self.past.push(Piece { to_ns: at_ns, ..self.present });
+        self.present = Piece { from_ns: at_ns, wall_ns: self.present.at(at_ns), ..self.present };
+        &mut self.present
+    }
+}

@@ -11,35 +11,31 @@
 
 use std::collections::BTreeSet;
 
-use super::knowledge::{Attempt, KeyView};
+use super::knowledge::KeyView;
 use super::story::Story;
-use crate::history::{Kept, Outcome};
+use crate::history::{Kept, Operation, Outcome};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
 
-pub(super) fn check(
-    evidence: &Observed,
-    view: &KeyView<'_>,
-    story: &Story<'_>,
-    found: &mut Ledger,
-) {
-    let Some(kept) = &evidence.kept else { return };
-    let of_key: Vec<&Kept> = kept.iter().filter(|kept| kept.key == view.key).collect();
-    found.extend(view.attempts.iter().filter_map(|attempt| {
-        let problem = too_few(attempt, &of_key)?;
-        let explanation = format!("the ack of {} can't be true: {problem}.", attempt.op.id);
-        Some(story.violation(6, view.key, vec![attempt.op.id], explanation))
-    }));
+const ACKS_ARE_STORED: Check = Check::safety(6, "acks-are-stored");
+
+pub(super) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
+    let writes = view.attempts.iter().map(|attempt| attempt.op);
+    for op in writes.chain(view.renewals.iter().copied()).filter(|op| op.is_acked()) {
+        let Some(kept) = view.copies.kept_during(op) else { return };
+        found.count(ACKS_ARE_STORED, None);
+        if let Some(problem) = too_few(op, kept) {
+            let explanation = format!("the ack of {} can't be true: {problem}.", op.id);
+            found.report(ACKS_ARE_STORED, story.violation(6, view.key, vec![op.id], explanation));
+        }
+    }
 }
 
-/// What is wrong with the ack of `attempt`; `kept` lists the copies of its key in order of time.
-fn too_few(attempt: &Attempt<'_>, kept: &[&Kept]) -> Option<String> {
-    let Outcome::Acked { received, hinted, .. } = attempt.op.outcome else { return None };
-    let from = kept.partition_point(|kept| kept.at_ns < attempt.op.start_ns);
-    let to = kept.partition_point(|kept| kept.at_ns <= attempt.op.end_ns);
+/// What is wrong with the ack of `op`, during which these copies of its key were `kept`.
+fn too_few(op: &Operation, kept: &[&Kept]) -> Option<String> {
+    let Outcome::Acked { received, hinted, .. } = op.outcome else { return None };
     let nodes = |hinted: bool| -> BTreeSet<NodeNo> {
-        kept[from..to].iter().filter(|kept| kept.hinted == hinted).map(|kept| kept.node).collect()
+        kept.iter().filter(|kept| kept.hinted == hinted).map(|kept| kept.node).collect()
     };
     let (homes, fallbacks) = (nodes(false), nodes(true));
     let together = homes.union(&fallbacks).count();

@@ -19,6 +19,12 @@ impl Bits {
         self.0.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 == 1)
     }
 
+    /// The highest number in the set.
+    pub(super) fn last(&self) -> Option<usize> {
+        let at = self.0.iter().rposition(|word| *word != 0)?;
+        Some(at * 64 + self.0[at].ilog2() as usize)
+    }
+
     /// Adds everything that is in `other`.
     pub(super) fn add(&mut self, other: &Bits) {
         if self.0.len() < other.0.len() {

@@ -17,7 +17,7 @@
 //!
 //! - The token of an acked write covers that write and what its request's token covered.
 //! - A write that replaces all that is there ([`Asked::reads`](crate::history::Asked::reads)) takes
-//!   the token of a read that its node does first. If that read is strict, the token surely covers
+//!   the token of a read that its node does first. The token surely covers
 //!   each write that was acked before and that the read cannot miss ([`super::meeting`]). It may
 //!   cover whatever began before the request ended; a request without an answer never ended.
 //! - A write that is refused for too many siblings gets a token of all that its coordinator knows.
@@ -26,7 +26,8 @@
 //! - A PATCH is no attempt: it adds no write and replaces none. Its token has the same bounds as
 //!   that of a refused write.
 //! - Where the last write wins, a reply shows one write, and the others that it knows were replaced
-//!   without a token. So its token may cover all that had begun, unless the reply shows nothing.
+//!   without a token. So its token may cover each write whose timestamp may be lower
+//!   ([`super::stamps`]).
 //!
 //! # Two bounds
 //!
@@ -49,16 +50,15 @@
 //!
 //! Cost: one pass over the events of a key in order of time, each a few unions of bit sets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::bits::Bits;
-use super::meeting::{Loss, Replies};
+use super::clocks::{Clocks, Span};
+use super::meeting::{Due, Replies};
 use super::pruned::{self, Replaced};
-use crate::history::{
-    Disturbance, Effect, Got, HintChange, History, KeyIndex, Kind, OpId, Operation, Outcome, Target,
-};
-use crate::history::{Rules, ValueId};
-use crate::machine::{Machine, NodeNo};
+use super::stamps::Stamps;
+use super::undone::{Acks, Copies};
+use crate::history::{Got, History, KeyIndex, Kind, OpId, Operation, Outcome, ValueId};
 use crate::observed::Observed;
 
 /// What a reader can tell apart.
@@ -86,6 +86,10 @@ pub(super) struct Attempt<'a> {
     pub(super) item: Item,
     /// What the token of its request covered.
     pub(super) seen: Known,
+    /// Its acks, and the faults that may have undone them.
+    pub(super) acks: Acks,
+    /// The lowest timestamp that it can have.
+    pub(super) stamp_min_ns: i128,
     /// True if it was acked and no fault may have undone the ack.
     pub(super) acked: bool,
     /// Home replicas that acked it and did not silently lose it; 0 if it was not acked.
@@ -110,6 +114,8 @@ pub(super) struct Reading<'a> {
     pub(super) horizon: usize,
     /// What its token covers.
     pub(super) token: Known,
+    /// The attempts that it must know.
+    pub(super) due: Due,
 }
 
 /// A write that was refused because the key has too many siblings.
@@ -128,8 +134,9 @@ pub(super) struct KeyView<'a> {
     pub(super) key: KeyIndex,
     /// True if the last of concurrent writes wins.
     pub(super) last_write: bool,
-    /// When nodes lost data.
-    pub(super) losses: Vec<Loss>,
+    pub(super) clocks: Clocks<'a>,
+    pub(super) stamps: Stamps<'a>,
+    pub(super) copies: Copies<'a>,
     /// The attempts, in order of their start.
     pub(super) attempts: Vec<Attempt<'a>>,
     /// The answered GETs, in order of their end.
@@ -139,7 +146,7 @@ pub(super) struct KeyView<'a> {
     /// The read after healing, an index into `readings`.
     pub(super) last: Option<usize>,
     /// The PATCH requests, refused ones included.
-    renewals: Vec<&'a Operation>,
+    pub(super) renewals: Vec<&'a Operation>,
     /// When each attempt begins, in order, and its operation.
     begins: Vec<(u64, OpId)>,
     /// Attempts that may be known without being shown, each with the time from which on.
@@ -167,7 +174,9 @@ impl<'a> KeyView<'a> {
         let mut view = KeyView {
             key,
             last_write: evidence.history.keys.get(key.0 as usize).is_some_and(|k| k.last_write),
-            losses: Loss::all(evidence),
+            clocks: Clocks::new(evidence),
+            stamps: Stamps::new(evidence, key, begins.clone().count()),
+            copies: Copies::new(evidence, key),
             attempts: Vec::new(),
             readings: Vec::new(),
             refusals: Vec::new(),
@@ -181,7 +190,7 @@ impl<'a> KeyView<'a> {
         for event in events {
             match event {
                 Event::Begins(op, item) => view.begin(evidence, op, item),
-                Event::Answered(op, got) => view.answer(op, got),
+                Event::Answered(op, got) => view.answer(evidence, op, got),
                 Event::Refused(op) => view.refuse(evidence, op),
             }
         }
@@ -193,6 +202,9 @@ impl<'a> KeyView<'a> {
             Some(Place::Reading(at)) => Some(*at),
             Some(Place::Attempt(_) | Place::SiblingRefusal(_)) | None => None,
         });
+        if let Some(last) = view.last {
+            view.readings[last].due = Due::after_healing(&view);
+        }
         view
     }
 
@@ -203,6 +215,54 @@ impl<'a> KeyView<'a> {
             write.kind != Kind::Delete
                 && (is_open || (renewal.is_acked() && renewal.end_ns >= write.start_ns))
         })
+    }
+
+    /// The expiry that `op` sets if its node takes it by `until_ns`; `None`: it has no TTL.
+    pub(super) fn expiry(&self, op: &Operation, until_ns: u64) -> Option<Span> {
+        let ttl_ns = i128::from(op.asked.ttl_ns?);
+        let Span { min_ns, max_ns } = self.clocks.of(op.node).read(op.start_ns, until_ns);
+        Some(Span { min_ns: min_ns + ttl_ns, max_ns: max_ns + ttl_ns })
+    }
+
+    /// The latest time until `at_ns` at which the contacted node can have taken the write or
+    /// renewal `op`; `None`: it has had no effect by then.
+    pub(super) fn taken_by(&self, evidence: &Observed, op: &Operation, at_ns: u64) -> Option<u64> {
+        if op.start_ns > at_ns {
+            None
+        } else if has_response(op) {
+            Some(op.end_ns.min(at_ns))
+        } else if op.is_renewal() {
+            evidence.data.renewals.as_ref().map_or(Some(at_ns), |notes| notes.last(op, at_ns))
+        } else {
+            self.stamps.minted_by(op, at_ns)
+        }
+    }
+
+    /// True if the attempt `at` may be known at `at_ns` without being shown or replaced.
+    pub(super) fn may_be_hidden(&self, at: usize, at_ns: u64) -> bool {
+        self.hidden.iter().any(|hidden| hidden.1 == at && hidden.0 <= at_ns)
+    }
+
+    /// True if, at `at_ns`, the attempt `winner` may have a higher timestamp than `loser`.
+    pub(super) fn may_outrank(
+        &self,
+        winner: &Attempt<'_>,
+        loser: &Attempt<'_>,
+        at_ns: u64,
+    ) -> bool {
+        self.stamps.highest(winner.op, at_ns) >= Some(loser.stamp_min_ns)
+    }
+
+    /// The exemption, if the attempt `at` may lose to a write that had ended before it began.
+    pub(super) fn skew_exemption(&self, at: usize) -> Option<&'static str> {
+        let write = &self.attempts[at];
+        let may_win = |(other, earlier): (usize, &Attempt<'_>)| {
+            effective_until(earlier.op) < write.op.start_ns
+                && !write.seen.must.contains(other)
+                && self.may_outrank(earlier, write, u64::MAX)
+        };
+        (self.last_write && self.attempts[..at].iter().enumerate().any(may_win))
+            .then_some("clock-skew")
     }
 
     /// True if pruning excuses that the attempt `at` is shown again at `at_ns`.
@@ -236,33 +296,26 @@ impl<'a> KeyView<'a> {
     fn begin(&mut self, evidence: &Observed, op: &'a Operation, item: Item) {
         let at = self.attempts.len();
         let seen = self.seen(evidence, op);
-        let (acked, home_acks, copies) = match op.outcome {
-            Outcome::Acked { received, hinted, .. } => {
-                let lost = damaged(evidence, op);
-                let (undone, lost_silently) = rolled_back(evidence, op, hinted);
-                // `each` needs this number of acks from every datacenter.
-                let home_acks = match op.asked.each {
-                    None => received.saturating_sub(hinted),
-                    Some(_) if hinted == 0 => op.asked.need,
-                    Some(_) => 0,
-                };
-                let undone = undone.saturating_add(lost).saturating_add(lost_silently);
-                let copies = received.min(kept_copies(evidence, op)).saturating_sub(undone);
-                let home_acks = home_acks.saturating_sub(lost_silently);
-                (copies > 0 && !at_risk(evidence, op), home_acks, copies)
-            }
-            Outcome::Got(_)
-            | Outcome::NextPage
-            | Outcome::Refused { .. }
-            | Outcome::Unknown { .. } => (false, 0, 0),
-        };
-        let dropped_ns = pruned::dropped_ns(evidence, op);
-        let replaced = None;
-        let attempt = Attempt { op, item, seen, acked, home_acks, copies, dropped_ns, replaced };
-        self.attempts.push(attempt);
+        let acks = self.copies.acks(op);
+        // `each` needs this number of acks from every datacenter.
+        let local =
+            if op.asked.each.is_some() { op.asked.need.min(acks.received) } else { acks.received };
+        let silent = acks.losses(u64::MAX).iter().filter(|loss| loss.is_silent).count();
+        self.attempts.push(Attempt {
+            op,
+            item,
+            seen,
+            stamp_min_ns: self.stamps.lowest(op),
+            acked: acks.copies() > 0,
+            home_acks: local.saturating_sub(acks.hinted).saturating_sub(silent as u8),
+            copies: acks.copies(),
+            acks,
+            dropped_ns: pruned::dropped_ns(evidence, op),
+            replaced: None,
+        });
         self.by_item.entry(item).or_default().push(at);
         let lifetimes = self.renewals_of(op).chain([op]);
-        let hidden_ns = lifetimes.filter_map(|op| hidden_from(evidence, op, item)).min();
+        let hidden_ns = lifetimes.filter_map(|op| self.hidden_from(evidence, op, item)).min();
         self.hidden.extend(hidden_ns.map(|from_ns| (from_ns, at)));
         if item != Item::Deleted && hidden_ns.is_some() {
             // A key whose values have all expired looks like a deleted one.
@@ -271,7 +324,17 @@ impl<'a> KeyView<'a> {
         self.by_op.insert(op.id, Place::Attempt(at));
     }
 
-    fn answer(&mut self, op: &'a Operation, got: &'a Got) {
+    /// From when on a write may be known and not shown, though nothing replaced it; `None`: never.
+    fn hidden_from(&self, evidence: &Observed, op: &Operation, item: Item) -> Option<u64> {
+        if let Some(expiry) = self.expiry(op, effective_until(op)) {
+            return Some(self.clocks.may_reach(expiry.min_ns, op.start_ns));
+        }
+        let notes =
+            evidence.collected.iter().filter(|(key, at)| *key == op.key && *at >= op.start_ns);
+        notes.map(|(_, at)| *at).min().filter(|_| item == Item::Deleted)
+    }
+
+    fn answer(&mut self, evidence: &Observed, op: &'a Operation, got: &'a Got) {
         let horizon = self.attempts.len();
         let mut items = items(got);
         // A listing passes over a key that is deleted or that it knows nothing of.
@@ -280,7 +343,8 @@ impl<'a> KeyView<'a> {
         }
         let token = self.knows(&items, horizon, op.end_ns);
         self.by_op.insert(op.id, Place::Reading(self.readings.len()));
-        self.readings.push(Reading { op, got, items, horizon, token });
+        let due = Replies::of_read(evidence, op).due(self);
+        self.readings.push(Reading { op, got, items, horizon, token, due });
     }
 
     fn refuse(&mut self, evidence: &Observed, op: &'a Operation) {
@@ -296,27 +360,26 @@ impl<'a> KeyView<'a> {
 
     fn knows(&self, items: &[Item], horizon: usize, at_ns: u64) -> Known {
         let mut token = Known::default();
+        let hidden = self.hidden.iter().filter(|(from_ns, at)| *from_ns <= at_ns && *at < horizon);
+        let mut live: Vec<usize> = hidden.map(|(_, at)| *at).collect();
         for &item in items {
             let candidates = self.candidates(item, horizon);
             token.must.add(&self.seen_by_all(candidates));
             if let &[only] = candidates {
                 token.must.insert(only);
             }
-            for &at in candidates {
-                token.may.insert(at);
-                token.may.add(&self.may_replace(at));
-            }
+            // A value looks like a tombstone only once it is hidden.
+            live.extend(candidates.iter().filter(|&&at| self.attempts[at].item == item));
         }
-        let hidden = self.hidden.iter().filter(|(from_ns, at)| *from_ns <= at_ns && *at < horizon);
-        let mut shows = !items.is_empty();
-        for &(_, at) in hidden {
-            token.may.insert(at);
-            token.may.add(&self.may_replace(at));
-            shows = true;
-        }
-        // A live or collected write may have won over any other.
-        if self.last_write && shows {
-            (0..horizon).for_each(|at| token.may.insert(at));
+        live.iter().for_each(|&at| token.may.insert(at));
+        if self.last_write {
+            let stamps =
+                live.iter().filter_map(|&at| self.stamps.highest(self.attempts[at].op, at_ns));
+            let highest = stamps.max();
+            let losers = (0..horizon).filter(|&at| Some(self.attempts[at].stamp_min_ns) <= highest);
+            losers.for_each(|at| token.may.insert(at));
+        } else {
+            live.iter().for_each(|&at| token.may.add(&self.may_replace(at)));
         }
         token
     }
@@ -327,16 +390,12 @@ impl<'a> KeyView<'a> {
         let Attempt { op, seen, .. } = &self.attempts[at];
         let mut may = seen.may.clone();
         if op.context_from.is_none() && op.asked.reads.is_none() {
-            let end_ns = match op.outcome {
-                Outcome::Acked { .. } => op.end_ns,
-                Outcome::Got(_)
-                | Outcome::NextPage
-                | Outcome::Refused { .. }
-                | Outcome::Unknown { .. } => u64::MAX,
-            };
+            let end_ns = effective_until(op);
+            let is_tombstone =
+                |other: &&usize| **other != at && self.attempts[**other].item == Item::Deleted;
             let known = |delete: &&usize| self.attempts[**delete].op.start_ns <= end_ns;
             let deletes = self.by_item.get(&Item::Deleted).into_iter().flatten();
-            for &delete in deletes.take_while(known).filter(|delete| **delete != at) {
+            for &delete in deletes.take_while(known).filter(is_tombstone) {
                 may.insert(delete);
                 may.add(&self.attempts[delete].seen.may);
             }
@@ -355,27 +414,13 @@ impl<'a> KeyView<'a> {
 
     /// What a write covers that first reads from `need` replicas.
     fn all_there(&self, evidence: &Observed, op: &Operation, need: u8) -> Known {
-        let end_ns = match op.outcome {
-            Outcome::Unknown { .. } => u64::MAX,
-            Outcome::Got(_)
-            | Outcome::NextPage
-            | Outcome::Acked { .. }
-            | Outcome::Refused { .. } => op.end_ns,
-        };
+        let end_ns = effective_until(op);
         let mut known = Known::default();
         let begun = self.begins.iter().enumerate().take_while(|(_, begins)| begins.0 <= end_ns);
         begun.filter(|(_, begins)| begins.1 != op.id).for_each(|(at, _)| known.may.insert(at));
-        if op.asked.sloppy {
-            return known;
-        }
-        let replies = Replies { node: op.node, need, n: op.asked.n, start_ns: op.start_ns, end_ns };
+        let due = Replies::before_write(evidence, op, need).due(self);
         for (at, earlier) in self.attempts.iter().enumerate() {
-            let due = earlier.acked && earlier.op.end_ns <= op.start_ns;
-            let is_near = evidence.are_near(earlier.op.node, op.node);
-            if due
-                && (is_near || earlier.op.asked.each.is_some())
-                && replies.know(evidence, self, earlier)
-            {
+            if due.known.contains(at) {
                 known.must.insert(at);
                 known.must.add(&earlier.seen.must);
             }
@@ -393,7 +438,9 @@ impl<'a> KeyView<'a> {
                 known.must.insert(at);
                 known.may.insert(at);
                 if self.last_write {
-                    (0..self.attempts.len()).for_each(|at| known.may.insert(at));
+                    let end_ns = self.attempts[at].op.end_ns;
+                    let horizon = self.begins.partition_point(|begins| begins.0 <= end_ns);
+                    (0..horizon).for_each(|at| known.may.insert(at));
                 }
                 known
             }
@@ -425,114 +472,14 @@ fn items(got: &Got) -> Vec<Item> {
     items
 }
 
-/// The most by which two clocks differ that were never wrong. They drift by less than a thousandth.
-pub(super) const CLOCK_SKEW_NS: u64 = 100_000_000;
-
-/// True if the clock of any machine was wrong at any time.
-pub(super) fn has_wrong_clock(evidence: &Observed) -> bool {
-    evidence.disturbances.iter().any(|d| d.fault.what == Effect::ClockWrong)
+/// The latest time at which `op` can take effect.
+pub(super) fn effective_until(op: &Operation) -> u64 {
+    if matches!(op.outcome, Outcome::Unknown { .. }) { u64::MAX } else { op.end_ns }
 }
 
-/// From when on a write may be known and not shown, though nothing replaced it; `None`: never.
-fn hidden_from(evidence: &Observed, op: &Operation, item: Item) -> Option<u64> {
-    let expires_ns = op.asked.ttl_ns.map(|ttl_ns| match has_wrong_clock(evidence) {
-        true => op.start_ns,
-        false => (op.start_ns + ttl_ns).saturating_sub(CLOCK_SKEW_NS),
-    });
-    let notes = evidence.collected.iter().filter(|(key, at)| *key == op.key && *at >= op.start_ns);
-    let collected_ns = notes.map(|(_, at)| *at).min().filter(|_| item == Item::Deleted);
-    expires_ns.or(collected_ns)
-}
-
-/// True if a fault may have undone the ack of `op`.
-///
-/// Under `sync: interval` an ack comes before the sync. A power loss soon after it may undo the
-/// write. So may the end of the process, which may still hold the write in memory, and a disk in
-/// trouble. Such a write counts as one without an answer.
-pub(super) fn at_risk(evidence: &Observed, op: &Operation) -> bool {
-    let Rules { sync_always, sync_lag_ns, .. } = evidence.rules;
-    let synced_ns = op.end_ns.saturating_add(sync_lag_ns);
-    let undoes = |d: &Disturbance| {
-        if matches!(d.fault.what, Effect::PowerLoss | Effect::Down) {
-            (op.start_ns..=synced_ns).contains(&d.start_ns)
-        } else {
-            d.fault.what == Effect::DiskTrouble && d.overlaps(op.start_ns, synced_ns)
-        }
-    };
-    !sync_always && evidence.disturbances.iter().any(undoes)
-}
-
-/// The number of acks of `op` that a disk may have undone: by being rolled back, and by silent
-/// loss.
-///
-/// Each such fault undoes one ack, since a node acks a write once. A write that was acked before
-/// the copy of the disk was taken is in the copy, unless a fallback held it and handed it over
-/// since, or the home replica moved to this node since. Reads still know what a rollback undid: the
-/// node answers none until it has asked the others.
-fn rolled_back(evidence: &Observed, op: &Operation, hinted: u8) -> (u8, u8) {
-    let acked_ns = op.end_ns.saturating_add(evidence.rules.sync_lag_ns);
-    let came_later = |d: &Disturbance| match d.fault.at {
-        Target::Machine(Machine::Node(node)) => {
-            evidence.may_have_moved_to(node, op.key, d.start_ns, d.end_ns)
-        }
-        Target::Machine(Machine::Client(_)) | Target::Link { .. } => false,
-    };
-    // Other disks never had the write, unless a fallback kept it.
-    let from_ns = op.start_ns.saturating_sub(evidence.rules.recovery_ns);
-    let holders: BTreeSet<NodeNo> =
-        evidence.holders(op.key, op.node, from_ns, u64::MAX).into_iter().flatten().collect();
-    let may_have_it = |d: &Disturbance| match d.fault.at {
-        Target::Machine(Machine::Node(node)) => hinted > 0 || holders.contains(&node),
-        Target::Machine(Machine::Client(_)) | Target::Link { .. } => false,
-    };
-    let late = |d: &&Disturbance| {
-        d.end_ns >= op.start_ns
-            && may_have_it(d)
-            && (hinted > 0 || d.start_ns <= acked_ns || came_later(d))
-    };
-    let count = |what| {
-        let undoes = evidence.disturbances.iter().filter(late).filter(|d| d.fault.what == what);
-        u8::try_from(undoes.count()).unwrap_or(u8::MAX)
-    };
-    (count(Effect::RolledBack), count(Effect::SilentLoss))
-}
-
-/// The number of acks of `op` that damage may have undone: one for each damage.
-///
-/// Reads still know the write: the damaged replica's answers count for no R until it has asked the
-/// others. Damage from before the write undoes an ack only if the node noted that it had no room to
-/// save the write when it found the damage.
-fn damaged(evidence: &Observed, op: &Operation) -> u8 {
-    let since = evidence.disturbances.iter().filter(|d| d.start_ns >= op.start_ns);
-    let damaged: Vec<&Disturbance> = since.filter(|d| d.fault.what == Effect::Damaged).collect();
-    let notes = evidence.unsalvaged.iter().filter(|note| note.0 == op.key && note.2 >= op.start_ns);
-    let unsalvaged: BTreeSet<NodeNo> = notes.map(|note| note.1).collect();
-    let is_known = |node: NodeNo| damaged.iter().any(|d| d.fault == Effect::Damaged.on(node));
-    let older = unsalvaged.iter().filter(|node| !is_known(**node));
-    u8::try_from(damaged.len() + older.count()).unwrap_or(u8::MAX)
-}
-
-/// The least number of nodes that keep the write, if so many had it.
-///
-/// An old hint may be dropped, but only when every home replica except the hint's owner has the
-/// write.
-fn kept_copies(evidence: &Observed, op: &Operation) -> u8 {
-    let info = evidence.history.keys.get(op.key.0 as usize);
-    let others = info.map_or(0, |info| info.homes.len().saturating_sub(1));
-    let others = u8::try_from(others).unwrap_or(u8::MAX);
-    if dropped_hint_since(evidence, op) { others.max(1) } else { u8::MAX }
-}
-
-/// True if a node dropped an old hint of this key after `op` began.
-fn dropped_hint_since(evidence: &Observed, op: &Operation) -> bool {
-    // Keys that share a tag share a token, and nodes note only the token.
-    let tag = |key: KeyIndex| {
-        let name = evidence.history.keys.get(key.0 as usize).map_or("", |info| info.name.as_str());
-        name.split_once('}').map_or(name, |(tag, _)| tag)
-    };
-    let steps = evidence.hints.iter().flat_map(|hints| &hints.steps);
-    let mut late = steps.filter(|s| s.what == HintChange::Expired && s.at_ns >= op.start_ns);
-    late.any(|step| tag(step.key) == tag(op.key))
+/// False if the connection broke or the client gave up.
+fn has_response(op: &Operation) -> bool {
+    !matches!(op.outcome, Outcome::Unknown { status: None, .. })
 }
 
 enum Event<'a> {

@@ -5,11 +5,9 @@
 //! shown had a token that covers the write ([`super::knowledge`]). The violation is of point 11 if
 //! a machine lost its power after the write began, else of point 1.
 //!
-//! **Excuses** a write if faults may have undone all of its acks ([`super::knowledge`]). A disk
-//! that was damaged, rolled back, or silently lost data since the write undoes one ack. Under
-//! `sync: interval`, a power loss, a crash or a disk in trouble undoes all, until
-//! [`Rules::sync_lag_ns`](crate::history::Rules::sync_lag_ns) after the ack. Old hints excuse
-//! nothing: the last copy of a write is never dropped for its age.
+//! **Exemptions:** a write of which faults may have undone all acks ([`super::undone`]). In an LWW
+//! bucket, an earlier write may win within the injected `clock-skew`. A run that is cut short has
+//! `no-final-read`.
 //!
 //! Never accuses a store that is right: everything that *may* stand behind a shown item counts,
 //! writes without an answer among them. It misses a loss that a delete hides, if the delete's token
@@ -20,7 +18,10 @@ use super::knowledge::{Attempt, KeyView, Reading};
 use super::story::{Story, list, seconds};
 use crate::history::{Effect, Target};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const LOST_WRITE: Check = Check::safety(1, "lost-write");
+const DURABILITY: Check = Check::safety(11, "durability");
 
 pub(super) fn check(
     evidence: &Observed,
@@ -28,10 +29,20 @@ pub(super) fn check(
     story: &Story<'_>,
     found: &mut Ledger,
 ) {
-    let Some(last) = view.last.map(|at| &view.readings[at]) else { return };
-    for (at, attempt) in view.attempts.iter().enumerate() {
-        if attempt.acked && !last.token.may.contains(at) {
-            found.push(accuse(evidence, view, attempt, last, story));
+    let last = view.last.map(|at| &view.readings[at]);
+    let power_losses = evidence.disturbances.iter().filter(|d| d.fault.what == Effect::PowerLoss);
+    let last_power_loss_ns = power_losses.map(|d| d.start_ns).max();
+    for (at, attempt) in view.attempts.iter().enumerate().filter(|(_, a)| a.op.is_acked()) {
+        let check =
+            if last_power_loss_ns >= Some(attempt.op.start_ns) { DURABILITY } else { LOST_WRITE };
+        let Some(last) = last else {
+            found.count(check, Some("no-final-read"));
+            continue;
+        };
+        let undone = attempt.acks.undone(u64::MAX);
+        found.count(check, undone.or_else(|| view.skew_exemption(at)));
+        if undone.is_none() && !last.token.may.contains(at) {
+            found.report(check, accuse(evidence, view, attempt, last, story));
         }
     }
 }
@@ -59,9 +70,11 @@ fn accuse(
         }
         None => "no read ever showed it".to_string(),
     };
+    let means =
+        if view.last_write { "timestamp that could win over" } else { "token that could cover" };
     let explanation = format!(
         "the acked write {} ({}) is lost. The final read {} of all home replicas shows {}: the \
-         write is not among that, and no request behind it had a token that could cover the write; \
+         write is not among that, and no request behind it had a {means} the write; \
          {sight}.{power}",
         lost.op.id,
         list(&[lost.item]),

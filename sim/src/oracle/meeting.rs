@@ -1,144 +1,191 @@
-//! Decides which acked writes a strict read cannot miss: those with home acks + R > N.
+//! Decides which acked writes a read cannot miss: those with acks + R > N.
 //!
-//! **Excuses** the ack of a home replica whose disk was damaged or rolled back since, but only if
-//! another home replica was out of its reach from then until the read ended. Otherwise the ack
-//! counts: such a replica answers no read until it has compared its data with every home replica
-//! that is up. It counts also if no replica of the datacenter could have done that: all had lost
-//! data, and were cut off from the other datacenters. Then no read there may be answered.
+//! The three numbers are those of one datacenter, or of all if a request has the level `global`.
+//! Nothing is promised across datacenters unless a request has `each` or `global`.
 //!
-//! **Excuses** a read of one replica while a removed node has not heard of its removal: it answers
-//! from what it held. It cannot help to answer a read of more replicas, since others refuse it.
+//! | exemption | when |
+//! |---|---|
+//! | `fallback` | the read counted a fallback, or the overlap needs the ack of one |
+//! | `sloppy-at-removed-node` | a sloppy read of one replica may have asked a removed node |
+//! | `source-unreachable` | a replica lost the write, and another home replica was unreachable |
+//! | those of [`super::undone`] | all acks are undone, or those in the overlap silently |
 //!
-//! **Excuses** a read in another datacenter than the write, unless one of them asked all
-//! datacenters.
-//!
-//! Example with W = 2 of 3: a and b acked the write, a lost its disk, and b is away. Then a can
-//! compare only with c, which never had the write.
+//! A replica that knows of its loss answers no read until it has compared its data with every home
+//! replica that is up. So its ack still counts, unless one was unreachable. Example with W = 2 of
+//! 3: a and b acked the write, a lost its disk, and b is down. Then a can compare only with c. But
+//! if all replicas of a datacenter lost data and are cut off from the others, none may answer.
 
 use std::collections::BTreeSet;
 
-use super::knowledge::{Attempt, KeyView, Reading};
-use crate::history::{Disturbance, Effect, Fault, Target};
+use super::bits::Bits;
+use super::knowledge::{KeyView, effective_until};
+use super::undone::{Acks, Loss};
+use crate::history::{Effect, Fault, Operation};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 
-/// True if a replica that answered `reading` must know `attempt`, which was acked before it began.
-pub(super) fn meets(
-    evidence: &Observed,
-    view: &KeyView<'_>,
-    attempt: &Attempt<'_>,
-    reading: &Reading<'_>,
-) -> bool {
-    let asked = reading.op.asked;
-    let (start_ns, end_ns) = (reading.op.start_ns, reading.op.end_ns);
-    let is_near = evidence.are_near(attempt.op.node, reading.op.node);
-    if !is_near && attempt.op.asked.each.is_none() && asked.each.is_none() {
-        return false;
-    }
-    let node = reading.op.node;
-    let replies = Replies { node, need: asked.need, n: asked.n, start_ns, end_ns };
-    replies.know(evidence, view, attempt)
-}
-
-/// A moment at which a node lost some of what it had stored, and knew it.
+/// A promise of the store about one case.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Loss {
-    node: NodeNo,
-    at_ns: u64,
+pub(super) struct Promise {
+    /// Why it is not checked; `None`: it is.
+    pub(super) exemption: Option<&'static str>,
 }
 
-impl Loss {
-    /// All of a run.
-    pub(super) fn all(evidence: &Observed) -> Vec<Self> {
-        let loss = |d: &Disturbance| {
-            let Target::Machine(Machine::Node(node)) = d.fault.at else { return None };
-            match d.fault.what {
-                Effect::Damaged => Some(Self { node, at_ns: d.start_ns }),
-                Effect::RolledBack => Some(Self { node, at_ns: d.end_ns }),
-                Effect::Down
-                | Effect::PowerLoss
-                | Effect::SilentLoss
-                | Effect::Paused
-                | Effect::Isolated
-                | Effect::DiskTrouble
-                | Effect::ClockWrong
-                | Effect::LinkCut
-                | Effect::LinkBad
-                | Effect::LinkRough
-                | Effect::DatagramsRough => None,
+/// The attempts that one read is promised.
+#[derive(Debug, Default)]
+pub(super) struct Due {
+    /// Those without an exemption.
+    pub(super) known: Bits,
+    /// The one that began last. The read is counted by it, as the easiest one to miss.
+    pub(super) newest: Option<(usize, Promise)>,
+    /// The same among those that surely replaced another.
+    pub(super) newest_replacing: Option<(usize, Promise)>,
+}
+
+impl Due {
+    /// What the final read is promised: every acked write.
+    pub(super) fn after_healing(view: &KeyView<'_>) -> Self {
+        Self::new(view, |op, acks| {
+            op.is_acked().then(|| Promise { exemption: acks.undone(u64::MAX) })
+        })
+    }
+
+    fn new(view: &KeyView<'_>, promise: impl Fn(&Operation, &Acks) -> Option<Promise>) -> Self {
+        let mut due = Self::default();
+        for (at, attempt) in view.attempts.iter().enumerate() {
+            let Some(promise) = promise(attempt.op, &attempt.acks) else { continue };
+            if promise.exemption.is_none() {
+                due.known.insert(at);
             }
-        };
-        evidence.disturbances.iter().filter_map(loss).collect()
+            due.newest = Some((at, promise));
+            if attempt.seen.must.last().is_some() {
+                due.newest_replacing = due.newest;
+            }
+        }
+        due
     }
 }
 
-/// What a strict read asked for.
+/// The replies that a read asked for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Replies {
-    /// The node that the client asked.
-    pub(super) node: NodeNo,
+pub(super) struct Replies<'a> {
+    evidence: &'a Observed,
+    op: &'a Operation,
     /// R.
-    pub(super) need: u8,
-    /// N.
-    pub(super) n: u8,
-    /// When the client asked.
-    pub(super) start_ns: u64,
-    /// When all of them had come.
-    pub(super) end_ns: u64,
+    need: u8,
+    /// The number of datacenters with R replies each; `None`: R in all.
+    each: Option<u8>,
+    is_global: bool,
+    /// Why they may not all be from home replicas.
+    exemption: Option<&'static str>,
 }
 
-impl Replies {
-    /// True if one of them must know `attempt`, which was acked before the read began.
-    pub(super) fn know(
+impl<'a> Replies<'a> {
+    /// Those of a GET or a listing.
+    pub(super) fn of_read(evidence: &'a Observed, op: &'a Operation) -> Self {
+        let local = Self::before_write(evidence, op, op.asked.need);
+        Self { each: op.asked.each, is_global: evidence.is_global(op), ..local }
+    }
+
+    /// Those of the local read with which a write or renewal begins.
+    pub(super) fn before_write(evidence: &'a Observed, op: &'a Operation, need: u8) -> Self {
+        let exemption = if op.asked.sloppy { sloppiness(evidence, op, need) } else { None };
+        Self { evidence, op, need, each: None, is_global: false, exemption }
+    }
+
+    /// The attempts of `view` that they are promised.
+    pub(super) fn due(self, view: &KeyView<'_>) -> Due {
+        Due::new(view, |write, acks| self.promise(view, write, acks))
+    }
+
+    /// The promise that one of them knows `write`; `None`: the quorums need not overlap.
+    pub(super) fn promise(
         self,
-        evidence: &Observed,
         view: &KeyView<'_>,
-        attempt: &Attempt<'_>,
-    ) -> bool {
-        let Self { node, need, n, start_ns, end_ns } = self;
-        let mut removed = evidence.rings.removed.iter();
-        let is_apart = removed.any(|node| node.from_ns <= end_ns && node.heard_ns >= start_ns);
-        if need == 1 && is_apart {
-            return false;
+        write: &Operation,
+        acks: &Acks,
+    ) -> Option<Promise> {
+        if !write.is_acked() || write.end_ns > self.op.start_ns {
+            return None;
         }
-        // Where N changes, both are the numbers of different rings. Each read meets each write.
-        let need = if evidence.rules.n_changes { n } else { need };
-        if attempt.home_acks + need <= n {
-            return false;
+        let overlap = Some(self.overlap(write, acks)).filter(|overlap| *overlap > 0)?;
+        let exemption = self.exemption.or_else(|| match overlap.saturating_sub(acks.hinted) {
+            0 => Some("fallback"),
+            homes => self.lost(view, write, acks, homes.into()),
+        });
+        Some(Promise { exemption })
+    }
+
+    /// The least number of replicas that both acked `write` and replied.
+    fn overlap(self, write: &Operation, acks: &Acks) -> u8 {
+        let Self { evidence, op, need, each, .. } = self;
+        if self.is_global || evidence.is_global(write) {
+            let replies = need * each.unwrap_or(1);
+            return (acks.received + replies).saturating_sub(op.asked.n.max(write.asked.n));
         }
-        let since_write = |loss: &&Loss| loss.at_ns >= attempt.op.start_ns;
-        let losses: Vec<Loss> = view.losses.iter().filter(since_write).copied().collect();
-        if losses.is_empty() {
-            return true;
+        if each.or(write.asked.each).is_none() && !evidence.are_near(write.node, op.node) {
+            return 0;
         }
-        let lost_data_at =
-            |home| losses.iter().filter(|loss| loss.node == home).map(|loss| loss.at_ns).min();
+        if evidence.rules.n_changes {
+            // R and W are numbers of different rings. The levels of such plans always overlap.
+            return 1;
+        }
+        let local = if write.asked.each.is_some() { write.asked.need } else { acks.received };
+        (local + need).saturating_sub(op.asked.n)
+    }
+
+    /// The exemption, if all of `overlap` home replicas may reply without `write`.
+    fn lost(
+        self,
+        view: &KeyView<'_>,
+        write: &Operation,
+        acks: &Acks,
+        overlap: usize,
+    ) -> Option<&'static str> {
+        let (evidence, end_ns) = (self.evidence, effective_until(self.op));
+        let losses = acks.losses(end_ns);
+        let home_acks = usize::from(acks.received.saturating_sub(acks.hinted));
+        let last_of_all = losses.get(home_acks.saturating_sub(1));
+        let last_silent = losses.iter().filter(|loss| loss.is_silent).nth(overlap - 1);
+        if let Some(loss) = last_of_all.or(last_silent) {
+            return Some(loss.reason);
+        }
+        if losses.len() < overlap {
+            return None;
+        }
         // A replica that moved since may have lost the write at any of its nodes.
-        let from_ns = attempt.op.start_ns.saturating_sub(evidence.rules.recovery_ns);
-        let homes: BTreeSet<NodeNo> = evidence
-            .holders(view.key, attempt.op.node, from_ns, end_ns)
-            .into_iter()
-            .flatten()
-            .collect();
+        let from_ns = write.start_ns.saturating_sub(evidence.rules.recovery_ns);
+        let holders = evidence.holders(view.key, write.node, from_ns, end_ns);
+        let homes: BTreeSet<NodeNo> = holders.into_iter().flatten().collect();
         let (near, far): (Vec<NodeNo>, Vec<NodeNo>) =
-            homes.iter().partition(|home| evidence.are_near(node, **home));
+            homes.iter().partition(|home| evidence.are_near(self.op.node, **home));
         let is_unverified = |home: &NodeNo| {
-            let since = lost_data_at(*home);
+            let since = view.copies.distrusted_ns(*home, write).filter(|since| *since <= end_ns);
             since.is_some_and(|since| are_cut_off(evidence, *home, &far, (since, end_ns)))
         };
-        if near.iter().all(is_unverified) {
-            return true;
+        if !near.is_empty() && near.iter().all(is_unverified) {
+            return None;
         }
-        let alone = |home: &&NodeNo| {
-            let since = lost_data_at(**home);
-            since.is_some_and(|since| {
-                let mut others = homes.iter().filter(|other| other != home);
-                others.any(|other| was_away(evidence, *other, since, end_ns))
-            })
+        let stays_lost = |loss: &&Loss| {
+            let mut others = homes.iter().filter(|other| **other != loss.node);
+            loss.is_silent || others.any(|other| was_away(evidence, *other, loss.at_ns, end_ns))
         };
-        let lost = u8::try_from(homes.iter().filter(alone).count()).unwrap_or(u8::MAX);
-        attempt.home_acks.saturating_sub(lost) + need > n
+        (losses.iter().filter(stays_lost).count() >= overlap).then_some("source-unreachable")
     }
+}
+
+/// The exemption, if a sloppy read of `need` replicas may have counted a node that is no home.
+fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static str> {
+    let end_ns = effective_until(op);
+    let notes = evidence.data.fallback_replies.as_ref();
+    if notes.is_none_or(|notes| notes.last(op, end_ns).is_some()) {
+        return Some("fallback");
+    }
+    // Storage nodes that stay know of a removal before it takes effect. Proxies may not.
+    let stays = || evidence.rings.seen.iter().all(|ring| ring.owners.contains(&op.node));
+    let mut removed = evidence.rings.removed.iter();
+    let is_unaware = removed.any(|node| node.from_ns <= end_ns && node.heard_ns >= op.start_ns);
+    (need == 1 && is_unaware && !stays()).then_some("sloppy-at-removed-node")
 }
 
 /// True if `home` could exchange nothing with any node of `far` in this time, and one of these was

@@ -57,6 +57,7 @@ mod agreement;
 mod availability;
 mod bits;
 mod bounds;
+mod clocks;
 mod convergence;
 mod copies;
 mod detection;
@@ -75,8 +76,10 @@ mod renewal;
 mod resurrection;
 mod siblings;
 mod stale;
+mod stamps;
 mod steps;
 mod story;
+mod undone;
 mod wellformed;
 
 #[cfg(test)]
@@ -180,13 +183,13 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
         let view = KeyView::new(evidence, key, &ops);
         lost::check(evidence, &view, &story, &mut found);
         phantom::check(evidence, &view, &story, &mut found);
-        resurrection::check(evidence, &view, &story, &mut found);
+        resurrection::check(&view, &story, &mut found);
         expiry::check(evidence, &view, &story, &mut found);
         renewal::check(evidence, &view, &story, &mut found);
         siblings::check(evidence, &view, &story, &mut found);
         stale::check(evidence, &view, &story, &mut found);
-        after::check(evidence, &view, &ops, &story, &mut found);
-        acks::check(evidence, &view, &story, &mut found);
+        after::check(&view, &story, &mut found);
+        acks::check(&view, &story, &mut found);
         not_found::check(evidence, &view, &story, &mut found);
         copies::check(evidence, &view, &story, &mut found);
         counted.false_siblings += pruned::excused(evidence, view, &story);

@@ -12,7 +12,9 @@ use super::knowledge::{Item, KeyView, Reading};
 use super::story::{Story, list};
 use crate::history::{Kind, OpId, Outcome};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const PHANTOM_VALUE: Check = Check::safety(2, "phantom-value");
 
 pub(super) fn check(
     evidence: &Observed,
@@ -21,17 +23,21 @@ pub(super) fn check(
     found: &mut Ledger,
 ) {
     for reading in &view.readings {
+        found.count(PHANTOM_VALUE, None);
         for text in &reading.got.strange {
             let explanation = format!(
                 "{} showed {text:?}, which is not, byte for byte, a value that any client ever \
                  sent.",
                 reading.op.id
             );
-            found.push(story.violation(2, view.key, vec![reading.op.id], explanation));
+            found.report(
+                PHANTOM_VALUE,
+                story.violation(2, view.key, vec![reading.op.id], explanation),
+            );
         }
         for &item in &reading.items {
             if view.candidates(item, reading.horizon).is_empty() {
-                found.push(accuse(evidence, view, reading, item, story));
+                found.report(PHANTOM_VALUE, accuse(evidence, view, reading, item, story));
             }
         }
     }

@@ -79,7 +79,7 @@ pub(super) fn excused(evidence: &Observed, view: KeyView<'_>, story: &Story<'_>)
     }
     let count = |view: &KeyView<'_>| {
         let mut found = super::Ledger::default();
-        resurrection::check(evidence, view, story, &mut found);
+        resurrection::check(view, story, &mut found);
         siblings::check(evidence, view, story, &mut found);
         found.violations.len() as u64
     };

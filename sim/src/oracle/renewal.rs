@@ -1,24 +1,29 @@
 //! Points 1 and 4 for PATCH: a value lives as long as its latest renewal says.
 //!
-//! A read must know an acked renewal if it sent that renewal's token as `after`, or if it is strict
-//! and R + W > N. The lifetime is then that of this renewal, or of one that may be later.
+//! A read must know an acked renewal if it sent that renewal's token as `after`, or if
+//! R + W > N. The lifetime is then that of this renewal, or of one that may be later.
 //!
-//! **Violations:** the read shows no value before any of these lifetimes can have ended (1), or
+//! **Violations:** the read lacks the value before any of these lifetimes can have ended (1), or
 //! shows the value after all have ended (4).
 //!
-//! **Exemptions:** runs with a wrong clock or a disk that lost data, and acks that may not have
-//! been synced. A response does not say which value was renewed, so a key is checked only until its
-//! second write begins.
+//! **Exemptions:** those of [`super::meeting`]. A response does not say which value was renewed, so
+//! it is an `unknown-value` unless it must be that of the latest write. Lifetimes are measured by
+//! the clocks of the nodes. If one may have ended and one not, there is an `unknown-expiry`.
 //!
 //! [`resurrection`](super::resurrection) checks that a renewal never outlives a write that replaced
 //! its value. It needs no rule for that: to the oracle, a PATCH writes nothing.
 
-use super::Violation;
-use super::knowledge::{CLOCK_SKEW_NS, KeyView, Reading, at_risk, has_wrong_clock};
+use super::clocks::{Span, TICK_NS};
+use super::knowledge::{Attempt, Item, KeyView, Reading};
+use super::meeting::{Promise, Replies};
 use super::story::{Story, answer, request};
-use crate::history::{Effect, Operation, Outcome};
+use super::undone::Acks;
+use crate::history::Operation;
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const RENEWAL: Check = Check::safety(1, "renewal");
+const RENEWED_EXPIRY: Check = Check::safety(4, "renewed-expiry");
 
 pub(super) fn check(
     evidence: &Observed,
@@ -26,53 +31,108 @@ pub(super) fn check(
     story: &Story<'_>,
     found: &mut Ledger,
 ) {
-    let has_silent_loss = evidence.disturbances.iter().any(|d| d.fault.what == Effect::SilentLoss);
-    if has_wrong_clock(evidence) || has_silent_loss || !view.losses.is_empty() {
-        return;
+    let acked = view.renewals.iter().filter(|op| op.is_acked());
+    let acked: Vec<(&Operation, Acks)> = acked.map(|op| (*op, view.copies.acks(op))).collect();
+    for reading in &view.readings {
+        let Some(write) = view.attempts[..reading.horizon].last() else { continue };
+        let read = reading.op;
+        let since_write = acked.iter().rev().filter(|(op, _)| op.end_ns >= write.op.start_ns);
+        let mut promised = since_write
+            .filter_map(|(op, acks)| Some((*op, promise(evidence, view, read, op, acks)?)));
+        let Some((known, promise)) = promised.next() else { continue };
+        let expiry = expiry(evidence, view, write, known, read);
+        let has_ended =
+            expiry.max_ns <= view.clocks.of(read.node).read(read.start_ns, read.end_ns).min_ns;
+        // Replicas collect a value by their own clocks.
+        let lasts = expiry.min_ns > view.clocks.read(known.start_ns, read.end_ns).max_ns;
+        let exemption = promise
+            .exemption
+            .or_else(|| (!renews_latest(evidence, view, reading, known)).then_some("unknown-value"))
+            .or((!has_ended && !lasts).then_some("unknown-expiry"));
+        let (check, state) =
+            if has_ended { (RENEWED_EXPIRY, "had ended") } else { (RENEWAL, "had not ended") };
+        if !found.count(check, exemption) || reading.items.contains(&write.item) != has_ended {
+            continue;
+        }
+        let explanation = format!(
+            "{} must know the renewal {} ({}), whose lifetime {state}, like that of every later \
+             one. Its response: {}.",
+            read.id,
+            known.id,
+            request(known),
+            answer(&read.outcome),
+        );
+        let ops = vec![read.id, known.id, write.op.id];
+        found.report(check, story.violation(check.point, view.key, ops, explanation));
     }
-    let readings = view.readings.iter().filter(|reading| reading.horizon == 1);
-    found.extend(readings.filter_map(|reading| violation(evidence, view, reading, story)));
 }
 
-fn violation(
+/// The promise that `read` knows the acked renewal `op`.
+fn promise(
+    evidence: &Observed,
+    view: &KeyView<'_>,
+    read: &Operation,
+    op: &Operation,
+    acks: &Acks,
+) -> Option<Promise> {
+    if read.context_from == Some(op.id) {
+        return Some(Promise { exemption: acks.undone(read.end_ns) });
+    }
+    Replies::of_read(evidence, read).promise(view, op, acks)
+}
+
+/// The bounds of the expiry of `write` at a read that knows the renewal `known`.
+fn expiry(
+    evidence: &Observed,
+    view: &KeyView<'_>,
+    write: &Attempt<'_>,
+    known: &Operation,
+    read: &Operation,
+) -> Span {
+    let known_ns = view.clocks.of(known.node).read(known.start_ns, known.end_ns).min_ns;
+    let taken = |op| view.taken_by(evidence, op, read.end_ns);
+    // A renewal's timestamp is its node's clock, raised above those of the key's earlier ones.
+    let mut stamp_ns = i128::MIN;
+    let mut renewals = view.renewals.iter().filter_map(|op| Some((op, taken(op)?)));
+    let first_rival = renewals.find(|(op, taken_ns)| {
+        stamp_ns =
+            stamp_ns.max(view.clocks.of(op.node).read(op.start_ns, *taken_ns).max_ns) + TICK_NS;
+        stamp_ns >= known_ns
+    });
+    let rivals_from_ns = first_rival.map_or(known.start_ns, |(op, _)| op.start_ns);
+    let rivals = view.renewals_of(write.op).filter_map(|op| {
+        view.expiry(op, taken(op).filter(|taken_ns| *taken_ns >= rivals_from_ns)?)
+    });
+    rivals.fold(Span { min_ns: i128::MAX, max_ns: i128::MIN }, |all, one| Span {
+        min_ns: all.min_ns.min(one.min_ns),
+        max_ns: all.max_ns.max(one.max_ns),
+    })
+}
+
+/// True if `renewal` renewed the last write before `reading`, and nothing can have replaced that.
+fn renews_latest(
     evidence: &Observed,
     view: &KeyView<'_>,
     reading: &Reading<'_>,
-    story: &Story<'_>,
-) -> Option<Violation> {
-    let (write, read) = (view.attempts.first()?.op, reading.op);
-    let renewals = || view.renewals_of(write).filter(|op| op.start_ns <= read.end_ns);
-    let known = renewals().filter(|renewal| must_know(evidence, read, renewal)).last()?;
-    let mut latest =
-        renewals().filter(|op| !op.is_acked() || op.end_ns + CLOCK_SKEW_NS >= known.start_ns);
-    let ttl_ns = |op: &Operation| op.asked.ttl_ns.unwrap_or(0);
-    let lasts = |op: &Operation| op.start_ns + ttl_ns(op) > read.end_ns + CLOCK_SKEW_NS;
-    let has_ended =
-        |op: &Operation| op.is_acked() && op.end_ns + ttl_ns(op) + CLOCK_SKEW_NS <= read.start_ns;
-    let (point, state) = if reading.got.values.is_empty() {
-        latest.all(lasts).then_some((1, "had not ended"))?
-    } else {
-        latest.all(has_ended).then_some((4, "had ended"))?
+    renewal: &Operation,
+) -> bool {
+    let Some((write, earlier)) = view.attempts[..reading.horizon].split_last() else {
+        return false;
     };
-    let explanation = format!(
-        "{} must know the renewal {} ({}), whose lifetime {state}, like that of every later one. \
-         Its response: {}.",
-        read.id,
-        known.id,
-        request(known),
-        answer(&read.outcome),
-    );
-    Some(story.violation(point, view.key, vec![read.id, known.id, write.id], explanation))
-}
-
-fn must_know(evidence: &Observed, read: &Operation, renewal: &Operation) -> bool {
-    let Outcome::Acked { received, hinted, .. } = renewal.outcome else { return false };
-    // With `each`, the acks of several datacenters are added up.
-    let overlaps = !read.asked.sloppy
-        && renewal.asked.each.is_none()
-        && evidence.are_near(read.node, renewal.node)
-        && received.saturating_sub(hinted) + read.asked.need > read.asked.n;
-    renewal.end_ns <= read.start_ns
-        && !at_risk(evidence, renewal)
-        && (overlaps || read.context_from == Some(renewal.id))
+    let at = earlier.len();
+    if write.item == Item::Deleted || view.candidates(write.item, reading.horizon).len() > 1 {
+        return false;
+    }
+    let may_replace = |other: &Attempt<'_>| match view.last_write {
+        true => view.may_outrank(other, write, reading.op.end_ns),
+        false => other.seen.may.contains(at),
+    };
+    let is_dead = |other| write.seen.must.contains(other) && !view.is_pruned(other, renewal.end_ns);
+    let mut rivals = earlier.iter().enumerate().filter(|(other, _)| !is_dead(*other));
+    // A PATCH succeeds only if its read shows exactly one value.
+    let is_the_one = rivals.clone().next().is_none() || !view.may_be_hidden(at, renewal.end_ns);
+    let replies = renewal.asked.reads.map(|need| Replies::before_write(evidence, renewal, need));
+    let promise = replies.and_then(|replies| replies.promise(view, write.op, &write.acks));
+    let was_read = at == 0 || promise.is_some_and(|promise| promise.exemption.is_none());
+    was_read && is_the_one && !rivals.any(|(_, other)| may_replace(other))
 }

@@ -3,72 +3,59 @@
 //! Once a write W is acked whose token surely covered a write v, v is dead.
 //!
 //! **Accuses** a reply that shows a dead value or tombstone, if the reply must know W. That is so
-//! for the final read, and for a strict read that began after the ack and has a replica in common
+//! for the final read, and for a read that began after the ack and has a replica in common
 //! with W ([`super::meeting`]).
 //!
-//! **Excuses** an item of which any attempt is not dead: a late retry of v may rightly show the
-//! bytes of v again. Excuses what pruning lets return ([`super::pruned`]). Sloppy reads may be
-//! stale and are not judged.
+//! **Exemptions:** those of [`super::meeting`]. A value that was `retried` may be shown while any
+//! of its attempts is not dead. A value whose actor was `pruned` may return ([`super::pruned`]).
 
 use super::Violation;
 use super::bits::Bits;
 use super::knowledge::{Item, KeyView, Reading};
-use super::meeting::meets;
 use super::story::{Story, list};
 use crate::history::OpId;
-use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
 
-pub(super) fn check(
-    evidence: &Observed,
-    view: &KeyView<'_>,
-    story: &Story<'_>,
-    found: &mut Ledger,
-) {
+const RESURRECTION: Check = Check::safety(4, "resurrection");
+
+pub(super) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
     for (at, reading) in view.readings.iter().enumerate() {
-        let last = view.last == Some(at);
-        if reading.op.asked.sloppy && !last {
-            continue;
+        let Some((newest, promise)) = reading.due.newest_replacing else { continue };
+        let mut dead = Bits::default();
+        killers(reading).for_each(|killer| dead.add(&view.attempts[killer].seen.must));
+        let may_return = |attempts: &[usize]| {
+            if attempts.iter().any(|&at| !dead.contains(at)) {
+                return Some("retried");
+            }
+            attempts.iter().any(|&at| view.is_pruned(at, reading.op.end_ns)).then_some("pruned")
+        };
+        // The read is counted by the value that was replaced last.
+        let replaced = &view.attempts[newest].seen.must;
+        let items = (0..newest).rev().filter(|&at| replaced.contains(at));
+        if let Some(value) =
+            items.map(|at| view.attempts[at].item).find(|item| *item != Item::Deleted)
+        {
+            let attempts = view.candidates(value, reading.horizon);
+            found.count(RESURRECTION, promise.exemption.or_else(|| may_return(attempts)));
         }
-        let dead = dead(evidence, view, reading, last);
         for &item in &reading.items {
             let attempts = view.candidates(item, reading.horizon);
-            if !attempts.is_empty()
-                && attempts
-                    .iter()
-                    .all(|&a| dead.contains(a) && !view.is_pruned(a, reading.op.end_ns))
-            {
-                found.push(accuse(evidence, view, reading, item, last, story));
+            if !attempts.is_empty() && may_return(attempts).is_none() {
+                found.report(
+                    RESURRECTION,
+                    accuse(view, reading, item, view.last == Some(at), story),
+                );
             }
         }
     }
 }
 
-/// The attempts that `reading` must not show any more.
-fn dead(evidence: &Observed, view: &KeyView<'_>, reading: &Reading<'_>, last: bool) -> Bits {
-    let mut dead = Bits::default();
-    for killer in killers(evidence, view, reading, last) {
-        dead.add(&view.attempts[killer].seen.must);
-    }
-    dead
-}
-
 /// The attempts that `reading` must know.
-fn killers<'v>(
-    evidence: &'v Observed,
-    view: &'v KeyView<'_>,
-    reading: &'v Reading<'_>,
-    last: bool,
-) -> impl Iterator<Item = usize> + 'v {
-    (0..reading.horizon).filter(move |&at| {
-        let killer = &view.attempts[at];
-        let due = killer.acked && killer.op.end_ns <= reading.op.start_ns;
-        due && (last || meets(evidence, view, killer, reading))
-    })
+fn killers(reading: &Reading<'_>) -> impl Iterator<Item = usize> {
+    (0..reading.horizon).filter(|&at| reading.due.known.contains(at))
 }
 
 fn accuse(
-    evidence: &Observed,
     view: &KeyView<'_>,
     reading: &Reading<'_>,
     item: Item,
@@ -79,12 +66,18 @@ fn accuse(
     let mut ops: Vec<OpId> = vec![reading.op.id];
     for &attempt in attempts {
         ops.push(view.attempts[attempt].op.id);
-        let killer = killers(evidence, view, reading, last)
-            .find(|&killer| view.attempts[killer].seen.must.contains(attempt));
+        let killer =
+            killers(reading).find(|&killer| view.attempts[killer].seen.must.contains(attempt));
         ops.extend(killer.map(|at| view.attempts[at].op.id));
     }
     ops.dedup();
-    let which = if last { "the final read" } else { "the strict read" };
+    let which = if last {
+        "the final read"
+    } else if reading.op.asked.sloppy {
+        "the sloppy read"
+    } else {
+        "the strict read"
+    };
     let killer = ops.get(2).map_or(String::new(), OpId::to_string);
     let explanation = format!(
         "{which} {} showed {} again, which is dead: {killer}, acked before that read began, \

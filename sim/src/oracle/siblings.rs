@@ -29,7 +29,11 @@ use super::knowledge::{Item, KeyView, Reading, SiblingRefusal};
 use super::story::{Story, list};
 use crate::history::{OpId, Outcome};
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const CAUSALITY: Check = Check::safety(5, "causality");
+const SIBLING_COUNT: Check = Check::safety(5, "sibling-count");
+const SIBLING_LIMIT: Check = Check::safety(12, "sibling-limit");
 
 /// The number of earlier writes that are told with a wrong ack.
 const TOLD: usize = 5;
@@ -41,24 +45,41 @@ pub(super) fn check(
     found: &mut Ledger,
 ) {
     for reading in &view.readings {
+        // The read is counted by the newest write that its token surely covers and it does not show.
+        let is_replaced = |&at: &usize| {
+            reading.token.must.contains(at) && !reading.items.contains(&view.attempts[at].item)
+        };
+        let replaced = (0..reading.horizon).rev().find(is_replaced).filter(|_| !view.last_write);
+        let may_return = replaced.is_some_and(|at| view.is_pruned(at, reading.op.end_ns));
+        found.count(CAUSALITY, may_return.then_some("pruned"));
         if view.last_write && reading.items.len() > 1 {
             let explanation = format!(
                 "{} showed {} together, and of concurrent values the last write is to win.",
                 reading.op.id,
                 list(&reading.items)
             );
-            found.push(story.violation(5, view.key, vec![reading.op.id], explanation));
+            found.report(CAUSALITY, story.violation(5, view.key, vec![reading.op.id], explanation));
         }
-        found.extend(shown_twice(view, reading, story));
-        found.extend(ordered_pair(view, reading, story));
+        let wrong =
+            shown_twice(view, reading, story).into_iter().chain(ordered_pair(view, reading, story));
+        wrong.for_each(|violation| found.report(CAUSALITY, violation));
     }
     let chains = chains(view);
-    for at in 0..view.attempts.len() {
-        found.extend(too_many(view, at, &chains, story));
+    let slack = |horizon, at_ns| {
+        (!view.last_write && come_back(view, horizon, at_ns) > 0).then_some("pruned")
+    };
+    for (at, attempt) in view.attempts.iter().enumerate().filter(|(_, a)| a.op.is_acked()) {
+        found.count(SIBLING_COUNT, slack(view.attempts.len(), attempt.op.end_ns));
+        if let Some(violation) = too_many(view, at, &chains, story) {
+            found.report(SIBLING_COUNT, violation);
+        }
     }
-    if let Some(limit) = evidence.rules.siblings_max {
-        let refusals = view.refusals.iter();
-        found.extend(refusals.filter_map(|refusal| too_few(view, refusal, limit, &chains, story)));
+    let Some(limit) = evidence.rules.siblings_max else { return };
+    for refusal in &view.refusals {
+        found.count(SIBLING_LIMIT, slack(refusal.horizon, refusal.op.end_ns));
+        if let Some(violation) = too_few(view, refusal, limit, &chains, story) {
+            found.report(SIBLING_LIMIT, violation);
+        }
     }
 }
 

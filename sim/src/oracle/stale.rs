@@ -1,25 +1,26 @@
-//! Point 6: a strict read with R + W > N knows every write that was acked before it began.
+//! Point 6: a read with R + W > N knows every write that was acked before it began.
 //!
-//! **Accuses** a strict read whose token cannot cover such a write. R replies and the acks of home
+//! **Accuses** a read whose token cannot cover such a write. R replies and the acks of home
 //! replicas are together more than N, so one reply knows the write. The write is shown, or
 //! something shown replaced it; in both cases the token covers it ([`super::knowledge`]).
 //!
 //! **Accuses** an ack that cannot be true: with fewer acks than were asked for, with fallbacks
 //! where none were allowed, or with more fallbacks or home replicas than there are.
 //!
-//! **Excuses** reads with `sloppy=true`, which a fallback may answer; writes that were still under
-//! way when the read began; and acks that a fault undid, as long as [`super::meeting`] says. The
-//! final read is left to point 1, which asks more of it.
+//! **Exemptions:** those of [`super::meeting`]. In an LWW bucket, an earlier write may win within
+//! the injected `clock-skew`. The final read is left to point 1, which asks more of it.
 
 use std::collections::BTreeSet;
 
 use super::Violation;
 use super::knowledge::{Attempt, KeyView};
-use super::meeting::meets;
 use super::story::{Story, list};
 use crate::history::Outcome;
 use crate::observed::Observed;
-use crate::oracle::Ledger;
+use crate::oracle::{Check, Ledger};
+
+const STALE_READ: Check = Check::safety(6, "stale-read");
+const ACK_COUNTS: Check = Check::safety(6, "ack-counts");
 
 pub(super) fn check(
     evidence: &Observed,
@@ -27,34 +28,42 @@ pub(super) fn check(
     story: &Story<'_>,
     found: &mut Ledger,
 ) {
-    for attempt in &view.attempts {
+    for attempt in view.attempts.iter().filter(|attempt| attempt.op.is_acked()) {
         let op = attempt.op;
         let from_ns = op.start_ns.saturating_sub(evidence.rules.recovery_ns);
         let met = evidence.homes_met(view.key, op.node, from_ns, op.end_ns);
         // A replica may move during the write, and then its last holder is a fallback.
         let fallbacks =
             met.iter().flat_map(|homes| &homes.fallbacks).collect::<BTreeSet<_>>().len();
+        // Those are the fallbacks of one datacenter, and 0 stands for an unknown number.
+        let fallbacks = if evidence.is_global(op) { 0 } else { fallbacks };
         let n_changes = evidence.rules.n_changes;
         let datacenters = if evidence.data_moves_far() { 2 } else { 1 };
-        found.extend(dishonest(view, attempt, (fallbacks, n_changes, datacenters), story));
+        found.count(ACK_COUNTS, None);
+        if let Some(violation) =
+            dishonest(view, attempt, (fallbacks, n_changes, datacenters), story)
+        {
+            found.report(ACK_COUNTS, violation);
+        }
     }
     for (at, reading) in view.readings.iter().enumerate() {
-        if reading.op.asked.sloppy || view.last == Some(at) {
+        let Some((newest, promise)) = reading.due.newest.filter(|_| view.last != Some(at)) else {
             continue;
-        }
+        };
+        found.count(STALE_READ, promise.exemption.or_else(|| view.skew_exemption(newest)));
         let asked = reading.op.asked;
-        let due = view.attempts[..reading.horizon].iter().enumerate().filter(|(_, a)| {
-            a.acked && a.op.end_ns <= reading.op.start_ns && meets(evidence, view, a, reading)
-        });
+        let due =
+            view.attempts.iter().enumerate().filter(|(at, _)| reading.due.known.contains(*at));
         let mut missed = due.filter(|(at, _)| !reading.token.may.contains(*at)).map(|(_, a)| a);
         let Some(first) = missed.next() else { continue };
         let more = missed.count();
         let others =
             if more > 0 { format!(" ({more} other writes as well)") } else { String::new() };
         let explanation = format!(
-            "the strict read {} asked {} of {} replicas and missed the write {} ({}){others}, \
+            "the {} read {} asked {} of {} replicas and missed the write {} ({}){others}, \
              which {} home replicas had acked before the read began. It showed {}, and nothing of \
              that can have superseded the write.",
+            if asked.sloppy { "sloppy" } else { "strict" },
             reading.op.id,
             asked.need,
             asked.n,
@@ -65,7 +74,7 @@ pub(super) fn check(
         );
         let mut ops = vec![reading.op.id, first.op.id];
         ops.extend(view.writers(&reading.items, reading.horizon));
-        found.push(story.violation(6, view.key, ops, explanation));
+        found.report(STALE_READ, story.violation(6, view.key, ops, explanation));
     }
 }
 

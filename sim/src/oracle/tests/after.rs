@@ -1,10 +1,7 @@
-//! Reads that ask for all that their client has seen, and wait for more.
+//! Reads that ask for all that their client has seen.
 
-use super::notation::{during, node, parse};
+use super::notation::parse;
 use super::points;
-use crate::history::Effect;
-
-const NONE: [u8; 0] = [];
 
 #[test]
 fn a_read_after_a_token_knows_what_that_covers() {
@@ -25,21 +22,4 @@ fn a_read_after_a_token_knows_what_that_covers() {
     ] {
         assert_eq!(points(&parse(text)), expected, "{name}");
     }
-}
-
-#[test]
-fn a_write_wakes_the_reads_that_wait() {
-    let run = |end_ms: u32, heard: &str, write: &str| {
-        parse(&format!(
-            "a: put 1 @0-5 => acked \n b: get from a ~900 @10-{end_ms} => {heard} \n \
-             c: put 2 @{write} => acked 2/2 \n z: final @2000-2010 => 1,2"
-        ))
-    };
-    assert_eq!(points(&run(911, "refused 304", "100-105")), [6], "it slept on");
-    assert_eq!(points(&run(911, "1,2", "100-105")), [6], "it woke too late");
-    assert_eq!(points(&run(111, "1,2", "100-105")), NONE);
-    assert_eq!(points(&run(911, "refused 304", "800-805")), NONE, "the write came at the end");
-    let mut cut_off = run(911, "refused 304", "100-105");
-    cut_off.disturbances = vec![during(50, 200, Effect::Isolated.on(node(1)))];
-    assert_eq!(points(&cut_off), NONE);
 }

@@ -4,7 +4,7 @@ use super::notation::{MS, during, node, parse};
 use super::points;
 use crate::history::{
     Effect, Evidence, Fault, Got, HintChange, HintNote, Hints, Kept, KeyIndex, Membership, Process,
-    Removed, Unrepaired, ValueId,
+    Unrepaired, ValueId,
 };
 use crate::machine::{ClientNo, NodeNo};
 
@@ -206,23 +206,6 @@ fn a_damaged_replica_asks_only_replicas_that_are_up() {
                 c: get @600-610 => 1 \n z: final => 2";
     assert_eq!(points(&parse(dead)), [4, 6]);
     assert_eq!(read(dead, 200, &away(2, 150, 700)), NONE);
-}
-
-#[test]
-fn a_removed_node_that_has_not_heard_of_it_excuses_reads_of_one_replica() {
-    let read = |reads: &str, n_changes, heard_at| {
-        let text = format!("a: put 1 w3 @100-110 => acked \n b: get {reads} @600-610 => none");
-        let mut evidence = parse(&text);
-        evidence.rules.n_changes = n_changes;
-        let removed = Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: heard_at * MS };
-        evidence.rings.removed.push(removed);
-        points(&evidence)
-    };
-    for n_changes in [false, true] {
-        assert_eq!(read("r1", n_changes, 700), NONE);
-        assert_eq!(read("r1", n_changes, 599), [6], "it had heard");
-        assert_eq!(read("r2", n_changes, 700), [6], "another replica refuses its read");
-    }
 }
 
 #[test]

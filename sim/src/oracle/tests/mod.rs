@@ -3,6 +3,7 @@
 
 mod after;
 mod copies;
+mod data;
 mod faults;
 mod gone;
 mod membership;

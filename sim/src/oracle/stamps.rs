@@ -1,0 +1,80 @@
+//! Bounds on the timestamps of a key's writes, which decide the winner in an LWW bucket.
+//!
+//! A timestamp is a hybrid logical clock: at least the wall clock of the coordinator, and at most
+//! that or one tick above every earlier timestamp of the key. So a write can lose to an earlier one
+//! only within the skew of their coordinators.
+//!
+//! Nodes tell where and when they minted a write, never its timestamp. Without these events, any
+//! node may have minted it at any time of the request.
+
+use super::clocks::{Clocks, Span, TICK_NS};
+use super::knowledge::effective_until;
+use crate::history::{KeyIndex, Kind, Operation, ValueId};
+use crate::observed::Observed;
+
+/// The writes that nodes minted for one key.
+#[derive(Debug)]
+pub(super) struct Stamps<'a> {
+    clocks: Clocks<'a>,
+    /// In order of time; `None`: unknown.
+    mints: Option<Vec<Mint>>,
+    /// The number of the key's write requests.
+    attempts: usize,
+}
+
+#[derive(Debug)]
+struct Mint {
+    at_ns: u64,
+    /// `None`: a delete.
+    value: Option<ValueId>,
+    stamp: Span,
+}
+
+impl<'a> Stamps<'a> {
+    pub(super) fn new(evidence: &'a Observed, key: KeyIndex, attempts: usize) -> Self {
+        let clocks = Clocks::new(evidence);
+        let mut max_ns = i128::MIN;
+        let mints = evidence.writes.iter().filter(|write| write.key == key).map(|write| {
+            let wall = clocks.of(write.node).read(write.at_ns, write.at_ns);
+            max_ns = wall.max_ns.max(max_ns + TICK_NS);
+            Mint { at_ns: write.at_ns, value: write.value, stamp: Span { max_ns, ..wall } }
+        });
+        Self { clocks, mints: (!evidence.writes.is_empty()).then(|| mints.collect()), attempts }
+    }
+
+    /// The lowest timestamp that `write` can have.
+    pub(super) fn lowest(&self, write: &Operation) -> i128 {
+        let minted = self.mints_of(write, u64::MAX).map(|mint| mint.stamp.min_ns).min();
+        minted.unwrap_or_else(|| self.clocks.read(write.start_ns, effective_until(write)).min_ns)
+    }
+
+    /// The highest timestamp that `write` can have at `at_ns`; `None`: it is not minted by then.
+    pub(super) fn highest(&self, write: &Operation, at_ns: u64) -> Option<i128> {
+        if self.mints.is_some() {
+            return self.mints_of(write, at_ns).next_back().map(|mint| mint.stamp.max_ns);
+        }
+        let wall = self.clocks.read(0, effective_until(write).min(at_ns));
+        Some(wall.max_ns + TICK_NS * self.attempts as i128)
+    }
+
+    /// The latest time until `at_ns` at which `write` can have been minted; `None`: it was not.
+    pub(super) fn minted_by(&self, write: &Operation, at_ns: u64) -> Option<u64> {
+        match self.mints {
+            Some(_) => self.mints_of(write, at_ns).next_back().map(|mint| mint.at_ns),
+            None => Some(at_ns),
+        }
+    }
+
+    /// The mints until `at_ns` that may be that of `write`.
+    fn mints_of(&self, write: &Operation, at_ns: u64) -> impl DoubleEndedIterator<Item = &Mint> {
+        let value = match write.kind {
+            Kind::Put { value } => Some(value),
+            Kind::Delete | Kind::Get => None,
+        };
+        let mints = self.mints.as_deref().unwrap_or_default();
+        let mints = &mints[mints.partition_point(|mint| mint.at_ns < write.start_ns)..];
+        let until_ns = effective_until(write).min(at_ns);
+        let mints = &mints[..mints.partition_point(|mint| mint.at_ns <= until_ns)];
+        mints.iter().filter(move |mint| mint.value == value)
+    }
+}

@@ -1,0 +1,225 @@
+//! Both sides of each exemption that rests on clocks, fallbacks or lost data.
+
+use super::notation::{MS, during, node, parse};
+use crate::history::{Effect, Kept, KeyIndex, Removed, Ring, ValueId, Written};
+use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::observed::data::{Clock, Notes};
+use crate::oracle::judge_observed;
+
+/// A history of five nodes with correct clocks, in which no fallback replied.
+fn observed(text: &str) -> Observed {
+    let mut observed = Observed::from(parse(text));
+    observed.data.clocks = vec![Clock::default(); 5];
+    observed.data.fallback_replies = Some(Notes::default());
+    observed
+}
+
+/// "violation", or the exemption of a case of the check `name`, or "ok", or "no case".
+fn verdict(observed: &Observed, name: &str) -> &'static str {
+    let (ledger, _) = judge_observed(observed).unwrap();
+    if ledger.violations.iter().any(|(check, _)| check.name == name) {
+        return "violation";
+    }
+    let case = ledger.cases.keys().rfind(|(check, _)| check.name == name);
+    case.map_or("no case", |(_, exemption)| exemption.unwrap_or("ok"))
+}
+
+/// Value `value` of key 0 was minted at this node and time.
+fn minted(value: u64, node: u32, at_ms: u64) -> Written {
+    let (key, node, value) = (KeyIndex(0), NodeNo(node), Some(ValueId(value)));
+    Written { key, node, at_ns: at_ms * MS, value, actor: 0, is_hint: false, hinted_ns: None }
+}
+
+/// n1 and n2 ack a write at 110 ms. A read at 600 ms misses it, and so does the final read.
+fn missed(faults: &[(u64, Effect, u32)]) -> Observed {
+    let mut run = observed(
+        "a: put 1 @100-110 => acked \n b: get @600-610 => none \n z: final @900-910 => none",
+    );
+    let kept = |at| Kept { key: KeyIndex(0), node: NodeNo(at), at_ns: 105 * MS, hinted: false };
+    run.kept = Some(vec![kept(1), kept(2)]);
+    run.disturbances =
+        faults.iter().map(|&(ms, what, at)| during(ms, ms + 20, what.on(node(at)))).collect();
+    run
+}
+
+#[test]
+fn an_earlier_write_wins_only_within_the_skew_of_the_coordinators() {
+    for (stepped, by_ms, expected) in [
+        (1, 0, "violation"),
+        (1, 990, "violation"),
+        (1, 1_010, "clock-skew"),
+        (2, -1_010, "clock-skew"),
+        (2, 5_000, "violation"),
+        (3, 5_000, "violation"),
+    ] {
+        let mut run = observed(
+            "a: put 1 @0-5 => acked \n b: put 2 @1000-1005 => acked \n c: get @1100-1105 => 1 \n \
+             z: final => 1",
+        );
+        run.history.keys[0].last_write = true;
+        run.writes = vec![minted(1, 1, 2), minted(2, 2, 1_002)];
+        run.data.clocks[stepped - 1].step(0, by_ms);
+        for check in ["stale-read", "lost-write"] {
+            assert_eq!(verdict(&run, check), expected, "{check}: n{stepped} by {by_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn a_timestamp_inherits_the_skew_of_earlier_writes() {
+    let mut run = observed(
+        "a: put 1 @0-5 => acked \n b: put 2 from a @100-105 => acked \n \
+         c: put 3 @1000-1005 => acked \n z: final => 2",
+    );
+    run.history.keys[0].last_write = true;
+    run.writes = vec![minted(1, 1, 2), minted(2, 2, 102), minted(3, 3, 1_002)];
+    assert_eq!(verdict(&run, "lost-write"), "violation");
+    run.data.clocks[0].step(0, 5_000);
+    assert_eq!(verdict(&run, "lost-write"), "clock-skew");
+}
+
+#[test]
+fn a_wrong_clock_shifts_an_expiry_by_its_skew() {
+    for (read, stepped, by_ms, check, expected) in [
+        ("@700-705 => 1", 2, -150, "expiry", "violation"),
+        ("@700-705 => 1", 2, -250, "expiry", "clock-skew"),
+        ("@700-705 => 1", 1, 250, "expiry", "clock-skew"),
+        ("@700-705 => 1", 3, -9_000, "expiry", "violation"),
+        ("@300-305 => 1", 2, 250, "expiry", "violation"),
+        ("@300-305 => gone", 2, 150, "stale-read", "violation"),
+        ("@300-305 => gone", 2, 250, "stale-read", "ok"),
+    ] {
+        let mut run = observed(&format!("a: put 1 t500 @0-5 => acked \n b: get n2 {read}"));
+        run.data.clocks[stepped - 1].step(0, by_ms);
+        assert_eq!(verdict(&run, check), expected, "{read}: n{stepped} by {by_ms} ms");
+    }
+    for (ppm, expected) in [(-10_000, "violation"), (-100_000, "clock-skew")] {
+        let mut run = observed("a: put 1 t500 @0-5 => acked \n b: get n2 @540-545 => 1");
+        run.data.clocks[1].drift(0, ppm);
+        assert_eq!(verdict(&run, "expiry"), expected, "{ppm} ppm");
+    }
+}
+
+#[test]
+fn a_write_without_a_response_expires_from_when_it_was_minted() {
+    for (at_ms, expected) in [(150, "violation"), (250, "no-response")] {
+        let mut run = observed("a: put 1 t500 @0-5 => unknown \n b: get @700-705 => 1");
+        run.writes = vec![minted(1, 1, at_ms)];
+        assert_eq!(verdict(&run, "expiry"), expected);
+    }
+}
+
+#[test]
+fn a_renewal_is_checked_under_skew_and_after_a_second_write() {
+    for (patch, ahead_ms, expected) in
+        [("*", 4_000, "violation"), ("*", 4_200, "unknown-expiry"), ("", 0, "unknown-value")]
+    {
+        let mut run = observed(&format!(
+            "a: put 1 => acked \n b: put 2 from a t500 => acked \n \
+             c: patch {patch} t5000 => acked \n d: get @900-905 => gone"
+        ));
+        run.data.clocks[2].step(0, ahead_ms);
+        assert_eq!(verdict(&run, "renewal"), expected);
+    }
+}
+
+#[test]
+fn a_sloppy_read_is_fresh_unless_a_fallback_took_part() {
+    for (acks, at, at_ms, expected) in [
+        ("2", 1, 602, "fallback"),
+        ("2", 1, 590, "violation"),
+        ("2", 2, 602, "violation"),
+        ("2h1", 2, 602, "fallback"),
+        ("3h1", 2, 602, "violation"),
+    ] {
+        let mut run = observed(&format!(
+            "a: put 1 => acked \n b: put 2 from a sloppy => acked {acks} \n \
+             c: get sloppy @600-610 => 1"
+        ));
+        let notes = [((KeyIndex(0), NodeNo(at)), vec![at_ms * MS])];
+        run.data.fallback_replies = Some(Notes(notes.into()));
+        for check in ["stale-read", "resurrection"] {
+            assert_eq!(verdict(&run, check), expected, "{check}: {acks}, n{at} at {at_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn a_removed_node_may_answer_only_sloppy_reads_of_one_replica() {
+    for (read, heard_ms, expected) in [
+        ("n3 r1 sloppy", 700, "sloppy-at-removed-node"),
+        ("n3 r1 sloppy", 599, "violation"),
+        ("n1 r1 sloppy", 700, "violation"),
+        ("n3 r2 sloppy", 700, "violation"),
+        ("n3 r1", 700, "violation"),
+    ] {
+        let mut run =
+            observed(&format!("a: put 1 w3 @100-110 => acked \n b: get {read} @600-610 => none"));
+        let owners = [1, 2, 4].map(NodeNo).to_vec();
+        let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
+        run.rings.seen = vec![Ring { number: 2, is_closed: true, owners, holders }];
+        run.rings.removed =
+            vec![Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: heard_ms * MS }];
+        assert_eq!(verdict(&run, "stale-read"), expected, "{read}");
+    }
+}
+
+#[test]
+fn damage_undoes_only_the_ack_of_its_node_and_only_from_then_on() {
+    for (second, lost, stale) in [
+        ((300, Effect::Damaged, 2), "data-lost", "data-lost"),
+        ((700, Effect::Damaged, 2), "data-lost", "violation"),
+        ((300, Effect::Damaged, 1), "violation", "violation"),
+        ((300, Effect::Damaged, 3), "violation", "violation"),
+        ((300, Effect::Damaged, 4), "violation", "violation"),
+        ((300, Effect::Isolated, 2), "violation", "source-unreachable"),
+    ] {
+        let run = missed(&[(200, Effect::Damaged, 1), second]);
+        assert_eq!(
+            [verdict(&run, "lost-write"), verdict(&run, "stale-read")],
+            [lost, stale],
+            "{second:?}"
+        );
+    }
+}
+
+#[test]
+fn a_note_of_the_node_alone_undoes_no_ack() {
+    for (damaged, has_room, expected) in
+        [(2, false, "no-room-to-salvage"), (3, false, "violation"), (2, true, "violation")]
+    {
+        let mut run = missed(&[(50, Effect::Damaged, damaged), (200, Effect::Damaged, 1)]);
+        run.unsalvaged = vec![(KeyIndex(0), NodeNo(2), 300 * MS)];
+        run.data.has_room_to_salvage = has_room;
+        assert_eq!(verdict(&run, "lost-write"), expected);
+    }
+}
+
+#[test]
+fn a_crash_before_the_sync_undoes_the_ack_of_its_node() {
+    for (others, expected) in [
+        (&[(119, Effect::Down, 2)][..], "not-synced"),
+        (&[(121, Effect::Down, 2)], "violation"),
+        (&[(119, Effect::Down, 3)], "violation"),
+        (&[(119, Effect::DiskTrouble, 2)], "violation"),
+        (&[(119, Effect::DiskTrouble, 2), (130, Effect::Down, 2)], "not-synced"),
+        (&[(119, Effect::Paused, 2), (130, Effect::Down, 2)], "not-synced"),
+        (&[(121, Effect::Paused, 2), (130, Effect::Down, 2)], "violation"),
+    ] {
+        let mut run = missed(&[&[(115, Effect::Down, 1)], others].concat());
+        assert_eq!(verdict(&run, "lost-write"), "violation", "acks wait for fsync");
+        run.rules.sync_always = false;
+        assert_eq!(verdict(&run, "lost-write"), expected, "{others:?}");
+    }
+}
+
+#[test]
+fn a_read_after_an_unacked_write_shows_it_unless_a_node_crashed() {
+    for (at_ms, expected) in [(300, "never-acked"), (700, "violation")] {
+        let mut run =
+            observed("a: put 1 => unknown \n b: get => 1 \n c: get from b @600-610 => none");
+        run.disturbances = vec![during(at_ms, 800, Effect::Down.on(node(2)))];
+        assert_eq!(verdict(&run, "read-after"), expected);
+    }
+}

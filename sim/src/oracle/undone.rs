@@ -1,0 +1,229 @@
+//! Which acks of a write a fault may have undone, and from when on.
+//!
+//! A write may be on only W disks. So a fault that the world injected undoes one ack if it hit a
+//! node that held an acked copy: one that stored the key during the request, or a home replica to
+//! which a hint or a replica moved later. Many faults of one node undo one ack.
+//!
+//! | exemption | fault |
+//! |---|---|
+//! | `data-lost` | damage after the write began, a rollback to before it, or the node's removal |
+//! | `no-room-to-salvage` | earlier damage, found while the plan's small hint store was full |
+//! | `not-synced` | `sync: interval`: the process ended before it had to sync, or could |
+
+use std::collections::BTreeSet;
+
+use crate::history::{Disturbance, Effect, HintChange, Kept, KeyIndex, Operation, Outcome, Target};
+use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+
+/// A node lost its copy of a write.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Loss {
+    pub(super) node: NodeNo,
+    pub(super) at_ns: u64,
+    /// True if the node may not know, so that its replies still count.
+    pub(super) is_silent: bool,
+    /// The name of the exemption.
+    pub(super) reason: &'static str,
+}
+
+/// The acks of a write or renewal. All zero if it was not acked.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Acks {
+    pub(super) received: u8,
+    /// The acks of fallbacks among them.
+    pub(super) hinted: u8,
+    /// The copies that remain of them without any loss.
+    kept: u8,
+    /// One for each ack that may be undone, in order of time.
+    losses: Vec<Loss>,
+}
+
+impl Acks {
+    /// The losses until `at_ns`.
+    pub(super) fn losses(&self, at_ns: u64) -> &[Loss] {
+        &self.losses[..self.losses.partition_point(|loss| loss.at_ns <= at_ns)]
+    }
+
+    /// The exemption, if all acks may be undone by `at_ns`.
+    pub(super) fn undone(&self, at_ns: u64) -> Option<&'static str> {
+        self.losses(at_ns).get(usize::from(self.kept.saturating_sub(1))).map(|loss| loss.reason)
+    }
+
+    /// The copies that surely remain in the end.
+    pub(super) fn copies(&self) -> u8 {
+        self.kept.saturating_sub(u8::try_from(self.losses.len()).unwrap_or(u8::MAX))
+    }
+}
+
+/// The evidence about the copies of one key.
+#[derive(Debug)]
+pub(super) struct Copies<'a> {
+    evidence: &'a Observed,
+    /// The faults of single nodes.
+    faults: Vec<(NodeNo, &'a Disturbance)>,
+    /// When nodes stored the key, in order; `None`: unknown.
+    kept: Option<Vec<&'a Kept>>,
+    /// When a hint of the key expired last.
+    hint_expired_ns: Option<u64>,
+}
+
+impl<'a> Copies<'a> {
+    pub(super) fn new(evidence: &'a Observed, key: KeyIndex) -> Self {
+        let faults = evidence.disturbances.iter().filter_map(|d| match d.fault.at {
+            Target::Machine(Machine::Node(node)) => Some((node, d)),
+            Target::Machine(Machine::Client(_)) | Target::Link { .. } => None,
+        });
+        let kept = evidence.kept.as_ref().map(|all| all.iter().filter(|k| k.key == key).collect());
+        // Keys that share a tag share a token, and nodes note only the token.
+        let tag = |key: KeyIndex| {
+            let name = evidence.history.keys.get(key.0 as usize).map_or("", |info| &info.name);
+            name.split_once('}').map_or(name, |(tag, _)| tag)
+        };
+        let steps = evidence.hints.iter().flat_map(|hints| &hints.steps);
+        let expired = steps.filter(|s| s.what == HintChange::Expired && tag(s.key) == tag(key));
+        let hint_expired_ns = expired.map(|step| step.at_ns).max();
+        Self { evidence, faults: faults.collect(), kept, hint_expired_ns }
+    }
+
+    /// The acks of `op`, and what became of them.
+    pub(super) fn acks(&self, op: &Operation) -> Acks {
+        let Outcome::Acked { received, hinted, .. } = op.outcome else { return Acks::default() };
+        let mut kept = received;
+        if hinted > 0 && self.hint_expired_ns.is_some_and(|at_ns| at_ns >= op.start_ns) {
+            // A hint expires only when every home replica but its owner has the write.
+            let homes = self.evidence.history.keys[op.key.0 as usize].homes.len();
+            kept = kept.min(u8::try_from(homes.max(2) - 1).unwrap_or(u8::MAX));
+        }
+        Acks { received, hinted, kept, losses: self.undoing(op, hinted > 0) }
+    }
+
+    /// The notes of nodes that stored the key during `op`; `None`: unknown.
+    pub(super) fn kept_during(&self, op: &Operation) -> Option<&[&'a Kept]> {
+        let kept = self.kept.as_ref()?;
+        let from = kept.partition_point(|kept| kept.at_ns < op.start_ns);
+        Some(&kept[from..kept.partition_point(|kept| kept.at_ns <= op.end_ns)])
+    }
+
+    /// When `node` first lost data, and knew it, after `op` began.
+    pub(super) fn distrusted_ns(&self, node: NodeNo, op: &Operation) -> Option<u64> {
+        let losses = self.faults_of(node).filter_map(|fault| self.on_disk(op, node, fault, true));
+        losses.filter(|loss| !loss.is_silent).map(|loss| loss.at_ns).min()
+    }
+
+    /// True if a fault until `at_ns` may have taken an unsynced copy of `op` from any node.
+    pub(super) fn is_threatened(&self, op: &Operation, at_ns: u64) -> bool {
+        self.faults.iter().any(|&(node, fault)| {
+            ends_process(fault) && fault.overlaps(op.start_ns, at_ns)
+                || self.on_disk(op, node, fault, true).is_some_and(|loss| loss.at_ns <= at_ns)
+        })
+    }
+
+    fn undoing(&self, op: &Operation, is_hinted: bool) -> Vec<Loss> {
+        let evidence = self.evidence;
+        let faults = || self.faults.iter().copied();
+        let mut losses: Vec<Loss> =
+            faults().filter_map(|(node, fault)| self.on_disk(op, node, fault, is_hinted)).collect();
+        let unsynced: Vec<Loss> =
+            faults().filter_map(|(node, fault)| self.in_memory(op, node, fault)).collect();
+        if losses.is_empty() && unsynced.is_empty() {
+            return losses;
+        }
+        let from_ns = op.start_ns.saturating_sub(evidence.rules.recovery_ns);
+        let holders = evidence.holders(op.key, op.node, from_ns, u64::MAX);
+        let has_moved = evidence.rules.n_changes || holders.iter().any(|nodes| nodes.len() > 1);
+        let homes: BTreeSet<NodeNo> = holders.into_iter().flatten().collect();
+        let may_have_acked = |node: NodeNo| match self.kept_during(op) {
+            Some(kept) => kept.iter().any(|kept| kept.node == node && (is_hinted || !kept.hinted)),
+            None => is_hinted || homes.contains(&node),
+        };
+        // No replica moves to a node that was removed before the write.
+        let may_inherit = |loss: &Loss| {
+            homes.contains(&loss.node) && (is_hinted || has_moved && loss.at_ns >= op.start_ns)
+        };
+        losses.retain(|loss| may_have_acked(loss.node) || may_inherit(loss));
+        // Hints and replicas are synced before their last holder lets go of them.
+        losses.extend(unsynced.into_iter().filter(|loss| may_have_acked(loss.node)));
+        losses.sort_by_key(|loss| (loss.node, loss.at_ns));
+        losses.dedup_by(|later, first| {
+            // Between two faults, another acked copy may have moved to the node.
+            let is_same = later.node == first.node
+                && (later.at_ns == first.at_ns
+                    || !evidence.may_have_moved_to(first.node, op.key, first.at_ns, later.at_ns));
+            first.is_silent |= is_same && later.is_silent;
+            is_same
+        });
+        losses.sort_by_key(|loss| loss.at_ns);
+        losses
+    }
+
+    /// The loss of a synced copy of `op` by `fault`. `may_come_late`: after the ack, as a hint does.
+    fn on_disk(
+        &self,
+        op: &Operation,
+        node: NodeNo,
+        fault: &Disturbance,
+        may_come_late: bool,
+    ) -> Option<Loss> {
+        let (evidence, what) = (self.evidence, fault.fault.what);
+        let loss =
+            |at_ns, reason| Loss { node, at_ns, is_silent: what == Effect::SilentLoss, reason };
+        if what == Effect::Damaged {
+            if fault.start_ns >= op.start_ns {
+                return Some(loss(fault.start_ns, "data-lost"));
+            }
+            let mut notes =
+                evidence.unsalvaged.iter().filter(|_| !evidence.data.has_room_to_salvage);
+            let note =
+                notes.find(|note| (note.0, note.1) == (op.key, node) && note.2 >= op.start_ns)?;
+            return Some(loss(note.2, "no-room-to-salvage"));
+        }
+        if !matches!(what, Effect::RolledBack | Effect::SilentLoss) || fault.end_ns < op.start_ns {
+            return None;
+        }
+        let mut removals = evidence.rings.removed.iter();
+        if let Some(removal) = removals.find(|r| r.node == node && r.heard_ns == fault.end_ns) {
+            // The node's own note is not enough: the harness must have seen a ring without it.
+            let is_real = evidence.rings.seen.iter().any(|ring| !ring.owners.contains(&node));
+            return is_real.then(|| loss(removal.from_ns, "data-lost"));
+        }
+        let is_newer_than_the_disk = may_come_late
+            || fault.start_ns <= self.synced_ns(op, node)
+            || evidence.may_have_moved_to(node, op.key, fault.start_ns, fault.end_ns);
+        is_newer_than_the_disk.then(|| loss(fault.end_ns, "data-lost"))
+    }
+
+    /// The loss of an unsynced copy of `op` by `fault`.
+    fn in_memory(&self, op: &Operation, node: NodeNo, fault: &Disturbance) -> Option<Loss> {
+        if self.evidence.rules.sync_always || !ends_process(fault) {
+            return None;
+        }
+        // A node that shuts down counts as down from then on, and may still ack.
+        let is_early = fault.overlaps(op.start_ns, self.synced_ns(op, node));
+        is_early.then_some(Loss {
+            node,
+            at_ns: fault.start_ns,
+            is_silent: true,
+            reason: "not-synced",
+        })
+    }
+
+    /// The time by which `node` has synced `op`. There is no bound if a fault held the sync up.
+    fn synced_ns(&self, op: &Operation, node: NodeNo) -> u64 {
+        let rules = &self.evidence.rules;
+        let due_ns = op.end_ns.saturating_add(rules.sync_lag_ns);
+        let holds_up = |d: &Disturbance| {
+            matches!(d.fault.what, Effect::DiskTrouble | Effect::Paused)
+                && d.overlaps(op.start_ns, due_ns)
+        };
+        if !rules.sync_always && self.faults_of(node).any(holds_up) { u64::MAX } else { due_ns }
+    }
+
+    fn faults_of(&self, node: NodeNo) -> impl Iterator<Item = &'a Disturbance> {
+        self.faults.iter().filter(move |(at, _)| *at == node).map(|(_, fault)| *fault)
+    }
+}
+
+fn ends_process(disturbance: &Disturbance) -> bool {
+    matches!(disturbance.fault.what, Effect::Down | Effect::PowerLoss)
+}
