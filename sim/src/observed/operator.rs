@@ -1,15 +1,135 @@
 //! Evidence about operators' commands and access.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Observed;
 use crate::history::{OpId, Operation};
+use crate::machine::NodeNo;
+use crate::plan::access::Access;
 
 /// What is known of operators' commands and access.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Operator {
     /// The requests at level `global`.
     pub(crate) global: BTreeSet<OpId>,
+    /// What happened to access tokens; `None`: nodes required none.
+    pub(crate) access: Option<Access>,
+    /// The access probes that got a response.
+    pub(crate) probes: Vec<Probe>,
+    /// The `may-stop` requests that got a response.
+    pub(crate) may_stops: Vec<MayStop>,
+    /// The larger one of the default R and W.
+    pub(crate) default_need: u8,
+    /// N, in one datacenter.
+    pub(crate) replicas: u8,
+    /// The storage nodes that the ring must have after all changes.
+    pub(crate) wanted_ring: BTreeMap<NodeNo, Placement>,
+    /// The storage nodes that it had then. Empty: unknown.
+    pub(crate) final_ring: BTreeMap<NodeNo, Placement>,
+}
+
+/// A request that tests access control. It changes no data.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Probe {
+    pub(crate) node: NodeNo,
+    pub(crate) token: Token,
+    pub(crate) purpose: Purpose,
+    pub(crate) start_ns: u64,
+    pub(crate) end_ns: u64,
+    /// The HTTP status. For a batch that was accepted, that of its only operation.
+    pub(crate) status: u16,
+}
+
+/// The access token of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Token {
+    Missing,
+    /// All rights, signed with the secret of another cluster.
+    Foreign,
+    /// May read one prefix.
+    Reader,
+    /// May write the bucket of that prefix.
+    Writer,
+    Metrics,
+    Admin,
+    /// All rights. Clients and operators use it.
+    Full,
+    /// All rights, until it expires.
+    Expiring,
+    /// All rights, until it is revoked.
+    Revocable,
+    /// All rights, until the first secret is removed.
+    OfFirstSecret,
+}
+
+/// What a probe tries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    ReadInPrefix,
+    ReadOutsidePrefix,
+    ListInPrefix,
+    ListOutsidePrefix,
+    BatchInPrefix,
+    BatchOutsidePrefix,
+    PutInPrefix,
+    DeleteInPrefix,
+    PutInOtherBucket,
+    Status,
+    Settings,
+}
+
+/// A `may-stop` request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MayStop {
+    /// The node that is to stop.
+    pub(crate) node: NodeNo,
+    /// The node that got the request.
+    pub(crate) asked: NodeNo,
+    pub(crate) start_ns: u64,
+    /// When the response came. After a yes, the stop began then.
+    pub(crate) end_ns: u64,
+    /// When the node was started again; `None`: the response was no.
+    pub(crate) back_ns: Option<u64>,
+}
+
+/// The weight and zone of a storage node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Placement {
+    pub(crate) vnodes: u32,
+    pub(crate) zone: u32,
+}
+
+impl Token {
+    /// All tokens, in the order of their numbers in events.
+    pub(crate) const ALL: [Self; 10] = [
+        Self::Missing,
+        Self::Foreign,
+        Self::Reader,
+        Self::Writer,
+        Self::Metrics,
+        Self::Admin,
+        Self::Full,
+        Self::Expiring,
+        Self::Revocable,
+        Self::OfFirstSecret,
+    ];
+}
+
+impl Purpose {
+    /// All purposes, in the order of their numbers in events.
+    pub(crate) const ALL: [Self; 11] = [
+        Self::ReadInPrefix,
+        Self::ReadOutsidePrefix,
+        Self::ListInPrefix,
+        Self::ListOutsidePrefix,
+        Self::BatchInPrefix,
+        Self::BatchOutsidePrefix,
+        Self::PutInPrefix,
+        Self::DeleteInPrefix,
+        Self::PutInOtherBucket,
+        Self::Status,
+        Self::Settings,
+    ];
 }
 
 impl Observed {

@@ -7,6 +7,7 @@
 
 mod after;
 mod datacenters;
+pub(super) mod extras;
 mod fault;
 mod forgetful;
 mod founding;
@@ -16,12 +17,14 @@ mod renewals;
 mod restore;
 mod ring;
 mod shape;
+mod size;
 
 use crate::dice::{Dice, Die};
 use crate::events;
 use crate::machine::{ClientNo, NodeNo};
 
 use self::shape::Shape;
+use self::size::Size;
 
 pub use self::other::draw_for;
 
@@ -71,9 +74,19 @@ struct Swarm {
 
 /// The plan of `seed`.
 pub fn draw(seed: u64) -> Plan {
+    draw_sized(seed, Size::Usual)
+}
+
+fn draw_shape(dice: Dice) -> Shape {
+    if restore::is_restored(dice) { Shape::Calm } else { Shape::draw(dice) }
+}
+
+fn draw_sized(seed: u64, size: Size) -> Plan {
     let dice = Dice::new(seed);
-    let shape = if restore::is_restored(dice) { Shape::Calm } else { Shape::draw(dice) };
-    let nodes = if shape == Shape::Datacenters {
+    let shape = draw_shape(dice);
+    let nodes = if let Some(nodes) = size.nodes(dice) {
+        nodes
+    } else if shape == Shape::Datacenters {
         datacenters::draw_nodes(dice)
     } else if shape == Shape::Relocated {
         datacenters::draw_old_and_new(dice)
@@ -161,6 +174,7 @@ pub fn draw(seed: u64) -> Plan {
         settings.hint_bytes_max = None;
         settings.peer_requests_max = None;
     }
+    size.adapt(&mut settings);
     let (nodes, changes) = ring::draw_changes(dice, nodes, &settings, shape);
     let clients = draw_clients(dice, &settings);
     let mut plan = Plan {

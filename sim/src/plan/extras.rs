@@ -1,22 +1,171 @@
-//! The fields of a plan file that [`Plan`](super::Plan) has no place for.
+//! The fields of a plan file that [`Plan`] has no place for.
 
 use serde::{Deserialize, Serialize};
 
-use super::Plan;
+use super::access::Access;
+use super::{Plan, RingChange};
+use crate::machine::{ClientNo, NodeNo};
 
 /// Each field is a top-level field of the plan file. Its default means "not used".
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Extras {}
+pub(crate) struct Extras {
+    /// Nodes require access tokens.
+    pub(crate) access: Option<Access>,
+    /// The spares that join in the first ring change do so by themselves, with this `autojoin_s`.
+    pub(crate) autojoin_s: Option<u64>,
+    /// Further options of ring changes.
+    pub(crate) change_options: Vec<ChangeOption>,
+    /// The clients that send level `global` in place of `each`, for plain reads and writes.
+    pub(crate) global_clients: Vec<ClientNo>,
+    /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
+    pub(crate) stops: Vec<Stop>,
+}
+
+/// An option of the ring changes that have this `at_ms`. Without such a change it does nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ChangeOption {
+    pub(crate) at_ms: u64,
+    /// A storage node.
+    pub(crate) node: NodeNo,
+    pub(crate) what: Adjustment,
+}
+
+/// What a [`ChangeOption`] does to its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Adjustment {
+    /// `--weight`: its new number of vnodes.
+    Weight(u32),
+    /// `--zone`: its new zone.
+    Zone(u32),
+    /// `--replace`: it goes in this change, and the named node joins.
+    Replace(NodeNo),
+}
+
+/// One `may-stop` request, and the graceful stop that follows a yes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Stop {
+    pub(crate) at_ms: u64,
+    /// The node that is to stop.
+    pub(crate) node: NodeNo,
+    /// The node that gets the request.
+    pub(crate) asked: NodeNo,
+    /// How long it stays down.
+    pub(crate) for_ms: u64,
+}
 
 impl Extras {
     /// Draws the extras of `plan`, and fits the plan to them.
-    pub(super) fn draw(_plan: &mut Plan) -> Self {
-        Self {}
+    pub(super) fn draw(plan: &mut Plan) -> Self {
+        super::draw::extras::draw(plan)
+    }
+
+    /// The options of `change`.
+    pub(crate) fn options_of(&self, change: &RingChange) -> Vec<ChangeOption> {
+        self.change_options.iter().copied().filter(|option| option.at_ms == change.at_ms).collect()
+    }
+
+    /// The nodes that join by themselves.
+    pub(crate) fn autojoining<'a>(&self, plan: &'a Plan) -> &'a [NodeNo] {
+        self.autojoin_s.and(plan.changes.first()).map_or(&[], |first| &first.join)
     }
 
     /// Says what is impossible with `plan`.
-    pub(super) fn check(&self, _plan: &Plan) -> Result<(), String> {
+    pub(super) fn check(&self, plan: &Plan) -> Result<(), String> {
+        self.access.map_or(Ok(()), |access| access.check(plan))?;
+        self.global_clients.iter().try_for_each(|client| plan.check_client(*client))?;
+        let mut named = self.stops.iter().flat_map(|stop| [stop.node, stop.asked]);
+        named.try_for_each(|node| plan.check_node(node))?;
+        if plan.changes_copies() && !(self.global_clients.is_empty() && self.stops.is_empty()) {
+            return Err("`global_clients` and `stops` need a constant replication factor".into());
+        }
+        if let Some(seconds) = self.autojoin_s {
+            if !(1..=AUTOJOIN_S_MAX).contains(&seconds) {
+                return Err(format!("`autojoin_s` is {seconds}: use 1 to {AUTOJOIN_S_MAX}"));
+            }
+            let is_plain =
+                |first| RingChange::only_joins(first) && self.options_of(first).is_empty();
+            if !plan.changes.first().is_some_and(is_plain) {
+                return Err(
+                    "`autojoin_s` needs a first ring change in which nodes only join".into()
+                );
+            }
+        }
+        self.check_options(plan)
+    }
+
+    fn check_options(&self, plan: &Plan) -> Result<(), String> {
+        for (at, change) in plan.changes.iter().enumerate() {
+            for ChangeOption { at_ms, node, what } in self.options_of(change) {
+                let goes = change.leave.contains(&node) || change.remove.contains(&node);
+                let stays = plan.owners_after(at).contains(&node) && !goes;
+                let problem = match what {
+                    _ if change.copies.is_some() => "cannot go with `copies`",
+                    Adjustment::Weight(0) => "has the weight 0",
+                    Adjustment::Weight(_) | Adjustment::Zone(_) if !stays => {
+                        "needs a storage node that stays"
+                    }
+                    Adjustment::Replace(new) if !goes || !change.join.contains(&new) => {
+                        "needs a change in which that node goes and the other one joins"
+                    }
+                    Adjustment::Weight(_) | Adjustment::Zone(_) | Adjustment::Replace(_) => {
+                        continue;
+                    }
+                };
+                return Err(format!("the change option for {node} at {at_ms} ms {problem}"));
+            }
+        }
         Ok(())
+    }
+}
+
+/// With a longer wait, nodes need not have joined when a run ends.
+const AUTOJOIN_S_MAX: u64 = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::super::Scenario;
+
+    #[test]
+    fn drawn_scenarios_can_run_and_have_every_extra() {
+        let mut texts = Vec::new();
+        for seed in 0..400 {
+            let mut plan = Scenario::draw(seed);
+            plan.check().unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+            plan.operations.truncate(20);
+            assert_eq!(Scenario::from_json(&plan.to_json()).unwrap(), plan);
+            texts.push(plan.to_json());
+        }
+        let fields = ["revoke_ms", "rotate_ms", "autojoin_s", "global_clients", "stops", "weight"];
+        let others = ["replace", r#""what":{"zone""#, r#""partitions":1024"#, "n11"];
+        for part in fields.into_iter().chain(others) {
+            let count = texts.iter().filter(|text| text.contains(part)).count();
+            assert!((2..60).contains(&count), "{count} of 400 seeds have {part}");
+        }
+    }
+
+    #[test]
+    fn impossible_extras_are_refused_by_name() {
+        let option = |what: &str| {
+            let change = r#""changes":[{"at_ms":5,"asked":["n1"]}]"#;
+            format!(r#"{change},"change_options":[{{"at_ms":5,"node":"n1","what":{what}}}]"#)
+        };
+        for (extra, expected) in [
+            (r#""access":{"expire_s":1}"#, "needs a cluster secret"),
+            (r#""autojoin_s":0"#, "use 1 to 10"),
+            (r#""autojoin_s":1"#, "needs a first ring change"),
+            (r#""global_clients":["c9"]"#, "there is no client c9"),
+            (r#""stops":[{"at_ms":0,"node":"n1","asked":"n9","for_ms":1}]"#, "there is no node n9"),
+            (&option(r#"{"weight":0}"#), "has the weight 0"),
+            (&option(r#"{"replace":"n2"}"#), "that node goes and the other one joins"),
+        ] {
+            let text =
+                include_str!("../run/canonical.json").replacen('{', &format!("{{{extra},"), 1);
+            let error = Scenario::from_json(&text).unwrap_err().to_string();
+            assert!(error.contains(expected), "{extra}: {error}");
+        }
     }
 }

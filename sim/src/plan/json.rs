@@ -187,7 +187,7 @@ impl Plan {
         Ok(())
     }
 
-    fn check_client(&self, client: ClientNo) -> Result<(), String> {
+    pub(super) fn check_client(&self, client: ClientNo) -> Result<(), String> {
         let known = client.0 as usize <= self.clients.len();
         known.then_some(()).ok_or_else(|| format!("there is no client {client}"))
     }

@@ -18,6 +18,7 @@
 #[doc(hidden)]
 pub use crate::machine::{ClientNo, Machine, NodeNo};
 
+pub(crate) mod access;
 mod draw;
 pub(crate) mod extras;
 mod fault;

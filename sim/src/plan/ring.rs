@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::NodeNo;
 
-use super::{Operation, Plan};
+use super::{Level, Operation, Plan};
 
 /// One change of the ring. The operator repeats it until it is made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +42,11 @@ impl RingChange {
     pub fn leaving(&self) -> impl Iterator<Item = &NodeNo> {
         self.leave.iter().chain(&self.remove).chain(&self.lost)
     }
+
+    /// True if nodes join, and nothing else changes.
+    pub(super) fn only_joins(&self) -> bool {
+        !self.join.is_empty() && self.leaving().next().is_none() && self.copies.is_none()
+    }
 }
 
 impl Plan {
@@ -54,6 +59,21 @@ impl Plan {
     pub fn copies_max(&self) -> u32 {
         let later = self.changes.iter().filter_map(|change| change.copies);
         later.max().unwrap_or(0).max(self.settings.replicas)
+    }
+
+    /// True if the default R and W are both `quorum`.
+    pub(super) fn has_quorums(&self) -> bool {
+        [self.settings.read_quorum, self.settings.write_quorum] == [Level::Quorum; 2]
+    }
+
+    /// The storage nodes after the first `count` changes.
+    pub(super) fn owners_after(&self, count: usize) -> Vec<NodeNo> {
+        let mut owners = self.owners();
+        for change in &self.changes[..count] {
+            owners.retain(|node| !change.leaving().any(|leaving| leaving == node));
+            owners.extend(&change.join);
+        }
+        owners
     }
 
     /// Says which change of the ring is impossible.
@@ -97,13 +117,14 @@ impl Plan {
             }
         }
         // Else a read need not meet a write, and the oracles would accuse a node that is right.
-        let is_strict = |op: &Operation| op.sloppy == Some(false) && op.level.is_none();
+        let meets =
+            |op: &Operation| op.level.is_none_or(|l| l == Level::Each && self.has_quorums());
         if self.changes_copies()
-            && let Some(op) = self.operations.iter().find(|op| !is_strict(op))
+            && let Some(op) = self.operations.iter().find(|op| !meets(op))
         {
             return Err(format!(
-                "the number of replicas changes, so operation {} needs \"sloppy\": false, and no \
-                 \"level\"",
+                "the number of replicas changes, so operation {} may have no \"level\", other \
+                 than \"each\" where R and W are \"quorum\"",
                 op.id
             ));
         }

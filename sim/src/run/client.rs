@@ -1,14 +1,14 @@
 //! The clients. Each is a machine that does its operations one after the other over HTTP, remembers
 //! contexts, and retries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
-use starling::client::{Client, ClientError, Request, Response, kv_target};
+use starling::client::{ClientError, Request, Response, kv_target};
 use starling::domain::context_token;
 use starling::domain::key::Key;
 use starling_world::{machine, time, trace};
@@ -21,7 +21,7 @@ use crate::plan::{Action, ClientPlan, Context, Level, Operation, Plan, Scenario}
 use super::answer;
 use super::budget;
 use super::cluster::Cluster;
-use super::encryption::client;
+use super::encryption::{Caller, client};
 use super::recorder::{Begin, Recorder};
 
 /// Operations that are due within this time go in one batch.
@@ -39,7 +39,7 @@ pub(super) struct Session {
     client: ClientNo,
     pub(super) client_plan: ClientPlan,
     addresses: Vec<SocketAddr>,
-    connections: BTreeMap<NodeNo, Client>,
+    connections: BTreeMap<NodeNo, Caller>,
     /// For each key, the last context received.
     contexts: BTreeMap<String, Received>,
     /// For each key, the first context received.
@@ -352,7 +352,7 @@ impl Session {
     /// Records that `ask` is being sent now.
     pub(super) fn begin(&mut self, ask: &Ask, node: NodeNo, retry_of: Option<OpId>) -> OpId {
         self.note_odd(ask);
-        self.recorder.begin(Begin {
+        let id = self.recorder.begin(Begin {
             client: self.client,
             node,
             key: &ask.key,
@@ -360,7 +360,32 @@ impl Session {
             asked: self.asked(ask),
             context_from: ask.context.as_ref().and_then(|received| received.from),
             retry_of,
-        })
+        });
+        let resizes = self.plan.changes_copies();
+        let kinds = [
+            ("client_global", self.is_global(ask)),
+            ("client_each_with_resize", resizes && ask.level == Some(Level::Each)),
+            ("client_sloppy_with_resize", resizes && ask.sloppy != Some(false)),
+        ];
+        for (kind, _) in kinds.into_iter().filter(|(_, is_so)| *is_so) {
+            trace::emit(kind, id.0.into(), 0);
+        }
+        id
+    }
+
+    /// True if `ask` is sent with level `global`.
+    fn is_global(&self, ask: &Ask) -> bool {
+        ask.level == Some(Level::Each)
+            && !(ask.listed || ask.renews || ask.replaces_all)
+            && self.plan.extras.global_clients.contains(&self.client)
+    }
+
+    /// The number of datacenters that have replicas at some time of the run.
+    fn datacenters(&self) -> u8 {
+        let plan = &self.plan;
+        let first = plan.owners().into_iter().map(|node| plan.nodes[node.index()].datacenter);
+        let later = plan.changes.iter().filter_map(|change| change.datacenter);
+        first.chain(later).collect::<BTreeSet<_>>().len() as u8
     }
 
     /// Emits an event for what clients seldom do, so that a sweep counts it.
@@ -463,7 +488,7 @@ impl Session {
         let usual = if ask.is_read() { settings.read_quorum } else { settings.write_quorum };
         let most = self.plan.changes_copies().then(|| self.plan.copies_max() as u8);
         let level = ask.level.unwrap_or(usual);
-        Asked {
+        let asked = Asked {
             listed: ask.listed,
             need: match most {
                 // Such a write may need the quorums of two rings.
@@ -472,7 +497,7 @@ impl Session {
                 None => settings.count(level) as u8,
             },
             n: most.unwrap_or(settings.replicas as u8),
-            each: (ask.level == Some(Level::Each)).then(|| self.plan.datacenters() as u8),
+            each: (ask.level == Some(Level::Each)).then(|| self.datacenters()),
             sloppy: ask.sloppy.unwrap_or(true),
             timeout_ns: self.client_plan.patience_ms * 1_000_000,
             ttl_ns: ttl_s(ask).map(|seconds| u64::from(seconds) * 1_000_000_000),
@@ -482,11 +507,19 @@ impl Session {
             }),
             waits_ns: ask.waits_ms * 1_000_000,
             flaw: self.flaw(ask),
+        };
+        if !self.is_global(ask) {
+            return asked;
         }
+        let n = asked.n * self.datacenters();
+        Asked { need: n / 2 + 1, n, each: None, ..asked }
     }
 
     pub(super) fn request(&self, ask: &Ask) -> Request {
-        let level = ask.level.map(|level| level.to_string());
+        let level = match self.is_global(ask) {
+            true => Some("global".to_owned()),
+            false => ask.level.map(|level| level.to_string()),
+        };
         let sloppy = ask.sloppy.map(|sloppy| sloppy.to_string());
         // The node's default deadline need not be sent.
         let usual = self.client_plan.patience_ms == self.plan.settings.request_timeout_ms;

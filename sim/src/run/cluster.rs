@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::history::{Disturbance, Effect, HintsLeft, Sample, View};
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::{Link, Plan, Scenario};
+use crate::plan::{Link, Scenario};
 
 use super::encryption::client;
 use super::founding::Founding;
@@ -31,6 +31,8 @@ const NODES: u8 = 0;
 const CLIENTS: u8 = 1;
 const OBSERVER: u8 = 2;
 const RING_OPERATORS: u8 = 3;
+/// The network of the machines that extras add.
+const EXTRAS: u8 = 4;
 
 /// The machines of a run.
 pub(super) struct Cluster {
@@ -448,7 +450,7 @@ async fn supervise(cluster: Arc<Cluster>, mut exited: mpsc::UnboundedReceiver<No
 /// Asks each node at its address until it is ready. Returns the nodes that are not ready in time,
 /// each with its last answer.
 async fn poll_ready(
-    plan: &Plan,
+    plan: &Arc<Scenario>,
     nodes: &[(NodeNo, SocketAddr)],
     limit_ms: u64,
     tells_health: bool,
@@ -480,6 +482,11 @@ async fn poll_ready(
         }
     }
     late
+}
+
+/// Adds a machine for an extra of the plan. Each has a `number` of its own.
+pub(super) fn add_machine(name: &str, number: u32) -> MachineId {
+    machine::add(name, host(EXTRAS, number))
 }
 
 /// The address of a node.

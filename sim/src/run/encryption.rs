@@ -1,6 +1,6 @@
 //! Encrypted connections, in the plans that have them: between nodes, and from clients.
 //!
-//! The cluster's secret is always the same one. What is drawn at random is drawn when nodes and
+//! Each cluster begins with the same secret. What is drawn at random is drawn when nodes and
 //! clients connect, from the run's seed.
 
 use std::io;
@@ -8,14 +8,17 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use starling::client::Client;
+use starling::client::{Client, ClientError, Request, Response, bearer};
 use starling::domain::access::secret::Secrets;
 use starling::tls::{self, Stream, Tls, Trust};
 use starling_world::fs::{File, OpenMode};
 use starling_world::net::TcpStream;
+use starling_world::time::Instant;
 use tokio::sync::watch;
 
-use crate::plan::Plan;
+use super::credentials::{issue, second_secret};
+use crate::observed::operator::Token;
+use crate::plan::Scenario;
 
 /// The file with the secret, on the disk of each node.
 pub(super) const SECRET_FILE: &str = "/secret";
@@ -30,24 +33,61 @@ pub(super) fn certificate_of(name: &str) -> Tls {
     Tls::new(secrets, options).expect("the cryptography works")
 }
 
-fn secrets() -> Secrets {
+/// The secret file with which a cluster begins.
+pub(super) fn secrets() -> Secrets {
     SECRET.parse().expect("the secret has no typo")
 }
 
 /// Which nodes the clients of `plan` trust. `None`: their connections are not encrypted.
-fn trust(plan: &Plan) -> Option<Trust> {
-    static TRUST: OnceLock<Trust> = OnceLock::new();
-    let trust = || Trust::in_cluster(&secrets()).expect("the cryptography works");
-    plan.settings.tls.then(|| TRUST.get_or_init(trust).clone())
+fn trust(plan: &Scenario) -> Option<Trust> {
+    static TRUST: [OnceLock<Trust>; 2] = [OnceLock::new(), OnceLock::new()];
+    let rotates = plan.extras.access.is_some_and(|access| access.rotate_ms.is_some());
+    let trust = || {
+        let secrets = Secrets { other: rotates.then(second_secret), ..secrets() };
+        Trust::in_cluster(&secrets).expect("the cryptography works")
+    };
+    plan.settings.tls.then(|| TRUST[usize::from(rotates)].get_or_init(trust).clone())
+}
+
+/// A client that sends the current token with all rights, if nodes require one.
+pub(super) struct Caller {
+    client: Client,
+    plan: Arc<Scenario>,
+}
+
+impl Caller {
+    /// Sends `request`, and waits for the response until `deadline`.
+    pub(super) async fn send(
+        &mut self,
+        request: Request,
+        deadline: Instant,
+    ) -> Result<Response, ClientError> {
+        #[cfg(test)]
+        super::api_coverage::record(&self.plan, &request);
+        if let Some(header) = access_token(&self.plan).and_then(|token| bearer(&token).ok()) {
+            self.client.set_authorization(header);
+        }
+        self.client.send(request, deadline).await
+    }
+}
+
+/// The token that clients send now; `None`: nodes require none.
+pub(super) fn access_token(plan: &Scenario) -> Option<String> {
+    issue(plan.extras.access?, Token::Full)
 }
 
 /// A client of the node at `address`.
-pub(super) fn client(plan: &Plan, address: SocketAddr) -> Client {
+pub(super) fn client(plan: &Arc<Scenario>, address: SocketAddr) -> Caller {
+    Caller { client: anonymous_client(plan, address), plan: Arc::clone(plan) }
+}
+
+/// A client of the node at `address` without an access token.
+pub(super) fn anonymous_client(plan: &Scenario, address: SocketAddr) -> Client {
     Client::new(address).with_tls(trust(plan))
 }
 
 /// Connects to the node at `address`, as a client does.
-pub(super) async fn connect(plan: &Plan, address: SocketAddr) -> io::Result<Stream> {
+pub(super) async fn connect(plan: &Scenario, address: SocketAddr) -> io::Result<Stream> {
     let stream = TcpStream::connect(address).await?;
     match trust(plan) {
         Some(trust) => trust.connect(stream).await,

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::pin::Pin;
 
 use starling::config::{
-    Advertise, AntiEntropy, Bucket, Config, Conflicts, Detector, Gossip, Hints, Limits, Member,
-    Replication, Ring, Storage, Sync, Timeouts,
+    Access, Advertise, AntiEntropy, Bucket, Config, Conflicts, Detector, Gossip, Hints, Limits,
+    Member, Replication, Ring, Storage, Sync, Timeouts,
 };
 use starling::domain;
 use starling::domain::key::Key;
@@ -20,10 +20,12 @@ use tokio::sync::mpsc;
 
 use crate::history::{self, Health, Listed, View};
 use crate::machine::NodeNo;
+use crate::observed::operator::Placement;
 use crate::plan::{self, EngineSettings, Level, Plan, Settings};
 
 use super::budget;
 use super::cluster::{HTTP_PORT, RPC_PORT, address};
+use super::credentials;
 use super::default_config;
 use super::encryption;
 use super::film;
@@ -73,8 +75,18 @@ pub(super) async fn prepare(site: &Site) -> Result<Config, String> {
         config.rpc = SocketAddr::new(ip, RPC_PORT).to_string();
         config.advertise = Advertise { rpc: config.rpc.clone(), http: config.http.clone() };
     }
+    let extras = &site.plan.extras;
+    if extras.access.is_some() {
+        config.security.access = Access::Required;
+    }
+    if extras.autojoining(&site.plan).contains(&site.node) {
+        config.autojoin_s = extras.autojoin_s.unwrap_or(0);
+    }
     if site.plan.settings.tls {
-        let written = encryption::write_secret().await;
+        let written = match extras.access.filter(|access| access.has_edits()) {
+            Some(access) => credentials::maintain_secret_file(access, site.node).await,
+            None => encryption::write_secret().await,
+        };
         written.map_err(|error| format!("it cannot start: {error}"))?;
     }
     Ok(config)
@@ -254,6 +266,15 @@ async fn answer(node: &Node, question: Question) {
             let view = node.view();
             let is_newer = view.ring().number().word() > known;
             answer.send(is_newer.then(|| ring(view.ring(), &keys))).ok();
+        }
+        Question::Owners(answer) => {
+            let placed = |member: &domain::ring::Member| {
+                let zone = member.zone.trim_start_matches('z').parse().unwrap_or(0);
+                (node_no(&member.name), Placement { vnodes: member.vnodes, zone })
+            };
+            let view = node.view();
+            let owners = view.ring().members().iter().filter(|member| member.vnodes > 0);
+            answer.send(owners.map(placed).collect()).ok();
         }
         Question::HintsLeft(answer) => {
             let held = node.storage().hint_owners();

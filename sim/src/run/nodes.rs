@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::history::{Ring, View};
 use crate::machine::NodeNo;
+use crate::observed::operator::Placement;
 use crate::plan::Scenario;
 
 /// Makes nodes.
@@ -82,6 +83,8 @@ pub(super) enum Question {
         /// Takes the answer.
         answer: oneshot::Sender<Option<Ring>>,
     },
+    /// The storage nodes of its ring. Only for nodes whose ring changes.
+    Owners(oneshot::Sender<Vec<(NodeNo, Placement)>>),
     /// The readings of all gauges.
     Gauges(oneshot::Sender<Vec<Gauge>>),
 }

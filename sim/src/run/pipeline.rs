@@ -14,10 +14,10 @@ use starling::tls::Stream;
 use starling_world::{time, trace};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::plan::{Operation, Plan};
+use crate::plan::{Operation, Scenario};
 
 use super::client::{Ask, Session};
-use super::encryption::connect;
+use super::encryption::{access_token, connect};
 
 /// The end of an answer's head.
 const HEAD_END: &[u8] = b"\r\n\r\n";
@@ -63,13 +63,14 @@ enum Line {
 impl Line {
     /// Connects and sends `requests`.
     async fn open(
-        plan: &Plan,
+        plan: &Scenario,
         address: SocketAddr,
         requests: impl Iterator<Item = Request>,
         deadline: time::Instant,
     ) -> Self {
         let mut bytes = BytesMut::new();
-        requests.for_each(|request| write(&mut bytes, address, &request));
+        let token = access_token(plan);
+        requests.for_each(|request| write(&mut bytes, address, token.as_deref(), &request));
         let mut stream = match time::timeout_at(deadline, connect(plan, address)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Line::Unsent { address, source: error.kind(), late: false },
@@ -132,9 +133,12 @@ impl Line {
 }
 
 /// Writes `request` as HTTP/1.1.
-fn write(bytes: &mut BytesMut, address: SocketAddr, request: &Request) {
+fn write(bytes: &mut BytesMut, address: SocketAddr, token: Option<&str>, request: &Request) {
     let Request { method, target, context, body, .. } = request;
     let mut head = format!("{method} {target} HTTP/1.1\r\nHost: {address}\r\n");
+    if let Some(token) = token {
+        head.push_str(&format!("Authorization: Bearer {token}\r\n"));
+    }
     if let Some(context) = context {
         head.push_str(&format!("Causal-Context: {context}\r\n"));
     }

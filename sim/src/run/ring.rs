@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::{Value, json};
-use starling::client::{Client, Request};
+use starling::client::Request;
 use starling_world::{machine, task, time, trace};
 use tokio::sync::oneshot;
 
 use crate::history::Ring;
 use crate::machine::NodeNo;
+use crate::plan::extras::{Adjustment, ChangeOption};
 use crate::plan::{Plan, RingChange, Scenario};
 
 use super::cluster::Cluster;
-use super::encryption::client;
+use super::encryption::{Caller, client};
 use super::nodes::Question;
 use super::{budget, lock};
 
@@ -54,8 +55,16 @@ impl Changes {
             for change in &plan.changes {
                 let at_ns = start_ns + change.at_ms * 1_000_000;
                 time::sleep_until(time::Instant::from_nanos(at_ns)).await;
+                let autojoin = is_autojoin(&plan, ring).then_some("ring_autojoin");
                 ring = make(&cluster, change, ring, &told).await;
                 trace::emit("ring_changed", ring, change.join.len() as u64);
+                let options = plan.extras.options_of(change).into_iter();
+                let kinds = options.map(|option| match option.what {
+                    Adjustment::Weight(_) => "ring_weight",
+                    Adjustment::Zone(_) => "ring_zone",
+                    Adjustment::Replace(_) => "ring_replace",
+                });
+                kinds.chain(autojoin).for_each(|kind| trace::emit(kind, ring, 0));
             }
             // An error says that the run is over.
             tell.send(()).ok();
@@ -68,8 +77,9 @@ impl Changes {
         let had_time =
             |change: &RingChange| change.at_ms + budget::CALM_MOVE_MS <= plan.length.faults_ms;
         let had_time = plan.changes.last().is_some_and(had_time);
+        let is_calm = plan.faults.is_empty() && cluster.plan.extras.stops.is_empty();
         // Replicas that are too many are kept for a while.
-        if !plan.faults.is_empty() || !had_time || plan.changes_copies() {
+        if !is_calm || !had_time || plan.changes_copies() {
             return None;
         }
         let ring = cluster.ring(NodeNo(1), 0).await.ok()??;
@@ -111,6 +121,7 @@ impl Changes {
                 && let Some(ring) = newest.filter(|ring| ring.is_closed)
             {
                 lock(&self.seen).insert(ring.number, ring.clone());
+                cluster.note_owners().await?;
                 return Ok(ring);
             }
             if time::now() >= deadline {
@@ -189,7 +200,7 @@ async fn make(
 
 /// Asks one node after the other for the change until it is made.
 async fn insist(
-    plan: &Plan,
+    plan: &Arc<Scenario>,
     nodes: &[SocketAddr],
     change: &RingChange,
     least: u64,
@@ -216,7 +227,7 @@ async fn insist(
 
 /// Asks the node at `address` for the change. Returns the number of the ring in which it is made.
 async fn attempt(
-    plan: &Plan,
+    plan: &Arc<Scenario>,
     address: SocketAddr,
     change: &RingChange,
     least: u64,
@@ -238,18 +249,16 @@ async fn attempt(
         None => present["copies"].as_u64().unwrap_or(0),
     };
     let has_copies = change.copies.is_none_or(|wanted| copies == u64::from(wanted));
-    if change.join.iter().all(holds_data) && !leaving.any(holds_data) && has_copies {
+    let options = plan.extras.options_of(change);
+    // The response shows no weights or zones. Committing them twice does no harm.
+    let is_shown = options.is_empty() || change.join.len() + change.leaving().count() > 0;
+    if is_shown && change.join.iter().all(holds_data) && !leaving.any(holds_data) && has_copies {
         return Ok(ring);
     }
-    let names = |nodes: &[NodeNo]| nodes.iter().map(NodeNo::to_string).collect::<Vec<_>>();
-    let mut wish = json!({
-        "join": names(&change.join), "leave": names(&change.leave),
-        "remove": names(&change.remove), "lost": names(&change.lost), "fewer_zones": true,
-    });
-    if let Some(copies) = change.copies {
-        wish["copies"] = copies.into();
-        wish["datacenter"] = datacenter.into();
+    if is_autojoin(plan, least) {
+        return Err("a node with autojoin_s has not joined".to_owned());
     }
+    let mut wish = wish(change, &options);
     let post = |path: &str, body: &Value| Request {
         body: body.to_string().into(),
         ..Request::new(Method::POST, path)
@@ -261,7 +270,39 @@ async fn attempt(
     made["ring"].as_u64().ok_or_else(|| format!("an answer without a ring: {made}"))
 }
 
-async fn ask(client: &mut Client, request: Request) -> Result<Value, String> {
+/// True if the nodes make the change after the ring `least` by themselves. 0: it is the first one.
+fn is_autojoin(plan: &Scenario, least: u64) -> bool {
+    least == 0 && plan.extras.autojoin_s.is_some()
+}
+
+/// The body of the request that plans `change`.
+fn wish(change: &RingChange, options: &[ChangeOption]) -> Value {
+    let mut wish = json!({"fewer_zones": true});
+    let mut replaced = Vec::new();
+    for ChangeOption { node, what, .. } in options {
+        let (field, value) = match what {
+            Adjustment::Weight(vnodes) => ("weight", json!(vnodes)),
+            Adjustment::Zone(zone) => ("zone", json!(format!("z{zone}"))),
+            Adjustment::Replace(new) => {
+                replaced.extend([node, new]);
+                ("replace", json!(new))
+            }
+        };
+        wish[field][node.to_string()] = value;
+    }
+    let RingChange { join, leave, remove, lost, .. } = change;
+    for (field, nodes) in [("join", join), ("leave", leave), ("remove", remove), ("lost", lost)] {
+        let others = nodes.iter().filter(|node| !replaced.contains(node));
+        wish[field] = others.map(NodeNo::to_string).collect();
+    }
+    if let Some(copies) = change.copies {
+        wish["copies"] = copies.into();
+        wish["datacenter"] = change.datacenter.map(|number| format!("d{number}")).into();
+    }
+    wish
+}
+
+async fn ask(client: &mut Caller, request: Request) -> Result<Value, String> {
     let heard = client.send(request, time::now() + ANSWER_WITHIN).await;
     let response = heard.map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(&response.body).into_owned();
@@ -272,6 +313,16 @@ async fn ask(client: &mut Client, request: Request) -> Result<Value, String> {
 }
 
 impl Cluster {
+    /// Writes the storage nodes of n1's ring into the trace.
+    async fn note_owners(&self) -> Result<(), String> {
+        let (answer, answered) = oneshot::channel();
+        for (node, placed) in self.ask(NodeNo(1), Question::Owners(answer), answered).await? {
+            let word = u64::from(placed.zone) << 32 | u64::from(placed.vnodes);
+            trace::emit("final_owner", node.0.into(), word);
+        }
+        Ok(())
+    }
+
     /// The ring of `node`, if its number is higher than `known`.
     async fn ring(&self, node: NodeNo, known: u64) -> Result<Option<Ring>, String> {
         let (answer, answered) = oneshot::channel();

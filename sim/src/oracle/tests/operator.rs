@@ -1,0 +1,146 @@
+//! Access tokens, `may-stop`, level `global`, and the result of ring changes.
+
+use super::notation::{MS, during, node, parse};
+use crate::history::{Effect, OpId, Ring, RingTaken};
+use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::observed::operator::{MayStop, Placement, Probe, Purpose, Token};
+use crate::oracle::judge_observed;
+use crate::plan::access::Access;
+
+/// What the check `name` makes of its only case: "ok", "violation", or the exemption.
+fn verdict(evidence: &Observed, name: &str) -> &'static str {
+    let (found, _) = judge_observed(evidence).unwrap();
+    let cases: Vec<_> = found.cases.iter().filter(|((check, _), _)| check.name == name).collect();
+    let [((_, exemption), 1)] = cases[..] else { panic!("{cases:?}") };
+    let is_violated = found.violations.iter().any(|(check, _)| check.name == name);
+    if is_violated { "violation" } else { exemption.unwrap_or("ok") }
+}
+
+fn probed(token: Token, purpose: Purpose, at_ms: u64, status: u16) -> Observed {
+    let mut evidence = Observed::default();
+    let (start_ns, end_ns) = (at_ms * MS, (at_ms + 1) * MS);
+    evidence.operator.access =
+        Some(Access { expire_s: 9, revoke_ms: Some(2_000), rotate_ms: Some(0) });
+    evidence.operator.probes =
+        vec![Probe { node: NodeNo(1), token, purpose, start_ns, end_ns, status }];
+    evidence
+}
+
+#[test]
+fn a_token_has_its_rights_while_it_is_valid() {
+    use Purpose::{PutInPrefix, ReadInPrefix, ReadOutsidePrefix, Settings, Status};
+    for (token, purpose, at_ms, status, expected) in [
+        (Token::Missing, Status, 0, 401, "ok"),
+        (Token::Foreign, Status, 0, 200, "violation"),
+        (Token::Reader, ReadInPrefix, 0, 404, "ok"),
+        (Token::Reader, ReadInPrefix, 0, 403, "violation"),
+        (Token::Reader, ReadOutsidePrefix, 0, 404, "violation"),
+        (Token::Reader, PutInPrefix, 0, 400, "violation"),
+        (Token::Metrics, Settings, 0, 403, "ok"),
+        (Token::Revocable, Status, 1_990, 401, "violation"),
+        (Token::Revocable, Status, 7_800, 200, "secret-file-reload"),
+        (Token::Revocable, Status, 7_801, 200, "violation"),
+        (Token::OfFirstSecret, Status, 22_990, 401, "violation"),
+        (Token::OfFirstSecret, Status, 28_801, 200, "violation"),
+        (Token::Expiring, Status, 8_940, 401, "violation"),
+        (Token::Expiring, Status, 9_050, 200, "clock-skew"),
+        (Token::Expiring, Status, 9_051, 200, "violation"),
+    ] {
+        let found = verdict(&probed(token, purpose, at_ms, status), "access-control");
+        assert_eq!(found, expected, "{token:?} {purpose:?} at {at_ms} ms");
+    }
+    for (wrong, expected) in [(1, "clock-skew"), (2, "violation")] {
+        let mut evidence = probed(Token::Expiring, Status, 20_000, 200);
+        evidence.disturbances = vec![during(5, 9, Effect::ClockWrong.on(node(wrong)))];
+        assert_eq!(verdict(&evidence, "access-control"), expected);
+    }
+}
+
+/// The verdict on a run that asks at 20 s whether n3 may stop, and has a failed read at 21 s.
+fn stopped(is_yes: bool, change: impl FnOnce(&mut Observed)) -> &'static str {
+    let mut evidence = Observed::from(parse("a: get @21000-21005 => unknown 503"));
+    evidence.datacenters = vec![1; 3];
+    evidence.rules.answer_ns = 50 * MS;
+    let (start_ns, end_ns, back_ns) = (20_000 * MS, 20_001 * MS, is_yes.then_some(25_000 * MS));
+    evidence.disturbances.extend(is_yes.then(|| during(20_001, 25_000, Effect::Down.on(node(3)))));
+    let operator = &mut evidence.operator;
+    (operator.default_need, operator.replicas) = (2, 3);
+    operator.may_stops =
+        vec![MayStop { node: NodeNo(3), asked: NodeNo(1), start_ns, end_ns, back_ns }];
+    change(&mut evidence);
+    verdict(&evidence, if is_yes { "may-stop" } else { "may-stop-refusal" })
+}
+
+fn down(number: u32, from_ms: u64, to_ms: u64) -> impl FnOnce(&mut Observed) {
+    move |run| run.disturbances.push(during(from_ms, to_ms, Effect::Down.on(node(number))))
+}
+
+fn ring_at(at_ms: u64) -> impl FnOnce(&mut Observed) {
+    move |run| {
+        let owners: Vec<NodeNo> = NodeNo::first(3).collect();
+        let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
+        run.rings.seen = vec![Ring { number: 2, is_closed: true, owners, holders }];
+        run.rings.taken =
+            vec![RingTaken { node: NodeNo(1), number: 2, digest: 0, at_ns: at_ms * MS }];
+    }
+}
+
+#[test]
+fn an_approved_stop_fails_no_request() {
+    assert_eq!(stopped(true, |_| {}), "violation");
+    assert_eq!(stopped(true, down(2, 18_000, 30_000)), "violation");
+    assert_eq!(stopped(true, down(2, 18_001, 30_000)), "other-fault");
+    assert_eq!(stopped(true, down(1, 10_000, 18_999)), "violation");
+    assert_eq!(stopped(true, down(1, 10_000, 19_000)), "asked-node-down");
+    assert_eq!(stopped(true, ring_at(17_999)), "violation");
+    assert_eq!(stopped(true, ring_at(18_000)), "ring-change");
+    assert_eq!(stopped(true, |run| run.history.ops[0].asked.need = 3), "above-default-quorum");
+    assert_eq!(stopped(true, |run| run.history.ops[0].asked.timeout_ns = 100 * MS), "violation");
+    assert_eq!(stopped(true, |run| run.history.ops[0].asked.timeout_ns = 99 * MS), "short-timeout");
+    assert_eq!(stopped(true, |run| run.rules.in_flight_max = 1), "violation");
+    assert_eq!(stopped(true, |run| run.rules.in_flight_max = 0), "limit-reached");
+    for (to_ms, expected) in [(20_999, "violation"), (21_000, "packet-loss")] {
+        let lossy = during(0, to_ms, Effect::LinkRough.on_link(node(1), node(2)));
+        assert_eq!(stopped(true, |run| run.disturbances.push(lossy)), expected);
+    }
+}
+
+#[test]
+fn may_stop_says_yes_while_all_is_well() {
+    assert_eq!(stopped(false, down(2, 0, 9_999)), "violation");
+    assert_eq!(stopped(false, down(2, 0, 10_000)), "other-fault");
+    assert_eq!(stopped(false, ring_at(9_999)), "violation");
+    assert_eq!(stopped(false, ring_at(10_000)), "ring-change");
+    assert_eq!(stopped(false, |run| run.operator.default_need = 3), "no-spare-replica");
+}
+
+#[test]
+fn a_global_read_sees_a_global_write_of_another_datacenter() {
+    for (shown, wiped_ms, expected) in [
+        ("1", 5, "ok"),
+        ("none", 5, "violation"),
+        ("none", 18, "disk-lost"),
+        ("none", 30, "violation"),
+    ] {
+        let text = format!("a: put 1 @10-15 => acked \n b: get n3 @20-25 => {shown}");
+        let mut evidence = Observed::from(parse(&text));
+        evidence.datacenters = vec![1, 2, 3];
+        evidence.operator.global = [OpId(0), OpId(1)].into();
+        evidence.disturbances = vec![during(0, wiped_ms, Effect::RolledBack.on(node(2)))];
+        assert_eq!(verdict(&evidence, "global-quorum"), expected, "wiped at {wiped_ms} ms");
+    }
+}
+
+#[test]
+fn the_final_ring_is_what_operators_asked_for() {
+    let ring = |node, vnodes, zone| [(NodeNo(node), Placement { vnodes, zone })].into();
+    let mut evidence = Observed::default();
+    evidence.operator.wanted_ring = ring(1, 8, 1);
+    evidence.operator.final_ring = ring(1, 8, 1);
+    assert_eq!(verdict(&evidence, "ring-change"), "ok");
+    for wrong in [ring(2, 8, 1), ring(1, 9, 1), ring(1, 8, 2)] {
+        evidence.operator.final_ring = wrong;
+        assert_eq!(verdict(&evidence, "ring-change"), "violation");
+    }
+}

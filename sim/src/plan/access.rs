@@ -1,0 +1,85 @@
+//! Access tokens, and the edits of the secret file that revoke one and rotate the secret.
+
+use serde::{Deserialize, Serialize};
+
+use super::Plan;
+use crate::machine::NodeNo;
+
+/// An edit of the secret file reaches the nodes in four groups, this far apart.
+const GROUP_MS: u64 = 500;
+/// The time between two steps of a rotation: the manual says to edit all files and wait 10 s.
+const STEP_MS: u64 = 3 * GROUP_MS + 10_000;
+
+/// Faults under which the operator cannot edit a node's secret file on time.
+const DELAYING: [&str; 8] = [
+    "pause",
+    "pause_many",
+    "long_pause",
+    "slow_disk",
+    "disk_full",
+    "failing_reads",
+    "failing_writes",
+    "failing_fsync",
+];
+
+/// What happens to access tokens. Times count from the first boot, as a token's expiry must.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Access {
+    /// When one token expires.
+    pub(crate) expire_s: u32,
+    /// When the operator revokes another one; `None`: never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) revoke_ms: Option<u32>,
+    /// When the operator begins a secret rotation; `None`: never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rotate_ms: Option<u32>,
+}
+
+/// An edit of the secret file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Edit {
+    Revoke,
+    AddSecret,
+    SwapSecrets,
+    RemoveSecret,
+}
+
+impl Edit {
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Revoke, Self::AddSecret, Self::SwapSecrets, Self::RemoveSecret];
+}
+
+impl Access {
+    /// When the file of `node` gets `edit`; `None`: never.
+    pub(crate) fn edited_ns(self, node: NodeNo, edit: Edit) -> Option<u64> {
+        let (begin_ms, steps) = match edit {
+            Edit::Revoke => (self.revoke_ms?, 0),
+            Edit::AddSecret => (self.rotate_ms?, 0),
+            Edit::SwapSecrets => (self.rotate_ms?, 1),
+            Edit::RemoveSecret => (self.rotate_ms?, 2),
+        };
+        let group = node.index() as u64 % 4;
+        Some((u64::from(begin_ms) + steps * STEP_MS + group * GROUP_MS) * 1_000_000)
+    }
+
+    /// True if the secret file changes.
+    pub(crate) const fn has_edits(self) -> bool {
+        self.revoke_ms.is_some() || self.rotate_ms.is_some()
+    }
+
+    /// Says what is impossible with `plan`.
+    pub(super) fn check(self, plan: &Plan) -> Result<(), String> {
+        if !plan.settings.tls {
+            return Err("`access` needs a cluster secret: set \"tls\": true in `settings`".into());
+        }
+        match plan.faults.iter().find(|fault| DELAYING.contains(&fault.what.name())) {
+            Some(fault) if self.has_edits() => Err(format!(
+                "fault {} would delay edits of the secret file: remove it, or `revoke_ms` and \
+                 `rotate_ms`",
+                fault.id
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Starts what a plan's extras add to a run, and counts the rare kinds of cluster.
+
+use std::sync::Arc;
+
+use starling_world::{machine, task, trace};
+
+use super::cluster::{Cluster, add_machine};
+use super::{probes, stops};
+use crate::plan::Plan;
+
+/// Starts the access probes and the stops. The plan's times count from `start_ns`.
+pub(super) fn start(cluster: &Arc<Cluster>, start_ns: u64) {
+    let plan = &cluster.plan;
+    count_rare_cluster(plan);
+    if let Some(access) = plan.extras.access {
+        let (cluster, end_ns) = (Arc::clone(cluster), start_ns + plan.length.faults_ms * 1_000_000);
+        machine::start(add_machine("prober", 1), move || probes::run(cluster, access, end_ns));
+    }
+    if !plan.extras.stops.is_empty() {
+        task::spawn(stops::run(Arc::clone(cluster), add_machine("stop operator", 2), start_ns));
+    }
+}
+
+fn count_rare_cluster(plan: &Plan) {
+    let (owners, wan) = (plan.owners(), plan.links.across_datacenters);
+    let inside =
+        |at| owners.iter().filter(|node| plan.nodes[node.index()].datacenter == at).count();
+    let kinds = [
+        ("cluster_large_datacenters", inside(1) > 3 && inside(2) > 3),
+        ("cluster_many_nodes", owners.len() > 10),
+        ("cluster_many_partitions", plan.settings.partitions >= 1_024),
+        ("cluster_slow_wan", wan.is_some_and(|link| link.delay_min_us >= 125_000)),
+    ];
+    for (kind, _) in kinds.into_iter().filter(|(_, is_so)| *is_so) {
+        trace::emit(kind, 0, 0);
+    }
+}

@@ -1,0 +1,59 @@
+//! An operator who asks `may-stop`, and stops the node at once if the response is yes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use starling::client::Request;
+use starling_world::process::MachineId;
+use starling_world::{machine, task, time, trace};
+use tokio::sync::oneshot;
+
+use super::cluster::{Cluster, Death};
+use super::encryption::client;
+use super::lock;
+use crate::history::{Disturbance, Effect};
+use crate::plan::extras::Stop;
+
+/// The timeout of a `may-stop` request.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Does the stops of the plan from the machine `operator`. They end with the faults.
+pub(super) async fn run(cluster: Arc<Cluster>, operator: MachineId, plan_start_ns: u64) {
+    let faults_ms = cluster.plan.length.faults_ms;
+    let time_of = |ms: u64| plan_start_ns + ms * 1_000_000;
+    for stop in cluster.plan.extras.stops.iter().copied().filter(|stop| stop.at_ms < faults_ms) {
+        time::sleep_until(time::Instant::from_nanos(time_of(stop.at_ms))).await;
+        trace::emit("may_stop_request", stop.node.0.into(), stop.asked.0.into());
+        let Some(may_stop) = ask(&cluster, operator, stop).await else { continue };
+        let start_ns = starling_world::now();
+        let end_ns = time_of(faults_ms).min(start_ns + stop.for_ms.min(faults_ms) * 1_000_000);
+        if !may_stop {
+            trace::emit("may_stop_no", stop.node.0.into(), 0);
+        } else if start_ns < end_ns {
+            trace::emit("may_stop_yes", stop.node.0.into(), end_ns);
+            cluster.hold_down(stop.node, Death::Stop);
+            let cluster = Arc::clone(&cluster);
+            task::spawn(async move {
+                time::sleep_until(time::Instant::from_nanos(end_ns)).await;
+                cluster.release(stop.node);
+                let (fault, end_ns) = (Effect::Down.on(stop.node), starling_world::now());
+                lock(&cluster.down_log).push(Disturbance { fault, start_ns, end_ns });
+            });
+        }
+    }
+}
+
+/// Sends the request. An error status counts as no; `None`: there was no response.
+async fn ask(cluster: &Cluster, operator: MachineId, stop: Stop) -> Option<bool> {
+    let mut client = client(&cluster.plan, cluster.http_address(stop.asked));
+    let request = Request::get(format!("/v1/cluster/may-stop/{}", stop.node));
+    let (tell, told) = oneshot::channel();
+    machine::kill_process(operator);
+    machine::start(operator, move || async move {
+        // An error says that the run is over.
+        tell.send(client.send(request, time::now() + TIMEOUT).await).ok();
+    });
+    let response = told.await.ok()?.ok()?;
+    Some(serde_json::from_slice::<Value>(&response.body).is_ok_and(|body| body["may_stop"] == true))
+}
