@@ -183,6 +183,26 @@ pub const CLIENTS: &[&str] = &[
     "client_pipelined",
 ];
 
+/// Events that show what only some plans have: access tokens, commands and large clusters.
+pub(crate) const EXTRAS: &[&str] = &[
+    "access_response",
+    "client_each_with_resize",
+    "client_global",
+    "client_sloppy_with_resize",
+    "cluster_large_datacenters",
+    "cluster_many_nodes",
+    "cluster_many_partitions",
+    "cluster_slow_wan",
+    "may_stop_no",
+    "may_stop_yes",
+    "ring_autojoin",
+    "ring_replace",
+    "ring_weight",
+    "ring_zone",
+    "secret_rotation_step",
+    "token_revoked",
+];
+
 /// What the oracle counts and does not accuse.
 pub const ORACLE: &[&str] = &["false_sibling", "timed_answer"];
 

@@ -37,7 +37,8 @@ impl Subject {
         Self {
             command: "cargo sim".to_owned(),
             faults: FaultKind::NAMES.to_vec(),
-            events: [events::NODE, events::RARE, events::CLIENTS, events::ORACLE].concat(),
+            events: [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE]
+                .concat(),
             is_starling: true,
             has_floors: true,
             draw: Box::new(Scenario::draw),

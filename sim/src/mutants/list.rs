@@ -54,6 +54,9 @@ const STORAGE: &[Bug] = &[
 ];
 
 const REPLICATION: &[Bug] = &[
+    ("global-counts-one-datacenter", "a read at level global is content with a local quorum"),
+    ("fallbacks-are-of-the-first-datacenter", "all datacenters use the fallbacks of the first one"),
+    ("no-fallbacks-during-a-resize", "sloppy requests are strict while N changes"),
     ("write-answers-one-ack-early", "a write is answered after W-1 acks"),
     ("read-answers-one-reply-early", "a read is answered after R-1 replies"),
     ("one-node-acks-twice", "two acks of one node both count"),
@@ -193,6 +196,11 @@ const MEMBERSHIP: &[Bug] = &[
 ];
 
 const RINGS: &[Bug] = &[
+    ("weight-is-ignored", "`--weight` is committed and changes nothing"),
+    ("zone-is-ignored", "`--zone` is committed and changes nothing"),
+    ("autojoin-never-asks", "a new node never finds the ring quiet for long enough"),
+    ("partition-is-cut-to-a-byte", "requests are routed by the low 8 bits of their partition"),
+    ("only-ten-members-are-live", "requests avoid the eleventh member and all later ones"),
     ("replica-is-given-uncopied", "a replica is given away before all of it was copied"),
     ("hand-over-is-not-saved", "a holder forgets in a restart that it gave a replica away"),
     ("receiver-denies-what-it-took", "a receiver says that it did not take a replica that it has"),
@@ -234,6 +242,11 @@ const LIVENESS: &[Bug] = &[
 ];
 
 const SECURITY: &[Bug] = &[
+    ("token-prefix-is-ignored", "a right for a prefix covers its whole bucket"),
+    ("cached-token-never-expires", "a connection's last token is accepted after its expiry"),
+    ("revoked-token-is-accepted", "`revoke` lines of the secret file are ignored"),
+    ("cached-token-outlives-its-secret", "a connection's last token survives a new secret file"),
+    ("second-secret-signs-no-token", "during a rotation, tokens of one secret are refused"),
     ("plain-callers-are-let-in", "a caller without encryption is accepted as a member"),
     ("gossip-without-secret-is-read", "gossip is read though it was sealed without the secret"),
     ("any-certificate-will-do", "a member may use the certificate of another one"),

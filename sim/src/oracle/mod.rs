@@ -27,6 +27,10 @@
 //! | 12 | gauges stay within their bounds | `bounds` |
 //! | 1 to 11 | a node leaves no step out on its way to an answer | `steps/` |
 //! | 12 | a write is refused for its siblings only if there can be so many | `siblings` |
+//! | 6 | two majorities of all replicas meet | `global` |
+//! | 7 | a stop that `may-stop` allows fails no request | `may_stop` |
+//! | 10 | the final ring is the one that operators asked for | `ring_change` |
+//! | 13 | a token has its rights while it is valid, and no others | `access` |
 //!
 //! Each file begins with the promise, what it accuses, and what excuses it until when. Two rules
 //! hold for all:
@@ -51,6 +55,7 @@ use serde::{Deserialize, Serialize};
 use crate::history::{Evidence, KeyIndex, OpId, Operation};
 use crate::observed::Observed;
 
+mod access;
 mod acks;
 mod after;
 mod agreement;
@@ -61,11 +66,13 @@ mod convergence;
 mod copies;
 mod detection;
 mod expiry;
+mod global;
 mod handoff;
 mod knowledge;
 mod latency;
 mod ledger;
 mod lost;
+mod may_stop;
 mod meeting;
 mod not_found;
 mod phantom;
@@ -73,6 +80,7 @@ mod pruned;
 mod refusals;
 mod renewal;
 mod resurrection;
+mod ring_change;
 mod siblings;
 mod stale;
 mod steps;
@@ -91,7 +99,7 @@ use story::Story;
 
 /// The name and statement of each invariant, in the order of the points: as in
 /// `sim/docs/invariants.md`.
-const PROMISES: [&str; 12] = [
+const PROMISES: [&str; 13] = [
     "lost-write: An acked write survives, unless a write that had seen it replaces it.",
     "phantom-value: Every value that is read was written to that key.",
     "convergence: After faults end, replicas become byte-equal without any client request.",
@@ -104,9 +112,10 @@ const PROMISES: [&str; 12] = [
     "agreement: All nodes agree on the members and on the ring.",
     "durability: With sync: always, an acked write survives a power loss on all machines.",
     "bounds: Memory, queues and connections stay within their limits.",
+    "access-control: A request is served only with a valid access token that has the right.",
 ];
 
-/// What the store promises at `point`, from 1 to 12.
+/// What the store promises at `point`, from 1 to 13.
 pub fn promise(point: u8) -> &'static str {
     PROMISES[usize::from(point) - 1]
 }
@@ -124,7 +133,7 @@ pub(crate) fn names() -> impl Iterator<Item = &'static str> {
 /// A broken promise.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Violation {
-    /// The number of the invariant in `sim/docs/invariants.md`, from 1 to 12.
+    /// The number of the invariant in `sim/docs/invariants.md`, from 1 to 13.
     pub point: u8,
     /// The key; `None`: it concerns none.
     pub key: Option<KeyIndex>,
@@ -190,6 +199,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
         renewal::check(evidence, &view, &story, &mut found);
         siblings::check(evidence, &view, &story, &mut found);
         stale::check(evidence, &view, &story, &mut found);
+        global::check(evidence, &view, &story, &mut found);
         after::check(evidence, &view, &ops, &story, &mut found);
         acks::check(evidence, &view, &story, &mut found);
         not_found::check(evidence, &view, &story, &mut found);
@@ -206,6 +216,9 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     steps::check(evidence, &story, &mut found);
     bounds::check(evidence, &mut found);
     // Safety first, so that the limit never hides the worst verdict.
+    may_stop::check(evidence, &story, &mut found);
+    ring_change::check(evidence, &mut found);
+    access::check(evidence, &mut found);
     found.violations.sort_by_key(|(check, v)| (v.point, check.is_liveness));
     let mut count = [0_usize; PROMISES.len() + 1];
     found.violations.retain(|(_, v)| {

@@ -20,11 +20,15 @@
 pub use super::deprecated::in_run::*;
 
 mod answer;
+#[cfg(test)]
+mod api_coverage;
 mod budget;
 mod claims;
 mod client;
 pub(crate) mod cluster;
+mod credentials;
 mod encryption;
+mod extras;
 mod faults;
 mod film;
 mod founding;
@@ -39,10 +43,12 @@ mod operator;
 mod other;
 mod outsiders;
 mod pipeline;
+mod probes;
 mod recorder;
 mod ring;
 mod samples;
 mod steps;
+mod stops;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -342,6 +348,7 @@ async fn drive(plan: Arc<Scenario>, nodes: Arc<dyn Nodes>) -> Driven {
     let (mut healed, mut wrong, mut rings) = (Healed::default(), Vec::new(), Vec::new());
     if stuck.is_empty() {
         let scheduled = faults.schedule(start_ns);
+        extras::start(&cluster, start_ns);
         let clients = client::start_all(&plan, &cluster, &recorder, start_ns);
         let mut changes = abilities.changes_ring.then(|| Changes::start(&plan, &cluster, start_ns));
         time::sleep(Duration::from_millis(plan.length.faults_ms)).await;

@@ -96,6 +96,7 @@ async fn answer_questions(
             }
             // The harness asks only nodes with these abilities.
             Question::Ring { .. }
+            | Question::Owners(_)
             | Question::View(_)
             | Question::HintsLeft(_)
             | Question::Trees(_)

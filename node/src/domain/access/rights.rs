@@ -10,6 +10,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::domain::key::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
+use crate::runtime::mutant;
 
 /// What the holder of an access token may do.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,7 +84,7 @@ impl KeyPattern {
 
     fn covers(&self, bucket: &str, name: &str) -> bool {
         let is_in_bucket = self.bucket.as_ref().is_none_or(|own| own == bucket);
-        is_in_bucket && name.starts_with(&self.prefix)
+        is_in_bucket && (name.starts_with(&self.prefix) || mutant("token-prefix-is-ignored"))
     }
 }
 

@@ -22,6 +22,7 @@ use sha2::Sha256;
 use super::rights::{KeyPattern, Rights};
 use super::secret::{Secret, Secrets};
 use crate::domain::codec::{DecodeError, Decoder, Encode};
+use crate::runtime::mutant;
 
 /// First letters of each access token. Tools that search files for secrets can look for it.
 pub const PREFIX: &str = "starling_access_";
@@ -105,12 +106,14 @@ impl AccessToken {
         let (body, mac) = bytes.split_last_chunk::<MAC_BYTES>().ok_or(Refused::Invalid)?;
         // `verify_slice` compares in constant time.
         let is_signed = |secret: &Secret| mac_of(secret, body).verify_slice(mac).is_ok();
-        if !secrets.accepted().any(is_signed) {
+        if !secrets.accepted().any(is_signed)
+            || (mutant("second-secret-signs-no-token") && !is_signed(&secrets.signing))
+        {
             return Err(Refused::Invalid);
         }
         // Only now is it known that a node or an operator wrote these bytes.
         let token = Self::decode(body).map_err(|_| Refused::Invalid)?;
-        if secrets.revoked.contains(&token.id) {
+        if secrets.revoked.contains(&token.id) && !mutant("revoked-token-is-accepted") {
             return Err(Refused::Revoked(token.name));
         }
         if now_s >= token.expires_at_s {
@@ -163,8 +166,8 @@ impl LastAccessToken {
         now_s: u64,
     ) -> Result<Arc<AccessToken>, Refused> {
         if let Some(last) = &self.last
-            && Arc::ptr_eq(&last.secrets, secrets)
-            && now_s < last.token.expires_at_s
+            && (Arc::ptr_eq(&last.secrets, secrets) || mutant("cached-token-outlives-its-secret"))
+            && (now_s < last.token.expires_at_s || mutant("cached-token-never-expires"))
             && is_equal(&last.text, text.as_bytes())
         {
             return Ok(last.token.clone());

@@ -106,7 +106,8 @@ impl RingRecord {
 
     /// What a read in `datacenter` needs.
     pub fn read_needs(&self, level: Level, datacenter: Option<DatacenterId>) -> Vec<Need> {
-        self.needs(level, datacenter, self.reads_after())
+        let is_local = level == Level::Global && mutant("global-counts-one-datacenter");
+        self.needs(if is_local { Level::Quorum } else { level }, datacenter, self.reads_after())
     }
 
     /// What a write in `datacenter` needs.

@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use super::places::{Group, drop_slots, groups, owners, place, replace_gone};
 use super::record::{DatacenterId, Removal, Replica, Resize, RingNumber, TABLES_MAX, Table, Voter};
 use super::{Member, NodeIndex, REPLICAS_MAX, ReplicaId, RingError, RingRecord, VNODES_MAX, check};
+use crate::runtime::mutant;
 
 /// Changes of the ring that an operator asks for together.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -502,10 +503,10 @@ fn changed_members(
         None => reasons.push(Reason::Unknown(name.clone())),
     };
     let mut wrong = Vec::new();
-    for (name, zone) in &changes.zone {
+    for (name, zone) in changes.zone.iter().filter(|_| !mutant("zone-is-ignored")) {
         change(name, &|member| zone.clone_into(&mut member.zone));
     }
-    for (name, vnodes) in &changes.weight {
+    for (name, vnodes) in changes.weight.iter().filter(|_| !mutant("weight-is-ignored")) {
         if (1..=VNODES_MAX).contains(vnodes) {
             change(name, &|member| member.vnodes = *vnodes);
         } else {

@@ -139,7 +139,9 @@ impl View {
 
     /// All home replicas of `partition`: one datacenter after the other, the nearest first.
     pub fn homes(&self, partition: PartitionId) -> Homes {
-        let planned = self.ring.homes(partition);
+        let is_cut = partition.0 > 0xff && mutant("partition-is-cut-to-a-byte");
+        let planned =
+            self.ring.homes(if is_cut { PartitionId(partition.0 & 0xff) } else { partition });
         let mut homes = Homes { homes: [planned[0]; REPLICAS_MAX as usize], len: planned.len() };
         homes.homes[..planned.len()].copy_from_slice(planned);
         if !self.holders.is_empty() && !mutant("only-the-planned-node-is-asked") {
@@ -173,6 +175,11 @@ impl View {
     /// hold no home replica of it. While replicas move, those that will hold one come first.
     pub fn fallbacks(&self, partition: PartitionId, datacenter: DatacenterId) -> Vec<NodeIndex> {
         let homes = self.homes(partition);
+        if self.ring.record().resize.is_some() && mutant("no-fallbacks-during-a-resize") {
+            return Vec::new();
+        }
+        let is_first = datacenter.0 > 0 && mutant("fallbacks-are-of-the-first-datacenter");
+        let datacenter = if is_first { DatacenterId(0) } else { datacenter };
         let nodes = self.ring.preference_list(partition, datacenter).iter().copied();
         nodes.filter(|node| !homes.contains_node(*node)).collect()
     }
@@ -262,6 +269,7 @@ impl View {
     pub fn is_live(&self, node: NodeIndex) -> bool {
         match self.peer(node) {
             None => true,
+            Some(_) if node.0 >= 10 && mutant("only-ten-members-are-live") => false,
             Some(peer) => !self.is_down(node) && (peer.is_usable() || peer.is_idle()),
         }
     }

@@ -10,7 +10,7 @@ use rand::Rng as _;
 
 use super::RingKeeper;
 use super::commit::Asked;
-use crate::runtime::{rng, time};
+use crate::runtime::{mutant, rng, time};
 
 /// Longest time between two looks at the ring.
 const LOOK_MS: u64 = 1_000;
@@ -31,7 +31,7 @@ impl RingKeeper {
             if !view.ring().record().is_closed() || view.ring().number() != number {
                 (number, since) = (view.ring().number(), time::now());
             }
-            if time::now().since(since) < quiet {
+            if time::now().since(since) < quiet || mutant("autojoin-never-asks") {
                 continue;
             }
             let asked = Asked { join: vec![name.clone()], ..Asked::default() };

@@ -10,6 +10,7 @@ mod model;
 mod mutants;
 mod notation;
 mod object;
+mod operator;
 mod pruned;
 mod renewal;
 mod steps;
@@ -22,7 +23,7 @@ use crate::history::Evidence;
 fn the_promises_are_those_of_the_manual() {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/invariants.md");
     let page = std::fs::read_to_string(path).unwrap().replace('`', "");
-    for point in 1..=12 {
+    for point in 1..=13 {
         let promise = format!("| {point} | {} |", super::promise(point).replacen(": ", " | ", 1));
         assert!(page.contains(&promise), "sim/docs/invariants.md lacks {promise}");
     }
