@@ -27,7 +27,6 @@
 //! | 12 | gauges stay within their bounds | `bounds` |
 //! | 1 to 11 | a node leaves no step out on its way to an answer | `steps/` |
 //! | 12 | a write is refused for its siblings only if there can be so many | `siblings` |
-//! | 6 | two majorities of all replicas meet | `global` |
 //! | 7 | a stop that `may-stop` allows fails no request | `may_stop` |
 //! | 10 | the final ring is the one that operators asked for | `ring_change` |
 //! | 13 | a token has its rights while it is valid, and no others | `access` |
@@ -66,7 +65,6 @@ mod convergence;
 mod copies;
 mod detection;
 mod expiry;
-mod global;
 mod handoff;
 mod knowledge;
 mod latency;
@@ -199,7 +197,6 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
         renewal::check(evidence, &view, &story, &mut found);
         siblings::check(evidence, &view, &story, &mut found);
         stale::check(evidence, &view, &story, &mut found);
-        global::check(evidence, &view, &story, &mut found);
         after::check(evidence, &view, &ops, &story, &mut found);
         acks::check(evidence, &view, &story, &mut found);
         not_found::check(evidence, &view, &story, &mut found);

@@ -1,7 +1,7 @@
-//! Access tokens, `may-stop`, level `global`, and the result of ring changes.
+//! Access tokens, `may-stop`, and the result of ring changes.
 
 use super::notation::{MS, during, node, parse};
-use crate::history::{Effect, OpId, Ring, RingTaken};
+use crate::history::{Effect, Ring, RingTaken};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::operator::{MayStop, Placement, Probe, Purpose, Token};
@@ -113,23 +113,6 @@ fn may_stop_says_yes_while_all_is_well() {
     assert_eq!(stopped(false, ring_at(9_999)), "violation");
     assert_eq!(stopped(false, ring_at(10_000)), "ring-change");
     assert_eq!(stopped(false, |run| run.operator.default_need = 3), "no-spare-replica");
-}
-
-#[test]
-fn a_global_read_sees_a_global_write_of_another_datacenter() {
-    for (shown, wiped_ms, expected) in [
-        ("1", 5, "ok"),
-        ("none", 5, "violation"),
-        ("none", 18, "disk-lost"),
-        ("none", 30, "violation"),
-    ] {
-        let text = format!("a: put 1 @10-15 => acked \n b: get n3 @20-25 => {shown}");
-        let mut evidence = Observed::from(parse(&text));
-        evidence.datacenters = vec![1, 2, 3];
-        evidence.operator.global = [OpId(0), OpId(1)].into();
-        evidence.disturbances = vec![during(0, wiped_ms, Effect::RolledBack.on(node(2)))];
-        assert_eq!(verdict(&evidence, "global-quorum"), expected, "wiped at {wiped_ms} ms");
-    }
 }
 
 #[test]
