@@ -232,6 +232,8 @@ const RINGS: &[Bug] = &[
 
 const HTTP: &[Bug] = &[
     ("largest-pair-is-refused", "a pair of the largest allowed size is refused"),
+    ("keep-alive-needs-a-ttl", "a PATCH gets 404 for a value that has no TTL yet"),
+    ("keep-alive-needs-a-context", "a PATCH without a context gets 409"),
     ("siblings-have-no-limit", "the limit of siblings is not enforced"),
     ("requests-have-no-limit", "the limit of requests in flight is not enforced"),
     ("context-of-another-key-is-taken", "a context token of another key is accepted"),

@@ -358,7 +358,8 @@ impl<'a> KeyView<'a> {
         self.knows(&items(got), self.attempts.len(), u64::MAX)
     }
 
-    fn knows(&self, items: &[Item], horizon: usize, at_ns: u64) -> Known {
+    /// What a reply knows that shows `items` at `at_ns`, when `horizon` attempts had begun.
+    pub(super) fn knows(&self, items: &[Item], horizon: usize, at_ns: u64) -> Known {
         let mut token = Known::default();
         let hidden = self.hidden.iter().filter(|(from_ns, at)| *from_ns <= at_ns && *at < horizon);
         let mut live: Vec<usize> = hidden.map(|(_, at)| *at).collect();

@@ -74,6 +74,7 @@ mod lost;
 mod may_stop;
 mod meeting;
 mod not_found;
+mod patch;
 mod phantom;
 mod pruned;
 mod refusals;
@@ -201,6 +202,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
         renewal::check(evidence, &view, &story, &mut found);
         siblings::check(evidence, &view, &story, &mut found);
         stale::check(evidence, &view, &story, &mut found);
+        patch::check(evidence, &view, &story, &mut found);
         waiting::check(evidence, &view, &ops, &story, &mut found);
         after::check(&view, &story, &mut found);
         acks::check(&view, &story, &mut found);

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::Object;
 use crate::domain::causality::CausalContext;
+use crate::runtime::mutant;
 
 /// Why there is no such value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +30,11 @@ pub fn value_of<'a>(
     seen: Option<&CausalContext>,
     now_ms: u64,
 ) -> Result<&'a Bytes, NoSuchValue> {
+    if mutant("keep-alive-needs-a-ttl")
+        && object.siblings().iter().all(|s| s.expires_at_ms.is_none())
+    {
+        return Err(NoSuchValue::Gone);
+    }
     let value = match object.shown(now_ms).as_slice() {
         [] | [(_, None)] => return Err(NoSuchValue::Gone),
         [(_, Some(value))] => *value,
@@ -37,6 +43,7 @@ pub fn value_of<'a>(
     // A retry may have stored it twice. It is enough to have seen one of the two.
     let mut same = object.siblings().iter().filter(|s| s.visible(now_ms) == Some(value));
     let is_seen = seen.is_none_or(|seen| same.any(|sibling| seen.contains(sibling.dot)));
+    let is_seen = is_seen && (seen.is_some() || !mutant("keep-alive-needs-a-context"));
     if is_seen { Ok(value) } else { Err(NoSuchValue::Replaced) }
 }
 

@@ -310,3 +310,23 @@ fn a_write_wakes_the_reads_that_wait() {
         assert_eq!(run.verdict("waiting-read"), expected, "{case}");
     }
 }
+
+#[test]
+fn a_patch_is_refused_only_for_what_its_key_may_hold() {
+    for (between, patch, status, expected) in [
+        ("", "", 404, VIOLATION),
+        ("b: del from a => unknown", "", 404, CHECKED),
+        ("b: patch t1 * => acked", "", 404, CHECKED),
+        ("", "sloppy", 404, "fallback"),
+        ("", "", 409, VIOLATION),
+        ("", "from a", 409, VIOLATION),
+        ("b: put 2 => acked 2/2", "", 409, CHECKED),
+        ("b: put 2 from a => acked", "", 409, VIOLATION),
+        ("b: put 2 from a => acked", "from a", 409, CHECKED),
+    ] {
+        let text = format!(
+            "a: put 1 => acked \n {between} \n c: patch t9 * {patch} @900-905 => refused {status}"
+        );
+        assert_eq!(run(&text).verdict("patch-refusal"), expected, "{text}");
+    }
+}
