@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::calls;
 use super::cluster::Cluster;
 use super::secrets::CurrentSecrets;
 use crate::domain::access::secret::Secret;
@@ -34,7 +35,7 @@ use crate::rpc::Peers;
 use crate::runtime::net::{self, UdpSocket};
 use crate::runtime::rng::{self, Rng};
 use crate::runtime::time;
-use crate::runtime::{event, task};
+use crate::runtime::{event, mutant, task};
 
 /// Size of the receive buffer. Members send shorter datagrams, so a longer one is cut and dropped.
 const DATAGRAM_BYTES_MAX: usize = 2048;
@@ -264,11 +265,35 @@ impl Gossip {
         self.inner.lock().machine.members(time::now())
     }
 
-    /// Whether all members of `cluster` can read formats of `level`.
-    pub(crate) fn support(&self, level: FormatLevel, cluster: &Cluster) -> Support {
-        let view = cluster.view();
+    /// Whether all members of `cluster` can read formats of `level`. An owner that gossip has not
+    /// brought yet tells its level in the handshake of its connection, until `deadline`.
+    pub(crate) async fn support(
+        &self,
+        level: FormatLevel,
+        cluster: &Cluster,
+        deadline: time::Instant,
+    ) -> Support {
+        let view = &cluster.view();
         let owners: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
-        self.inner.lock().machine.support(level, &owners)
+        let heard = self.inner.lock().machine.support(level, &owners);
+        if !matches!(heard, Support::Unknown(_)) || mutant("keep-alive-waits-for-gossip") {
+            return heard;
+        }
+        let ask = |node| async move {
+            let peer = view.peer(node).filter(|_| !self.knows(view.name(node)))?;
+            calls::connect(peer, deadline).await;
+            let info = peer.status().info.filter(|_| peer.is_usable())?;
+            Some((node, FormatLevel::of_nonce(info.sighting.process)))
+        };
+        let told = calls::all(view.owners().into_iter().map(ask).collect()).await;
+        let mut others = owners;
+        for (node, theirs) in told.into_iter().flatten() {
+            if theirs < level {
+                return Support::Partial;
+            }
+            others.retain(|name| *name != view.name(node));
+        }
+        self.inner.lock().machine.support(level, &others)
     }
 
     /// Counts since the start.

@@ -252,6 +252,7 @@ const LIVENESS: &[Bug] = &[
         "connected-peer-stays-down",
         "a peer that responds again gets no requests until gossip hears it",
     ),
+    ("keep-alive-waits-for-gossip", "a ready node refuses PATCH until gossip brings every owner"),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),

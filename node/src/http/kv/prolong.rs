@@ -67,7 +67,7 @@ pub(super) async fn answer(
     let now_ms = time::wall_clock_ms();
     let value = lifetime::value_of(&object, seen, now_ms);
     let value = value.map_err(|why| not_prolonged(why, key, token_of(app, key, &object)))?;
-    if !may_renew(app, &object)? || mutant("keep-alive-is-a-write") {
+    if !may_renew(app, head, &object).await? || mutant("keep-alive-is-a-write") {
         let change = Change {
             replaces: Replaces::Seen(Seen::of(app, key, &object)),
             content: Content::Value(value.clone()),
@@ -106,11 +106,12 @@ async fn read_current(
 ///
 /// # Errors
 /// 503: the release of a member is unknown, so neither a renewal nor a write is safe.
-fn may_renew(app: &App, object: &Object) -> Result<bool, Problem> {
+async fn may_renew(app: &App, head: RequestHead, object: &Object) -> Result<bool, Problem> {
     if object.is_renewed() {
         return Ok(true);
     }
-    match app.gossip.support(FormatLevel::RENEWALS, app.coordinator.cluster()) {
+    match app.gossip.support(FormatLevel::RENEWALS, app.coordinator.cluster(), head.deadline).await
+    {
         Support::All => Ok(true),
         Support::Partial => Ok(false),
         Support::Unknown(member) => Err(Problem::release_unknown(&member)),
