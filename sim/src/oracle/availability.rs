@@ -8,11 +8,10 @@
 //! however many keys it covers.
 //!
 //! **Exemptions** rest on what happened to the machines and links of that route while the request
-//! ran ([`health`]). Three more allow only one kind of failure each:
+//! ran ([`health`]). Two more allow only one kind of failure each:
 //!
 //! - `overload`: a 429 or 503 from a node that may have been at its limit of requests in flight.
 //! - `idle-timeout`: a broken connection while the node closed an idle one.
-//! - `release-unknown`: a 503 to a PATCH, from a process that has never heard an unreachable owner.
 //!
 //! Evidence without a trace says nothing of packets and limits. There the times of
 //! [`Rules`](crate::history::Rules) apply, and rough links and tight limits count all the time.
@@ -120,13 +119,9 @@ fn in_time(evidence: &Observed, (op, cost): Routed<'_>) -> Result<(), Exemption>
 /// another operation of its batch may take until the deadline.
 fn allowed_failure(health: Health<'_>, op: &Operation, may_time_out: bool) -> Option<Exemption> {
     let evidence = health.evidence;
-    if !has_failed(op) || matches!(op.outcome, Outcome::Refused { status: Some(429 | 503) }) {
-        if may_be_full(evidence, op) {
-            return Some("overload");
-        }
-        if op.is_renewal() && misses_an_owner(health, op) {
-            return Some("release-unknown");
-        }
+    let is_shed = matches!(op.outcome, Outcome::Refused { status: Some(429 | 503) });
+    if (is_shed || !has_failed(op)) && may_be_full(evidence, op) {
+        return Some("overload");
     }
     if !has_failed(op) || matches!(op.outcome, Outcome::Unknown { status: None, .. }) {
         let link_ns = route::CLIENT * health.delay_ns(op.client.into(), op.node.into());
@@ -157,19 +152,4 @@ fn may_be_full(evidence: &Observed, op: &Operation) -> bool {
     let requests: BTreeSet<_> =
         begun.filter(is_there).map(|other| (other.client, other.start_ns)).collect();
     requests.len() as u64 > evidence.rules.in_flight_max
-}
-
-/// True if an owner is unreachable that the contacted process has never heard.
-fn misses_an_owner(health: Health<'_>, op: &Operation) -> bool {
-    let has_heard = |owner| {
-        health.evidence.membership.as_ref().is_some_and(|members| {
-            let own = members.processes.iter().filter(|process| process.node == op.node);
-            let starts = own.map(|process| process.start_ns).filter(|at| *at <= op.end_ns);
-            let since = starts.max().unwrap_or(0)..op.start_ns;
-            let mut beliefs = members.beliefs.iter().filter(|belief| since.contains(&belief.at_ns));
-            beliefs.any(|belief| (belief.observer, belief.subject) == (op.node, owner))
-        })
-    };
-    let mut owners = Placement::of(health.evidence, op).owners.into_iter();
-    owners.any(|owner| health.call(op.node, owner).is_err() && !has_heard(owner))
 }

@@ -365,6 +365,13 @@ mod tests {
     }
 
     #[test]
+    fn a_packet_is_late_only_beyond_the_delay_of_its_link() {
+        let links = Links::new(7);
+        assert!(!links.is_late(A, B, 2_000_000));
+        assert!(links.is_late(A, B, 2_000_001));
+    }
+
+    #[test]
     fn bandwidth_limits_the_rate() {
         let spec = LinkSpec { bandwidth_bytes_per_s: Some(1_000_000), ..LinkSpec::default() };
         let (times, _) = arrivals(spec, 1_000);

@@ -168,6 +168,17 @@ impl Health<'_> {
         self.evidence.network.layout.as_ref().is_some_and(|all| all.nodes[node.index()].proxy)
     }
 
+    /// True if gossip had told the process of `node` about `other` before this window.
+    pub(super) fn has_heard(self, node: NodeNo, other: NodeNo) -> bool {
+        self.evidence.membership.as_ref().is_some_and(|members| {
+            let own = members.processes.iter().filter(|process| process.node == node);
+            let starts = own.map(|process| process.start_ns).filter(|at| *at <= self.to_ns);
+            let since = starts.max().unwrap_or(0)..self.from_ns;
+            let mut beliefs = members.beliefs.iter().filter(|belief| since.contains(&belief.at_ns));
+            beliefs.any(|belief| (belief.observer, belief.subject) == (node, other))
+        })
+    }
+
     /// True if the world has damaged data of `node`. It may find that at any later time.
     pub(in crate::oracle) fn is_damaged(self, node: NodeNo) -> bool {
         let from_ns = self.from_ns.saturating_sub(self.evidence.rules.recovery_ns);

@@ -42,6 +42,9 @@ const WAN_CONNECT_NS: u64 = 2_700 * MS;
 /// The pause before a node calls a replica again.
 const PAUSE_NS: u64 = 25 * MS;
 
+/// The most reads for one page of a listing, which passes over deleted keys.
+const LISTING_ROUNDS: u64 = 8;
+
 /// Link crossings of a new connection between nodes: TCP, TLS and the handshake.
 const CONNECT: u64 = 6;
 
@@ -176,7 +179,9 @@ impl Route<'_> {
             None => true,
         };
         let witness = self.witness(has_one_reply && sites.iter().any(needs_one))?;
-        Ok(witness.then(cost).then(Cost::of(cost.detours * HEDGE_NS)))
+        let once = witness.then(cost).then(Cost::of(cost.detours * HEDGE_NS));
+        let lists_tag = self.op.asked.listed && !self.op.asked.lists_bucket();
+        Ok(Cost { ns: once.ns * if lists_tag { LISTING_ROUNDS } else { 1 }, ..once })
     }
 
     /// A strict read of one replica first has two owners confirm the ring, since one alone may have
@@ -228,7 +233,14 @@ impl Route<'_> {
         let asked = self.op.node;
         let coordinate = |by| self.quorum(|site, need| self.write_in(by, site, need));
         if self.op.is_renewal() {
-            return coordinate(asked);
+            // It needs the release of each owner, which gossip or a handshake tells.
+            let mut connect_ns = 0;
+            for owner in self.placement.owners.iter().filter(|o| !self.health.has_heard(asked, **o))
+            {
+                self.health.call(asked, *owner).map_err(|_| "release-unknown")?;
+                connect_ns = connect_ns.max(self.call_ns(asked, *owner));
+            }
+            return Ok(Cost::of(connect_ns).then(coordinate(asked)?));
         }
         let mut worst = Cost::default();
         for site in self.serving() {
