@@ -29,6 +29,8 @@ pub(crate) struct Layout {
     pub(crate) write_level: Level,
     /// The replication factors that each datacenter has at any time, 0 included.
     pub(crate) factors: BTreeMap<u32, BTreeSet<u32>>,
+    /// True if `limits.peer_requests` leaves too few watches for the clients, so that nodes poll.
+    pub(crate) refuses_watches: bool,
     /// When all nodes were ready for the first time.
     pub(crate) ready_ns: u64,
     /// The longest time that a request spends inside idle nodes.
@@ -49,6 +51,8 @@ pub(crate) enum Incident {
     PeerQueue(NodeNo, NodeNo),
     /// The node refused a hint at `hints.bytes_max`.
     HintBytes(NodeNo),
+    /// The node was at its limit of background work, and kept hints for pending copies.
+    Background(NodeNo),
     /// The node closed a client's connection at `timeouts.idle_ms`.
     IdleTimeout(NodeNo),
     /// The first R replies to a read at the node did not cover its `after`.
@@ -74,10 +78,30 @@ impl Network {
 
     /// The duration of the longest such incident that overlaps this time; `None`: there is none.
     pub(crate) fn longest(&self, incident: Incident, from_ns: u64, to_ns: u64) -> Option<u64> {
-        let Spans { spans, longest_ns } = self.incidents.get(&incident)?;
-        let first = spans.partition_point(|span| span.0 + longest_ns < from_ns);
-        let begun = spans[first..].iter().take_while(|span| span.0 <= to_ns);
-        begun.filter(|span| span.1 >= from_ns).map(|span| span.1 - span.0).max()
+        self.overlapping(incident, from_ns, to_ns).map(|span| span.1 - span.0).max()
+    }
+
+    /// The time that such incidents cover together, of those that overlap this time.
+    pub(crate) fn covered_ns(&self, incident: Incident, from_ns: u64, to_ns: u64) -> u64 {
+        let (mut covered_ns, mut until_ns) = (0, 0);
+        for (start_ns, end_ns) in self.overlapping(incident, from_ns, to_ns) {
+            covered_ns += end_ns.saturating_sub(start_ns.max(until_ns));
+            until_ns = until_ns.max(end_ns);
+        }
+        covered_ns
+    }
+
+    fn overlapping(
+        &self,
+        incident: Incident,
+        from_ns: u64,
+        to_ns: u64,
+    ) -> impl Iterator<Item = (u64, u64)> {
+        let spans = self.incidents.get(&incident).map_or(&[][..], |Spans { spans, longest_ns }| {
+            &spans[spans.partition_point(|span| span.0 + longest_ns < from_ns)..]
+        });
+        let begun = spans.iter().copied().take_while(move |span| span.0 <= to_ns);
+        begun.filter(move |span| span.1 >= from_ns)
     }
 
     /// True if such an incident overlaps this time.

@@ -21,6 +21,7 @@ use super::{Check, Ledger};
 use crate::history::{Operation, Outcome};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
+use crate::observed::network::Incident;
 
 const WAITING_READ: Check = Check::liveness(7, "waiting-read");
 
@@ -86,10 +87,17 @@ fn due_ns(faults: &Faults<'_>, write: &Attempt<'_>, read: &Operation) -> Result<
         homes.extend(sites.iter().flat_map(|site| site.holders()));
     }
     health.contact(write.op)?;
+    let is_local = homes.contains(&read.node) && evidence.rings.seen.is_empty();
+    if !is_local && evidence.network.layout.as_ref().is_some_and(|layout| layout.refuses_watches) {
+        return Err("limit-reached");
+    }
     let mut slowest_ns = 0;
     for &home in &homes {
         if health.is_damaged(home) {
             return Err("unverified");
+        }
+        if health.has(Incident::Background(home)) {
+            return Err("limit-reached");
         }
         for &caller in homes.iter().chain([&write.op.node, &read.node]) {
             health.call(caller, home)?;

@@ -102,7 +102,16 @@ impl<'a> Faults<'a> {
             | Effect::SilentLoss
             | Effect::Damaged => return None,
         };
+        let is_restart =
+            fault.end_ns > 0 && matches!(fault.fault.what, Effect::Down | Effect::PowerLoss);
+        let bound_ns = if is_restart { self.with_gossip(bound_ns) } else { bound_ns };
         Some(if is_traced { bound_ns } else { self.evidence.rules.recovery_ns })
+    }
+
+    /// A bound that includes rounds of gossip, for plans with an interval of more than a second.
+    fn with_gossip(&self, bound_ns: u64) -> u64 {
+        let interval_ns = self.evidence.membership.as_ref().map_or(0, |all| all.interval_ns);
+        bound_ns.saturating_mul(interval_ns.div_ceil(SECOND).max(1))
     }
 
     fn ready_ns(&self) -> u64 {
@@ -154,13 +163,13 @@ impl Health<'_> {
         self.evidence.network.layout.is_none() || self.has(incident)
     }
 
-    /// The longest time of a packet between the two; 0 if links are unknown.
+    /// The longest time of a message between the two; 0 if links are unknown. A large one may have
+    /// waited for each packet that was late.
     pub(in crate::oracle) fn delay_ns(self, one: Machine, other: Machine) -> u64 {
         let network = &self.evidence.network;
         let usual_ns = network.layout.as_ref().map_or(0, |layout| layout.delay_ns(one, other));
         let late = [Incident::Delay(one, other), Incident::Delay(other, one)].into_iter();
-        late.filter_map(|late| network.longest(late, self.from_ns, self.to_ns))
-            .fold(usual_ns, u64::max)
+        late.map(|late| network.covered_ns(late, self.from_ns, self.to_ns)).fold(usual_ns, u64::max)
     }
 
     /// True if `node` connects to its peers on demand.
@@ -192,11 +201,19 @@ impl Health<'_> {
             Some(_) => SILENT_NS + self.delay_ns(from.into(), to.into()),
             None => self.evidence.rules.detection_ns,
         };
-        self.from_ns.checked_sub(silent_ns).is_some_and(|from_ns| {
-            let longer = Self { from_ns, ..self };
-            // Packets that were on a slow link still arrive after their sender is gone.
-            longer.is_cut_off(from, to) && !longer.has(Incident::Delay(to.into(), from.into()))
-        })
+        // Packets that were on a slow link still arrive after their sender is gone.
+        let late_ns = self.evidence.membership.as_ref().map_or(0, |members| members.late_ns);
+        let since_ns = self.from_ns.saturating_sub(silent_ns + late_ns);
+        let was_slow = self
+            .faults
+            .of_link(from.into(), to.into())
+            .any(|d| d.fault.what == Effect::LinkBad && d.overlaps(since_ns, self.to_ns));
+        self.earlier(silent_ns + if was_slow { late_ns } else { 0 }).is_cut_off(from, to)
+    }
+
+    /// This window, extended by `ns` into the past.
+    pub(super) fn earlier(self, ns: u64) -> Self {
+        Self { from_ns: self.from_ns.saturating_sub(ns), ..self }
     }
 
     /// True if `to` surely responded to no call of `from` in the whole window.
@@ -249,8 +266,11 @@ impl Health<'_> {
             if fault.end_ns >= self.from_ns {
                 return Err(active);
             }
-            let recovery_ns =
-                if needs_gossip && fault.end_ns > 0 { GOSSIP_NS } else { recovery_ns };
+            let recovery_ns = if needs_gossip && fault.end_ns > 0 {
+                self.faults.with_gossip(GOSSIP_NS)
+            } else {
+                recovery_ns
+            };
             if fault.end_ns.saturating_add(recovery_ns).saturating_add(RECONNECT * delay_ns)
                 >= self.from_ns
             {

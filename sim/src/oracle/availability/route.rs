@@ -39,6 +39,9 @@ const SLOW_FALLBACK_NS: u64 = 1_700 * MS;
 /// What a node allows for a first connection over a WAN: 2.4 s.
 const WAN_CONNECT_NS: u64 = 2_700 * MS;
 
+/// The time for which a replica has no holder after a call of its hand-over failed.
+const HAND_OVER_RETRY_NS: u64 = 2_000 * MS;
+
 /// The pause before a node calls a replica again.
 const PAUSE_NS: u64 = 25 * MS;
 
@@ -398,7 +401,7 @@ impl Route<'_> {
             self.health.call(from, holder)?;
             calls_ns += self.call_ns(from, holder);
             for &other in holders.iter().filter(|other| **other != holder) {
-                self.health.call(holder, other)?;
+                self.health.earlier(HAND_OVER_RETRY_NS).call(holder, other)?;
                 between_ns = between_ns.max(self.health.delay_ns(holder.into(), other.into()));
             }
         }
@@ -496,6 +499,7 @@ impl Route<'_> {
                 && !owners.any(|owner| evidence.link_disturbed(node, *owner, 0, op.end_ns))
         };
         placement.sites.len() > 1
+            && evidence.network.layout.as_ref().is_some_and(|layout| !layout.refuses_watches)
             && evidence.rings.seen.is_empty()
             && self.health.last_fault().is_none_or(|fault| fault.end_ns == 0)
             && !evidence.collected.iter().any(|(key, at_ns)| *key == op.key && *at_ns <= op.end_ns)

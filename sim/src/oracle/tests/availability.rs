@@ -38,6 +38,7 @@ fn run(text: &str) -> Run {
         write_level: Level::Quorum,
         factors: BTreeMap::from([(1, [2, 3].into())]),
         ready_ns: 0,
+        refuses_watches: false,
         work_ns: 20 * MS,
     });
     Run(observed)
@@ -296,6 +297,13 @@ fn a_write_wakes_the_reads_that_wait() {
         ))
     };
     let slept = || waited(20_901, "refused 304", 20_100);
+    let polled = |at| {
+        slept().with(|all| {
+            all.history.ops[1].node = NodeNo(at);
+            all.network.layout.as_mut().unwrap().refuses_watches = true;
+        })
+    };
+    let full = |at| slept().incident(Incident::Background(NodeNo(at)), 20_104, 20_104);
     let collected = |at_ms: u64| slept().with(|all| all.collected.push((KeyIndex(0), at_ms * MS)));
     for (case, run, expected) in [
         ("it slept on", slept(), VIOLATION),
@@ -304,6 +312,10 @@ fn a_write_wakes_the_reads_that_wait() {
         ("the write came at the end", waited(20_901, "refused 304", 20_800), "short-wait"),
         ("a home replica is down", slept().down(2), "replica-fault"),
         ("a fallback is down", slept().down(4), VIOLATION),
+        ("no watches for peers", polled(4), "limit-reached"),
+        ("a home replica watches itself", polled(1), VIOLATION),
+        ("copies became hints", full(2), "limit-reached"),
+        ("those of another write did", full(4), VIOLATION),
         ("collected meanwhile", collected(20_500), "forgotten"),
         ("collected before", collected(15_000), VIOLATION),
     ] {

@@ -20,6 +20,7 @@ pub(super) const KINDS: &[&str] = &[
     "rpc_queue_full",
     "hint_refused",
     "http_connection_timed_out",
+    "rare_background_full",
     "read_behind",
     "read_unverified",
     "listing_unverified",
@@ -33,6 +34,9 @@ const DATAGRAM: u64 = 6;
 
 /// TCP's first retransmission timeout. It doubles with each further loss.
 const RETRANSMIT_NS: u64 = 200_000_000;
+
+/// A packet that takes longer is as good as lost: a ping or a connection attempt may time out.
+const PING_NS: u64 = 500_000_000;
 
 /// The longest effect of a loss: a connection attempt of 1 s fails, and the next follows in 2 s.
 const RECONNECT_NS: u64 = 3_500_000_000;
@@ -63,6 +67,9 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
 fn add_packet(network: &mut Network, layout: &Layout, link: (Machine, Machine), event: &Event) {
     let ((from, to), at_ns) = (link, event.at_ns);
     if event.kind == "packet_delayed" {
+        if event.b > PING_NS {
+            network.add(Incident::Loss(from, to), at_ns, at_ns + event.b + RECONNECT_NS);
+        }
         return network.add(Incident::Delay(from, to), at_ns, at_ns + event.b);
     }
     let loss = Incident::Loss(from, to);
@@ -91,6 +98,7 @@ fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Inc
         "http_connection_timed_out" if limits.http_idle_ms.is_some() => {
             vec![Incident::IdleTimeout(node)]
         }
+        "rare_background_full" => vec![Incident::Background(node)],
         "read_behind" => {
             let keys = words.sharing.get(&event.a).into_iter().flatten();
             keys.map(|key| Incident::Behind(node, *key)).collect()
@@ -134,6 +142,11 @@ fn layout(plan: &Plan, history: &History) -> Layout {
         write_level: plan.settings.write_quorum,
         factors,
         ready_ns: first_ns.saturating_sub(first_ms * 1_000_000),
+        // An eighth of these requests may be watches.
+        refuses_watches: plan
+            .settings
+            .peer_requests_max
+            .is_some_and(|max| max as usize / 8 < plan.clients.len()),
         work_ns: budget::work_ns(plan),
     }
 }
