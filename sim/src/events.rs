@@ -133,6 +133,7 @@ pub const STEPS: &[&str] = &[
     "damage_found",
     "delivery_kept",
     "exchange_shallow",
+    "fallback_replied",
     "hint_grown",
     "hint_key",
     "hint_logged",
@@ -195,6 +196,26 @@ pub const CLIENTS: &[&str] = &[
     "client_pair_too_large",
     "client_piles_up",
     "client_pipelined",
+];
+
+/// Events that show what only some plans have: access tokens, commands and large clusters.
+pub(crate) const EXTRAS: &[&str] = &[
+    "access_response",
+    "client_each_with_resize",
+    "client_global",
+    "client_sloppy_with_resize",
+    "cluster_large_datacenters",
+    "cluster_many_nodes",
+    "cluster_many_partitions",
+    "cluster_slow_wan",
+    "may_stop_no",
+    "may_stop_yes",
+    "ring_autojoin",
+    "ring_replace",
+    "ring_weight",
+    "ring_zone",
+    "secret_rotation_step",
+    "token_revoked",
 ];
 
 /// What the oracle counts and does not accuse.

@@ -54,8 +54,12 @@ const STORAGE: &[Bug] = &[
 ];
 
 const REPLICATION: &[Bug] = &[
+    ("global-counts-one-datacenter", "a read at level global is content with a local quorum"),
+    ("fallbacks-are-of-the-first-datacenter", "all datacenters use the fallbacks of the first one"),
+    ("no-fallbacks-during-a-resize", "sloppy requests are strict while N changes"),
     ("write-answers-one-ack-early", "a write is answered after W-1 acks"),
     ("read-answers-one-reply-early", "a read is answered after R-1 replies"),
+    ("sloppy-read-asks-one-replica", "a sloppy read ignores its R"),
     ("one-node-acks-twice", "two acks of one node both count"),
     (
         "field-changes-its-meaning",
@@ -85,6 +89,7 @@ const REPLICATION: &[Bug] = &[
 ];
 
 const CAUSALITY: &[Bug] = &[
+    ("last-write-ignores-its-clock", "LWW timestamps only count writes, so an older one can win"),
     ("merge-keeps-replaced-values", "merging keeps values that were replaced elsewhere"),
     (
         "merge-compares-only-actors",
@@ -209,12 +214,19 @@ const MEMBERSHIP: &[Bug] = &[
 ];
 
 const RINGS: &[Bug] = &[
+    ("weight-is-ignored", "`--weight` is committed and changes nothing"),
+    ("zone-is-ignored", "`--zone` is committed and changes nothing"),
+    ("autojoin-never-asks", "a new node never finds the ring quiet for long enough"),
+    ("partition-is-cut-to-a-byte", "requests are routed by the low 8 bits of their partition"),
+    ("only-ten-members-are-live", "requests avoid the eleventh member and all later ones"),
     ("replica-is-given-uncopied", "a replica is given away before all of it was copied"),
     ("hand-over-is-not-saved", "a holder forgets in a restart that it gave a replica away"),
     ("receiver-denies-what-it-took", "a receiver says that it did not take a replica that it has"),
     ("receiver-answers-early", "a node answers for a replica that it still copies"),
     ("only-the-planned-node-is-asked", "requests do not look for a replica that has not moved yet"),
     ("removed-node-keeps-its-data", "a node that was removed from the ring goes on to hold data"),
+    ("lone-reply-needs-no-witness", "a removed node answers strict reads with R=1 by itself"),
+    ("removed-node-is-not-fenced", "its replicas get new holders before all know of the removal"),
     ("removed-node-counts-in-reads", "the reply of a removed node counts in reads"),
     ("older-rings-are-answered", "requests that were made for an older N are answered"),
     (
@@ -228,6 +240,8 @@ const RINGS: &[Bug] = &[
 
 const HTTP: &[Bug] = &[
     ("largest-pair-is-refused", "a pair of the largest allowed size is refused"),
+    ("keep-alive-needs-a-ttl", "a PATCH gets 404 for a value that has no TTL yet"),
+    ("keep-alive-needs-a-context", "a PATCH without a context gets 409"),
     ("siblings-have-no-limit", "the limit of siblings is not enforced"),
     ("requests-have-no-limit", "the limit of requests in flight is not enforced"),
     ("context-of-another-key-is-taken", "a context token of another key is accepted"),
@@ -242,6 +256,11 @@ const HTTP: &[Bug] = &[
 
 const LIVENESS: &[Bug] = &[
     ("late-reply-ends-another-call", "the reply to a call that was given up answers the next one"),
+    (
+        "connected-peer-stays-down",
+        "a peer that responds again gets no requests until gossip hears it",
+    ),
+    ("keep-alive-waits-for-gossip", "a ready node refuses PATCH until gossip brings every owner"),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),
@@ -250,6 +269,11 @@ const LIVENESS: &[Bug] = &[
 ];
 
 const SECURITY: &[Bug] = &[
+    ("token-prefix-is-ignored", "a right for a prefix covers its whole bucket"),
+    ("cached-token-never-expires", "a connection's last token is accepted after its expiry"),
+    ("revoked-token-is-accepted", "`revoke` lines of the secret file are ignored"),
+    ("cached-token-outlives-its-secret", "a connection's last token survives a new secret file"),
+    ("second-secret-signs-no-token", "during a rotation, tokens of one secret are refused"),
     ("plain-callers-are-let-in", "a caller without encryption is accepted as a member"),
     ("gossip-without-secret-is-read", "gossip is read though it was sealed without the secret"),
     ("any-certificate-will-do", "a member may use the certificate of another one"),

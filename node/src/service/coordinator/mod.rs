@@ -32,6 +32,7 @@ pub use super::deprecated::in_coordinator::*;
 
 mod after;
 mod background;
+mod confirm;
 mod copies;
 mod far;
 mod few;

@@ -4,7 +4,7 @@ use super::notation::{MS, during, node, parse};
 use super::points;
 use crate::history::{
     Effect, Evidence, Fault, Got, HintChange, HintNote, Hints, Kept, KeyIndex, Membership, Process,
-    Removed, Unrepaired, ValueId,
+    Unrepaired, ValueId,
 };
 use crate::machine::{ClientNo, NodeNo};
 
@@ -211,23 +211,6 @@ fn a_damaged_replica_asks_only_replicas_that_are_up() {
 }
 
 #[test]
-fn a_removed_node_that_has_not_heard_of_it_excuses_reads_of_one_replica() {
-    let read = |reads: &str, n_changes, heard_at| {
-        let text = format!("a: put 1 w3 @100-110 => acked \n b: get {reads} @600-610 => none");
-        let mut evidence = parse(&text);
-        evidence.rules.n_changes = n_changes;
-        let removed = Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: heard_at * MS };
-        evidence.rings.removed.push(removed);
-        points(&evidence)
-    };
-    for n_changes in [false, true] {
-        assert_eq!(read("r1", n_changes, 700), NONE);
-        assert_eq!(read("r1", n_changes, 599), [6], "it had heard");
-        assert_eq!(read("r2", n_changes, 700), [6], "another replica refuses its read");
-    }
-}
-
-#[test]
 fn only_home_replicas_say_not_found() {
     let read = |asked: &str, faults: &[(u64, u64, Fault)]| {
         let mut evidence = parse(&format!("a: get sloppy {asked} @100-200 => none"));
@@ -256,9 +239,9 @@ fn only_home_replicas_say_not_found() {
         Process { node: NodeNo(2), start_ns: evidence.history.ops[0].start_ns, end: None };
     evidence.membership = Some(Membership { processes: vec![process], ..Membership::default() });
     assert!(!points(&evidence).contains(&6), "it was started anew, and ran");
-    // A way through another node is a way.
+    // A read calls its replicas directly.
     let cut = |from, to| (50, 300, Effect::LinkCut.on_link(node(from), node(to)));
-    assert_eq!(read("n4", &[down(1), cut(2, 4)]), NONE, "through n3");
+    assert_eq!(read("n4", &[down(1), cut(2, 4)]), [6], "n3 does not relay");
     assert_eq!(read("n4", &[down(1), cut(2, 4), cut(3, 2)]), [6]);
     let client = Effect::Isolated.on(ClientNo(1));
     assert_eq!(read("n4", &[down(1), (50, 300, client)]), NONE);

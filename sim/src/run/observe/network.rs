@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling_world::trace::{Event, Trace};
 
 use crate::events::Words;
+use crate::history::History;
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout, Network};
@@ -19,6 +20,7 @@ pub(super) const KINDS: &[&str] = &[
     "rpc_queue_full",
     "hint_refused",
     "http_connection_timed_out",
+    "rare_background_full",
     "read_behind",
     "read_unverified",
     "listing_unverified",
@@ -33,12 +35,19 @@ const DATAGRAM: u64 = 6;
 /// TCP's first retransmission timeout. It doubles with each further loss.
 const RETRANSMIT_NS: u64 = 200_000_000;
 
+/// A packet that takes longer is as good as lost: a ping or a connection attempt may time out.
+const PING_NS: u64 = 500_000_000;
+
 /// The longest effect of a loss: a connection attempt of 1 s fails, and the next follows in 2 s.
 const RECONNECT_NS: u64 = 3_500_000_000;
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+    if observed.steps.is_empty() {
+        // Nodes of an earlier release take part, which do not promise today's bounds.
+        return;
+    }
     let words = Words::new(plan, &observed.history.keys);
-    let layout = layout(plan);
+    let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
     for event in trace.events() {
         let Some(at) = machine(plan, event.process.machine.number()) else { continue };
@@ -58,6 +67,9 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
 fn add_packet(network: &mut Network, layout: &Layout, link: (Machine, Machine), event: &Event) {
     let ((from, to), at_ns) = (link, event.at_ns);
     if event.kind == "packet_delayed" {
+        if event.b > PING_NS {
+            network.add(Incident::Loss(from, to), at_ns, at_ns + event.b + RECONNECT_NS);
+        }
         return network.add(Incident::Delay(from, to), at_ns, at_ns + event.b);
     }
     let loss = Incident::Loss(from, to);
@@ -86,6 +98,7 @@ fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Inc
         "http_connection_timed_out" if limits.http_idle_ms.is_some() => {
             vec![Incident::IdleTimeout(node)]
         }
+        "rare_background_full" => vec![Incident::Background(node)],
         "read_behind" => {
             let keys = words.sharing.get(&event.a).into_iter().flatten();
             keys.map(|key| Incident::Behind(node, *key)).collect()
@@ -107,7 +120,10 @@ fn machine(plan: &Plan, number: u32) -> Option<Machine> {
     (client <= plan.observer()).then_some(Machine::Client(client))
 }
 
-fn layout(plan: &Plan) -> Layout {
+fn layout(plan: &Plan, history: &History) -> Layout {
+    // The times of a plan count from the moment when all nodes were ready.
+    let first_ms = plan.operations.iter().map(|op| op.at_ms).min().unwrap_or(0);
+    let first_ns = history.ops.first().map_or(0, |op| op.start_ns);
     let with_data: BTreeSet<u32> =
         plan.owners().iter().map(|owner| plan.nodes[owner.index()].datacenter).collect();
     let mut factors: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
@@ -125,6 +141,12 @@ fn layout(plan: &Plan) -> Layout {
         read_level: plan.settings.read_quorum,
         write_level: plan.settings.write_quorum,
         factors,
+        ready_ns: first_ns.saturating_sub(first_ms * 1_000_000),
+        // An eighth of these requests may be watches.
+        refuses_watches: plan
+            .settings
+            .peer_requests_max
+            .is_some_and(|max| max as usize / 8 < plan.clients.len()),
         work_ns: budget::work_ns(plan),
     }
 }
