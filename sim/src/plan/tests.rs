@@ -184,7 +184,7 @@ fn kept_plans_say_why_and_are_written_as_this_build_writes_them() {
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap();
-        let plan = Plan::from_json(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+        let plan = Scenario::from_json(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         assert!(!plan.about.is_empty(), "{} does not say why it is kept", path.display());
         assert_eq!(plan.expect, None, "{} is kept to be found ok", path.display());
         assert!(plan.to_json() == text, "write it anew: cargo sim plan {}", path.display());

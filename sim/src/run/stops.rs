@@ -23,7 +23,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, operator: MachineId, plan_start_n
     let faults_ms = cluster.plan.length.faults_ms;
     let time_of = |ms: u64| plan_start_ns + ms * 1_000_000;
     for stop in cluster.plan.extras.stops.iter().copied().filter(|stop| stop.at_ms < faults_ms) {
-        time::sleep_until(time::Instant::from_nanos(time_of(stop.at_ms))).await;
+        sleep_until(time_of(stop.at_ms)).await;
         trace::emit("may_stop_request", stop.node.0.into(), stop.asked.0.into());
         let Some(may_stop) = ask(&cluster, operator, stop).await else { continue };
         let start_ns = starling_world::now();
@@ -35,13 +35,18 @@ pub(super) async fn run(cluster: Arc<Cluster>, operator: MachineId, plan_start_n
             cluster.hold_down(stop.node, Death::Stop);
             let cluster = Arc::clone(&cluster);
             task::spawn(async move {
-                time::sleep_until(time::Instant::from_nanos(end_ns)).await;
+                sleep_until(end_ns).await;
                 cluster.release(stop.node);
                 let (fault, end_ns) = (Effect::Down.on(stop.node), starling_world::now());
                 lock(&cluster.down_log).push(Disturbance { fault, start_ns, end_ns });
             });
         }
     }
+}
+
+/// Waits for a time of the world. A machine's monotonic clock has another origin.
+async fn sleep_until(at_ns: u64) {
+    time::sleep(Duration::from_nanos(at_ns.saturating_sub(starling_world::now()))).await;
 }
 
 /// Sends the request. An error status counts as no; `None`: there was no response.

@@ -22,6 +22,13 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         change_one_datacenter(dice, plan, size);
     } else if shape.changes_copies() {
         vary_requests(dice, plan);
+    } else if shape == Shape::Removed && dice.stream("reachable removed", 0, 0).chance(60) {
+        // Clients still reach the node that is removed, and it must not serve them stale data.
+        for fault in &mut plan.faults {
+            if let FaultKind::Isolate { clients, .. } = &mut fault.what {
+                *clients = false;
+            }
+        }
     }
     let mut change_options = draw_replacements(dice, plan);
     if matches!(shape, Shape::Mixed | Shape::OwnerAway | Shape::Torn) {
@@ -64,7 +71,7 @@ fn change_one_datacenter(dice: Dice, plan: &mut Plan, size: Size) {
     if size == Size::LargeDatacenters && die.chance(60) {
         plan.nodes.push(NodePlan { zone: 1, datacenter, drift_ppm: 0, proxy: false, spare: true });
         plan.changes.push(RingChange { join: vec![NodeNo(plan.nodes.len() as u32)], ..change });
-    } else if replicas > 1 && die.chance(45) {
+    } else if replicas > 1 && die.chance(60) {
         let change = RingChange { datacenter: Some(datacenter), ..change };
         let later_ms = at_ms + die.within(2_000, 15_000);
         plan.changes.push(RingChange { copies: Some(replicas - 1), ..change.clone() });
