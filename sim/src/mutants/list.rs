@@ -206,6 +206,8 @@ const MEMBERSHIP: &[Bug] = &[
 ];
 
 const RINGS: &[Bug] = &[
+    ("may-stop-ignores-down-nodes", "`may-stop` counts the replicas of nodes that are down"),
+    ("replace-keeps-the-old-node", "`--replace` only lets the new node join"),
     ("weight-is-ignored", "`--weight` is committed and changes nothing"),
     ("zone-is-ignored", "`--zone` is committed and changes nothing"),
     ("autojoin-never-asks", "a new node never finds the ring quiet for long enough"),

@@ -441,7 +441,9 @@ fn with_replacements(view: &crate::service::cluster::View, asked: &Asked) -> Ask
     for (old, new) in std::mem::take(&mut asked.replace) {
         let is_away = view.ring().index_of(&old).is_some_and(|node| !view.is_live(node));
         let gone = if is_away { &mut asked.remove } else { &mut asked.leave };
-        gone.push(old);
+        if !mutant("replace-keeps-the-old-node") {
+            gone.push(old);
+        }
         asked.join.push(new);
     }
     asked

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::RingKeeper;
 use crate::domain::quorum::{Level, Need, Slots};
 use crate::domain::ring::{DatacenterId, PartitionId, Ring};
+use crate::runtime::mutant;
 
 impl RingKeeper {
     /// Says why the node called `name` must not be stopped now, if a partition needs so many
@@ -44,7 +45,8 @@ impl RingKeeper {
         for (other, moves) in self.all_moves().await {
             let unverified = moves.map(|moves| moves.unverified);
             if other != name && unverified != Some(0) {
-                missing.extend(view.ring().index_of(&other));
+                let counts = !mutant("may-stop-ignores-down-nodes");
+                missing.extend(view.ring().index_of(&other).filter(|_| counts));
                 reasons.push(match unverified {
                     None => format!("{other} is unavailable"),
                     Some(count) => format!("{other} still compares {count} partitions with others"),
