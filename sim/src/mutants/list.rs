@@ -73,6 +73,7 @@ const REPLICATION: &[Bug] = &[
     ("owners-share-one-deadline", "owners report their moves one by one, under one deadline"),
     ("read-after-waits-for-the-wan", "a read with `after` misses a write that arrives meanwhile"),
     ("remote-acks-ignore-the-resize", "while N changes, a remote datacenter sends too few acks"),
+    ("dropped-replicas-displace-acks", "a write fails if a dropped remote replica acks first"),
     ("remote-acks-are-not-hedged", "a `global` write waits for every remote replica"),
     ("remote-ring-is-taken-for-the-same", "a write fails if a remote node's ring has another N"),
     ("no-read-repair", "reads repair nothing"),

@@ -21,6 +21,7 @@ use super::Coordinator;
 use super::copies::{Copies, CopyOutcome, NOWHERE};
 use super::few::Few;
 use super::sending::Rare;
+use crate::config::REPLICAS_MAX;
 use crate::domain::quorum::{Need, Slots};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{DatacenterId, Ring};
@@ -99,6 +100,14 @@ impl FarAcks {
             acks.most = acks.most.max(need.required.min(counted) + uncounted);
         }
         acks
+    }
+
+    /// True if `stored` is short of acks because it counts replicas that `ring` has dropped. The
+    /// remote node has not heard yet that a change of N has ended.
+    fn are_displaced(self, ring: &Ring, stored: &[Stored]) -> bool {
+        let known = stored.iter().filter(|stored| ring.slot(stored.replica).is_some()).count();
+        known < stored.len().min(usize::from(self.most))
+            && !mutant("dropped-replicas-displace-acks")
     }
 }
 
@@ -209,7 +218,7 @@ impl Copies {
     async fn store_far(&self, datacenter: DatacenterId, acks: FarAcks) -> Option<Vec<Stored>> {
         let Self { coordinator, head, key, object, forwarded, .. } = self;
         let (key, object, forwarded) = (key.clone(), object.clone(), *forwarded);
-        let request = StoreFar { key, object, forwarded, sloppy: self.sloppy, acks: acks.most };
+        let mut request = StoreFar { key, object, forwarded, sloppy: self.sloppy, acks: acks.most };
         let bytes = request.key.name().len() + request.object.size_bytes();
         let sent = coordinator.metrics.far.to(datacenter);
         let give_up_at = coordinator.timeouts.retry().give_up_at.min(head.deadline);
@@ -237,6 +246,13 @@ impl Copies {
                         // Its ring may have fewer replicas. If that ring is older, the request has
                         // told it of this one.
                         coordinator.cluster.note_newer_ring(view.name(node));
+                        break;
+                    }
+                    Ok(stored)
+                        if request.acks < REPLICAS_MAX
+                            && acks.are_displaced(view.ring(), &stored) =>
+                    {
+                        request.acks = REPLICAS_MAX;
                         break;
                     }
                     Err(CallError::Refused(Refusal::NotHolder { ring }))
