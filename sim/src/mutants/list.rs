@@ -256,6 +256,10 @@ const LIVENESS: &[Bug] = &[
         "a peer that responds again gets no requests until gossip hears it",
     ),
     ("keep-alive-waits-for-gossip", "a ready node refuses PATCH until gossip brings every owner"),
+    (
+        "slow-replica-keeps-the-last-fallback",
+        "the fallback of a replica that acks late is not used for one that is down",
+    ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),

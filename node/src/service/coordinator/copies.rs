@@ -11,9 +11,14 @@
 //!
 //! A replica may move to a node that keeps a hint of the same write. That node counts once, so a
 //! further fallback takes the copy as well.
+//!
+//! A home replica that is only slow may take the last fallback from one that is down. Once the slow
+//! one has acked, its fallback is free again and stands in for the other.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures_util::StreamExt;
 
 use super::Coordinator;
 use super::sending::Asked;
@@ -42,6 +47,13 @@ pub(super) enum CopyOutcome {
     Failed,
 }
 
+impl CopyOutcome {
+    /// True if it counts for a sloppy write.
+    const fn is_ack(self) -> bool {
+        matches!(self, Self::Home(_) | Self::Fallback(_))
+    }
+}
+
 /// Sends one write to the other home replicas, and to fallbacks in place of those that are away.
 pub(super) struct Copies {
     pub(super) coordinator: Arc<Coordinator>,
@@ -52,7 +64,20 @@ pub(super) struct Copies {
     /// True if acks of fallbacks count.
     pub(super) sloppy: bool,
     /// The fallbacks that were asked so far.
-    asked: Mutex<Vec<NodeIndex>>,
+    asked: Mutex<Vec<Standin>>,
+}
+
+/// A fallback that was asked to keep a hint.
+#[derive(Clone, Copy)]
+struct Standin {
+    node: NodeIndex,
+    /// The node that the hint is for.
+    owner: NodeIndex,
+    /// The owner's replica, if the owner is live and so may still ack. `None` also once the fallback
+    /// has failed, or stands in for a second replica.
+    hedges: Option<ReplicaId>,
+    /// The outcome of the owner's copy; `None`: it is under way.
+    outcome: Option<CopyOutcome>,
 }
 
 impl Copies {
@@ -109,17 +134,17 @@ impl Copies {
                 stored = &mut at_home => {
                     return match stored {
                         Some(node) => self.stored(node).await,
-                        None => self.keep_hint(holder).await,
+                        None => self.stand_in(holder, None).await,
                     };
                 }
                 () = time::sleep(self.coordinator.timeouts.slow_ack), if !waits => {}
             }
         }
         if view.is_down(holder) {
-            return self.keep_hint(holder).await;
+            return self.stand_in(holder, None).await;
         }
-        let mut hint = pin!(self.keep_hint(holder));
-        tokio::select! {
+        let mut hint = pin!(self.stand_in(holder, view.is_live(holder).then_some(home)));
+        let outcome = tokio::select! {
             biased;
             stored = &mut at_home => match stored {
                 Some(node) => self.stored(node).await,
@@ -127,17 +152,60 @@ impl Copies {
             },
             outcome = &mut hint => {
                 // A strict write needs the ack of the home replica.
-                let is_ack = matches!(outcome, CopyOutcome::Fallback(_)) && self.sloppy;
+                let is_ack = outcome.is_ack() && self.sloppy;
                 let at_home = if is_ack { None } else { at_home.await };
                 at_home.map_or(outcome, CopyOutcome::Home)
             }
+        };
+        for standin in self.asked().iter_mut().filter(|standin| standin.owner == holder) {
+            standin.outcome = Some(outcome);
+        }
+        outcome
+    }
+
+    /// Gets an ack in place of `owner`: from the next fallback, or from one that becomes free.
+    async fn stand_in(&self, owner: NodeIndex, hedges: Option<ReplicaId>) -> CopyOutcome {
+        let outcome = self.keep_hint(owner, hedges).await;
+        if outcome.is_ack() || !self.sloppy || mutant("slow-replica-keeps-the-last-fallback") {
+            return outcome;
+        }
+        let asked = self.asked().len();
+        let mut freed = calls::fan_out((0..asked).map(|at| self.reuse(at, owner)).collect());
+        while let Some(ack) = freed.next().await {
+            if let Some(ack) = ack {
+                return ack;
+            }
+        }
+        outcome
+    }
+
+    /// Waits until the fallback at this place of `asked` is free, and gives it the hint for `owner`.
+    /// Then it and the slow home replica both have the write. Returns the ack that is not counted yet.
+    async fn reuse(&self, at: usize, owner: NodeIndex) -> Option<CopyOutcome> {
+        let Coordinator { cluster, timeouts, .. } = &*self.coordinator;
+        let Standin { node, hedges, .. } = self.asked()[at];
+        let home = self.store_at(hedges?, None).await.filter(|home| *home != node)?;
+        let view = cluster.view();
+        let (key, object) = (self.key.clone(), self.object.clone());
+        let hint = KeepHint { owner: view.name(owner).into(), key, object };
+        calls::call(view.peer(node)?, self.head, &hint).await.ok()?;
+        let is_open = |standin: Standin| standin.hedges.is_some() && standin.outcome.is_none();
+        while is_open(self.asked()[at]) && time::now() < self.head.deadline {
+            time::sleep(timeouts.retry_pause).await;
+        }
+        let standin = &mut self.asked()[at];
+        standin.hedges.take()?;
+        match standin.outcome? {
+            CopyOutcome::Home(_) => Some(CopyOutcome::Fallback(node)),
+            CopyOutcome::Fallback(_) => Some(CopyOutcome::Home(home)),
+            CopyOutcome::KeptWithoutAck | CopyOutcome::Failed => None,
         }
     }
 
     /// The outcome when the home replica at `node` has the copy.
     async fn stored(&self, node: NodeIndex) -> CopyOutcome {
         if self.keeps_hint(node)
-            && let further @ CopyOutcome::Fallback(_) = self.keep_hint(node).await
+            && let further @ CopyOutcome::Fallback(_) = self.keep_hint(node, None).await
         {
             return further;
         }
@@ -146,7 +214,7 @@ impl Copies {
 
     /// True if `node` may keep a hint of this write, so that its copy is no further one.
     pub(super) fn keeps_hint(&self, node: NodeIndex) -> bool {
-        self.sloppy && self.asked().contains(&node)
+        self.sloppy && self.asked().iter().any(|standin| standin.node == node)
     }
 
     /// Has the home replica store the copy. Returns the node that did.
@@ -169,15 +237,15 @@ impl Copies {
         }
     }
 
-    /// Has the next fallback that takes it keep the copy of `owner`; without one this node does.
-    async fn keep_hint(&self, owner: NodeIndex) -> CopyOutcome {
+    /// Has the next fallback that takes it keep the copy of `holder`; without one this node does.
+    async fn keep_hint(&self, holder: NodeIndex, hedges: Option<ReplicaId>) -> CopyOutcome {
         let Coordinator { cluster, replica, metrics, timeouts, .. } = &*self.coordinator;
         let Self { key, object, .. } = self;
         let request_id = self.head.request_id;
         let mut view = cluster.view();
-        let owner: Arc<str> = view.name(owner).into();
+        let owner: Arc<str> = view.name(holder).into();
         let hint = KeepHint { owner: owner.clone(), key: key.clone(), object: object.clone() };
-        while let Some(fallback) = self.next_fallback(&view) {
+        while let Some(fallback) = self.next_fallback(&view, holder, hedges) {
             let Some(peer) = view.peer(fallback) else { continue };
             let deadline = (time::now() + timeouts.unreachable).min(self.head.deadline);
             match calls::call(peer, RequestHead { deadline, ..self.head }, &hint).await {
@@ -186,6 +254,9 @@ impl Copies {
                     let node = fallback.0;
                     tracing::debug!(request_id, %key, node, %error, "hint was not stored");
                 }
+            }
+            for standin in self.asked().iter_mut().filter(|standin| standin.node == fallback) {
+                standin.hedges = None;
             }
             view = cluster.view();
         }
@@ -206,19 +277,26 @@ impl Copies {
     }
 
     /// The next live fallback, other than this node, that was not asked yet.
-    fn next_fallback(&self, view: &View) -> Option<NodeIndex> {
+    fn next_fallback(
+        &self,
+        view: &View,
+        owner: NodeIndex,
+        hedges: Option<ReplicaId>,
+    ) -> Option<NodeIndex> {
         let partition = view.partition_of(&self.key);
         let datacenter = view.datacenter().unwrap_or_else(|| view.read_in());
         let mut asked = self.asked();
         let mut fallbacks = view.fallbacks(partition, datacenter).into_iter();
         let fallback = fallbacks.find(|node| {
-            Some(*node) != view.me() && !asked.contains(node) && view.is_live(*node)
+            Some(*node) != view.me()
+                && asked.iter().all(|standin| standin.node != *node)
+                && view.is_live(*node)
         })?;
-        asked.push(fallback);
+        asked.push(Standin { node: fallback, owner, hedges, outcome: None });
         Some(fallback)
     }
 
-    fn asked(&self) -> MutexGuard<'_, Vec<NodeIndex>> {
+    fn asked(&self) -> MutexGuard<'_, Vec<Standin>> {
         self.asked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
