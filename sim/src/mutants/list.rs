@@ -73,6 +73,7 @@ const REPLICATION: &[Bug] = &[
     ("owners-share-one-deadline", "owners report their moves one by one, under one deadline"),
     ("read-after-waits-for-the-wan", "a read with `after` misses a write that arrives meanwhile"),
     ("remote-acks-ignore-the-resize", "while N changes, a remote datacenter sends too few acks"),
+    ("dropped-replicas-displace-acks", "a write fails if a dropped remote replica acks first"),
     ("remote-acks-are-not-hedged", "a `global` write waits for every remote replica"),
     ("remote-ring-is-taken-for-the-same", "a write fails if a remote node's ring has another N"),
     (
@@ -214,6 +215,8 @@ const MEMBERSHIP: &[Bug] = &[
 ];
 
 const RINGS: &[Bug] = &[
+    ("may-stop-ignores-down-nodes", "`may-stop` counts the replicas of nodes that are down"),
+    ("replace-keeps-the-old-node", "`--replace` only lets the new node join"),
     ("weight-is-ignored", "`--weight` is committed and changes nothing"),
     ("zone-is-ignored", "`--zone` is committed and changes nothing"),
     ("autojoin-never-asks", "a new node never finds the ring quiet for long enough"),
@@ -261,6 +264,10 @@ const LIVENESS: &[Bug] = &[
         "a peer that responds again gets no requests until gossip hears it",
     ),
     ("keep-alive-waits-for-gossip", "a ready node refuses PATCH until gossip brings every owner"),
+    (
+        "slow-replica-keeps-the-last-fallback",
+        "the fallback of a replica that acks late is not used for one that is down",
+    ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),
