@@ -238,11 +238,6 @@ async fn attempt(
     if ring < least {
         return Err(format!("it has the old ring {ring}"));
     }
-    let nodes = present["nodes"].as_array().cloned().unwrap_or_default();
-    let holds_data = |node: &NodeNo| {
-        nodes.iter().any(|row| row["name"] == node.to_string() && row["leaves"] == false)
-    };
-    let mut leaving = change.leaving();
     let datacenter = change.datacenter.map(|number| format!("d{number}"));
     let copies = match &datacenter {
         Some(name) => present["datacenters"][name].as_u64().unwrap_or(0),
@@ -251,23 +246,42 @@ async fn attempt(
     let has_copies = change.copies.is_none_or(|wanted| copies == u64::from(wanted));
     let options = plan.extras.options_of(change);
     // The response shows no weights or zones. Committing them twice does no harm.
-    let is_shown = options.is_empty() || change.join.len() + change.leaving().count() > 0;
-    if is_shown && change.join.iter().all(holds_data) && !leaving.any(holds_data) && has_copies {
-        return Ok(ring);
+    let mut is_made =
+        has_copies && (options.is_empty() || change.join.len() + change.leaving().count() > 0);
+    for node in change.join.iter().chain(change.leaving()) {
+        is_made =
+            is_made && is_owner(&mut client, &present, *node).await? == change.join.contains(node);
+    }
+    if is_made {
+        let again = ask(&mut client, Request::get("/v1/cluster/change")).await?;
+        return if again["ring"] == ring { Ok(ring) } else { Err("its ring changes".to_owned()) };
     }
     if is_autojoin(plan, least) {
         return Err("a node with autojoin_s has not joined".to_owned());
     }
     let mut wish = wish(change, &options);
-    let post = |path: &str, body: &Value| Request {
-        body: body.to_string().into(),
-        ..Request::new(Method::POST, path)
-    };
     let plan = ask(&mut client, post("/v1/cluster/plan", &wish)).await?;
     wish["after"] = plan["after"].clone();
     wish["digest"] = plan["digest"].clone();
     let made = ask(&mut client, post("/v1/cluster/commit", &wish)).await?;
     made["ring"].as_u64().ok_or_else(|| format!("an answer without a ring: {made}"))
+}
+
+/// True if `node` is a storage node. `progress` lists only those that have a partition, so for
+/// others a dry run tells.
+async fn is_owner(client: &mut Caller, progress: &Value, node: NodeNo) -> Result<bool, String> {
+    let mut rows = progress["nodes"].as_array().into_iter().flatten();
+    if let Some(row) = rows.find(|row| row["name"] == node.to_string()) {
+        return Ok(row["leaves"] == false);
+    }
+    match ask(client, post("/v1/cluster/plan", &json!({"leave": [node]}))).await {
+        Err(why) if why.contains("plan-refused") => Ok(!why.contains("no node called")),
+        planned => planned.map(|_| true),
+    }
+}
+
+fn post(path: &str, body: &Value) -> Request {
+    Request { body: body.to_string().into(), ..Request::new(Method::POST, path) }
 }
 
 /// True if the nodes make the change after the ring `least` by themselves. 0: it is the first one.
