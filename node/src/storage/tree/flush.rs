@@ -41,6 +41,10 @@ const STEP: usize = 64;
 /// While there is time, a pause lasts this many times as long as the step before it.
 const PAUSE_SHARE: u32 = 7;
 
+/// The longest such pause. A step is as long as a stall of the process or the disk, and writes
+/// stop when no memtable is flushed.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
 /// The pause while the log cannot take hints again.
 const LOG_BUSY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -208,6 +212,7 @@ async fn write<D: Device>(
         }
         rare::pause("rare_slow_flush").await;
         let pause = time::now().since(began) * PAUSE_SHARE;
+        let pause = if mutant("flush-pause-is-unbounded") { pause } else { pause.min(PAUSE_MAX) };
         if pause.is_zero() || !store.shared.tree.has_time_to_flush(writer.entries(), entries) {
             task::yield_now().await;
         } else {
