@@ -16,6 +16,16 @@ pub(crate) struct Data {
     pub(crate) fallback_replies: Option<Notes>,
     /// When a node renewed a value; `None`: unknown.
     pub(crate) renewals: Option<Notes>,
+    /// The writes of each key, in the order of their minting. Empty: unknown.
+    pub(crate) spread: BTreeMap<KeyIndex, Vec<Spread>>,
+}
+
+/// The replicas that one write has reached, whether or not its response counted them.
+#[derive(Clone, Debug)]
+pub(crate) struct Spread {
+    pub(crate) minted_ns: u64,
+    /// Each node, and when it stored the write. It syncs that later.
+    pub(crate) stored: Vec<(NodeNo, u64)>,
 }
 
 /// The times of one kind of event, in order, by key and node.

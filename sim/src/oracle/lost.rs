@@ -39,7 +39,7 @@ pub(super) fn check(
             found.count(check, Some("no-final-read"));
             continue;
         };
-        let undone = attempt.acks.undone(u64::MAX);
+        let undone = view.copies.lost_for_good(attempt.op, &attempt.acks);
         found.count(check, undone.or_else(|| view.skew_exemption(at)));
         if undone.is_none() && !last.token.may.contains(at) {
             found.report(check, accuse(evidence, view, attempt, last, story));

@@ -46,7 +46,7 @@ impl Due {
     /// What the final read is promised: every acked write.
     pub(super) fn after_healing(view: &KeyView<'_>) -> Self {
         Self::new(view, |op, acks| {
-            op.is_acked().then(|| Promise { exemption: acks.undone(u64::MAX) })
+            op.is_acked().then(|| Promise { exemption: view.copies.lost_for_good(op, acks) })
         })
     }
 

@@ -34,7 +34,9 @@ pub(super) fn check(
     let acked = view.renewals.iter().filter(|op| op.is_acked());
     let acked: Vec<(&Operation, Acks)> = acked.map(|op| (*op, view.copies.acks(op))).collect();
     for reading in &view.readings {
-        let Some(write) = view.attempts[..reading.horizon].last() else { continue };
+        // A delete has no lifetime. `resurrection` checks that it wins over renewals.
+        let latest = view.attempts[..reading.horizon].last();
+        let Some(write) = latest.filter(|write| write.item != Item::Deleted) else { continue };
         let read = reading.op;
         let since_write = acked.iter().rev().filter(|(op, _)| op.end_ns >= write.op.start_ns);
         let mut promised = since_write
@@ -120,7 +122,7 @@ fn renews_latest(
         return false;
     };
     let at = earlier.len();
-    if write.item == Item::Deleted || view.candidates(write.item, reading.horizon).len() > 1 {
+    if view.candidates(write.item, reading.horizon).len() > 1 {
         return false;
     }
     let may_replace = |other: &Attempt<'_>| match view.last_write {

@@ -35,9 +35,9 @@ pub(super) fn check(
         // A replica may move during the write, and then its last holder is a fallback.
         let fallbacks =
             met.iter().flat_map(|homes| &homes.fallbacks).collect::<BTreeSet<_>>().len();
-        // Those are the fallbacks of one datacenter, and 0 stands for an unknown number.
-        let fallbacks = if evidence.is_global(op) { 0 } else { fallbacks };
         let n_changes = evidence.rules.n_changes;
+        // Those are the fallbacks of one datacenter and one N. 0 stands for an unknown number.
+        let fallbacks = if evidence.is_global(op) || n_changes { 0 } else { fallbacks };
         let datacenters = if evidence.data_moves_far() { 2 } else { 1 };
         found.count(ACK_COUNTS, None);
         if let Some(violation) =
@@ -89,7 +89,10 @@ fn dishonest(
     };
     let asked = attempt.op.asked;
     let datacenters = asked.each.unwrap_or(datacenters);
-    let problem = if required != asked.need * datacenters && !n_changes {
+    // While N changes, `need` is that of the highest N.
+    let most = asked.need * datacenters;
+    let least = if n_changes { 1 } else { most };
+    let problem = if !(least..=most).contains(&required) {
         format!("it asked for {} acks and the answer says {required}", asked.need)
     } else if received < required {
         format!("it was acked although only {received} of {required} acks had come")

@@ -2,7 +2,8 @@
 //!
 //! A write may be on only W disks. So a fault that the world injected undoes one ack if it hit a
 //! node that held an acked copy: one that stored the key during the request, or a home replica to
-//! which a hint or a replica moved later. Many faults of one node undo one ack.
+//! which a hint or a replica moved later. Many faults of one node undo one ack. In the end, a
+//! write must survive even without acks if it had reached a home replica that never lost data.
 //!
 //! | exemption | fault |
 //! |---|---|
@@ -15,6 +16,9 @@ use std::collections::BTreeSet;
 use crate::history::{Disturbance, Effect, HintChange, Kept, KeyIndex, Operation, Outcome, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
+
+/// A healthy node has synced a write this long after it stored it, with a wide margin.
+const SYNCED_WITHIN_NS: u64 = 1_000_000_000;
 
 /// A node lost its copy of a write.
 #[derive(Clone, Copy, Debug)]
@@ -96,6 +100,31 @@ impl<'a> Copies<'a> {
             kept = kept.min(u8::try_from(homes.max(2) - 1).unwrap_or(u8::MAX));
         }
         Acks { received, hinted, kept, losses: self.undoing(op, hinted > 0) }
+    }
+
+    /// The exemption, if no copy of the acked write `op` need be left after healing.
+    pub(super) fn lost_for_good(&self, op: &Operation, acks: &Acks) -> Option<&'static str> {
+        acks.undone(u64::MAX).filter(|_| !self.has_intact_copy(op))
+    }
+
+    /// True if `op` has reached a home replica that stayed in place and kept all its data.
+    fn has_intact_copy(&self, op: &Operation) -> bool {
+        let evidence = self.evidence;
+        let holders = evidence.holders(op.key, op.node, 0, u64::MAX);
+        let keeps = |&(node, at_ns): &(NodeNo, u64)| {
+            let is_harmful = |d: &Disturbance| {
+                matches!(d.fault.what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss)
+                    || d.fault.hits(node.into()) && d.overlaps(at_ns, at_ns + SYNCED_WITHIN_NS)
+            };
+            holders.iter().any(|nodes| nodes == &[node]) && !self.faults_of(node).any(is_harmful)
+        };
+        // Any write that was minted during the request may be its own.
+        let writes = evidence.data.spread.get(&op.key).into_iter().flatten();
+        let mut own =
+            writes.filter(|write| (op.start_ns..=op.end_ns).contains(&write.minted_ns)).peekable();
+        !evidence.rules.n_changes
+            && own.peek().is_some()
+            && own.all(|write| write.stored.iter().any(keeps))
     }
 
     /// The notes of nodes that stored the key during `op`; `None`: unknown.

@@ -4,7 +4,7 @@ use super::notation::{MS, during, node, parse};
 use crate::history::{Effect, Kept, KeyIndex, Removed, Ring, ValueId, Written};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::observed::data::{Clock, Notes};
+use crate::observed::data::{Clock, Notes, Spread};
 use crate::oracle::judge_observed;
 
 /// A history of five nodes with correct clocks, in which no fallback replied.
@@ -221,5 +221,20 @@ fn a_read_after_an_unacked_write_shows_it_unless_a_node_crashed() {
             observed("a: put 1 => unknown \n b: get => 1 \n c: get from b @600-610 => none");
         run.disturbances = vec![during(at_ms, 800, Effect::Down.on(node(2)))];
         assert_eq!(verdict(&run, "read-after"), expected);
+    }
+}
+
+#[test]
+fn a_write_survives_on_an_intact_replica_that_did_not_ack_it() {
+    for (third, fault, expected) in [
+        (3, (1_200, Effect::Down, 3), "violation"),
+        (3, (1_100, Effect::Down, 3), "data-lost"),
+        (3, (800, Effect::Damaged, 3), "data-lost"),
+        (4, (1_200, Effect::Down, 3), "data-lost"),
+    ] {
+        let mut run = missed(&[(200, Effect::Damaged, 1), (300, Effect::Damaged, 2), fault]);
+        let write = Spread { minted_ns: 102 * MS, stored: vec![(NodeNo(third), 150 * MS)] };
+        run.data.spread.insert(KeyIndex(0), vec![write]);
+        assert_eq!(verdict(&run, "lost-write"), expected, "n{third}, {fault:?}");
     }
 }
