@@ -112,11 +112,11 @@ fn mutants_are_caught() {
     StaleStrictRead       31  by point 4: 14, 6: 30
     ExecutesRefused       63  by point 1: 2, 2: 58, 4: 5, 5: 12, 6: 25, 11: 15
     CrossesKeys          100  by point 1: 2, 2: 100, 4: 12, 5: 75, 6: 22, 11: 8
-    DropsSibling          87  by point 1: 40, 6: 77, 11: 56
+    DropsSibling          87  by point 1: 40, 6: 77, 11: 57
     ContextTooWide       100  by point 1: 76, 4: 5, 5: 11, 6: 99, 11: 91
-    ContextIgnored        79  by point 4: 47, 5: 79
+    ContextIgnored        79  by point 4: 48, 5: 79
     MergeKeepsReplaced    21  by point 4: 3, 5: 21
-    ExecutesTwice         59  by point 4: 48, 5: 55, 6: 3
+    ExecutesTwice         60  by point 4: 49, 5: 55, 6: 3
     ShowsTwice            98  by point 5: 98
     NeverHeals             9  by point 3: 9
     FailsForNothing      100  by point 7: 100
