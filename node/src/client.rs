@@ -30,6 +30,7 @@ use hyper::{Method, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::http::io::HyperIo;
+use crate::runtime::event;
 use crate::runtime::net::TcpStream;
 use crate::runtime::task::{self, JoinHandle};
 use crate::runtime::time::{self, Instant};
@@ -365,6 +366,11 @@ impl Client {
     /// Returns the open connection and true, or a new one and false. The caller puts it back into
     /// `self` after the whole answer was read. Otherwise it is dropped and so closed.
     async fn connect(&mut self, deadline: Instant) -> Result<(Connection, bool), ClientError> {
+        if event::ARE_READ
+            && self.connection.as_ref().is_some_and(|open| time::now() >= open.stale_at)
+        {
+            event::note("idle_connection_dropped", 0, 0);
+        }
         let fresh = self.connection.take().filter(|open| time::now() < open.stale_at);
         if let Some(mut connection) = fresh {
             let ready = time::timeout_at(deadline, connection.sender.ready()).await;

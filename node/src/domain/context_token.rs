@@ -37,7 +37,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use super::causality::CausalContext;
 use super::codec::{Decoder, Encode as _};
 use super::key::Key;
-use crate::runtime::mutant;
+use crate::runtime::{event, mutant};
 
 /// Longest token that is accepted, in characters. It has room for about 1,000 actors, or 300 if
 /// each is of another node. Pruning leaves fewer in the context of a replica
@@ -92,6 +92,9 @@ pub fn encode(context: &CausalContext, newest_ms: u64, key: &Key) -> String {
     // Nodes of earlier versions know only the first two forms, so those come first.
     let mut token = encode_as(version, context, newest_ms, key);
     if token.len() > TOKEN_BYTES_MAX {
+        if event::ARE_READ {
+            event::note("token_shortened", key.token().0, context.len() as u64);
+        }
         token = encode_as(SHORT, context, newest_ms, key);
     }
     let mut rest = context.clone();

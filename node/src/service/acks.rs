@@ -22,7 +22,7 @@ use super::replica::requests::{Merged, in_time};
 use crate::domain::refusal::Refusal;
 use crate::rpc::message::{Replicate, Reply, RequestHead};
 use crate::rpc::{Caller, Handled, Promise};
-use crate::runtime::{task, time};
+use crate::runtime::{event, task, time};
 
 /// While the disk is slow, callers that no longer wait are forgotten this often.
 const FORGET_EVERY: Duration = Duration::from_secs(1);
@@ -97,6 +97,9 @@ async fn ack_all(replica: Arc<Replica>, mut merged: UnboundedReceiver<Awaited>) 
         let ends =
             |(merged, promise): &mut Awaited| merged.ticket.is_ackable() || promise.is_late(now);
         for (merged, promise) in awaited.extract_if(.., ends) {
+            if event::ARE_READ && !merged.ticket.is_ackable() {
+                event::note("ack_abandoned", 0, 0);
+            }
             promise.keep(now, || merged.confirm(&replica).map(|()| Reply::Stored));
         }
     }

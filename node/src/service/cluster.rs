@@ -36,6 +36,7 @@ use crate::domain::ring::{
     DatacenterId, Home, NodeIndex, PartitionId, ReplicaId, Ring, RingNumber,
 };
 use crate::rpc::Peer;
+use crate::runtime::event;
 
 /// Members with a newer ring that are remembered. One of them is enough, unless it is slow.
 const NEWER_MAX: usize = 8;
@@ -214,6 +215,9 @@ impl Owners for Cluster {
         }
         // A node that just gave a replica away may keep a hint for itself. It goes to the others.
         let other = view.ring.index_of(owner).filter(|node| Some(*node) != view.me);
+        if event::ARE_READ && owner == self.name() {
+            event::note("own_hint_found", 0, 0);
+        }
         other.is_some_and(|node| view.owners().contains(&node))
     }
 

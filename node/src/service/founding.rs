@@ -138,6 +138,9 @@ pub async fn find_ring(
     let acceptor = Acceptor::default();
     let state = RingState { folder, record: ring.record().clone(), acceptor, holdings };
     ring_file::save(&config.data, &state).await.map_err(FoundingError::Write)?;
+    if ring.number().era > 0 {
+        event::note("started_in_later_era", ring.number().word(), 0);
+    }
     event::note("ring_adopted", ring.number().word(), ring.digest());
     Ok(state)
 }

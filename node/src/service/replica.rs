@@ -313,7 +313,7 @@ impl Replica {
         for _ in 0..ROOM_TRIES {
             self.engine.room().await;
             match write().await {
-                Err(Refusal::NoRoom { .. }) => {}
+                Err(Refusal::NoRoom { .. }) => event::note("room_awaited_again", 0, 0),
                 outcome => return outcome,
             }
         }

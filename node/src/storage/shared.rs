@@ -22,6 +22,7 @@ use super::verified::Verification;
 use super::verified::written_since::THIS_COPY;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
+use crate::runtime::event;
 
 /// A write to this node's copy of a key.
 #[derive(Clone, Debug)]
@@ -105,7 +106,11 @@ impl Shared {
                 return Err(full);
             }
             let mut memory = self.tree.lock();
-            memory.make_room(pending, key, object)?;
+            memory.make_room(pending, key, object).inspect_err(|_| {
+                if apart.is_some() {
+                    event::note("unverified_write_refused", key.token().0, 0);
+                }
+            })?;
             // First in the log, and never without the copy: a dot that the copy lacks would be
             // minted again.
             if let Some(apart) = apart {

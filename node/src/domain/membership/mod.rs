@@ -92,8 +92,8 @@ use self::wire::{Header, Message, News, Record, Version};
 use super::causality::NodeId;
 use super::key::murmur3;
 use super::ring::RingNumber;
-use crate::runtime::mutant;
 use crate::runtime::time::Instant;
+use crate::runtime::{event, mutant};
 
 /// Datagrams sent in answer to one at most.
 const ANSWER_DATAGRAMS_MAX: usize = 16;
@@ -381,6 +381,9 @@ impl Machine {
         let after = self.members.range(self.own_hash..);
         let all = after.chain(self.members.range(..self.own_hash)).map(|(_, entry)| entry);
         let (up, others): (Vec<_>, Vec<_>) = all.partition(|entry| entry.health == Health::Up);
+        if event::ARE_READ && !others.is_empty() {
+            event::note("goodbye_to_absent", 0, others.len() as u64);
+        }
         // After a pause, members that this one takes for stopped may be back.
         let told = up.into_iter().chain(others).take(GOODBYES_MAX);
         let addresses: Vec<SocketAddr> = told.map(|entry| entry.record.info.gossip).collect();

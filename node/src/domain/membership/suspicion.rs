@@ -22,8 +22,8 @@ use super::members::Entry;
 use super::probing::Probe;
 use super::types::{Effects, Event, Health};
 use super::wire::{Beat, Suspicion, Version, suspicion_bytes};
-use crate::runtime::mutant;
 use crate::runtime::time::Instant;
+use crate::runtime::{event, mutant};
 
 /// How long a report counts, in heartbeats of the reporter and in intervals.
 const REPORT_BEATS: u32 = 8;
@@ -109,6 +109,9 @@ impl Machine {
         out: &mut Effects,
     ) {
         if now < self.recovering_until {
+            if event::ARE_READ && !suspicions.is_empty() {
+                event::note("old_suspicions_ignored", 0, suspicions.len() as u64);
+            }
             return;
         }
         for Suspicion { target, version, mut reporters } in suspicions {

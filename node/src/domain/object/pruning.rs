@@ -50,7 +50,7 @@ use super::{Object, renewal};
 use crate::domain::causality::{Actor, CausalContext, NodeId};
 use crate::domain::codec::{DecodeError, Decoder, Encode};
 use crate::domain::hash::WordHash;
-use crate::runtime::mutant;
+use crate::runtime::{event, mutant};
 
 /// Default of [`Pruning::actors_max`].
 pub const ACTORS_MAX: usize = 50;
@@ -182,6 +182,9 @@ impl Object {
         };
         let youngest = epochs(self).max(hinted.map_or(0, epochs));
         let epoch = Actor::epoch_at(newest_s).max(youngest.saturating_add(1));
+        if event::ARE_READ && !at_stake.is_empty() && !is_half_full(self) {
+            event::note("protected_for_long_hint", 0, 0);
+        }
         for actor in at_stake {
             self.protect(Protected { actor, epoch });
         }

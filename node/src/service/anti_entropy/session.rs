@@ -306,6 +306,12 @@ impl Session {
             event::note("object_healed", key.token().0, u64::from(self.with.0));
             // A copy that moves, or is unverified, may hold what was collected elsewhere.
             if merged != object && self.resets.is_some() && !replica.is_unverified(key.token()) {
+                if event::ARE_READ
+                    && merged.siblings() == object.siblings()
+                    && merged.context() == object.context()
+                {
+                    event::note("protection_sent_back", key.token().0, 0);
+                }
                 others.push((key, merged));
             }
         }

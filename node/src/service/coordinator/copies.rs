@@ -21,7 +21,7 @@ use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::message::{Forwarded, KeepHint, Replicate, RequestHead};
-use crate::runtime::{mutant, time};
+use crate::runtime::{event, mutant, time};
 use crate::service::cluster::View;
 use crate::service::hints;
 
@@ -135,6 +135,9 @@ impl Copies {
 
     /// The outcome when the home replica at `node` has the copy.
     async fn stored(&self, node: NodeIndex) -> CopyOutcome {
+        if event::ARE_READ && self.keeps_hint(node) {
+            event::note("copy_met_hint", self.key.token().0, u64::from(node.0));
+        }
         if self.keeps_hint(node)
             && let further @ CopyOutcome::Fallback(_) = self.keep_hint(node).await
         {
@@ -216,6 +219,10 @@ impl Copies {
         let fallback = fallbacks.find(|node| {
             Some(*node) != view.me() && !asked.contains(node) && view.is_live(*node)
         })?;
+        if event::ARE_READ && view.ring().homes(partition).iter().any(|home| home.node == fallback)
+        {
+            event::note("next_holder_is_fallback", self.key.token().0, u64::from(fallback.0));
+        }
         asked.push(fallback);
         Some(fallback)
     }

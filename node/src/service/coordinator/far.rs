@@ -170,6 +170,7 @@ impl Copies {
         let view = cluster.view();
         if view.ring().homes_part(datacenter).is_empty() {
             // Its replicas have gone meanwhile.
+            event::note("datacenter_gone", self.key.token().0, 0);
             return;
         }
         let owner = view.hint_owner(datacenter);

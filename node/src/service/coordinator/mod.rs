@@ -227,6 +227,8 @@ impl Coordinator {
             // A replica that is new in the ring has no earlier holder to ask.
             if view.ring().candidates(partition, request.replica()).len() > 1 {
                 event::note("asked_in_vain", question, u64::from(node.0));
+            } else {
+                event::note("only_candidate_refused", question, u64::from(node.0));
             }
             self.cluster.note_not_holder(partition, request.replica(), node, ring);
             // A replica has no holder for some milliseconds while it is handed over.

@@ -334,6 +334,7 @@ impl Delivery {
                 if let DeliveryError::Moved { from, ring } = &error {
                     self.owners.moved(&key, Some(from), *ring);
                 } else if let DeliveryError::Here(Refusal::NotHolder { ring }) = &error {
+                    event::note("hint_home_left", key.token().0, 0);
                     self.owners.moved(&key, None, *ring);
                 }
                 session.pacer.failed(now, sent);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::session::Session;
 use super::{Home, Options, Owners};
 use crate::domain::key::Key;
+use crate::runtime::event;
 use crate::runtime::time::Instant;
 
 /// Where an owner's hints go.
@@ -64,5 +65,9 @@ pub(super) fn others_live(owners: &dyn Owners, owner: &str, key: &Key) -> bool {
         Home::Peer { name, .. } => owners.live_peer(name).is_some(),
         Home::Far { peer, .. } => peer.is_some(),
     };
-    !others.is_empty() && others.iter().all(is_live)
+    let are_live = !others.is_empty() && others.iter().all(is_live);
+    if event::ARE_READ && !are_live {
+        event::note("old_hint_kept", key.token().0, 0);
+    }
+    are_live
 }

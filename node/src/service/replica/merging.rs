@@ -100,6 +100,9 @@ impl Replica {
         self.note_own_actors(key, &mut reusable_from, before, &merged);
         let change = Change { before, after: &merged, origin, written_since };
         let ticket = self.commit(key, change)?;
+        if is_kept_apart {
+            event::note("copy_kept_apart", key.token().0, 0);
+        }
         Ok((merged, Some(ticket)))
     }
 }

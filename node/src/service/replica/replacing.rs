@@ -63,7 +63,9 @@ impl Replica {
         }
         // Other replicas prune all that they hold. An object that is not pruned here would never
         // become equal to theirs.
-        self.prune(key, &mut object);
+        if self.prune(key, &mut object) {
+            event::note("reconciled_object_pruned", key.token().0, 0);
+        }
         self.note_own_actors(key, &mut reusable_from, Some(&before), &object);
         let change = Change {
             before: Some(&before),

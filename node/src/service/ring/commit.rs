@@ -216,6 +216,9 @@ impl RingKeeper {
         for voter in &view.ring().record().voters {
             let name = view.name(voter.node);
             let is_lost = lost.iter().any(|lost| lost == name);
+            if is_lost && view.is_up_or_suspect(voter.node) && !view.is_up(voter.node) {
+                event::note("suspect_named_lost", 0, u64::from(voter.node.0));
+            }
             // A node that is left alone can only suspect the others: "down" takes two reporters.
             if is_lost && (view.is_live(voter.node) || view.is_up(voter.node)) {
                 refused.push(format!("{name} is up: --lost is for machines that never come back"));
@@ -278,6 +281,7 @@ impl RingKeeper {
                         return Err(CommitError::Outdated(number));
                     }
                     Answer::NoVoter => {
+                        event::note("voter_lost", 0, 0);
                         election.lost();
                         reached -= 1;
                     }
@@ -286,6 +290,7 @@ impl RingKeeper {
             }
             if may_begin_anew && !begins_anew && missing.is_empty() && election.is_forgotten() {
                 tracing::warn!("most voters have new data folders: the change begins a new era");
+                event::note("era_begun", 0, 0);
                 begins_anew = true;
                 record.number.era += 1;
                 // They vote by their names, until a later record names their folders.
@@ -412,6 +417,9 @@ impl RingKeeper {
             let has_hints = is_leaving && moves.hints > 0;
             // The last step to another N gives copies up. Those that stay must have every write.
             let is_missing = present.resize.is_some() && moves.unverified > 0;
+            if is_missing && !present.is_filling() {
+                event::note("last_resize_step_waits", 0, 0);
+            }
             if moves.ring != present.number
                 || moves.to_receive + moves.to_give > 0
                 || has_hints

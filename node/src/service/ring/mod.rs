@@ -99,6 +99,7 @@ impl RingKeeper {
         loop {
             let name = self.cluster.newer_ring().await;
             if let Err(error) = self.get_ring(&name).await {
+                event::note("ring_fetch_failed", 0, 0);
                 tracing::debug!(from = name, error, "cannot get a newer ring: trying again");
                 time::sleep(RETRY_AFTER).await;
                 self.cluster.note_newer_ring(&name);

@@ -112,6 +112,9 @@ impl Mover {
             // The ring at this moment: a newer one may want the partition back here.
             let view = self.keeper.view();
             holding.cleared(wanted(view.ring(), view.me(), partition));
+            if holding.role != Role::Free {
+                event::note("removed_partition_wanted", u64::from(partition), 0);
+            }
         });
         cleared.await.map_err(cannot_write)
     }

@@ -207,6 +207,7 @@ impl Mover {
                 let request =
                     TakeOver { ring: ring.number(), folder, token: 0, pause_writes: false, wants };
                 let Ok(verdicts) = peer.call(self.head(), &request).await else { continue };
+                event::note("older_copy_asked", 0, u64::from(other.0));
                 let mut held = Vec::new();
                 for (want, verdict) in request.wants.iter().zip(verdicts) {
                     match verdict {

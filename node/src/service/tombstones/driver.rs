@@ -236,7 +236,10 @@ impl Driver {
                 Some(_) => {}
                 // A replica that is never told gives the object back to the others in an exchange.
                 // Then another round removes it.
-                None if removal.tells > 0 => self.removals.push(removal),
+                None if removal.tells > 0 => {
+                    event::note("collection_repeated", 0, u64::from(removal.home.0));
+                    self.removals.push(removal);
+                }
                 None => {}
             }
         }

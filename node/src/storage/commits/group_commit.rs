@@ -18,7 +18,7 @@ use crate::domain::histogram::Histogram;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{mutant, rare};
+use crate::runtime::{event, mutant, rare};
 use crate::storage::error::WriteError;
 use crate::storage::log::format::{BATCH_HEADER_BYTES, Batch};
 use crate::storage::log::record::RECORD_OVERHEAD_BYTES;
@@ -196,6 +196,9 @@ impl Pending {
         let is_first = self.open.records == 0;
         // So far no caller waited for the batch, so the log writer gives it time.
         let hurries = is_awaited && self.awaited == 0 && !is_first;
+        if event::ARE_READ && hurries {
+            event::note("batch_hurried", 0, self.open.number);
+        }
         let is_timed = !is_awaited || self.options.sync != SyncPolicy::Always;
         if is_timed && (is_first || hurries) {
             self.opened_at = time::now();

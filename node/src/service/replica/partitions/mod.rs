@@ -278,6 +278,7 @@ impl Partitions {
             let driver = ring.homes(PartitionId(partition))[0].replica;
             let mut held = self.lock(partition);
             if std::mem::replace(&mut held.driver, driver) != driver && held.is_driver() {
+                event::note("collector_changed", u64::from(partition), 0);
                 // Its tombstones are this node's to collect now.
                 held.tree.request_rescan();
                 self.wanting.store(true, Ordering::Release);
