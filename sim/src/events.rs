@@ -168,7 +168,6 @@ pub const STEPS: &[&str] = &[
     "suspect_named_lost",
     "token_shortened",
     "unverified_write_refused",
-    "verification_not_saved",
     "vote_asked",
     "vote_given",
     "voter_lost",

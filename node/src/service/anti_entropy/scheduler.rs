@@ -273,7 +273,6 @@ async fn mark_verified(engine: Engine, ranges: Vec<TokenRange>, marks: ByPartiti
         return;
     }
     if let Err(error) = engine.change_watermarks(|all| all.extend(marks)).await {
-        event::note("verification_not_saved", 0, 0);
         tracing::warn!(%error, "cannot write the watermarks: trying again");
         return time::sleep(LOOK_MAX).await;
     }
