@@ -185,8 +185,14 @@ impl Object {
         if event::ARE_READ && !at_stake.is_empty() && !is_half_full(self) {
             event::note("protected_for_long_hint", 0, 0);
         }
+        // A token that joins long contexts may bring more actors than pruning keeps. Then those go
+        // last that are known to have had a value, or are the latest of their node.
+        let are_too_many = at_stake.len() > pruning.actors_max + YOUNG_MAX;
         for actor in at_stake {
-            self.protect(Protected { actor, epoch });
+            let is_preferred = are_too_many
+                && (before.into_iter().chain(hinted).any(|object| object.is_live(actor))
+                    || self.context.latest_actor_of(actor.node) == Some(actor));
+            self.protect(Protected { actor, epoch: epoch.saturating_add(is_preferred.into()) });
         }
     }
 
