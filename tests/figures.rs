@@ -132,7 +132,7 @@ const MEASUREMENTS: &[Measurement] = &[
         ],
     },
     Measurement {
-        command: "sim replay seeds/every-fault-on-five-nodes.json",
+        command: "sim replay tests/every-fault-on-five-nodes.json",
         figures: &[plain(
             "simulator: simulated seconds per second, five nodes, one core",
             &["\ntime ", " at once:"],
