@@ -50,7 +50,7 @@ use super::{Object, renewal};
 use crate::domain::causality::{Actor, CausalContext, NodeId};
 use crate::domain::codec::{DecodeError, Decoder, Encode};
 use crate::domain::hash::WordHash;
-use crate::runtime::mutant;
+use crate::runtime::{event, mutant};
 
 /// Default of [`Pruning::actors_max`].
 pub const ACTORS_MAX: usize = 50;
@@ -182,8 +182,17 @@ impl Object {
         };
         let youngest = epochs(self).max(hinted.map_or(0, epochs));
         let epoch = Actor::epoch_at(newest_s).max(youngest.saturating_add(1));
+        if event::ARE_READ && !at_stake.is_empty() && !is_half_full(self) {
+            event::note("protected_for_long_hint", 0, 0);
+        }
+        // A token that joins long contexts may bring more actors than pruning keeps. Then those go
+        // last that are known to have had a value, or are the latest of their node.
+        let are_too_many = at_stake.len() > pruning.actors_max + YOUNG_MAX;
         for actor in at_stake {
-            self.protect(Protected { actor, epoch });
+            let is_preferred = are_too_many
+                && (before.into_iter().chain(hinted).any(|object| object.is_live(actor))
+                    || self.context.latest_actor_of(actor.node) == Some(actor));
+            self.protect(Protected { actor, epoch: epoch.saturating_add(is_preferred.into()) });
         }
     }
 

@@ -26,7 +26,7 @@ use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::message::{Forwarded, KeepHint, Replicate, RequestHead};
-use crate::runtime::{mutant, time};
+use crate::runtime::{event, mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
 use crate::service::hints;
@@ -204,6 +204,9 @@ impl Copies {
 
     /// The outcome when the home replica at `node` has the copy.
     async fn stored(&self, node: NodeIndex) -> CopyOutcome {
+        if event::ARE_READ && self.keeps_hint(node) {
+            event::note("copy_met_hint", self.key.token().0, u64::from(node.0));
+        }
         if self.keeps_hint(node)
             && let further @ CopyOutcome::Fallback(_) = self.keep_hint(node, None).await
         {
@@ -292,6 +295,10 @@ impl Copies {
                 && asked.iter().all(|standin| standin.node != *node)
                 && view.is_live(*node)
         })?;
+        if event::ARE_READ && view.ring().homes(partition).iter().any(|home| home.node == fallback)
+        {
+            event::note("next_holder_is_fallback", self.key.token().0, u64::from(fallback.0));
+        }
         asked.push(Standin { node: fallback, owner, hedges, outcome: None });
         Some(fallback)
     }
