@@ -69,18 +69,8 @@ impl Ledger {
         self.violations.push((check, violation));
     }
 
-    /// Reports a violation of a check that has no name yet.
-    pub(crate) fn push(&mut self, violation: Violation) {
-        let check = if violation.is_about_liveness() { Check::liveness } else { Check::safety };
-        self.report(check(violation.point, "unnamed"), violation);
-    }
-
-    /// Reports violations of a check that has no name yet.
-    pub(crate) fn extend(&mut self, violations: impl IntoIterator<Item = Violation>) {
-        violations.into_iter().for_each(|violation| self.push(violation));
-    }
-
     /// The number of cases of the check `name` with this exemption; `None`: the checked ones.
+    #[cfg(test)]
     pub(crate) fn cases_of(&self, name: &str, exemption: Option<&str>) -> u64 {
         let cases = self.cases.iter();
         cases.filter(|((check, why), _)| check.name == name && *why == exemption).map(|c| c.1).sum()
