@@ -43,6 +43,7 @@ pub mod import;
 pub mod machine;
 pub mod measure;
 pub mod mutants;
+#[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod observed;
 pub mod oracle;
 pub mod output;

@@ -31,6 +31,7 @@ impl Check {
     }
 
     /// The name in output: `invariant`, or `invariant/check`.
+    #[cfg(any(madsim, test))]
     pub(crate) fn label(self) -> String {
         let invariant = super::name(self.point);
         if invariant == self.name {

@@ -69,6 +69,7 @@ impl Extras {
     }
 
     /// The nodes that join by themselves.
+    #[cfg(madsim)]
     pub(crate) fn autojoining<'a>(&self, plan: &'a Plan) -> &'a [NodeNo] {
         self.autojoin_s.and(plan.changes.first()).map_or(&[], |first| &first.join)
     }

@@ -18,6 +18,7 @@
 #[doc(hidden)]
 pub use crate::machine::{ClientNo, Machine, NodeNo};
 
+#[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 pub(crate) mod access;
 mod draw;
 pub(crate) mod extras;
