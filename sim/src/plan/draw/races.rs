@@ -63,7 +63,8 @@ fn race_collection(rng: &mut Die, plan: &mut Plan) {
     plan.faults.truncate(rng.index(3));
     let client = add_client(plan);
     let timeouts = plan.clients.iter().map(|client| client.patience_ms);
-    let from_ms = QUIET_MS + timeouts.max().unwrap_or(0) + 1_000;
+    let is_missed = rng.chance(35);
+    let from_ms = QUIET_MS + timeouts.max().unwrap_or(0) + if is_missed { 7_000 } else { 1_000 };
     let (slow, others) = pick_owner(rng, plan);
     let put = |context| Action::Put { bytes: 16, context };
     for number in 0..REVIVED_KEYS {
@@ -88,7 +89,7 @@ fn race_collection(rng: &mut Die, plan: &mut Plan) {
             FaultKind::SlowLink { from: slow, to, extra_ms },
         );
     }
-    if rng.chance(35) {
+    if is_missed {
         // One replica misses the deletes, and nothing tells it of them soon.
         (plan.settings.hint_bytes_max, plan.settings.anti_entropy_ms) = (Some(1), None);
         add_fault(plan, At::Ms(0), 4_000, FaultKind::Crash { node: slow });
@@ -131,10 +132,14 @@ fn race_resize(rng: &mut Die, plan: &mut Plan) {
         plan.node_numbers().into_iter().partition(|node| plan.nodes[node.index()].proxy);
     writers.retain(|node| *node != reader);
     if let Some(proxy) = proxies.first().filter(|_| copies < Some(plan.settings.replicas)) {
+        // Its hedged reads reach the replicas that are retired.
+        let slow = FaultKind::SlowLink { from: *proxy, to: reader, extra_ms: 100 };
         reader = *proxy;
         (plan.settings.read_quorum, plan.settings.write_quorum) = (Level::One, Level::All);
         // The change needs all owners.
         plan.faults.clear();
+        plan.changes.truncate(1);
+        add_fault(plan, At::Ms(from_ms), WINDOW_MS, slow);
         let full = FaultKind::DiskFull { node: reader, room_bytes: 0 };
         add_fault(plan, At::Ms(from_ms), plan.length.faults_ms - from_ms, full);
     } else {
