@@ -74,6 +74,7 @@ const REPLICATION: &[Bug] = &[
     ("read-after-waits-for-the-wan", "a read with `after` misses a write that arrives meanwhile"),
     ("remote-acks-ignore-the-resize", "while N changes, a remote datacenter sends too few acks"),
     ("dropped-replicas-displace-acks", "a write fails if a dropped remote replica acks first"),
+    ("fallback-turned-home-fails-a-write", "a write fails if a replica moves to its fallback"),
     ("remote-acks-are-not-hedged", "a `global` write waits for every remote replica"),
     ("remote-ring-is-taken-for-the-same", "a write fails if a remote node's ring has another N"),
     ("no-read-repair", "reads repair nothing"),

@@ -296,10 +296,19 @@ impl Coordinator {
         let is_met = acks.gather(ring, pin!(stop), own, &mut near, &mut far, times).await;
         sender.finish(near, far, head.deadline).await;
 
-        let Acks { tally, nodes, .. } = acks;
+        let Acks { tally, nodes, has_duplicate, .. } = acks;
         let (required, received, hinted) = (tally.required(), tally.received(), tally.hinted());
         let now = self.cluster.view();
-        if is_resized(now.ring()) || (!is_met && is_outdated(now.ring())) {
+        // A replica has moved to a node that acked a hint, which ended the wait for a slow home
+        // replica. A strict attempt waits for that one, and is the last.
+        let needs_homes = !is_met
+            && has_duplicate
+            && wanted.sloppy
+            && !(ring.record().is_closed() && now.ring().number() == ring.number())
+            && time::now() < head.deadline
+            && !mutant("fallback-turned-home-fails-a-write");
+        if is_resized(now.ring()) || (!is_met && is_outdated(now.ring())) || needs_homes {
+            let wanted = Wanted { sloppy: wanted.sloppy && !needs_homes, ..wanted };
             // Nodes may have acked it under the next step of a change of N, which needs other acks.
             // Or replicas that had to ack are gone. Those that have it ack again.
             let own = match served.filter(|_| self.replica.partitions().held(key.token()) == served)
@@ -329,6 +338,8 @@ struct Acks {
     nodes: Vec<NodeIndex>,
     /// The remote replicas whose outcome is counted. Several replies may name one.
     settled: Slots,
+    /// True if a node acked for two replicas.
+    has_duplicate: bool,
     /// True if fallbacks count.
     sloppy: bool,
 }
@@ -336,7 +347,13 @@ struct Acks {
 impl Acks {
     fn new(needs: Vec<Need>, homes: usize, sloppy: bool) -> Self {
         let tally = WriteTally::new(needs, (0..homes).collect());
-        Self { tally, nodes: Vec::with_capacity(homes), settled: Slots::default(), sloppy }
+        Self {
+            tally,
+            nodes: Vec::with_capacity(homes),
+            settled: Slots::default(),
+            has_duplicate: false,
+            sloppy,
+        }
     }
 
     /// Counts outcomes until there are enough acks, or too few can still come. Returns true if
@@ -412,6 +429,7 @@ impl Acks {
         };
         let is_new = node == NOWHERE || !self.nodes.contains(&node);
         if !is_new && !mutant("one-node-acks-twice") {
+            self.has_duplicate = true;
             return self.tally.fail(slot);
         }
         self.nodes.push(node);
