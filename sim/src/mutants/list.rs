@@ -77,6 +77,10 @@ const REPLICATION: &[Bug] = &[
     ("fallback-turned-home-fails-a-write", "a write fails if a replica moves to its fallback"),
     ("remote-acks-are-not-hedged", "a `global` write waits for every remote replica"),
     ("remote-ring-is-taken-for-the-same", "a write fails if a remote node's ring has another N"),
+    (
+        "disconnect-drops-pending-copies",
+        "a write stops being replicated when its client disconnects",
+    ),
     ("no-read-repair", "reads repair nothing"),
     ("copy-overwrites", "a replica overwrites its object instead of merging"),
     ("merge-takes-another-lock", "a merge and a write of one key do not exclude each other"),
@@ -169,6 +173,10 @@ const ANTI_ENTROPY: &[Bug] = &[
         "new writes to a damaged copy are dropped before it is verified",
     ),
     (
+        "dead-replica-stands-for-its-datacenter",
+        "a copy is verified without a remote datacenter when one replica there goes down",
+    ),
+    (
         "burnt-datacenter-answers",
         "a datacenter that lost all disks does not wait for another one before it answers",
     ),
@@ -257,10 +265,15 @@ const LIVENESS: &[Bug] = &[
         "a peer that responds again gets no requests until gossip hears it",
     ),
     ("keep-alive-waits-for-gossip", "a ready node refuses PATCH until gossip brings every owner"),
+    (
+        "slow-replica-keeps-the-last-fallback",
+        "the fallback of a replica that acks late is not used for one that is down",
+    ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),
     ("slow-replica-holds-up-a-read", "a read does not ask another replica when one is slow"),
+    ("flush-pause-is-unbounded", "after a stall, a flush rests seven times as long"),
     ("slow-replica-holds-up-a-write", "a write does not ask a fallback when a replica is slow"),
 ];
 

@@ -13,6 +13,7 @@ mod forgetful;
 mod founding;
 mod odd;
 mod other;
+pub(super) mod races;
 mod renewals;
 mod restore;
 mod ring;

@@ -13,6 +13,7 @@ mod mutants;
 mod notation;
 mod object;
 mod operator;
+mod protocol;
 mod pruned;
 mod renewal;
 mod steps;
