@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{KeyIndex, Operation};
+use crate::history::{KeyIndex, Operation, ValueId};
 use crate::machine::NodeNo;
 
 /// What is known of clocks and damaged data.
@@ -14,30 +14,38 @@ pub(crate) struct Data {
     pub(crate) has_room_to_salvage: bool,
     /// When a read counted the reply of a fallback; `None`: unknown.
     pub(crate) fallback_replies: Option<Notes>,
-    /// When a node renewed a value; `None`: unknown.
-    pub(crate) renewals: Option<Notes>,
+    /// When a node renewed which value; `None`: unknown.
+    pub(crate) renewals: Option<Notes<Option<ValueId>>>,
     /// The writes of each key, in the order of their minting. Empty: unknown.
     pub(crate) spread: BTreeMap<KeyIndex, Vec<Spread>>,
 }
 
-/// The replicas that one write has reached, whether or not its response counted them.
+/// One write, and the replicas that it has reached, whether or not its response counted them.
 #[derive(Clone, Debug)]
 pub(crate) struct Spread {
     pub(crate) minted_ns: u64,
+    /// The timestamp that its node reports, on the scale of [`Clock`]. The nanoseconds order the
+    /// writes of one millisecond by their dots. `None`: unknown.
+    pub(crate) stamp_ns: Option<i128>,
     /// Each node, and when it stored the write. It syncs that later.
     pub(crate) stored: Vec<(NodeNo, u64)>,
 }
 
-/// The times of one kind of event, in order, by key and node.
+/// The events of one kind with their times, in order, by key and node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Notes(pub(crate) BTreeMap<(KeyIndex, NodeNo), Vec<u64>>);
+pub(crate) struct Notes<T = ()>(BTreeMap<(KeyIndex, NodeNo), Vec<(u64, T)>>);
 
-impl Notes {
-    /// The last event with the key and node of `op`, from its start until `until_ns`.
-    pub(crate) fn last(&self, op: &Operation, until_ns: u64) -> Option<u64> {
-        let times = self.0.get(&(op.key, op.node))?;
-        let times = &times[..times.partition_point(|at_ns| *at_ns <= until_ns)];
-        times.last().copied().filter(|at_ns| *at_ns >= op.start_ns)
+impl<T> Notes<T> {
+    /// Adds the next event.
+    pub(crate) fn add(&mut self, key: KeyIndex, node: NodeNo, at_ns: u64, what: T) {
+        self.0.entry((key, node)).or_default().push((at_ns, what));
+    }
+
+    /// The events with the key and node of `op`, from its start until `until_ns`.
+    pub(crate) fn during(&self, op: &Operation, until_ns: u64) -> &[(u64, T)] {
+        let notes = self.0.get(&(op.key, op.node)).map_or(&[][..], Vec::as_slice);
+        let notes = &notes[notes.partition_point(|note| note.0 < op.start_ns)..];
+        &notes[..notes.partition_point(|note| note.0 <= until_ns)]
     }
 }
 

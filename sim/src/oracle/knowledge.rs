@@ -232,15 +232,14 @@ impl<'a> KeyView<'a> {
         } else if has_response(op) {
             Some(op.end_ns.min(at_ns))
         } else if op.is_renewal() {
-            evidence.data.renewals.as_ref().map_or(Some(at_ns), |notes| notes.last(op, at_ns))
+            evidence
+                .data
+                .renewals
+                .as_ref()
+                .map_or(Some(at_ns), |notes| Some(notes.during(op, at_ns).last()?.0))
         } else {
             self.stamps.minted_by(op, at_ns)
         }
-    }
-
-    /// True if the attempt `at` may be known at `at_ns` without being shown or replaced.
-    pub(super) fn may_be_hidden(&self, at: usize, at_ns: u64) -> bool {
-        self.hidden.iter().any(|hidden| hidden.1 == at && hidden.0 <= at_ns)
     }
 
     /// True if, at `at_ns`, the attempt `winner` may have a higher timestamp than `loser`.

@@ -87,7 +87,7 @@ impl<'a> Replies<'a> {
         Self { each: op.asked.each, is_global: evidence.is_global(op), ..local }
     }
 
-    /// Those of the local read with which a write or renewal begins.
+    /// Those of the local read with which a write begins.
     pub(super) fn before_write(evidence: &'a Observed, op: &'a Operation, need: u8) -> Self {
         let exemption = if op.asked.sloppy { sloppiness(evidence, op, need) } else { None };
         Self { evidence, op, need, each: None, is_global: false, exemption }
@@ -178,7 +178,7 @@ impl<'a> Replies<'a> {
 fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static str> {
     let end_ns = effective_until(op);
     let notes = evidence.data.fallback_replies.as_ref();
-    if notes.is_none_or(|notes| notes.last(op, end_ns).is_some()) {
+    if notes.is_none_or(|notes| !notes.during(op, end_ns).is_empty()) {
         return Some("fallback");
     }
     // Storage nodes that stay know of a removal before it takes effect. Proxies may not.

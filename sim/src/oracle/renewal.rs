@@ -6,9 +6,10 @@
 //! **Violations:** the read lacks the value before any of these lifetimes can have ended (1), or
 //! shows the value after all have ended (4).
 //!
-//! **Exemptions:** those of [`super::meeting`]. A response does not say which value was renewed, so
-//! it is an `unknown-value` unless it must be that of the latest write. Lifetimes are measured by
-//! the clocks of the nodes. If one may have ended and one not, there is an `unknown-expiry`.
+//! **Exemptions:** those of [`super::meeting`]. The renewals of a key's latest write are checked. It
+//! is an `unknown-value` if that write was retried, or a concurrent one may have replaced it.
+//! Lifetimes are measured by the clocks of the nodes. If one may have ended and one not, there is
+//! an `unknown-expiry`.
 //!
 //! [`resurrection`](super::resurrection) checks that a renewal never outlives a write that replaced
 //! its value. It needs no rule for that: to the oracle, a PATCH writes nothing.
@@ -38,7 +39,9 @@ pub(super) fn check(
         let latest = view.attempts[..reading.horizon].last();
         let Some(write) = latest.filter(|write| write.item != Item::Deleted) else { continue };
         let read = reading.op;
-        let since_write = acked.iter().rev().filter(|(op, _)| op.end_ns >= write.op.start_ns);
+        let since_write = acked.iter().rev().filter(|(op, _)| {
+            op.end_ns >= write.op.start_ns && renews(evidence, op, write) != Some(false)
+        });
         let mut promised = since_write
             .filter_map(|(op, acks)| Some((*op, promise(evidence, view, read, op, acks)?)));
         let Some((known, promise)) = promised.next() else { continue };
@@ -129,12 +132,12 @@ fn renews_latest(
         true => view.may_outrank(other, write, reading.op.end_ns),
         false => other.seen.may.contains(at),
     };
-    let is_dead = |other| write.seen.must.contains(other) && !view.is_pruned(other, renewal.end_ns);
-    let mut rivals = earlier.iter().enumerate().filter(|(other, _)| !is_dead(*other));
-    // A PATCH succeeds only if its read shows exactly one value.
-    let is_the_one = rivals.clone().next().is_none() || !view.may_be_hidden(at, renewal.end_ns);
-    let replies = renewal.asked.reads.map(|need| Replies::before_write(evidence, renewal, need));
-    let promise = replies.and_then(|replies| replies.promise(view, write.op, &write.acks));
-    let was_read = at == 0 || promise.is_some_and(|promise| promise.exemption.is_none());
-    was_read && is_the_one && !rivals.any(|(_, other)| may_replace(other))
+    renews(evidence, renewal, write).unwrap_or(at == 0) && !earlier.iter().any(may_replace)
+}
+
+/// Whether the acked `renewal` was about the value of `write`; `None`: unknown.
+fn renews(evidence: &Observed, renewal: &Operation, write: &Attempt<'_>) -> Option<bool> {
+    let notes = evidence.data.renewals.as_ref()?.during(renewal, renewal.end_ns);
+    let value = notes.first()?.1?;
+    notes.iter().all(|note| note.1 == Some(value)).then_some(write.item == Item::Value(value))
 }

@@ -4,8 +4,9 @@
 //! that or one tick above every earlier timestamp of the key. So a write can lose to an earlier one
 //! only within the skew of their coordinators.
 //!
-//! Nodes tell where and when they minted a write, never its timestamp. Without these events, any
-//! node may have minted it at any time of the request.
+//! Nodes tell where and when they minted a write, and its timestamp. That narrows the bounds only
+//! if it lies within them. Without these events, any node may have minted the write at any time of
+//! the request.
 
 use super::clocks::{Clocks, Span, TICK_NS};
 use super::knowledge::effective_until;
@@ -34,10 +35,15 @@ impl<'a> Stamps<'a> {
     pub(super) fn new(evidence: &'a Observed, key: KeyIndex, attempts: usize) -> Self {
         let clocks = Clocks::new(evidence);
         let mut max_ns = i128::MIN;
+        let mut reports = evidence.data.spread.get(&key).into_iter().flatten();
         let mints = evidence.writes.iter().filter(|write| write.key == key).map(|write| {
             let wall = clocks.of(write.node).read(write.at_ns, write.at_ns);
             max_ns = wall.max_ns.max(max_ns + TICK_NS);
-            Mint { at_ns: write.at_ns, value: write.value, stamp: Span { max_ns, ..wall } }
+            let stamp = match reports.next().and_then(|report| report.stamp_ns) {
+                Some(ns) if (wall.min_ns..=max_ns).contains(&ns) => Span { min_ns: ns, max_ns: ns },
+                Some(_) | None => Span { max_ns, ..wall },
+            };
+            Mint { at_ns: write.at_ns, value: write.value, stamp }
         });
         Self { clocks, mints: (!evidence.writes.is_empty()).then(|| mints.collect()), attempts }
     }
@@ -51,7 +57,7 @@ impl<'a> Stamps<'a> {
     /// The highest timestamp that `write` can have at `at_ns`; `None`: it is not minted by then.
     pub(super) fn highest(&self, write: &Operation, at_ns: u64) -> Option<i128> {
         if self.mints.is_some() {
-            return self.mints_of(write, at_ns).next_back().map(|mint| mint.stamp.max_ns);
+            return self.mints_of(write, at_ns).map(|mint| mint.stamp.max_ns).max();
         }
         let wall = self.clocks.read(0, effective_until(write).min(at_ns));
         Some(wall.max_ns + TICK_NS * self.attempts as i128)

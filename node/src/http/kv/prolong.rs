@@ -27,7 +27,7 @@ use crate::domain::object::lifetime::{self, NoSuchValue};
 use crate::domain::object::renewal::Renewal;
 use crate::domain::object::{Content, Object};
 use crate::rpc::message::{RequestHead, WriteReply};
-use crate::runtime::{mutant, time};
+use crate::runtime::{event, mutant, time};
 use crate::service::coordinator::After;
 
 /// Answers a PATCH.
@@ -67,6 +67,9 @@ pub(super) async fn answer(
     let now_ms = time::wall_clock_ms();
     let value = lifetime::value_of(&object, seen, now_ms);
     let value = value.map_err(|why| not_prolonged(why, key, token_of(app, key, &object)))?;
+    if event::ARE_READ {
+        event::note("renewal_of", key.word(), Content::Value(value.clone()).word());
+    }
     if !may_renew(app, &object)? || mutant("keep-alive-is-a-write") {
         let change = Change {
             replaces: Replaces::Seen(Seen::of(app, key, &object)),

@@ -82,7 +82,7 @@ impl Replica {
             written_since,
         };
         let ticket = self.commit(key, change)?;
-        note_minted(key, dot, &intent.content);
+        note_minted(key, dot, &intent.content, &object);
         Ok(Minted { dot, object: for_others, context, ticket, queue })
     }
 
@@ -105,7 +105,7 @@ impl Replica {
         let base = Base { state, hinted: hinted.as_deref(), ..NOTHING };
         let (dot, object, context) = self.write_on(key, base, intent).await?;
         let ticket = self.store_hint(owner, key, object.clone())?;
-        note_minted(key, dot, &intent.content);
+        note_minted(key, dot, &intent.content, &object);
         event::note("minted_for_hint", key.token().0, dot.actor.word());
         Ok(Minted { dot, object, context, ticket, queue: Duration::ZERO })
     }
@@ -241,7 +241,7 @@ impl Replica {
 }
 
 /// Tells the simulator which dot a write has got, and which value is behind it.
-fn note_minted(key: &Key, dot: Dot, content: &Content) {
+fn note_minted(key: &Key, dot: Dot, content: &Content, object: &Object) {
     if !event::ARE_READ {
         return;
     }
@@ -249,4 +249,8 @@ fn note_minted(key: &Key, dot: Dot, content: &Content) {
     event::note("value_minted", dot.word(), content.word());
     event::note("minted_under", key.token().0, dot.actor.word());
     event::note("dot_minted", key.token().0, dot.counter);
+    if let Some(sibling) = object.sibling(dot) {
+        event::note("stamped_by", dot.actor.node.0, dot.actor.epoch);
+        event::note("stamped_with", sibling.written_at_ms, dot.counter);
+    }
 }

@@ -77,6 +77,18 @@ fn a_timestamp_inherits_the_skew_of_earlier_writes() {
     assert_eq!(verdict(&run, "lost-write"), "violation");
     run.data.clocks[0].step(0, 5_000);
     assert_eq!(verdict(&run, "lost-write"), "clock-skew");
+    // The last coordinator knew the others. A timestamp below its clock is not believed.
+    for (stamps_ms, skew_ms) in [([5_002, 5_003, 5_004], 5_000), ([2, 102, 50], 0)] {
+        let report = |ms: i128| Spread {
+            minted_ns: 0,
+            stamp_ns: Some(ms * i128::from(MS)),
+            stored: Vec::new(),
+        };
+        run.data.spread.insert(KeyIndex(0), stamps_ms.map(report).to_vec());
+        run.data.clocks[0] = Clock::default();
+        run.data.clocks[0].step(0, skew_ms);
+        assert_eq!(verdict(&run, "lost-write"), "violation", "{stamps_ms:?}");
+    }
 }
 
 #[test]
@@ -112,13 +124,22 @@ fn a_write_without_a_response_expires_from_when_it_was_minted() {
 
 #[test]
 fn a_renewal_is_checked_under_skew_and_after_a_second_write() {
-    for (patch, ahead_ms, expected) in
-        [("*", 4_000, "violation"), ("*", 4_200, "unknown-expiry"), ("", 0, "unknown-value")]
-    {
-        let mut run = observed(&format!(
-            "a: put 1 => acked \n b: put 2 from a t500 => acked \n \
-             c: patch {patch} t5000 => acked \n d: get @900-905 => gone"
-        ));
+    for (value, ahead_ms, expected) in [
+        (Some(2), 4_000, "violation"),
+        (Some(2), 4_200, "unknown-expiry"),
+        (Some(1), 0, "no case"),
+        (None, 0, "unknown-value"),
+    ] {
+        let mut run = observed(
+            "a: put 1 => acked \n b: put 2 from a t500 => acked \n c: patch t5000 => acked \n \
+             d: get @900-905 => gone",
+        );
+        run.data.renewals.get_or_insert_default().add(
+            KeyIndex(0),
+            NodeNo(1),
+            22 * MS,
+            value.map(ValueId),
+        );
         run.data.clocks[2].step(0, ahead_ms);
         assert_eq!(verdict(&run, "renewal"), expected);
     }
@@ -137,8 +158,7 @@ fn a_sloppy_read_is_fresh_unless_a_fallback_took_part() {
             "a: put 1 => acked \n b: put 2 from a sloppy => acked {acks} \n \
              c: get sloppy @600-610 => 1"
         ));
-        let notes = [((KeyIndex(0), NodeNo(at)), vec![at_ms * MS])];
-        run.data.fallback_replies = Some(Notes(notes.into()));
+        run.data.fallback_replies.as_mut().unwrap().add(KeyIndex(0), NodeNo(at), at_ms * MS, ());
         for check in ["stale-read", "resurrection"] {
             assert_eq!(verdict(&run, check), expected, "{check}: {acks}, n{at} at {at_ms} ms");
         }
@@ -233,7 +253,8 @@ fn a_write_survives_on_an_intact_replica_that_did_not_ack_it() {
         (4, (1_200, Effect::Down, 3), "data-lost"),
     ] {
         let mut run = missed(&[(200, Effect::Damaged, 1), (300, Effect::Damaged, 2), fault]);
-        let write = Spread { minted_ns: 102 * MS, stored: vec![(NodeNo(third), 150 * MS)] };
+        let write =
+            Spread { minted_ns: 102 * MS, stamp_ns: None, stored: vec![(NodeNo(third), 150 * MS)] };
         run.data.spread.insert(KeyIndex(0), vec![write]);
         assert_eq!(verdict(&run, "lost-write"), expected, "n{third}, {fault:?}");
     }
