@@ -54,6 +54,9 @@ const STORAGE: &[Bug] = &[
 ];
 
 const REPLICATION: &[Bug] = &[
+    ("global-counts-one-datacenter", "a read at level global is content with a local quorum"),
+    ("fallbacks-are-of-the-first-datacenter", "all datacenters use the fallbacks of the first one"),
+    ("no-fallbacks-during-a-resize", "sloppy requests are strict while N changes"),
     ("write-answers-one-ack-early", "a write is answered after W-1 acks"),
     ("read-answers-one-reply-early", "a read is answered after R-1 replies"),
     ("sloppy-read-asks-one-replica", "a sloppy read ignores its R"),
@@ -64,6 +67,19 @@ const REPLICATION: &[Bug] = &[
     ),
     ("strict-write-counts-fallbacks", "acks of fallbacks count in a strict write"),
     ("fallback-without-hint-counts", "a fallback that has nothing counts as \"not found\""),
+    ("pending-copies-are-dropped", "at the limit of background work, copies get no hint"),
+    ("idle-peer-is-not-connected", "a call to an idle peer fails instead of connecting"),
+    ("timeouts-ignore-the-link", "a call over the WAN gets no more time than a local one"),
+    ("owners-share-one-deadline", "owners report their moves one by one, under one deadline"),
+    ("read-after-waits-for-the-wan", "a read with `after` misses a write that arrives meanwhile"),
+    ("remote-acks-ignore-the-resize", "while N changes, a remote datacenter sends too few acks"),
+    ("dropped-replicas-displace-acks", "a write fails if a dropped remote replica acks first"),
+    ("remote-acks-are-not-hedged", "a `global` write waits for every remote replica"),
+    ("remote-ring-is-taken-for-the-same", "a write fails if a remote node's ring has another N"),
+    (
+        "disconnect-drops-pending-copies",
+        "a write stops being replicated when its client disconnects",
+    ),
     ("no-read-repair", "reads repair nothing"),
     ("copy-overwrites", "a replica overwrites its object instead of merging"),
     ("merge-takes-another-lock", "a merge and a write of one key do not exclude each other"),
@@ -156,6 +172,10 @@ const ANTI_ENTROPY: &[Bug] = &[
         "new writes to a damaged copy are dropped before it is verified",
     ),
     (
+        "dead-replica-stands-for-its-datacenter",
+        "a copy is verified without a remote datacenter when one replica there goes down",
+    ),
+    (
         "burnt-datacenter-answers",
         "a datacenter that lost all disks does not wait for another one before it answers",
     ),
@@ -195,6 +215,13 @@ const MEMBERSHIP: &[Bug] = &[
 ];
 
 const RINGS: &[Bug] = &[
+    ("may-stop-ignores-down-nodes", "`may-stop` counts the replicas of nodes that are down"),
+    ("replace-keeps-the-old-node", "`--replace` only lets the new node join"),
+    ("weight-is-ignored", "`--weight` is committed and changes nothing"),
+    ("zone-is-ignored", "`--zone` is committed and changes nothing"),
+    ("autojoin-never-asks", "a new node never finds the ring quiet for long enough"),
+    ("partition-is-cut-to-a-byte", "requests are routed by the low 8 bits of their partition"),
+    ("only-ten-members-are-live", "requests avoid the eleventh member and all later ones"),
     ("replica-is-given-uncopied", "a replica is given away before all of it was copied"),
     ("hand-over-is-not-saved", "a holder forgets in a restart that it gave a replica away"),
     ("receiver-denies-what-it-took", "a receiver says that it did not take a replica that it has"),
@@ -216,6 +243,8 @@ const RINGS: &[Bug] = &[
 
 const HTTP: &[Bug] = &[
     ("largest-pair-is-refused", "a pair of the largest allowed size is refused"),
+    ("keep-alive-needs-a-ttl", "a PATCH gets 404 for a value that has no TTL yet"),
+    ("keep-alive-needs-a-context", "a PATCH without a context gets 409"),
     ("siblings-have-no-limit", "the limit of siblings is not enforced"),
     ("requests-have-no-limit", "the limit of requests in flight is not enforced"),
     ("context-of-another-key-is-taken", "a context token of another key is accepted"),
@@ -230,14 +259,29 @@ const HTTP: &[Bug] = &[
 
 const LIVENESS: &[Bug] = &[
     ("late-reply-ends-another-call", "the reply to a call that was given up answers the next one"),
+    (
+        "connected-peer-stays-down",
+        "a peer that responds again gets no requests until gossip hears it",
+    ),
+    ("keep-alive-waits-for-gossip", "a ready node refuses PATCH until gossip brings every owner"),
+    (
+        "slow-replica-keeps-the-last-fallback",
+        "the fallback of a replica that acks late is not used for one that is down",
+    ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),
     ("slow-replica-holds-up-a-read", "a read does not ask another replica when one is slow"),
+    ("flush-pause-is-unbounded", "after a stall, a flush rests seven times as long"),
     ("slow-replica-holds-up-a-write", "a write does not ask a fallback when a replica is slow"),
 ];
 
 const SECURITY: &[Bug] = &[
+    ("token-prefix-is-ignored", "a right for a prefix covers its whole bucket"),
+    ("cached-token-never-expires", "a connection's last token is accepted after its expiry"),
+    ("revoked-token-is-accepted", "`revoke` lines of the secret file are ignored"),
+    ("cached-token-outlives-its-secret", "a connection's last token survives a new secret file"),
+    ("second-secret-signs-no-token", "during a rotation, tokens of one secret are refused"),
     ("plain-callers-are-let-in", "a caller without encryption is accepted as a member"),
     ("gossip-without-secret-is-read", "gossip is read though it was sealed without the secret"),
     ("any-certificate-will-do", "a member may use the certificate of another one"),

@@ -167,6 +167,13 @@ impl Links {
         from != to && (spec.blocked || spec.hold)
     }
 
+    /// True if a packet that takes `transit_ns` is later than the link's delay explains, by more
+    /// than a millisecond: it was reordered, or queued behind others.
+    pub(crate) fn is_late(&self, from: MachineId, to: MachineId, transit_ns: u64) -> bool {
+        const SLACK_NS: u64 = 1_000_000;
+        transit_ns > SLACK_NS && transit_ns - SLACK_NS > nanos(self.spec(from, to).delay_max)
+    }
+
     /// Decides what happens to a packet that is sent now.
     pub(crate) fn deliver(
         &mut self,
@@ -355,6 +362,13 @@ mod tests {
         assert!((4_100..4_900).contains(&twice), "{twice} arrived twice");
         let (times, _) = arrivals_of(LinkSpec { loss: 0.5, ..spec }, 100_000, true);
         assert!((48_000..52_000).contains(&times.len()), "{} arrived", times.len());
+    }
+
+    #[test]
+    fn a_packet_is_late_only_beyond_the_delay_of_its_link() {
+        let links = Links::new(7);
+        assert!(!links.is_late(A, B, 2_000_000));
+        assert!(links.is_late(A, B, 2_000_001));
     }
 
     #[test]

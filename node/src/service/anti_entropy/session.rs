@@ -26,6 +26,7 @@ use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::message::{self, Exchanged, RequestHead};
 use crate::rpc::{CallError, Peer};
 use crate::runtime::{event, mutant, rare, time};
+use crate::service::calls;
 use crate::storage::watermarks::ByPartition;
 use crate::storage::{LocalCopy, ReadError};
 
@@ -227,6 +228,10 @@ impl Session {
             return Ok(Summary::default());
         };
         let ended = self.perform(partition, &mut exchange).await;
+        if event::ARE_READ && !exchange.is_thorough() {
+            let name = murmur3(self.shared.cluster.view().name(self.with).as_bytes()).0;
+            event::note("exchange_shallow", u64::from(partition), name);
+        }
         let summary = exchange.summary();
         self.shared.shipped(partition, summary);
         ended.map(|()| summary)
@@ -306,6 +311,12 @@ impl Session {
             event::note("object_healed", key.token().0, u64::from(self.with.0));
             // A copy that moves, or is unverified, may hold what was collected elsewhere.
             if merged != object && self.resets.is_some() && !replica.is_unverified(key.token()) {
+                if event::ARE_READ
+                    && merged.siblings() == object.siblings()
+                    && merged.context() == object.context()
+                {
+                    event::note("protection_sent_back", key.token().0, 0);
+                }
                 others.push((key, merged));
             }
         }
@@ -335,7 +346,7 @@ impl Session {
         };
         let sent = bytes_of(&ask);
         let request = message::Exchange(ask);
-        let Exchanged { clients_wait, answer } = peer.call(head, &request).await?;
+        let Exchanged { clients_wait, answer } = calls::call(peer, head, &request).await?;
         let moved_bytes = sent + bytes_of_answer(&answer);
         self.moved_bytes.fetch_add(moved_bytes as u64, Ordering::Relaxed);
         self.shared.metrics.repair_bytes.add(moved_bytes as u64);

@@ -30,6 +30,7 @@ pub(super) type Rare<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub(super) type Asked = (NodeIndex, PendingReply<Replicate>);
 
 /// The copies of one write that are on their way.
+#[derive(Default)]
 pub(super) struct Sending {
     copies: Few<OneCopy>,
     /// Ends when copies that were not acked until then are slow. `None`: that time has come.
@@ -78,6 +79,11 @@ impl Copies {
 impl Sending {
     pub(super) fn is_empty(&self) -> bool {
         self.copies.is_empty()
+    }
+
+    /// The replicas whose copies have not ended.
+    pub(super) fn pending(&self) -> impl Iterator<Item = ReplicaId> {
+        self.copies.iter().map(|copy| copy.home)
     }
 
     /// Waits for the next copy that ends. `None`: all have ended.

@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use rand::{Rng as _, RngCore};
 
 use super::{ANSWER_WITHIN, RingKeeper};
@@ -17,10 +15,10 @@ use crate::domain::ring::planner::{self, Changes, Copies, Reason, Share};
 use crate::domain::ring::record::Voter;
 use crate::domain::ring::vote::{Answer, Ballot, Election, Question};
 use crate::domain::ring::{Member, NodeIndex, RingNumber, RingRecord};
-use crate::rpc::message::RequestHead;
 use crate::rpc::message::ring::{AskVote, GetMoves, Moves};
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, rng};
+use crate::runtime::{event, mutant, rng};
+use crate::service::calls;
 
 /// Ballots that one commit tries.
 const BALLOTS_MAX: u32 = 8;
@@ -216,6 +214,9 @@ impl RingKeeper {
         for voter in &view.ring().record().voters {
             let name = view.name(voter.node);
             let is_lost = lost.iter().any(|lost| lost == name);
+            if is_lost && view.is_up_or_suspect(voter.node) && !view.is_up(voter.node) {
+                event::note("suspect_named_lost", 0, u64::from(voter.node.0));
+            }
             // A node that is left alone can only suspect the others: "down" takes two reporters.
             if is_lost && (view.is_live(voter.node) || view.is_up(voter.node)) {
                 refused.push(format!("{name} is up: --lost is for machines that never come back"));
@@ -278,6 +279,7 @@ impl RingKeeper {
                         return Err(CommitError::Outdated(number));
                     }
                     Answer::NoVoter => {
+                        event::note("voter_lost", 0, 0);
                         election.lost();
                         reached -= 1;
                     }
@@ -286,6 +288,7 @@ impl RingKeeper {
             }
             if may_begin_anew && !begins_anew && missing.is_empty() && election.is_forgotten() {
                 tracing::warn!("most voters have new data folders: the change begins a new era");
+                event::note("era_begun", 0, 0);
                 begins_anew = true;
                 record.number.era += 1;
                 // They vote by their names, until a later record names their folders.
@@ -323,28 +326,16 @@ impl RingKeeper {
     /// Asks all voters. Those that do not answer are missing in the result.
     async fn ask(&self, voters: &[Voter], question: Question) -> Vec<(NodeIndex, Answer)> {
         let view = self.view();
-        let head = RequestHead { request_id: 0, deadline: time::now() + ANSWER_WITHIN };
-        let asked = voters.iter().map(|voter| {
-            let (question, view) = (question.clone(), &view);
-            async move {
-                let answer = match view.peer(voter.node) {
-                    None => self.vote(question).await.ok()?,
-                    Some(peer) if view.is_live(voter.node) => {
-                        if peer.is_idle() {
-                            peer.wait_usable(head.deadline).await;
-                        }
-                        *peer.call(head, &AskVote(question)).await.ok()?
-                    }
-                    Some(_) => return None,
-                };
-                Some((voter.node, answer))
-            }
-        });
-        let mut asked: FuturesUnordered<_> = asked.collect();
-        let mut answers = Vec::with_capacity(voters.len());
-        while let Some(answer) = asked.next().await {
-            answers.extend(answer);
-        }
+        let (view, request) = (&view, &AskVote(question));
+        let ask = |node| async move {
+            let answer = match view.peer(node) {
+                None => self.vote(request.0.clone()).await.ok()?,
+                Some(_) => *calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()?,
+            };
+            Some((node, answer))
+        };
+        let answers = calls::all(voters.iter().map(|voter| ask(voter.node)).collect()).await;
+        let mut answers: Vec<_> = answers.into_iter().flatten().collect();
         answers.sort_by_key(|(node, _)| *node);
         answers
     }
@@ -412,6 +403,9 @@ impl RingKeeper {
             let has_hints = is_leaving && moves.hints > 0;
             // The last step to another N gives copies up. Those that stay must have every write.
             let is_missing = present.resize.is_some() && moves.unverified > 0;
+            if is_missing && !present.is_filling() {
+                event::note("last_resize_step_waits", 0, 0);
+            }
             if moves.ring != present.number
                 || moves.to_receive + moves.to_give > 0
                 || has_hints
@@ -429,18 +423,23 @@ impl RingKeeper {
 
     /// What moves at each node that holds data, by name. `None`: it does not answer.
     pub async fn all_moves(&self) -> Vec<(String, Option<Moves>)> {
-        let view = self.view();
-        let head = RequestHead { request_id: 0, deadline: time::now() + ANSWER_WITHIN };
-        let mut all = Vec::new();
-        for node in view.owners() {
+        let view = &self.view();
+        let ask = |node| async move {
             let moves = match view.peer(node) {
                 None => Some(self.moves()),
-                Some(peer) if view.is_live(node) => peer.call(head, &GetMoves).await.ok(),
-                Some(_) => None,
+                Some(_) => calls::call_member(view, node, 0, ANSWER_WITHIN, &GetMoves).await.ok(),
             };
-            all.push((view.name(node).to_owned(), moves));
+            (view.name(node).to_owned(), moves)
+        };
+        if mutant("owners-share-one-deadline") {
+            let (deadline, mut all) = (time::now() + ANSWER_WITHIN, Vec::new());
+            for node in view.owners() {
+                let (name, moves) = ask(node).await;
+                all.push((name, moves.filter(|_| time::now() < deadline)));
+            }
+            return all;
         }
-        all
+        calls::all(view.owners().into_iter().map(ask).collect()).await
     }
 }
 
@@ -450,7 +449,9 @@ fn with_replacements(view: &crate::service::cluster::View, asked: &Asked) -> Ask
     for (old, new) in std::mem::take(&mut asked.replace) {
         let is_away = view.ring().index_of(&old).is_some_and(|node| !view.is_live(node));
         let gone = if is_away { &mut asked.remove } else { &mut asked.leave };
-        gone.push(old);
+        if !mutant("replace-keeps-the-old-node") {
+            gone.push(old);
+        }
         asked.join.push(new);
     }
     asked
