@@ -140,10 +140,36 @@ impl Comparison {
     fn is_ours(&self) -> bool {
         self.begins_here || self.reason != Reason::Periodic
     }
+}
 
-    /// True if the next comparison must not skip recent writes.
-    fn is_thorough(&self) -> bool {
-        self.reason == Reason::Incomplete
+/// An index of the comparisons that this node has to begin and that do not run. A node has
+/// thousands of comparisons, and looks for the next one many times a second.
+#[derive(Clone, Debug, Default)]
+struct Queues(BTreeMap<(u16, Reason), BTreeSet<(Instant, u32)>>);
+
+impl Queues {
+    fn of(comparisons: &BTreeMap<(u32, u16), Comparison>) -> Self {
+        let mut queues = Self::default();
+        comparisons.iter().for_each(|(key, comparison)| queues.add(*key, comparison));
+        queues
+    }
+
+    fn add(&mut self, (partition, with): (u32, u16), comparison: &Comparison) {
+        if !comparison.running && comparison.is_ours() {
+            let queue = self.0.entry((with, comparison.reason)).or_default();
+            queue.insert((comparison.due_at, partition));
+        }
+    }
+
+    /// Removes a comparison. To be called before it changes.
+    fn remove(&mut self, (partition, with): (u32, u16), comparison: &Comparison) {
+        if let Some(queue) = self.0.get_mut(&(with, comparison.reason)) {
+            queue.remove(&(comparison.due_at, partition));
+        }
+    }
+
+    fn has_incomplete(&self) -> bool {
+        self.0.iter().any(|((_, reason), queue)| *reason == Reason::Incomplete && !queue.is_empty())
     }
 }
 
@@ -190,6 +216,10 @@ pub struct Schedule {
     period: Duration,
     /// By partition and index of the other node.
     comparisons: BTreeMap<(u32, u16), Comparison>,
+    /// Follows each change of `comparisons`.
+    queues: Queues,
+    /// True if a comparison is with another datacenter.
+    has_far: bool,
     /// All nodes in `comparisons`.
     others: BTreeSet<u16>,
     unverified: BTreeSet<u32>,
@@ -202,7 +232,16 @@ impl Schedule {
     /// Creates an empty schedule.
     pub fn new(period: Duration) -> Self {
         let (comparisons, others) = Default::default();
-        Self { period, comparisons, others, unverified: BTreeSet::new(), filling: None, resets: 0 }
+        Self {
+            period,
+            comparisons,
+            queues: Queues::default(),
+            has_far: false,
+            others,
+            unverified: BTreeSet::new(),
+            filling: None,
+            resets: 0,
+        }
     }
 
     /// Sets the comparisons of node `me`: the partitions that it holds, each with the other home
@@ -243,6 +282,8 @@ impl Schedule {
             }
         }
         self.others = comparisons.keys().map(|(_, other)| *other).collect();
+        self.has_far = comparisons.values().any(|comparison| comparison.place.is_far());
+        self.queues = Queues::of(&comparisons);
         self.comparisons = comparisons;
     }
 
@@ -250,7 +291,7 @@ impl Schedule {
     /// the last call, so that earlier exchanges do not count.
     pub fn mark_unverified(&mut self, now: Instant, unverified: &BTreeSet<u32>, lost_more: bool) {
         self.resets += u64::from(lost_more);
-        if unverified.is_empty() && self.unverified.is_empty() {
+        if *unverified == self.unverified && !lost_more {
             return;
         }
         for ((partition, _), comparison) in &mut self.comparisons {
@@ -264,6 +305,7 @@ impl Schedule {
                 comparison.complete();
             }
         }
+        self.queues = Queues::of(&self.comparisons);
         self.unverified.clone_from(unverified);
     }
 
@@ -283,6 +325,7 @@ impl Schedule {
             comparison.due_at = comparison.due_at.min(now);
             comparison.reason = comparison.reason.min(Reason::Requested);
         }
+        self.queues = Queues::of(&self.comparisons);
     }
 
     /// Begins to fill the copies in `ring`, in which N changes: each is compared with all others,
@@ -301,6 +344,7 @@ impl Schedule {
                 comparison.complete();
             }
         }
+        self.queues = Queues::of(&self.comparisons);
     }
 
     /// True if every copy of `homes` was filled in `ring`. `homes` as in
@@ -326,29 +370,32 @@ impl Schedule {
     /// for nodes that are live and have time.
     pub fn next(&mut self, now: Instant, is_ready: impl Fn(NodeIndex) -> bool) -> Option<Batch> {
         let waiting = self.waiting(&is_ready);
-        let is_due = |partition: &u32, comparison: &Comparison| {
-            let waits = comparison.place.is_far()
-                && comparison.is_thorough()
-                && waiting.contains(partition);
-            let is_free = !comparison.running && !waits;
-            is_free && comparison.due_at <= now && comparison.is_ours()
-        };
-        let ((_, with), first) = self
-            .comparisons
-            .iter()
-            .filter(|((partition, with), comparison)| {
-                is_due(partition, comparison) && is_ready(NodeIndex(*with))
-            })
-            .min_by_key(|(_, comparison)| (comparison.reason, comparison.due_at))?;
-        let with = *with;
-        let thorough = first.is_thorough();
+        let (comparisons, waiting) = (&self.comparisons, &waiting);
+        let due = self.queues.0.iter().map(|(&(with, reason), queue)| {
+            let is_free = move |(_, partition): &(Instant, u32)| {
+                let waits = reason == Reason::Incomplete
+                    && waiting.contains(partition)
+                    && comparisons.get(&(*partition, with)).is_some_and(|c| c.place.is_far());
+                !waits
+            };
+            (with, reason, queue.range(..=(now, u32::MAX)).copied().filter(is_free))
+        });
+        let firsts =
+            due.clone().filter_map(|(with, reason, mut due)| Some((reason, due.next()?, with)));
+        let (reason, _, with) = firsts.filter(|(.., with)| is_ready(NodeIndex(*with))).min()?;
+        let thorough = reason == Reason::Incomplete;
 
-        let mut partitions = Vec::new();
-        for ((partition, other), comparison) in &mut self.comparisons {
-            let is_alike = *other == with && comparison.is_thorough() == thorough;
-            if is_alike && is_due(partition, comparison) && partitions.len() < ROOTS_MAX {
+        let alike = due.filter(|(other, reason, _)| {
+            *other == with && (*reason == Reason::Incomplete) == thorough
+        });
+        let mut partitions: Vec<u32> =
+            alike.flat_map(|(.., due)| due).map(|(_, partition)| partition).collect();
+        partitions.sort_unstable();
+        partitions.truncate(ROOTS_MAX);
+        for key in partitions.iter().map(|partition| (*partition, with)) {
+            if let Some(comparison) = self.comparisons.get_mut(&key) {
+                self.queues.remove(key, comparison);
                 comparison.running = true;
-                partitions.push(*partition);
             }
         }
         // With each node the exchanges start at another partition. So after the loss of a disk each
@@ -362,7 +409,7 @@ impl Schedule {
     /// The partitions that are not compared with another datacenter now, if they are incomplete.
     /// They get from this one what they can, or are being compared elsewhere.
     fn waiting(&self, is_ready: impl Fn(NodeIndex) -> bool) -> BTreeSet<u32> {
-        if !self.comparisons.values().any(|comparison| comparison.place.is_far()) {
+        if !self.has_far || !self.queues.has_incomplete() {
             return BTreeSet::new();
         }
         let running = self.comparisons.iter().filter(|(_, comparison)| comparison.running);
@@ -401,9 +448,15 @@ impl Schedule {
 
     /// Records the end of an exchange.
     pub fn finished(&mut self, now: Instant, ended: Ended) {
-        let Some(comparison) = self.comparisons.get_mut(&(ended.partition, ended.with.0)) else {
-            return;
-        };
+        let key = (ended.partition, ended.with.0);
+        let Some(mut comparison) = self.comparisons.get(&key).cloned() else { return };
+        self.queues.remove(key, &comparison);
+        self.reschedule(&mut comparison, now, ended);
+        self.queues.add(key, &comparison);
+        self.comparisons.insert(key, comparison);
+    }
+
+    fn reschedule(&self, comparison: &mut Comparison, now: Instant, ended: Ended) {
         comparison.running = false;
         let pause = match ended.outcome {
             Outcome::Equal => self.period * 3 / 4,
@@ -480,10 +533,6 @@ impl Schedule {
 
     /// Time at which the next comparison is due, whether or not its other side is live.
     pub fn due_at(&self) -> Option<Instant> {
-        let waiting = self
-            .comparisons
-            .values()
-            .filter(|comparison| !comparison.running && comparison.is_ours());
-        waiting.map(|comparison| comparison.due_at).min()
+        self.queues.0.values().filter_map(BTreeSet::first).map(|(due_at, _)| *due_at).min()
     }
 }
