@@ -94,12 +94,15 @@ fn cleared_early(evidence: &Observed, found: &mut Ledger) {
     let (rings, rules) = (&evidence.rings, evidence.rules);
     for Cleared { partition, node, at_ns } in &rings.cleared {
         let of_partition = |held: &&Held| held.partition == *partition;
-        let mut held = rings.held.iter().filter(of_partition);
+        let held = rings.held.iter().filter(of_partition);
         let own = held.clone().rfind(|held| held.node == *node && held.from_ns <= *at_ns);
         let Some(own) = own.filter(|own| own.is_given) else { continue };
-        let next = held.find(|next| {
-            next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
-        });
+        // A node that restarts after its removal takes nothing over.
+        let next = held
+            .filter(|next| !is_removed(rings, &Held { to_ns: Some(next.from_ns), ..**next }))
+            .find(|next| {
+                next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
+            });
         let why = first_of([
             (is_removed(rings, own), "removed-node"),
             (next.is_none() && rules.n_changes, "replica-retired"),

@@ -2,8 +2,8 @@
 
 use super::notation::{MS, during, node, parse};
 use crate::history::{
-    Belief, Did, Effect, Health, Held, HintChange, Kept, KeyIndex, Membership, Removed, Ring,
-    RingTaken, Step, Written,
+    Belief, Cleared, Did, Effect, Health, Held, HintChange, Kept, KeyIndex, Membership, Removed,
+    Ring, RingTaken, Step, Written,
 };
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -330,4 +330,21 @@ fn an_overdue_read_repairs_nothing() {
     assert_eq!(verdict("no-overdue-repair", &observed), PASSES, "that is another read");
     observed.protocol.notes[0].at_ns = observed.steps[0].at_ns;
     assert_eq!(verdict("no-overdue-repair", &observed), FAILS);
+}
+
+#[test]
+fn a_removed_node_is_no_successor_of_a_retired_replica() {
+    for (removed_ms, expected) in [(500, "replica-retired"), (4_000, FAILS)] {
+        let mut observed = cluster();
+        observed.rules.n_changes = true;
+        let rings = &mut observed.rings;
+        rings.held = vec![Held { is_given: true, ..held(1, 600, 1_000) }, held(2, 3_000, 5_000)];
+        rings.cleared.push(Cleared { partition: 0, node: NodeNo(1), at_ns: 2_000 * MS });
+        rings.removed.push(Removed {
+            node: NodeNo(2),
+            from_ns: removed_ms * MS,
+            heard_ns: 5_000 * MS,
+        });
+        assert_eq!(verdict("hand-over-before-delete", &observed), expected);
+    }
 }
