@@ -7,7 +7,7 @@
 //! **Excuses** nothing: no fault makes a request valid or invalid. Three statuses depend on more
 //! than the request, and other checks judge them: 409 (too many siblings)
 //! [`siblings`](super::siblings), 408 (a slow body) and 429 (a full node)
-//! [`availability`](super::availability). [`patch`](super::patch) checks the 404 and 409 of a PATCH.
+//! [`availability`](super::availability). [`patch`](super::patch) checks a PATCH's 404 and 409.
 
 use super::story::{Story, answer, request};
 use crate::history::{Flaw, Operation, Outcome};

@@ -73,8 +73,8 @@ struct Standin {
     node: NodeIndex,
     /// The node that the hint is for.
     owner: NodeIndex,
-    /// The owner's replica, if the owner is live and so may still ack. `None` also once the fallback
-    /// has failed, or stands in for a second replica.
+    /// The owner's replica, if the owner is live and so may still ack. `None` also once the
+    /// fallback has failed, or stands in for a second replica.
     hedges: Option<ReplicaId>,
     /// The outcome of the owner's copy; `None`: it is under way.
     outcome: Option<CopyOutcome>,
@@ -179,8 +179,8 @@ impl Copies {
         outcome
     }
 
-    /// Waits until the fallback at this place of `asked` is free, and gives it the hint for `owner`.
-    /// Then it and the slow home replica both have the write. Returns the ack that is not counted yet.
+    /// Waits until the fallback `asked[at]` is free, and gives it the hint for `owner`. Then it and
+    /// the slow home replica both have the write. Returns the ack that is not counted yet.
     async fn reuse(&self, at: usize, owner: NodeIndex) -> Option<CopyOutcome> {
         let Coordinator { cluster, timeouts, .. } = &*self.coordinator;
         let Standin { node, hedges, .. } = self.asked()[at];

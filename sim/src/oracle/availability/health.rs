@@ -1,7 +1,7 @@
 //! Which machines and links worked during a request.
 //!
 //! A fault counts from its start until a fixed time after its end. Baseline loss and lowered limits
-//! count only where and while they struck. Wrong clocks and up to 1 % of lost datagrams never count.
+//! count only where and while they struck. Wrong clocks and up to 1 % of lost datagrams do not.
 
 use std::collections::BTreeMap;
 

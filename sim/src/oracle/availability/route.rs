@@ -275,7 +275,7 @@ impl Route<'_> {
         Ok(self.repeated(cost))
     }
 
-    /// A request that meets a step of a change of N gets the new ring, and calls the replicas again.
+    /// A request that meets a step of a change of N gets the new ring, and begins again.
     fn repeated(&self, cost: Cost) -> Cost {
         let is_resizing = self.placement.sites.iter().any(|site| site.factors.len() > 1);
         if is_resizing { Cost { ns: 3 * cost.ns + PAUSE_NS, ..cost } } else { cost }
@@ -468,7 +468,7 @@ impl Route<'_> {
     }
 
     /// Any owner may be the only one with the missing write, as a hint. The write may also be gone
-    /// for good, which takes all owners to tell. Home replicas are asked before and after the hints.
+    /// for good, which takes all owners to tell. Home replicas are asked before and after hints.
     fn catch_up(&self) -> Result<Cost, Exemption> {
         let mut round_ns = 0;
         for site in &self.placement.sites {

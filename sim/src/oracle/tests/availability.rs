@@ -15,8 +15,8 @@ use crate::plan::{Level, Link, Links, NodePlan};
 const VIOLATION: &str = "violation";
 const CHECKED: &str = "checked";
 
-/// A traced history with timeouts of 1 s. n1 to n3 are home replicas, n4 and n5 fallbacks, and n6 is
-/// a proxy. Links take 1 ms.
+/// A traced history with timeouts of 1 s. n1 to n3 are home replicas, n4 and n5 fallbacks, and n6
+/// is a proxy. Links take 1 ms.
 #[derive(Clone)]
 struct Run(Observed);
 
