@@ -48,6 +48,10 @@ pub(super) const READY_MS: u64 = 30_000;
 /// longest pause before a node reconnects to another.
 pub(super) const FINAL_READ_MS: u64 = 20_000;
 
+/// The least time from the last fault to the final reads. Nodes must have recovered by then, so a
+/// run has requests that must succeed even if its faults never paused.
+pub(super) const RECOVERED_MS: u64 = 7_000;
+
 /// The longest time that read repair takes after an answer.
 pub(super) const REPAIR_MS: u64 = 10_000;
 

@@ -118,7 +118,7 @@ async fn mend(
         trace::emit("convergence_probed", in_time.into(), budget::converge_ms(plan));
     }
     // A write of the load that arrived after the copies were taken would look like a loss.
-    let stragglers_ns = budget::straggler_ms(plan) * 1_000_000;
+    let stragglers_ns = budget::straggler_ms(plan).max(budget::RECOVERED_MS) * 1_000_000;
     time::sleep_until(time::Instant::from_nanos(since_ns + stragglers_ns)).await;
     if abilities.gossips {
         healed.views = settled_views(plan, cluster).await?;
