@@ -47,8 +47,8 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
 
 /// Gives some WANs a round-trip time of 250 to 340 ms.
 fn slow_down_wan(dice: Dice, plan: &mut Plan, size: Size) {
-    let mut die = dice.stream("slow wan", 0, 0);
-    let is_slow = die.chance(if size == Size::Usual { 25 } else { 60 });
+    let mut die = dice.stream("slow wan", 1, 0);
+    let is_slow = size.has_slow_wan(dice);
     let Some(wan) = plan.links.across_datacenters.as_mut().filter(|_| is_slow) else { return };
     wan.delay_min_us = die.within(125_000, 169_000);
     wan.delay_max_us = wan.delay_min_us + 1_000;

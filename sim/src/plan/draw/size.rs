@@ -34,7 +34,9 @@ impl Size {
         let counts = match self {
             Self::Usual | Self::ManyPartitions => return None,
             Self::ManyNodes => [die.within(11, 13) as u32, 0],
-            Self::LargeDatacenters => [4, die.pick(&[4, 5, 8])],
+            // With eight remote nodes, round trips that wait for each other take seconds.
+            Self::LargeDatacenters if self.has_slow_wan(dice) => [4, 8],
+            Self::LargeDatacenters => [4, die.pick(&[4, 5])],
         };
         let zones = die.within(1, 3) as u32;
         let inside = |(datacenter, count)| {
@@ -42,6 +44,11 @@ impl Size {
             (0..count).map(move |at| NodePlan { zone: 1 + at % zones, ..node })
         };
         Some((1..).zip(counts).flat_map(inside).collect())
+    }
+
+    /// True if the WAN is slow, where there is one.
+    pub(super) fn has_slow_wan(self, dice: Dice) -> bool {
+        dice.stream("slow wan", 0, 0).chance(if self == Self::Usual { 25 } else { 60 })
     }
 
     /// Fits `settings` to this size.
