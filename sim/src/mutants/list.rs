@@ -56,6 +56,10 @@ const STORAGE: &[Bug] = &[
 const REPLICATION: &[Bug] = &[
     ("global-counts-one-datacenter", "a read at level global is content with a local quorum"),
     ("fallbacks-are-of-the-first-datacenter", "all datacenters use the fallbacks of the first one"),
+    (
+        "resize-acks-unsent-hints",
+        "while N changes, a sloppy write counts a hint without sending it",
+    ),
     ("no-fallbacks-during-a-resize", "sloppy requests are strict while N changes"),
     ("write-answers-one-ack-early", "a write is answered after W-1 acks"),
     ("read-answers-one-reply-early", "a read is answered after R-1 replies"),

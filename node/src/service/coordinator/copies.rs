@@ -250,6 +250,10 @@ impl Copies {
         let hint = KeepHint { owner: owner.clone(), key: key.clone(), object: object.clone() };
         while let Some(fallback) = self.next_fallback(&view, holder, hedges) {
             let Some(peer) = view.peer(fallback) else { continue };
+            let is_resizing = view.ring().record().resize.is_some();
+            if is_resizing && self.sloppy && mutant("resize-acks-unsent-hints") {
+                return CopyOutcome::Fallback(fallback);
+            }
             let deadline = (time::now() + timeouts.unreachable).min(self.head.deadline);
             match calls::call(peer, RequestHead { deadline, ..self.head }, &hint).await {
                 Ok(()) => return CopyOutcome::Fallback(fallback),
