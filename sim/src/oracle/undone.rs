@@ -13,7 +13,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::{Disturbance, Effect, HintChange, Kept, KeyIndex, Operation, Outcome, Target};
+use crate::history::{
+    Disturbance, Effect, HintChange, Kept, KeyIndex, Operation, Outcome, Ring, Target,
+};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 
@@ -171,6 +173,7 @@ impl<'a> Copies<'a> {
             homes.contains(&loss.node) && (is_hinted || has_moved && loss.at_ns >= op.start_ns)
         };
         losses.retain(|loss| may_have_acked(loss.node) || may_inherit(loss));
+        losses.retain(|loss| !self.is_fenced_off(op, loss.node));
         // Hints and replicas are synced before their last holder lets go of them.
         losses.extend(unsynced.into_iter().filter(|loss| may_have_acked(loss.node)));
         losses.sort_by_key(|loss| (loss.node, loss.at_ns));
@@ -184,6 +187,27 @@ impl<'a> Copies<'a> {
         });
         losses.sort_by_key(|loss| loss.at_ns);
         losses
+    }
+
+    /// True if `node` was removed, and all others that stored `op` knew that before it began. They
+    /// refuse its requests, so none of several acks may be its own.
+    fn is_fenced_off(&self, op: &Operation, node: NodeNo) -> bool {
+        let rings = &self.evidence.rings;
+        let mut removals = rings.removed.iter().filter(|removal| removal.node == node);
+        let removal = removals.find(|r| r.from_ns < op.start_ns && r.heard_ns > op.end_ns);
+        let (Some(removal), Some(kept)) = (removal, self.kept_during(op)) else { return false };
+        let lacks_it = |ring: &&Ring| {
+            let holders = ring.holders.iter().flatten().flatten();
+            !ring.owners.iter().chain(holders).any(|other| *other == node)
+        };
+        let without: Vec<u64> =
+            rings.seen.iter().filter(lacks_it).map(|ring| ring.number).collect();
+        let knew = |other: NodeNo| {
+            let last = rings.taken.iter().rfind(|t| t.node == other && t.at_ns < op.start_ns);
+            last.is_some_and(|t| t.at_ns >= removal.from_ns && without.contains(&t.number))
+        };
+        matches!(op.outcome, Outcome::Acked { received: 2.., .. })
+            && kept.iter().all(|kept| kept.node == node || knew(kept.node))
     }
 
     /// The loss of a synced copy of `op` by `fault`. `may_come_late`: after the ack, as a hint does.

@@ -1,7 +1,7 @@
 //! Both sides of each exemption that rests on clocks, fallbacks or lost data.
 
 use super::notation::{MS, during, node, parse};
-use crate::history::{Effect, Kept, KeyIndex, Removed, Ring, ValueId, Written};
+use crate::history::{Effect, Kept, KeyIndex, Removed, Ring, RingTaken, ValueId, Written};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::data::{Clock, Notes, Spread};
@@ -257,5 +257,20 @@ fn a_write_survives_on_an_intact_replica_that_did_not_ack_it() {
             Spread { minted_ns: 102 * MS, stamp_ns: None, stored: vec![(NodeNo(third), 150 * MS)] };
         run.data.spread.insert(KeyIndex(0), vec![write]);
         assert_eq!(verdict(&run, "lost-write"), expected, "n{third}, {fault:?}");
+    }
+}
+
+#[test]
+fn the_ack_of_a_removed_node_is_lost_only_until_the_others_refuse_it() {
+    for (taken_ms, expected) in [(90, "violation"), (120, "source-unreachable")] {
+        let mut run = missed(&[(300, Effect::Isolated, 2)]);
+        run.disturbances.push(during(0, 800, Effect::RolledBack.on(node(1))));
+        let owners = [2, 3, 4].map(NodeNo).to_vec();
+        let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
+        run.rings.seen = vec![Ring { number: 2, is_closed: true, owners, holders }];
+        run.rings.taken =
+            vec![RingTaken { node: NodeNo(2), number: 2, digest: 0, at_ns: taken_ms * MS }];
+        run.rings.removed = vec![Removed { node: NodeNo(1), from_ns: 50 * MS, heard_ns: 800 * MS }];
+        assert_eq!(verdict(&run, "stale-read"), expected);
     }
 }
