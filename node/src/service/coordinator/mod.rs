@@ -141,7 +141,7 @@ pub struct Coordinator {
     warned_ns: AtomicU64,
     slow_log: SlowLog,
     hot_keys: HotKeys,
-    /// The id of the next write that is forwarded.
+    /// The id of the next write that is forwarded, or of the next search for a holder.
     write_ids: AtomicU64,
     recent: Mutex<RecentWrites>,
     /// When each node last answered that its copy is unverified, in nanoseconds of the monotonic
@@ -211,6 +211,7 @@ impl Coordinator {
     ) -> (Option<NodeIndex>, Result<C::Reply, CallError>) {
         let retry = self.timeouts.retry();
         let give_up_at = retry.give_up_at.min(head.deadline);
+        let mut question = None;
         loop {
             // Taken anew each time: the ring may have changed.
             let view = self.cluster.view();
@@ -225,8 +226,9 @@ impl Coordinator {
                 return (Some(node), answer);
             };
             event::note("replica_moved", u64::from(partition.0), u64::from(node.0));
-            let part = u64::from(request.replica().0) << 48 ^ u64::from(partition.0) << 16;
-            let question = head.request_id ^ part;
+            // The operations of a batch share their request id, so each search gets its own.
+            let question =
+                *question.get_or_insert_with(|| self.write_ids.fetch_add(1, Ordering::Relaxed));
             // A replica that is new in the ring has no earlier holder to ask.
             if view.ring().candidates(partition, request.replica()).len() > 1 {
                 event::note("asked_in_vain", question, u64::from(node.0));
