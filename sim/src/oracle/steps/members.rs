@@ -76,6 +76,12 @@ fn goodbye(
     else {
         return;
     };
+    // The goodbye leaves when the stop begins. A second record of this stop may begin at its end.
+    if faults(evidence, left_ns, left_ns)
+        .any(|d| d.fault == down.fault && (began_ns + 1..down.start_ns).contains(&d.start_ns))
+    {
+        return;
+    }
     let until_ns = left_ns + membership.interval_ns;
     let is_calm = |node: NodeNo| {
         // The harness and the operator may both note that the node is down.

@@ -2,8 +2,8 @@
 
 use super::notation::{MS, during, node, parse};
 use crate::history::{
-    Belief, Cleared, Did, Effect, Health, Held, HintChange, Kept, KeyIndex, Membership, Removed,
-    Ring, RingTaken, Step, Written,
+    Belief, Cleared, Did, Effect, Ending, Health, Held, HintChange, Kept, KeyIndex, Membership,
+    Process, Removed, Ring, RingTaken, Step, Written,
 };
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -346,5 +346,27 @@ fn a_removed_node_is_no_successor_of_a_retired_replica() {
             heard_ns: 5_000 * MS,
         });
         assert_eq!(verdict("hand-over-before-delete", &observed), expected);
+    }
+}
+
+#[test]
+fn a_goodbye_leaves_when_the_stop_begins() {
+    for (isolated_until_ms, expected) in [(1_100, "node-fault"), (900, FAILS)] {
+        let mut observed = faulty(stepping(&[Did::Start]), Effect::Isolated, 1, isolated_until_ms);
+        observed
+            .disturbances
+            .extend([1_000, 1_500].map(|ms| during(ms, 3_000, Effect::Down.on(node(1)))));
+        let membership = observed.membership.as_mut().unwrap();
+        for node in NodeNo::first(3) {
+            let end = (node.0 == 1).then_some((1_500 * MS, Ending::Exit));
+            membership.processes.push(Process { node, start_ns: 0, end });
+            membership.beliefs.push(Belief {
+                observer: node,
+                subject: NodeNo(1),
+                at_ns: 0,
+                state: Health::Up,
+            });
+        }
+        assert_eq!(verdict("goodbye-heard", &observed), expected);
     }
 }
