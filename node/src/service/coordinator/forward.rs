@@ -47,7 +47,7 @@ use crate::service::replica::Intent;
 
 /// Difference between the ids of two writes. It is odd and about 2^64 divided by the golden ratio,
 /// so the ids of different nodes do not meet.
-const ID_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+pub(super) const ID_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Enough for a second and a half of 20,000 forwarded writes a second. They take about 2 MB.
 const WRITES_MAX: usize = 32_768;

@@ -227,8 +227,9 @@ impl Coordinator {
             };
             event::note("replica_moved", u64::from(partition.0), u64::from(node.0));
             // The operations of a batch share their request id, so each search gets its own.
-            let question =
-                *question.get_or_insert_with(|| self.write_ids.fetch_add(1, Ordering::Relaxed));
+            let question = *question.get_or_insert_with(|| {
+                self.write_ids.fetch_add(forward::ID_STEP, Ordering::Relaxed)
+            });
             // A replica that is new in the ring has no earlier holder to ask.
             if view.ring().candidates(partition, request.replica()).len() > 1 {
                 event::note("asked_in_vain", question, u64::from(node.0));
