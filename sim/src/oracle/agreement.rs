@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 use super::steps::first_of;
-use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
+use crate::history::{Cleared, Effect, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
@@ -25,7 +25,7 @@ const HELD_ELSEWHERE: Check = Check::safety(10, "hand-over-before-delete");
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     found.count_many(ONE_RING, None, evidence.rings.taken.len() as u64);
     report(found, ONE_RING, two_rings(&evidence.rings.taken));
-    two_holders(&evidence.rings, found);
+    two_holders(evidence, found);
     cleared_early(evidence, found);
     let Some(membership) = &evidence.membership else { return };
     let Some(first) = membership.views.first() else { return };
@@ -67,11 +67,34 @@ fn is_removed(rings: &Rings, held: &Held) -> bool {
     })
 }
 
+/// True if the node last gave this replica away after an image of its disk was taken, and now runs
+/// on that image. It serves what the image holds until it learns better.
+fn is_from_image(evidence: &Observed, held: &Held) -> bool {
+    let faults = [Effect::SilentLoss.on(held.node), Effect::RolledBack.on(held.node)];
+    let place = |held: &Held| (held.node, held.partition, held.replica);
+    let given_ns = || {
+        let same =
+            evidence.rings.held.iter().filter(|old| old.is_given && place(old) == place(held));
+        same.filter_map(|old| old.to_ns).filter(|to_ns| *to_ns < held.from_ns).max()
+    };
+    // An emptied disk is a rollback to time 0, and holds nothing.
+    let mut images =
+        evidence.disturbances.iter().filter(|d| faults.contains(&d.fault) && d.start_ns > 0);
+    held.is_given
+        && images
+            .any(|d| d.end_ns <= held.from_ns && given_ns().is_some_and(|ns| d.overlaps(ns, ns)))
+}
+
 /// Two nodes that held the same replica at the same time. A removed node does until it hears of it.
-fn two_holders(rings: &Rings, found: &mut Ledger) {
+fn two_holders(evidence: &Observed, found: &mut Ledger) {
+    let rings = &evidence.rings;
     let mut last: BTreeMap<(u64, u64), &Held> = BTreeMap::new();
     for held in &rings.held {
-        if !found.count(ONE_HOLDER, is_removed(rings, held).then_some("removed-node")) {
+        let why = first_of([
+            (is_removed(rings, held), "removed-node"),
+            (is_from_image(evidence, held), "older-image"),
+        ]);
+        if !found.count(ONE_HOLDER, why) {
             continue;
         }
         let before = last.insert((held.partition, held.replica), held);
@@ -100,11 +123,13 @@ fn cleared_early(evidence: &Observed, found: &mut Ledger) {
         // A node that restarts after its removal takes nothing over.
         let next = held
             .filter(|next| !is_removed(rings, &Held { to_ns: Some(next.from_ns), ..**next }))
+            .filter(|next| !is_from_image(evidence, next))
             .find(|next| {
                 next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
             });
         let why = first_of([
             (is_removed(rings, own), "removed-node"),
+            (is_from_image(evidence, own), "older-image"),
             (next.is_none() && rules.n_changes, "replica-retired"),
         ]);
         if !found.count(HELD_ELSEWHERE, why) {

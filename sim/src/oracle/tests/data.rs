@@ -1,7 +1,7 @@
 //! Both sides of each exemption that rests on clocks, fallbacks or lost data.
 
 use super::notation::{MS, during, node, parse};
-use crate::history::{Effect, Kept, KeyIndex, Removed, Ring, RingTaken, ValueId, Written};
+use crate::history::{Effect, Held, Kept, KeyIndex, Removed, Ring, RingTaken, ValueId, Written};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::data::{Clock, Notes, Spread};
@@ -272,5 +272,23 @@ fn the_ack_of_a_removed_node_is_lost_only_until_the_others_refuse_it() {
             vec![RingTaken { node: NodeNo(2), number: 2, digest: 0, at_ns: taken_ms * MS }];
         run.rings.removed = vec![Removed { node: NodeNo(1), from_ns: 50 * MS, heard_ns: 800 * MS }];
         assert_eq!(verdict(&run, "stale-read"), expected);
+    }
+}
+
+#[test]
+fn a_disk_image_holds_a_replica_again_only_if_it_predates_the_hand_over() {
+    for (image_ms, expected) in [(90, "older-image"), (110, "violation")] {
+        let mut run = observed("");
+        let held = |at, from_ms: u64, to_ms: Option<u64>| Held {
+            partition: 0,
+            replica: 0,
+            node: NodeNo(at),
+            from_ns: from_ms * MS,
+            to_ns: to_ms.map(|ms| ms * MS),
+            is_given: to_ms.is_some(),
+        };
+        run.rings.held = vec![held(1, 0, Some(100)), held(2, 101, None), held(1, 300, Some(400))];
+        run.disturbances = vec![during(image_ms, 200, Effect::SilentLoss.on(node(1)))];
+        assert_eq!(verdict(&run, "one-holder"), expected);
     }
 }
