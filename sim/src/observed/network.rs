@@ -51,6 +51,8 @@ pub(crate) enum Incident {
     PeerQueue(NodeNo, NodeNo),
     /// The node refused a hint at `hints.bytes_max`.
     HintBytes(NodeNo),
+    /// The node refused a write to an unverified copy, at the same limit.
+    UnverifiedBytes(NodeNo),
     /// The node was at its limit of background work, and kept hints for pending copies.
     Background(NodeNo),
     /// The node closed a client's connection at `timeouts.idle_ms`.

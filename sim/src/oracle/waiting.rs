@@ -96,7 +96,7 @@ fn due_ns(faults: &Faults<'_>, write: &Attempt<'_>, read: &Operation) -> Result<
         if health.is_damaged(home) {
             return Err("unverified");
         }
-        if health.has(Incident::Background(home)) {
+        if health.has(Incident::Background(home)) || health.has(Incident::UnverifiedBytes(home)) {
             return Err("limit-reached");
         }
         for &caller in homes.iter().chain([&write.op.node, &read.node]) {

@@ -399,6 +399,9 @@ impl Route<'_> {
         let (mut calls_ns, mut between_ns) = (0, 0);
         for &holder in holders {
             self.health.call(from, holder)?;
+            if !self.op.is_read() && self.health.has(Incident::UnverifiedBytes(holder)) {
+                return Err("limit-reached");
+            }
             calls_ns += self.call_ns(from, holder);
             for &other in holders.iter().filter(|other| **other != holder) {
                 self.health.earlier(HAND_OVER_RETRY_NS).call(holder, other)?;
@@ -420,7 +423,7 @@ impl Route<'_> {
     fn coordinators(&self, from: NodeNo, site: &Site) -> Result<Vec<(NodeNo, Cost)>, Exemption> {
         let is_resizing = site.factors.len() > 1;
         if site.replicas.contains(&BTreeSet::from([from])) && !is_resizing {
-            return Ok(vec![(from, Cost::default())]);
+            return Ok(vec![(from, Cost::of(self.replica_ns(from, &BTreeSet::from([from]))?))]);
         }
         let is_ordered =
             self.evidence.network.layout.is_some() && self.evidence.rings.seen.is_empty();

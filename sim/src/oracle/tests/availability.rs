@@ -154,6 +154,10 @@ fn a_lowered_limit_counts_only_where_and_when_it_was_reached() {
         tight("get r3").incident(limit, 19_990, 19_990).is(VIOLATION);
         tight("get").incident(limit, 20_010, 20_010).is(VIOLATION);
     }
+    let full = Incident::UnverifiedBytes(NodeNo(2));
+    tight("put 1 w3").incident(full, 20_010, 20_010).is("limit-reached");
+    tight("put 1").incident(full, 20_010, 20_010).is(VIOLATION);
+    tight("get r3").incident(full, 20_010, 20_010).is(VIOLATION);
     let sloppy = tight("put 1 sloppy").down(2).down(3);
     let one_full = sloppy.incident(Incident::HintBytes(NodeNo(4)), 20_010, 20_010);
     one_full.is(VIOLATION);

@@ -19,6 +19,7 @@ pub(super) const KINDS: &[&str] = &[
     "rpc_overloaded",
     "rpc_queue_full",
     "hint_refused",
+    "kept_write_refused",
     "http_connection_timed_out",
     "rare_background_full",
     "read_behind",
@@ -95,6 +96,9 @@ fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Inc
             Vec::from_iter(words.nodes.get(&event.a).map(|peer| Incident::PeerQueue(node, *peer)))
         }
         "hint_refused" if limits.hint_bytes_max.is_some() => vec![Incident::HintBytes(node)],
+        "kept_write_refused" if limits.hint_bytes_max.is_some() => {
+            vec![Incident::UnverifiedBytes(node)]
+        }
         "http_connection_timed_out" if limits.http_idle_ms.is_some() => {
             vec![Incident::IdleTimeout(node)]
         }
