@@ -273,6 +273,10 @@ const LIVENESS: &[Bug] = &[
         "slow-replica-keeps-the-last-fallback",
         "the fallback of a replica that acks late is not used for one that is down",
     ),
+    (
+        "unverified-copies-wait-for-each-other",
+        "in a datacenter that lost its disks, two replicas wait 10 s for each other",
+    ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),

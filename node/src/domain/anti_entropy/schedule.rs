@@ -119,6 +119,8 @@ struct Comparison {
     running: bool,
     /// Failures in a row.
     failures: u32,
+    /// The other side is unverified too, and has sent all that it may send in this exchange.
+    is_withheld: bool,
     /// End of the last exchange that succeeded.
     done_at: Option<Instant>,
 }
@@ -237,6 +239,7 @@ impl Schedule {
                     due_at: now + wait,
                     running: false,
                     failures: 0,
+                    is_withheld: false,
                     done_at: None,
                 };
                 comparisons.insert((partition, other.0), comparison);
@@ -370,7 +373,7 @@ impl Schedule {
         let is_open = |with: u16, comparison: &Comparison| {
             let is_live = busy.contains(&with) || is_ready(NodeIndex(with));
             match comparison.place {
-                Place::Near => is_live && comparison.is_promising(),
+                Place::Near => is_live && comparison.is_promising() && !comparison.is_withheld,
                 // It says itself when there is no sense in waiting.
                 Place::First => is_live && comparison.reason == Reason::Incomplete,
                 Place::Far | Place::Receiver => comparison.running,
@@ -399,6 +402,14 @@ impl Schedule {
         !is_known || comparisons.any(|(_, c)| c.place == Place::Far && c.is_promising())
     }
 
+    /// Notes that `with` holds keys of `partition` back until its own exchange. That one may wait
+    /// for this node to get the data of other datacenters, so this node must not wait in turn.
+    pub(crate) fn note_withheld(&mut self, partition: u32, with: NodeIndex) {
+        if let Some(comparison) = self.comparisons.get_mut(&(partition, with.0)) {
+            comparison.is_withheld = !mutant("unverified-copies-wait-for-each-other");
+        }
+    }
+
     /// Records the end of an exchange.
     pub fn finished(&mut self, now: Instant, ended: Ended) {
         let Some(comparison) = self.comparisons.get_mut(&(ended.partition, ended.with.0)) else {
@@ -420,6 +431,7 @@ impl Schedule {
             }
         };
         comparison.failures = 0;
+        comparison.is_withheld = false;
         comparison.done_at = Some(now);
         let completes = ended.thorough && ended.resets == self.resets;
         if comparison.reason == Reason::Incomplete && !completes {

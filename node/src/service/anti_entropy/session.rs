@@ -203,7 +203,10 @@ impl Session {
                 event::note("exchange_done", u64::from(partition), summary.sent + summary.received);
                 match summary.skipped {
                     0 => Outcome::Equal,
-                    _ if self.waits_for_withheld(partition) => Outcome::Failed,
+                    _ if self.waits_for_withheld(partition) => {
+                        self.shared.schedule().note_withheld(partition, self.with);
+                        Outcome::Failed
+                    }
                     _ => Outcome::Partial,
                 }
             }

@@ -358,3 +358,17 @@ fn no_replica_waits_for_one_that_is_down() {
     let batch = schedule.next(start(), |node| node == NodeIndex(3)).unwrap();
     assert_eq!(batch.with, NodeIndex(3));
 }
+
+#[test]
+fn no_replica_waits_for_keys_that_an_unverified_one_withholds() {
+    let others = vec![(NODES[1], Place::Near), (NODES[2], Place::Far)];
+    let mut schedule = Schedule::new(PERIOD);
+    schedule.set_partitions(start(), NODES[0], vec![(3, others)]);
+    schedule.mark_unverified(start(), &BTreeSet::from([3]), false);
+    let with = schedule.next(start(), all).unwrap().with;
+    let (resets, outcome) = (schedule.resets(), Outcome::Failed);
+    schedule.finished(start(), Ended { partition: 3, with, resets, thorough: true, outcome });
+    assert_eq!(schedule.next(start(), all), None);
+    schedule.note_withheld(3, with);
+    assert_eq!(schedule.next(start(), all).unwrap().with, NODES[2]);
+}
