@@ -67,7 +67,10 @@ impl File {
     pub async fn read_at(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         let handle = self.inner.handle;
         let in_memory = at_once(|at| at.disk().is_in_memory(handle, offset, len));
-        let work = if in_memory { Work::CachedRead(len) } else { Work::DeviceRead(len) };
+        // What lies beyond the end of the file takes no time.
+        let left = at_once(|at| at.disk().len(handle)).unwrap_or(0).saturating_sub(offset);
+        let bytes = usize::try_from(left).map_or(len, |left| left.min(len));
+        let work = if in_memory { Work::CachedRead(bytes) } else { Work::DeviceRead(bytes) };
         self.call(work, |at| at.disk().read(handle, offset, len)).await
     }
 
