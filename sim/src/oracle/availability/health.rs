@@ -149,6 +149,7 @@ impl Health<'_> {
         }
         self.faultless((from.into(), to.into()), caller, "link-fault")?;
         self.faultless((from.into(), from.into()), caller, "replica-fault")?;
+        self.is_admitted(from, to)?;
         self.lossless(from.into(), to.into())?;
         let limits = [Incident::PeerRequests(to), Incident::PeerQueue(from, to)];
         if limits.into_iter().any(|limit| self.has(limit)) { Err("limit-reached") } else { Ok(()) }
@@ -278,6 +279,23 @@ impl Health<'_> {
             }
         }
         verdict
+    }
+
+    /// A node that started outside the ring is refused until gossip has told its peer of it. Its
+    /// next attempt to connect follows as after a restart. Gossip has its own bound for that.
+    fn is_admitted(self, from: NodeNo, to: NodeNo) -> Result<(), Exemption> {
+        let Some(layout) = &self.evidence.network.layout else { return Ok(()) };
+        let caller = &layout.nodes[from.index()];
+        let is_recent = |d: &Disturbance| {
+            matches!(d.fault.what, Effect::Down | Effect::PowerLoss)
+                && d.start_ns <= self.to_ns
+                && d.end_ns.max(layout.ready_ns).saturating_add(self.faults.with_gossip(GOSSIP_NS))
+                    >= self.from_ns
+        };
+        let is_unknown = (caller.spare || caller.proxy)
+            && self.faults.of_node(to).any(is_recent)
+            && !self.earlier(RESTART_NS).has_heard(to, from);
+        if is_unknown { Err("recovery") } else { Ok(()) }
     }
 
     fn lossless(self, one: Machine, other: Machine) -> Result<(), Exemption> {

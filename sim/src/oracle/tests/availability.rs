@@ -346,3 +346,19 @@ fn a_patch_is_refused_only_for_what_its_key_may_hold() {
         assert_eq!(run(&text).verdict("patch-refusal"), expected, "{text}");
     }
 }
+
+#[test]
+fn a_node_outside_the_ring_is_served_once_gossip_has_introduced_it() {
+    let read = |ready_ms: u64, heard_ms: u64| {
+        failed("get r3 n6").fault(during(0, 0, Effect::Down.on(node(2)))).with(|observed| {
+            observed.network.layout.as_mut().unwrap().ready_ns = ready_ms * MS;
+            let (observer, subject) = (NodeNo(2), NodeNo(6));
+            let heard = Belief { observer, subject, at_ns: heard_ms * MS, state: Health::Up };
+            observed.membership =
+                Some(Membership { beliefs: vec![heard], ..Membership::default() });
+        })
+    };
+    read(10_000, 17_000).is("recovery");
+    read(10_000, 16_999).is(VIOLATION);
+    read(9_999, 17_000).is(VIOLATION);
+}
