@@ -154,6 +154,10 @@ fn a_lowered_limit_counts_only_where_and_when_it_was_reached() {
         tight("get r3").incident(limit, 19_990, 19_990).is(VIOLATION);
         tight("get").incident(limit, 20_010, 20_010).is(VIOLATION);
     }
+    let full = Incident::UnverifiedBytes(NodeNo(2));
+    tight("put 1 w3").incident(full, 20_010, 20_010).is("limit-reached");
+    tight("put 1").incident(full, 20_010, 20_010).is(VIOLATION);
+    tight("get r3").incident(full, 20_010, 20_010).is(VIOLATION);
     let sloppy = tight("put 1 sloppy").down(2).down(3);
     let one_full = sloppy.incident(Incident::HintBytes(NodeNo(4)), 20_010, 20_010);
     one_full.is(VIOLATION);
@@ -341,4 +345,20 @@ fn a_patch_is_refused_only_for_what_its_key_may_hold() {
         );
         assert_eq!(run(&text).verdict("patch-refusal"), expected, "{text}");
     }
+}
+
+#[test]
+fn a_node_outside_the_ring_is_served_once_gossip_has_introduced_it() {
+    let read = |ready_ms: u64, heard_ms: u64| {
+        failed("get r3 n6").fault(during(0, 0, Effect::Down.on(node(2)))).with(|observed| {
+            observed.network.layout.as_mut().unwrap().ready_ns = ready_ms * MS;
+            let (observer, subject) = (NodeNo(2), NodeNo(6));
+            let heard = Belief { observer, subject, at_ns: heard_ms * MS, state: Health::Up };
+            observed.membership =
+                Some(Membership { beliefs: vec![heard], ..Membership::default() });
+        })
+    };
+    read(10_000, 17_000).is("recovery");
+    read(10_000, 16_999).is(VIOLATION);
+    read(9_999, 17_000).is(VIOLATION);
 }
