@@ -55,6 +55,8 @@ impl Size {
     pub(super) fn adapt(self, settings: &mut Settings) {
         if self == Self::ManyPartitions {
             settings.partitions = 1_024;
+            // The work of anti-entropy grows with the pairs of replicas.
+            settings.replicas = settings.replicas.min(3);
             // The default period: a short one would compare thousands of trees a second.
             settings.anti_entropy_ms = settings.anti_entropy_ms.filter(|ms| *ms == NEVER_MS);
         }
