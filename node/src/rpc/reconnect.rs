@@ -157,6 +157,10 @@ async fn keep_connected(shared: &Shared) {
 /// True if the error lasts until an operator changes a configuration.
 fn needs_configuration(error: &LinkError) -> bool {
     let LinkError::Handshake(HandshakeError::Refused(refusal)) = error else { return false };
+    if matches!(refusal, HandshakeRefusal::UnknownMember) {
+        // Gossip is about to tell the peer of a new node.
+        return mutant("new-node-backs-off-at-once");
+    }
     !matches!(refusal, HandshakeRefusal::Stopping | HandshakeRefusal::TooManyConnections)
 }
 

@@ -277,6 +277,10 @@ const LIVENESS: &[Bug] = &[
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),
     ("slow-replica-holds-up-a-read", "a read does not ask another replica when one is slow"),
+    (
+        "new-node-backs-off-at-once",
+        "a node that a peer does not know yet takes the longest backoff",
+    ),
     ("flush-pause-is-unbounded", "after a stall, a flush rests seven times as long"),
     ("slow-replica-holds-up-a-write", "a write does not ask a fallback when a replica is slow"),
 ];
