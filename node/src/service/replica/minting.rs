@@ -120,7 +120,7 @@ impl Replica {
         intent: &Intent,
     ) -> Result<(Dot, Arc<Object>, CausalContext), Refusal> {
         let policy = self.rules.policies.of(key.bucket());
-        let now_ms = time::wall_clock_ms();
+        let mut now_ms = time::wall_clock_ms();
         let seen = lww::Seen { context: &intent.seen, newest_ms: intent.newest_ms };
         if policy == Policy::LastWrite {
             lww::check(base.state, seen, now_ms, self.rules.skew_max_ms)?;
@@ -131,6 +131,8 @@ impl Replica {
                 // The block ran out since the check.
                 Err(EpochsExhausted) => self.reserve().await?,
             }
+            // That waited for the disk. The write gets the time at which it is minted.
+            now_ms = time::wall_clock_ms();
         };
         let old_expiry = base.state.and_then(|state| state.siblings().first()?.expires_at_ms);
         let old_expiry = old_expiry.filter(|_| mutant("new-value-keeps-the-old-expiry"));
