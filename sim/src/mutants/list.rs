@@ -79,6 +79,7 @@ const REPLICATION: &[Bug] = &[
     ("remote-acks-ignore-the-resize", "while N changes, a remote datacenter sends too few acks"),
     ("dropped-replicas-displace-acks", "a write fails if a dropped remote replica acks first"),
     ("fallback-turned-home-fails-a-write", "a write fails if a replica moves to its fallback"),
+    ("lww-fallback-refuses-siblings", "an LWW write gets a 409 whose token has no timestamp"),
     ("remote-acks-are-not-hedged", "a `global` write waits for every remote replica"),
     ("remote-ring-is-taken-for-the-same", "a write fails if a remote node's ring has another N"),
     (

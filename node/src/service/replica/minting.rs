@@ -30,11 +30,18 @@ struct Base<'a> {
     reusable_from: u64,
     /// The hints of the key, if the write becomes one of them.
     hinted: Option<&'a Object>,
+    /// True if the write replaces those hints, whether or not its client has seen them.
+    replaces_hints: bool,
 }
 
 /// For a key of which this node holds nothing that counts.
-const NOTHING: Base<'static> =
-    Base { state: None, is_unverified: false, reusable_from: 0, hinted: None };
+const NOTHING: Base<'static> = Base {
+    state: None,
+    is_unverified: false,
+    reusable_from: 0,
+    hinted: None,
+    replaces_hints: false,
+};
 
 impl Replica {
     /// Mints a dot for `intent` and commits the write. Only a home replica of the key may do this.
@@ -70,7 +77,7 @@ impl Replica {
             self.check_room(state.as_deref(), &intent)?;
         }
         let reusable_from = *reusable_from;
-        let base = Base { state: state.as_deref(), is_unverified, reusable_from, hinted: None };
+        let base = Base { state: state.as_deref(), is_unverified, reusable_from, ..NOTHING };
         let (dot, object, context) = self.write_on(key, base, &intent).await?;
         let written_since = is_unverified.then(|| self.alone(&object, dot, &intent.seen));
         // Other replicas do not hear of what an unverified copy held before.
@@ -100,9 +107,16 @@ impl Replica {
         self.keep_epochs_reserved().await?;
         // Hints are merged without the policy.
         let hinted = self.hinted(key);
-        self.check_room(hinted.as_deref(), intent)?;
+        let is_lww = self.rules.policies.of(key.bucket()) == Policy::LastWrite;
+        let replaces_hints = match self.check_room(hinted.as_deref(), intent) {
+            Ok(()) => false,
+            // The last write wins, as at a home replica. A refusal's token has no timestamp, so a
+            // write with it could replace values with higher ones.
+            Err(_) if is_lww && !mutant("lww-fallback-refuses-siblings") => true,
+            Err(refusal) => return Err(refusal),
+        };
         let state = hinted.as_deref().filter(|_| mutant("fallback-mints-on-its-hint"));
-        let base = Base { state, hinted: hinted.as_deref(), ..NOTHING };
+        let base = Base { state, hinted: hinted.as_deref(), replaces_hints, ..NOTHING };
         let (dot, object, context) = self.write_on(key, base, intent).await?;
         let ticket = self.store_hint(owner, key, object.clone())?;
         note_minted(key, dot, &intent.content, &object);
@@ -125,6 +139,13 @@ impl Replica {
         if policy == Policy::LastWrite {
             lww::check(base.state, seen, now_ms, self.rules.skew_max_ms)?;
         }
+        let mut intent = Cow::Borrowed(intent);
+        if let Some(hinted) = base.hinted.filter(|_| base.replaces_hints) {
+            let intent = intent.to_mut();
+            intent.seen.join(hinted.context());
+            intent.newest_ms = intent.newest_ms.max(hinted.newest_ms());
+        }
+        let seen = lww::Seen { context: &intent.seen, newest_ms: intent.newest_ms };
         let dot = loop {
             match self.mint(base, &intent.seen) {
                 Ok(dot) => break dot,
