@@ -315,9 +315,9 @@ fn a_check_has_the_class_of_its_violation() {
     assert_eq!(
         found,
         [
+            ("hash-trees", false),
             ("healed-in-time", true),
             ("tombstones-collected", true),
-            ("hash-trees", false),
             ("one-ring-per-number", false)
         ]
     );
