@@ -278,8 +278,8 @@ pub(super) fn run_all(
 }
 
 /// What two failures must have in common to be the same: the verdict, and the first words of the
-/// first finding (`[convergence] key`, `panic at file:line:column`). Another node or client may be in
-/// the place of the one that it names.
+/// first finding (`[convergence] key`, `panic at file:line:column`). Another node or client may be
+/// in the place of the one that it names.
 fn symptom(report: &Report) -> (Verdict, String) {
     let word =
         |word| if Machine::try_from(str::to_owned(word)).is_ok() { "a machine" } else { word };

@@ -1,5 +1,5 @@
 //! `availability/may-stop`: after a yes, the stop fails no request with the default quorums.
-//! `availability/may-stop-refusal`: while all is well, a node that the quorums can spare gets a yes.
+//! `availability/may-stop-refusal`: while all is well, a node that quorums can spare gets a yes.
 //!
 //! A node that was down when the operator asked is no exemption for the first check, and neither is
 //! one that had just come back: `may-stop` is there to find those.

@@ -6,8 +6,8 @@
 //! **Violations:** the read lacks the value before any of these lifetimes can have ended (1), or
 //! shows the value after all have ended (4).
 //!
-//! **Exemptions:** those of [`super::meeting`]. The renewals of a key's latest write are checked. It
-//! is an `unknown-value` if that write was retried, or a concurrent one may have replaced it.
+//! **Exemptions:** those of [`super::meeting`]. The renewals of a key's latest write are checked.
+//! It is an `unknown-value` if that write was retried, or a concurrent one may have replaced it.
 //! Lifetimes are measured by the clocks of the nodes. If one may have ended and one not, there is
 //! an `unknown-expiry`.
 //!

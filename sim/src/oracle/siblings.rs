@@ -45,7 +45,7 @@ pub(super) fn check(
     found: &mut Ledger,
 ) {
     for reading in &view.readings {
-        // The read is counted by the newest write that its token surely covers and it does not show.
+        // The read is counted by the newest write that it surely covers and does not show.
         let is_replaced = |&at: &usize| {
             reading.token.must.contains(at) && !reading.items.contains(&view.attempts[at].item)
         };

@@ -210,7 +210,7 @@ impl<'a> Copies<'a> {
             && kept.iter().all(|kept| kept.node == node || knew(kept.node))
     }
 
-    /// The loss of a synced copy of `op` by `fault`. `may_come_late`: after the ack, as a hint does.
+    /// The loss of a synced copy of `op` by `fault`. `may_come_late`: after the ack, like a hint.
     fn on_disk(
         &self,
         op: &Operation,

@@ -1,4 +1,4 @@
-//! Checks that a tombstone is collected only after each home replica has confirmed that it holds it.
+//! Checks that a tombstone is collected only after each home replica has confirmed it.
 //!
 //! A replica without the tombstone may hold the deleted value, and would bring it back.
 
