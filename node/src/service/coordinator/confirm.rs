@@ -42,7 +42,7 @@ impl Coordinator {
     ) -> Result<(), Refusal> {
         let view = self.cluster.view();
         let needs = view.ring().record().read_needs(level, view.datacenter());
-        let is_remote = |token| self.replica.partitions().held(token).is_none();
+        let is_remote = |token| self.own_replica(token).is_none();
         let has_two_nodes = quorum::required(&needs) >= CONFIRMATIONS
             || view.is_owner() && token.is_some_and(is_remote);
         if has_two_nodes

@@ -90,9 +90,9 @@ impl Coordinator {
         let to_fallback = WriteRequest { fallback: true, ..to_home.clone() };
         let began = time::now();
         let give_up_at = (began + self.timeouts.unreachable).min(head.deadline);
-        let held_before = self.replica.partitions().held(key.token());
+        let held_before = self.own_replica(key.token());
         loop {
-            if held_before.is_none() && self.replica.partitions().held(key.token()).is_some() {
+            if held_before.is_none() && self.own_replica(key.token()).is_some() {
                 // The replica has moved here.
                 match self.write_home(head, key, &intent, wanted, None, times).await {
                     Err(
@@ -121,7 +121,7 @@ impl Coordinator {
             let is_slow = all_down || time::now() >= began + self.timeouts.slow_ack;
             if is_slow && !fallbacks.is_empty() {
                 // A home replica whose own log takes no writes forwards too, but is no fallback.
-                if view.is_owner() && self.replica.partitions().held(key.token()).is_none() {
+                if view.is_owner() && self.own_replica(key.token()).is_none() {
                     return self.write_hint(head, key, &intent, wanted, None, times).await;
                 }
                 match self.attempt(head, &fallbacks, &to_fallback, times).await {

@@ -61,9 +61,9 @@ use super::hot_keys::HotKeys;
 use super::metrics::Metrics;
 use super::replica::Replica;
 use super::replica::requests::AnsweredHere;
-use crate::domain::key::Key;
+use crate::domain::key::{Key, Token};
 use crate::domain::refusal::Refusal;
-use crate::domain::ring::{NodeIndex, PartitionId, Ring};
+use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring};
 use crate::rpc::message::RequestHead;
 use crate::rpc::{CallError, NotSent, Retry};
 use crate::runtime::time::{self, Instant};
@@ -185,6 +185,17 @@ impl Coordinator {
     /// The keys that clients of this node use most.
     pub fn hot_keys(&self) -> &HotKeys {
         &self.hot_keys
+    }
+
+    /// The home replica of `token` that this node holds. A replica that a change of N has retired
+    /// is none: its data stays for a while, but gets no more writes.
+    fn own_replica(&self, token: Token) -> Option<ReplicaId> {
+        let held = self.replica.partitions().held(token)?;
+        let is_retired = self.cluster.view().ring().slot(held).is_none();
+        if is_retired && event::ARE_READ {
+            event::note("retired_replica_passed_over", token.0, 0);
+        }
+        (!is_retired).then_some(held)
     }
 
     /// Notes that `node` has answered that its copy is unverified.

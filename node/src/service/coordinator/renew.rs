@@ -51,7 +51,7 @@ impl Coordinator {
         let view = self.cluster.view();
         let down = view.homes_here(key).iter().copied().find(|home| view.is_down(home.node));
         let down = down.filter(|home| sloppy && view.is_owner() && !view.is_far(home.node));
-        let kept = if let Some(held) = self.replica.partitions().held(key.token()) {
+        let kept = if let Some(held) = self.own_replica(key.token()) {
             self.replica.store(key, object.clone()).await.map(|ticket| OwnCopy::Home(held, ticket))
         } else if let Some(home) = down {
             hints::keep(&self.replica, &self.metrics, view.name(home.node), key, object.clone())

@@ -126,7 +126,7 @@ impl Coordinator {
         wanted: Wanted,
         times: &mut Timeline,
     ) -> Result<WriteReply, Refusal> {
-        if self.replica.partitions().held(key.token()).is_none() {
+        if self.own_replica(key.token()).is_none() {
             return Box::pin(self.forward(head, key, intent, wanted, times)).await;
         }
         match self.write_home(head, key, &intent, wanted, None, times).await {
@@ -175,8 +175,8 @@ impl Coordinator {
         times: &mut Timeline,
     ) -> Result<WriteReply, Refusal> {
         self.metrics.writes.increment();
-        let partitions = self.replica.partitions();
-        let held = partitions.held(key.token()).ok_or_else(|| partitions.not_holder())?;
+        let held =
+            self.own_replica(key.token()).ok_or_else(|| self.replica.partitions().not_holder())?;
         let since = time::now();
         let minted = self.replica.write(key, intent).await;
         let queue =
