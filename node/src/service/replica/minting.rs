@@ -257,7 +257,12 @@ impl Replica {
         if lock(&self.minter).left() >= EPOCHS_LOW {
             return Ok(());
         }
-        let block = self.engine.reserve_epochs(Actor::epoch_at(now_s())).await?;
+        // A clock that was ahead has moved the next epoch beyond the present time.
+        let (next, now) = (lock(&self.minter).next_epoch(), Actor::epoch_at(now_s()));
+        if event::ARE_READ && next > now + EPOCHS_LOW {
+            event::note("epochs_ahead_of_clock", 0, next - now);
+        }
+        let block = self.engine.reserve_epochs(next.max(now)).await?;
         lock(&self.minter).extend(block.through);
         Ok(())
     }
