@@ -291,9 +291,10 @@ async fn mark_verified(engine: Engine, ranges: Vec<TokenRange>, marks: ByPartiti
     }
 }
 
-/// Removes writes that were kept apart, and whose keys are verified now.
+/// Removes writes that were kept apart, and whose keys are verified or removed now.
 async fn clean(replica: Arc<Replica>) {
-    if !replica.engine().drop_written_since().await {
+    let is_removed = |token| replica.partitions().is_free(token);
+    if !replica.engine().drop_written_since_or(is_removed).await {
         tracing::debug!("the log takes no writes now: writes are kept apart for longer");
     }
 }

@@ -3,7 +3,7 @@
 //! An unverified copy may hold an old version that damage brought to light. Nothing in the copy
 //! distinguishes it from a new write. So each write to an unverified key is kept twice: merged into
 //! the copy, and apart, with all that its writer had seen. Only what is kept apart is sent to other
-//! replicas. It is dropped once the key is verified.
+//! replicas. It is dropped once the key is verified, or its partition is removed from this node.
 //!
 //! ```text
 //! copy of the key   old version? + new write     does not count
@@ -17,7 +17,7 @@
 use std::sync::Arc;
 
 use super::ranges::TokenRange;
-use crate::domain::key::Key;
+use crate::domain::key::{Key, Token};
 use crate::domain::object::Object;
 use crate::runtime::{event, mutant, task};
 use crate::storage::Engine;
@@ -39,6 +39,12 @@ impl Engine {
     /// Drops what is kept apart of keys that are verified now. False: the log takes no more of it
     /// now.
     pub async fn drop_written_since(&self) -> bool {
+        self.drop_written_since_or(|_| false).await
+    }
+
+    /// The same, and also for the tokens of which `is_removed` is true. Those stay unverified for
+    /// good, and their records would keep tombstones from being collected.
+    pub(crate) async fn drop_written_since_or(&self, is_removed: impl Fn(Token) -> bool) -> bool {
         let mut after: Option<Key> = None;
         loop {
             let page = self.shared.hints.page(THIS_COPY, after.as_ref(), PAGE_BYTES);
@@ -47,7 +53,9 @@ impl Engine {
             let unverified: Vec<TokenRange> = self.unverified_ranges();
             for kept in page {
                 let token = kept.key.token();
-                if unverified.iter().any(|range| range.contains(token))
+                let is_removed = is_removed(token);
+                if !is_removed
+                    && unverified.iter().any(|range| range.contains(token))
                     && !mutant("writes-since-damage-are-dropped")
                 {
                     continue;
@@ -56,7 +64,9 @@ impl Engine {
                 if self.shared.hints.remove(THIS_COPY, &kept.key, digest).is_err() {
                     return false;
                 }
-                if event::ARE_READ {
+                if event::ARE_READ && is_removed {
+                    event::note("kept_write_removed", token.0, 0);
+                } else if event::ARE_READ {
                     event::note("kept_write_dropped", token.0, 0);
                 }
             }

@@ -301,6 +301,11 @@ impl Partitions {
         holding.served()
     }
 
+    /// True if this node has no part in the partition of `token`, and has removed its data.
+    pub(in crate::service) fn is_free(&self, token: Token) -> bool {
+        !self.by_number.is_empty() && self.holding(self.partition_of(token)).role == Role::Free
+    }
+
     /// Checks that a request with `access` may read the partition of `token`. It must ask before it
     /// reads and after that.
     ///
