@@ -243,6 +243,7 @@ const RINGS: &[Bug] = &[
         "while N changes, a write needs only the acks of the new N",
     ),
     ("unfilled-copies-are-read", "while N rises, reads ask copies that are not complete"),
+    ("nodes-that-left-keep-voting", "a node that leaves without any replica stays a voter"),
     ("voter-forgets-its-vote", "a voter does not remember its vote"),
     ("half-of-the-voters-decide", "half of the voters are enough to decide on a ring"),
 ];

@@ -26,6 +26,8 @@ pub(crate) struct Operator {
     pub(crate) wanted_ring: BTreeMap<NodeNo, Placement>,
     /// The storage nodes that it had then. Empty: unknown.
     pub(crate) final_ring: BTreeMap<NodeNo, Placement>,
+    /// The nodes that would have voted on the next ring.
+    pub(crate) final_voters: BTreeSet<NodeNo>,
 }
 
 /// A request that tests access control. It changes no data.

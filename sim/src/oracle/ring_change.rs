@@ -1,7 +1,8 @@
 //! `agreement/ring-change`: the final ring is the one that the operators asked for.
 //!
 //! A case is a run with ring changes. Its storage nodes, with their weights and zones, must follow
-//! from the changes in their order. There is no exemption.
+//! from the changes in their order. They are also its voters: a node that has left may be switched
+//! off. There is no exemption.
 
 use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
@@ -10,21 +11,29 @@ use crate::observed::operator::{Operator, Placement};
 const RING_CHANGE: Check = Check::safety(10, "ring-change");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
-    let Operator { wanted_ring, final_ring, .. } = &evidence.operator;
+    let Operator { wanted_ring, final_ring, final_voters, .. } = &evidence.operator;
     if final_ring.is_empty() {
         return;
     }
     found.count(RING_CHANGE, None);
     let mut nodes = wanted_ring.keys().chain(final_ring.keys());
-    if let Some(node) = nodes.find(|node| wanted_ring.get(node) != final_ring.get(node)) {
-        let explanation = format!(
+    let explanation = match nodes.find(|node| wanted_ring.get(node) != final_ring.get(node)) {
+        Some(node) => format!(
             "after all ring changes {node} should have {}, but the ring gives it {}.",
             describe(wanted_ring.get(node)),
             describe(final_ring.get(node)),
-        );
-        let (ops, story) = Default::default();
-        found.report(RING_CHANGE, Violation { point: 10, key: None, ops, explanation, story });
-    }
+        ),
+        None if !final_ring.keys().eq(final_voters) => {
+            let voters: Vec<String> = final_voters.iter().map(ToString::to_string).collect();
+            format!(
+                "the voters of the final ring are not its storage nodes: {}.",
+                voters.join(", ")
+            )
+        }
+        None => return,
+    };
+    let (ops, story) = Default::default();
+    found.report(RING_CHANGE, Violation { point: 10, key: None, ops, explanation, story });
 }
 
 fn describe(placement: Option<&Placement>) -> String {

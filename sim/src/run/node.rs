@@ -274,7 +274,9 @@ async fn answer(node: &Node, question: Question) {
             };
             let view = node.view();
             let owners = view.ring().members().iter().filter(|member| member.vnodes > 0);
-            answer.send(owners.map(placed).collect()).ok();
+            let voters = view.ring().record().voters.iter();
+            let voters = voters.map(|voter| node_no(view.name(voter.node)));
+            answer.send((owners.map(placed).collect(), voters.collect())).ok();
         }
         Question::HintsLeft(answer) => {
             let held = node.storage().hint_owners();

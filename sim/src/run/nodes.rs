@@ -83,8 +83,8 @@ pub(super) enum Question {
         /// Takes the answer.
         answer: oneshot::Sender<Option<Ring>>,
     },
-    /// The storage nodes of its ring. Only for nodes whose ring changes.
-    Owners(oneshot::Sender<Vec<(NodeNo, Placement)>>),
+    /// The storage nodes and the voters of its ring. Only for nodes whose ring changes.
+    Owners(oneshot::Sender<(Vec<(NodeNo, Placement)>, Vec<NodeNo>)>),
     /// The readings of all gauges.
     Gauges(oneshot::Sender<Vec<Gauge>>),
 }

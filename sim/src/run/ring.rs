@@ -327,10 +327,14 @@ async fn ask(client: &mut Caller, request: Request) -> Result<Value, String> {
 }
 
 impl Cluster {
-    /// Writes the storage nodes of n1's ring into the trace.
+    /// Writes the storage nodes and the voters of n1's ring into the trace.
     async fn note_owners(&self) -> Result<(), String> {
         let (answer, answered) = oneshot::channel();
-        for (node, placed) in self.ask(NodeNo(1), Question::Owners(answer), answered).await? {
+        let (owners, voters) = self.ask(NodeNo(1), Question::Owners(answer), answered).await?;
+        for voter in voters {
+            trace::emit("final_voter", voter.0.into(), 0);
+        }
+        for (node, placed) in owners {
             let word = u64::from(placed.zone) << 32 | u64::from(placed.vnodes);
             trace::emit("final_owner", node.0.into(), word);
         }

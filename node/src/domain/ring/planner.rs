@@ -293,7 +293,26 @@ pub fn plan(record: &RingRecord, changes: &Changes) -> Result<RingRecord, Vec<Re
     let mut removed = record.removed.clone();
     removed.retain(|removal| !gone.contains(&removal.node));
     removed.extend(gone.into_iter().map(|node| Removal { node, ring: number.number }));
-    Ok(RingRecord { number, members, voters, removed, tables, ..record.clone() })
+    Ok(open_for_new_voters(RingRecord {
+        number,
+        members,
+        voters,
+        removed,
+        tables,
+        ..record.clone()
+    }))
+}
+
+/// Keeps a ring open whose owners are not its voters, although no replica moves. Only the step that
+/// closes a ring changes the voters, and a node that has left may be switched off after that.
+fn open_for_new_voters(mut record: RingRecord) -> RingRecord {
+    let owners = owners(&record.members);
+    let votes = |voter: &Voter| owners.contains(&voter.node);
+    let is_current = record.voters.len() == owners.len() && record.voters.iter().all(votes);
+    if record.is_closed() && !is_current && !mutant("nodes-that-left-keep-voting") {
+        record.tables.push(record.tables[0].clone());
+    }
+    record
 }
 
 /// The first step to another N.
@@ -331,7 +350,7 @@ fn plan_copies(
         && reasons.is_empty()
     {
         // Reads still ask the old replicas alone, so the change can be given up.
-        return Ok(end_resize(record, datacenter, usize::from(from)));
+        return Ok(open_for_new_voters(end_resize(record, datacenter, usize::from(from))));
     }
     if !record.is_closed() {
         reasons.push(Reason::Moving);

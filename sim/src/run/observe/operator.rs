@@ -17,6 +17,7 @@ pub(super) const KINDS: &[&str] = &[
     "access_response",
     "client_global",
     "final_owner",
+    "final_voter",
     "may_stop_no",
     "may_stop_request",
     "may_stop_yes",
@@ -48,6 +49,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                 let placement = Placement { zone: (event.b >> 32) as u32, vnodes: event.b as u32 };
                 operator.final_ring.insert(node, placement);
             }
+            "final_voter" => operator.final_voters.extend([node]),
             "may_stop_request" => may_stop = Some(event),
             "may_stop_no" | "may_stop_yes" => {
                 operator.may_stops.extend(may_stop.map(|sent| MayStop {

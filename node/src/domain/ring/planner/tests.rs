@@ -252,3 +252,13 @@ fn n_changes_in_steps_and_no_replica_id_comes_back() {
     insta::assert_snapshot!(refused(&three, leaving), @"--copies goes with --join alone: commit the other changes before or after it");
     insta::assert_snapshot!(refused(&three, to_copies(4)), @"3 nodes would be left for 4 copies: add --join, or first ask for fewer --copies");
 }
+
+#[test]
+fn node_without_a_partition_stops_voting_when_it_leaves() {
+    let record = found(&members(3), 1, 1).unwrap();
+    let idle = owners(&record.members).into_iter().find(|node| !record.holders().contains(node));
+    let name = record.members[usize::from(idle.unwrap().0)].name.clone();
+    let next = plan(&record, &Changes { leave: vec![name], ..Changes::default() }).unwrap();
+    assert_eq!(next.tables, [record.tables[0].clone(), record.tables[0].clone()]);
+    assert!(!next.is_closed(), "the step that closes it changes the voters");
+}
