@@ -39,7 +39,11 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
         let overlaps = |stop: &&MayStop| {
             stop.end_ns <= op.end_ns && stop.back_ns.is_some_and(|back_ns| op.start_ns <= back_ns)
         };
-        let Some(stop) = all.iter().rfind(overlaps) else { continue };
+        // A response is about the partitions of its node, so a home replica's stop comes first.
+        let stops = all.iter().filter(overlaps);
+        let Some(stop) = stops.max_by_key(|stop| is_home(evidence, stop.node, op)) else {
+            continue;
+        };
         if found.count(MAY_STOP, exemption(evidence, stop, op)) && has_failed(op) {
             let explanation = format!(
                 "at {}, {} said that {} may stop, and it was stopped. Then {} ({}) failed: {}.",
@@ -79,8 +83,10 @@ fn exemption(evidence: &Observed, stop: &MayStop, op: &Operation) -> Option<&'st
         || (op.kind == Kind::Get && op.context_from.is_some());
     let lately_ns = op.start_ns.saturating_sub(PROCESS_NS);
     let known_ns = stop.start_ns.saturating_sub(PROCESS_NS).min(lately_ns);
+    let was_considered = is_home(evidence, stop.node, op);
     let is_known = |d: &Disturbance| {
-        d.fault.what == Effect::Down && (d.start_ns <= known_ns || is_approved(evidence, d))
+        d.fault.what == Effect::Down
+            && (was_considered && d.start_ns <= known_ns || is_approved(evidence, d))
     };
     let since_ns = stop.start_ns.min(op.start_ns).saturating_sub(RECOVERY_NS);
     let datacenter = |node: NodeNo| evidence.datacenters.get(node.index());
@@ -111,6 +117,12 @@ fn exemption(evidence: &Observed, stop: &MayStop, op: &Operation) -> Option<&'st
     } else {
         incident(evidence, op.start_ns, op.end_ns)
     }
+}
+
+/// True if `node` may have held a replica of the key of `op`.
+fn is_home(evidence: &Observed, node: NodeNo, op: &Operation) -> bool {
+    let holders = evidence.holders(op.key, op.node, op.start_ns, op.end_ns);
+    holders.iter().flatten().any(|holder| *holder == node)
 }
 
 /// The faults in this time. Links that are always a little lossy count by their [`incident`]s.

@@ -92,6 +92,13 @@ fn an_approved_stop_fails_no_request() {
     assert_eq!(stopped(true, down(2, 18_000, 30_000)), "violation");
     assert_eq!(stopped(true, down(2, 18_001, 30_000)), "other-fault");
     assert_eq!(stopped(true, down(1, 10_000, 18_999)), "violation");
+    let is_no_home = |run: &mut Observed| run.history.keys[0].homes.retain(|home| home.0 != 3);
+    assert_eq!(stopped(true, is_no_home), "violation");
+    let and_a_home_is_down = |run: &mut Observed| {
+        is_no_home(run);
+        down(2, 18_000, 30_000)(run);
+    };
+    assert_eq!(stopped(true, and_a_home_is_down), "other-fault");
     assert_eq!(stopped(true, down(1, 10_000, 19_000)), "asked-node-down");
     assert_eq!(stopped(true, ring_at(17_999)), "violation");
     assert_eq!(stopped(true, ring_at(18_000)), "ring-change");
@@ -121,6 +128,9 @@ fn the_final_ring_is_what_operators_asked_for() {
     let mut evidence = Observed::default();
     evidence.operator.wanted_ring = ring(1, 8, 1);
     evidence.operator.final_ring = ring(1, 8, 1);
+    evidence.operator.final_voters = [NodeNo(1), NodeNo(2)].into();
+    assert_eq!(verdict(&evidence, "ring-change"), "violation");
+    evidence.operator.final_voters = [NodeNo(1)].into();
     assert_eq!(verdict(&evidence, "ring-change"), "ok");
     for wrong in [ring(2, 8, 1), ring(1, 9, 1), ring(1, 8, 2)] {
         evidence.operator.final_ring = wrong;
