@@ -39,7 +39,7 @@ pub(super) fn check(
             found.count(check, Some("no-final-read"));
             continue;
         };
-        let undone = view.copies.lost_for_good(attempt.op, &attempt.acks);
+        let undone = attempt.acks.lost_for_good();
         found.count(check, undone.or_else(|| view.skew_exemption(at)));
         if undone.is_none() && !last.token.may.contains(at) {
             found.report(check, accuse(evidence, view, attempt, last, story));

@@ -10,6 +10,9 @@
 //! | `source-unreachable` | a replica lost the write, and another home replica was unreachable |
 //! | those of [`super::undone`] | all acks are undone, or those in the overlap silently |
 //!
+//! Only the first half of `fallback`, and the second row, apply once the write has reached more
+//! than N − R home replicas that never lose data.
+//!
 //! A replica that knows of its loss answers no read until it has compared its data with every home
 //! replica that is up. So its ack still counts, unless one was unreachable. Example with W = 2 of
 //! 3: a and b acked the write, a lost its disk, and b is down. Then a can compare only with c. But
@@ -46,7 +49,7 @@ impl Due {
     /// What the final read is promised: every acked write.
     pub(super) fn after_healing(view: &KeyView<'_>) -> Self {
         Self::new(view, |op, acks| {
-            op.is_acked().then(|| Promise { exemption: view.copies.lost_for_good(op, acks) })
+            op.is_acked().then(|| Promise { exemption: acks.lost_for_good() })
         })
     }
 
@@ -110,10 +113,21 @@ impl<'a> Replies<'a> {
         }
         let overlap = Some(self.overlap(write, acks)).filter(|overlap| *overlap > 0)?;
         let exemption = self.exemption.or_else(|| match overlap.saturating_sub(acks.hinted) {
+            _ if self.meet_an_intact_copy(acks) => None,
             0 => Some("fallback"),
             homes => self.lost(view, write, acks, homes.into()),
         });
         Some(Promise { exemption })
+    }
+
+    /// True if so many intact home replicas had the write before the read began, that one of them
+    /// has replied. Then it does not matter what became of the acks.
+    fn meet_an_intact_copy(self, acks: &Acks) -> bool {
+        let Self { evidence, op, need, .. } = self;
+        let intact = acks.intact.iter().filter(|(node, since_ns)| {
+            *since_ns < op.start_ns && (self.is_global || evidence.are_near(op.node, *node))
+        });
+        intact.count() + usize::from(need) > op.asked.n.into()
     }
 
     /// The least number of replicas that both acked `write` and replied.

@@ -43,6 +43,8 @@ pub(super) struct Acks {
     kept: u8,
     /// One for each ack that may be undone, in order of time.
     losses: Vec<Loss>,
+    /// The [intact](Copies::intact) home replicas. Empty unless an ack is hinted or undone.
+    pub(super) intact: Vec<(NodeNo, u64)>,
 }
 
 impl Acks {
@@ -54,6 +56,11 @@ impl Acks {
     /// The exemption, if all acks may be undone by `at_ns`.
     pub(super) fn undone(&self, at_ns: u64) -> Option<&'static str> {
         self.losses(at_ns).get(usize::from(self.kept.saturating_sub(1))).map(|loss| loss.reason)
+    }
+
+    /// The exemption, if no copy need be left after healing.
+    pub(super) fn lost_for_good(&self) -> Option<&'static str> {
+        self.undone(u64::MAX).filter(|_| self.intact.is_empty())
     }
 
     /// The copies that surely remain in the end.
@@ -101,17 +108,19 @@ impl<'a> Copies<'a> {
             let homes = self.evidence.history.keys[op.key.0 as usize].homes.len();
             kept = kept.min(u8::try_from(homes.max(2) - 1).unwrap_or(u8::MAX));
         }
-        Acks { received, hinted, kept, losses: self.undoing(op, hinted > 0) }
+        let losses = self.undoing(op, hinted > 0);
+        let is_in_doubt = !op.is_renewal() && (hinted > 0 || !losses.is_empty());
+        let intact = if is_in_doubt { self.intact(op) } else { Vec::new() };
+        Acks { received, hinted, kept, losses, intact }
     }
 
-    /// The exemption, if no copy of the acked write `op` need be left after healing.
-    pub(super) fn lost_for_good(&self, op: &Operation, acks: &Acks) -> Option<&'static str> {
-        acks.undone(u64::MAX).filter(|_| !self.has_intact_copy(op))
-    }
-
-    /// True if `op` has reached a home replica that stayed in place and kept all its data.
-    fn has_intact_copy(&self, op: &Operation) -> bool {
+    /// The home replicas that `op` has reached, that stayed in place and kept all their data. Each
+    /// comes with the time from which on it surely had the write.
+    fn intact(&self, op: &Operation) -> Vec<(NodeNo, u64)> {
         let evidence = self.evidence;
+        if evidence.rules.n_changes {
+            return Vec::new();
+        }
         let holders = evidence.holders(op.key, op.node, 0, u64::MAX);
         let keeps = |&(node, at_ns): &(NodeNo, u64)| {
             let is_harmful = |d: &Disturbance| {
@@ -122,11 +131,16 @@ impl<'a> Copies<'a> {
         };
         // Any write that was minted during the request may be its own.
         let writes = evidence.data.spread.get(&op.key).into_iter().flatten();
-        let mut own =
-            writes.filter(|write| (op.start_ns..=op.end_ns).contains(&write.minted_ns)).peekable();
-        !evidence.rules.n_changes
-            && own.peek().is_some()
-            && own.all(|write| write.stored.iter().any(keeps))
+        let own: Vec<_> =
+            writes.filter(|write| (op.start_ns..=op.end_ns).contains(&write.minted_ns)).collect();
+        let since_ns = |node: NodeNo| {
+            let mut stores = own.iter().map(|write| {
+                write.stored.iter().find(|store| store.0 == node && keeps(store)).map(|s| s.1)
+            });
+            let first = stores.next()??;
+            stores.try_fold(first, |last, at_ns| Some(last.max(at_ns?)))
+        };
+        holders.iter().flatten().filter_map(|node| Some((*node, since_ns(*node)?))).collect()
     }
 
     /// The notes of nodes that stored the key during `op`; `None`: unknown.

@@ -166,6 +166,25 @@ fn a_sloppy_read_is_fresh_unless_a_fallback_took_part() {
 }
 
 #[test]
+fn a_hinted_ack_exempts_no_read_once_enough_replicas_have_the_write() {
+    for (delivered_ms, damaged, expected) in
+        [(599, 3, "violation"), (600, 3, "fallback"), (599, 2, "fallback")]
+    {
+        let mut run = observed(
+            "a: put 1 => acked \n b: put 2 from a sloppy @100-110 => acked 2h1 \n \
+             c: get @600-610 => 1",
+        );
+        run.disturbances.push(during(700, 800, Effect::Damaged.on(node(damaged))));
+        let stored = vec![(NodeNo(1), 102 * MS), (NodeNo(2), delivered_ms * MS)];
+        let write = Spread { minted_ns: 102 * MS, stamp_ns: None, stored };
+        run.data.spread.insert(KeyIndex(0), vec![write]);
+        for check in ["stale-read", "resurrection"] {
+            assert_eq!(verdict(&run, check), expected, "{check}: {delivered_ms} ms, n{damaged}");
+        }
+    }
+}
+
+#[test]
 fn a_removed_node_may_answer_only_sloppy_reads_of_one_replica() {
     for (read, heard_ms, expected) in [
         ("n3 r1 sloppy", 700, "sloppy-at-removed-node"),
