@@ -274,7 +274,7 @@ async fn coordinate(
     let WriteRequest { w, sloppy, fallback, datacenter, .. } = write;
     let view = coordinator.cluster().view();
     let partitions = coordinator.replica().partitions();
-    let is_home = partitions.held(key.token()).is_some();
+    let is_home = coordinator.own_replica(key.token()).is_some();
     let may = if fallback { view.is_owner() } else { is_home };
     if !may || w.of(view.ring().n() as u8).is_err() {
         return Err(partitions.not_holder());

@@ -121,7 +121,12 @@ impl Coordinator {
             let is_slow = all_down || time::now() >= began + self.timeouts.slow_ack;
             if is_slow && !fallbacks.is_empty() {
                 // A home replica whose own log takes no writes forwards too, but is no fallback.
-                if view.is_owner() && self.own_replica(key.token()).is_none() {
+                // Nor is a node whose requests go to another datacenter.
+                let is_local = view.datacenter() == Some(view.read_in());
+                if event::ARE_READ && view.is_owner() && !is_local {
+                    event::note("remote_fallback_asked", key.token().0, 0);
+                }
+                if view.is_owner() && is_local && self.own_replica(key.token()).is_none() {
                     return self.write_hint(head, key, &intent, wanted, None, times).await;
                 }
                 match self.attempt(head, &fallbacks, &to_fallback, times).await {

@@ -189,7 +189,7 @@ impl Coordinator {
 
     /// The home replica of `token` that this node holds. A replica that a change of N has retired
     /// is none: its data stays for a while, but gets no more writes.
-    fn own_replica(&self, token: Token) -> Option<ReplicaId> {
+    pub(super) fn own_replica(&self, token: Token) -> Option<ReplicaId> {
         let held = self.replica.partitions().held(token)?;
         let is_retired = self.cluster.view().ring().slot(held).is_none();
         if is_retired && event::ARE_READ {

@@ -339,7 +339,8 @@ struct Acks {
     tally: WriteTally,
     /// The nodes that acked. Each counts once.
     nodes: Vec<NodeIndex>,
-    /// The remote replicas whose outcome is counted. Several replies may name one.
+    /// The replicas whose outcome is counted. Several remote replies may name one, and so may the
+    /// hint of a fallback whose ring differs from that of the node that asked it.
     settled: Slots,
     /// True if a node acked for two replicas.
     has_duplicate: bool,
@@ -411,7 +412,6 @@ impl Acks {
                 CopyOutcome::KeptWithoutAck | CopyOutcome::Failed => false,
             };
             if (is_ack || reply.is_final) && !self.settled.contains(slot) {
-                self.settled.insert(slot);
                 note_answer(times, Some(slot), outcome);
                 self.count(slot, outcome);
             }
@@ -419,6 +419,10 @@ impl Acks {
     }
 
     fn count(&mut self, slot: usize, outcome: CopyOutcome) {
+        if self.settled.contains(slot) {
+            return;
+        }
+        self.settled.insert(slot);
         let (node, is_hint) = match outcome {
             CopyOutcome::Home(node) => (node, false),
             CopyOutcome::Fallback(node)
