@@ -151,7 +151,13 @@ impl Coordinator {
         let mut pause = first_pause;
         loop {
             let view = self.cluster.view();
-            let homes = view.homes(view.partition_of(key));
+            // While N grows, new replicas refuse reads. Each acked write is on the others too.
+            let readable = view.ring().record().read_slots();
+            let is_read = |home: &Home| {
+                view.ring().slot(home.replica).is_some_and(|slot| readable.contains(slot))
+            };
+            let homes: Vec<Home> =
+                view.homes(view.partition_of(key)).iter().copied().filter(is_read).collect();
             let keeps_hints = |node| Home { node, ..homes[0] };
             let others: Vec<Home> = view.owners().into_iter().map(keeps_hints).collect();
             let has_asked_for_hints = self.ask_each(head, key, &others, true, found).await;
@@ -169,6 +175,9 @@ impl Coordinator {
             }
             if all_answered && has_asked_for_hints {
                 event::note("seen_writes_forgotten", key.token().0, 0);
+                if event::ARE_READ && homes.len() < view.ring().n() {
+                    event::note("filling_replica_passed_over", key.token().0, 0);
+                }
                 return Ok(());
             }
         }
