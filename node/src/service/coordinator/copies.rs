@@ -24,8 +24,10 @@ use super::Coordinator;
 use super::sending::Asked;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
+use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::message::{Forwarded, KeepHint, Replicate, RequestHead};
+use crate::rpc::{CallError, NotSent};
 use crate::runtime::{event, mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
@@ -188,7 +190,7 @@ impl Copies {
         let view = cluster.view();
         let (key, object) = (self.key.clone(), self.object.clone());
         let hint = KeepHint { owner: view.name(owner).into(), key, object };
-        calls::call(view.peer(node)?, self.head, &hint).await.ok()?;
+        self.send_hint(node, &hint).await.ok()?;
         let is_open = |standin: Standin| standin.hedges.is_some() && standin.outcome.is_none();
         while is_open(self.asked()[at]) && time::now() < self.head.deadline {
             time::sleep(timeouts.retry_pause).await;
@@ -242,20 +244,18 @@ impl Copies {
 
     /// Has the next fallback that takes it keep the copy of `holder`; without one this node does.
     async fn keep_hint(&self, holder: NodeIndex, hedges: Option<ReplicaId>) -> CopyOutcome {
-        let Coordinator { cluster, replica, metrics, timeouts, .. } = &*self.coordinator;
+        let Coordinator { cluster, replica, metrics, .. } = &*self.coordinator;
         let Self { key, object, .. } = self;
         let request_id = self.head.request_id;
         let mut view = cluster.view();
         let owner: Arc<str> = view.name(holder).into();
         let hint = KeepHint { owner: owner.clone(), key: key.clone(), object: object.clone() };
         while let Some(fallback) = self.next_fallback(&view, holder, hedges) {
-            let Some(peer) = view.peer(fallback) else { continue };
             let is_resizing = view.ring().record().resize.is_some();
             if is_resizing && self.sloppy && mutant("resize-acks-unsent-hints") {
                 return CopyOutcome::Fallback(fallback);
             }
-            let deadline = (time::now() + timeouts.unreachable).min(self.head.deadline);
-            match calls::call(peer, RequestHead { deadline, ..self.head }, &hint).await {
+            match self.send_hint(fallback, &hint).await {
                 Ok(()) => return CopyOutcome::Fallback(fallback),
                 Err(error) => {
                     let node = fallback.0;
@@ -279,6 +279,30 @@ impl Copies {
             Err(refusal) => {
                 tracing::debug!(request_id, %key, %refusal, "hint was not kept here");
                 CopyOutcome::Failed
+            }
+        }
+    }
+
+    /// Sends `hint` to `fallback`. If that one refuses an older ring, this node gets the newer one
+    /// and sends the hint again.
+    async fn send_hint(&self, fallback: NodeIndex, hint: &KeepHint) -> Result<(), CallError> {
+        let Coordinator { cluster, timeouts, .. } = &*self.coordinator;
+        let deadline = (time::now() + timeouts.unreachable).min(self.head.deadline);
+        loop {
+            let view = cluster.view();
+            let peer = view.peer(fallback).ok_or(NotSent::NotConnected)?;
+            let reply = calls::call(peer, RequestHead { deadline, ..self.head }, hint).await;
+            let Err(CallError::Refused(Refusal::NotHolder { ring: newer })) = reply else {
+                return reply;
+            };
+            if newer <= view.ring().number() {
+                return reply;
+            }
+            event::note("hint_met_newer_ring", self.key.token().0, u64::from(fallback.0));
+            cluster.note_newer_ring(view.name(fallback));
+            let adopted = self.coordinator.await_ring(|ring| ring.number() >= newer);
+            if time::timeout_at(deadline, adopted).await.is_err() {
+                return reply;
             }
         }
     }
