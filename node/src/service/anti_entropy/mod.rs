@@ -203,7 +203,15 @@ impl Shared {
             let others = homes.iter().map(|home| (home, place(home))).filter(is_compared);
             (partition, others.map(|(home, place)| (home.node, place)).collect())
         };
-        partitions.all_held().map(others).collect()
+        self.homes().into_iter().map(others).collect()
+    }
+
+    /// The partitions of which this node holds a replica of the ring, ascending. A retired replica
+    /// is compared with none: it gets no writes, and tombstones are collected without it.
+    fn homes(&self) -> Vec<u32> {
+        let (view, partitions) = (self.cluster.view(), self.replica.partitions());
+        let is_in_ring = |replica| view.ring().slot(replica).is_some();
+        partitions.having(|holding| holding.served().is_some_and(is_in_ring)).collect()
     }
 
     fn shipped(&self, partition: u32, summary: Summary) {

@@ -120,7 +120,7 @@ impl Scheduler {
     fn follow_ring(&mut self, now: Instant) {
         let shared = &self.shared;
         let version = Some(shared.cluster.version());
-        let held: Vec<u32> = shared.replica.partitions().all_held().collect();
+        let held = shared.homes();
         // One replica is compared for its whole datacenter: the first that is up.
         // An unverified copy needs the present one. If it waited for one that has just gone down,
         // it would count as verified without any exchange with that datacenter.
@@ -153,7 +153,15 @@ impl Scheduler {
         let engine = replica.engine();
         replica.partitions().check_damage(engine);
         let damages = engine.damages();
-        let unverified = unverified(replica);
+        // A partition without comparisons would count as verified, so the schedule must know it.
+        let mut unverified = unverified(replica);
+        unverified.retain(|partition| {
+            let is_scheduled = self.known.1.binary_search(partition).is_ok();
+            if event::ARE_READ && !is_scheduled {
+                event::note("retired_copy_stays_unverified", u64::from(*partition), 0);
+            }
+            is_scheduled
+        });
         let again = std::mem::replace(&mut self.damages, damages) != damages;
         shared.schedule().mark_unverified(now, &unverified, again);
         lock(&shared.inherited).retain(|partition, _| unverified.contains(partition));

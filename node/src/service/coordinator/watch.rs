@@ -21,6 +21,7 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex};
 use crate::rpc::message::{Fetch, Fetched, RequestHead, Watch};
 use crate::rpc::{CallError, Peer};
+use crate::runtime::event;
 use crate::runtime::time::{self, Instant};
 use crate::service::calls;
 use crate::service::cluster::View;
@@ -71,7 +72,16 @@ impl Coordinator {
             for Home { replica, node } in homes {
                 let (key, seen) = (key.clone(), seen.clone());
                 let watch = Watch { replica, key, seen, wait };
-                match self.ask_for_news(request_id, &view, node, &watch).await {
+                let news = tokio::select! {
+                    biased;
+                    news = self.ask_for_news(request_id, &view, node, &watch) => news,
+                    // A change of N has retired it. Its node still responds, but gets no writes.
+                    () = self.await_ring(|ring| ring.slot(replica).is_none()) => {
+                        event::note("watched_replica_retired", watch.key.token().0, 0);
+                        Ok(None)
+                    }
+                };
+                match news {
                     Ok(Some(object)) => return object,
                     Ok(None) => {
                         was_watched = true;
