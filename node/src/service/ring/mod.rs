@@ -11,6 +11,7 @@
 //! | file | what |
 //! |---|---|
 //! | `mod` | the ring file, and the answers to other nodes |
+//! | `following` | gets newer rings from the members that have them |
 //! | `autojoin` | a new node that asks for data by itself |
 //! | [`commit`] | plans and commits changes, and closes the ring when all has moved |
 //! | [`transfer`] | the worker that moves replicas |
@@ -24,6 +25,7 @@
 mod autojoin;
 pub mod commit;
 mod fencing;
+mod following;
 mod may_stop;
 mod removing;
 pub mod transfer;
@@ -39,7 +41,6 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use super::anti_entropy::AntiEntropy;
-use super::calls::{self, Distance};
 use super::cluster::{Cluster, View};
 use super::gossip::Gossip;
 use super::replica::Replica;
@@ -47,18 +48,15 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::{Holding, Receiver, Role, Verdict};
 use crate::domain::ring::vote::{self, Acceptor};
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingRecord};
-use crate::rpc::message::RequestHead;
 use crate::rpc::message::ring::{
     AskVote, GetRing, Moves, RingReply, RingRequest, TakeOver, Taken, TakenBy, WasTaken,
 };
-use crate::runtime::{event, mutant, rare, time};
+use crate::runtime::{event, mutant, rare};
 use crate::storage::ring_file::{self, RingState};
 use crate::storage::{Engine, ReadError, TokenRange};
 
 /// Time for an answer about the ring, without the time on the link.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Pause after a ring could not be got or kept.
-const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// Keeps the ring file, and answers other nodes about the ring.
 pub struct RingKeeper {
@@ -95,27 +93,6 @@ impl RingKeeper {
             received_bytes: AtomicU64::new(0),
             given_up: tokio::sync::Notify::new(),
         }
-    }
-
-    /// Gets newer rings from the members that have them. Never returns.
-    async fn follow_rings(self: Arc<Self>) {
-        loop {
-            let name = self.cluster.newer_ring().await;
-            if let Err(error) = self.get_ring(&name).await {
-                event::note("ring_fetch_failed", 0, 0);
-                tracing::debug!(from = name, error, "cannot get a newer ring: trying again");
-                time::sleep(RETRY_AFTER).await;
-                self.cluster.note_newer_ring(&name);
-            }
-        }
-    }
-
-    async fn get_ring(&self, from: &str) -> Result<(), String> {
-        let Some(peer) = self.cluster.peer_called(from) else { return Ok(()) };
-        let deadline = calls::peer_deadline(&peer, Distance::Remote, ANSWER_WITHIN);
-        let head = RequestHead { request_id: 0, deadline };
-        let record = calls::call(&peer, head, &GetRing).await.map_err(|error| error.to_string())?;
-        self.adopt(*record).await.map_err(|error| error.to_string())
     }
 
     /// Takes a newer ring. Does nothing if this node has it, or a later one.
