@@ -263,7 +263,7 @@ impl Machine {
 
     /// Takes the record of another process that is or was a member under this member's name.
     fn meet_rival_as_member(&mut self, record: &Record, now: Instant, out: &mut Effects) {
-        let mut rises = 0;
+        let (mut rises, mut since) = (0, now);
         if let Some(known) = &self.own_name.rival
             && known.record.info.process == record.info.process
             && now <= known.since + self.options.interval * RIVAL_INTERVALS
@@ -271,12 +271,17 @@ impl Machine {
             if record.version <= known.record.version {
                 return;
             }
-            rises = known.rises + 1;
+            // Members know different last heartbeats of a dead process, and tell them all at once.
+            // Those of a live one come an interval apart.
+            let is_echo = now < known.since + self.options.interval / 2;
+            (rises, since) =
+                if is_echo { (known.rises, known.since) } else { (known.rises + 1, now) };
         }
-        self.own_name.rival = Some(Rival { record: record.clone(), rises, since: now });
+        self.own_name.rival = Some(Rival { record: record.clone(), rises, since });
         let rival = (record.started_ms, record.info.process);
         let own = (self.own.started_ms, self.own.info.process);
-        let is_live = rises >= RISES_MIN;
+        let is_predecessor = is_former_process(&self.own, record) && !is_as_new(&self.own, record);
+        let is_live = rises >= RISES_MIN && !is_predecessor;
         if is_live && rival < own {
             self.own_name.gave_way = true;
             self.set_join_state(JoinState::NameTaken { gossip: record.info.gossip }, out);

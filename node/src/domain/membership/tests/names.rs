@@ -207,3 +207,27 @@ fn of_two_members_of_one_name_the_later_one_gives_way() {
     assert_eq!(processes(&net, &[0, 1, 3, 4, 5], 2), [2; 5]);
     assert!([0, 1, 3, 4, 5].iter().all(|slot| net.count(*slot, Health::Up) == 6));
 }
+
+#[test]
+fn old_heartbeats_of_a_dead_process_do_not_take_its_name_back() {
+    let restarted = MemberInfo { generation: 2, ..info(3, 3, 50) };
+    let wiped = MemberInfo { node: NodeId(9_999), ..info(3, 3, 50) };
+    for (successor, pause_ms) in [(restarted, 1_000), (wiped, 0)] {
+        let mut net = Net::settled(4, 1);
+        let mut heartbeats = Vec::new();
+        for _ in 0..5 {
+            net.run_ms(1_000);
+            heartbeats.push(net.nodes[3].machine.own.clone());
+        }
+        net.crash(3);
+        let new = net.start(successor);
+        net.run_ms(20_000);
+        for old in &heartbeats {
+            net.call(new, |machine, now, out| {
+                machine.receive_own_version(old.version, Some(old), now, out);
+            });
+            net.run_ms(pause_ms);
+        }
+        assert_eq!(net.join_state(new), JoinState::Member);
+    }
+}
