@@ -77,7 +77,12 @@ pub(super) fn check(
     let Some(limit) = evidence.rules.siblings_max else { return };
     for refusal in &view.refusals {
         found.count(SIBLING_LIMIT, slack(refusal.horizon, refusal.op.end_ns));
-        if let Some(violation) = too_few(view, refusal, limit, &chains, story) {
+        // Fallbacks of an earlier release refuse such writes, and such runs have no layout.
+        if view.last_write && evidence.network.layout.is_some() {
+            let id = refusal.op.id;
+            let explanation = format!("{id} was refused for siblings, though the last write wins.");
+            found.report(SIBLING_LIMIT, story.violation(12, view.key, vec![id], explanation));
+        } else if let Some(violation) = too_few(view, refusal, limit, &chains, story) {
             found.report(SIBLING_LIMIT, violation);
         }
     }

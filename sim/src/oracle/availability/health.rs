@@ -31,6 +31,9 @@ const DISK_NS: u64 = 6 * SECOND;
 /// its name, or a proxy, which keeps no connections, learns that a node is up again.
 const GOSSIP_NS: u64 = 10 * SECOND;
 
+/// The first pause before a node connects again: 50 ms, with a margin for its clock.
+const BACKOFF_MIN_NS: u64 = SECOND / 10;
+
 /// Link crossings until two nodes are connected both ways: one connects when the other has.
 const RECONNECT: u64 = 12;
 
@@ -87,7 +90,9 @@ impl<'a> Faults<'a> {
     fn recovery_ns(&self, fault: &Disturbance) -> Option<u64> {
         let is_traced = self.evidence.network.layout.is_some();
         let bound_ns = match fault.fault.what {
-            Effect::Down if fault.end_ns > 0 && self.replaces_directory(fault) => GOSSIP_NS,
+            Effect::Down if fault.end_ns > 0 && self.replaces_directory(fault) => {
+                self.with_interruptions(fault, GOSSIP_NS)
+            }
             Effect::Down if fault.end_ns == 0 => self.ready_ns() + START_NS,
             Effect::Down | Effect::Paused => RESTART_NS,
             Effect::PowerLoss | Effect::Isolated | Effect::LinkCut | Effect::LinkBad => {
@@ -112,6 +117,20 @@ impl<'a> Faults<'a> {
     fn with_gossip(&self, bound_ns: u64) -> u64 {
         let interval_ns = self.evidence.membership.as_ref().map_or(0, |all| all.interval_ns);
         bound_ns.saturating_mul(interval_ns.div_ceil(SECOND).max(1))
+    }
+
+    /// A bound for gossip after `down`. It begins anew after a pause or isolation within it.
+    fn with_interruptions(&self, down: &Disturbance, bound_ns: u64) -> u64 {
+        let Target::Machine(machine) = down.fault.at else { return bound_ns };
+        let mut since_ns = down.end_ns;
+        let interrupts =
+            |d: &&Disturbance| matches!(d.fault.what, Effect::Paused | Effect::Isolated);
+        for fault in self.of_link(machine, machine).filter(interrupts) {
+            if fault.start_ns <= since_ns.saturating_add(bound_ns) {
+                since_ns = since_ns.max(fault.end_ns);
+            }
+        }
+        (since_ns - down.end_ns).saturating_add(bound_ns)
     }
 
     fn ready_ns(&self) -> u64 {
@@ -180,13 +199,22 @@ impl Health<'_> {
 
     /// True if gossip had told the process of `node` about `other` before this window.
     pub(super) fn has_heard(self, node: NodeNo, other: NodeNo) -> bool {
-        self.evidence.membership.as_ref().is_some_and(|members| {
-            let own = members.processes.iter().filter(|process| process.node == node);
-            let starts = own.map(|process| process.start_ns).filter(|at| *at <= self.to_ns);
-            let since = starts.max().unwrap_or(0)..self.from_ns;
-            let mut beliefs = members.beliefs.iter().filter(|belief| since.contains(&belief.at_ns));
-            beliefs.any(|belief| (belief.observer, belief.subject) == (node, other))
-        })
+        self.heard_ns(node, other).is_some()
+    }
+
+    /// When it first did so.
+    fn heard_ns(self, node: NodeNo, other: NodeNo) -> Option<u64> {
+        let since = self.started_ns(node)..self.from_ns;
+        let beliefs = self.evidence.membership.iter().flat_map(|members| &members.beliefs);
+        let of_both = beliefs.filter(|belief| (belief.observer, belief.subject) == (node, other));
+        of_both.map(|belief| belief.at_ns).find(|at_ns| since.contains(at_ns))
+    }
+
+    /// When the last process of `node` started, up to the end of this window.
+    fn started_ns(self, node: NodeNo) -> u64 {
+        let processes = self.evidence.membership.iter().flat_map(|members| &members.processes);
+        let starts = processes.filter(|process| process.node == node).map(|own| own.start_ns);
+        starts.filter(|at_ns| *at_ns <= self.to_ns).max().unwrap_or(0)
     }
 
     /// True if the world has damaged data of `node`. It may find that at any later time.
@@ -281,8 +309,9 @@ impl Health<'_> {
         verdict
     }
 
-    /// A node that started outside the ring is refused until gossip has told its peer of it. Its
-    /// next attempt to connect follows as after a restart. Gossip has its own bound for that.
+    /// A node that started outside the ring is refused until gossip has told its peer of it. Gossip
+    /// has its own bound for that. The node backs off meanwhile: for at most twice as long as it has
+    /// run, and no longer than after a restart.
     fn is_admitted(self, from: NodeNo, to: NodeNo) -> Result<(), Exemption> {
         let Some(layout) = &self.evidence.network.layout else { return Ok(()) };
         let caller = &layout.nodes[from.index()];
@@ -292,9 +321,14 @@ impl Health<'_> {
                 && d.end_ns.max(layout.ready_ns).saturating_add(self.faults.with_gossip(GOSSIP_NS))
                     >= self.from_ns
         };
+        let has_retried = |heard_ns: u64| {
+            let backoff_ns = 2 * heard_ns.saturating_sub(self.started_ns(from)) + BACKOFF_MIN_NS;
+            let links_ns = RECONNECT * layout.delay_ns(from.into(), to.into());
+            heard_ns + RESTART_NS.min(backoff_ns + links_ns) < self.from_ns
+        };
         let is_unknown = (caller.spare || caller.proxy)
             && self.faults.of_node(to).any(is_recent)
-            && !self.earlier(RESTART_NS).has_heard(to, from);
+            && !self.heard_ns(to, from).is_some_and(has_retried);
         if is_unknown { Err("recovery") } else { Ok(()) }
     }
 

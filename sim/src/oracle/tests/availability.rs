@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::notation::{MS, client, during, node, parse};
 use crate::history::{
-    Belief, Disturbance, Effect, Health, KeyIndex, Membership, OpId, Removed, Ring, RingTaken,
+    Belief, Disturbance, Effect, Health, KeyIndex, Membership, OpId, Process, Removed, Ring,
+    RingTaken,
 };
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -192,6 +193,13 @@ fn each_kind_of_fault_has_its_recovery_time() {
     let wiped = during(0, 1, Effect::RolledBack.on(node(2)));
     ended("get r3", Effect::Down.on(node(2)), 10_000).fault(wiped).is("recovery");
     ended("get r3", Effect::Down.on(node(2)), 10_001).fault(wiped).is(VIOLATION);
+    for (from_ms, to_ms, expected) in
+        [(1_000, 10_000, "recovery"), (1_000, 9_900, VIOLATION), (14_000, 15_000, VIOLATION)]
+    {
+        let paused = during(from_ms, to_ms, Effect::Paused.on(node(2)));
+        let down = during(1, 2_000, Effect::Down.on(node(2)));
+        failed("get r3").fault(wiped).fault(down).fault(paused).is(expected);
+    }
 }
 
 #[test]
@@ -361,4 +369,24 @@ fn a_node_outside_the_ring_is_served_once_gossip_has_introduced_it() {
     read(10_000, 17_000).is("recovery");
     read(10_000, 16_999).is(VIOLATION);
     read(9_999, 17_000).is(VIOLATION);
+    let young = |heard_ms: u64| {
+        read(10_000, heard_ms).with(|observed| {
+            let process = Process { node: NodeNo(6), start_ns: 19_000 * MS, end: None };
+            observed.membership.as_mut().unwrap().processes.push(process);
+        })
+    };
+    young(19_300).is("recovery");
+    young(19_250).is(VIOLATION);
+}
+
+#[test]
+fn no_write_to_an_lww_bucket_is_refused_for_siblings() {
+    for (last_write, expected) in [(false, CHECKED), (true, VIOLATION)] {
+        let text = "a: put 1 => acked \n b: put 2 => acked \n c: put 3 => refused 409";
+        let run = run(text).with(|observed| {
+            observed.rules.siblings_max = Some(2);
+            observed.history.keys[0].last_write = last_write;
+        });
+        assert_eq!(run.verdict("sibling-limit"), expected);
+    }
 }
