@@ -57,7 +57,7 @@ jobs:
         run: |
           chmod +x starling-sim
           ./starling-sim sweep --corpus --base "$((GITHUB_RUN_NUMBER * 1000000))" --count 1000000 \
-            --shard "$PART/8" --time-budget "$BUDGET" --keep-going --minimize \
+            --shard "$PART/8" --time-budget "$BUDGET" --keep-going --minimize --floors \
             --junit junit.xml --summary "$GITHUB_STEP_SUMMARY"
       - name: A page for each failure that was minimized
         if: ${{ failure() }}

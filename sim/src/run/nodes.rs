@@ -84,7 +84,7 @@ pub(super) enum Question {
         answer: oneshot::Sender<Option<Ring>>,
     },
     /// The storage nodes and the voters of its ring. Only for nodes whose ring changes.
-    Owners(oneshot::Sender<(Vec<(NodeNo, Placement)>, Vec<NodeNo>)>),
+    Owners(oneshot::Sender<Owners>),
     /// The readings of all gauges.
     Gauges(oneshot::Sender<Vec<Gauge>>),
 }
@@ -107,3 +107,6 @@ pub(super) struct Gauge {
     /// The bound.
     pub(super) bound: u64,
 }
+
+/// The storage nodes of a ring, and its voters.
+pub(super) type Owners = (Vec<(NodeNo, Placement)>, Vec<NodeNo>);
