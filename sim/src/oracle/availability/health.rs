@@ -224,6 +224,20 @@ impl Health<'_> {
         faults.any(|d| d.fault.what == Effect::Damaged && d.overlaps(from_ns, self.to_ns))
     }
 
+    /// True if `node` has lost its data, and a broken link may still keep it from comparing its
+    /// copies with another replica.
+    pub(super) fn is_kept_unverified(self, node: NodeNo) -> bool {
+        let from_ns = self.from_ns.saturating_sub(self.evidence.rules.recovery_ns);
+        let is_loss =
+            |d: &Disturbance| d.fault.what == Effect::RolledBack && d.end_ns <= self.to_ns;
+        let is_broken = |other: NodeNo| {
+            let mut faults = self.faults.of_link(node.into(), other.into());
+            faults.any(|d| d.fault.broken_link().is_some() && d.overlaps(from_ns, self.to_ns))
+        };
+        self.faults.of_node(node).any(is_loss)
+            && NodeNo::first(self.evidence.datacenters.len()).any(is_broken)
+    }
+
     /// True if `to` has been silent for so long that `from` sends it no request.
     pub(super) fn is_absent(self, from: NodeNo, to: NodeNo) -> bool {
         let silent_ns = match self.evidence.network.layout {

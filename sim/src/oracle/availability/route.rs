@@ -288,7 +288,7 @@ impl Route<'_> {
     fn read_in(&self, site: &Site, need: usize) -> Replies {
         let may_be_unverified = |node| {
             let mut witnesses = [self.op.node, node].into_iter().map(Incident::Unverified);
-            self.health.is_damaged(node)
+            (self.health.is_damaged(node) || self.health.is_kept_unverified(node))
                 && (self.op.asked.lists_bucket()
                     || self.is_behind()
                     || witnesses.any(|incident| self.health.may_have(incident)))

@@ -257,6 +257,18 @@ fn an_unverified_copy_counts_only_after_damage_and_if_the_read_met_it() {
     failed("get r3").fault(damage).is(VIOLATION);
     met.is(VIOLATION);
     met.fault(damage).is("unverified");
+    let wiped = during(0, 1, Effect::RolledBack.on(node(2)));
+    let slow = |to_ms| during(1, to_ms, Effect::LinkBad.on_link(node(3), node(2)));
+    let read = || {
+        failed("get r3").with(|observed| {
+            (observed.rules.recovery_ns, observed.datacenters) = (11_000 * MS, vec![1; 6]);
+        })
+    };
+    let met = || read().incident(Incident::Unverified(NodeNo(1)), 20_010, 20_010);
+    met().fault(wiped).fault(slow(20_000)).is("unverified");
+    met().fault(wiped).fault(slow(8_999)).is(VIOLATION);
+    met().fault(slow(20_000)).is(VIOLATION);
+    read().fault(wiped).fault(slow(20_000)).is(VIOLATION);
 }
 
 #[test]
