@@ -324,8 +324,8 @@ impl Health<'_> {
     }
 
     /// A node that started outside the ring is refused until gossip has told its peer of it. Gossip
-    /// has its own bound for that. The node backs off meanwhile: for at most twice as long as it has
-    /// run, and no longer than after a restart.
+    /// has its own bound for that. The node backs off meanwhile: for at most twice as long as it
+    /// has run, and no longer than after a restart.
     fn is_admitted(self, from: NodeNo, to: NodeNo) -> Result<(), Exemption> {
         let Some(layout) = &self.evidence.network.layout else { return Ok(()) };
         let caller = &layout.nodes[from.index()];
