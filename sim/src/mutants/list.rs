@@ -31,7 +31,7 @@ pub(super) const EASY: &[&str] = &[
     "expired-values-are-shown",
     "restart-forgets-hints",
     "tree-keeps-old-hashes",
-    "tombstones-are-collected-at-once",
+    "tombstones-are-never-collected",
     "down-members-stay-down",
     "removed-node-keeps-its-data",
     "batch-answers-are-out-of-order",
