@@ -161,7 +161,19 @@ impl Coordinator {
     ) -> Attempt {
         let key = &write.key;
         let view = self.cluster.view();
+        let note_not_holder = |node, ring| {
+            let partition = view.partition_of(key);
+            if let Some(home) = view.homes(partition).of_node(Some(node)) {
+                self.cluster.note_not_holder(partition, home.replica, node, ring);
+            }
+        };
         for &node in nodes {
+            if view.me() == Some(node) && !write.fallback && self.own_replica(key.token()).is_none()
+            {
+                // The search for a moving replica has come round to this node.
+                event::note("search_passed_own_node", key.token().0, 0);
+                note_not_holder(node, view.ring().number());
+            }
             let Some(peer) = view.peer(node).filter(|_| view.is_live(node)) else { continue };
             if !peer.is_usable() {
                 let deadline = calls::deadline(&view, [node], self.timeouts.slow_ack);
@@ -174,12 +186,7 @@ impl Coordinator {
             times.answered(None, Some(node), answer);
             match reply {
                 Ok(reply) => return Attempt::Answered(Ok(reply)),
-                Err(CallError::Refused(Refusal::NotHolder { ring })) => {
-                    let partition = view.partition_of(key);
-                    if let Some(home) = view.homes(partition).of_node(Some(node)) {
-                        self.cluster.note_not_holder(partition, home.replica, node, ring);
-                    }
-                }
+                Err(CallError::Refused(Refusal::NotHolder { ring })) => note_not_holder(node, ring),
                 Err(CallError::Refused(refusal)) if refusal.is_temporary() => {
                     let request_id = head.request_id;
                     tracing::debug!(request_id, %key, node = node.0, %refusal, "write refused");

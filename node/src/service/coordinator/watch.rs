@@ -111,23 +111,33 @@ impl Coordinator {
             request_id,
             deadline: calls::deadline(view, [node], watch.wait + ANSWER_LATE),
         };
-        let Some(peer) = view.peer(node) else {
-            return Ok(watch.answer(self.replica.clone(), head).await?);
+        let answer = if let Some(peer) = view.peer(node) {
+            calls::connect(peer, calls::deadline(view, [node], self.timeouts.unreachable)).await;
+            watch_peer(peer, head, watch).await
+        } else {
+            watch.answer(self.replica.clone(), head).await.map_err(Into::into)
         };
-        calls::connect(peer, calls::deadline(view, [node], self.timeouts.unreachable)).await;
-        if !peer.can_watch() {
-            return look_for_news(peer, head, watch).await;
-        }
-        let answer = peer.call(head, watch).await;
-        if let Err(CallError::Refused(Refusal::Overloaded { .. })) = answer {
-            return look_for_news(peer, head, watch).await;
-        }
         if let Err(CallError::Refused(Refusal::NotHolder { ring })) = answer {
             let partition = view.partition_of(&watch.key);
             self.cluster.note_not_holder(partition, watch.replica, node, ring);
         }
         answer
     }
+}
+
+/// Waits for news at a peer, or polls it if it cannot take a watch.
+async fn watch_peer(
+    peer: &Peer,
+    head: RequestHead,
+    watch: &Watch,
+) -> Result<Option<Arc<Object>>, CallError> {
+    if peer.can_watch() {
+        match peer.call(head, watch).await {
+            Err(CallError::Refused(Refusal::Overloaded { .. })) => {}
+            answer => return answer,
+        }
+    }
+    look_for_news(peer, head, watch).await
 }
 
 /// Looks once for news at a peer that does not watch, and waits if there is nothing new.
