@@ -314,6 +314,18 @@ impl Gossip {
         self.inner.stop.notify_one();
     }
 
+    /// Waits until one of `names` is known as a member that can hold data.
+    pub(crate) async fn heard_any_owner(&self, names: &[&str]) {
+        if names.is_empty() {
+            return std::future::pending().await;
+        }
+        self.wait(|machine| {
+            let mut views = names.iter().filter_map(|name| machine.view(name, time::now()));
+            views.any(|view| view.health != Health::Unknown && view.info.vnodes > 0).then_some(())
+        })
+        .await;
+    }
+
     /// Waits until `look` finds something in the machine.
     async fn wait<T>(&self, mut look: impl FnMut(&Machine) -> Option<T>) -> T {
         loop {

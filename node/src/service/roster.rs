@@ -27,13 +27,13 @@ use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{Health, MemberInfo, View};
 use crate::rpc::identity::{LocalInfo, Sighting};
 use crate::runtime::fs::{self, File, OpenMode};
-use crate::runtime::{mutant, time};
+use crate::runtime::{event, mutant, time};
 
 const NAME: &str = "members.json";
 const NEW_NAME: &str = "members.json.new";
 const VERSION: u64 = 1;
 
-/// Shortest time between two replacements of the file.
+/// Shortest time between two replacements of the file, once it has all owners.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
 /// The same if only generations have risen. Well below the quiet time of a tombstone.
@@ -155,6 +155,8 @@ pub(crate) async fn follow_and_tell(
         members.extend(spares.into_iter().map(|view| (&*view.info.name, &view.info)));
         let missing = MEMBERS_MIN.saturating_sub(members.len());
         members.extend(proxies.into_iter().take(missing).map(|v| (&*v.info.name, &v.info)));
+        let owners = view.owners().into_iter().map(|node| view.name(node));
+        let unknown: Vec<&str> = owners.filter(|name| !members.contains_key(name)).collect();
         let members: Vec<MemberInfo> = members.into_values().cloned().collect();
         let is_due = seen != saved_seen && time::now().since(saved_at) >= SAVE_GENERATIONS_EVERY;
         if is_due || members.iter().map(place).ne(saved.iter().map(place)) {
@@ -165,7 +167,11 @@ pub(crate) async fn follow_and_tell(
                 }
             }
         }
-        time::sleep(SAVE_EVERY).await;
+        // A node can be ready while it knows only its seeds. If it crashed before it had saved the
+        // other owners, it would depend on those seeds at its next start.
+        if time::timeout(SAVE_EVERY, gossip.heard_any_owner(&unknown)).await.is_ok() {
+            event::note("owner_saved_early", unknown.len() as u64, 0);
+        }
     }
 }
 
