@@ -4,6 +4,8 @@
 //! Each bound consists of constants and of the plan's settings. None is read from the node's code:
 //! a node that gets slower must not move its own bound.
 
+use std::collections::BTreeSet;
+
 use crate::history::{Hints, HintsLeft, Membership, Rules, View};
 use crate::plan::{ClientPlan, FaultKind, Link, Links, Plan, Settings};
 
@@ -88,7 +90,11 @@ pub(super) fn period_ms(plan: &Plan) -> u64 {
 /// partition once in a period, after trees are built and hints are delivered.
 pub(super) fn converge_ms(plan: &Plan) -> u64 {
     // With several datacenters: inside one, to the next, and inside that.
-    let steps = if plan.datacenters() > 1 { 3 } else { 1 };
+    let joined = plan.changes.iter().flat_map(|change| change.join.iter().copied());
+    let nodes = plan.owners().into_iter().chain(joined);
+    let datacenters: BTreeSet<u32> =
+        nodes.map(|node| plan.nodes[node.index()].datacenter).collect();
+    let steps = if datacenters.len() > 1 { 3 } else { 1 };
     steps * period_ms(plan) + DRAIN_MS
 }
 
@@ -255,4 +261,21 @@ fn slowest_us(plan: &Plan) -> u64 {
         .map(|link: &Link| link.delay_max_us)
         .max()
         .unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_datacenter_that_joins_counts_for_convergence() {
+        let adds_second = |plan: &Plan| {
+            let mut joined = plan.changes.iter().flat_map(|change| &change.join);
+            plan.datacenters() == 1 && joined.any(|node| plan.nodes[node.index()].datacenter == 2)
+        };
+        let mut plan = (1..1_000).map(Plan::from_seed).find(adds_second).expect("such a seed");
+        assert_eq!(converge_ms(&plan), 3 * period_ms(&plan) + DRAIN_MS);
+        plan.changes.clear();
+        assert_eq!(converge_ms(&plan), period_ms(&plan) + DRAIN_MS);
+    }
 }
