@@ -224,8 +224,8 @@ impl Health<'_> {
         faults.any(|d| d.fault.what == Effect::Damaged && d.overlaps(from_ns, self.to_ns))
     }
 
-    /// True if `node` has lost its data, and a broken link may still keep it from comparing its
-    /// copies with another replica.
+    /// True if `node` has lost its data, and a broken link or its own outages may have kept it from
+    /// comparing its copies with another replica.
     pub(super) fn is_kept_unverified(self, node: NodeNo) -> bool {
         let from_ns = self.from_ns.saturating_sub(self.evidence.rules.recovery_ns);
         let is_loss =
@@ -234,8 +234,18 @@ impl Health<'_> {
             let mut faults = self.faults.of_link(node.into(), other.into());
             faults.any(|d| d.fault.broken_link().is_some() && d.overlaps(from_ns, self.to_ns))
         };
-        self.faults.of_node(node).any(is_loss)
-            && NodeNo::first(self.evidence.datacenters.len()).any(is_broken)
+        let was_interrupted = |loss: &Disturbance| {
+            let mut since_ns = loss.end_ns;
+            for outage in self.faults.of_node(node).filter(|d| d.fault.silences(node.into())) {
+                if outage.start_ns <= since_ns.saturating_add(self.evidence.rules.recovery_ns) {
+                    since_ns = since_ns.max(outage.end_ns);
+                }
+            }
+            since_ns > loss.end_ns && since_ns >= from_ns
+        };
+        let has_broken_link = NodeNo::first(self.evidence.datacenters.len()).any(is_broken);
+        let mut losses = self.faults.of_node(node).filter(|d| is_loss(d));
+        losses.any(|loss| has_broken_link || was_interrupted(loss))
     }
 
     /// True if `to` has been silent for so long that `from` sends it no request.
