@@ -9,12 +9,14 @@ use std::path::{Path, PathBuf};
 /// Of a comment or a page of docs. rustfmt sees to the code.
 const COLUMNS_MAX: usize = 100;
 
-/// Floor of each module of the node. A module may import from its own floor and those below, except
-/// for the pairs in [`SEPARATE`].
+/// The sources that run in simulation, but for the facade.
+const NODE_SOURCES: [&str; 5] =
+    ["node/cryptography/src", "node/domain/src", "node/rpc/src", "node/storage/src", "node/src"];
+
+/// Floor of each module that the crate `starling` has or re-exports. A module may import from its
+/// own floor and those below, except for the pairs in [`SEPARATE`]. Cargo orders the other crates.
 const FLOORS: &[(&str, u8)] = &[
     ("runtime", 0),
-    ("cryptography", 0),
-    ("domain", 1),
     ("config", 1),
     ("storage", 2),
     ("rpc", 2),
@@ -29,7 +31,7 @@ const FLOORS: &[(&str, u8)] = &[
 ];
 
 /// Modules that must not import from each other.
-const SEPARATE: &[(&str, &str)] = &[("storage", "rpc"), ("config", "runtime")];
+const SEPARATE: &[(&str, &str)] = &[("config", "runtime")];
 
 /// Names that only `node/runtime/` may use, each with its replacement.
 const BANNED: &[(&str, &str)] = &[
@@ -96,12 +98,28 @@ fn everything() -> Vec<(String, String)> {
     ["node", "sim", "tests"].iter().flat_map(|folder| sources(&root().join(folder))).collect()
 }
 
-/// Lines of code with their numbers, without comments and without the `#[cfg(test)]` module at the
-/// end.
+/// Lines of code with their numbers, without comments and without items under `#[cfg(test)]`.
 fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let tests = text.lines().position(|l| l.starts_with("#[cfg(test)]")).unwrap_or(usize::MAX);
-    let lines = text.lines().enumerate().take_while(move |(at, _)| *at < tests);
+    // The indentation of the test item that is being skipped. rustfmt ends it at the same one.
+    let mut skipped: Option<usize> = None;
+    let lines = text.lines().enumerate().filter(move |(_, line)| {
+        let indent = line.len() - line.trim_start().len();
+        if skipped.is_none() && line.trim_start().starts_with("#[cfg(test)]") {
+            skipped = Some(indent);
+        }
+        let is_code = skipped.is_none();
+        if skipped == Some(indent) && line.ends_with([';', '}', ',']) && !line.contains("//") {
+            skipped = None;
+        }
+        is_code
+    });
     lines.map(|(at, l)| (at + 1, l.split("//").next().unwrap_or(""))).filter(|(_, l)| !l.is_empty())
+}
+
+#[test]
+fn code_after_a_test_item_is_checked() {
+    let text = "a\n#[cfg(test)]\nmod tests;\nb\n#[cfg(test)]\nmod more {\n    x;\n}\nc // d";
+    assert_eq!(code(text).collect::<Vec<_>>(), [(1, "a"), (4, "b"), (9, "c ")]);
 }
 
 fn assert_none(what: &str, problems: &[String]) {
@@ -140,7 +158,7 @@ fn imports_only_go_down() {
 #[test]
 fn only_runtime_uses_banned_names() {
     let mut problems = Vec::new();
-    for (path, text) in sources(&root().join("node/src")) {
+    for (path, text) in NODE_SOURCES.iter().flat_map(|folder| sources(&root().join(folder))) {
         // The command line never runs in simulation.
         if path.starts_with("node/src/cli/") || path.ends_with("tests.rs") {
             continue;
@@ -152,6 +170,21 @@ fn only_runtime_uses_banned_names() {
         }
     }
     assert_none("a name that only runtime/ may use", &problems);
+}
+
+#[test]
+fn domain_does_no_io() {
+    let allowed = ["mutant;", "{event, mutant};", "time::Instant;"];
+    let mut problems = Vec::new();
+    for (path, text) in sources(&root().join("node/domain/src")) {
+        for (at, line) in code(&text) {
+            let used = line.split_once("starling_runtime::").map(|(_, used)| used.trim());
+            if used.is_some_and(|used| !allowed.contains(&used)) {
+                problems.push(format!("{path}:{at}: {}", line.trim()));
+            }
+        }
+    }
+    assert_none("the domain uses only the facade's Instant, events and mutants", &problems);
 }
 
 #[test]

@@ -107,7 +107,8 @@ fn steps() -> Vec<Step> {
         step(
             "aws-lc",
             "encryption with the other cryptography",
-            "test -p starling-node --features aws-lc-rs --lib -- cryptography tls:: seal",
+            "test -p starling-cryptography -p starling-domain -p starling-rpc \
+             --features starling-cryptography/aws-lc-rs --lib -- every_other_library tls:: seal",
             Check::CountsTests,
         ),
         in_sim(step(

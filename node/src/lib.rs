@@ -16,15 +16,15 @@
 pub mod cli;
 pub mod client;
 pub mod config;
-pub mod cryptography;
-pub mod domain;
 pub mod http;
 pub mod largest_object;
 pub mod logging;
 pub mod node;
-pub mod rpc;
 pub mod service;
-pub mod storage;
-pub mod tls;
 
+pub use starling_cryptography as cryptography;
+pub use starling_domain as domain;
+pub use starling_rpc as rpc;
+pub use starling_rpc::tls;
 pub use starling_runtime as runtime;
+pub use starling_storage as storage;

@@ -317,6 +317,11 @@ pub fn machine_name(plan: &Plan, number: u32) -> String {
     }
 }
 
+/// The folders whose code notes events and has mutants, from this crate's folder.
+#[cfg(test)]
+pub(crate) const NODE_SOURCES: [&str; 4] =
+    ["../node/domain/src", "../node/rpc/src", "../node/storage/src", "../node/src"];
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -326,16 +331,17 @@ mod tests {
 
     #[test]
     fn every_event_and_rare_path_of_the_node_is_listed() {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src");
         for (calls, lists) in [
             (&["event::note("][..], &[NODE, STEPS, SECOND_LOOKS][..]),
             (&["rare::path(", "rare::pause("], &[RARE]),
         ] {
             let mut noted = BTreeSet::new();
-            collect(&source, calls, &mut noted);
+            for source in super::NODE_SOURCES {
+                collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join(source), calls, &mut noted);
+            }
             let listed = lists.concat();
             let names: BTreeSet<String> = listed.iter().map(|name| (*name).to_owned()).collect();
-            assert_eq!(noted, names, "left: what node/src names; right: sim/src/events.rs");
+            assert_eq!(noted, names, "left: what the node names; right: sim/src/events.rs");
             assert_eq!(listed.len(), names.len(), "a name is in two lists");
             assert!(lists.iter().all(|list| list.is_sorted()));
         }

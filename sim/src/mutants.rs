@@ -56,9 +56,11 @@ mod tests {
     #[test]
     fn every_mutant_of_the_node_is_listed() {
         let mut planted = BTreeSet::new();
-        collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src"), &mut planted);
+        for source in crate::events::NODE_SOURCES {
+            collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join(source), &mut planted);
+        }
         let listed: BTreeSet<String> = all().map(|mutant| mutant.name.to_owned()).collect();
-        assert_eq!(planted, listed, "left: in node/src; right: in sim/src/mutants/list.rs");
+        assert_eq!(planted, listed, "left: in the node; right: in sim/src/mutants/list.rs");
         assert_eq!(listed.len(), all().count(), "a name is listed twice");
     }
 

@@ -12,8 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::de::{Deserialize, Deserializer, Error as _};
-use serde::ser::{Serialize, Serializer};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::address::HostPort;
@@ -271,32 +270,8 @@ pub(super) fn path(section: &str, name: &str) -> String {
     if section.is_empty() { name.to_owned() } else { format!("{section}.{name}") }
 }
 
-impl<'de> Deserialize<'de> for Level {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let value = Value::deserialize(from)?;
-        quorum(&value).ok_or_else(|| D::Error::custom(format!("no quorum: {value}")))
-    }
-}
-
-impl Serialize for Level {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
-    }
-}
-
 fn quorum(value: &Value) -> Option<Level> {
-    match value.as_str() {
-        Some("one") => Some(Level::One),
-        Some("quorum" | "local") => Some(Level::Quorum),
-        Some("each") => Some(Level::Each),
-        Some("global") => Some(Level::Global),
-        Some("all") => Some(Level::All),
-        Some(_) => None,
-        None => {
-            let count = u8::try_from(value.as_u64()?).ok()?;
-            (count > 0).then_some(Level::Count(count))
-        }
-    }
+    Level::deserialize(value).ok()
 }
 
 /// Splits a list of texts: a YAML list, or one text with commas. None: it is neither.

@@ -57,7 +57,7 @@ impl Acks {
             Err(refusal) => return Handled::Now(Err(refusal)),
         };
         let replica = self.replica.clone();
-        let mut merging = Box::pin(async move { request.merge(&replica).await });
+        let mut merging = Box::pin(async move { replica.merge_copy(&request).await });
         match (&mut merging).now_or_never() {
             Some(Ok(merged)) if merged.ticket.is_ackable() => {
                 Handled::Now(merged.confirm(&self.replica).map(|()| Reply::Stored))

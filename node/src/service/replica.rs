@@ -44,7 +44,7 @@ use crate::domain::object::{Content, Object};
 use crate::domain::policy::Policies;
 use crate::domain::refusal::Refusal;
 use crate::runtime::{event, mutant, rng, time};
-use crate::storage::{Engine, LocalCopy, ReadError, ReserveError, Ticket, TokenRange, WriteError};
+use crate::storage::{Engine, LocalCopy, ReserveError, Ticket, TokenRange};
 
 mod collected;
 mod commit;
@@ -64,32 +64,6 @@ const LIST_STEP_BYTES: usize = 64 << 10;
 
 /// How often a write that finds no room in memory waits for it and tries again.
 const ROOM_TRIES: usize = 16;
-
-impl From<ReadError> for Refusal {
-    fn from(error: ReadError) -> Self {
-        Self::Storage { reason: error.to_string() }
-    }
-}
-
-impl From<WriteError> for Refusal {
-    fn from(error: WriteError) -> Self {
-        let reason = error.to_string();
-        match error {
-            WriteError::Overloaded { .. } | WriteError::HintsFull { .. } => Self::NoRoom { reason },
-            WriteError::Stalled { .. }
-            | WriteError::PendingFull { .. }
-            | WriteError::WrittenSinceFull { .. }
-            | WriteError::TooLarge { .. }
-            | WriteError::Closed => Self::Storage { reason },
-        }
-    }
-}
-
-impl From<ReserveError> for Refusal {
-    fn from(error: ReserveError) -> Self {
-        Self::Storage { reason: format!("no write epoch could be reserved: {error}") }
-    }
-}
 
 /// A write as a client asks for it.
 #[derive(Debug, Clone)]

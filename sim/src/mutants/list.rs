@@ -1,6 +1,6 @@
 //! All mutants, by the part of the node that is wrong: the name and what it does.
 //!
-//! A test compares the names with `node/src`.
+//! A test compares the names with the sources of the node.
 
 /// The name of a mutant, and what is wrong, in plain words.
 type Bug = (&'static str, &'static str);

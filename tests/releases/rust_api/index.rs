@@ -7,16 +7,21 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
+use syn::parse::{ParseStream, Parser as _};
 use syn::{Attribute, Fields, ImplItem, Item, TraitItem, Type, UseTree};
 
 use super::shape::{self, has_attribute, is_public, text};
 
 /// The library crates with their root files. An earlier release may lack some.
-const CRATES: [(&str, &str); 5] = [
+const CRATES: [(&str, &str); 9] = [
     ("starling", "node/src/lib.rs"),
     ("starling_client", "node/clients/rust/src/lib.rs"),
+    ("starling_cryptography", "node/cryptography/src/lib.rs"),
+    ("starling_domain", "node/domain/src/lib.rs"),
+    ("starling_rpc", "node/rpc/src/lib.rs"),
     ("starling_runtime", "node/runtime/src/lib.rs"),
     ("starling_sim", "sim/src/lib.rs"),
+    ("starling_storage", "node/storage/src/lib.rs"),
     ("starling_world", "sim/world/src/lib.rs"),
 ];
 
@@ -35,6 +40,8 @@ struct Entry {
     name: String,
     parent: Id,
     is_public: bool,
+    /// Under `#[doc(hidden)]`: an old name, or shared among the crates. No new list has it.
+    is_hidden: bool,
     shape: String,
     /// Path that a `use` or a type alias stands for. Empty: the entry is a declaration.
     target: Vec<String>,
@@ -86,7 +93,8 @@ impl Index {
         let mut seen = BTreeSet::new();
         let mut queue = VecDeque::from([(String::new(), ROOT)]);
         while let Some((prefix, owner)) = queue.pop_front() {
-            for (id, child) in self.children(owner).filter(|(_, child)| child.is_public) {
+            let promised = self.children(owner).filter(|(_, c)| c.is_public && !c.is_hidden);
+            for (id, child) in promised {
                 let path = format!("{prefix}{}", child.name);
                 for declared in self.follow(id, 0) {
                     listed.insert((path.clone(), self.entries[declared].shape.clone()));
@@ -175,6 +183,7 @@ impl Index {
     /// Adds the items of `module`, whose child modules have their files in `folder`.
     fn add_items(&mut self, module: Id, folder: &Path, items: Vec<Item>) {
         for item in items {
+            let (first, is_hidden) = (self.entries.len(), is_hidden(&item));
             #[expect(clippy::wildcard_enum_match_arm, reason = "the crates export no other kinds")]
             match item {
                 Item::Mod(item) if is_shipped(&item.attrs) => self.add_module(module, folder, item),
@@ -215,7 +224,13 @@ impl Index {
                 Item::Macro(item) => self.add_macro(module, item),
                 _ => {}
             }
+            self.hide_if(is_hidden, first);
         }
+    }
+
+    /// Marks the entries from `first` on.
+    fn hide_if(&mut self, is_hidden: bool, first: Id) {
+        self.entries[first..].iter_mut().for_each(|entry| entry.is_hidden |= is_hidden);
     }
 
     fn add_module(&mut self, parent: Id, folder: &Path, item: syn::ItemMod) {
@@ -287,6 +302,7 @@ impl Index {
             return;
         }
         for member in &block.items {
+            let first = self.entries.len();
             if let ImplItem::Fn(method) = member {
                 let shape = shape::function(&method.sig, &self.entries[owner].name);
                 let is_public = is_public(&method.vis) && is_shipped(&method.attrs);
@@ -295,6 +311,7 @@ impl Index {
                 let shape = shape::typed("const", &constant.ty);
                 self.add(owner, &constant.ident, is_public(&constant.vis), &shape);
             }
+            self.hide_if(is_hidden(member), first);
         }
     }
 
@@ -339,6 +356,16 @@ fn parse(file: &Path) -> Vec<Item> {
     let shown = file.display();
     let source = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{shown}: {error}"));
     syn::parse_file(&source).unwrap_or_else(|error| panic!("{shown}: {error}")).items
+}
+
+/// True for an item under `#[doc(hidden)]`.
+fn is_hidden(item: &impl quote::ToTokens) -> bool {
+    let attributes = |input: ParseStream<'_>| {
+        let attributes = input.call(Attribute::parse_outer)?;
+        input.parse::<TokenStream>().map(|_| attributes)
+    };
+    let attributes = attributes.parse2(item.to_token_stream()).unwrap_or_default();
+    attributes.iter().any(|at| text(at).replace(' ', "") == "#[doc(hidden)]")
 }
 
 /// False for what only tests and fuzzers compile.

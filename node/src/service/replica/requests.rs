@@ -65,21 +65,21 @@ impl AnsweredHere for Replicate {
     }
 
     async fn answer(&self, replica: Arc<Replica>, head: RequestHead) -> Result<(), Refusal> {
-        let merged = self.merge(&replica).await?;
+        let merged = replica.merge_copy(self).await?;
         in_time(head, merged.ticket.clone().ackable_here()).await?;
         merged.confirm(&replica)
     }
 }
 
-impl Replicate {
+impl Replica {
     /// Merges the object into the copy of the replica that is asked.
     ///
     /// # Errors
     /// [`Refusal`].
-    pub(in crate::service) async fn merge(&self, replica: &Replica) -> Result<Merged, Refusal> {
-        let (asked, token) = (Access::Replica(self.replica), self.key.token());
-        replica.partitions.check_access(token, asked)?;
-        let ticket = replica.store(&self.key, self.object.clone()).await?;
+    pub(in crate::service) async fn merge_copy(&self, copy: &Replicate) -> Result<Merged, Refusal> {
+        let (asked, token) = (Access::Replica(copy.replica), copy.key.token());
+        self.partitions.check_access(token, asked)?;
+        let ticket = self.store(&copy.key, copy.object.clone()).await?;
         Ok(Merged { asked, token, ticket })
     }
 }

@@ -1,0 +1,72 @@
+//! Members of other datacenters: less gossip, more time, and a state of their own when the link
+//! fails.
+//!
+//! ```text
+//!   east: A, B, C ── each round ── among themselves
+//!         A ── every fifth round ──▶ X       brings the news of east, and gets those of west
+//!   west: X, Y, Z ── each round ── among themselves
+//! ```
+//!
+//! News of a member elsewhere come more rarely and late, so all times for it are
+//! `gossip.wide_factor` times as long.
+//!
+//! Silence cannot tell a dead datacenter from a dead link. So a member is down only if one of its
+//! own datacenter suspects it too. If a probe fails and no member is heard there, the whole
+//! datacenter is *unreachable*: its members get no requests, and nothing is decided about them. All
+//! are up again as soon as one of them is heard. If some have died meanwhile, the usual probes find
+//! out.
+
+use super::Machine;
+use super::members::Entry;
+use super::probing::Probe;
+use super::types::{Effects, Health};
+use starling_runtime::time::Instant;
+
+/// A member tells one of another datacenter what it knows each time that this many rounds passed.
+const FAR_ROUNDS: u64 = 5;
+
+impl Machine {
+    /// True if a member of another datacenter gets a summary in this round. Each member has other
+    /// rounds for it. A process that joins asks in each round.
+    pub(super) fn is_far_round(&self) -> bool {
+        let turn = self.own.version.beat.heartbeat().wrapping_add(self.own_hash);
+        turn.is_multiple_of(FAR_ROUNDS) || !self.is_member()
+    }
+
+    /// True if all members in the datacenter of `entry` have been silent for unusually long.
+    pub(super) fn is_away(&self, entry: &Entry, now: Instant) -> bool {
+        let is_silent = |other: &Entry| {
+            let limit = self.detector.silence_limit(&other.arrivals);
+            !other.arrivals.heard || now.since(other.arrivals.last) >= limit
+        };
+        self.members.values().filter(|other| other.is_near(entry)).all(is_silent)
+    }
+
+    /// Takes the members of `datacenter` for unreachable. Those that are down or stopped stay so.
+    pub(super) fn note_unreachable(&mut self, datacenter: &str, now: Instant, out: &mut Effects) {
+        for hash in self.members_in(datacenter, &[Health::Up, Health::Suspect]) {
+            if let Some(entry) = self.members.get_mut(hash) {
+                entry.probe = Probe::Idle;
+                entry.reports.clear();
+            }
+            self.suspects.remove(&hash);
+            self.set_health(hash, Health::Unreachable, now, out);
+        }
+    }
+
+    /// A member of `datacenter` was heard: takes those that were unreachable for up.
+    pub(super) fn note_reachable(&mut self, datacenter: &str, now: Instant, out: &mut Effects) {
+        for hash in self.members_in(datacenter, &[Health::Unreachable]) {
+            self.set_health(hash, Health::Up, now, out);
+        }
+    }
+
+    /// The members of `datacenter` with one of these healths.
+    fn members_in(&self, datacenter: &str, healths: &[Health]) -> Vec<u64> {
+        let is_there = |entry: &Entry| {
+            *entry.record.info.datacenter == *datacenter && healths.contains(&entry.health)
+        };
+        let there = self.members.range(..).filter(|(_, entry)| is_there(entry));
+        there.map(|(hash, _)| hash).collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! Slow links between datacenters make no member down, and a dead link makes it unreachable.
+
+use super::net::{Net, info};
+use crate::membership::Health;
+
+/// Starts `near` nodes in datacenter "here" and then `far` nodes in "there", with slow links
+/// between them that lose one datagram of fifty. Returns when all know each other.
+fn two_datacenters(near: usize, far: usize, seed: u64) -> Net {
+    let mut net = Net::empty(seed);
+    net.far_from = Some(near);
+    for slot in 0..near + far {
+        let mut own = info(slot, slot, slot as u64);
+        if slot >= near {
+            own.datacenter = "there".into();
+        }
+        net.start(own);
+    }
+    net.run_ms(60_000);
+    for slot in 0..near + far {
+        assert_eq!(net.count(slot, Health::Up), near + far, "node {slot}");
+    }
+    net.events.clear();
+    net
+}
+
+/// Cuts all links between the datacenters, or heals them.
+fn set_cut(net: &mut Net, near: usize, is_cut: bool) {
+    net.cuts.clear();
+    let all = net.nodes.len();
+    if is_cut {
+        let pairs = (0..near).flat_map(|here| (near..all).map(move |there| (here, there)));
+        net.cuts.extend(pairs.flat_map(|(here, there)| [(here, there), (there, here)]));
+    }
+}
+
+#[test]
+fn slow_links_make_no_member_down() {
+    for (near, far) in [(1, 1), (2, 1), (3, 3)] {
+        let mut net = two_datacenters(near, far, 7);
+        net.run_ms(3_600_000);
+        assert_eq!(net.all_downs(), 0, "{near} and {far} nodes");
+        for slot in 0..near + far {
+            assert_eq!(net.count(slot, Health::Unreachable), 0, "node {slot} of {near} and {far}");
+        }
+    }
+}
+
+#[test]
+fn lost_datacenter_is_unreachable_and_up_as_soon_as_one_of_its_members_is_heard() {
+    for (near, far) in [(1, 1), (2, 1), (3, 3)] {
+        let mut net = two_datacenters(near, far, 1);
+        set_cut(&mut net, near, true);
+        net.run_ms(40_000);
+        for slot in 0..near + far {
+            let away = if slot < near { far } else { near };
+            assert_eq!(net.count(slot, Health::Unreachable), away, "node {slot}: {near} and {far}");
+        }
+        net.run_ms(600_000);
+        assert_eq!(net.all_downs(), 0, "{near} and {far} nodes");
+
+        set_cut(&mut net, near, false);
+        net.run_ms(10_000);
+        for slot in 0..near + far {
+            assert_eq!(net.count(slot, Health::Up), near + far, "node {slot}: {near} and {far}");
+        }
+    }
+}
+
+#[test]
+fn dead_member_is_down_everywhere_if_another_one_lives_in_its_datacenter() {
+    // (nodes here, nodes there, ms until all know): with two there, one from here has to agree.
+    for (near, far, within_ms) in [(3, 3, 15_000), (2, 2, 40_000), (1, 2, 40_000)] {
+        let mut net = two_datacenters(near, far, 3);
+        let dead = near + far - 1;
+        net.crash(dead);
+        net.run_ms(within_ms);
+        let mut found: Vec<usize> = net.downs(dead).into_iter().map(|(_, slot)| slot).collect();
+        found.sort_unstable();
+        assert_eq!(found, (0..dead).collect::<Vec<usize>>(), "{near} and {far} nodes");
+        assert_eq!(net.all_downs(), dead, "no other member is down");
+    }
+}
+
+#[test]
+fn member_that_died_in_an_unreachable_datacenter_is_down_after_its_return() {
+    let mut net = two_datacenters(3, 3, 5);
+    set_cut(&mut net, 3, true);
+    net.run_ms(60_000);
+    net.crash(5);
+    net.run_ms(60_000);
+    assert_eq!(net.health(0, 5), Health::Unreachable);
+    set_cut(&mut net, 3, false);
+    net.run_ms(40_000);
+    assert_eq!([3, 4, 5].map(|of| net.health(0, of)), [Health::Up, Health::Up, Health::Down]);
+}
+
+#[test]
+fn gossip_stays_mostly_inside_the_datacenter() {
+    let mut net = two_datacenters(5, 5, 2);
+    net.far_datagrams = 0;
+    net.run_ms(100_000);
+    // Ten nodes send a summary to the other datacenter every fifth second, and get an answer.
+    assert!((300..500).contains(&net.far_datagrams), "{}", net.far_datagrams);
+}

@@ -1,0 +1,158 @@
+//! Keys that this node may have to collect: those that are, or will be, collectable, in the
+//! partitions of which it is the first home replica.
+//!
+//! Writes report them, and so do the scans that build trees. So no search is needed, and a
+//! partition without such keys costs nothing. At most [`KEYS_MAX`] keys are remembered. For the
+//! rest, only their partitions are, and those are scanned again once their remembered keys are
+//! done.
+//!
+//! This list only tells where to look. Whether a key is collectable is checked in the data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::key::Key;
+use crate::object::Object;
+
+/// Most keys that are remembered. Each takes about 100 bytes and its name.
+pub const KEYS_MAX: usize = 32_768;
+
+/// Keys that are, or will be, collectable.
+#[derive(Clone, Debug, Default)]
+pub struct Candidates {
+    /// For each partition and key: time from which on it is collectable, in Unix milliseconds.
+    collectable_at_ms: BTreeMap<(u32, Key), u64>,
+    /// Partitions with keys that did not fit.
+    more: BTreeSet<u32>,
+}
+
+impl Candidates {
+    /// Records the current object of a key.
+    pub fn note(&mut self, partition: u32, key: &Key, object: &Object) {
+        let Some(at) = object.collectable_at_ms() else { return self.remove(partition, key) };
+        let place = (partition, key.clone());
+        if self.collectable_at_ms.len() < KEYS_MAX {
+            self.collectable_at_ms.insert(place, at);
+        } else if let Some(known) = self.collectable_at_ms.get_mut(&place) {
+            *known = at;
+        } else {
+            self.more.insert(partition);
+        }
+    }
+
+    /// Removes a key that is no longer collectable, or was collected.
+    pub fn remove(&mut self, partition: u32, key: &Key) {
+        if !self.collectable_at_ms.is_empty() {
+            self.collectable_at_ms.remove(&(partition, key.clone()));
+        }
+    }
+
+    /// Number of keys.
+    pub fn len(&self) -> usize {
+        self.collectable_at_ms.len()
+    }
+
+    /// True if there are no keys.
+    pub fn is_empty(&self) -> bool {
+        self.collectable_at_ms.is_empty()
+    }
+
+    /// Returns up to `count` keys that are collectable at `now_ms`. Starts behind `after`, and goes
+    /// on from the first key at the end.
+    pub fn due(&self, now_ms: u64, after: Option<&(u32, Key)>, count: usize) -> Vec<(u32, Key)> {
+        let from = after.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
+        let behind =
+            self.collectable_at_ms.range::<(u32, Key), _>((from, std::ops::Bound::Unbounded));
+        let before = self
+            .collectable_at_ms
+            .iter()
+            .take_while(|(place, _)| after.is_some_and(|after| *place <= after));
+        let collectable = behind.chain(before).filter(|(_, at)| **at <= now_ms);
+        collectable.take(count).map(|(place, _)| place.clone()).collect()
+    }
+
+    /// Takes a partition that has to be scanned again: some of its keys did not fit, and all others
+    /// are done.
+    pub fn take_more(&mut self) -> Option<u32> {
+        let is_done = |partition: &u32| {
+            let key = Key::lowest(crate::key::Token(0));
+            let next = self.collectable_at_ms.range((*partition, key)..).next();
+            next.is_none_or(|((next, _), _)| next != partition)
+        };
+        let partition = self.more.iter().copied().find(|partition| is_done(partition))?;
+        self.more.remove(&partition);
+        Some(partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::{Actor, CausalContext, Dot, NodeId};
+    use crate::object::{Content, Sibling};
+
+    fn object(siblings: &[(bool, Option<u64>)]) -> Object {
+        let mut object = Object::new();
+        for (counter, &(value, expires_at_ms)) in siblings.iter().enumerate() {
+            let dot =
+                Dot { actor: Actor { node: NodeId(1), epoch: 1 }, counter: counter as u64 + 1 };
+            let content =
+                if value { Content::Value(b"1".as_slice().into()) } else { Content::Tombstone };
+            let new = Sibling { dot, content, written_at_ms: 0, expires_at_ms };
+            object.write(&CausalContext::new(), new);
+        }
+        object
+    }
+
+    fn key(n: usize) -> Key {
+        Key::new("b", &format!("k{n}")).unwrap()
+    }
+
+    #[test]
+    fn object_is_collectable_once_clients_see_nothing_of_it() {
+        for (siblings, collectable_at_ms) in [
+            (vec![(false, None)], Some(0)),
+            (vec![(true, None)], None),
+            (vec![(true, Some(9))], Some(9)),
+            (vec![(true, Some(9)), (false, None), (true, Some(12))], Some(12)),
+            (vec![(false, None), (true, None)], None),
+        ] {
+            let found = object(&siblings).collectable_at_ms();
+            assert_eq!(found, collectable_at_ms, "{siblings:?}");
+        }
+    }
+
+    #[test]
+    fn collectable_keys_take_turns() {
+        let mut candidates = Candidates::default();
+        candidates.note(1, &key(1), &object(&[(false, None)]));
+        candidates.note(2, &key(2), &object(&[(true, Some(50))]));
+        candidates.note(2, &key(3), &object(&[(false, None)]));
+        candidates.note(2, &key(4), &object(&[(true, None)]));
+        assert_eq!((candidates.len(), candidates.due(49, None, 9).len()), (3, 2));
+        let due = candidates.due(50, None, 9);
+        assert_eq!(due.len(), 3);
+        let turned = candidates.due(50, Some(&due[0]), 9);
+        assert_eq!(turned, [&due[1..], &due[..1]].concat(), "starts behind the given key");
+        // Written again, and removed.
+        candidates.note(1, &key(1), &object(&[(true, None)]));
+        candidates.remove(2, &key(3));
+        assert_eq!(candidates.due(50, None, 9), [(2, key(2))]);
+    }
+
+    #[test]
+    fn partition_with_keys_that_did_not_fit_is_scanned_again() {
+        let mut candidates = Candidates::default();
+        let deleted = object(&[(false, None)]);
+        for n in 0..KEYS_MAX {
+            candidates.note(1, &key(n), &deleted);
+        }
+        candidates.note(1, &key(KEYS_MAX), &deleted);
+        candidates.note(7, &key(KEYS_MAX + 1), &deleted);
+        assert_eq!(candidates.len(), KEYS_MAX);
+        assert_eq!((candidates.take_more(), candidates.take_more()), (Some(7), None));
+        for n in 0..KEYS_MAX {
+            candidates.remove(1, &key(n));
+        }
+        assert_eq!((candidates.take_more(), candidates.take_more()), (Some(1), None));
+    }
+}

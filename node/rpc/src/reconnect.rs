@@ -1,0 +1,382 @@
+//! The task that keeps one peer connected: it connects, shakes hands, runs the connection to its
+//! end and starts again after a pause.
+//!
+//! The pause doubles with each failure. It ends early when the peer connects to this node, since
+//! the peer is then up. So after a restart both directions are up as soon as one is.
+//!
+//! One task [runs a connection](super::peer::run_connection). It reads replies, writes queued
+//! requests and keeps time. The first of the three that fails ends the connection, and every call
+//! on it.
+//!
+//! Signs of life: the peer gets a ping every second, so a live peer is heard every second. A peer
+//! that is not heard becomes *silent* (not usable), and later its connection is closed. Both limits
+//! count from the last byte that came, and no ping is judged before its own time is over. If this
+//! process itself was paused, the ping starts anew: silence from the pause says nothing about the
+//! peer.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use rand::Rng;
+
+use super::frame::{FrameError, FrameReader, Kind};
+use super::identity::PeerInfo;
+use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRefusal};
+use super::lock;
+use super::message::{self, Ping};
+use super::options::Options;
+use super::peer::{Channel, Shared, run_connection};
+use super::status::PeerState;
+use crate::tls::{Stream, Tls};
+use starling_domain::codec::DecodeError;
+use starling_runtime::net::{self, TcpStream};
+use starling_runtime::time::{self, Instant};
+use starling_runtime::{event, mutant, rng};
+
+/// Addresses of one host name that are tried.
+const ADDRESSES_MAX: usize = 8;
+/// The number of the connection's own ping. Calls have higher numbers.
+pub(super) const PING: u64 = 0;
+
+/// Why there is no connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LinkError {
+    #[error("cannot resolve the address: {0}")]
+    Resolve(io::Error),
+    #[error("the address resolves to nothing")]
+    NoAddress,
+    #[error("cannot connect: {0}")]
+    Connect(io::Error),
+    #[error("cannot connect within {} ms", .0.as_millis())]
+    ConnectTimeout(Duration),
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
+    #[error("no end of the handshake within {} ms", .0.as_millis())]
+    HandshakeTimeout(Duration),
+    #[error("connection failed: {0}")]
+    Io(io::Error),
+    #[error("connection was closed by the peer")]
+    Closed,
+    #[error("connection was closed: {0}")]
+    Frame(#[from] FrameError),
+    #[error("connection was closed over a malformed reply: {0}")]
+    Decode(#[from] DecodeError),
+    #[error("connection was closed over an unexpected {0:?} frame")]
+    Unexpected(Kind),
+    #[error("nothing was heard for {} ms", .0.as_millis())]
+    Silent(Duration),
+    #[error("there were no calls for {} ms", .0.as_millis())]
+    Idle(Duration),
+    #[error("the peer is stopping")]
+    Leaving,
+    #[error("this node is stopping")]
+    Stopped,
+}
+
+/// When a connected peer was last heard, and when it is asked again.
+pub(super) struct SignsOfLife {
+    last_heard: Instant,
+    next_ping: Instant,
+    /// When the last ping was sent; `None`: it is answered.
+    ping_sent: Option<Instant>,
+}
+
+/// Keeps the peer connected until it is stopped.
+pub(super) async fn run(shared: Arc<Shared>) {
+    tokio::select! {
+        biased;
+        () = shared.stop.notified() => {}
+        () = keep_connected(&shared) => {}
+    }
+    shared.disconnected(&LinkError::Stopped, PeerState::Stopped, time::now());
+}
+
+async fn keep_connected(shared: &Shared) {
+    let Options { backoff_min, backoff_max, .. } = *shared.options;
+    let mut dice = rng::fork(&format!("rpc backoff of {}", shared.name));
+    let mut backoff = backoff_min;
+    let tls = shared.local.tls();
+    let is_transition = tls.is_some_and(Tls::is_transition);
+    let mut encrypts = tls.is_some();
+    loop {
+        if shared.options.idle_after.is_some() {
+            shared.enter(&mut lock(&shared.channel), PeerState::Idle, time::now());
+            shared.wanted.notified().await;
+        }
+        let arrivals = shared.local.arrivals(&shared.name);
+        shared.enter(&mut lock(&shared.channel), PeerState::Connecting, time::now());
+        let error = match connect(shared, tls.filter(|_| encrypts)).await {
+            Err(error) => {
+                // The peer may not encrypt yet, or no longer take plain connections.
+                encrypts ^= is_transition;
+                error
+            }
+            Ok((stream, frames, info)) => {
+                let since = time::now();
+                shared.connected(info, since);
+                let error = run_connection(shared, stream, frames).await;
+                if time::now().since(since) >= backoff_max {
+                    backoff = backoff_min;
+                }
+                error
+            }
+        };
+        // Callers that wanted this connection have had it, or its error.
+        let _served = shared.wanted.notified().now_or_never();
+        if let LinkError::Idle(_) = error {
+            shared.disconnected(&error, PeerState::Idle, time::now());
+            continue;
+        }
+        shared.disconnected(&error, PeerState::Down, time::now());
+        if needs_configuration(&error) {
+            backoff = backoff_max;
+        }
+        let whole = u64::try_from(backoff.as_nanos()).unwrap_or(u64::MAX);
+        let pause = Duration::from_nanos(dice.random_range(whole / 2..=whole));
+        if mutant("reconnects-after-a-minute") {
+            time::sleep(Duration::from_secs(60)).await;
+        }
+        let arrival = shared.local.arrival(&shared.name, arrivals);
+        let news = async {
+            tokio::select! {
+                biased;
+                () = arrival => {}
+                () = shared.connect_now.notified() => {}
+            }
+        };
+        backoff = match time::timeout(pause, news).await {
+            // The peer has connected to this node, or other members have heard of it.
+            Ok(()) => backoff_min,
+            Err(_) => (backoff * 2).min(backoff_max),
+        };
+    }
+}
+
+/// True if the error lasts until an operator changes a configuration.
+fn needs_configuration(error: &LinkError) -> bool {
+    let LinkError::Handshake(HandshakeError::Refused(refusal)) = error else { return false };
+    if matches!(refusal, HandshakeRefusal::UnknownMember) {
+        // Gossip is about to tell the peer of a new node.
+        return mutant("new-node-backs-off-at-once");
+    }
+    !matches!(refusal, HandshakeRefusal::Stopping | HandshakeRefusal::TooManyConnections)
+}
+
+/// Connects and shakes hands. `tls` encrypts the connection; `None`: it is plain.
+async fn connect(
+    shared: &Shared,
+    tls: Option<&Tls>,
+) -> Result<(Stream, FrameReader, PeerInfo), LinkError> {
+    let options = &shared.options;
+    let connect_limit = options.connect_timeout;
+    let handshake_limit = options.handshake_timeout;
+    let resolved = time::timeout(handshake_limit, net::lookup_host(&shared.addr())).await;
+    let resolved = resolved.unwrap_or_else(|elapsed| Err(io::Error::other(elapsed)));
+    let mut last = LinkError::NoAddress;
+    for addr in resolved.map_err(LinkError::Resolve)?.into_iter().take(ADDRESSES_MAX) {
+        let stream = match time::timeout(connect_limit, TcpStream::connect(addr)).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => {
+                last = LinkError::Connect(error);
+                continue;
+            }
+            Err(_) => {
+                last = LinkError::ConnectTimeout(connect_limit);
+                continue;
+            }
+        };
+        stream.set_nodelay(true).map_err(LinkError::Io)?;
+        let mut frames = FrameReader::new(HANDSHAKE_BYTES_MAX);
+        let called = async {
+            let mut stream = match tls {
+                Some(tls) => tls.connect(stream, Some(&shared.name)).await?,
+                None => Stream::plain(stream),
+            };
+            let called =
+                introduction::call(&mut stream, &mut frames, &shared.local, &shared.name, addr);
+            Ok::<_, HandshakeError>((called.await?, stream))
+        };
+        let called = time::timeout(handshake_limit, called).await;
+        let (info, stream) = called.map_err(|_| LinkError::HandshakeTimeout(handshake_limit))??;
+        frames.set_payload_bytes_max(options.payload_bytes_max);
+        return Ok((stream, frames, info));
+    }
+    Err(last)
+}
+
+/// Ends calls at their deadlines, sends pings, and ends the connection of a silent peer.
+pub(super) async fn keep_time(shared: &Shared) -> LinkError {
+    loop {
+        let next = match shared.tick(time::now()) {
+            Ok(next) => next,
+            Err(error) => return error,
+        };
+        tokio::select! {
+            biased;
+            () = shared.earlier_deadline.notified() => {}
+            () = time::sleep_until(next) => {}
+        }
+    }
+}
+
+impl Shared {
+    /// Begins with a connection whose handshake has succeeded.
+    fn connected(&self, info: PeerInfo, now: Instant) {
+        tracing::info!(peer = %self.name, node = %info.sighting.node,
+            generation = info.sighting.generation, addr = %info.addr, "connected to peer");
+        event::note("rpc_connected", self.word(), info.sighting.generation);
+        let mut channel = lock(&self.channel);
+        let signs_of_life = SignsOfLife { last_heard: now, next_ping: now, ping_sent: None };
+        channel.signs_of_life = Some(signs_of_life);
+        channel.info = Some(info);
+        channel.last_used = now;
+        channel.counters.connects += 1;
+        self.enter(&mut channel, PeerState::Usable, now);
+    }
+
+    /// Notes that bytes came from the peer.
+    pub(super) fn heard(&self, now: Instant) {
+        let mut channel = lock(&self.channel);
+        if let Some(signs) = &mut channel.signs_of_life {
+            signs.last_heard = now;
+        }
+        if channel.state == PeerState::Silent {
+            self.enter(&mut channel, PeerState::Usable, now);
+        }
+    }
+
+    pub(super) fn on_pong(&self, now: Instant) {
+        let mut guard = lock(&self.channel);
+        let channel = &mut *guard;
+        let Some(signs) = &mut channel.signs_of_life else { return };
+        let Some(sent) = signs.ping_sent.take() else { return };
+        signs.next_ping = (sent + self.options.ping_interval).max(now);
+        let sample = now.since(sent);
+        channel.rtt = Some(channel.rtt.map_or(sample, |rtt| (rtt * 7 + sample) / 8));
+    }
+
+    pub(super) fn on_goodbye(&self) {
+        tracing::info!(peer = %self.name, "peer is stopping");
+        self.enter(&mut lock(&self.channel), PeerState::Leaving, time::now());
+    }
+
+    /// True if the peer is about to stop and has answered every call.
+    pub(super) fn has_left(&self) -> bool {
+        let channel = lock(&self.channel);
+        channel.state == PeerState::Leaving && channel.pending.waiting() == 0
+    }
+
+    /// Does what is due at `now`. Returns when the next tick is due, or why the connection has
+    /// ended.
+    fn tick(&self, now: Instant) -> Result<Instant, LinkError> {
+        let mut wakers = Vec::new();
+        let mut guard = lock(&self.channel);
+        let channel = &mut *guard;
+        let waiting = channel.pending.waiting();
+        let deadline = channel.pending.expire(now, &mut wakers);
+        let expired = waiting - channel.pending.waiting();
+        channel.counters.deadlines += expired as u64;
+        let next = self.check_signs_of_life(channel, now);
+        if let Ok(next) = &next {
+            channel.next_tick = deadline.map_or(*next, |deadline| deadline.min(*next));
+        }
+        let next_tick = channel.next_tick;
+        let has_left = channel.state == PeerState::Leaving && channel.pending.waiting() == 0;
+        drop(guard);
+        if expired > 0 {
+            event::note("rpc_deadline", self.word(), expired as u64);
+        }
+        wakers.into_iter().for_each(std::task::Waker::wake);
+        if has_left { Err(LinkError::Leaving) } else { next.map(|_| next_tick) }
+    }
+
+    /// Sends a ping when one is due, and judges how long the peer has been silent. Returns when to
+    /// check again, or why the connection has ended.
+    fn check_signs_of_life(
+        &self,
+        channel: &mut Channel,
+        now: Instant,
+    ) -> Result<Instant, LinkError> {
+        let Options { ping_interval, silent_after, dead_after, idle_after, .. } = *self.options;
+        if let Some(limit) = idle_after
+            && channel.pending.waiting() == 0
+            && now.since(channel.last_used) >= limit
+        {
+            return Err(LinkError::Idle(limit));
+        }
+        let Some(signs) = &mut channel.signs_of_life else { return Err(LinkError::Closed) };
+        if now.since(channel.next_tick) > ping_interval / 2 {
+            // This process was paused, so the ping gets its whole time again.
+            signs.ping_sent = signs.ping_sent.map(|_| now);
+        }
+        let Some(sent) = signs.ping_sent else {
+            if now < signs.next_ping {
+                return Ok(signs.next_ping);
+            }
+            signs.ping_sent = Some(now);
+            let frames = &mut channel.outbox.frames;
+            let max = self.options.payload_bytes_max;
+            message::encode_request(PING, (0, 0), dead_after, &Ping, max, frames)?;
+            self.has_frames.notify_one();
+            return Ok(now + (silent_after - ping_interval));
+        };
+        let due = |after: Duration| (signs.last_heard + after).max(sent + (after - ping_interval));
+        if now >= due(dead_after) {
+            return Err(LinkError::Silent(now.since(signs.last_heard)));
+        }
+        if now < due(silent_after) {
+            return Ok(due(silent_after));
+        }
+        let next = due(dead_after);
+        if channel.state == PeerState::Usable {
+            tracing::warn!(peer = %self.name, "peer is silent");
+            event::note("rpc_silent", self.word(), 0);
+            self.enter(channel, PeerState::Silent, now);
+        }
+        Ok(next)
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use crate::changes::Changes;
+    use crate::identity::{LocalInfo, Sighting};
+    use starling_domain::causality::NodeId;
+    use starling_runtime::task;
+
+    #[test]
+    fn a_pause_of_this_process_makes_no_peer_silent() {
+        let second = |s: f64| Instant::from_nanos((s * 1e9) as u64);
+        // No time passes here, but waking a task needs a runtime.
+        let judged = task::block_on(1, async {
+            let local = LocalInfo::new("c", "n1", NodeId(1), 1);
+            let options = Arc::new(Options::default());
+            let changes = Arc::new(Changes::default());
+            let shared = Shared::new("n2", "127.0.0.1:1", local, options, changes);
+            let sighting = Sighting { node: NodeId(2), generation: 1, process: 1 };
+            let addr = "127.0.0.1:1".parse().unwrap();
+            let info =
+                PeerInfo { name: "n2".into(), sighting, addr, saw_us: None, can_watch: false };
+            shared.connected(info, second(10.0));
+            let mut lines = Vec::new();
+            // The process is paused from 10 s to 14 s, with a ping under way.
+            for now in [10.0, 14.0, 14.5, 16.0] {
+                let next = shared.tick(second(now));
+                let state = lock(&shared.channel).state;
+                let next = next.map(|next| next.as_nanos() as f64 / 1e9);
+                lines.push(format!("{now} s: {state:?}, {next:?}"));
+            }
+            lines.join("\n")
+        });
+        insta::assert_snapshot!(judged.unwrap(), @r#"
+        10 s: Usable, Ok(10.5)
+        14 s: Usable, Ok(14.5)
+        14.5 s: Silent, Ok(16.0)
+        16 s: Silent, Err(Silent(6s))
+        "#);
+    }
+}

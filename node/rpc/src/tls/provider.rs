@@ -1,0 +1,63 @@
+//! What the connections of all configurations have in common: TLS 1.3, the cryptography, the time.
+//!
+//! Time takes no part between nodes: their certificates are valid for ever, and there are no
+//! tickets. Only clients that trust other authorities look at the clock.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::UnixTime;
+use rustls::time_provider::TimeProvider;
+use rustls::version::TLS13;
+use rustls::{ClientConfig, ConfigBuilder, ServerConfig, WantsVerifier};
+
+use starling_cryptography as cryptography;
+use starling_runtime::time;
+
+/// 2026-01-01, in Unix seconds: within the time of all certificates.
+const NOW_S: u64 = 1_767_225_600;
+
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(cryptography::of_connections())
+}
+
+pub(super) fn server() -> io::Result<ConfigBuilder<ServerConfig, WantsVerifier>> {
+    let builder = ServerConfig::builder_with_details(provider(), Arc::new(FixedTime));
+    builder.with_protocol_versions(&[&TLS13]).map_err(io::Error::other)
+}
+
+pub(super) fn client() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
+    client_at(Arc::new(FixedTime))
+}
+
+/// For a client that may meet certificates with an end.
+pub(super) fn client_with_clock() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
+    client_at(Arc::new(WallClock))
+}
+
+fn client_at(
+    time: Arc<dyn TimeProvider>,
+) -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
+    let builder = ClientConfig::builder_with_details(provider(), time);
+    builder.with_protocol_versions(&[&TLS13]).map_err(io::Error::other)
+}
+
+#[derive(Debug)]
+struct FixedTime;
+
+impl TimeProvider for FixedTime {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(Duration::from_secs(NOW_S)))
+    }
+}
+
+#[derive(Debug)]
+struct WallClock;
+
+impl TimeProvider for WallClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(Duration::from_millis(time::wall_clock_ms())))
+    }
+}

@@ -1,0 +1,313 @@
+//! The folder `quarantine`: data that the node no longer uses, and that may be the last copy.
+//!
+//! | name | content |
+//! |---|---|
+//! | `table-<number>.sst` | a damaged table, as it was found; empty if it was missing |
+//! | `values-<number>-<count>` | a [small file](super::small) with `count` keys and objects |
+//! | `overflow-<count>` | nothing: `count` more objects found no room |
+//! | `acknowledged-<number>/` | files that an operator has acknowledged |
+//!
+//! The names are the whole state, so the counts survive a restart. The node deletes none of these
+//! files. Unacknowledged values are bounded. Tables are not: each took its room before.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::small::Kind;
+use super::{Engine, OpenError, RECORD_BYTES_MAX};
+use starling_domain::codec::{DecodeError, Decoder};
+use starling_domain::key::Key;
+use starling_domain::object::Object;
+use starling_runtime::fs::{self, DirEntry, File, OpenMode};
+use starling_runtime::time;
+
+/// The name of the folder in a data folder.
+#[doc(hidden)]
+pub const FOLDER: &str = "quarantine";
+
+/// The most room for unacknowledged values.
+const VALUE_BYTES_MAX: u64 = 256 << 20;
+/// A file counts as at least one block of the disk, which bounds the number of files.
+const FILE_BYTES_MIN: u64 = 4096;
+/// A file takes no more objects once it is this long.
+const FILE_BYTES: usize = 1 << 20;
+const TEMP: &str = "new.tmp";
+const KIND: Kind = Kind {
+    magic: b"\xffSTARQUA",
+    version: 1,
+    bytes_max: FILE_BYTES + RECORD_BYTES_MAX,
+    foreign: "it is not a file of quarantined values",
+};
+
+/// Keys with their objects.
+#[doc(hidden)]
+pub type Entries = Vec<(Key, Arc<Object>)>;
+
+/// What waits for an operator's acknowledgement.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Counts {
+    /// Tables that were damaged or missing.
+    #[doc(hidden)]
+    pub tables: u64,
+    /// Objects that were set aside.
+    #[doc(hidden)]
+    pub values: u64,
+    /// Objects that were discarded when the quarantine was full.
+    #[doc(hidden)]
+    pub overflow: u64,
+    value_bytes: u64,
+    last_file: u64,
+}
+
+/// The quarantine of an open data folder.
+#[derive(Debug)]
+pub(super) struct Quarantine {
+    data: PathBuf,
+    folder: PathBuf,
+    value_bytes_max: u64,
+    counts: Mutex<Counts>,
+    /// Held while the folder changes.
+    changing: tokio::sync::Mutex<()>,
+}
+
+impl Engine {
+    /// What is in the quarantine and not acknowledged.
+    #[doc(hidden)]
+    pub fn quarantined(&self) -> Counts {
+        *self.quarantine.counts()
+    }
+
+    /// Sets those of `entries` aside that a reader could see, durably.
+    #[doc(hidden)]
+    pub async fn quarantine(&self, mut entries: Entries) -> io::Result<()> {
+        let now_ms = time::wall_clock_ms();
+        entries.retain(|(_, object)| object.collectable_at_ms().is_none_or(|at| at > now_ms));
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let quarantine = self.quarantine.clone();
+        self.in_folder(async move { quarantine.add_values(&entries).await }).await
+    }
+
+    /// Ends the report of all that is in the quarantine. Returns what that was.
+    #[doc(hidden)]
+    pub async fn acknowledge_quarantine(&self) -> io::Result<Counts> {
+        let quarantine = self.quarantine.clone();
+        self.in_folder(async move { quarantine.acknowledge().await }).await
+    }
+}
+
+impl Quarantine {
+    /// Counts what the quarantine of the data folder `data` holds.
+    pub(super) async fn open(data: &Path) -> io::Result<Self> {
+        let folder = data.join(FOLDER);
+        Ok(Self {
+            data: data.to_path_buf(),
+            counts: Mutex::new(count(&list(&folder).await?)),
+            folder,
+            value_bytes_max: VALUE_BYTES_MAX,
+            changing: tokio::sync::Mutex::default(),
+        })
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn create(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.folder).await?;
+        fs::sync_dir(&self.data).await
+    }
+
+    async fn sync_and_count(&self) -> io::Result<()> {
+        fs::sync_dir(&self.folder).await?;
+        *self.counts() = count(&list(&self.folder).await?);
+        Ok(())
+    }
+
+    /// Keeps the table at `path`, durably, so that its name may be removed. May be repeated.
+    pub(super) async fn add_table(&self, path: &Path) -> io::Result<()> {
+        let _changing = self.changing.lock().await;
+        self.create().await?;
+        let kept = self.folder.join(path.file_name().unwrap_or_default());
+        match fs::hard_link(path, &kept).await.map_err(|error| error.kind()) {
+            Ok(()) | Err(io::ErrorKind::AlreadyExists) => {}
+            Err(io::ErrorKind::NotFound) => touch(&kept).await?,
+            // Not every file system has hard links.
+            Err(_) => self.copy(path, &kept).await?,
+        }
+        self.sync_and_count().await
+    }
+
+    async fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let temp = self.folder.join(TEMP);
+        touch(&temp).await?;
+        let source = File::open(from, OpenMode::Read).await?;
+        let copy = File::open(&temp, OpenMode::ReadWrite).await?;
+        copy.set_len(0).await?;
+        for at in (0..source.len().await?).step_by(FILE_BYTES) {
+            copy.write_all_at(at, source.read_at(at, FILE_BYTES).await?).await?;
+        }
+        copy.sync_data().await?;
+        drop(copy);
+        fs::rename(&temp, to).await
+    }
+
+    async fn add_values(&self, mut entries: &[(Key, Arc<Object>)]) -> io::Result<()> {
+        let _changing = self.changing.lock().await;
+        self.create().await?;
+        while !entries.is_empty() {
+            let mut fields = Vec::new();
+            let mut taken = 0;
+            while let Some((key, object)) = entries.get(taken).filter(|_| fields.len() < FILE_BYTES)
+            {
+                key.encode(&mut fields);
+                object.encode(&mut fields);
+                taken += 1;
+            }
+            let mut counts = *self.counts();
+            counts.add_file(counts.last_file + 1, taken as u64, fields.len() as u64);
+            if counts.value_bytes > self.value_bytes_max {
+                return self.add_overflow(entries.len() as u64).await;
+            }
+            let name = format!("values-{:06}-{taken}", counts.last_file);
+            KIND.replace(&self.folder, (TEMP, &name), &fields).await?;
+            *self.counts() = counts;
+            entries = &entries[taken..];
+        }
+        Ok(())
+    }
+
+    async fn add_overflow(&self, more: u64) -> io::Result<()> {
+        let before = self.counts().overflow;
+        let path = |count: u64| self.folder.join(format!("overflow-{count}"));
+        touch(&path(before)).await?;
+        fs::rename(&path(before), &path(before + more)).await?;
+        self.counts().overflow += more;
+        fs::sync_dir(&self.folder).await
+    }
+
+    async fn acknowledge(&self) -> io::Result<Counts> {
+        let _changing = self.changing.lock().await;
+        let counts = *self.counts();
+        if counts == Counts::default() {
+            return Ok(counts);
+        }
+        let entries = list(&self.folder).await?;
+        let numbers = entries.iter().filter_map(|entry| number_after("acknowledged-", &entry.name));
+        let archive = self.folder.join(format!("acknowledged-{}", numbers.max().unwrap_or(0) + 1));
+        fs::create_dir_all(&archive).await?;
+        fs::sync_dir(&self.folder).await?;
+        for entry in entries.iter().filter(|entry| !entry.is_dir) {
+            fs::rename(&self.folder.join(&entry.name), &archive.join(&entry.name)).await?;
+        }
+        fs::sync_dir(&archive).await?;
+        self.sync_and_count().await?;
+        Ok(counts)
+    }
+}
+
+impl Counts {
+    fn add_file(&mut self, number: u64, values: u64, bytes: u64) {
+        self.last_file = self.last_file.max(number);
+        self.values += values;
+        self.value_bytes += bytes.max(FILE_BYTES_MIN);
+    }
+}
+
+/// Reads a file of a quarantine. It has no entries unless it is a file of values.
+#[doc(hidden)]
+pub async fn read_values(folder: &Path, name: &str) -> Result<Entries, OpenError> {
+    let path = folder.join(name);
+    let found = if values_name(name).is_some() { KIND.read(&path).await? } else { None };
+    let fields = found.map(|(_, fields)| fields).unwrap_or_default();
+    let invalid = |_: DecodeError| OpenError::damaged(&path, 0, "its values are not valid");
+    let mut from = Decoder::new(&fields);
+    let mut entries = Vec::new();
+    while from.remaining() > 0 {
+        let key = Key::decode(&mut from).map_err(invalid)?;
+        entries.push((key, Arc::new(Object::decode(&mut from).map_err(invalid)?)));
+    }
+    Ok(entries)
+}
+
+fn count(entries: &[DirEntry]) -> Counts {
+    let mut counts = Counts::default();
+    for entry in entries {
+        if let Some((number, values)) = values_name(&entry.name) {
+            counts.add_file(number, values, entry.len);
+        }
+        counts.tables += u64::from(super::table::table_number(&entry.name).is_some());
+        counts.overflow += number_after("overflow-", &entry.name).unwrap_or(0);
+    }
+    counts
+}
+
+/// The number of a file of values, and how many it holds.
+fn values_name(name: &str) -> Option<(u64, u64)> {
+    let (front, count) = name.rsplit_once('-')?;
+    Some((number_after("values-", front)?, number_after("", count)?))
+}
+
+/// Numbers above 2^48 are no names of this module, so sums cannot overflow.
+fn number_after(prefix: &str, name: &str) -> Option<u64> {
+    name.strip_prefix(prefix)?.parse().ok().filter(|number| *number < 1 << 48)
+}
+
+async fn list(folder: &Path) -> io::Result<Vec<DirEntry>> {
+    match fs::read_dir(folder).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
+async fn touch(path: &Path) -> io::Result<()> {
+    match File::open(path, OpenMode::CreateNew).await {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(madsim))]
+mod tests {
+    use super::*;
+    use starling_runtime::task;
+
+    #[test]
+    fn values_are_bounded_and_counted_until_they_are_acknowledged() {
+        let data = tempfile::tempdir().unwrap();
+        let entries = vec![(Key::new("b", "k").unwrap(), Arc::new(Object::new())); 3];
+        task::block_on(1, async {
+            let open = async || Quarantine::open(data.path()).await.unwrap();
+            let small = Quarantine { value_bytes_max: 2 * FILE_BYTES_MIN, ..open().await };
+            for _ in 0..5 {
+                small.add_values(&entries).await.unwrap();
+            }
+            let counts = *small.counts();
+            assert_eq!((counts.values, counts.overflow), (6, 9));
+            assert_eq!(open().await.acknowledge().await.unwrap(), counts);
+            assert_eq!(*open().await.counts(), Counts::default());
+            let archive = small.folder.join("acknowledged-1");
+            assert_eq!(read_values(&archive, "values-000002-3").await.unwrap(), entries);
+        })
+        .unwrap();
+    }
+
+    #[test]
+    fn table_is_copied_whole_where_there_are_no_hard_links() {
+        let data = tempfile::tempdir().unwrap();
+        let (from, to) = (data.path().join("from"), data.path().join("to"));
+        let bytes: Vec<u8> = (0..FILE_BYTES + 5).map(|at| (at % 251) as u8).collect();
+        std::fs::write(&from, &bytes).unwrap();
+        task::block_on(1, async {
+            let quarantine = Quarantine::open(data.path()).await.unwrap();
+            quarantine.create().await.unwrap();
+            quarantine.copy(&from, &to).await.unwrap();
+        })
+        .unwrap();
+        assert!(std::fs::read(to).unwrap() == bytes);
+    }
+}
