@@ -144,6 +144,7 @@ pub const STEPS: &[&str] = &[
     "exchange_shallow",
     "fallback_replied",
     "filling_replica_passed_over",
+    "freed_fallback_taken",
     "goodbye_to_absent",
     "hint_end_refused",
     "hint_grown",

@@ -172,7 +172,8 @@ impl Copies {
             return outcome;
         }
         let asked = self.asked().len();
-        let mut freed = calls::fan_out((0..asked).map(|at| self.reuse(at, owner)).collect());
+        let mut freed =
+            calls::fan_out((0..asked).map(|at| self.reuse(at, owner, hedges)).collect());
         while let Some(ack) = freed.next().await {
             if let Some(ack) = ack {
                 return ack;
@@ -183,24 +184,38 @@ impl Copies {
 
     /// Waits until the fallback `asked[at]` is free, and gives it the hint for `owner`. Then it and
     /// the slow home replica both have the write. Returns the ack that is not counted yet.
-    async fn reuse(&self, at: usize, owner: NodeIndex) -> Option<CopyOutcome> {
+    ///
+    /// If `owner` is only slow too (`next`), the fallback becomes free again when that one responds.
+    async fn reuse(
+        &self,
+        at: usize,
+        owner: NodeIndex,
+        next: Option<ReplicaId>,
+    ) -> Option<CopyOutcome> {
         let Coordinator { cluster, timeouts, .. } = &*self.coordinator;
-        let Standin { node, hedges, .. } = self.asked()[at];
-        let home = self.store_at(hedges?, None).await.filter(|home| *home != node)?;
-        let view = cluster.view();
-        let (key, object) = (self.key.clone(), self.object.clone());
-        let hint = KeepHint { owner: view.name(owner).into(), key, object };
-        self.send_hint(node, &hint).await.ok()?;
-        let is_open = |standin: Standin| standin.hedges.is_some() && standin.outcome.is_none();
-        while is_open(self.asked()[at]) && time::now() < self.head.deadline {
-            time::sleep(timeouts.retry_pause).await;
-        }
-        let standin = &mut self.asked()[at];
-        standin.hedges.take()?;
-        match standin.outcome? {
-            CopyOutcome::Home(_) => Some(CopyOutcome::Fallback(node)),
-            CopyOutcome::Fallback(_) => Some(CopyOutcome::Home(home)),
-            CopyOutcome::KeptWithoutAck | CopyOutcome::Failed => None,
+        loop {
+            let Standin { node, hedges, .. } = self.asked()[at];
+            let home = self.store_at(hedges?, None).await.filter(|home| *home != node)?;
+            let view = cluster.view();
+            let (key, object) = (self.key.clone(), self.object.clone());
+            let hint = KeepHint { owner: view.name(owner).into(), key, object };
+            self.send_hint(node, &hint).await.ok()?;
+            let is_open = |standin: Standin| standin.hedges.is_some() && standin.outcome.is_none();
+            while is_open(self.asked()[at]) && time::now() < self.head.deadline {
+                time::sleep(timeouts.retry_pause).await;
+            }
+            let standin = &mut self.asked()[at];
+            if standin.hedges != hedges {
+                event::note("freed_fallback_taken", self.key.token().0, u64::from(node.0));
+                continue;
+            }
+            let ack = match standin.outcome? {
+                CopyOutcome::Home(_) => CopyOutcome::Fallback(node),
+                CopyOutcome::Fallback(_) => CopyOutcome::Home(home),
+                CopyOutcome::KeptWithoutAck | CopyOutcome::Failed => return None,
+            };
+            (standin.hedges, standin.outcome) = (next, Some(CopyOutcome::Fallback(node)));
+            return Some(ack);
         }
     }
 
