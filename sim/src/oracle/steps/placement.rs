@@ -90,10 +90,11 @@ pub(super) fn newest(evidence: &Observed, at_ns: u64) -> u64 {
 }
 
 /// The rings from `oldest` to `newest`. The harness samples rings, so it may have missed these two:
-/// then their neighbours are included. Empty: it saw no ring that is new enough.
+/// then their neighbours are included. Empty: it saw no ring that is new enough, or none that is
+/// old enough, as after an autojoin while the cluster started.
 fn between(evidence: &Observed, oldest: u64, newest: u64) -> &[Ring] {
     let seen = &evidence.rings.seen;
-    let first = seen.iter().rposition(|ring| ring.number <= oldest).unwrap_or(0);
+    let first = seen.iter().rposition(|ring| ring.number <= oldest.max(1));
     let last = seen.iter().position(|ring| ring.number >= newest);
-    last.and_then(|last| seen.get(first..=last)).unwrap_or_default()
+    first.zip(last).and_then(|(first, last)| seen.get(first..=last)).unwrap_or_default()
 }

@@ -167,6 +167,13 @@ fn a_copy_is_compared_with_each_datacenter_and_after_the_last_damage() {
     assert_eq!(judge(noting(verified([1, 2, 2]), &[Noted::Damaged { first: 0, last: 9 }])), FAILS);
     assert_eq!(judge(moving(verified([1; 3]), 3, 15_000, 25_000)), "replica-moves");
     assert_eq!(judge(moving(verified([1; 3]), 2, 15_000, 25_000)), FAILS);
+    let first_ring_unseen = |from_ms| {
+        let mut observed = moving(verified([1; 3]), 2, from_ms, 25_000);
+        observed.rings.seen.remove(0);
+        observed
+    };
+    assert_eq!(judge(first_ring_unseen(22_000)), "replica-moves");
+    assert_eq!(judge(first_ring_unseen(15_000)), FAILS);
 }
 
 #[test]
