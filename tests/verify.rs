@@ -114,7 +114,7 @@ fn steps() -> Vec<Step> {
         in_sim(step(
             "test-sim",
             "tests in the simulated world",
-            "test -p starling-world -p starling-sim -p starling-tests",
+            "test -p starling-world -p starling-harness -p starling-sim -p starling-tests",
             Check::CountsTests,
         )),
         step("corpus", "regression plans in seeds/", "sim corpus", Check::Shows),

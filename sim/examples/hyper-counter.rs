@@ -9,74 +9,70 @@ use std::io;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Empty, Full};
 use hyper::body::Bytes;
 use hyper::server::conn::http1 as server_side;
 use hyper::{Request, Response, client::conn::http1 as client_side};
+use serde::{Deserialize, Serialize};
 // `hyper_util::rt::TokioIo` does the same.
 use starling::http::io::HyperIo;
+use starling_harness::{Model, Outcome, Server, linearizable};
 use starling_runtime::fs::{File, OpenMode};
-use starling_runtime::net::{TcpListener, TcpStream};
-use starling_runtime::{task, time};
-use starling_sim::system::{self, Done, Server, System};
+use starling_runtime::net::{TcpListener, TcpStream, lookup_host};
+use starling_runtime::task;
 use tokio::sync::Mutex;
 
-struct Counter;
+fn main() -> ExitCode {
+    starling_harness::main(|sim| {
+        sim.role("counter", 1, serve).ready_on(80);
+        sim.clients(
+            2..=6,
+            |_| Next,
+            async |Next| get().await.map_or(Outcome::Unknown, Outcome::Ok),
+        );
+        sim.check(linearizable(Counter(0)));
+    })
+}
 
-impl System for Counter {
-    /// The number that the client got.
-    type Seen = u64;
+/// The one operation.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Next;
 
-    fn servers(&self) -> usize {
-        1
+/// What the server must behave like.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Counter(u64);
+
+impl Model for Counter {
+    type Op = Next;
+    type Response = u64;
+
+    fn apply(&mut self, _: &Next) -> u64 {
+        self.0 += 1;
+        self.0
     }
+}
 
-    async fn serve(&self, server: Server) -> io::Result<()> {
-        let path = server.folder.join("last");
-        let file = match File::open(&path, OpenMode::ReadWrite).await {
-            Ok(file) => file,
-            Err(_) => {
-                let file = File::open(&path, OpenMode::CreateNew).await?;
-                starling_runtime::fs::sync_dir(&server.folder).await?;
-                file
-            }
-        };
-        let bytes = file.read_at(0, 8).await?;
-        let last = bytes.as_ref().try_into().map_or(0, u64::from_be_bytes);
-        let last = Arc::new(Mutex::new(last));
-        let listener = TcpListener::bind(server.address()).await?;
-        loop {
-            let (stream, _) = listener.accept().await?;
+async fn serve(server: Server) -> io::Result<()> {
+    let path = server.folder.join("last");
+    let file = match File::open(&path, OpenMode::ReadWrite).await {
+        Ok(file) => file,
+        Err(_) => File::open(&path, OpenMode::CreateNew).await?,
+    };
+    starling_runtime::fs::sync_dir(&server.folder).await?;
+    let bytes = file.read_at(0, 8).await?;
+    let last = bytes.as_ref().try_into().map_or(0, u64::from_be_bytes);
+    let last = Arc::new(Mutex::new(last));
+    let listener = TcpListener::bind(SocketAddr::new(server.ip, 80)).await?;
+    loop {
+        let (stream, _) = listener.accept().await?;
+        let (last, file) = (Arc::clone(&last), file.clone());
+        let service = hyper::service::service_fn(move |_request| {
             let (last, file) = (Arc::clone(&last), file.clone());
-            let service = hyper::service::service_fn(move |_request| {
-                let (last, file) = (Arc::clone(&last), file.clone());
-                async move { Ok::<_, Infallible>(next(&last, &file).await) }
-            });
-            let serves =
-                server_side::Builder::new().serve_connection(HyperIo::new(stream), service);
-            task::spawn(serves);
-        }
-    }
-
-    async fn ask(&self, request: system::Request) -> u64 {
-        loop {
-            let number = time::timeout(Duration::from_secs(1), get(request.servers[0])).await;
-            if let Ok(Some(number)) = number {
-                return number;
-            }
-            time::sleep(Duration::from_millis(100)).await;
-        }
-    }
-
-    fn judge(&self, history: &[Done<u64>]) -> Result<(), String> {
-        let mut given: Vec<u64> = history.iter().map(|done| done.seen).collect();
-        given.sort_unstable();
-        match given.windows(2).find(|pair| pair[0] == pair[1]) {
-            Some(pair) => Err(format!("the number {} was given twice", pair[0])),
-            None => Ok(()),
-        }
+            async move { Ok::<_, Infallible>(next(&last, &file).await) }
+        });
+        let serves = server_side::Builder::new().serve_connection(HyperIo::new(stream), service);
+        task::spawn(serves);
     }
 }
 
@@ -95,7 +91,8 @@ async fn next(last: &Mutex<u64>, file: &File) -> Response<Full<Bytes>> {
 }
 
 /// Asks for a number over a new connection.
-async fn get(server: SocketAddr) -> Option<u64> {
+async fn get() -> Option<u64> {
+    let server = lookup_host("counter:80").await.ok()?[0];
     let stream = HyperIo::new(TcpStream::connect(server).await.ok()?);
     let (mut sender, connection) = client_side::handshake(stream).await.ok()?;
     task::spawn(connection);
@@ -103,8 +100,4 @@ async fn get(server: SocketAddr) -> Option<u64> {
     let answer = sender.send_request(request).await.ok()?;
     let body = answer.into_body().collect().await.ok()?.to_bytes();
     std::str::from_utf8(&body).ok()?.parse().ok()
-}
-
-fn main() -> ExitCode {
-    system::main(Counter)
 }

@@ -4,6 +4,9 @@
 #![doc(hidden)]
 #![expect(non_upper_case_globals, reason = "these constants were variants")]
 
+pub(crate) mod mutants;
+pub(crate) mod sweep;
+
 #[deprecated = "use `measure::detectors`"]
 pub mod lab {
     #[cfg(feature = "compare")]

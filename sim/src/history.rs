@@ -20,7 +20,6 @@
 
 pub use super::deprecated::in_history::*;
 
-mod fault;
 mod membership;
 mod ring;
 mod steps;
@@ -31,12 +30,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::{ClientNo, NodeNo};
 
-pub use fault::{Disturbance, Effect, Fault, Target};
 pub use membership::{
     Belief, Ending, Health, HintChange, HintNote, Hints, HintsLeft, Listed, Membership, Process,
     View,
 };
 pub use ring::{Cleared, Held, Homes, Removed, Ring, RingTaken, Rings};
+pub use starling_harness::effect::{Disturbance, Effect, Fault, Target};
 pub use steps::{Did, Step, Vote, Written};
 
 /// An operation: its index in [`History::ops`].

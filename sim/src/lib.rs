@@ -1,4 +1,5 @@
-//! The harness: whole Starling clusters under seeded faults, judged by what their clients saw.
+//! Starling's simulation: whole clusters under seeded faults, judged by what their clients saw. It
+//! is a [subject](starling_harness::subject) of the harness.
 //!
 //! ```text
 //! seed ──plan──> Plan ──run──> Evidence ──oracle──> Verdict ──sweep──> Summary
@@ -19,7 +20,7 @@
 //! | [`report`] | what came of one run |
 //! | [`shrink`] | what can go from a plan that fails |
 //! | [`sweep`] | many runs, one process each, and what came of them all |
-//! | [`system`] | test your own server: what it tells the harness, and what it gets |
+//! | [`system`] | an adapter for servers that implement `System` |
 //! | [`twins`] | whether one seed gives one run, wherever it runs |
 //! | `crash` | the storage engine at every point at which power can go (simulated world only) |
 //! | [`measure`] | what is measured and not judged: detectors, stale reads, a large cluster |
@@ -31,28 +32,26 @@
 
 mod deprecated;
 pub use deprecated::*;
+pub use starling_harness::{dice, machine, output, twins};
 
 pub mod cli;
 pub mod coverage;
 #[cfg(madsim)]
 pub mod crash;
-pub mod dice;
 pub mod events;
 pub mod history;
 pub mod import;
-pub mod machine;
 pub mod measure;
 pub mod mutants;
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod observed;
 pub mod oracle;
-pub mod output;
 pub mod page;
 pub mod plan;
 pub mod report;
 #[cfg(madsim)]
 pub mod run;
 pub mod shrink;
+mod subject;
 pub mod sweep;
 pub mod system;
-pub mod twins;

@@ -6,23 +6,11 @@
 //!
 //! To plant another bug, write such a line and add its name to `list.rs`.
 
-mod hunt;
 mod list;
-mod table;
 
-pub use hunt::{Hunt, Run};
-pub use table::{Effort, Row, Table};
+pub use starling_harness::mutants::{Effort, Mutant, Row};
 
-/// One planted bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mutant {
-    /// The name in the node's code.
-    pub name: &'static str,
-    /// The part of the node that is wrong.
-    pub class: &'static str,
-    /// What is wrong, in plain words.
-    pub about: &'static str,
-}
+pub use crate::deprecated::mutants::{Hunt, Run, Table};
 
 /// All mutants, in the order of the table.
 pub fn all() -> impl Iterator<Item = Mutant> {

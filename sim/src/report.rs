@@ -1,8 +1,9 @@
-//! The result of one run: small, plain data that a child process hands to the sweep.
+//! The result of one run of Starling: the report of the harness, with the figures in fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+pub use starling_harness::report::{Outcomes, Verdict};
 
 use crate::measure::quality::Quality;
 
@@ -48,61 +49,6 @@ pub struct Report {
     pub mutants: BTreeSet<String>,
 }
 
-/// How a run ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Verdict {
-    /// Every check passed.
-    Ok,
-    /// A wrong answer was given, or wrong data kept.
-    Safety,
-    /// Something that must happen did not happen in time.
-    Liveness,
-    /// A panic, a signal, or a run that did not end.
-    Crash,
-    /// The harness is wrong, or is the wrong build.
-    Harness,
-}
-
-/// The outcomes of requests.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outcomes {
-    /// Answered as asked.
-    pub ok: u64,
-    /// Refused, surely without effect.
-    pub refused: u64,
-    /// Requests whose effect is unknown.
-    pub unknown: u64,
-}
-
-impl Verdict {
-    /// All of them, best first.
-    pub const ALL: [Verdict; 5] =
-        [Verdict::Ok, Verdict::Safety, Verdict::Liveness, Verdict::Crash, Verdict::Harness];
-
-    /// The name in reports and plans.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Verdict::Ok => "ok",
-            Verdict::Safety => "safety",
-            Verdict::Liveness => "liveness",
-            Verdict::Crash => "crash",
-            Verdict::Harness => "harness",
-        }
-    }
-
-    /// The exit code that says it.
-    pub const fn exit_code(self) -> u8 {
-        match self {
-            Verdict::Ok => 0,
-            Verdict::Safety => 1,
-            Verdict::Liveness => 2,
-            Verdict::Crash => 3,
-            Verdict::Harness => 4,
-        }
-    }
-}
-
 impl Report {
     /// A report of a run that did not end.
     pub fn broken(verdict: Verdict, explanation: String) -> Self {
@@ -127,26 +73,60 @@ impl Report {
 
     /// A summary in one line.
     pub fn line(&self) -> String {
-        let digest = if self.digest.is_empty() { "none" } else { &self.digest };
-        format!(
-            "{}: {:.1} s simulated in {:.2} s, digest {digest}",
-            self.verdict.name(),
-            self.simulated_ms as f64 / 1e3,
-            self.real_ms as f64 / 1e3,
-        )
+        starling_harness::report::Report::from(self.clone()).line()
     }
 }
 
-impl Outcomes {
-    /// The number of all requests.
-    pub const fn total(&self) -> u64 {
-        self.ok + self.refused + self.unknown
-    }
+/// The fields that the harness does not know.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Measured {
+    pub(crate) detector: Quality,
+    pub(crate) converged_ms: Option<u64>,
+    pub(crate) period_ms: u64,
+    met: BTreeSet<(u16, u16)>,
+}
 
-    /// Adds the counts of `other`.
-    pub fn add(&mut self, other: Outcomes) {
-        self.ok += other.ok;
-        self.refused += other.refused;
-        self.unknown += other.unknown;
+impl Measured {
+    /// The figures in `report`. A run that did not end has none.
+    pub(crate) fn of(report: &starling_harness::report::Report) -> Self {
+        Self::deserialize(&report.figures).unwrap_or_default()
+    }
+}
+
+impl From<Report> for starling_harness::report::Report {
+    fn from(own: Report) -> Self {
+        let Report { detector, converged_ms, period_ms, met, .. } = own;
+        let mut report = Self::broken(own.verdict, own.explanation);
+        let named = |point: u8| (point, crate::oracle::name(point).to_owned());
+        report.violated = own.points.into_iter().map(named).collect();
+        (report.digest, report.simulated_ms) = (own.digest, own.simulated_ms);
+        (report.real_ms, report.cpu_ms) = (own.real_ms, own.cpu_ms);
+        (report.faults, report.events) = (own.faults, own.events);
+        (report.requests, report.mutants) = (own.requests, own.mutants);
+        report.figures = serde_json::json!(Measured { detector, converged_ms, period_ms, met });
+        report
+    }
+}
+
+impl From<starling_harness::report::Report> for Report {
+    fn from(report: starling_harness::report::Report) -> Self {
+        let Measured { detector, converged_ms, period_ms, met } = Measured::of(&report);
+        Self {
+            verdict: report.verdict,
+            explanation: report.explanation,
+            points: report.violated.into_keys().collect(),
+            digest: report.digest,
+            simulated_ms: report.simulated_ms,
+            real_ms: report.real_ms,
+            cpu_ms: report.cpu_ms,
+            faults: report.faults,
+            events: report.events,
+            requests: report.requests,
+            detector,
+            converged_ms,
+            period_ms,
+            met,
+            mutants: report.mutants,
+        }
     }
 }

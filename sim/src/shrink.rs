@@ -1,13 +1,10 @@
-//! What can go from a plan. `cargo sim minimize` tries it, and keeps what a failure does not need.
-//!
-//! A plan is JSON, and what is left out of it is as in production. So a part of a plan is a place
-//! in that text. Whether the rest is still a plan is what [`Plan::from_json`] says.
-//!
-//! This works because every draw of a run has a stream of its own. What is left behaves as before.
+//! What can go from a plan of Starling. The [harness](starling_harness::shrink) does the cutting.
 
 use serde_json::Value;
+use starling_harness::shrink;
 
 use crate::plan::{Plan, Scenario, scenario};
+use crate::subject::Store;
 
 /// The most requests of which single fields are taken out.
 const DETAILED_MAX: usize = 50;
@@ -45,72 +42,46 @@ impl Kind {
 
     /// The places in `plan` that may go. Each is a JSON pointer, and can go alone.
     pub fn parts(self, plan: &Plan) -> Vec<String> {
-        self.parts_of(&plan.clone().into())
-    }
-
-    /// As [`parts`](Self::parts), for a whole plan file.
-    pub(crate) fn parts_of(self, plan: &Scenario) -> Vec<String> {
-        let elements = |list: &str, count: usize| -> Vec<String> {
-            (0..count).map(|at| format!("/{list}/{at}")).collect()
-        };
-        let parts = match self {
-            Kind::Faults => elements("faults", plan.faults.len()),
-            Kind::Operations => elements("operations", plan.operations.len()),
-            Kind::Changes => elements("changes", plan.changes.len()),
-            Kind::Nodes => elements("nodes", plan.nodes.len()),
-            Kind::Clients => elements("clients", plan.clients.len()),
-            Kind::Details => [elements("rare", plan.rare.len()), details(plan)].concat(),
-            Kind::Times => {
-                [vec!["/length".to_owned()], elements("faults", plan.faults.len())].concat()
-            }
-        };
-        let can_go = |part: &String| self.cut(plan, std::slice::from_ref(part)).is_some();
-        match self {
-            // There are many, and each can go.
-            Kind::Faults | Kind::Operations => parts,
-            Kind::Changes | Kind::Nodes | Kind::Clients | Kind::Details | Kind::Times => {
-                parts.into_iter().filter(can_go).collect()
-            }
-        }
+        self.common().parts(&Store::default(), &plan.clone().into())
     }
 
     /// `plan` without `parts`, which are in the order of [`parts`](Self::parts). `None`: that is no
     /// plan, or the same one.
     pub fn without(self, plan: &Plan, parts: &[String]) -> Option<Plan> {
-        self.cut(&plan.clone().into(), parts).map(|smaller| smaller.plan)
+        let smaller = self.common().without(&Store::default(), &plan.clone().into(), parts);
+        smaller.map(|smaller| smaller.plan)
     }
 
-    /// As [`without`](Self::without), for a whole plan file.
-    pub(crate) fn cut(self, plan: &Scenario, parts: &[String]) -> Option<Scenario> {
-        let mut text: Value = serde_json::from_str(&plan.to_json()).ok()?;
-        // From the end, so that the places of the others stay as they are.
-        for part in parts.iter().rev() {
-            match self {
-                Kind::Nodes => remove_machine(&mut text, part, 'n')?,
-                Kind::Clients => remove_machine(&mut text, part, 'c')?,
-                Kind::Times => shorten(&mut text, part, plan)?,
-                Kind::Faults | Kind::Operations | Kind::Changes | Kind::Details => {
-                    remove(&mut text, part)?;
-                }
-            }
+    const fn common(self) -> shrink::Kind {
+        match self {
+            Kind::Faults => shrink::Kind::List("faults"),
+            Kind::Operations => shrink::Kind::List("operations"),
+            Kind::Changes => shrink::Kind::List("changes"),
+            Kind::Nodes => shrink::Kind::Nodes,
+            Kind::Clients => shrink::Kind::Clients,
+            Kind::Details => shrink::Kind::Details,
+            Kind::Times => shrink::Kind::Times,
         }
-        let mut smaller = Scenario::from_json(&text.to_string()).ok()?;
-        // A plan with more replicas than nodes fails for that reason alone.
-        let owners = smaller.owners().len() as u32;
-        if smaller.settings.replicas > owners
-            && plan.settings.replicas as usize <= plan.owners().len()
-        {
-            smaller.settings.replicas = owners;
-            smaller.check().ok()?;
-        }
-        (smaller != *plan).then_some(smaller)
     }
 }
 
-/// All fields of settings, links, nodes, clients and of a few requests.
-fn details(plan: &Scenario) -> Vec<String> {
+/// `smaller` with no more replicas than nodes. With more it would fail for that reason alone.
+pub(crate) fn fit(larger: &Scenario, mut smaller: Scenario) -> Option<Scenario> {
+    let owners = smaller.owners().len() as u32;
+    if smaller.settings.replicas > owners
+        && larger.settings.replicas as usize <= larger.owners().len()
+    {
+        smaller.settings.replicas = owners;
+        smaller.check().ok()?;
+    }
+    Some(smaller)
+}
+
+/// The rare paths, and all fields of settings, links, nodes, clients and of a few requests.
+pub(crate) fn details(plan: &Scenario) -> Vec<String> {
     let Ok(text) = serde_json::from_str::<Value>(&plan.to_json()) else { return Vec::new() };
-    let mut found = vec!["/founding".to_owned()];
+    let mut found: Vec<String> = (0..plan.rare.len()).map(|at| format!("/rare/{at}")).collect();
+    found.push("/founding".to_owned());
     for (name, value) in scenario::fields_of(&plan.extras) {
         match value.as_array() {
             Some(list) => found.extend((0..list.len()).map(|at| format!("/{name}/{at}"))),
@@ -127,87 +98,6 @@ fn details(plan: &Scenario) -> Vec<String> {
         found.extend(fields.map(|(name, _)| format!("{object}/{name}")));
     }
     found
-}
-
-/// Removes a field or an element.
-fn remove(text: &mut Value, part: &str) -> Option<()> {
-    let (parent, name) = part.rsplit_once('/')?;
-    match text.pointer_mut(parent)? {
-        Value::Object(fields) => fields.remove(name).map(drop),
-        Value::Array(elements) => {
-            let at: usize = name.parse().ok()?;
-            (at < elements.len()).then(|| drop(elements.remove(at)))
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
-    }
-}
-
-/// Removes a machine, and all that names it. Those behind it move up. Requests go to the first one.
-fn remove_machine(text: &mut Value, part: &str, letter: char) -> Option<()> {
-    let at: usize = part.rsplit_once('/')?.1.parse().ok()?;
-    remove(text, part)?;
-    let gone = Machine { letter, number: at + 1 };
-    let mut requests = text["operations"].take();
-    gone.rename(text);
-    for request in requests.as_array_mut()? {
-        for value in request.as_object_mut()?.values_mut() {
-            if !gone.rename(value) {
-                *value = Value::from(format!("{letter}1"));
-            }
-        }
-    }
-    text["operations"] = requests;
-    Some(())
-}
-
-/// A machine that was removed.
-struct Machine {
-    letter: char,
-    number: usize,
-}
-
-impl Machine {
-    /// Renames those behind it in `value`. Returns false if the value is about this machine, and
-    /// has to go.
-    fn rename(&self, value: &mut Value) -> bool {
-        match value {
-            Value::String(name) => {
-                let number = name.strip_prefix(self.letter).and_then(|rest| rest.parse().ok());
-                let Some(number): Option<usize> = number else { return true };
-                if number > self.number {
-                    *name = format!("{}{}", self.letter, number - 1);
-                }
-                number != self.number
-            }
-            Value::Array(elements) => {
-                elements.retain_mut(|element| self.rename(element));
-                true
-            }
-            Value::Object(fields) => {
-                // All are renamed, also if one has to go.
-                fields.values_mut().filter_map(|field| (!self.rename(field)).then_some(())).count()
-                    == 0
-            }
-            Value::Null | Value::Bool(_) | Value::Number(_) => true,
-        }
-    }
-}
-
-/// Halves the length of a fault, or ends the run with its last fault and request.
-fn shorten(text: &mut Value, part: &str, plan: &Plan) -> Option<()> {
-    if part != "/length" {
-        let length = text.pointer_mut(&format!("{part}/for_ms"))?;
-        *length = Value::from(length.as_u64()? / 2);
-        return Some(());
-    }
-    let faults = plan.faults.iter().map(|fault| match fault.at {
-        crate::plan::At::Ms(at_ms) => at_ms + fault.for_ms,
-        crate::plan::At::On(_) => plan.length.faults_ms,
-    });
-    let requests = plan.operations.iter().map(|operation| operation.at_ms);
-    let last = faults.chain(requests).max()?.min(plan.length.faults_ms);
-    text["length"] = serde_json::json!({ "faults_ms": last, "total_ms": last });
-    Some(())
 }
 
 #[cfg(test)]

@@ -1,15 +1,9 @@
-//! Test your own server: what it has to tell the harness, and what it gets.
+//! Tests a server that implements [`System`], through [`starling_harness::Sim`].
 //!
-//! ```text
-//! seed ──> Plan ──> servers serve, clients ask, faults come and go ──> judge
-//! ```
-//!
-//! A [`System`] says how a server is run, what a client asks for, and what must hold. The rest is
-//! as for Starling's own node: plans, faults, a process for each seed, replay, minimizing, reports.
-//! `sim/examples/lock-server.rs` is a whole one.
-//!
-//! The server must get sockets, timers, files, tasks and random numbers from `starling-runtime`.
-//! Then the same code runs in production.
+//! New tests should use the harness itself (`sim/docs/your-system.md`): it has roles, typed
+//! operations and checkers, and does not build the store.
+
+mod adapter;
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -124,5 +118,5 @@ pub struct Done<S> {
 /// Runs the command line of the harness for `system`: `sweep`, `replay`, `minimize` and others.
 /// Returns the exit code.
 pub fn main(system: impl System) -> std::process::ExitCode {
-    crate::cli::main_for(system).into()
+    starling_harness::cli::main(&adapter::Adapter::new(system)).into()
 }

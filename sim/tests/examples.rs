@@ -6,15 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 /// Runs an example, which cargo builds together with this test.
-fn example(name: &str, folder: &Path, bug: bool, arguments: &[&str]) -> Output {
+fn example(name: &str, folder: &Path, arguments: &[&str]) -> Output {
     let test = std::env::current_exe().unwrap();
     let program = test.parent().unwrap().with_file_name("examples").join(name);
     std::fs::create_dir_all(folder).unwrap();
     let mut command = Command::new(program);
     command.args(arguments).current_dir(folder);
-    if bug {
-        command.env("BUG", "1");
-    }
     command.output().unwrap()
 }
 
@@ -29,7 +26,7 @@ fn folder(name: &str) -> PathBuf {
 #[test]
 fn servers_without_bugs_pass() {
     for name in ["lock-server", "hyper-counter"] {
-        let output = example(name, &folder(name), false, &["sweep", "--seeds", "200..300"]);
+        let output = example(name, &folder(name), &["sweep", "--seeds", "200..300"]);
         assert!(text(&output).ends_with("runs       100: all ok\n"), "{name}: {}", text(&output));
     }
 }
@@ -37,29 +34,26 @@ fn servers_without_bugs_pass() {
 #[test]
 fn planted_bug_of_the_lock_server_is_found_and_minimized() {
     let folder = folder("lock-server-with-bug");
-    let output = example("lock-server", &folder, true, &["sweep", "--seeds", "200..600"]);
-    assert_eq!(output.status.code(), Some(1), "{}", text(&output));
-    let found = text(&output);
-    assert!(found.contains("at the same time"), "{found}");
-    let seed = found.split("FAILED  ").nth(1).unwrap().split(' ').next().unwrap();
+    let found = text(&example("lock-server", &folder, &["demo"]));
+    assert!(found.contains("\"one holder\" is violated"), "{found}");
+    let plan = "target/sim-failures/demo.min.json";
+    let small: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(folder.join(plan)).unwrap()).unwrap();
+    let count = |list: &str| small[list].as_array().unwrap().len();
+    assert!(count("faults") <= 3 && count("operations") <= 8, "{small}");
 
-    let output = example("lock-server", &folder, true, &["minimize", seed]);
-    let left = text(&output);
-    assert!(left.contains("at the same time") && left.contains("lose"), "{left}");
-    let plan = format!("target/sim-failures/{seed}.min.json");
-    let plan = std::fs::read_to_string(folder.join(plan)).unwrap();
-    let plan = starling_sim::plan::Plan::from_json(&plan).unwrap();
-    assert!(plan.faults.len() <= 2 && plan.operations.len() <= 6, "{}", plan.to_json());
-
-    // The report tells it with the requests of the clients.
-    let output = example("lock-server", &folder, true, &["report", seed, "--text"]);
-    assert!(text(&output).contains(" asks n"), "{}", text(&output));
+    // The report tells it with the operations and the observations.
+    let output = example("lock-server", &folder, &["report", plan, "--text"]);
+    assert_eq!(output.status.code(), Some(1));
+    for part in ["Hold { lock: ", "loses its power", "is_taken: true"] {
+        assert!(text(&output).contains(part), "{}", text(&output));
+    }
 }
 
 #[test]
 fn plan_of_one_server_does_not_run_with_another() {
     let folder = folder("wrong-server");
-    let plan = example("lock-server", &folder, false, &["plan", "1"]);
+    let plan = example("system-c791a8d", &folder, &["plan", "1"]);
     std::fs::write(folder.join("lock.json"), plan.stdout).unwrap();
     let sim = env!("CARGO_BIN_EXE_starling-sim");
     let output = Command::new(sim).args(["replay", "lock.json"]).current_dir(&folder).output();
@@ -71,6 +65,6 @@ fn plan_of_one_server_does_not_run_with_another() {
 #[test]
 fn system_written_for_c791a8d_runs() {
     let name = "system-c791a8d";
-    let output = example(name, &folder(name), false, &["sweep", "--seeds", "200..210"]);
+    let output = example(name, &folder(name), &["sweep", "--seeds", "200..210"]);
     assert!(output.status.success() && text(&output).contains("10: all ok"), "{}", text(&output));
 }

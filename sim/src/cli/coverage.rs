@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use starling_harness::cli::jobs;
+use starling_harness::report::{Report, Verdict};
+use starling_harness::sweep::{self, Options, Progress};
+
 use crate::coverage::Coverage;
 use crate::output::{self, Status};
-use crate::report::{Report, Verdict};
-use crate::sweep::{self, Options, Progress};
+use crate::subject::noting_pairs;
 
-use super::subject::Subject;
-use super::sweep::jobs;
 use super::{CommandError, CoverageArguments};
 
 /// Runs the seeds. A failing one is named, and counts too.
 pub(super) fn coverage(arguments: &CoverageArguments) -> Result<u8, CommandError> {
-    let subject = Subject::starling();
     let seeds = arguments.seeds.clone();
     let total = seeds.end - seeds.start;
     let options = Options {
@@ -25,14 +25,14 @@ pub(super) fn coverage(arguments: &CoverageArguments) -> Result<u8, CommandError
     let status = std::cell::RefCell::new(Status::default());
     let mut coverage = Coverage::default();
     let mut failed = 0;
-    let run = |seed: &u64| sweep::guarded(|| subject.run_noting_pairs(&subject.draw(*seed)));
+    let run = |seed: &u64| sweep::guarded(|| noting_pairs(*seed));
     let ended = |seed: &u64, report: &Report| {
         if report.verdict != Verdict::Ok {
             failed += 1;
             status.borrow_mut().clear();
             output::line(&format!("FAILED  {seed}: cargo sim replay {seed}"));
         }
-        coverage.add(report);
+        coverage.add(&report.clone().into());
     };
     let progress = |at: Progress| {
         status.borrow_mut().update(|| format!("{} of {total} runs", at.done));

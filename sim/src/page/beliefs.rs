@@ -5,8 +5,8 @@ use serde::Serialize;
 use crate::history::{Belief, Disturbance, Effect, Health, Target};
 use crate::machine::{Machine, NodeNo};
 
-use super::diagram::effect;
 use super::names::Names;
+use starling_harness::page::effect_in_words as effect;
 
 /// One node's beliefs about another.
 #[derive(Debug, PartialEq, Eq, Serialize)]

@@ -1,16 +1,16 @@
 //! What happened to nodes and rings, for a failure that concerns no key.
 
 use super::names::Names;
-use super::record::{Asked, Event};
 use super::step::{Step, Tone, shorten};
 use super::words::words;
+use super::{Asked, Event};
 
 /// What several nodes do within this time is one step in the story of a cluster.
 const TOGETHER_NS: u64 = 1_000_000_000;
 
 /// The changes of nodes and rings from the first request on.
 pub(super) fn cluster(names: &Names<'_>) -> Vec<Step> {
-    const KINDS: [&str; 18] = [
+    const KINDS: [&str; 19] = [
         "folder_unverified",
         "given_up",
         "identity_renewed",
@@ -20,6 +20,7 @@ pub(super) fn cluster(names: &Names<'_>) -> Vec<Step> {
         "name_contested",
         "name_wanted",
         "old_hints_dropped",
+        "panic",
         "power_loss",
         "process_exit",
         "process_kill",

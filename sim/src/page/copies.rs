@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::record::Event;
+use super::Event;
 
 /// One change of a node's copy: the words of dots.
 #[derive(Debug, PartialEq, Eq)]

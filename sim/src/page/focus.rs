@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use starling_harness::page::split;
+
 use crate::history::{KeyIndex, Kind, OpId, Operation, Outcome};
 use crate::oracle::{Violation, promise};
 use crate::report::Verdict;
 
+use super::Event;
 use super::copies::last_held;
 use super::names::{Names, Write, dots, list};
-use super::record::Event;
 
 /// The most writes that a page follows.
 const WRITES_MAX: usize = 4;
@@ -94,8 +96,9 @@ impl Focus {
             .unwrap_or(&violation.explanation);
         let (mut sentence, mut details) = split(text);
         if let Some(key) = violation.key {
-            sentence =
-                format!("Key {}: {}", names.key(key), with_initial(&sentence, char::to_lowercase));
+            let mut letters = sentence.chars();
+            let initial: String = letters.next().into_iter().flat_map(char::to_lowercase).collect();
+            sentence = format!("Key {}: {initial}{}", names.key(key), letters.as_str());
         }
         let ops: BTreeSet<OpId> = violation.ops.iter().copied().collect();
         let mut focus = Self {
@@ -228,44 +231,4 @@ pub(super) fn ends(names: &Names<'_>, key: Option<KeyIndex>) -> Option<String> {
     });
     let told: Vec<String> = told.collect();
     (!told.is_empty()).then(|| format!("In the end, {}.", told.join("; ")))
-}
-
-/// The first sentence, with a capital letter, and the others. Data in braces is no part of a
-/// sentence.
-fn split(text: &str) -> (String, Vec<String>) {
-    let (head, data) = match text.find(": {") {
-        Some(at) => (&text[..at], Some(text[at + 2..].to_owned())),
-        None => (text, None),
-    };
-    let end = head.find(". ").or(head.find(".\n")).or(head.find('\n')).unwrap_or(head.len());
-    let first = head[..end].trim().trim_end_matches('.');
-    // The names of machines stay small.
-    let is_name = first.chars().nth(1).is_some_and(|letter| letter.is_ascii_digit());
-    let sentence = if is_name { first.to_owned() } else { with_initial(first, char::to_uppercase) };
-    let rest = head[end..].trim_start_matches(['.', ' ', '\n']).trim();
-    let rest = Some(rest.to_owned()).filter(|rest| !rest.is_empty());
-    (format!("{sentence}."), rest.into_iter().chain(data).collect())
-}
-
-/// `text` with another first letter.
-fn with_initial<T: Iterator<Item = char>>(text: &str, change: fn(char) -> T) -> String {
-    let mut letters = text.chars();
-    letters.next().into_iter().flat_map(change).chain(letters).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_finding_is_split_into_a_sentence_and_the_rest() {
-        let (sentence, rest) = split("the acked write #2 (v9) is lost. The final read shows v1.");
-        assert_eq!(sentence, "The acked write #2 (v9) is lost.");
-        assert_eq!(rest, ["The final read shows v1."]);
-        let (sentence, rest) = split("the ring does not close in time: {\"ring\": 2. }");
-        assert_eq!(sentence, "The ring does not close in time.");
-        assert_eq!(rest, ["{\"ring\": 2. }"]);
-        assert_eq!(split("n3 takes n4 for down").0, "n3 takes n4 for down.");
-        assert_eq!(split("panic at a.rs:1: gone"), ("Panic at a.rs:1: gone.".to_owned(), vec![]));
-    }
 }

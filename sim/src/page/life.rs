@@ -16,11 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Kind, OpId, Operation, Outcome};
 use crate::oracle::{answer, request};
 
+use super::Event;
 use super::cluster::cluster;
 use super::copies::Change;
 use super::focus::{Focus, ends};
 use super::names::{Names, Write, dots, list};
-use super::record::Event;
 use super::step::{Step, Tone, shorten};
 use super::words::words;
 

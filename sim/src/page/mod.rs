@@ -1,54 +1,44 @@
-//! One run as a page that explains its failure, or as a short text.
+//! Tells a run of Starling as a [`Story`], from which the harness makes a page.
 //!
 //! ```text
-//! run ──> Record ──names, focus──> life, diagram, beliefs, difference ──JSON──> web/
-//!            └─────────film──────> the page that nodes serve ─────────────────┘
+//! run ──> Record ──names, focus──> life, beliefs, words of events ──> Story ──> page
+//!            └─────────film──────> the page that nodes serve ──────────┘
 //! ```
 //!
-//! The page is one file that works offline. `web/` holds its markup, style and scripts, which get
-//! their data as JSON. All words are made here, so the scripts only draw. Nothing here changes a
-//! run: a page is made from what a finished run left.
+//! Nothing here changes a run: a page is made from what a finished run left.
 
 mod beliefs;
 mod cluster;
 mod copies;
-mod diagram;
-mod difference;
 mod focus;
 mod life;
 mod names;
 mod needed;
 mod record;
-mod step;
 #[cfg(test)]
 mod tests;
 mod words;
 
 use serde_json::{Value, json};
 use starling::http::page::with_film;
+pub use starling_harness::page::{Event, PAGE_BYTES_MAX};
+use starling_harness::page::{Page, Request, Story, Told, step};
 
-use crate::plan::Plan;
-use crate::report::Verdict;
+use crate::events;
+use crate::oracle::{self, answer, request};
+use crate::plan::{Plan, Scenario};
 
-pub use difference::Passing;
 pub use needed::fault as fault_in_words;
-pub use record::{Asked, Event, Record};
+pub use record::{Asked, Record};
 
-use diagram::Diagram;
 use focus::Focus;
-use names::{Names, seconds};
+use names::Names;
 
-/// The most bytes of a page.
-pub const PAGE_BYTES_MAX: usize = 5_000_000;
-
-/// The most bytes of the player in it.
+/// The most bytes of the player in a page.
 const PLAYER_BYTES_MAX: usize = 1_500_000;
 
-/// The most events and messages of a diagram: what a browser draws without a pause.
-const EVENTS_MAX: usize = 50_000;
-
-/// The most findings that a page lists beside the first.
-const FINDINGS_MAX: usize = 40;
+/// Events that say what the event next to them says too.
+const DOUBLE: [&str; 4] = ["copy_changed", "dot_minted", "minted_under", "value_minted"];
 
 /// A run that is to be explained.
 #[derive(Debug)]
@@ -63,119 +53,115 @@ pub struct Case<'a> {
     pub commands: Vec<(&'static str, String)>,
 }
 
+/// A run without some of the faults that passed.
+#[derive(Debug)]
+pub struct Passing {
+    /// What its plan lacks, in words.
+    pub without: String,
+    /// The run.
+    pub record: Record,
+}
+
 /// A run and what its page is about.
 #[derive(Debug)]
 pub struct Explanation<'a> {
     case: Case<'a>,
-    names: Names<'a>,
-    focus: Focus,
+    story: Story,
 }
 
 impl<'a> Explanation<'a> {
     /// Finds out what went wrong in `case`.
     pub fn new(case: Case<'a>) -> Self {
-        let names = Names::new(case.plan, case.record);
-        let focus = Focus::new(&names);
-        Self { case, names, focus }
+        Self { story: story(case.plan, case.record), case }
     }
 
     /// The verdict in one sentence.
     pub fn sentence(&self) -> &str {
-        &self.focus.sentence
+        &self.story.sentence
     }
 
     /// The page, of at most [`PAGE_BYTES_MAX`]. `passing` is the nearest run that passed, if one
     /// was found.
     pub fn page(&self, passing: Option<&Passing>) -> String {
-        let mut data = self.data(passing);
-        let mut most = EVENTS_MAX;
-        loop {
-            data["diagram"] = json!(Diagram::new(&self.names, &self.focus, most));
-            let page = fill(&self.focus.sentence, &data);
-            if page.len() <= PAGE_BYTES_MAX || most == 0 {
-                return page;
-            }
-            most /= 2;
-        }
+        let passing = passing.map(|run| (&*run.without, story(self.case.plan, &run.record)));
+        self.whole().html(passing.as_ref().map(|(without, story)| (*without, story)))
     }
 
     /// The essence: the verdict, the life of the key, and the commands.
     pub fn text(&self) -> String {
-        let Self { names, focus, .. } = self;
-        let mut lines = vec![focus.sentence.clone()];
-        lines.extend(focus.details.iter().map(|details| shorten(details, 600)));
-        lines.extend(
-            focus.point.map(|(point, promise)| format!("Violated invariant {point}, {promise}")),
-        );
-        let keys = &names.record.evidence.history.keys;
-        if focus.key.and_then(|key| keys.get(key.0 as usize)).is_some_and(|info| info.last_write) {
-            lines.push("In this bucket the last write wins, by the clocks of nodes.".to_owned());
-        }
-        let steps = life::life(names, focus);
-        if !steps.is_empty() {
-            lines.push(String::new());
-        }
-        for step in steps {
-            lines.push(format!("{:>10}  {:<4} {}", seconds(step.at_ns), step.who, step.text));
-        }
-        lines.push(String::new());
-        lines.extend(self.case.commands.iter().map(|(what, how)| format!("{how:<50} # {what}")));
-        lines.join("\n")
+        self.whole().text()
     }
 
-    fn data(&self, passing: Option<&Passing>) -> Value {
-        let Self { names, focus, .. } = self;
-        let Names { plan, record, .. } = names;
-        let lead = record.lead().map(|lead| &lead.explanation);
-        let others = record.violations.iter().filter(|found| Some(&found.explanation) != lead);
-        let others = others.map(|found| {
-            let head = format!("[{}] {}", crate::oracle::name(found.point), found.explanation);
-            shorten(&head, 600)
-        });
-        let complaints = record.complaints.iter().map(|complaint| shorten(complaint, 600));
-        let findings: Vec<String> = complaints.chain(others).take(FINDINGS_MAX).collect();
-        let faults = plan.faults.iter().map(|fault| {
-            let length = fault.for_ms as f64 / 1e3;
-            (needed::fault(&fault.what), needed::begins(names, fault), length)
-        });
-        let difference = passing.map(|passing| {
-            let other = Names::new(plan, &passing.record);
-            let found = difference::differences(names, &other, focus);
-            json!({"without": passing.without, "found": found})
-        });
-        json!({
-            "is_ok": record.report.verdict == Verdict::Ok,
-            "is_minimal": self.case.is_minimal,
-            "has_trace": !record.events.is_empty(),
-            "sentence": focus.sentence,
-            "details": focus.details.iter().map(|text| shorten(text, 2_000)).collect::<Vec<_>>(),
-            "point": focus.point,
-            "findings": findings,
-            "story": record.lead().map(|lead| &lead.story),
-            "faults": faults.collect::<Vec<_>>(),
-            "requests": needed::requests(names, focus.key),
-            "settings": needed::settings(plan),
-            "key": focus.key.map(|key| names.key(key)),
-            "about_life": self.about_life(),
-            "life": life::life(names, focus),
-            "beliefs": beliefs::beliefs(names),
-            "player": player(&record.film),
-            "difference": difference,
-            "commands": self.case.commands,
-        })
+    fn whole(&self) -> Page<'_> {
+        Page { story: &self.story, is_minimal: self.case.is_minimal, commands: &self.case.commands }
     }
+}
 
-    /// What the list of steps is about.
-    fn about_life(&self) -> String {
-        let Self { names, focus, .. } = self;
-        match focus.key.map(|key| names.key(key)) {
-            Some(key) if focus.dots.is_empty() => format!("What happened to key {key}."),
-            Some(key) => {
-                let writes = names.list(focus.dots.iter().copied());
-                format!("Which nodes held {writes} of key {key}, and how they lost it.")
-            }
-            None => "No single key failed, so these are the changes of nodes and rings.".to_owned(),
+/// The run of `plan` that left `record`, in words.
+pub(crate) fn story(plan: &Plan, record: &Record) -> Story {
+    let names = &Names::new(plan, record);
+    let focus = &Focus::new(names);
+    let events = record.events.iter().map(|event| told(names, event)).collect();
+    let mut story = Story::new(&Scenario::from(plan.clone()), record.report.clone().into(), events);
+    let history = &record.evidence.history;
+    (story.sentence, story.details) = (focus.sentence.clone(), focus.details.clone());
+    if focus.key.and_then(|key| history.keys.get(key.0 as usize)).is_some_and(|key| key.last_write)
+    {
+        story
+            .details
+            .push("In this bucket the last write wins, by the clocks of nodes.".to_owned());
+    }
+    story.invariant = focus.point.map(|(point, promise)| (point, promise.to_owned()));
+    story.proof = record.lead().map(|lead| lead.story.clone()).unwrap_or_default();
+    let lead = record.lead().map(|lead| &lead.explanation);
+    let others = record.violations.iter().filter(|found| Some(&found.explanation) != lead);
+    let others =
+        others.map(|found| format!("[{}] {}", oracle::name(found.point), found.explanation));
+    story.findings = record.complaints.iter().cloned().chain(others).collect();
+    story.requests = needed::requests(names, focus.key);
+    story.settings = needed::settings(plan);
+    story.key = focus.key.map(|key| names.key(key).to_owned());
+    story.about_steps = about_life(names, focus);
+    story.steps = life::life(names, focus);
+    story.beliefs = Some(json!(beliefs::beliefs(names)));
+    story.player = player(&record.film);
+    let timeline = &mut story.timeline;
+    timeline.keys = history.keys.iter().map(|info| info.name.clone()).collect();
+    timeline.groups = words::GROUPS.map(str::to_owned).into();
+    timeline.marks = focus.token.into_iter().chain(focus.word).collect();
+    timeline.disturbances.clone_from(&record.evidence.disturbances);
+    timeline.requests.extend(history.ops.iter().map(|op| Request {
+        at_ns: (op.start_ns, op.end_ns),
+        client: op.client,
+        node: Some(op.node),
+        key: Some(op.key.0),
+        is_proof: focus.ops.contains(&op.id),
+        text: format!("{} {} => {}", op.id, request(op), answer(&op.outcome)),
+    }));
+    story
+}
+
+fn told(names: &Names<'_>, event: &Event) -> Told {
+    let kind = event.kind.as_str();
+    let is_typed = events::NODE.binary_search(&kind).is_ok() && !DOUBLE.contains(&kind);
+    Told {
+        event: event.clone(),
+        words: words::words(names, event),
+        group: words::group(kind),
+        key: names.words.key(event.a).map(|key| key.0),
+        is_compared: is_typed && names.is_node(event.machine),
+    }
+}
+
+/// What the list of steps is about.
+fn about_life(names: &Names<'_>, focus: &Focus) -> String {
+    match focus.key.map(|key| names.key(key)) {
+        Some(key) if focus.dots.is_empty() => format!("What happened to key {key}."),
+        Some(key) => {
+            let writes = names.list(focus.dots.iter().copied());
+            format!("Which nodes held {writes} of key {key}, and how they lost it.")
         }
+        None => "No single key failed, so these are the changes of nodes and rings.".to_owned(),
     }
 }
 
@@ -193,36 +179,5 @@ fn player(film: &[Value]) -> Option<String> {
             return Some(page);
         }
         every *= 2;
-    }
-}
-
-/// The parts of the page. Each goes to the place of its name in the first one.
-const MARKUP: &str = include_str!("web/page.html");
-const PARTS: [(&str, &str); 3] = [
-    ("{{style}}", include_str!("web/page.css")),
-    ("{{page}}", include_str!("web/page.js")),
-    ("{{diagram}}", include_str!("web/diagram.js")),
-];
-
-/// The page with its title and its data.
-fn fill(title: &str, data: &Value) -> String {
-    let title = title.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    // A "<" in the data could end the script element.
-    let data = data.to_string().replace('<', "\\u003c");
-    let mut page = MARKUP.to_owned();
-    for (place, part) in PARTS {
-        page = page.replace(place, part);
-    }
-    // Last, since they may hold anything.
-    let (head, rest) = page.split_once("{{title}}").expect("the page has a title");
-    let (middle, end) = rest.split_once("{{data}}").expect("the page has a place for data");
-    [head, &title, middle, &data, end].concat()
-}
-
-/// The first `most` characters.
-fn shorten(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
     }
 }

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use starling::domain::codec::Decoder;
 use starling::domain::object::Object;
+pub(super) use starling_harness::page::list;
 
 use crate::events::{Words, machine_name};
 use crate::history::{KeyIndex, Kind, OpId, Operation, ValueId};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::Plan;
 
-use super::record::{Event, Record};
+use super::{Event, Record};
 
 /// The names of a run.
 #[derive(Debug)]
@@ -124,23 +125,9 @@ impl<'a> Names<'a> {
     }
 }
 
-/// "a, b and c"; "nothing" for none.
-pub(super) fn list(names: &[String]) -> String {
-    match names {
-        [] => "nothing".to_owned(),
-        [only] => only.clone(),
-        [first @ .., last] => format!("{} and {last}", first.join(", ")),
-    }
-}
-
 /// The words of the dots that an encoded object holds.
 pub(super) fn dots(bytes: Option<&[u8]>) -> Vec<u64> {
     let object = Object::decode(&mut Decoder::new(bytes.unwrap_or_default())).ok();
     let siblings = object.iter().flat_map(|object| object.siblings());
     siblings.map(|sibling| sibling.dot.word()).collect()
-}
-
-/// A moment for people: "12.402 s".
-pub(super) fn seconds(at_ns: u64) -> String {
-    format!("{}.{:03} s", at_ns / 1_000_000_000, at_ns % 1_000_000_000 / 1_000_000)
 }

@@ -1,79 +1,18 @@
 //! What a failure needed: the plan's faults, requests and settings in plain words.
 
 use crate::history::KeyIndex;
-use crate::machine::NodeNo;
-use crate::plan::{Action, At, Damage, Fault, FaultKind, Kept, Level, NEVER_MS, Operation, Plan};
+use crate::plan::{Action, Damage, FaultKind, Kept, Level, NEVER_MS, Operation, Plan};
 
-use super::names::{Names, list, seconds};
-use super::record::Event;
+use super::names::Names;
 
 /// The most requests that are listed one by one.
 const REQUESTS_MAX: usize = 12;
 
 /// What a fault does, in words.
 pub fn fault(what: &FaultKind) -> String {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the harness knows all others")]
     match what {
-        FaultKind::Partition { side } => format!("{} cut off from the other nodes", are(side)),
-        FaultKind::OneWay { from, to } => {
-            format!("nothing passes from {} to {}", all(from), all(to))
-        }
-        FaultKind::Isolate { node, clients: true } => {
-            format!("{node} is cut off from all nodes and clients")
-        }
-        FaultKind::Isolate { node, .. } => format!("{node} is cut off from the other nodes"),
-        FaultKind::ZoneSplit { zone } => format!("zone {zone} is cut off from the others"),
-        FaultKind::SlowLink { from, to, extra_ms } => {
-            format!("packets from {from} to {to} take {extra_ms} ms longer, or twice that")
-        }
-        FaultKind::LossyLink { from, to, loss_ppm } => {
-            format!("{} of the packets from {from} to {to} are lost", percent(*loss_ppm))
-        }
-        FaultKind::FlappingLink { from, to, period_ms } => {
-            format!("the link of {from} and {to} breaks every {period_ms} ms")
-        }
-        FaultKind::LossyDatagrams { loss_ppm, .. } => {
-            format!("{} of the datagrams between nodes are lost", percent(*loss_ppm))
-        }
-        FaultKind::RollingRestart { nodes, .. } => {
-            format!("{} restart one after the other", all(nodes))
-        }
-        FaultKind::FullRestart { order, .. } => {
-            format!("all nodes are killed at once; {} start in this order", all(order))
-        }
-        FaultKind::Away { node } => format!("{node} is killed, and stays away for long"),
-        FaultKind::RolledBackDisk { node, .. } => {
-            format!("{node} comes back with an older copy of its disk")
-        }
-        FaultKind::WipedDisk { node } => format!("{node} is killed, and its disk is emptied"),
-        FaultKind::CrashMinority { nodes } => format!("{} killed", are(nodes)),
-        FaultKind::PauseMany { nodes } => format!("{} paused", are(nodes)),
-        FaultKind::Crash { node } => format!("{node} is killed"),
-        FaultKind::PowerLoss { nodes } => match nodes.as_slice() {
-            [node] => format!("{node} loses its power"),
-            nodes => format!("{} lose their power", all(nodes)),
-        },
-        FaultKind::Pause { node } => format!("{node} is paused"),
-        FaultKind::LongPause { node } => format!("{node} is paused for a long time"),
-        FaultKind::HoursPass { hours } => format!("all clocks jump {hours} hours ahead"),
-        FaultKind::ClockDrift { node, ppm } => {
-            let how = if *ppm < 0 { "slow" } else { "fast" };
-            let error = percent(ppm.unsigned_abs() as u32);
-            format!("the clock of {node} runs {error} too {how}")
-        }
-        FaultKind::ClockStep { node, ms } => format!("the clock of {node} jumps by {ms} ms"),
-        FaultKind::SlowDisk { node, factor } => {
-            format!("the disk of {node} is {factor} times slower")
-        }
-        FaultKind::FailingFsync { node, count } => {
-            format!("{count} syncs of the disk of {node} fail")
-        }
         FaultKind::DamagedTable { node, how } => format!("a table of {node} {}", damage(*how)),
-        FaultKind::FailingReads { node, count } => {
-            format!("{count} reads of the disk of {node} fail")
-        }
-        FaultKind::FailingWrites { node, count } => {
-            format!("{count} writes to the disk of {node} fail")
-        }
         FaultKind::DamagedFile { node, file, how } => {
             let file = match file {
                 Kept::Log => "a segment of the log",
@@ -95,28 +34,7 @@ pub fn fault(what: &FaultKind) -> String {
         FaultKind::CopiedFolder { node, .. } => {
             format!("a second process starts on a copy of the folder of {node}")
         }
-        FaultKind::DiskFull { node, room_bytes } => {
-            format!("the disk of {node} is full after {room_bytes} more bytes")
-        }
-    }
-}
-
-/// When a fault began, in words.
-pub(super) fn begins(names: &Names<'_>, fault: &Fault) -> String {
-    let is_begin = |event: &&Event| event.kind == "fault_begins" && event.a == u64::from(fault.id);
-    let begun = names.record.events.iter().find(is_begin);
-    let at =
-        begun.map_or_else(|| "never".to_owned(), |event| format!("at {}", seconds(event.at_ns)));
-    match &fault.at {
-        At::Ms(_) => at,
-        At::On(trigger) => {
-            let event = trigger.event.name().replace('_', " ");
-            let after = match trigger.after_us {
-                0 => "right after".to_owned(),
-                us => format!("{us} µs after"),
-            };
-            format!("{at}, {after} \"{event}\" number {} of {}", trigger.count, trigger.machine)
-        }
+        _ => what.common().map(|kind| kind.words(&|node| node.to_string())).unwrap_or_default(),
     }
 }
 
@@ -204,16 +122,4 @@ fn damage(how: Damage) -> &'static str {
         Damage::Cut => "loses its end",
         Damage::Gone => "is gone",
     }
-}
-
-fn all(nodes: &[NodeNo]) -> String {
-    list(&nodes.iter().map(NodeNo::to_string).collect::<Vec<_>>())
-}
-
-fn are(nodes: &[NodeNo]) -> String {
-    format!("{} {}", all(nodes), if nodes.len() == 1 { "is" } else { "are" })
-}
-
-fn percent(ppm: u32) -> String {
-    format!("{:.1} %", f64::from(ppm) / 10_000.0)
 }

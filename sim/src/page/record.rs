@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use starling_harness::page::Event;
 
 use crate::history::{Evidence, ValueId};
 use crate::machine::{ClientNo, NodeNo};
@@ -47,24 +48,6 @@ pub struct Asked {
     pub to_ns: u64,
     /// What the client saw, in the words of the server's test.
     pub seen: String,
-}
-
-/// An event of the trace.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Event {
-    /// When, in simulated nanoseconds.
-    #[serde(rename = "t")]
-    pub at_ns: u64,
-    /// The machine's number ([`machine_name`](crate::events::machine_name)).
-    #[serde(rename = "m")]
-    pub machine: u32,
-    /// The kind.
-    #[serde(rename = "k")]
-    pub kind: String,
-    /// The first number. Its meaning depends on the kind.
-    pub a: u64,
-    /// The second number. Its meaning depends on the kind.
-    pub b: u64,
 }
 
 impl Record {

@@ -156,8 +156,7 @@ fn data_cannot_end_the_script_of_a_page() {
     let plan = plan::draw(1);
     let record = lost_write(&plan);
     let page = page(&plan, &record);
-    let empty = super::MARKUP.matches("</script>").count();
-    assert_eq!(page.matches("</script>").count(), empty);
+    assert_eq!(page.matches("</script>").count(), 3, "the data and two scripts");
     assert!(!page.contains("<i>1") && !page.contains("<b>&"), "data is never markup");
     assert!(page.contains("\\u003c/script>"));
 }

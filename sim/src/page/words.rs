@@ -1,7 +1,7 @@
 //! Events in words: what a click on one of them tells.
 
+use super::Event;
 use super::names::Names;
-use super::record::Event;
 
 /// The groups of events that the page can hide, in the order of its switches.
 pub(super) const GROUPS: [&str; 8] = [
@@ -94,6 +94,7 @@ const KINDS: &[(&str, usize, &str)] = &[
     ),
     ("fault_begins", PROCESSES, "{fault}"),
     ("fault_ends", PROCESSES, "over: {fault}"),
+    ("panic", PROCESSES, "panics"),
     ("power_loss", PROCESSES, "loses its power"),
     ("process_exit", PROCESSES, "its process ends"),
     ("process_kill", PROCESSES, "its process is killed"),
@@ -181,7 +182,7 @@ mod tests {
         kinds.sort_unstable();
         kinds.dedup();
         assert_eq!(kinds.len(), count);
-        let others = ["disk_", "fault_", "process_", "power_", "final_"];
+        let others = ["disk_", "fault_", "process_", "power_", "final_", "panic"];
         for kind in kinds {
             let is_known = crate::events::NODE.contains(&kind)
                 || others.iter().any(|other| kind.starts_with(other));

@@ -20,7 +20,9 @@ mod ring;
 mod shape;
 mod size;
 
-use crate::dice::{Dice, Die};
+use starling_harness::plan::draw::{links as draw_links, signed};
+
+use crate::dice::Dice;
 use crate::events;
 use crate::machine::{ClientNo, NodeNo};
 
@@ -30,8 +32,8 @@ use self::size::Size;
 pub use self::other::draw_for;
 
 use super::{
-    Action, ClientPlan, Context, Detector, EngineSettings, FaultKind, Length, Level, Link, Links,
-    NEVER_MS, NodePlan, Operation, Plan, Settings, VERSION,
+    Action, ClientPlan, Context, Detector, EngineSettings, FaultKind, Length, Level, NEVER_MS,
+    NodePlan, Operation, Plan, Settings, VERSION,
 };
 
 /// When faults end in a drawn plan.
@@ -362,33 +364,6 @@ fn draw_clients(dice: Dice, settings: &Settings) -> Vec<ClientPlan> {
         .collect()
 }
 
-fn draw_links(dice: Dice, clean: bool) -> Links {
-    let mut die = dice.stream("links", 0, 0);
-    let rough = die.chance(30) && !clean;
-    let mut link = |fastest_us: u64, slowest_us: u64| {
-        let delay_min_us = die.magnitude(fastest_us, slowest_us);
-        let mut ppm = |most| if rough { die.within(0, most) as u32 } else { 0 };
-        let (loss_ppm, duplicate_ppm, reorder_ppm) = (ppm(5_000), ppm(2_000), ppm(20_000));
-        Link {
-            delay_min_us,
-            delay_max_us: delay_min_us * die.within(1, 4),
-            loss_ppm,
-            duplicate_ppm,
-            reorder_ppm,
-            bandwidth_bytes_per_s: die
-                .chance(20)
-                .then(|| die.magnitude(1 << 20, 100 << 20))
-                .filter(|_| !clean),
-        }
-    };
-    Links {
-        within_zone: link(50, 1_000),
-        across_zones: link(300, 20_000),
-        across_datacenters: None,
-        clients: link(50, 5_000),
-    }
-}
-
 fn draw_swarm(dice: Dice, plan: &Plan, shape: Shape) -> Swarm {
     let zones = plan.nodes.iter().map(|n| n.zone).max().unwrap_or(1);
     let (nodes, settings) = (plan.nodes.len() as u64, &plan.settings);
@@ -607,9 +582,4 @@ fn key_name(number: u64) -> String {
         9 => format!("b/a//k{number}/"),
         _ => format!("b/k{number}"),
     }
-}
-
-fn signed(die: &mut Die, least: u64, most: u64) -> i64 {
-    let size = die.magnitude(least, most) as i64;
-    if die.chance(50) { size } else { -size }
 }

@@ -5,29 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
+use starling_harness::plan::text::{self, field, lines, object};
+use starling_harness::plan::{Fault, Header};
 
 use super::extras::Extras;
-use super::{Action, At, FaultKind, Level, Plan, Scenario, Settings, VERSION};
+use super::{Action, FaultKind, Level, Plan, PlanError, Scenario, Settings};
 use crate::events;
-use crate::machine::{ClientNo, Machine, NodeNo};
+use crate::machine::{ClientNo, NodeNo};
 use crate::mutants;
-
-/// Why a text is not a plan.
-#[derive(Debug, thiserror::Error)]
-pub enum PlanError {
-    /// Not JSON, or not of a plan's shape.
-    #[error("not a plan: {0}")]
-    Shape(#[from] serde_json::Error),
-    /// Of a version that this build does not know.
-    #[error(
-        "plan has version {0}, this build reads version {VERSION}: draw it again from its seed"
-    )]
-    Version(u32),
-    /// The plan contradicts itself.
-    #[error("plan cannot run: {0}")]
-    Contradiction(String),
-}
 
 impl Plan {
     /// Reads a plan and checks that it can run.
@@ -45,26 +30,16 @@ impl Plan {
 
     /// The plan as text; ends with a newline.
     pub fn to_json(&self) -> String {
-        object(&self.fields(None, []))
+        object(&self.fields(&self.header(), []))
     }
 
-    /// The fields of the plan's file as text, with `guards` and `extras` in their places.
+    /// The fields of the plan's file as text, with `header` and `extras` in their places.
     pub(super) fn fields(
         &self,
-        guards: Option<String>,
+        header: &Header,
         extras: impl IntoIterator<Item = String>,
     ) -> Vec<String> {
-        let mut fields = vec![field("version", &self.version), field("seed", &self.seed)];
-        if !self.about.is_empty() {
-            fields.push(field("about", &self.about));
-        }
-        fields.extend(guards);
-        if let Some(expect) = &self.expect {
-            fields.push(field("expect", expect));
-        }
-        if let Some(mutant) = &self.mutant {
-            fields.push(field("mutant", mutant));
-        }
+        let mut fields = text::header(header);
         if !self.rare.is_empty() {
             fields.push(field("rare", &self.rare));
         }
@@ -157,26 +132,8 @@ impl Plan {
     }
 
     fn check_faults(&self) -> Result<(), String> {
-        let mut ids = BTreeSet::new();
+        Fault::check_all(&self.causes(), &self.stage())?;
         for fault in &self.faults {
-            if !ids.insert(fault.id) {
-                return Err(format!("two faults with id {}", fault.id));
-            }
-            if let At::On(trigger) = &fault.at {
-                match trigger.machine {
-                    Machine::Node(node) => self.check_node(node)?,
-                    Machine::Client(client) => self.check_client(client)?,
-                }
-                if trigger.count == 0 {
-                    return Err(format!(
-                        "fault {} waits for the event 0: the first is 1",
-                        fault.id
-                    ));
-                }
-            }
-            if let FaultKind::FlappingLink { period_ms: ..10, .. } = fault.what {
-                return Err(format!("fault {} flaps faster than every 10 ms", fault.id));
-            }
             if let FaultKind::ClusterRestore { nodes } = &fault.what {
                 super::restore::check(nodes).map_err(|why| format!("fault {}: {why}", fault.id))?;
             }
@@ -237,24 +194,4 @@ impl FaultKind {
             | FaultKind::HoursPass { .. } => Vec::new(),
         }
     }
-}
-
-fn compact(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("a plan has string keys alone, so it can be written")
-}
-
-pub(super) fn object(fields: &[String]) -> String {
-    format!("{{\n{}\n}}\n", fields.join(",\n"))
-}
-
-pub(super) fn field(name: &str, value: &impl Serialize) -> String {
-    format!("  \"{name}\": {}", compact(value))
-}
-
-pub(super) fn lines(name: &str, values: &[impl Serialize]) -> String {
-    if values.is_empty() {
-        return format!("  \"{name}\": []");
-    }
-    let rows: Vec<String> = values.iter().map(|v| format!("    {}", compact(v))).collect();
-    format!("  \"{name}\": [\n{}\n  ]", rows.join(",\n"))
 }

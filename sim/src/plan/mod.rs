@@ -20,10 +20,10 @@ pub use crate::machine::{ClientNo, Machine, NodeNo};
 
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 pub(crate) mod access;
+mod common;
 mod draw;
 pub(crate) mod extras;
 mod fault;
-pub(crate) mod guards;
 mod json;
 mod operation;
 pub(crate) mod restore;
@@ -37,14 +37,14 @@ use starling::domain::key::Key;
 
 pub use draw::{SMALLEST, draw, draw_for};
 pub use fault::{At, Damage, Fault, FaultKind, Kept, Moment, Trigger};
-pub use json::PlanError;
 pub use operation::{Action, Context, Level, Operation};
 pub use restore::{Comeback, Directory, TableDamage};
 pub use ring::RingChange;
 pub use scenario::Scenario;
+pub use starling_harness::plan::{Expect, Length, Link, Links, PlanError};
 
 /// The version of the format. Files of another version are refused.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = starling_harness::plan::VERSION;
 
 /// The longest period of anti-entropy that a node accepts, a day: no exchange is due within a run.
 pub const NEVER_MS: u64 = 86_400_000;
@@ -90,28 +90,6 @@ pub struct Plan {
     pub faults: Vec<Fault>,
     /// What clients do, in the order of their moments.
     pub operations: Vec<Operation>,
-}
-
-/// What was found when a plan was run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Expect {
-    /// The verdict's name: `ok`, `safety`, `liveness`, `crash`.
-    pub verdict: String,
-    /// The trace's digest; `None`: the run did not end. Plans in `seeds/` leave it out, since every
-    /// change of the node's code changes it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub digest: Option<String>,
-}
-
-/// The run's length, in simulated milliseconds from the moment when every node was ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Length {
-    /// When the last fault ends, clients stop and healing begins.
-    pub faults_ms: u64,
-    /// The least length of the run. Healing may make it longer.
-    pub total_ms: u64,
 }
 
 /// One node.
@@ -263,43 +241,6 @@ pub enum Detector {
     Count,
 }
 
-/// The links between machines when no fault is on them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Links {
-    /// Between nodes of one zone.
-    pub within_zone: Link,
-    /// Between nodes of different zones.
-    pub across_zones: Link,
-    /// Between nodes of different datacenters; `None`: as between zones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub across_datacenters: Option<Link>,
-    /// Between clients and nodes.
-    pub clients: Link,
-}
-
-/// One direction of a link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Link {
-    /// The shortest time a packet takes.
-    pub delay_min_us: u64,
-    /// The longest time a packet takes.
-    pub delay_max_us: u64,
-    /// Packets lost, of a million.
-    #[serde(default, skip_serializing_if = "is_zero_u32")]
-    pub loss_ppm: u32,
-    /// Packets that arrive twice, of a million.
-    #[serde(default, skip_serializing_if = "is_zero_u32")]
-    pub duplicate_ppm: u32,
-    /// Packets that others may overtake, of a million.
-    #[serde(default, skip_serializing_if = "is_zero_u32")]
-    pub reorder_ppm: u32,
-    /// The bandwidth; `None`: no limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bandwidth_bytes_per_s: Option<u64>,
-}
-
 /// One client. It does its operations one after the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -438,11 +379,6 @@ const fn is_false(flag: &bool) -> bool {
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
 const fn is_zero_u64(n: &u64) -> bool {
-    *n == 0
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
-const fn is_zero_u32(n: &u32) -> bool {
     *n == 0
 }
 

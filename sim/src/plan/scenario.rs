@@ -10,10 +10,10 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
 use serde_json::{Map, Value};
+use starling_harness::plan::text::{field, lines, object};
+use starling_harness::plan::{Guards, Plan as _};
 
 use super::extras::Extras;
-use super::guards::Guards;
-use super::json::{field, lines, object};
 use super::{Plan, PlanError};
 use crate::mutants;
 
@@ -48,7 +48,6 @@ impl Scenario {
 
     /// The plan file; ends with a newline.
     pub fn to_json(&self) -> String {
-        let guards = (!self.guards.is_empty()).then(|| field("guards", &self.guards));
         let defaults = fields_of(&Extras::default());
         let mut used = fields_of(&self.extras);
         used.retain(|name, value| defaults.get(name) != Some(value));
@@ -56,13 +55,7 @@ impl Scenario {
             Some(list) if list.iter().all(Value::is_object) => lines(name, list),
             Some(_) | None => field(name, value),
         });
-        object(&self.plan.fields(guards, extras))
-    }
-
-    /// This scenario with `mutant` switched on, or with none.
-    pub(crate) fn with_mutant(mut self, mutant: Option<&str>) -> Self {
-        self.plan.mutant = mutant.map(str::to_owned);
-        self
+        object(&self.plan.fields(&self.header(), extras))
     }
 
     /// Says what is impossible in it.

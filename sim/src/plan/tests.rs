@@ -192,3 +192,14 @@ fn kept_plans_say_why_and_are_written_as_this_build_writes_them() {
     }
     assert!(kept >= 3, "{kept} plans are kept");
 }
+
+#[test]
+fn each_regression_plan_says_what_it_guards() {
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../seeds");
+    let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    for file in files.filter(|file| file.extension().is_some_and(|end| end == "json")) {
+        let plan = super::Scenario::from_json(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        assert!(!plan.guards.is_empty(), "{} has no `guards`", file.display());
+        assert!(!plan.about.is_empty(), "{} has no `about`", file.display());
+    }
+}

@@ -11,14 +11,15 @@ use std::time::Duration;
 use serde_json::Value;
 use starling::client::Request;
 use starling::service::ring::commit::Asked;
-use starling_world::trace::Keep;
-use starling_world::{Config, machine, time};
+use starling_harness::run;
+use starling_world::{machine, time};
 use tokio::sync::oneshot;
 
 use super::cluster::Cluster;
 use super::encryption::client;
 use super::node::Starling;
-use super::{Keeping, WALL_START_MS, lock, run_scenario};
+use super::processes::Processes;
+use super::{Keeping, lock, run_scenario};
 use crate::machine::NodeNo;
 use crate::plan::{Action, Level, Scenario};
 
@@ -135,21 +136,39 @@ fn features(plan: &Scenario) -> BTreeSet<String> {
     found
 }
 
-fn openapi() -> Value {
-    let plan = Arc::new(Scenario::from_json(include_str!("canonical.json")).unwrap());
-    let config = Config { seed: 0, wall_start_ms: WALL_START_MS, keep_trace: Keep::Kinds(&[]) };
-    let finished = starling_world::run(config, async move {
-        let cluster = Cluster::build(&plan, Arc::new(Starling));
-        assert!(cluster.start_all().await.is_empty());
-        let mut client = client(&plan, cluster.http_address(NodeNo(1)));
+/// Only fetches the OpenAPI document from n1.
+struct Fetch(Arc<Cluster>, Value);
+
+impl run::Workload for Fetch {
+    type Evidence = Value;
+
+    fn begin(&mut self, _start_ns: u64) {}
+
+    async fn heal(&mut self) -> Vec<String> {
+        let mut client = client(&self.0.plan, self.0.http_address(NodeNo(1)));
         let (tell, told) = oneshot::channel();
-        machine::start(cluster.observer(), move || async move {
+        machine::start(self.0.observer(), move || async move {
             let deadline = time::now() + Duration::from_secs(10);
             tell.send(client.send(Request::get("/openapi.json"), deadline).await).unwrap();
         });
-        told.await.unwrap().unwrap().body
+        self.1 = serde_json::from_slice(&told.await.unwrap().unwrap().body).unwrap();
+        Vec::new()
+    }
+
+    fn evidence(self) -> Value {
+        self.1
+    }
+}
+
+fn openapi() -> Value {
+    let mut plan = Scenario::from_json(include_str!("canonical.json")).unwrap();
+    plan.faults.clear();
+    let processes = Processes::new(Arc::new(plan.clone()), Arc::new(Starling));
+    let keeping = (starling_harness::subject::Keeping::Nothing, &[][..]);
+    let fetched = run::run(&plan, processes.clone(), keeping, |machines, _| {
+        Fetch(Cluster::build(machines, processes), Value::Null)
     });
-    serde_json::from_slice(&finished.output).unwrap()
+    fetched.evidence.unwrap()
 }
 
 /// All routes, their parameters, the named values of those, and the ring operations.

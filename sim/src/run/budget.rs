@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+pub(super) use starling_harness::run::READY_MS;
+
 use crate::history::{Hints, HintsLeft, Membership, Rules, View};
 use crate::plan::{ClientPlan, FaultKind, Link, Links, Plan, Settings};
 
@@ -43,9 +45,6 @@ const ANTI_ENTROPY_MS: u64 = 60_000;
 /// The node's default for the age of hints.
 const HINT_AGE_S: u64 = 10_800;
 
-/// The longest time from a node's start until it is ready.
-pub(super) const READY_MS: u64 = 30_000;
-
 /// The longest time of the final read of one key, all attempts together. It is longer than the
 /// longest pause before a node reconnects to another.
 pub(super) const FINAL_READ_MS: u64 = 20_000;
@@ -70,9 +69,6 @@ pub(super) const CALM_MOVE_MS: u64 = 10_000;
 
 /// The interval at which replicas are compared while they become equal.
 pub(super) const CONVERGE_LOOK_MS: u64 = 200;
-
-/// How long a node that ended by itself stays down, as under a supervisor.
-pub(super) const RESTART_MS: u64 = 1_000;
 
 /// The interval at which gauges are read.
 pub(super) const SAMPLE_MS: u64 = 1_000;

@@ -65,7 +65,7 @@ impl Cluster {
         self.release(loss.node);
         let fault = Effect::PowerLoss.on(loss.node);
         let end_ns = starling_world::now();
-        lock(&self.down_log).push(Disturbance { fault, start_ns, end_ns });
+        self.log(Disturbance { fault, start_ns, end_ns });
         lock(&self.founding).without_power -= 1;
     }
 

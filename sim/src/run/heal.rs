@@ -56,7 +56,7 @@ pub(super) async fn heal(
     let mut healed = Healed::default();
     let since_ns = starling_world::now();
     if stuck.is_empty() {
-        *stuck = cluster.all_ready(budget::READY_MS).await;
+        *stuck = cluster.all_ready().await;
     }
     if !stuck.is_empty() {
         return healed;

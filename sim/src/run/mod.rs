@@ -1,5 +1,5 @@
-//! One run of a plan: builds the cluster, injects the faults, heals the cluster, and gathers what
-//! the oracle judges.
+//! One run of a plan, under the [driver](starling_harness::run) of the harness: Starling's nodes,
+//! clients and healing, and the evidence for the oracle.
 //!
 //! ```text
 //! machines on, every node ready          t = 0 for the plan's times
@@ -33,17 +33,16 @@ mod faults;
 mod film;
 mod founding;
 mod heal;
-mod logs;
 mod many;
 mod mixed;
 mod node;
 mod nodes;
 mod observe;
 mod operator;
-mod other;
 mod outsiders;
 mod pipeline;
 mod probes;
+mod processes;
 mod recorder;
 mod ring;
 mod samples;
@@ -51,46 +50,36 @@ mod steps;
 mod stops;
 #[cfg(test)]
 mod tests;
-mod text;
+mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use serde_json::Value;
 use starling::config::{Access, Member};
-use starling_world::trace::{self, Keep, Trace};
-use starling_world::{Config, time};
+pub(crate) use starling_harness::run::WALL_START_MS;
+use starling_harness::subject;
+use starling_world::trace::{Event, Trace};
 
 use crate::coverage;
 use crate::events;
-use crate::history::{Disturbance, Effect, Evidence, Kind, Outcome, Rings, ValueId};
+use crate::history::{Disturbance, Effect, Evidence, Kind, Outcome, ValueId};
 use crate::machine::NodeNo;
 use crate::measure::quality::Quality;
-use crate::mutants;
 use crate::observed::Observed;
 use crate::oracle::{self, Counted, Ledger, Violation};
-use crate::page::{Asked, Event, Record};
+use crate::page::Record;
 use crate::plan::{FaultKind, Plan, Scenario};
 use crate::report::{Outcomes, Report, Verdict};
-use crate::system::System;
-use crate::twins;
 
 use claims::Claims;
-use cluster::Cluster;
-use faults::Faults;
-use heal::Healed;
 pub use mixed::Boot;
 use mixed::Mixed;
 use node::Starling;
 use nodes::Nodes;
-use recorder::Recorder;
-use ring::Changes;
+use processes::Processes;
 use steps::Steps;
-
-/// The time of every wall clock at the start: the first moment of 2026.
-pub(crate) const WALL_START_MS: u64 = 1_767_225_600_000;
+use workload::Workload;
 
 /// Configuration of a simulated node, with the defaults of production. Its clients need no access
 /// tokens, although they are on other machines.
@@ -130,25 +119,26 @@ pub fn run_scenario(plan: &Scenario, keeping: Keeping) -> Ended {
     run_nodes(plan, keeping, Arc::new(Starling))
 }
 
-/// Runs `plan` with the servers of `system` and judges it.
-pub(crate) fn run_other<S: System>(plan: &Scenario, keeping: Keeping, system: &Arc<S>) -> Ended {
-    let system = Arc::clone(system);
-    execute(plan, keeping, move |plan| other::drive(plan, system))
-}
-
 /// Runs `plan` with nodes of today's version and of the one that `before` boots.
 pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
-    let mut plan = Scenario::from(plan.clone());
+    run_version(&plan.clone().into(), keeping, Some(before)).or_panic()
+}
+
+/// Runs `plan` with today's nodes, and with earlier ones if `before` boots them. A panic ends the
+/// run with the verdict `crash`.
+pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boot>) -> Ended {
+    let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling)) };
+    let mut plan = Scenario::from(plan.plan.clone());
     // A restart may be a downgrade, and the last release cannot read renewals.
     plan.operations.retain(|operation| !operation.is_renewal());
     // The last release loses keys when several directories are restored.
     plan.faults.retain(|fault| !matches!(fault.what, FaultKind::ClusterRestore { .. }));
-    run_nodes(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))))
+    execute(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))))
 }
 
 /// Runs `plan` with `nodes` that answer as Starling's do.
 fn run_nodes(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
-    execute(plan, keeping, move |plan| drive(plan, nodes))
+    execute(plan, keeping, nodes).or_panic()
 }
 
 /// A run that is over and was judged.
@@ -161,30 +151,29 @@ pub struct Ended {
     driven: Driven,
     violations: Vec<Violation>,
     trace: Trace,
-    film: Vec<Value>,
+    panic: Mutex<Option<Box<dyn std::any::Any + Send>>>,
 }
 
 impl Ended {
     /// All that is known of the run.
     pub fn record(self) -> Record {
-        let event = |event: &trace::Event| Event {
-            at_ns: event.at_ns,
-            machine: event.process.machine.number(),
-            kind: event.kind.to_owned(),
-            a: event.a,
-            b: event.b,
-        };
-        let Self { report, driven, violations, trace, film, .. } = self;
+        let Self { report, driven, violations, trace, .. } = self;
         Record {
             report,
-            events: trace.events().map(event).collect(),
+            events: starling_harness::run::events(&trace).collect(),
             evidence: driven.evidence.evidence,
             violations,
             complaints: [driven.stuck, driven.wrong].concat(),
-            asked: driven.asked,
+            asked: Vec::new(),
             values: driven.values,
-            film,
+            film: driven.film,
         }
+    }
+
+    /// Passes on the panic that ended the run, if one did.
+    fn or_panic(self) -> Self {
+        let panic = lock(&self.panic).take();
+        panic.map_or(self, |panic| std::panic::resume_unwind(panic))
     }
 }
 
@@ -197,79 +186,78 @@ static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
 static KINDS_FOR_PAIRS: LazyLock<Vec<&'static str>> =
     LazyLock::new(|| [&KINDS[..], &coverage::EVENTS].concat());
 
-/// Runs `plan` in a world of its own. `drive` is what happens in it.
-fn execute<F>(
-    plan: &Scenario,
-    keeping: Keeping,
-    drive: impl FnOnce(Arc<Scenario>) -> F + Send + 'static,
-) -> Ended
-where
-    F: Future<Output = Driven> + Send,
-{
-    let logs = (keeping == Keeping::TraceAndLogs).then(logs::capture);
-    let keep_trace = match keeping {
-        Keeping::Nothing | Keeping::Mutants => Keep::Kinds(&KINDS),
-        Keeping::Pairs => Keep::Kinds(&KINDS_FOR_PAIRS),
-        Keeping::Trace | Keeping::TraceAndLogs => Keep::All,
+/// Runs `plan` in a world of its own, and judges it.
+fn execute(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
+    let kept = match keeping {
+        Keeping::Nothing => (subject::Keeping::Nothing, &KINDS[..]),
+        Keeping::Mutants => (subject::Keeping::Mutants, &KINDS[..]),
+        Keeping::Pairs => (subject::Keeping::Nothing, &KINDS_FOR_PAIRS[..]),
+        Keeping::Trace => (subject::Keeping::Trace, &[][..]),
+        Keeping::TraceAndLogs => (subject::Keeping::TraceAndLogs, &[][..]),
     };
-    let config = Config { seed: plan.seed, wall_start_ms: WALL_START_MS, keep_trace };
-    let shared = Arc::new(plan.clone());
-    let mutant = plan.mutant.as_deref().and_then(|name| mutants::find(name).ok());
-    let is_on = |name: &&&str| plan.rare.iter().any(|on| on == **name);
-    let rare: Vec<&str> = events::RARE.iter().filter(is_on).copied().collect();
-    let finished = starling_world::run(config, async move {
-        rare.into_iter().for_each(starling_world::rare::switch_on);
+    let processes = Processes::new(Arc::new(plan.clone()), nodes);
+    let run = starling_harness::run::run(plan, processes.clone(), kept, move |machines, faults| {
         if keeping == Keeping::Trace {
             film::start();
         }
-        if let Some(mutant) = mutant {
-            starling_world::mutant::switch_on(mutant.name);
-        } else if keeping == Keeping::Mutants {
-            starling_world::mutant::note_all();
-        }
-        (drive(shared).await, starling_world::mutant::noted(), film::end())
+        Workload::new(processes, machines, faults)
     });
-    let (mut driven, noted, film) = finished.output;
-    take_claims(plan, &mut driven, &finished.trace);
-    observe::read(plan, &finished.trace, &mut driven.evidence);
-    let Judged { verdict, explanation, ledger, counted } = judge(&driven);
-    let mut events = events(&finished.trace);
-    events.extend(crate::sweep::checks::counters(&ledger));
+    let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
+    let lines = if has_lines { run.lines(describe) } else { Vec::new() };
+    let (mut driven, panic) = match run.evidence {
+        Ok(driven) => (driven, None),
+        Err(panic) => (Driven::default(), Some(panic)),
+    };
+    driven.stuck = run.stuck;
+    driven.evidence.evidence.disturbances.splice(..0, run.disturbances);
+    let (mut report, mut violations) = (run.report.clone().into(), Vec::new());
+    if panic.is_none() {
+        take_claims(plan, &mut driven, &run.trace);
+        observe::read(plan, &run.trace, &mut driven.evidence);
+        (report, violations) = report_of(plan, &driven, run.report);
+    }
+    if keeping == Keeping::Pairs {
+        let event = |event: &Event| (event.at_ns, event.process.machine.number(), event.kind);
+        report.met = coverage::met(run.trace.events().map(event));
+    }
+    Ended { report, lines, driven, violations, trace: run.trace, panic: Mutex::new(panic) }
+}
+
+/// Adds the oracle's findings and the figures to the report of the driver.
+fn report_of(
+    plan: &Plan,
+    driven: &Driven,
+    mut report: starling_harness::report::Report,
+) -> (Report, Vec<Violation>) {
+    let Judged { verdict, explanation, ledger, counted } = judge(driven);
+    for ((check, exemption), cases) in &ledger.cases {
+        report.count(&check.label(), *exemption, *cases);
+    }
+    report.events.insert("false_sibling".to_owned(), counted.false_siblings);
+    report.events.insert("timed_answer".to_owned(), counted.timed_answers);
     let violations: Vec<Violation> = ledger.violations.into_iter().map(|(_, one)| one).collect();
-    events.insert("false_sibling".to_owned(), counted.false_siblings);
-    events.insert("timed_answer".to_owned(), counted.timed_answers);
-    let event = |event: &trace::Event| (event.at_ns, event.process.machine.number(), event.kind);
     let points: BTreeSet<u8> = violations.iter().map(|violation| violation.point).collect();
     let report = Report {
         verdict,
         explanation,
         points: points.into_iter().collect(),
-        digest: format!("{:032x}", finished.trace.digest()),
-        simulated_ms: u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX),
-        real_ms: 0,
-        cpu_ms: 0,
-        faults: std::mem::take(&mut driven.faults),
-        events,
         requests: requests(&driven.evidence),
         detector: Quality::measure(&driven.evidence),
         converged_ms: driven.converged_ms,
         period_ms: budget::period_ms(plan),
-        met: match keeping {
-            Keeping::Pairs => coverage::met(finished.trace.events().map(event)),
-            Keeping::Nothing | Keeping::Mutants | Keeping::Trace | Keeping::TraceAndLogs => {
-                BTreeSet::new()
-            }
-        },
-        mutants: noted.into_iter().map(str::to_owned).collect(),
+        ..report.into()
     };
-    let lines = match keeping {
-        Keeping::Nothing | Keeping::Mutants | Keeping::Pairs => Vec::new(),
-        Keeping::Trace | Keeping::TraceAndLogs => {
-            let logged = logs.map(|logs| logs.take()).unwrap_or_default();
-            text::lines(plan, &finished.trace, logged)
-        }
-    };
-    Ended { report, lines, driven, violations, trace: finished.trace, film }
+    (report, violations)
+}
+
+/// The numbers of a client's event in words.
+fn describe(Event { kind, a, b, .. }: &Event) -> Option<String> {
+    match *kind {
+        "client_get" | "client_put" | "client_delete" => Some(format!("#{a} at n{b}")),
+        "client_got" | "client_acked" => Some(format!("#{a}")),
+        "client_refused" | "client_unsure" => Some(format!("#{a} status {b}")),
+        _ => None,
+    }
 }
 
 /// Adds to the evidence what nodes noted, as far as it has a place for it.
@@ -316,88 +304,14 @@ struct Driven {
     stuck: Vec<String>,
     /// Sentences about what an operator found wrong.
     wrong: Vec<String>,
-    /// The requests to another server than Starling.
-    asked: Vec<Asked>,
     /// The values that clients sent, by the words that stand for them in events.
     values: Vec<(u64, ValueId)>,
     /// True if the trace has the steps of all nodes.
     tells_steps: bool,
-    /// How often each kind of fault began.
-    faults: BTreeMap<String, u64>,
+    /// What a node's own page would have shown, once a second.
+    film: Vec<Value>,
     /// The time from the last fault until all replicas were equal.
     converged_ms: Option<u64>,
-}
-
-async fn drive(plan: Arc<Scenario>, nodes: Arc<dyn Nodes>) -> Driven {
-    let recorder = Arc::new(Recorder::new(&plan));
-    let abilities = nodes.abilities();
-    let cluster = Cluster::build(&plan, nodes);
-    let faults = Arc::new(Faults::new(&plan, &cluster));
-    let mut stuck = cluster.start_all().await;
-    let start_ns = starling_world::now();
-    if stuck.is_empty() {
-        match cluster.homes(&plan.keys()).await {
-            Ok(homes) => {
-                let owners = if abilities.hints { plan.owners() } else { Vec::new() };
-                recorder.set_homes(homes, &owners);
-            }
-            Err(why) => stuck.push(why),
-        }
-    }
-    twins::leak();
-    let (mut healed, mut wrong, mut rings) = (Healed::default(), Vec::new(), Vec::new());
-    if stuck.is_empty() {
-        let scheduled = faults.schedule(start_ns);
-        extras::start(&cluster, start_ns);
-        let clients = client::start_all(&plan, &cluster, &recorder, start_ns);
-        let mut changes = abilities.changes_ring.then(|| Changes::start(&plan, &cluster, start_ns));
-        time::sleep(Duration::from_millis(plan.length.faults_ms)).await;
-        let late = if abilities.changes_ring { Changes::late(&plan, &cluster).await } else { None };
-        faults.end_all(scheduled);
-        stuck = client::join_all(clients, &plan).await;
-        cluster.upgrade().await;
-        stuck.extend(late);
-        healed =
-            heal::heal(&plan, &cluster, &recorder, (abilities, &mut changes), &mut stuck).await;
-        rings = changes.map(|changes| changes.take()).unwrap_or_default();
-        if stuck.is_empty() && abilities.hints {
-            wrong = faults.check_snapshots().await;
-            wrong.extend(outsiders::let_in(&plan, &cluster).await);
-        }
-    }
-    let end_ns = start_ns + plan.length.total_ms * 1_000_000;
-    time::sleep(Duration::from_nanos(end_ns.saturating_sub(starling_world::now()))).await;
-    let history = recorder.take();
-    let sampled = cluster.take_samples();
-    Driven {
-        evidence: Evidence {
-            history,
-            finals: healed.finals,
-            unrepaired: healed.unrepaired,
-            disturbances: faults.take_log(),
-            samples: sampled,
-            membership: abilities.gossips.then(|| budget::membership(&plan, healed.views)),
-            hints: abilities.hints.then(|| budget::hints(&plan, healed.hints_left)),
-            collected: Vec::new(),
-            unsalvaged: Vec::new(),
-            pruned: Vec::new(),
-            minted: Vec::new(),
-            kept: None,
-            steps: Vec::new(),
-            writes: Vec::new(),
-            rings: Rings { seen: rings, ..Rings::default() },
-            datacenters: plan.nodes.iter().map(|node| node.datacenter).collect(),
-            rules: budget::rules(&plan),
-        }
-        .into(),
-        stuck,
-        wrong,
-        asked: Vec::new(),
-        values: recorder.value_words(),
-        tells_steps: abilities.tells_steps,
-        faults: faults.counts(),
-        converged_ms: healed.converged_ms,
-    }
 }
 
 /// What is wrong with a run.
@@ -434,10 +348,6 @@ fn judge(driven: &Driven) -> Judged {
         paragraphs.push(std::iter::once(head).chain(story).collect::<Vec<_>>().join("\n"));
     }
     Judged { verdict, explanation: paragraphs.join("\n\n"), ledger, counted }
-}
-
-fn events(trace: &Trace) -> BTreeMap<String, u64> {
-    trace.counters().into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect()
 }
 
 fn requests(evidence: &Evidence) -> BTreeMap<String, Outcomes> {

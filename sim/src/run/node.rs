@@ -56,14 +56,7 @@ impl Nodes for Starling {
     }
 
     fn abilities(&self) -> Abilities {
-        Abilities {
-            tells_health: true,
-            gossips: true,
-            hints: true,
-            heals: true,
-            changes_ring: true,
-            tells_steps: true,
-        }
+        Abilities { gossips: true, hints: true, heals: true, changes_ring: true, tells_steps: true }
     }
 }
 

@@ -1,4 +1,4 @@
-//! What runs on the machines of nodes: Starling's node, another server, or a simple store in tests.
+//! What runs on the machines of nodes: Starling's node, or a simple store in tests.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -32,8 +32,6 @@ pub(super) trait Nodes: Send + Sync + 'static {
 /// What nodes can do beyond storing and answering.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Abilities {
-    /// Nodes answer `/health/ready`. Others are ready once they accept connections.
-    pub(super) tells_health: bool,
     /// Nodes gossip, and agree in the end which members are up.
     pub(super) gossips: bool,
     /// Nodes take writes for each other, and keep hints.

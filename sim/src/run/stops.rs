@@ -11,7 +11,6 @@ use tokio::sync::oneshot;
 
 use super::cluster::{Cluster, Death};
 use super::encryption::client;
-use super::lock;
 use crate::history::{Disturbance, Effect};
 use crate::plan::extras::Stop;
 
@@ -38,7 +37,7 @@ pub(super) async fn run(cluster: Arc<Cluster>, operator: MachineId, plan_start_n
                 sleep_until(end_ns).await;
                 cluster.release(stop.node);
                 let (fault, end_ns) = (Effect::Down.on(stop.node), starling_world::now());
-                lock(&cluster.down_log).push(Disturbance { fault, start_ns, end_ns });
+                cluster.log(Disturbance { fault, start_ns, end_ns });
             });
         }
     }

@@ -79,7 +79,7 @@ impl Nodes for OneMap {
     }
 
     fn abilities(&self) -> Abilities {
-        Abilities { tells_health: true, ..Abilities::default() }
+        Abilities { ..Abilities::default() }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A wider exemption makes no run fail, so only a floor notices it.
 
-use super::checks::Checks;
+use starling_harness::sweep::Checks;
 
 /// The floors, in percent. Each is a little below what sweeps of 200 seeds reach. A check with the
 /// floor 0 has too few cases in such a sweep.
@@ -118,7 +118,21 @@ fn missed_of(floors: &[(&str, u8)], checks: &Checks) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sweep::checks::tests::availability;
+    use starling_harness::report::{Report, Verdict};
+
+    /// The counts of runs with so many checked and exempt requests.
+    fn availability(runs: &[(u64, u64)]) -> Checks {
+        let mut checks = Checks::default();
+        for (checked, exempt) in runs {
+            let mut report = Report::broken(Verdict::Ok, String::new());
+            let cases = [(None, *checked), (Some("node-down"), *exempt)];
+            for (exemption, count) in cases.into_iter().filter(|(_, count)| *count > 0) {
+                report.count("availability", exemption, count);
+            }
+            checks.add(&report);
+        }
+        checks
+    }
 
     #[test]
     fn a_floor_is_missed_by_a_low_share_a_blind_run_or_no_case() {

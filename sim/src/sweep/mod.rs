@@ -1,170 +1,57 @@
-//! Runs many cases, one process each, and collects their reports.
-//!
-//! The parent has one thread, draws no plan and starts no runtime. It forks a child for each case,
-//! keeps `jobs` of them busy, and reads their reports from pipes. A child that dies, or does not
-//! end in time, is a finding with its seed. What a case does is a function from the case to a
-//! [`Report`].
+//! What sweeps of Starling add to those of the [harness](starling_harness::sweep): figures, and
+//! floors for the checks.
 
-pub(crate) mod checks;
-mod findings;
+pub(crate) mod figures;
 pub(crate) mod floors;
-mod guard;
-mod process;
-mod summary;
 
-use std::io;
-use std::time::{Duration, Instant};
+pub use starling_harness::sweep::{Options, Progress, alone};
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+pub use crate::deprecated::sweep::{Finding, Findings, Summary, guarded, sweep};
 
-use crate::report::{Report, Verdict};
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
 
-use process::{Child, Ended, Exit};
+    use starling_harness::subject::Subject as _;
 
-pub use findings::{Finding, Findings};
-pub use guard::guarded;
-pub use summary::Summary;
+    use super::*;
+    use crate::plan::FaultKind;
+    use crate::report::{Outcomes, Report, Verdict};
+    use crate::subject::Store;
 
-/// How a sweep runs.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// The number of children at once; at least 1.
-    pub jobs: usize,
-    /// No case is begun later than this after the start; `None`: all are.
-    pub time_budget: Option<Duration>,
-    /// How long one case may take before its child is ended and it counts as a crash.
-    pub case_limit: Duration,
-    /// False: after the first failure no further case is begun.
-    pub keep_going: bool,
-}
-
-/// The progress of a sweep.
-#[derive(Clone, Copy, Debug)]
-pub struct Progress {
-    /// Cases that have ended.
-    pub done: u64,
-    /// Cases that failed.
-    pub failed: u64,
-    /// Simulated time of all of them.
-    pub simulated_ms: u64,
-    /// The time since the start.
-    pub elapsed: Duration,
-}
-
-struct Running<C> {
-    case: C,
-    child: Child,
-    started: Instant,
-    overdue: bool,
-}
-
-/// Runs `run` on each of `cases` in a process of its own. Calls `ended` with each report as it
-/// comes, and `progress` at least ten times a second.
-///
-/// # Errors
-/// When the system refuses processes or pipes. Children that run then are ended.
-pub fn sweep<C>(
-    cases: impl IntoIterator<Item = C>,
-    options: Options,
-    run: impl Fn(&C) -> Report,
-    mut ended: impl FnMut(&C, &Report),
-    mut progress: impl FnMut(Progress),
-) -> io::Result<Duration> {
-    let started = Instant::now();
-    let mut cases = cases.into_iter();
-    let mut running: Vec<Running<C>> = Vec::new();
-    let mut at = Progress { done: 0, failed: 0, simulated_ms: 0, elapsed: Duration::ZERO };
-    loop {
-        let stop = (at.failed > 0 && !options.keep_going)
-            || options.time_budget.is_some_and(|budget| started.elapsed() >= budget);
-        while !stop && running.len() < options.jobs.max(1) {
-            let Some(case) = cases.next() else { break };
-            let child = process::fork(|| encode(&run(&case)))?;
-            running.push(Running { case, child, started: Instant::now(), overdue: false });
-        }
-        if running.is_empty() {
-            return Ok(started.elapsed());
-        }
-        for ready in collect(&mut running, options.case_limit)?.into_iter().rev() {
-            let Running { case, child, started, overdue } = running.swap_remove(ready);
-            let report = outcome(child, started.elapsed(), overdue)?;
-            at.done += 1;
-            at.failed += u64::from(report.verdict != Verdict::Ok);
-            at.simulated_ms += report.simulated_ms;
-            ended(&case, &report);
-        }
-        at.elapsed = started.elapsed();
-        progress(at);
+    fn report(verdict: Verdict, digest: &str) -> Report {
+        let mut report = Report::broken(verdict, String::new());
+        report.digest = digest.to_owned();
+        report.simulated_ms = 60_000;
+        report.real_ms = 120;
+        report.faults.insert("crash".to_owned(), 3);
+        report.events.insert("read_repair".to_owned(), 41);
+        report.requests.insert("get".to_owned(), Outcomes { ok: 90, refused: 0, unknown: 10 });
+        report.requests.insert("put".to_owned(), Outcomes { ok: 45, refused: 5, unknown: 10 });
+        report
     }
-}
 
-/// Runs `job` in a process of its own, and returns what it made.
-///
-/// # Errors
-/// When the system refuses a process, or the process ended early or not within `limit`.
-pub fn alone<T: Serialize + DeserializeOwned>(
-    limit: Duration,
-    job: impl FnOnce() -> T,
-) -> io::Result<T> {
-    let encoded = || serde_json::to_vec(&job()).expect("what a job makes can be written as JSON");
-    let child = process::fork(encoded)?;
-    let mut running = [Running { case: (), child, started: Instant::now(), overdue: false }];
-    while collect(&mut running, limit)?.is_empty() {}
-    let [Running { child, overdue, .. }] = running;
-    let Ended { output, exit, .. } = child.reap()?;
-    match (output, exit) {
-        (output, Exit::Code(0)) => Ok(serde_json::from_slice(&output)?),
-        (_, _) if overdue => {
-            let limit_s = limit.as_secs();
-            Err(io::Error::other(format!("the run had not ended after {limit_s} s")))
-        }
-        (_, Exit::Code(code)) => {
-            Err(io::Error::other(format!("the run ended early with exit code {code}")))
-        }
-        (_, Exit::Signal(signal)) => {
-            Err(io::Error::other(format!("the run died by signal {signal}")))
-        }
+    #[test]
+    fn the_page_reads_well() {
+        let mut summary = Summary::expecting(&FaultKind::NAMES, &["hint_stored", "read_repair"]);
+        summary.add("17", &report(Verdict::Ok, "aa"));
+        summary.add("18", &report(Verdict::Liveness, "bb"));
+        summary.add("19", &report(Verdict::Safety, "cc"));
+        insta::assert_snapshot!(summary.render(Duration::from_millis(500), 2));
     }
-}
 
-/// Waits a little for output. Returns the indexes of the children that are done, ascending.
-fn collect<C>(running: &mut [Running<C>], case_limit: Duration) -> io::Result<Vec<usize>> {
-    let children: Vec<&Child> = running.iter().map(|r| &r.child).collect();
-    let readable = process::wait_any(&children, Duration::from_millis(100))?;
-    let mut through = Vec::new();
-    for (index, (run, readable)) in running.iter_mut().zip(readable).enumerate() {
-        if !run.overdue && run.started.elapsed() > case_limit {
-            run.overdue = true;
-            run.child.kill();
+    #[test]
+    fn the_brief_page_fits_a_screen() {
+        let mut summary = starling_harness::sweep::Summary::expecting(&Store::default().catalog());
+        let mut report = report(Verdict::Ok, "aa");
+        report.faults.extend(FaultKind::NAMES.map(|name| (name.to_owned(), 999)));
+        report.events.insert("checked:stale-read".to_owned(), 5);
+        summary.add("17", &report.into());
+        let page = summary.render_brief(Duration::from_secs(1), 2);
+        assert!(page.lines().count() <= 32 && page.lines().all(|line| line.len() <= 100), "{page}");
+        for name in FaultKind::NAMES.into_iter().chain(crate::oracle::names()) {
+            assert!(page.contains(name), "{name} is not in {page}");
         }
-        if readable && run.child.pump()? {
-            through.push(index);
-        }
+        assert!(page.ends_with("runs       1: all ok\n"), "{page}");
     }
-    Ok(through)
-}
-
-fn encode(report: &Report) -> Vec<u8> {
-    serde_json::to_vec(report).expect("a report has string keys alone, so it can be written")
-}
-
-fn outcome(child: Child, took: Duration, overdue: bool) -> io::Result<Report> {
-    let Ended { output, exit, cpu } = child.reap()?;
-    let broken = |explanation: String| Report::broken(Verdict::Crash, explanation);
-    let mut report = match (exit, serde_json::from_slice::<Report>(&output)) {
-        (Exit::Code(0), Ok(report)) => report,
-        (Exit::Code(0), Err(error)) => {
-            Report::broken(Verdict::Harness, format!("the run's report cannot be read: {error}"))
-        }
-        (Exit::Signal(_), _) if overdue => broken(format!(
-            "the run was stuck: it had not ended after {:.0} s and was stopped",
-            took.as_secs_f64()
-        )),
-        (Exit::Signal(signal), _) => broken(format!("the run died by signal {signal}")),
-        (Exit::Code(code), _) => broken(format!("the run ended early with exit code {code}")),
-    };
-    report.real_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-    report.cpu_ms = u64::try_from(cpu.as_millis()).unwrap_or(u64::MAX);
-    Ok(report)
 }

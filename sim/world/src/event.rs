@@ -1,8 +1,10 @@
 //! Events that the node adds to the run's trace.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::time::Instant;
+use crate::trace::Observation;
 use crate::world;
 
 /// True if the simulator reads events. Only then is it worth the work to gather what they say.
@@ -37,4 +39,26 @@ pub fn note(kind: &'static str, token: u64, detail: u64) {
             w.emit(process, kind, token, detail);
         }
     });
+}
+
+/// The most observations of a run. Assertions read all of them after each one.
+const OBSERVATIONS_MAX: usize = 100_000;
+
+/// Shows a value to the `always` and `sometimes` assertions of a simulation, which see the values
+/// of all nodes. In production `make` is not called.
+///
+/// # Panics
+/// After 100,000 observations in one run.
+pub fn observe<T: Debug + Send + Sync + 'static>(make: impl FnOnce() -> T) {
+    let value = make();
+    let (text, value) = (format!("{value:?}"), Box::new(value));
+    let count = world::try_with(|w| {
+        let index = w.trace.observations.len();
+        if let Some(process) = w.current_alive() {
+            w.trace.observations.push(Observation { at_ns: w.now(), process, value, text });
+            w.emit(process, "observed", index as u64, 0);
+        }
+        index
+    });
+    assert!(count < Some(OBSERVATIONS_MAX), "more than {OBSERVATIONS_MAX} observations in a run");
 }

@@ -69,4 +69,4 @@ pub mod trace;
 pub mod world;
 
 #[cfg(madsim)]
-pub use world::{Config, Finished, now, run};
+pub use world::{Config, Finished, note_panic, now, run, try_run};

@@ -43,6 +43,11 @@ pub fn add(name: &str, ip: impl Into<IpAddr>) -> MachineId {
     })
 }
 
+/// Gives the machine one more name in DNS. Several machines may share it.
+pub fn add_alias(machine: MachineId, alias: &str) {
+    world::with(|w| w.machine_mut(machine).aliases.push(alias.to_owned()));
+}
+
 /// Turns the machine on if it is off, and runs `boot` there as the main task of a new process. The
 /// process ends when `boot` returns.
 ///
@@ -133,6 +138,7 @@ pub fn ip(machine: MachineId) -> IpAddr {
 /// A machine. Its number is its index in the world's list.
 pub(crate) struct Machine {
     pub(crate) name: String,
+    pub(crate) aliases: Vec<String>,
     pub(crate) ip: IpAddr,
     /// False until the first start and after a power loss: packets get no answer.
     pub(crate) powered: bool,
@@ -177,6 +183,7 @@ impl Machine {
     fn new(disk: Disk, rng: Rng) -> Self {
         Self {
             name: String::new(),
+            aliases: Vec::new(),
             ip: IpAddr::from([0, 0, 0, 0]),
             powered: false,
             epoch: 0,

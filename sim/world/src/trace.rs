@@ -4,6 +4,7 @@
 //! or stored, so also all responses to clients. Kinds enter it by their names, so it does not
 //! depend on addresses or on the order of first use.
 
+use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::process::{MachineId, ProcessId};
@@ -37,6 +38,20 @@ pub struct Event {
     pub b: u64,
 }
 
+/// A value that a process gave to [`observe`](crate::event::observe).
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Observation {
+    /// Time since the start of the run, in simulated nanoseconds.
+    pub at_ns: u64,
+    /// The process.
+    pub process: ProcessId,
+    /// The value.
+    pub value: Box<dyn Any + Send + Sync>,
+    /// Its `Debug` text.
+    pub text: String,
+}
+
 /// The trace of a run.
 #[derive(Debug)]
 pub struct Trace {
@@ -46,6 +61,7 @@ pub struct Trace {
     by_name: BTreeMap<&'static str, usize>,
     recent: Vec<(usize, usize, usize)>,
     events: VecDeque<Event>,
+    pub(crate) observations: Vec<Observation>,
 }
 
 #[derive(Debug)]
@@ -70,6 +86,7 @@ impl Trace {
             by_name: BTreeMap::new(),
             recent: vec![(0, 0, 0); RECENT],
             events: VecDeque::new(),
+            observations: Vec::new(),
         }
     }
 
@@ -91,6 +108,11 @@ impl Trace {
     /// Returns the events that were kept, oldest first.
     pub fn events(&self) -> impl Iterator<Item = &Event> {
         self.events.iter()
+    }
+
+    /// Returns the observations, oldest first. Each has an event `observed` with its index.
+    pub fn observations(&self) -> &[Observation] {
+        &self.observations
     }
 
     pub(crate) fn push(&mut self, event: Event) {

@@ -10,6 +10,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -58,6 +59,17 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    let Finished { output, trace, simulated } = try_run(config, main);
+    let output = output.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    Finished { output, trace, simulated }
+}
+
+/// Like [`run`], but a panic is the output, so that the trace up to it is kept.
+pub fn try_run<F>(config: Config, main: F) -> Finished<std::thread::Result<F::Output>>
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
     // madsim seeds the standard library's hash keys only once a thread, so each run needs its own.
     let thread = std::thread::Builder::new().name("world".into()).stack_size(STACK_BYTES);
     let world = thread.spawn(move || execute(config, main));
@@ -70,14 +82,15 @@ where
 /// Size of the run's stack. Unoptimised futures are large, and the whole program uses this stack.
 const STACK_BYTES: usize = 32 << 20;
 
-fn execute<F: Future>(config: Config, main: F) -> Finished<F::Output> {
+fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F::Output>> {
     let schedule = crate::rng::number(config.seed, "schedule", &[]);
     let runtime = Runtime::with_seed_and_config(schedule, madsim::Config::default());
-    let output = runtime.block_on(async move {
+    let program = async move {
         WORLD.with(|cell| *cell.borrow_mut() = Some(World::new(config)));
         madsim::task::spawn(poll_fn(drive));
         main.await
-    });
+    };
+    let output = catch_unwind(AssertUnwindSafe(|| runtime.block_on(program)));
     // Remove the world before the runtime drops the remaining tasks, to hide it from destructors.
     let world = WORLD.with(|cell| cell.borrow_mut().take());
     let world = world.expect("the world was put there before the program ran");
@@ -87,6 +100,22 @@ fn execute<F: Future>(config: Config, main: F) -> Finished<F::Output> {
 /// Returns the time since the start of the run, in simulated nanoseconds.
 pub fn now() -> u64 {
     with(|w| w.now())
+}
+
+/// Adds the event `panic` of the running process to the trace. For a panic hook: it does nothing
+/// outside of a run, or if the world itself has panicked.
+pub fn note_panic(panic: &std::panic::PanicHookInfo<'_>) {
+    // The executor's own panics come from no task, and asking it for one would abort.
+    if panic.location().is_none_or(|at| at.file().contains("madsim-")) {
+        return;
+    }
+    let _no_world = WORLD.try_with(|cell| {
+        if let Ok(mut borrow) = cell.try_borrow_mut()
+            && let Some(world) = borrow.as_mut()
+        {
+            world.emit(world.current(), "panic", 0, 0);
+        }
+    });
 }
 
 thread_local! {

@@ -65,6 +65,12 @@ pub fn note(kind: &'static str, token: u64, detail: u64) {
     }
 }
 
+/// Shows a value to the `always` and `sometimes` assertions of a simulation, which see the values
+/// of all nodes. In production `make` is not called.
+pub fn observe<T: std::fmt::Debug + Send + Sync + 'static>(make: impl FnOnce() -> T) {
+    drop(make);
+}
+
 /// Returns the events of the `last` time that the recorder still has, in their order. In simulation
 /// there are none: they are in the run's trace.
 pub fn noted(last: Duration) -> Vec<Noted> {

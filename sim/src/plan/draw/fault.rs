@@ -1,5 +1,7 @@
 //! Draws the faults of a plan: their kinds, when they begin, and how long they last.
 
+use starling_harness::plan::draw::{self, shuffled};
+
 use crate::dice::{Dice, Die};
 use crate::machine::{ClientNo, Machine, NodeNo};
 
@@ -48,40 +50,6 @@ pub(super) fn draw_fault(dice: Dice, plan: &Plan, swarm: &Swarm, id: u64) -> Fau
     );
     let at = if tied && deadly { At::On(trigger) } else { At::Ms(at_ms) };
     Fault { id: id as u32, at, for_ms, what }
-}
-
-/// Draws when a fault of this kind begins, and how long it lasts.
-pub(super) fn draw_times(die: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
-    let end = plan.length.faults_ms;
-    let nodes = plan.nodes.len() as u64;
-    match kind {
-        // Long enough for the others to find the nodes down, and for their return under load.
-        "away" | "crash_minority" => {
-            (die.within(500, end / 3), die.within(10_000, 25_000.min(end / 2)))
-        }
-        // Long enough for most of the nodes to have their turn.
-        "rolling_restart" => {
-            (die.within(500, end / 2), (nodes * die.magnitude(500, 4_000)).min(end / 2))
-        }
-        "full_restart" => (die.within(500, end * 2 / 3), die.within(1_000, 12_000)),
-        "flapping_link" | "lossy_datagrams" | "pause_many" => {
-            (die.within(500, end / 2), die.magnitude(1_000, 20_000))
-        }
-        // Longer than the quiet time of a tombstone, which is 10 s and the longest request.
-        "long_pause" => (die.within(500, end / 3), die.within(13_000, 25_000)),
-        "hours_pass" => (die.within(500, end - 500), 1),
-        // By then there are tables.
-        "damaged_table" => (die.within(end / 8, end - 3_000), die.within(100, 3_000)),
-        _ => {
-            let at_ms = die.within(500, end - 500);
-            let for_ms = if die.chance(15) {
-                die.within(10_000, 25_000)
-            } else {
-                die.magnitude(100, 15_000)
-            };
-            (at_ms, for_ms.min(end - at_ms))
-        }
-    }
 }
 
 /// Draws the one fault of [`Shape::OwnerAway`], which is also the first of [`Shape::HandedOver`].
@@ -238,37 +206,18 @@ fn draw_any_trigger(dice: Dice, node: NodeNo, id: u64) -> Trigger {
     Trigger { event, machine: Machine::Node(node), count: die.magnitude(1, 8), after_us }
 }
 
-pub(super) fn draw_fault_kind(die: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> FaultKind {
-    let nodes = plan.node_numbers();
-    let others: Vec<NodeNo> = nodes.iter().copied().filter(|n| *n != node).collect();
+/// Draws when a fault of this kind begins, and how long it lasts.
+fn draw_times(die: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
+    let end = plan.length.faults_ms;
     match kind {
-        "partition" | "one_way" | "isolate" | "zone_split" | "slow_link" | "lossy_link"
-        | "flapping_link" | "lossy_datagrams" => draw_bad_links(die, plan, kind, node),
-        "crash" => FaultKind::Crash { node },
-        "power_loss" => {
-            let size =
-                die.weighted(&[(5, 1), (2, 1 + die.clone().index(nodes.len())), (3, nodes.len())]);
-            let nodes = if size == 1 { vec![node] } else { die.sample(&nodes, size) };
-            FaultKind::PowerLoss { nodes }
-        }
-        "away" => FaultKind::Away { node },
-        "crash_minority" => FaultKind::CrashMinority {
-            nodes: some_with(die, &others, node, nodes.len().div_ceil(2) - 1),
-        },
-        "rolling_restart" => {
-            FaultKind::RollingRestart { nodes, pause_ms: die.magnitude(100, 2_000) }
-        }
-        "full_restart" => FaultKind::FullRestart {
-            order: shuffled(die, &nodes),
-            pause_ms: die.magnitude(10, 3_000),
-        },
-        "pause_many" => FaultKind::PauseMany { nodes: some_with(die, &others, node, nodes.len()) },
-        "pause" => FaultKind::Pause { node },
-        "long_pause" => FaultKind::LongPause { node },
-        // Longer than hints are kept, and than the day after which old actors are dropped.
-        "hours_pass" => FaultKind::HoursPass { hours: die.pick(&[1, 4, 30, 100]) },
-        "clock_drift" => FaultKind::ClockDrift { node, ppm: signed(die, 100, 100_000) },
-        "clock_step" => FaultKind::ClockStep { node, ms: signed(die, 10, 100_000_000) },
+        // By then there are tables.
+        "damaged_table" => (die.within(end / 8, end - 3_000), die.within(100, 3_000)),
+        _ => draw::times(die, end, plan.nodes.len(), kind),
+    }
+}
+
+fn draw_fault_kind(die: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> FaultKind {
+    match kind {
         "damaged_table" => {
             let how = die.weighted(&[
                 (3, Damage::Rot),
@@ -282,73 +231,9 @@ pub(super) fn draw_fault_kind(die: &mut Die, plan: &Plan, kind: &str, node: Node
             let power_after_us = die.chance(60).then(|| die.magnitude(10, 60_000));
             FaultKind::Snapshot { node, power_after_us }
         }
-        "failing_reads" => FaultKind::FailingReads { node, count: die.magnitude(1, 10) as u32 },
-        "failing_writes" => FaultKind::FailingWrites { node, count: die.magnitude(1, 10) as u32 },
-        "slow_disk" => FaultKind::SlowDisk { node, factor: die.magnitude(2, 1_000) as u32 },
-        "failing_fsync" => FaultKind::FailingFsync { node, count: die.magnitude(1, 10) as u32 },
-        "disk_full" => FaultKind::DiskFull { node, room_bytes: die.magnitude(1, 64 << 10) },
-        other => unreachable!("no fault called {other} is drawn so"),
-    }
-}
-
-/// Draws a fault of links.
-fn draw_bad_links(die: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> FaultKind {
-    let nodes = plan.node_numbers();
-    let others: Vec<NodeNo> = nodes.iter().copied().filter(|n| *n != node).collect();
-    let other = die.pick(&others);
-    match kind {
-        "partition" => {
-            let size = 1 + die.index(nodes.len() - 1);
-            FaultKind::Partition { side: die.sample(&nodes, size) }
-        }
-        "one_way" => {
-            let size = 1 + die.index(others.len());
-            let to = die.sample(&others, size);
-            if die.chance(50) {
-                FaultKind::OneWay { from: vec![node], to }
-            } else {
-                FaultKind::OneWay { from: to, to: vec![node] }
-            }
-        }
-        "isolate" => FaultKind::Isolate { node, clients: die.chance(30) },
-        "zone_split" => {
+        _ => {
             let zones = plan.nodes.iter().map(|n| n.zone).max().unwrap_or(1);
-            FaultKind::ZoneSplit { zone: die.within(1, u64::from(zones)) as u32 }
+            draw::kind(die, &plan.node_numbers(), zones, kind, node).into()
         }
-        "slow_link" => {
-            FaultKind::SlowLink { from: node, to: other, extra_ms: die.magnitude(5, 3_000) }
-        }
-        "lossy_link" => FaultKind::LossyLink {
-            from: node,
-            to: other,
-            loss_ppm: die.magnitude(10_000, 800_000) as u32,
-        },
-        "flapping_link" => {
-            FaultKind::FlappingLink { from: node, to: other, period_ms: die.magnitude(100, 8_000) }
-        }
-        "lossy_datagrams" => FaultKind::LossyDatagrams {
-            // Half of the time so little that no node may be taken for down.
-            loss_ppm: if die.chance(50) { 10_000 } else { die.magnitude(20_000, 600_000) as u32 },
-            duplicate_ppm: die.within(0, 100_000) as u32,
-        },
-        other => unreachable!("no bad link is called {other}"),
     }
-}
-
-/// `node` and some of `others`, at most `most` together and at least two if possible.
-fn some_with(die: &mut Die, others: &[NodeNo], node: NodeNo, most: usize) -> Vec<NodeNo> {
-    let most = most.clamp(1, others.len() + 1) as u64;
-    let size = die.within(2.min(most), most) as usize;
-    let mut some = die.sample(others, size - 1);
-    some.insert(0, node);
-    some
-}
-
-fn shuffled(die: &mut Die, nodes: &[NodeNo]) -> Vec<NodeNo> {
-    let mut left = nodes.to_vec();
-    let mut order = Vec::with_capacity(left.len());
-    while !left.is_empty() {
-        order.push(left.swap_remove(die.index(left.len())));
-    }
-    order
 }

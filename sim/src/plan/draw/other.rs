@@ -1,15 +1,14 @@
 //! Draws a plan for another server than Starling. It has faults of the kinds that the server is to
 //! bear, and requests that say only when, by which client, and about what.
 
-use crate::dice::Dice;
-use crate::machine::{ClientNo, Machine, NodeNo};
+use starling_harness::plan::draw;
 
-use super::fault::{draw_fault_kind, draw_times};
+use crate::dice::Dice;
+use crate::machine::{ClientNo, NodeNo};
+
 use super::{FAULTS_MS, draw_links, signed};
-use crate::plan::{
-    Action, At, ClientPlan, Fault, Length, Moment, NodePlan, Operation, Plan, Settings, Trigger,
-    VERSION,
-};
+use crate::plan::common::same;
+use crate::plan::{Action, ClientPlan, Length, NodePlan, Operation, Plan, Settings, VERSION};
 
 /// The plan of `seed` for a system with so many `servers`, whose clients ask for `keys`.
 pub fn draw_for(seed: u64, servers: usize, keys: &[String], kinds: &[&'static str]) -> Plan {
@@ -48,38 +47,15 @@ pub fn draw_for(seed: u64, servers: usize, keys: &[String], kinds: &[&'static st
         faults: Vec::new(),
         operations: Vec::new(),
     };
-    let may_be = |kind: &&&str| match **kind {
-        "zone_split" => zones > 1,
-        "partition" | "one_way" | "isolate" | "slow_link" | "lossy_link" | "flapping_link"
-        | "lossy_datagrams" => servers > 1,
-        _ => true,
-    };
-    let kinds: Vec<&str> = kinds.iter().filter(may_be).copied().collect();
-    let mut kinds = die.subset(&kinds);
-    if die.chance(5) {
-        kinds.clear();
-    }
-    let count = if kinds.is_empty() { 0 } else { die.magnitude(1, 15) };
-    let tied_percent = die.pick(&[0, 50, 90]);
-    plan.faults = (0..count).map(|id| draw_fault(dice, &plan, &kinds, tied_percent, id)).collect();
+    // Starling's own faults concern files and routes that another server does not have.
+    let is_common = |name: &&&str| starling_harness::Fault::ALL.iter().any(|f| f.name() == **name);
+    let kinds = kinds.iter().filter(is_common).map(|name| (*name, plan.node_numbers()));
+    let faults = draw::faults(dice, &plan.stage(), &kinds.collect::<Vec<_>>());
+    plan.faults = same(&faults).expect("Starling has every kind of the harness");
     let requests = FAULTS_MS / 1_000 * die.pick(&[2, 5, 10]);
     plan.operations = (0..requests).map(|id| draw_request(dice, &plan, keys, id)).collect();
     plan.operations.sort_by_key(|op| (op.at_ms, op.id));
     plan
-}
-
-fn draw_fault(dice: Dice, plan: &Plan, kinds: &[&str], tied_percent: u64, id: u64) -> Fault {
-    let mut die = dice.stream("fault", 0, id);
-    let kind = die.pick(kinds);
-    let (at_ms, for_ms) = draw_times(&mut die, plan, kind);
-    let node = die.pick(&plan.node_numbers());
-    let what = draw_fault_kind(&mut die, plan, kind, node);
-    let is_tied = matches!(kind, "crash" | "power_loss") && die.chance(tied_percent);
-    let event = die.pick(&Moment::OF_DISKS);
-    let count = die.magnitude(1, 100);
-    let trigger = Trigger { event, machine: Machine::Node(node), count, after_us: 0 };
-    let at = if is_tied { At::On(trigger) } else { At::Ms(at_ms) };
-    Fault { id: id as u32, at, for_ms, what }
 }
 
 fn draw_request(dice: Dice, plan: &Plan, keys: &[String], id: u64) -> Operation {

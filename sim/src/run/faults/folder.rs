@@ -16,7 +16,7 @@ use crate::run::lock;
 use crate::run::operator::{Opened, covers};
 
 use super::Faults;
-use super::script::LOOK;
+use super::LOOK;
 
 const FOLDER: &str = "/data";
 
@@ -120,11 +120,8 @@ impl Faults {
         // Rot in the last write looks like a torn write. If the disk is emptied, nothing is left.
         let (at, end_ns) = (Machine::Node(node), starling_world::now());
         let lost = Disturbance { fault: Effect::SilentLoss.on(at), start_ns: 0, end_ns };
-        {
-            let mut state = lock(&self.state);
-            state.log.push(lost);
-            state.damaged.push((node, end_ns));
-        }
+        self.log(lost);
+        lock(&self.state).damaged.push((node, end_ns));
         self.bring_up(place, node);
         let machine = self.cluster.node_machine(node);
         let until = time::now() + REFUSAL_WITHIN;
@@ -149,7 +146,7 @@ impl Faults {
             start_ns: 0,
             end_ns: starling_world::now(),
         };
-        lock(&self.state).log.push(lost);
+        self.log(lost);
         self.bring_up(place, node);
     }
 
@@ -210,7 +207,7 @@ impl Faults {
         }
         let fault = Effect::RolledBack.on(node);
         let end_ns = starling_world::now();
-        lock(&self.state).log.push(Disturbance { fault, start_ns, end_ns });
+        self.log(Disturbance { fault, start_ns, end_ns });
     }
 
     /// Opens every snapshot on another machine, once the cluster is whole again. Returns sentences

@@ -15,7 +15,7 @@ use starling::client::Request;
 use starling_world::{disk, time, trace};
 
 use super::Faults;
-use super::script::LOOK;
+use super::LOOK;
 use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::restore::ROUNDS;
@@ -110,7 +110,7 @@ impl Faults {
             }
             if directory != Directory::Own {
                 let (fault, end_ns) = (Effect::RolledBack.on(node), starling_world::now());
-                lock(&self.state).log.push(Disturbance { fault, start_ns: 0, end_ns });
+                self.log(Disturbance { fault, start_ns: 0, end_ns });
             }
             match damage {
                 None => {}

@@ -109,7 +109,7 @@ impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
 const LOOKUP_US: std::ops::Range<u64> = 100..1_000;
 
 /// Resolves `host` (`name:port`, or an IP address with a port). Returns the resolver's order. In
-/// simulation, names are those of machines, and `localhost`.
+/// simulation, names are those of machines, their aliases, and `localhost`.
 ///
 /// # Errors
 /// If the name does not resolve.
@@ -125,14 +125,18 @@ pub async fn lookup_host(host: &str) -> io::Result<Vec<SocketAddr>> {
         w.machines[process.machine.0 as usize].rng.random_range(LOOKUP_US)
     });
     crate::time::sleep(Duration::from_micros(delay_us)).await;
-    let found = world::with(|w| match name {
-        "localhost" => Some(IpAddr::V4(Ipv4Addr::LOCALHOST)),
-        _ => w.machines.iter().skip(1).find(|machine| machine.name == name).map(|m| m.ip),
+    let found: Vec<IpAddr> = world::with(|w| match name {
+        "localhost" => vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
+        _ => {
+            let machines = w.machines.iter().skip(1);
+            let named = machines.filter(|m| m.name == name || m.aliases.iter().any(|a| a == name));
+            named.map(|machine| machine.ip).collect()
+        }
     });
-    match found {
-        Some(ip) => Ok(vec![SocketAddr::new(ip, port)]),
-        None => Err(io::Error::other(format!("no address is known for {name}"))),
+    if found.is_empty() {
+        return Err(io::Error::other(format!("no address is known for {name}")));
     }
+    Ok(found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
 }
 
 impl World {

@@ -1,0 +1,260 @@
+//! The commands and their flags.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Subcommand;
+
+/// The commands of any system. `F` are its own flags of `sweep`.
+#[derive(Debug, Subcommand)]
+pub(super) enum Command<F: clap::Args> {
+    /// Runs many seeds, a process each, and prints a verdict.
+    Sweep(SweepArguments<F>),
+    /// Runs one seed, one plan file, or all plan files of a folder again.
+    Replay {
+        /// A seed, a plan file, or a folder of them.
+        what: String,
+        /// Prints the trace: each event with its time and machine.
+        #[arg(short, long)]
+        verbose: bool,
+        /// Plants this bug in all nodes; `mutants --list` shows the names.
+        #[arg(long)]
+        mutant: Option<String>,
+    },
+    /// Minimizes a failing seed or plan file, and writes a page that explains the failure.
+    Report(ReportArguments),
+    /// Replays every plan in seeds/, and checks that each still reaches what it guards.
+    Corpus {
+        /// Where the plans are; default: seeds.
+        folder: Option<PathBuf>,
+        /// Parallel runs; default: one for each core.
+        #[arg(long, short)]
+        jobs: Option<usize>,
+        /// Rewrites each plan that misses its target with a seed that reaches it.
+        #[arg(long)]
+        reseed: bool,
+        #[command(flatten)]
+        outputs: OutputArguments,
+    },
+    /// Shrinks a failing plan by delta debugging, and writes the result beside it.
+    ///
+    /// A passing plan with `guards` is shrunk while they hold.
+    Minimize {
+        /// A seed or a plan file.
+        what: String,
+        /// Parallel runs; default: one for each core.
+        #[arg(long, short)]
+        jobs: Option<usize>,
+        /// Keeps the result as seeds/NAME.json, with its story, as a test for when the bug is
+        /// fixed.
+        #[arg(long, value_name = "NAME")]
+        keep: Option<String>,
+        /// Ends the search after about so many runs.
+        #[arg(long)]
+        runs: Option<usize>,
+    },
+    /// Checks determinism: runs each seed in two environments, and names the first difference.
+    #[command(visible_alias = "check-determinism")]
+    Twins(TwinArguments),
+    /// Prints a plan as JSON, one fault and one operation a line.
+    Plan {
+        /// A seed, or a plan file to be written anew.
+        what: String,
+    },
+    /// Plants a bug, sweeps until a seed finds it, shrinks the plan and writes a report.
+    Demo {
+        /// The bug; `mutants --list` shows the names.
+        mutant: Option<String>,
+    },
+    /// Mutation testing: plants one bug at a time, and prints how many seeds it takes to find it.
+    Mutants(MutantArguments),
+}
+
+/// The run that is explained, and how.
+#[derive(Debug, clap::Args)]
+pub(super) struct ReportArguments {
+    /// A seed or a plan file.
+    pub(super) what: String,
+    /// Where the page is written; default: target/sim-failures/NAME.html.
+    #[arg(short, long, conflicts_with = "text")]
+    pub(super) output: Option<PathBuf>,
+    /// Prints a summary, and writes no page.
+    #[arg(long)]
+    pub(super) text: bool,
+    /// Explains the whole plan, without minimizing it first. This takes seconds.
+    #[arg(long)]
+    pub(super) whole: bool,
+}
+
+/// The seeds of a sweep, and how they run.
+#[derive(Debug, clap::Args)]
+pub(super) struct SweepArguments<F: clap::Args> {
+    /// The seeds: A..B (without B), or one.
+    #[arg(long, conflicts_with_all = ["count", "base"], value_parser = parse_range)]
+    pub(super) seeds: Option<std::ops::Range<u64>>,
+    /// The number of seeds.
+    #[arg(long, default_value_t = 200)]
+    pub(super) count: u64,
+    /// The first seed; default: from the clock, and printed.
+    #[arg(long)]
+    pub(super) base: Option<u64>,
+    /// Parallel runs; default: one for each core.
+    #[arg(long, short)]
+    pub(super) jobs: Option<usize>,
+    /// Begins no further seed after this time, such as 60s, 10m, 1h.
+    #[arg(long, value_parser = parse_duration)]
+    pub(super) time_budget: Option<Duration>,
+    /// How long one seed may take.
+    #[arg(long, default_value = "120s", value_parser = parse_duration)]
+    pub(super) seed_limit: Duration,
+    /// Goes on after a failure.
+    #[arg(long)]
+    pub(super) keep_going: bool,
+    #[command(flatten)]
+    pub(super) own: F,
+    /// Plants this bug in all nodes; `mutants --list` shows the names.
+    #[arg(long)]
+    pub(super) mutant: Option<String>,
+    /// Runs the plans in seeds/ first.
+    #[arg(long)]
+    pub(super) corpus: bool,
+    /// Runs one part of all, such as 2/8: every eighth, from the second on.
+    #[arg(long, default_value = "1/1", value_parser = parse_shard)]
+    pub(super) shard: Shard,
+    /// Fails if a check exempts more of its cases than its floor allows. Needs 200 seeds or more.
+    #[arg(long)]
+    pub(super) floors: bool,
+    #[command(flatten)]
+    pub(super) outputs: OutputArguments,
+}
+
+/// One of several machines that share a sweep.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shard {
+    /// From 1.
+    pub(super) number: u64,
+    pub(super) of: u64,
+}
+
+/// What is written of runs.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct OutputArguments {
+    /// Prints the digest of each run's trace.
+    #[arg(long)]
+    pub(super) digests: bool,
+    /// Prints all counters, checks and exemptions, and all violations of a failing run.
+    #[arg(short, long)]
+    pub(super) verbose: bool,
+    /// Where plans of failing seeds are written; default: target/sim-failures.
+    #[arg(long)]
+    pub(super) failures: Option<PathBuf>,
+    /// Minimizes one failure of each group, and says what it needs.
+    #[arg(long)]
+    pub(super) minimize: bool,
+    /// Writes all runs to this file, as JUnit XML.
+    #[arg(long)]
+    pub(super) junit: Option<PathBuf>,
+    /// Writes the failures and the counts of all checks to this file, as JSON.
+    #[arg(long)]
+    pub(super) json: Option<PathBuf>,
+    /// Appends the failures to this file, as Markdown.
+    #[arg(long)]
+    pub(super) summary: Option<PathBuf>,
+}
+
+/// The seeds.
+#[derive(Debug, clap::Args)]
+pub(super) struct TwinArguments {
+    /// The seeds: A..B (without B), or one.
+    #[arg(long, default_value = "0..20", value_parser = parse_range)]
+    pub(super) seeds: std::ops::Range<u64>,
+}
+
+/// The mutants, and the plans that are tried with each.
+#[derive(Debug, clap::Args)]
+pub(super) struct MutantArguments {
+    /// The mutants; default: all.
+    pub(super) names: Vec<String>,
+    /// The number of seeds that are tried before a mutant counts as not found.
+    #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) seeds: u64,
+    /// The first seed.
+    #[arg(long, default_value_t = 1)]
+    pub(super) base: u64,
+    /// Tries the plans in seeds/ first.
+    #[arg(long)]
+    pub(super) corpus: bool,
+    /// Tries one mutant of each class that is easy to find, and fails if one is not found.
+    #[arg(long, conflicts_with = "names")]
+    pub(super) quick: bool,
+    /// Parallel runs; default: one for each core.
+    #[arg(long, short)]
+    pub(super) jobs: Option<usize>,
+    /// Begins no further run after this time, such as 60s, 10m, 1h.
+    #[arg(long, value_parser = parse_duration)]
+    pub(super) time_budget: Option<Duration>,
+    /// Writes the rows to the table in the system's manual.
+    #[arg(long)]
+    pub(super) write: bool,
+    /// Prints the names of all mutants, and runs nothing.
+    #[arg(long)]
+    pub(super) list: bool,
+}
+
+fn parse_shard(text: &str) -> Result<Shard, String> {
+    let parts = text.split_once('/').and_then(|(n, of)| Some((n.parse().ok()?, of.parse().ok()?)));
+    match parts {
+        Some((number, of)) if (1..=of).contains(&number) => Ok(Shard { number, of }),
+        _ => Err(format!("\"{text}\" is not a part: use 1/8 to 8/8 for eight machines")),
+    }
+}
+
+/// Parses seeds: `A..B` (without B), or one.
+///
+/// # Errors
+/// A sentence for the user.
+pub fn parse_range(text: &str) -> Result<std::ops::Range<u64>, String> {
+    let number = |part: &str| {
+        part.parse::<u64>().map_err(|_| format!("\"{part}\" is not a seed: use 17 or 17..42"))
+    };
+    let (from, to) = match text.split_once("..") {
+        Some((from, to)) => (number(from)?, number(to)?),
+        None => {
+            let only = number(text)?;
+            (only, only.checked_add(1).ok_or("the last seed is one too large")?)
+        }
+    };
+    if from >= to {
+        return Err(format!("{from}..{to} holds no seed: the end is not part of the range"));
+    }
+    Ok(from..to)
+}
+
+/// Parses a time with its unit, such as `90s`, `10m` or `1h30m`.
+///
+/// # Errors
+/// A sentence for the user.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let time = text.parse::<jiff::SignedDuration>().and_then(Duration::try_from);
+    time.map_err(|_| format!("\"{text}\" is not a time: use 90s, 10m or 1h"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_and_times_are_read_or_refused() {
+        assert_eq!(parse_range("17"), Ok(17..18));
+        assert_eq!(parse_range("0..200"), Ok(0..200));
+        assert!(parse_range("5..5").is_err());
+        assert!(parse_range("5..x").is_err());
+        assert!(parse_range("18446744073709551615").is_err());
+        assert_eq!(parse_duration("60s"), Ok(Duration::from_secs(60)));
+        assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
+        assert!(parse_duration("-1s").is_err());
+        assert!(parse_duration("60").is_err());
+        assert!(parse_duration("s").is_err());
+        assert!(parse_duration("99999999999999999999h").is_err());
+    }
+}

@@ -1,0 +1,285 @@
+//! The command `minimize`: finds what a failure needs.
+//!
+//! Delta debugging (Zeller and Hildebrandt, 2002): takes halves out of a plan, then quarters, …
+//! then single [parts](crate::shrink), and keeps every smaller plan that fails in the same way. It
+//! ends when nothing more can go. At last it shows for each fault that is left what happens without
+//! it.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::sweep::{RUN_LIMIT, jobs};
+use super::{Cli, CommandError, guards, save, save_failure};
+use crate::output::{self, Status};
+use crate::plan::{Expect, Plan};
+use crate::report::{Report, Verdict};
+use crate::shrink::Kind;
+use crate::subject::{Keeping, Subject};
+use crate::sweep::{self, Options};
+
+/// How the name of a minimized plan ends.
+pub(super) const MINIMIZED: &str = ".min.json";
+
+/// The most rounds through all kinds of parts.
+const ROUNDS_MAX: usize = 6;
+
+/// What a search may use.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Effort {
+    /// Parallel runs; `None`: one for each core.
+    pub(super) jobs: Option<usize>,
+    /// Runs in all; `None`: no limit.
+    pub(super) runs: Option<usize>,
+}
+
+/// A plan that fails as a larger one did.
+pub(super) struct Small<P> {
+    pub(super) plan: P,
+    pub(super) report: Report,
+    /// Where it was written.
+    pub(super) file: PathBuf,
+    /// For each fault that is left, what happens without it.
+    needed: Vec<String>,
+    runs: usize,
+}
+
+impl<S: Subject> Cli<'_, S> {
+    /// Minimizes the plan that `what` names, and writes the result.
+    pub(super) fn minimize(
+        &self,
+        what: &str,
+        effort: Effort,
+        kept_as: Option<String>,
+    ) -> Result<u8, CommandError> {
+        let small = self.shrink(&self.file_of(what), self.plan_of(what)?, effort)?;
+        output::line(&format!("\n{}\n", small.report.explanation));
+        small.needed.iter().for_each(|line| output::line(line));
+        output::line(&format!(
+            "left       {}, after {} runs",
+            size(&small.plan, " and"),
+            small.runs
+        ));
+        output::line(&format!("again      {}", self.replay_line(&small.file)));
+        if let Some(name) = kept_as {
+            let file = self.program.corpus().join(name).with_extension("json");
+            let kept = small.plan.clone().with(|header| {
+                if header.about.is_empty() {
+                    header.about = about(&small);
+                }
+                header.guards.mutant = header.mutant.take().or(header.guards.mutant.take());
+                header.expect = None;
+            });
+            save(&file, &kept.to_json())
+                .map_err(|error| CommandError::Output(file.clone(), error))?;
+            let todo = if kept.header().guards.is_empty() { ", and add its `guards`" } else { "" };
+            output::line(&format!("kept       {}: check its `about`{todo}", file.display()));
+        }
+        Ok(small.report.verdict.exit_code())
+    }
+
+    /// The file of the plan that `what` names. For a seed: where a sweep writes it if it fails.
+    pub(super) fn file_of(&self, what: &str) -> PathBuf {
+        match what.parse::<u64>() {
+            Ok(seed) => self.program.failures().join(format!("{seed}.json")),
+            Err(_) => PathBuf::from(what),
+        }
+    }
+
+    /// Finds the small plan in `plan`, and writes it beside `file`, where that one is or would be.
+    pub(super) fn shrink(
+        &self,
+        file: &Path,
+        plan: S::Plan,
+        effort: Effort,
+    ) -> Result<Small<S::Plan>, CommandError> {
+        let jobs = jobs(effort.jobs);
+        let has_guards = !plan.header().guards.is_empty();
+        let name = file.display().to_string();
+        let mut failure = self.run_all(vec![plan.clone()], jobs)?.remove(0);
+        let keeps_guards = failure.verdict == Verdict::Ok;
+        if !keeps_guards {
+            output::line(&format!("{name} fails: {}", failure.line()));
+        } else if !has_guards {
+            return Err(CommandError::NoFailure(name));
+        } else if guards::check_plain(&plan, failure.clone()).verdict != Verdict::Ok {
+            return Err(CommandError::LostGuard(name));
+        } else if let Some(mutated) = guards::mutated(&plan) {
+            failure = self.run_all(vec![mutated], jobs)?.remove(0);
+            if failure.verdict == Verdict::Ok {
+                return Err(CommandError::LostGuard(name));
+            }
+        }
+        let mut search = Search {
+            cli: self,
+            jobs,
+            wanted: symptom(&failure),
+            status: Status::default(),
+            runs: 0,
+            runs_max: effort.runs.unwrap_or(usize::MAX),
+            keeps_guards,
+        };
+        let mut small = search.focus(plan, &failure)?.with(|header| header.expect = None);
+        // Fewer requests may need fewer faults, and fewer nodes fewer requests.
+        for _ in 0..ROUNDS_MAX {
+            let before = small.clone();
+            for kind in Kind::all(self.subject) {
+                small = search.cut(small, kind)?;
+            }
+            if small == before {
+                break;
+            }
+        }
+        let needed = if keeps_guards { Vec::new() } else { search.without_each_fault(&small)? };
+        search.status.clear();
+        let report = self.run_all(vec![small.clone()], jobs)?.remove(0);
+        let small = small.with(|header| header.expect = Some(Expect::of(&report)));
+        // A second file among the regression plans would be run as one.
+        let name =
+            file.file_name().filter(|_| has_guards || file.starts_with(self.program.corpus()));
+        let file = name.map_or(file.to_owned(), |name| self.program.failures().join(name));
+        let file = file.with_extension(&MINIMIZED[1..]);
+        save_failure(&file, &small)?;
+        Ok(Small { plan: small, report, file, needed, runs: search.runs })
+    }
+
+    /// Runs all of `plans`, a process each. Returns the reports in the same order.
+    pub(super) fn run_all(
+        &self,
+        plans: Vec<S::Plan>,
+        jobs: usize,
+    ) -> Result<Vec<Report>, CommandError> {
+        let options = Options { jobs, time_budget: None, case_limit: RUN_LIMIT, keep_going: true };
+        let mut reports: Vec<Option<Report>> = plans.iter().map(|_| None).collect();
+        let run = |place: &usize| self.run(&plans[*place], Keeping::Nothing).0;
+        let ended = |place: &usize, report: &Report| reports[*place] = Some(report.clone());
+        sweep::sweep(0..plans.len(), options, run, ended, |_| {}).map_err(CommandError::System)?;
+        Ok(reports
+            .into_iter()
+            .map(|report| report.expect("every case ends with a report"))
+            .collect())
+    }
+}
+
+struct Search<'a, S> {
+    cli: &'a Cli<'a, S>,
+    jobs: usize,
+    wanted: (Verdict, String),
+    status: Status,
+    runs: usize,
+    runs_max: usize,
+    /// True: the plan passes, and a smaller one must keep its guards.
+    keeps_guards: bool,
+}
+
+impl<S: Subject> Search<'_, S> {
+    /// The place of the first of `plans` that can replace the original.
+    fn first_alike(&mut self, plans: &[&S::Plan]) -> Result<Option<usize>, CommandError> {
+        let mutated = |plan: &S::Plan| guards::mutated(plan).filter(|_| self.keeps_guards);
+        let tried = plans.iter().map(|plan| mutated(plan).unwrap_or_else(|| (*plan).clone()));
+        let reports = self.cli.run_all(tried.collect(), self.jobs)?;
+        self.runs += reports.len();
+        for (at, (plan, mut report)) in plans.iter().zip(reports).enumerate() {
+            if symptom(&report) != self.wanted {
+                continue;
+            }
+            if self.keeps_guards && plan.header().guards.mutant.is_some() {
+                report = self.cli.run_all(vec![(*plan).clone()], 1)?.remove(0);
+                self.runs += 1;
+            }
+            if !self.keeps_guards || guards::check_plain(*plan, report).verdict == Verdict::Ok {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Tries what the subject takes for the core of `failure`.
+    fn focus(&mut self, plan: S::Plan, failure: &Report) -> Result<S::Plan, CommandError> {
+        let Some(focused) = self.cli.subject.focus(&plan, failure) else { return Ok(plan) };
+        Ok(if self.first_alike(&[&focused])?.is_some() { focused } else { plan })
+    }
+
+    /// Removes the parts of one kind that the failure does not need: halves, then quarters, … then
+    /// single ones.
+    fn cut(&mut self, mut plan: S::Plan, kind: Kind) -> Result<S::Plan, CommandError> {
+        let mut parts = kind.parts(self.cli.subject, &plan);
+        let mut size = parts.len().div_ceil(2);
+        while size > 0 {
+            // From the end, so that the places of what was not tried yet do not change.
+            let mut end = parts.len();
+            while end > 0 && self.runs < self.runs_max {
+                let starts = (0..self.jobs).map(|job| end.saturating_sub(size * (job + 1)));
+                let mut starts: Vec<usize> = starts.collect();
+                starts.dedup();
+                let smaller = |start: &usize| {
+                    let piece = *start..(*start + size).min(end);
+                    Some((kind.without(self.cli.subject, &plan, &parts[piece.clone()])?, piece))
+                };
+                let mut tried: Vec<(S::Plan, Range<usize>)> =
+                    starts.iter().filter_map(smaller).collect();
+                let plans: Vec<&S::Plan> = tried.iter().map(|(plan, _)| plan).collect();
+                match self.first_alike(&plans)? {
+                    Some(at) => {
+                        let (smaller, piece) = tried.swap_remove(at);
+                        (plan, end) = (smaller, piece.start);
+                        parts.drain(piece);
+                    }
+                    None => end = *starts.last().unwrap_or(&0),
+                }
+                self.show(&plan);
+            }
+            size = if size == 1 { 0 } else { size.div_ceil(2) };
+        }
+        Ok(plan)
+    }
+
+    /// Runs `plan` without each of its faults. Returns a line for each: how the run ends then.
+    fn without_each_fault(&mut self, plan: &S::Plan) -> Result<Vec<String>, CommandError> {
+        let (kind, subject) = (Kind::List("faults"), self.cli.subject);
+        let without = |part| kind.without(subject, plan, &[part]);
+        let plans = kind.parts(subject, plan).into_iter().filter_map(without).collect();
+        let reports = self.cli.run_all(plans, self.jobs)?;
+        self.runs += reports.len();
+        let lines = faults_in_words(plan).into_iter().zip(reports).map(|(what, report)| {
+            format!("needed     {what}; without that the run is {}", report.verdict.name())
+        });
+        Ok(lines.collect())
+    }
+
+    fn show(&mut self, plan: &S::Plan) {
+        let runs = self.runs;
+        self.status.update(|| format!("{}, {runs} runs", size(plan, ",")));
+    }
+}
+
+/// The numbers of nodes, faults and requests. `and` comes before the last.
+pub(super) fn size(plan: &impl Plan, and: &str) -> String {
+    let (nodes, faults) = (plan.stage().nodes.len(), plan.faults().len());
+    format!("{nodes} nodes, {faults} faults{and} {} requests", plan.operations().len())
+}
+
+fn faults_in_words(plan: &impl Plan) -> Vec<String> {
+    plan.faults().iter().map(|fault| fault.what.words(&plan.stage())).collect()
+}
+
+/// What failed, and which faults it took.
+fn about(small: &Small<impl Plan>) -> String {
+    let Small { plan, report, .. } = small;
+    let found = report.explanation.lines().next().unwrap_or_default();
+    let found = found.split_once("] ").map_or(found, |(_point, found)| found);
+    let sentence = found.split_once(". ").map_or(found, |(sentence, _rest)| sentence);
+    let faults = faults_in_words(plan);
+    let after = if faults.is_empty() { "no fault".to_owned() } else { faults.join("; ") };
+    format!("It failed: {}. It took: {after}.", sentence.trim_end_matches('.'))
+}
+
+/// What two failures must have in common to be the same: the verdict, and the check of the first
+/// finding, the place of the panic, or else its first words without names and numbers.
+fn symptom(report: &Report) -> (Verdict, String) {
+    let text = &report.explanation;
+    if let Some((check, _)) = text.split_once("] ").filter(|_| text.starts_with('[')) {
+        return (report.verdict, check.to_owned());
+    }
+    let is_kept = |word: &&str| text.starts_with("panic at") || !word.contains(char::is_numeric);
+    (report.verdict, text.split_whitespace().take(3).filter(is_kept).collect())
+}

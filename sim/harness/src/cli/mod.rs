@@ -1,0 +1,240 @@
+//! The command line: `sweep`, `replay`, `minimize`, `report` and others, for any [`Subject`].
+//!
+//! Exit codes: 0 all is well, 1 a wrong response or wrong data, 2 something did not happen in time,
+//! 3 a panic or a run that did not end, 4 the harness itself (or the wrong build), 64 a wrong
+//! command line.
+
+mod arguments;
+mod demo;
+mod guards;
+mod minimize;
+mod mutants;
+pub(crate) mod program;
+mod replay;
+mod report;
+mod sweep;
+mod twins;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::Parser;
+
+use crate::mutants::Mutant;
+use crate::output;
+use crate::plan::{Plan as _, PlanError};
+use crate::report::{Report, Verdict};
+use crate::subject::{Catalog, Keeping, Subject};
+
+pub use arguments::{parse_duration, parse_range};
+pub use sweep::jobs;
+
+use arguments::Command;
+use program::Program;
+
+/// The exit code for a wrong command line (`EX_USAGE` of sysexits.h).
+pub const USAGE: u8 = 64;
+
+/// What to do when the program was built without the simulated world.
+pub const WRONG_BUILD: &str = "\
+this program was built without cfg(madsim): there is no simulated world in it.
+A cargo alias sets the cfg by `--config build.rustflags`, which RUSTFLAGS or CARGO_ENCODED_RUSTFLAGS in
+the environment overrides. Unset them, or add the cfg: RUSTFLAGS=\"$RUSTFLAGS --cfg madsim\" cargo …";
+
+/// Deterministic simulation testing: runs a system under seeded faults, checks its invariants.
+#[derive(Debug, Parser)]
+#[command(disable_help_subcommand = true)]
+struct Arguments<F: clap::Args> {
+    #[command(subcommand)]
+    command: Commands<F>,
+}
+
+/// The commands of the harness, for a program that has more of its own. `F` are the subject's
+/// [flags](Subject::Flags).
+#[derive(Debug, clap::Subcommand)]
+#[expect(private_interfaces, reason = "only clap builds it, and only `execute` reads it")]
+#[non_exhaustive]
+pub enum Commands<F: clap::Args> {
+    #[doc(hidden)]
+    #[command(flatten)]
+    Any(Command<F>),
+}
+
+impl<F: clap::Args> Commands<F> {
+    /// Runs the command. `name` is what people type to run this program. Returns the exit code.
+    pub fn execute(self, subject: &impl Subject<Flags = F>, name: &str) -> u8 {
+        self.execute_as(subject, Program::Named(name.to_owned()))
+    }
+
+    fn execute_as(self, subject: &impl Subject<Flags = F>, program: Program) -> u8 {
+        let Self::Any(command) = self;
+        let cli = Cli { subject, catalog: subject.catalog(), program };
+        cli.dispatch(command).unwrap_or_else(|error| {
+            let (Program::Named(name) | Program::Test(name)) = &cli.program;
+            output::notice(&format!("{name}: {error}"));
+            error.exit_code()
+        })
+    }
+}
+
+/// Runs the command on the process's command line. Returns the exit code.
+pub fn main(subject: &impl Subject) -> u8 {
+    let name = program::quoted(&std::env::args_os().next().unwrap_or_default().to_string_lossy());
+    parse_and_execute(subject, Program::Named(name), std::env::args_os())
+}
+
+/// Runs the command in `words`, of which the first is the program's name.
+pub(crate) fn parse_and_execute<S: Subject>(
+    subject: &S,
+    program: Program,
+    words: impl IntoIterator<Item = OsString>,
+) -> u8 {
+    match Arguments::<S::Flags>::try_parse_from(words) {
+        Ok(arguments) => arguments.command.execute_as(subject, program),
+        Err(error) => refuse(&error),
+    }
+}
+
+/// Prints what clap has to say. Returns the exit code.
+pub fn refuse(error: &clap::Error) -> u8 {
+    // There is no way left to report an error of the terminal.
+    drop(error.print());
+    if error.use_stderr() { USAGE } else { 0 }
+}
+
+/// What all commands share.
+struct Cli<'a, S> {
+    subject: &'a S,
+    catalog: Catalog,
+    program: Program,
+}
+
+impl<S: Subject> Cli<'_, S> {
+    fn dispatch(&self, command: Command<S::Flags>) -> Result<u8, CommandError> {
+        if !cfg!(madsim) && !matches!(command, Command::Plan { .. }) {
+            return Err(CommandError::WrongBuild);
+        }
+        match command {
+            Command::Sweep(arguments) => self.seeds(&arguments),
+            Command::Corpus { folder, jobs, reseed, outputs } => {
+                let folder = folder.unwrap_or_else(|| self.program.corpus());
+                if reseed {
+                    self.reseed(&folder, sweep::jobs(jobs))?;
+                }
+                self.corpus(&folder, jobs, &outputs)
+            }
+            Command::Replay { what, verbose, mutant } => self.replay(&what, verbose, mutant),
+            Command::Report(arguments) => self.report(&arguments),
+            Command::Minimize { what, jobs, keep, runs } => {
+                self.minimize(&what, minimize::Effort { jobs, runs }, keep)
+            }
+            Command::Twins(arguments) => twins::twins(&self.program, &arguments),
+            Command::Plan { what } => self.plan_of(&what).map(|plan| {
+                output::line(plan.to_json().trim_end());
+                0
+            }),
+            Command::Demo { mutant } => self.demo(mutant.as_deref()),
+            Command::Mutants(arguments) => self.mutants(&arguments),
+        }
+    }
+
+    /// Runs `plan` in this process. A panic is a verdict.
+    fn run(&self, plan: &S::Plan, keeping: Keeping) -> (Report, Vec<String>) {
+        let run = |plan: &S::Plan| self.subject.run(plan, keeping);
+        let warm_up = || drop(run(&self.subject.draw(plan.header().seed.wrapping_add(1))));
+        let subject = self.subject;
+        let job = || subject.run(plan, keeping);
+        let (report, lines) = crate::sweep::guarded_with(|| crate::twins::perform(job, warm_up));
+        (report, lines.unwrap_or_default())
+    }
+
+    /// The plan of a seed, or the plan in a file.
+    fn plan_of(&self, what: &str) -> Result<S::Plan, CommandError> {
+        match what.parse() {
+            Ok(seed) => Ok(self.subject.draw(seed)),
+            Err(_) => self.read_plan(Path::new(what)),
+        }
+    }
+
+    fn read_plan(&self, path: &Path) -> Result<S::Plan, CommandError> {
+        let text = std::fs::read_to_string(path)
+            .map_err(|error| CommandError::NotFound(path.display().to_string(), error))?;
+        self.subject.read(&text).map_err(|error| CommandError::Plan(path.to_owned(), error))
+    }
+
+    /// The mutant called `name`.
+    fn mutant(&self, name: &str) -> Result<Mutant, CommandError> {
+        let found = self.catalog.mutants.iter().find(|mutant| mutant.name == name);
+        found.copied().ok_or_else(|| {
+            let list = self.program.line(&["mutants", "--list"]);
+            CommandError::Mutant(format!("there is no mutant \"{name}\": `{list}` shows all"))
+        })
+    }
+
+    /// The command that replays the plan in `file`.
+    fn replay_line(&self, file: &Path) -> String {
+        self.program.line(&["replay", &file.to_string_lossy()])
+    }
+}
+
+/// Writes a file, and makes its folder.
+fn save(file: &Path, text: &str) -> std::io::Result<()> {
+    file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    std::fs::write(file, text)
+}
+
+/// Writes the plan of a failing run.
+fn save_failure(file: &Path, plan: &impl crate::plan::Plan) -> Result<(), CommandError> {
+    save(file, &plan.to_json()).map_err(|error| CommandError::Failure(file.to_owned(), error))
+}
+
+/// Why a command failed.
+#[derive(Debug, thiserror::Error)]
+enum CommandError {
+    #[error("{WRONG_BUILD}")]
+    WrongBuild,
+    #[error("{0} is neither a seed nor a readable file or folder: {1}")]
+    NotFound(String, std::io::Error),
+    #[error("{0}: {1}")]
+    Plan(PathBuf, PlanError),
+    #[error("no plan in {0}: a folder of plans holds files named *.json")]
+    NoPlans(PathBuf),
+    #[error("{0} does not fail, so there is nothing to minimize")]
+    NoFailure(String),
+    #[error("{0} misses what it guards, so it cannot be minimized: try `corpus --reseed`")]
+    LostGuard(String),
+    #[error("--floors needs floors for the checks, and these runs have none")]
+    NoFloors,
+    #[error("cannot run a sweep: {0}")]
+    System(std::io::Error),
+    #[error("{0}")]
+    Mutant(String),
+    #[error("cannot write the table to {0}: {1}")]
+    Page(&'static str, String),
+    #[error("cannot write the plan of a failing run to {0}: {1}")]
+    Failure(PathBuf, std::io::Error),
+    #[error("cannot write to {0}: {1}")]
+    Output(PathBuf, std::io::Error),
+    #[error("cannot write the page to {0}: {1}. Name another file with --output")]
+    Report(PathBuf, std::io::Error),
+}
+
+impl CommandError {
+    const fn exit_code(&self) -> u8 {
+        match self {
+            CommandError::NotFound(..)
+            | CommandError::Plan(..)
+            | CommandError::NoPlans(_)
+            | CommandError::Mutant(_)
+            | CommandError::LostGuard(_)
+            | CommandError::NoFloors
+            | CommandError::NoFailure(_) => USAGE,
+            CommandError::System(_)
+            | CommandError::WrongBuild
+            | CommandError::Page(..)
+            | CommandError::Failure(..)
+            | CommandError::Output(..)
+            | CommandError::Report(..) => Verdict::Harness.exit_code(),
+        }
+    }
+}

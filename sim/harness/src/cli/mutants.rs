@@ -1,0 +1,247 @@
+//! The command `mutants`: runs plans with each [mutant](crate::mutants) until one fails.
+//!
+//! A few plans are taken at a time. Each first runs without a mutant, and notes which mutants it
+//! comes to. With any other mutant the run would be the same, so it is left out.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use super::arguments::MutantArguments;
+use super::sweep::jobs;
+use super::{Cli, CommandError, save_failure};
+use crate::mutants::{Hunt, Mutant, Run, Table};
+use crate::output::{self, Status};
+use crate::plan::{Expect, Plan as _};
+use crate::report::{Report, Verdict};
+use crate::subject::{Keeping, Subject};
+use crate::sweep::{self, Options, Progress};
+
+/// How long one run may take. Some mutants run for ever.
+const RUN_LIMIT: Duration = Duration::from_secs(90);
+
+/// Plans that are taken at a time. With more, mutants that are easy to find wait longer. With
+/// fewer, processors are often idle.
+const AT_A_TIME: usize = 16;
+
+/// A plan that is tried with each mutant.
+enum Source<P> {
+    Seed(u64),
+    File(PathBuf, P),
+}
+
+impl<P> Source<P> {
+    fn name(&self) -> String {
+        match self {
+            Source::Seed(seed) => format!("seed {seed}"),
+            Source::File(path, _) => path.display().to_string(),
+        }
+    }
+}
+
+/// One run: a plan, by its place, with the mutant of a hunt.
+struct Case {
+    hunt: usize,
+    place: usize,
+}
+
+/// The search for some mutants.
+struct Search<'a, S: Subject> {
+    cli: &'a Cli<'a, S>,
+    hunts: RefCell<Vec<Hunt>>,
+    sources: Vec<Source<S::Plan>>,
+    options: Options,
+    status: RefCell<Status>,
+}
+
+impl<S: Subject> Cli<'_, S> {
+    /// Looks for the mutants that `arguments` name, and prints the table.
+    pub(super) fn mutants(&self, arguments: &MutantArguments) -> Result<u8, CommandError> {
+        if arguments.list {
+            self.catalog
+                .mutants
+                .iter()
+                .for_each(|mutant| output::line(&format!("{:<42}{}", mutant.name, mutant.about)));
+            return Ok(0);
+        }
+        let search = Search {
+            cli: self,
+            hunts: RefCell::new(self.chosen(arguments)?.into_iter().map(Hunt::new).collect()),
+            sources: self.sources(arguments)?,
+            options: Options {
+                jobs: jobs(arguments.jobs),
+                time_budget: arguments.time_budget,
+                case_limit: RUN_LIMIT,
+                keep_going: true,
+            },
+            status: RefCell::default(),
+        };
+        let failing = search.run()?;
+        let hunts = search.hunts.into_inner();
+        let table: Table = hunts.iter().map(Hunt::row).collect();
+        output::line(&format!("\n{}", table.render(&self.catalog.mutants).trim_end()));
+        if arguments.write {
+            self.write(&table)?;
+        }
+        if !failing.is_empty() {
+            output::line("\nThese fail without a mutant, so they were left out. Mend them first:");
+            failing.iter().for_each(|name| output::line(&format!("  {name}")));
+            return Ok(Verdict::Safety.exit_code());
+        }
+        let is_well = |hunt: &Hunt| match arguments.quick {
+            true => hunt.catch().is_some(),
+            false => hunt.is_reached(),
+        };
+        Ok(u8::from(!hunts.iter().all(is_well)))
+    }
+
+    fn chosen(&self, arguments: &MutantArguments) -> Result<Vec<Mutant>, CommandError> {
+        let names = &arguments.names;
+        if arguments.quick && !self.catalog.easy.is_empty() {
+            return self.catalog.easy.iter().map(|name| self.mutant(name)).collect();
+        }
+        if names.is_empty() {
+            return Ok(self.catalog.mutants.clone());
+        }
+        names.iter().map(|name| self.mutant(name)).collect()
+    }
+
+    fn sources(&self, arguments: &MutantArguments) -> Result<Vec<Source<S::Plan>>, CommandError> {
+        let mut sources = Vec::new();
+        if arguments.corpus {
+            let plans = self.plans_in(&self.program.corpus())?.into_iter();
+            sources.extend(plans.map(|(path, plan)| Source::File(path, plan)));
+        }
+        let base = arguments.base;
+        sources.extend((base..base.saturating_add(arguments.seeds)).map(Source::Seed));
+        Ok(sources)
+    }
+
+    fn write(&self, table: &Table) -> Result<(), CommandError> {
+        let none =
+            || CommandError::Mutant("--write: this system has no page for the table".to_owned());
+        let file = self.catalog.table.ok_or_else(none)?;
+        let failed = |why: String| CommandError::Page(file, why);
+        let page = std::fs::read_to_string(file).map_err(|error| failed(error.to_string()))?;
+        let page = table.written_to(&page, &self.catalog.mutants).map_err(failed)?;
+        std::fs::write(file, page).map_err(|error| failed(error.to_string()))
+    }
+}
+
+impl<S: Subject> Search<'_, S> {
+    /// Runs the plans until each mutant is found. Returns the plans that fail without a mutant.
+    fn run(&self) -> Result<Vec<String>, CommandError> {
+        let started = Instant::now();
+        let mut failing = Vec::new();
+        let mut first = 0;
+        while first < self.sources.len() && self.open().next().is_some() {
+            let left = self.options.time_budget.map(|all| all.saturating_sub(started.elapsed()));
+            if left.is_some_and(|left| left.is_zero()) {
+                break;
+            }
+            let options = Options { time_budget: left, ..self.options };
+            let places = first..self.sources.len().min(first + AT_A_TIME);
+            first = places.end;
+            let plain = self.run_plain(places, options)?;
+            let is_fine = |report: &Report| report.verdict == Verdict::Ok;
+            let failed = plain.iter().filter(|(_, report)| !is_fine(report));
+            failing.extend(failed.map(|(place, _)| self.sources[*place].name()));
+            let mut cases = Vec::new();
+            for hunt in self.open().collect::<Vec<usize>>() {
+                let mut hunts = self.hunts.borrow_mut();
+                for (&place, report) in plain.iter().filter(|(_, report)| is_fine(report)) {
+                    if report.mutants.contains(hunts[hunt].mutant.name) {
+                        cases.push(Case { hunt, place });
+                    } else {
+                        hunts[hunt].add(Run::new(place, report));
+                    }
+                }
+            }
+            self.run_mutated(cases, options)?;
+        }
+        self.status.borrow_mut().clear();
+        Ok(failing)
+    }
+
+    /// The mutants that no run has found yet.
+    fn open(&self) -> impl Iterator<Item = usize> {
+        (0..self.hunts.borrow().len()).filter(|hunt| self.hunts.borrow()[*hunt].catch().is_none())
+    }
+
+    /// Runs plans without a mutant. Returns the reports by the places of the plans.
+    fn run_plain(
+        &self,
+        places: Range<usize>,
+        options: Options,
+    ) -> Result<BTreeMap<usize, Report>, CommandError> {
+        let mut reports = BTreeMap::new();
+        let run = |place: &usize| self.cli.run(&self.plan(*place, None), Keeping::Mutants).0;
+        let ended = |place: &usize, report: &Report| {
+            reports.insert(*place, report.clone());
+        };
+        sweep::sweep(places, options, run, ended, |_| {}).map_err(CommandError::System)?;
+        Ok(reports)
+    }
+
+    fn run_mutated(&self, cases: Vec<Case>, options: Options) -> Result<(), CommandError> {
+        // Asked before each run, so that a mutant that was found gets no more of them.
+        let is_open = |case: &Case| self.hunts.borrow()[case.hunt].catch().is_none();
+        let run = |case: &Case| {
+            let mutant = self.hunts.borrow()[case.hunt].mutant.name;
+            self.cli.run(&self.plan(case.place, Some(mutant)), Keeping::Nothing).0
+        };
+        let mut saved = Ok(());
+        let at = Cell::new((0, 0));
+        let ended = |case: &Case, report: &Report| {
+            at.set((case.hunt, case.place));
+            if let Err(error) = self.add(case, report) {
+                saved = Err(error);
+            }
+        };
+        let progress = |_: Progress| {
+            self.status.borrow_mut().update(|| {
+                let (hunt, place) = at.get();
+                let name = self.hunts.borrow()[hunt].mutant.name;
+                let left = self.open().count();
+                format!("plan {}, {left} mutants left: {name}", place + 1)
+            });
+        };
+        let cases = cases.into_iter().filter(is_open);
+        sweep::sweep(cases, options, run, ended, progress).map_err(CommandError::System)?;
+        saved
+    }
+
+    /// Adds a run to its hunt. Saves its plan if it is the first one that found the mutant.
+    fn add(&self, case: &Case, report: &Report) -> Result<(), CommandError> {
+        let source = &self.sources[case.place];
+        let run = Run::new(case.place, report);
+        let run = match source {
+            Source::Seed(_) => run,
+            Source::File(..) => run.of_kept_plan(),
+        };
+        let mut hunts = self.hunts.borrow_mut();
+        let hunt = &mut hunts[case.hunt];
+        hunt.add(run);
+        if hunt.catch().is_some_and(|first| first.place == case.place) {
+            let name = hunt.mutant.name;
+            let file = self.cli.program.failures().join(format!("{name}.json"));
+            let plan = self.plan(case.place, Some(name));
+            save_failure(&file, &plan.with(|header| header.expect = Some(Expect::of(report))))?;
+            let command = self.cli.replay_line(&file);
+            self.status.borrow_mut().clear();
+            output::line(&format!("{name}: {}\n  {command}", source.name()));
+        }
+        Ok(())
+    }
+
+    /// The plan at `place`, with `mutant` switched on.
+    fn plan(&self, place: usize, mutant: Option<&str>) -> S::Plan {
+        let plan = match &self.sources[place] {
+            Source::Seed(seed) => self.cli.subject.draw(*seed),
+            Source::File(_, plan) => plan.clone(),
+        };
+        plan.with(|header| header.mutant = mutant.map(str::to_owned))
+    }
+}

@@ -1,0 +1,89 @@
+//! How the simulator was started, which decides the commands that it prints and where it writes.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The variable that gives a test its command line.
+pub(crate) const ARGUMENTS: &str = "STARLING_SIM";
+
+/// How the simulator was started.
+#[derive(Clone, Debug)]
+pub(crate) enum Program {
+    /// As a program. This is what people type to run it.
+    Named(String),
+    /// As the test with this name.
+    Test(String),
+}
+
+impl Program {
+    /// What people type to run it with `arguments`.
+    pub(super) fn line(&self, arguments: &[&str]) -> String {
+        let arguments = arguments.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
+        match self {
+            Self::Named(name) => format!("{name} {arguments}"),
+            Self::Test(name) => {
+                format!(
+                    "{ARGUMENTS}={} cargo test -- --exact {name} --nocapture",
+                    quoted(&arguments)
+                )
+            }
+        }
+    }
+
+    /// Another process of it, with `arguments`.
+    pub(crate) fn process(&self, arguments: &str) -> std::io::Result<Command> {
+        let mut command = Command::new(std::env::current_exe()?);
+        match self {
+            Self::Named(_) => command.args(arguments.split(' ')),
+            Self::Test(name) => command
+                .args([
+                    "--exact",
+                    name,
+                    "--include-ignored",
+                    "--nocapture",
+                    "--test-threads=1",
+                    "-q",
+                ])
+                .env(ARGUMENTS, arguments),
+        };
+        Ok(command)
+    }
+
+    /// The folder of the regression plans.
+    pub(crate) fn corpus(&self) -> PathBuf {
+        self.within("seeds")
+    }
+
+    /// The folder for the plans and pages of failing runs.
+    pub(super) fn failures(&self) -> PathBuf {
+        self.within("target/sim-failures")
+    }
+
+    fn within(&self, folder: &str) -> PathBuf {
+        match self {
+            Self::Named(_) => folder.into(),
+            Self::Test(name) => Path::new(folder).join(name.replace("::", "-")),
+        }
+    }
+}
+
+/// `word` as one word of a shell.
+pub(super) fn quoted(word: &str) -> String {
+    shlex::try_quote(word).map_or_else(|_| format!("{word:?}"), Into::into)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_command_keeps_a_file_name_whole() {
+        let arguments = ["replay", "my plans/$x.json"];
+        let line = Program::Named("cargo sim".to_owned()).line(&arguments);
+        assert_eq!(shlex::split(&line).unwrap()[2..], arguments);
+        let line = Program::Test("a::b".to_owned()).line(&arguments);
+        let words = shlex::split(&line).unwrap();
+        let value = words[0].strip_prefix("STARLING_SIM=").unwrap();
+        assert_eq!(shlex::split(value).unwrap(), arguments);
+    }
+}

@@ -1,0 +1,70 @@
+//! The command `replay`: runs a plan again and prints all there is to see.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use super::arguments::OutputArguments;
+use super::{Cli, CommandError};
+use crate::output;
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::subject::{Keeping, Subject};
+use crate::sweep::Summary;
+
+impl<S: Subject> Cli<'_, S> {
+    /// Runs the seed, the plan file, or the folder of plan files that `what` names.
+    pub(super) fn replay(
+        &self,
+        what: &str,
+        verbose: bool,
+        mutant: Option<String>,
+    ) -> Result<u8, CommandError> {
+        let path = Path::new(what);
+        if path.is_dir() {
+            if mutant.is_some() {
+                return Err(CommandError::Mutant(
+                    "--mutant needs one plan, not a folder".to_owned(),
+                ));
+            }
+            return self.corpus(path, None, &OutputArguments::default());
+        }
+        let mut plan = self.plan_of(what)?;
+        if let Some(name) = mutant {
+            self.mutant(&name)?;
+            plan = plan.with(|header| header.mutant = Some(name));
+        }
+        let started = Instant::now();
+        let keeping = if verbose { Keeping::TraceAndLogs } else { Keeping::Nothing };
+        let (mut report, trace) = self.run(&plan, keeping);
+        report.real_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        trace.iter().chain(&recorded_line(&plan, &report)).for_each(|line| output::line(line));
+        let (mut summary, mut figures) = (Summary::default(), self.subject.figures());
+        summary.add(what, &report);
+        figures.iter_mut().for_each(|figures| figures.add(&report));
+        let figures = figures.map(|figures| figures.render()).unwrap_or_default();
+        output::line(summary.render(&figures, Duration::from_millis(report.real_ms), 1).trim_end());
+        output::line(&format!("\n{what}: {}", report.line()));
+        if !report.explanation.is_empty() {
+            output::line(&format!("\n{}", report.explanation));
+        }
+        Ok(report.verdict.exit_code())
+    }
+}
+
+/// Says whether the run is the one that the plan's file recorded.
+fn recorded_line(plan: &impl Plan, report: &Report) -> Option<String> {
+    let expect = plan.header().expect?;
+    if expect.verdict != report.verdict.name() {
+        let now = report.verdict.name();
+        return Some(format!("verdict {now}: it was {} when this was recorded", expect.verdict));
+    }
+    let recorded = expect.digest.as_ref()?;
+    Some(if *recorded == report.digest {
+        format!("digest {recorded}: as recorded, so this is the same run")
+    } else {
+        format!(
+            "digest {} is not the recorded {recorded}: the code, or the plan, has changed since",
+            report.digest
+        )
+    })
+}

@@ -1,0 +1,113 @@
+//! The command `report`: runs a plan and writes a page that explains its failure.
+//!
+//! A failing plan is minimized first, since a small plan tells a short story. Then runs with fewer
+//! faults show where the failing one leaves the path of one that passes.
+
+use std::path::{Path, PathBuf};
+
+use super::arguments::ReportArguments;
+use super::minimize::{Effort, MINIMIZED};
+use super::program::quoted;
+use super::sweep::RUN_LIMIT;
+use super::{Cli, CommandError, save};
+use crate::output;
+use crate::page::{Page, Story};
+use crate::plan::Plan as _;
+use crate::report::{Report, Verdict};
+use crate::shrink::Kind;
+use crate::subject::Subject;
+use crate::sweep;
+
+/// The most runs that look for one that passes.
+const TRIES_MAX: usize = 6;
+
+impl<S: Subject> Cli<'_, S> {
+    /// Writes the page of a plan, or prints its essence.
+    pub(super) fn report(&self, arguments: &ReportArguments) -> Result<u8, CommandError> {
+        let asked = &arguments.what;
+        let mut what = asked.clone();
+        let mut plan = self.plan_of(&what)?;
+        let mut story = self.story(&plan);
+        let verdict = story.report.verdict;
+        let is_failure = verdict != Verdict::Ok;
+        if is_failure && !arguments.whole && !what.ends_with(MINIMIZED) {
+            let small = self.shrink(&self.file_of(&what), plan, Effort::default())?;
+            what = small.file.display().to_string();
+            plan = small.plan;
+            story = self.story(&plan);
+        }
+        let commands = if is_failure { self.commands(asked, &what, &story) } else { Vec::new() };
+        let page =
+            Page { story: &story, is_minimal: what.ends_with(MINIMIZED), commands: &commands };
+        if arguments.text {
+            output::line(&page.text());
+            return Ok(verdict.exit_code());
+        }
+
+        // Without events there is nothing to compare.
+        let is_compared = is_failure && !story.timeline.events.is_empty();
+        let passing = if is_compared { self.nearest_passing(&plan) } else { None };
+        let page = page.html(passing.as_ref().map(|(without, story)| (&**without, story)));
+        let file = arguments.output.clone().unwrap_or_else(|| self.beside_plans(asked));
+        save(&file, &page).map_err(|error| CommandError::Report(file.clone(), error))?;
+        output::line(&story.sentence);
+        output::line(&file.display().to_string());
+        Ok(verdict.exit_code())
+    }
+
+    /// Runs `plan` in a process of its own, as a sweep does. So no run changes the next one.
+    fn story(&self, plan: &S::Plan) -> Story {
+        sweep::alone(RUN_LIMIT, || self.subject.story(plan)).unwrap_or_else(|error| {
+            Story::new(plan, Report::broken(Verdict::Crash, error.to_string()), Vec::new())
+        })
+    }
+
+    /// The first run that passes without one fault, the last one first. At last it tries a run
+    /// without any fault. Also returns what is left out, in words.
+    fn nearest_passing(&self, plan: &S::Plan) -> Option<(String, Story)> {
+        let (kind, faults) = (Kind::List("faults"), plan.faults());
+        let parts = kind.parts(self.subject, plan);
+        let single = (0..parts.len()).rev().take(TRIES_MAX - 1).map(|place| place..place + 1);
+        let all = (parts.len() > 1).then_some(0..parts.len());
+        single.chain(all).find_map(|removed| {
+            let story = self.story(&kind.without(self.subject, plan, &parts[removed.clone()])?);
+            let without = match &faults[removed] {
+                [fault] => fault.what.words(&plan.stage()),
+                _ => "all faults".to_owned(),
+            };
+            (story.report.verdict == Verdict::Ok).then_some((without, story))
+        })
+    }
+
+    /// What to do next, each with its command. `asked` was to be explained, and the page is about
+    /// the run of `what`.
+    fn commands(&self, asked: &str, what: &str, story: &Story) -> Vec<(&'static str, String)> {
+        let mut commands = Vec::new();
+        if story.report.verdict == Verdict::Crash {
+            let replay = self.program.line(&["replay", what]);
+            commands.push(("run it again with a backtrace", format!("RUST_BACKTRACE=1 {replay}")));
+        }
+        if !story.timeline.events.is_empty() {
+            let replay = self.program.line(&["replay", what, "-v"]);
+            commands.push(("run it again and print every event", replay));
+        }
+        if asked != what || !what.ends_with(MINIMIZED) {
+            let why = "search again for the fewest faults and requests that fail";
+            commands.push((why, self.program.line(&["minimize", asked])));
+        }
+        if what.ends_with(MINIMIZED) {
+            let corpus = self.program.corpus();
+            let folder = quoted(&corpus.to_string_lossy());
+            let make = if corpus.is_dir() { String::new() } else { format!("mkdir -p {folder}; ") };
+            let keep = format!("{make}cp {} {folder}/what-happened.json", quoted(what));
+            commands.push(("keep the plan as a test, once the bug is fixed", keep));
+        }
+        commands
+    }
+
+    /// The folder of failing plans, with the name of the plan.
+    fn beside_plans(&self, what: &str) -> PathBuf {
+        let name = Path::new(what).file_stem().unwrap_or_default().to_string_lossy();
+        self.program.failures().join(format!("{name}.html"))
+    }
+}

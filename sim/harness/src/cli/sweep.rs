@@ -1,0 +1,352 @@
+//! The commands `sweep` and `corpus`.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use super::arguments::{OutputArguments, Shard, SweepArguments};
+use super::minimize::Effort;
+use super::{Cli, CommandError, guards, save_failure};
+use crate::output::{self, Status};
+use crate::plan::{Expect, Plan};
+use crate::report::{Report, Verdict};
+use crate::subject::{Keeping, Subject};
+use crate::sweep::{self, Checks, Finding, Findings, Options, Progress, Summary};
+
+/// How long a run may take, unless a flag says otherwise.
+pub(super) const RUN_LIMIT: Duration = Duration::from_secs(120);
+
+/// The most groups of a sweep of which a failure is minimized. Each takes up to a minute.
+const MINIMIZED_MAX: usize = 5;
+
+/// One run of a sweep.
+enum Case<'a, P> {
+    /// A seed, and what makes its plan.
+    Seed(u64, &'a dyn Fn(u64) -> P),
+    File(PathBuf, P),
+    /// A plan with the mutant that it guards. It must fail.
+    Mutated(PathBuf, P),
+}
+
+impl<P: Plan> Case<'_, P> {
+    /// The runs of plan files: two for one that guards a mutant.
+    fn of_files(plans: Vec<(PathBuf, P)>) -> Vec<Self> {
+        let runs = plans.into_iter().flat_map(|(file, plan)| {
+            let mutated = guards::mutated(&plan).map(|plan| Case::Mutated(file.clone(), plan));
+            std::iter::once(Case::File(file, plan)).chain(mutated)
+        });
+        runs.collect()
+    }
+
+    /// The arguments of `replay` that run it.
+    fn words(&self) -> Vec<String> {
+        match self {
+            Case::Seed(seed, _) => vec![seed.to_string()],
+            Case::File(path, _) => vec![path.display().to_string()],
+            Case::Mutated(path, plan) => {
+                let mutant = plan.header().mutant.unwrap_or_default();
+                vec![path.display().to_string(), "--mutant".to_owned(), mutant]
+            }
+        }
+    }
+
+    fn name(&self) -> String {
+        self.words().join(" ")
+    }
+}
+
+impl<S: Subject> Cli<'_, S> {
+    /// Runs the seeds that `arguments` name. Before them come the regression plans, if asked for.
+    pub(super) fn seeds(&self, arguments: &SweepArguments<S::Flags>) -> Result<u8, CommandError> {
+        if arguments.floors && self.subject.missed_floors(&Checks::default()).is_none() {
+            return Err(CommandError::NoFloors);
+        }
+        arguments.mutant.as_deref().map(|name| self.mutant(name)).transpose()?;
+        let base = arguments.base.unwrap_or_else(base_from_clock);
+        let seeds = arguments.seeds.clone().unwrap_or(base..base.saturating_add(arguments.count));
+        let corpus = self.program.corpus();
+        let plans = if arguments.corpus { self.plans_in(&corpus)? } else { Vec::new() };
+        let before = match plans.len() {
+            0 => String::new(),
+            files => format!("the {files} plans in {}/, then ", corpus.display()),
+        };
+        let Shard { number, of } = arguments.shard;
+        let part = if of > 1 { format!(", part {number} of {of}") } else { String::new() };
+        output::line(&format!("sweep of {before}seeds {}..{}{part}", seeds.start, seeds.end));
+        let options = Options {
+            jobs: jobs(arguments.jobs),
+            time_budget: arguments.time_budget,
+            case_limit: arguments.seed_limit,
+            keep_going: arguments.keep_going,
+        };
+        let draw = |seed| {
+            let mut plan = self.subject.draw(seed);
+            self.subject.adjust(&mut plan, &arguments.own);
+            plan.with(|header| header.mutant.clone_from(&arguments.mutant))
+        };
+        let files = Case::of_files(plans);
+        let all = files.len() as u64 + (seeds.end - seeds.start);
+        let cases = files.into_iter().chain(seeds.map(|seed| Case::Seed(seed, &draw)));
+        let is_ours = |at: &u64| at % of == number - 1;
+        let cases = (0..all).zip(cases).filter(|(at, _)| is_ours(at)).map(|(_, case)| case);
+        let total = (all + of - number) / of;
+        let (summary, of_seeds) = self.go(cases, total, options, &arguments.outputs)?;
+        if summary.verdict() != Verdict::Ok {
+            return Ok(summary.verdict().exit_code());
+        }
+        let unmet = self.catalog.required.iter().filter(|event| !summary.has_met(event));
+        let mut missed: Vec<String> =
+            unmet.map(|event| format!("no run reached {event}")).collect();
+        if arguments.floors {
+            missed.extend(self.subject.missed_floors(&of_seeds).into_iter().flatten());
+            if missed.is_empty() {
+                output::line("floors     all met");
+            }
+        }
+        missed.iter().for_each(|sentence| output::line(&format!("FAILED     {sentence}")));
+        Ok(if missed.is_empty() { 0 } else { Verdict::Harness.exit_code() })
+    }
+
+    /// Replays all plans in `folder`.
+    pub(super) fn corpus(
+        &self,
+        folder: &Path,
+        wanted_jobs: Option<usize>,
+        outputs: &OutputArguments,
+    ) -> Result<u8, CommandError> {
+        let plans = self.plans_in(folder)?;
+        let mutants =
+            plans.iter().filter(|(_, plan)| plan.header().guards.mutant.is_some()).count();
+        let nothing = plans.iter().filter(|(_, plan)| plan.header().guards.is_empty()).count();
+        let (all, events) = (plans.len(), plans.len() - mutants - nothing);
+        output::line(&format!(
+            "plans      {all}: {mutants} guard a mutant, {events} only events, {nothing} nothing"
+        ));
+        let cases = Case::of_files(plans);
+        let options = Options {
+            jobs: jobs(wanted_jobs),
+            time_budget: None,
+            case_limit: RUN_LIMIT,
+            keep_going: true,
+        };
+        let total = cases.len() as u64;
+        Ok(self.go(cases, total, options, outputs)?.0.verdict().exit_code())
+    }
+
+    /// Reads all plans in `folder`, in the order of their names.
+    pub(super) fn plans_in(&self, folder: &Path) -> Result<Vec<(PathBuf, S::Plan)>, CommandError> {
+        let entries = std::fs::read_dir(folder)
+            .map_err(|error| CommandError::NotFound(folder.display().to_string(), error))?;
+        let mut files: Vec<PathBuf> = entries
+            .filter_map(|entry| entry.ok().map(|e| e.path()))
+            .filter(|path| path.extension().is_some_and(|e| e == "json"))
+            .collect();
+        files.sort();
+        if files.is_empty() {
+            return Err(CommandError::NoPlans(folder.to_owned()));
+        }
+        files.into_iter().map(|file| self.read_plan(&file).map(|plan| (file, plan))).collect()
+    }
+
+    /// Runs `cases`, writes the plans of those that fail, and prints the summary. Returns it, and the
+    /// counts of the seeds alone: floors do not apply to plan files.
+    fn go<'c>(
+        &self,
+        cases: impl IntoIterator<Item = Case<'c, S::Plan>>,
+        total: u64,
+        options: Options,
+        outputs: &OutputArguments,
+    ) -> Result<(Summary, Checks), CommandError>
+    where
+        S::Plan: 'c,
+    {
+        let folder = outputs.failures.clone().unwrap_or_else(|| self.program.failures());
+        let status = std::cell::RefCell::new(Status::default());
+        let (mut summary, mut figures) =
+            (Summary::expecting(&self.catalog), self.subject.figures());
+        let mut of_seeds = Checks::default();
+        let mut written = Ok(());
+        let mut findings = Findings::default();
+        let plain = |plan: &S::Plan| self.run(plan, Keeping::Nothing).0;
+        let run = |case: &Case<'_, S::Plan>| match case {
+            Case::Seed(seed, draw) => plain(&draw(*seed)),
+            Case::File(_, plan) => guards::check_plain(plan, plain(plan)),
+            Case::Mutated(_, plan) => guards::check_mutated(plan, plain(plan)),
+        };
+        let ended = |case: &Case<'_, S::Plan>, report: &Report| {
+            summary.add(&case.name(), report);
+            figures.iter_mut().for_each(|figures| figures.add(report));
+            if matches!(case, Case::Seed(..)) {
+                of_seeds.add(report);
+            }
+            if report.verdict == Verdict::Ok {
+                findings.passed.insert(case.name(), Duration::from_millis(report.real_ms));
+                return;
+            }
+            status.borrow_mut().clear();
+            print_failure(&case.name(), report, outputs.verbose);
+            match self.save_finding(case, report, &folder) {
+                Ok(finding) => findings.failed.push(finding),
+                Err(error) => written = Err(error),
+            }
+        };
+        let progress = |at: Progress| status.borrow_mut().update(|| status_line(at, total));
+        let took =
+            sweep::sweep(cases, options, run, ended, progress).map_err(CommandError::System)?;
+        status.borrow_mut().clear();
+        written?;
+        if outputs.digests {
+            summary.digests().iter().for_each(|line| output::line(line));
+        }
+        findings.digest = summary.digest();
+        if outputs.minimize {
+            self.minimize_groups(&mut findings, options.jobs, &folder)?;
+        }
+        write(&findings, &summary, outputs)?;
+        let page = if outputs.verbose {
+            let figures = figures.map(|figures| figures.render()).unwrap_or_default();
+            summary.render(&figures, took, options.jobs)
+        } else {
+            summary.render_brief(took, options.jobs)
+        };
+        output::line(page.trim_end());
+        for runs in findings.grouped() {
+            let Finding { again, plan, .. } = runs[0];
+            output::line(&format!("failed     {} like this: {}", runs.len(), runs[0].title()));
+            output::line(&format!("again      {again}    (its plan: {})", plan.display()));
+        }
+        Ok((summary, of_seeds))
+    }
+
+    /// Minimizes the first failure of each group.
+    fn minimize_groups(
+        &self,
+        findings: &mut Findings,
+        jobs: usize,
+        folder: &Path,
+    ) -> Result<(), CommandError> {
+        let mut first: Vec<usize> = findings.groups().iter().map(|runs| runs[0]).collect();
+        // A plan that lost its guard has no failure to shrink.
+        first.retain(|at| !findings.failed[*at].report.explanation.starts_with(guards::LOST));
+        for at in first.into_iter().take(MINIMIZED_MAX) {
+            let finding = &mut findings.failed[at];
+            let file = folder.join(finding.plan.file_name().unwrap_or_default());
+            let effort = Effort { jobs: Some(jobs), runs: None };
+            let small = self.shrink(&file, self.read_plan(&finding.plan)?, effort)?;
+            // The run stays in its group, whichever invariants the small plan violates.
+            finding.report.explanation = small.report.explanation;
+            finding.needs = Some(Finding::kinds_in(&small.plan));
+            finding.plan = small.file;
+        }
+        Ok(())
+    }
+
+    /// Writes the plan of a failing seed to `folder`, and prints how to run it again.
+    fn save_finding(
+        &self,
+        case: &Case<'_, S::Plan>,
+        report: &Report,
+        folder: &Path,
+    ) -> Result<Finding, CommandError> {
+        let mut words = case.words();
+        let file = match case {
+            Case::File(path, _) | Case::Mutated(path, _) => path.clone(),
+            Case::Seed(seed, draw) => {
+                let (file, plan) = (folder.join(format!("{seed}.json")), draw(*seed));
+                if plan != self.subject.draw(*seed) {
+                    words = vec![file.display().to_string()];
+                }
+                save_failure(&file, &plan.with(|header| header.expect = Some(Expect::of(report))))?;
+                file
+            }
+        };
+        let words: Vec<&str> =
+            ["replay"].into_iter().chain(words.iter().map(String::as_str)).collect();
+        let again = self.program.line(&words);
+        output::line(&format!("  again: {again}    (its plan: {})\n", file.display()));
+        Ok(Finding { run: case.name(), plan: file, again, report: report.clone(), needs: None })
+    }
+}
+
+/// Writes what other programs read.
+fn write(
+    findings: &Findings,
+    summary: &Summary,
+    outputs: &OutputArguments,
+) -> Result<(), CommandError> {
+    let write = |file: &Option<PathBuf>, text: &dyn Fn(&Findings) -> String, adds: bool| {
+        let Some(file) = file else { return Ok(()) };
+        let mut options = std::fs::OpenOptions::new();
+        let opened = options.create(true).write(true).append(adds).truncate(!adds).open(file);
+        opened
+            .and_then(|mut opened| opened.write_all(text(findings).as_bytes()))
+            .map_err(|error| CommandError::Output(file.clone(), error))
+    };
+    write(&outputs.junit, &Findings::junit, false)?;
+    let json = |findings: &Findings| {
+        let mut value = findings.value();
+        value["checks"] = summary.checks_json();
+        format!("{value:#}\n")
+    };
+    write(&outputs.json, &json, false)?;
+    write(&outputs.summary, &Findings::markdown, true)
+}
+
+fn print_failure(name: &str, report: &Report, verbose: bool) {
+    output::line(&format!("\nFAILED  {name}  {}", report.line()));
+    let (shown, rest) = match report.explanation.split_once("\n\n") {
+        Some((first, rest)) if !verbose => (first, rest.split("\n\n").count()),
+        Some(_) | None => (report.explanation.as_str(), 0),
+    };
+    for line in shown.lines() {
+        output::line(&format!("  {line}"));
+    }
+    if rest > 0 {
+        output::line(&format!("  and {rest} more, which a replay prints"));
+    }
+}
+
+fn status_line(at: Progress, total: u64) -> String {
+    let seconds = at.elapsed.as_secs_f64().max(1e-3);
+    const WIDTH: u64 = 24;
+    let filled = (WIDTH * at.done / total.max(1)).min(WIDTH) as usize;
+    let bar = format!("{}{}", "#".repeat(filled), ".".repeat(WIDTH as usize - filled));
+    format!(
+        "[{bar}] {}/{total}  {:.1} runs/s  {:.0} to 1  {} failed",
+        at.done,
+        at.done as f64 / seconds,
+        at.simulated_ms as f64 / 1e3 / seconds,
+        at.failed,
+    )
+}
+
+/// The number of parallel runs: `wanted`, or one for each core.
+pub fn jobs(wanted: Option<usize>) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    wanted.unwrap_or(cores).max(1)
+}
+
+/// A first seed that is new each second and short enough to type.
+fn base_from_clock() -> u64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    since_epoch.as_secs() % 100_000_000 * 1_000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_line_reads_well() {
+        let at = Progress {
+            done: 50,
+            failed: 1,
+            simulated_ms: 3_000_000,
+            elapsed: Duration::from_secs(10),
+        };
+        insta::assert_snapshot!(
+            status_line(at, 200),
+            @"[######..................] 50/200  5.0 runs/s  300 to 1  1 failed"
+        );
+    }
+}

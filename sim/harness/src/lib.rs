@@ -1,0 +1,76 @@
+//! Deterministic simulation testing for Rust services: seeded faults, replay, shrinking, reports.
+//!
+//! A service gets its sockets, timers, files and random numbers from `starling-runtime`. A test
+//! describes its processes, its clients and what must hold:
+//!
+//! ```no_run
+//! use starling_harness::register::{Op, Register, Response};
+//! use starling_harness::{Fault, Faults, Outcome, Sim, linearizable};
+//! # mod db { pub async fn main(_: starling_harness::Server) {} }
+//! # async fn call(_: &str, _: Op) -> Outcome<Response> { Outcome::Failed }
+//!
+//! #[starling_harness::test(seeds = 200)]
+//! fn writes_survive(sim: &mut Sim) {
+//!     sim.role("db", 1..=3, db::main).ready_on(6379);
+//!     sim.clients(4, Op::draw, async |op: Op| call("db:6379", op).await);
+//!     sim.faults(Faults::usual().on("db", Fault::DiskFull));
+//!     sim.check(linearizable(Register::default()).by_key(Op::key));
+//! }
+//! ```
+//!
+//! The guide is `sim/docs/your-system.md`.
+//!
+//! # Layers
+//!
+//! ```text
+//! seed ──draw──> Plan ──run──> evidence ──checks──> Report ──sweep──> Summary
+//! ```
+//!
+//! | module | what it is |
+//! |---|---|
+//! | [`Sim`] | a system that is described by roles, clients and checks |
+//! | [`subject`] | what the command line needs of a system. `Sim` is one; Starling is another |
+//! | [`plan`] | the parts that all plans have: machines, links, faults |
+//! | `run` | the driver: machines, supervision, fault injection (simulated world only) |
+//! | [`effect`] | what faults did, for checks that must explain a failure |
+//! | [`report`], [`sweep`] | the result of one run; many runs, one process each |
+//! | [`shrink`], [`page`] | what can go from a failing plan; the page that explains it |
+//! | [`mutants`], [`twins`] | mutation testing; the determinism check |
+//! | [`cli`], [`testing`] | the commands, as a program and as a `#[test]` |
+#![deny(unsafe_code)]
+
+pub mod cli;
+pub mod dice;
+pub mod effect;
+mod linearizability;
+pub mod machine;
+pub mod mutants;
+pub mod output;
+pub mod page;
+pub mod plan;
+pub mod report;
+#[cfg(madsim)]
+pub mod run;
+pub mod shrink;
+#[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
+mod sim;
+pub mod subject;
+pub mod sweep;
+pub mod testing;
+pub mod twins;
+
+pub use dice::Die as Rng;
+pub use linearizability::{Linearizable, Model, linearizable, register};
+pub use sim::Sim;
+pub use sim::check::{Call, Check, Checked, Outcome, Violation, invariant};
+pub use sim::clients::{Client, Clients, client};
+pub use sim::faults::{Fault, Faults};
+pub use sim::role::{Count, Role, Server};
+pub use sim::script::Script;
+pub use starling_macros::test;
+
+/// Runs the command line for the simulation that `describe` sets up. For a program; a test uses
+/// [`macro@test`].
+pub fn main(describe: impl FnOnce(&mut Sim)) -> std::process::ExitCode {
+    cli::main(&Sim::described(describe)).into()
+}

@@ -1,0 +1,21 @@
+//! Mutants: bugs that are planted in the system, to measure which of them simulated runs find.
+//!
+//! Each is a line with `mutant("name")` in it. That is false unless the run's plan names the
+//! mutant, and always false outside of the simulator. So one build has all of them.
+
+mod hunt;
+mod table;
+
+pub use hunt::{Hunt, Run};
+pub use table::{Effort, Row, Table};
+
+/// One planted bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mutant {
+    /// The name in the code.
+    pub name: &'static str,
+    /// The part of the system that is wrong.
+    pub class: &'static str,
+    /// What is wrong, in plain words.
+    pub about: &'static str,
+}

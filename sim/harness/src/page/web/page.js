@@ -1,0 +1,223 @@
+"use strict";
+
+const root = document.documentElement;
+window.addEventListener("error", event => {
+  root.dataset.state = "error";
+  document.getElementById("error").textContent = `This page has a bug: ${event.message}`;
+});
+
+const data = JSON.parse(document.getElementById("data").textContent);
+
+/** Makes an element. Strings among `children` become text, never markup. */
+function make(tag, attributes = {}, ...children) {
+  const element = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (name.startsWith("on")) {
+      element.addEventListener(name.slice(2), value);
+    } else if (value !== false && value !== null) {
+      element.setAttribute(name, value === true ? "" : value);
+    }
+  }
+  element.append(...children.filter(child => child !== null));
+  return element;
+}
+
+const seconds = us => `${(us / 1e6).toFixed(3)} s`;
+const items = texts => make("ul", {}, ...texts.map(text => make("li", {}, text)));
+
+// ---------------------------------------------------------------------------------------------
+// The verdict, and the plan
+
+function verdict() {
+  const more = data.findings.length;
+  return make("header", { class: data.is_ok ? "verdict ok" : "verdict" },
+    make("h1", {}, data.sentence),
+    data.point && make("p", {}, make("b", {}, `Violated invariant ${data.point[0]}, `),
+      data.point[1]),
+    ...data.details.map(text => make("p", { class: "soft" }, text)),
+    data.story && data.story.length > 0
+      ? make("details", {}, make("summary", {}, "The requests that prove it"),
+        make("pre", {}, data.story.join("\n")))
+      : null,
+    more > 0
+      ? make("details", {}, make("summary", {}, `${more} more finding${more > 1 ? "s" : ""}`),
+        items(data.findings))
+      : null);
+}
+
+/** The faults that are listed at once. */
+const FAULTS_SHOWN = 8;
+
+function needed() {
+  const fault = ([what, begins, length]) =>
+    make("li", {}, make("b", {}, what), make("span", { class: "soft" },
+      ` · ${begins}${length < 0.05 ? "" : `, for ${length.toFixed(1)} s`}`));
+  return make("section", {},
+    make("h2", {}, data.is_minimal ? "Minimized plan" : "The plan"),
+    data.is_minimal
+      ? make("p", { class: "soft" }, "Everything that the failure does not need was removed.")
+      : null,
+    make("div", { class: "columns" },
+      make("div", {},
+        make("h3", {}, `Faults (${data.faults.length})`),
+        data.faults.length > 0
+          ? make("ul", {}, ...data.faults.slice(0, FAULTS_SHOWN).map(fault))
+          : make("p", {}, "None."),
+        data.faults.length > FAULTS_SHOWN
+          ? make("details", {}, make("summary", {}, "The other faults"),
+            make("ul", {}, ...data.faults.slice(FAULTS_SHOWN).map(fault)))
+          : null,
+        make("h3", {}, "Requests"),
+        data.requests.length > 0 ? items(data.requests) : make("p", {}, "None.")),
+      make("div", {}, make("h3", {}, "Settings"), items(data.settings))));
+}
+
+// ---------------------------------------------------------------------------------------------
+// Requests that no order explains
+
+function counterexample() {
+  const rows = data.counterexample;
+  if (rows.length === 0) return null;
+  // Only the order of moments matters, so each gets one column.
+  const ends = rows.flatMap(row => [row.from_ns, row.to_ns]).filter(at => at !== null);
+  const moments = [...new Set(ends)].sort((one, other) => one - other);
+  const share = at => (at === null ? moments.length : moments.indexOf(at)) / moments.length * 100;
+  const row = ({ who, from_ns: from, to_ns: to, text, note, is_wrong: isWrong }) =>
+    make("li", { class: isWrong ? "wrong" : null },
+      make("b", {}, who),
+      make("span", { class: "span" }, make("span", {
+        class: to === null ? "open" : null,
+        style: `left:${share(from)}%;width:${share(to) - share(from)}%`,
+        title: `${seconds(from / 1000)} to ${to === null ? "unknown" : seconds(to / 1000)}`,
+      })),
+      make("span", {}, text, make("span", { class: "soft" }, ` · ${note}`)));
+  return make("section", {}, make("h2", {}, "Counterexample"),
+    make("p", { class: "soft" }, "Each request takes effect at one moment within its bar. A bar " +
+      "that fades has an unknown outcome. No order gives the red request its response."),
+    make("ol", { class: "counterexample" }, ...rows.map(row)));
+}
+
+// ---------------------------------------------------------------------------------------------
+// The life of the writes
+
+function life() {
+  if (data.life.length === 0) return null;
+  const section = make("section", {},
+    make("h2", {}, data.key ? "History of the write" : "What happened to the cluster"));
+  section.append(make("p", { class: "soft" },
+    `${data.about_life} Click on a line to see that moment in the diagram.`));
+  const step = ({ t, who, text, tone }) => make("li", {}, make("button", {
+    class: tone,
+    onclick: () => {
+      diagram.show(t / 1000);
+      jump(t);
+    },
+  }, make("span", { class: "when" }, seconds(t / 1000)),
+    make("span", { class: "who" }, who), make("span", {}, text)));
+  section.append(make("ol", { class: "life" }, ...data.life.map(step)));
+  return section;
+}
+
+// ---------------------------------------------------------------------------------------------
+// Beliefs, the nearest passing run, commands
+
+function beliefs() {
+  if (data.beliefs === null) return null;
+  const { end } = data.diagram;
+  const place = (from, to) => `left:${from / end * 100}%;width:${(to - from) / end * 100}%`;
+  const row = ({ observer, subject, beliefs: changes, truth }) => {
+    const run = make("div", { class: "run" },
+      ...truth.map(([from, to, text]) => make("span", {
+        class: "truth", style: place(from, to),
+        title: `${text}, ${seconds(from)} to ${seconds(to)}`,
+      })),
+      ...changes.map(([from, state], at) => {
+        const to = at + 1 < changes.length ? changes[at + 1][0] : end;
+        return state === "none" ? null : make("span", {
+          class: `state ${state}`, style: place(from, to),
+          title: `${observer} takes ${subject} for ${state}, ${seconds(from)} to ${seconds(to)}`,
+        });
+      }));
+    return make("div", { class: "belief" }, make("span", {}, `${observer} about ${subject}`),
+      make("div", { class: "track" }, run));
+  };
+  const legend = [["good", "up"], ["group-2", "suspect"], ["bad", "down"],
+    ["group-3", "unreachable or stopped"], ["band", "truth: a fault between them"]];
+  diagram.follower = make("section", {},
+    make("h2", {}, "Failure detection"),
+    data.beliefs.length === 0
+      ? make("p", {}, "No node suspected another.")
+      : make("div", {},
+        make("div", { class: "bar soft" }, ...legend.map(([color, text]) => make("label", {},
+          make("span", { class: "swatch", style: `background:var(--${color})` }), text))),
+        ...data.beliefs.map(row),
+        make("p", { class: "soft" }, "The time is that of the diagram above, and moves with it. " +
+          "Pairs that never suspected each other are left out.")));
+  return diagram.follower;
+}
+
+/** The frame with the page that nodes serve; `null`: there is no film. */
+let player = null;
+
+/** Shows the moment `t` in it. */
+const jump = t => player?.contentWindow.postMessage({ at_ms: t / 1e6 }, "*");
+
+function operators() {
+  if (!data.player) return null;
+  const begin = data.life[0]?.t ?? 0;
+  player = make("iframe", {
+    class: "player", srcdoc: data.player, title: "The page of a node", onload: () => jump(begin),
+  });
+  return make("section", {}, make("h2", {}, "What operators would have seen"),
+    make("p", { class: "soft" }, "The page that each node serves, over the time of this run."),
+    player);
+}
+
+function difference() {
+  const section = make("section", {}, make("h2", {}, "Where a passing run differs"));
+  if (data.is_ok) return null;
+  if (data.difference === null) {
+    section.append(make("p", {}, data.faults.length === 0 ? "This run fails without any fault, so " +
+      "there is none to leave out." : "No run with fewer faults passed, as far as was tried."));
+    return section;
+  }
+  const side = (title, lines) => make("div", {}, make("h3", {}, title),
+    make("ol", { class: "events" }, ...lines.map(({ t, who, text, same }, at) => make("li", {
+      class: same ? "same" : at === 0 || lines[at - 1].same ? "first" : null,
+    }, make("span", { class: "soft" }, seconds(t / 1000)), make("b", {}, who), text))));
+  section.append(make("p", {}, "The same plan passes without this: ",
+    make("b", {}, data.difference.without), ". Until the marked lines, both runs are the same."));
+  for (const { of, failing, passing } of data.difference.found) {
+    section.append(make("h3", {}, `In ${of}`), make("div", { class: "sides" },
+      side("this run, which fails", failing), side("the run that passes", passing)));
+  }
+  return section;
+}
+
+function commands() {
+  const copy = (text, button) => {
+    const done = () => { button.textContent = "Copied"; };
+    const code = button.parentElement.querySelector("code");
+    const select = () => getSelection().selectAllChildren(code);
+    navigator.clipboard ? navigator.clipboard.writeText(text).then(done, select) : select();
+  };
+  return make("section", {}, make("h2", {}, "What to do next"),
+    ...data.commands.map(([what, command]) => make("div", { class: "command" },
+      make("button", { onclick: event => copy(command, event.target) }, "Copy"),
+      make("code", {}, command), make("span", { class: "soft" }, what))));
+}
+
+/** The diagram, which other parts move. */
+let diagram = null;
+
+/** Builds the page. */
+function show() {
+  diagram = new Diagram(data.diagram);
+  const story = data.has_trace
+    ? [counterexample(), life(), diagram.element, beliefs(), operators(), difference()]
+    : [make("p", {}, "The run ended early, so no event of it is left. The commands below help.")];
+  const sections = [verdict(), needed(), ...story, commands()];
+  document.getElementById("page").append(...sections.filter(section => section !== null));
+  diagram.draw();
+  root.dataset.state = "ready";
+}

@@ -1,0 +1,228 @@
+//! A plan: all that one run will do, as plain data.
+//!
+//! Each system has its own type of plan, with its setup, operations and faults. [`Plan`] is what
+//! the harness needs of it. Times count from the moment when every node was first ready.
+//!
+//! Packet delays, and which unsynced writes survive a power loss, are not in the plan. They follow
+//! from the seed and from the name of what they concern.
+
+pub mod draw;
+mod fault;
+pub mod text;
+mod words;
+
+use serde::{Deserialize, Serialize};
+
+use crate::machine::{ClientNo, NodeNo};
+use crate::report::Report;
+
+pub use fault::{At, Cause, Fault, FaultKind, Trigger};
+
+/// The version of the format. Files of another version are refused.
+pub const VERSION: u32 = 1;
+
+/// The plans of one system.
+pub trait Plan: Clone + PartialEq {
+    /// The fields that every plan file begins with.
+    fn header(&self) -> Header;
+
+    /// Replaces those fields.
+    fn set_header(&mut self, header: Header);
+
+    /// The machines, their links, and the length of the run.
+    fn stage(&self) -> Stage;
+
+    /// The faults, in the order of the list `faults` in the file.
+    fn faults(&self) -> Vec<Fault<Cause>>;
+
+    /// The time and the kind of each element of the list `operations` in the file.
+    fn operations(&self) -> Vec<(u64, String)>;
+
+    /// The plan file. The module [`text`] helps to write it.
+    fn to_json(&self) -> String;
+
+    /// This plan with another header.
+    #[must_use]
+    fn with(mut self, change: impl FnOnce(&mut Header)) -> Self {
+        let mut header = self.header();
+        change(&mut header);
+        self.set_header(header);
+        self
+    }
+}
+
+/// The fields that every plan file begins with.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Header {
+    /// The seed of all random draws while the plan runs.
+    pub seed: u64,
+    /// Why the plan is kept as a regression test.
+    pub about: String,
+    /// What it guards as such.
+    pub guards: Guards,
+    /// What was found when it was run. A replay compares.
+    pub expect: Option<Expect>,
+    /// The [mutant](crate::mutants) that is switched on.
+    pub mutant: Option<String>,
+}
+
+/// What a regression plan guards. A plan that passes proves nothing unless it reaches its target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Guards {
+    /// The mutant with which the plan must fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mutant: Option<String>,
+    /// The events and faults that a run without a mutant must reach.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<String>,
+}
+
+impl Guards {
+    /// True if the plan guards nothing.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// What was found when a plan was run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Expect {
+    /// The verdict's name: `ok`, `safety`, `liveness`, `crash`.
+    pub verdict: String,
+    /// The trace's digest; `None`: the run did not end. Plans in `seeds/` leave it out, since every
+    /// change of the node's code changes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+}
+
+/// The run's length, in simulated milliseconds from the moment when every node was ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Length {
+    /// When the last fault ends, clients stop and healing begins.
+    pub faults_ms: u64,
+    /// The least length of the run. Healing may make it longer.
+    pub total_ms: u64,
+}
+
+impl Expect {
+    /// What `report` found.
+    pub fn of(report: &Report) -> Self {
+        let digest = Some(report.digest.clone()).filter(|digest| !digest.is_empty());
+        Self { verdict: report.verdict.name().to_owned(), digest }
+    }
+}
+
+/// The machines of a run, their links, and its length.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stage {
+    /// The nodes: the first is n1.
+    pub nodes: Vec<Place>,
+    /// The number of clients.
+    pub clients: usize,
+    /// What links are like when no fault is on them.
+    pub links: Links,
+    /// How long the run is.
+    pub length: Length,
+}
+
+/// The machine of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// Its name in DNS and in reports.
+    pub name: String,
+    /// The zone, from 1.
+    pub zone: u32,
+    /// The datacenter, from 1.
+    pub datacenter: u32,
+    /// The error of its clock, in millionths.
+    pub drift_ppm: i64,
+}
+
+impl Stage {
+    /// The numbers of all nodes, ascending.
+    pub fn node_numbers(&self) -> Vec<NodeNo> {
+        NodeNo::first(self.nodes.len()).collect()
+    }
+
+    /// The numbers of all clients, ascending.
+    pub fn client_numbers(&self) -> Vec<ClientNo> {
+        (1..).map(ClientNo).take(self.clients).collect()
+    }
+
+    /// The number of the observer, the client that makes the last requests.
+    pub fn observer(&self) -> ClientNo {
+        ClientNo(self.clients as u32 + 1)
+    }
+
+    /// The name of the machine with this number in the trace: the harness is 0, then come nodes and
+    /// clients. All later machines count as the observer.
+    pub fn machine_name(&self, number: u32) -> String {
+        match number as usize {
+            0 => "harness".to_owned(),
+            n if n <= self.nodes.len() => self.nodes[n - 1].name.clone(),
+            n if n <= self.nodes.len() + self.clients => format!("c{}", n - self.nodes.len()),
+            _ => "observer".to_owned(),
+        }
+    }
+}
+
+/// The links between machines when no fault is on them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Links {
+    /// Between nodes of one zone.
+    pub within_zone: Link,
+    /// Between nodes of different zones.
+    pub across_zones: Link,
+    /// Between nodes of different datacenters; `None`: as between zones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub across_datacenters: Option<Link>,
+    /// Between clients and nodes.
+    pub clients: Link,
+}
+
+/// One direction of a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Link {
+    /// The shortest time a packet takes.
+    pub delay_min_us: u64,
+    /// The longest time a packet takes.
+    pub delay_max_us: u64,
+    /// Packets lost, of a million.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub loss_ppm: u32,
+    /// Packets that arrive twice, of a million.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub duplicate_ppm: u32,
+    /// Packets that others may overtake, of a million.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reorder_ppm: u32,
+    /// The bandwidth; `None`: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bandwidth_bytes_per_s: Option<u64>,
+}
+
+/// Why a text is not a plan.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    /// Not JSON, or not of a plan's shape.
+    #[error("not a plan: {0}")]
+    Shape(#[from] serde_json::Error),
+    /// Of a version that this build does not know.
+    #[error(
+        "plan has version {0}, this build reads version {VERSION}: draw it again from its seed"
+    )]
+    Version(u32),
+    /// The plan contradicts itself.
+    #[error("plan cannot run: {0}")]
+    Contradiction(String),
+}
+
+/// True for a field that a plan file leaves out.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,0 +1,144 @@
+//! The result of one run: small, plain data that a child process hands to the sweep.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+/// The result of one run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The reasons, one paragraph for each finding. Empty if all is well.
+    pub explanation: String,
+    /// The names of the invariants that were violated, by their numbers.
+    pub violated: BTreeMap<u8, String>,
+    /// The digest of the trace; empty if the run did not end.
+    pub digest: String,
+    /// The simulated time.
+    pub simulated_ms: u64,
+    /// The real time.
+    pub real_ms: u64,
+    /// The time for which the run's process used a processor.
+    pub cpu_ms: u64,
+    /// How often each kind of fault began.
+    pub faults: BTreeMap<String, u64>,
+    /// How often each typed event happened. [`Report::count`] adds the cases of checks.
+    pub events: BTreeMap<String, u64>,
+    /// The outcomes of requests, by what they asked.
+    pub requests: BTreeMap<String, Outcomes>,
+    /// The mutants that the run came to, if it noted them.
+    pub mutants: BTreeSet<String>,
+    /// What the system measures, for its [`Figures`](crate::sweep::Figures).
+    pub figures: serde_json::Value,
+}
+
+/// How a run ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// Every check passed.
+    Ok,
+    /// A wrong answer was given, or wrong data kept.
+    Safety,
+    /// Something that must happen did not happen in time.
+    Liveness,
+    /// A panic, a signal, or a run that did not end.
+    Crash,
+    /// The harness is wrong, or is the wrong build.
+    Harness,
+}
+
+/// The outcomes of requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcomes {
+    /// Answered as asked.
+    pub ok: u64,
+    /// Refused, surely without effect.
+    pub refused: u64,
+    /// Requests whose effect is unknown.
+    pub unknown: u64,
+}
+
+impl Verdict {
+    /// All of them, best first.
+    pub const ALL: [Verdict; 5] =
+        [Verdict::Ok, Verdict::Safety, Verdict::Liveness, Verdict::Crash, Verdict::Harness];
+
+    /// The name in reports and plans.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Verdict::Ok => "ok",
+            Verdict::Safety => "safety",
+            Verdict::Liveness => "liveness",
+            Verdict::Crash => "crash",
+            Verdict::Harness => "harness",
+        }
+    }
+
+    /// The exit code that says it.
+    pub const fn exit_code(self) -> u8 {
+        match self {
+            Verdict::Ok => 0,
+            Verdict::Safety => 1,
+            Verdict::Liveness => 2,
+            Verdict::Crash => 3,
+            Verdict::Harness => 4,
+        }
+    }
+}
+
+impl Report {
+    /// A report with only a verdict, such as that of a run that did not end.
+    pub fn broken(verdict: Verdict, explanation: String) -> Self {
+        Self {
+            verdict,
+            explanation,
+            violated: BTreeMap::new(),
+            digest: String::new(),
+            simulated_ms: 0,
+            real_ms: 0,
+            cpu_ms: 0,
+            faults: BTreeMap::new(),
+            events: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            mutants: BTreeSet::new(),
+            figures: serde_json::Value::Null,
+        }
+    }
+
+    /// Counts cases of `check`: checked ones, or those that are exempt for a reason.
+    pub fn count(&mut self, check: &str, exemption: Option<&str>, cases: u64) {
+        let event = match exemption {
+            None => format!("checked:{check}"),
+            Some(reason) => format!("exempt:{check}:{reason}"),
+        };
+        *self.events.entry(event).or_default() += cases;
+    }
+
+    /// A summary in one line.
+    pub fn line(&self) -> String {
+        let digest = if self.digest.is_empty() { "none" } else { &self.digest };
+        format!(
+            "{}: {:.1} s simulated in {:.2} s, digest {digest}",
+            self.verdict.name(),
+            self.simulated_ms as f64 / 1e3,
+            self.real_ms as f64 / 1e3,
+        )
+    }
+}
+
+impl Outcomes {
+    /// The number of all requests.
+    pub const fn total(&self) -> u64 {
+        self.ok + self.refused + self.unknown
+    }
+
+    /// Adds the counts of `other`.
+    pub fn add(&mut self, other: Outcomes) {
+        self.ok += other.ok;
+        self.refused += other.refused;
+        self.unknown += other.unknown;
+    }
+}

@@ -1,0 +1,318 @@
+//! The machines of a run: nodes, which are started again when they end, clients, and the observer.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use starling_world::link::{self, LinkSpec};
+use starling_world::process::MachineId;
+use starling_world::time::Instant;
+use starling_world::{clock, machine, task, time, trace};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{BoxFuture, lock};
+use crate::effect::{Disturbance, Effect};
+use crate::machine::{ClientNo, NodeNo};
+use crate::plan::{Link, Stage};
+
+/// The longest time from a node's start until it is ready.
+pub const READY_MS: u64 = 30_000;
+
+/// How long a node that ended by itself stays down, as under a supervisor.
+const RESTART_MS: u64 = 1_000;
+
+/// The networks of nodes, of clients and of the observer.
+const NODES: u8 = 0;
+const CLIENTS: u8 = 1;
+const OBSERVER: u8 = 2;
+
+/// What runs on the machines of nodes.
+pub trait Servers: Send + Sync + 'static {
+    /// The next process of `node`. It runs on the node's machine, and returns why it ended.
+    fn process(&self, node: NodeNo) -> BoxFuture<'static, String>;
+
+    /// Tells that the process of `node` has ended, or is being taken down.
+    fn down(&self, _node: NodeNo) {}
+
+    /// What finds out whether `node` is ready. It runs on the observer's machine.
+    fn probe(&self, node: NodeNo) -> Box<dyn Probe>;
+}
+
+/// Finds out whether a node is ready.
+pub trait Probe: Send {
+    /// Tries once, until `deadline`. The error says what it got instead.
+    fn check(&mut self, deadline: Instant) -> BoxFuture<'_, Result<(), String>>;
+}
+
+/// How a node goes down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Death {
+    /// The process is killed.
+    Kill,
+    /// The machine loses its power.
+    Power,
+    /// The process is asked to stop, and stops when it has finished what it began.
+    Stop,
+}
+
+/// The machines of a run.
+pub struct Cluster {
+    stage: Stage,
+    servers: Arc<dyn Servers>,
+    nodes: Vec<MachineId>,
+    clients: Vec<MachineId>,
+    observer: MachineId,
+    states: Mutex<Vec<NodeState>>,
+    down_log: Mutex<Vec<Disturbance>>,
+    exits: mpsc::UnboundedSender<NodeNo>,
+}
+
+/// What the harness knows of a node.
+#[derive(Default)]
+struct NodeState {
+    /// The number of faults that keep it down.
+    held: u32,
+    /// Since when no process of it runs, if no fault keeps it down.
+    down_since: Option<u64>,
+    /// Why the last process that ended by itself did.
+    last_words: String,
+}
+
+impl Cluster {
+    /// Adds the machines of `stage` to the world, with their links and clocks. Nothing runs yet.
+    pub(super) fn build(stage: Stage, servers: Arc<dyn Servers>) -> Arc<Self> {
+        let nodes = stage.node_numbers().into_iter().zip(&stage.nodes);
+        let nodes: Vec<MachineId> =
+            nodes.map(|(node, place)| machine::add(&place.name, address(node))).collect();
+        let clients = stage.client_numbers().into_iter();
+        let clients = clients.map(|c| machine::add(&c.to_string(), host(CLIENTS, c.0))).collect();
+        let observer = machine::add("observer", observer_address());
+        for (place, id) in stage.nodes.iter().zip(&nodes) {
+            if place.drift_ppm != 0 {
+                clock::drift(*id, place.drift_ppm as i32);
+            }
+        }
+        let (exits, exited) = mpsc::unbounded_channel();
+        let states = Mutex::new(nodes.iter().map(|_| NodeState::default()).collect());
+        let down_log = Mutex::default();
+        let cluster =
+            Arc::new(Self { stage, servers, nodes, clients, observer, states, down_log, exits });
+        link::set_default(spec(cluster.stage.links.clients));
+        for (from, to) in cluster.node_pairs() {
+            link::set(cluster.node_machine(from), cluster.node_machine(to), cluster.calm(from, to));
+        }
+        task::spawn(supervise(Arc::clone(&cluster), exited));
+        cluster
+    }
+
+    /// What it was built from.
+    pub const fn stage(&self) -> &Stage {
+        &self.stage
+    }
+
+    /// All ordered pairs of different nodes.
+    pub(super) fn node_pairs(&self) -> Vec<(NodeNo, NodeNo)> {
+        let nodes = self.stage.node_numbers();
+        let pairs = nodes.iter().flat_map(|a| nodes.iter().map(move |b| (*a, *b)));
+        pairs.filter(|(a, b)| a != b).collect()
+    }
+
+    /// The link between two nodes when no fault is on it.
+    pub fn calm(&self, from: NodeNo, to: NodeNo) -> LinkSpec {
+        let (from, to) = (&self.stage.nodes[from.index()], &self.stage.nodes[to.index()]);
+        let links = &self.stage.links;
+        spec(match links.across_datacenters {
+            Some(link) if from.datacenter != to.datacenter => link,
+            Some(_) | None if from.zone == to.zone => links.within_zone,
+            Some(_) | None => links.across_zones,
+        })
+    }
+
+    /// The machine of a node.
+    pub fn node_machine(&self, node: NodeNo) -> MachineId {
+        self.nodes[node.index()]
+    }
+
+    /// The machine of a client.
+    pub fn client_machine(&self, client: ClientNo) -> MachineId {
+        self.clients[client.index()]
+    }
+
+    /// The machine that probes nodes, and makes the last requests.
+    pub const fn observer(&self) -> MachineId {
+        self.observer
+    }
+
+    /// Why the node's last process that ended by itself did.
+    pub fn last_words(&self, node: NodeNo) -> String {
+        lock(&self.states)[node.index()].last_words.clone()
+    }
+
+    /// Sets the wall clocks of all machines, those of clients included, forward by so many hours.
+    pub(super) fn turn_clocks(&self, hours: u32) {
+        let ms = i64::from(hours) * 3_600_000;
+        for machine in self.nodes.iter().chain(&self.clients).chain([&self.observer]) {
+            clock::step(*machine, ms);
+        }
+    }
+
+    /// Starts every node for the first time.
+    pub fn start_all(self: &Arc<Self>) {
+        for state in lock(&self.states).iter_mut() {
+            state.down_since = Some(0);
+        }
+        for node in self.stage.node_numbers() {
+            self.start(node);
+        }
+    }
+
+    /// Keeps a node down from now on.
+    pub fn hold_down(&self, node: NodeNo, death: Death) {
+        lock(&self.states)[node.index()].held += 1;
+        self.servers.down(node);
+        let machine = self.node_machine(node);
+        match death {
+            Death::Kill => machine::kill_process(machine),
+            Death::Power => machine::power_loss(machine),
+            Death::Stop => machine::ask_to_stop(machine),
+        }
+    }
+
+    /// Undoes one [`hold_down`](Cluster::hold_down). After the last one, the node starts again.
+    pub fn release(self: &Arc<Self>, node: NodeNo) {
+        let held = {
+            let state = &mut lock(&self.states)[node.index()];
+            state.held -= 1;
+            state.held
+        };
+        if held == 0 {
+            self.start(node);
+        }
+    }
+
+    /// Logs that a node was down outside of any fault of the plan.
+    pub fn log(&self, down: Disturbance) {
+        lock(&self.down_log).push(down);
+    }
+
+    /// The times in which nodes were down outside of faults, the start of the cluster included.
+    pub(super) fn take_down_log(&self) -> Vec<Disturbance> {
+        std::mem::take(&mut lock(&self.down_log))
+    }
+
+    /// Starts a process of `node` unless one runs or a fault keeps it down.
+    fn start(self: &Arc<Self>, node: NodeNo) {
+        let id = self.node_machine(node);
+        {
+            let state = &mut lock(&self.states)[node.index()];
+            if state.held > 0 || machine::is_running(id) {
+                return;
+            }
+            if let Some(start_ns) = state.down_since.take() {
+                let (fault, end_ns) = (Effect::Down.on(node), starling_world::now());
+                self.log(Disturbance { fault, start_ns, end_ns });
+            }
+        }
+        let (cluster, process) = (Arc::clone(self), self.servers.process(node));
+        machine::start(id, move || async move { cluster.ended(node, process.await) });
+    }
+
+    /// Notes that a node's process ended by itself.
+    fn ended(&self, node: NodeNo, last_words: String) {
+        trace::emit("node_ended", u64::from(node.0), 0);
+        self.servers.down(node);
+        let state = &mut lock(&self.states)[node.index()];
+        state.down_since = Some(starling_world::now());
+        state.last_words = last_words;
+        // An error says that the run is over.
+        self.exits.send(node).ok();
+    }
+
+    /// Waits until every node is ready, for [`READY_MS`] at most. Returns a sentence for each that
+    /// is late.
+    pub async fn all_ready(&self) -> Vec<String> {
+        let (answer, answered) = oneshot::channel();
+        let (servers, nodes) = (Arc::clone(&self.servers), self.stage.node_numbers());
+        machine::start(self.observer, move || async move {
+            // An error says that the harness has given up waiting.
+            answer.send(poll_ready(&*servers, nodes).await).ok();
+        });
+        let late = answered.await.expect("the observer's machine is never stopped");
+        late.into_iter().map(|(node, heard)| self.complaint(node, &heard)).collect()
+    }
+
+    fn complaint(&self, node: NodeNo, heard: &str) -> String {
+        let state = &lock(&self.states)[node.index()];
+        let words = if state.last_words.is_empty() {
+            String::new()
+        } else {
+            format!("; its last process that ended by itself said: {}", state.last_words)
+        };
+        let name = self.stage.machine_name(node.0);
+        format!("node {name} is not ready in time: {heard}{words}")
+    }
+}
+
+/// Restarts nodes that ended by themselves, after a while.
+async fn supervise(cluster: Arc<Cluster>, mut exited: mpsc::UnboundedReceiver<NodeNo>) {
+    while let Some(node) = exited.recv().await {
+        let cluster = Arc::clone(&cluster);
+        task::spawn(async move {
+            time::sleep(Duration::from_millis(RESTART_MS)).await;
+            cluster.start(node);
+        });
+    }
+}
+
+/// Probes each node until it is ready. Returns the nodes that are not ready in time, each with its
+/// last response.
+async fn poll_ready(servers: &dyn Servers, nodes: Vec<NodeNo>) -> Vec<(NodeNo, String)> {
+    let deadline = time::now() + Duration::from_millis(READY_MS);
+    let mut late = Vec::new();
+    for node in nodes {
+        let mut probe = servers.probe(node);
+        while let Err(heard) = probe.check(time::now() + Duration::from_secs(1)).await {
+            if time::now() >= deadline {
+                late.push((node, heard));
+                break;
+            }
+            time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+    late
+}
+
+/// The address of a node.
+pub fn address(node: NodeNo) -> IpAddr {
+    host(NODES, node.0)
+}
+
+/// The address of the observer.
+pub fn observer_address() -> IpAddr {
+    host(OBSERVER, 1)
+}
+
+/// The address of a machine in one of the networks 10.0.0.0/16, 10.1.0.0/16, …
+/// Nodes, clients and the observer have the first three.
+pub fn host(network: u8, number: u32) -> IpAddr {
+    let number = u16::try_from(number).expect("a network has room for 65,535 machines");
+    let [high, low] = number.to_be_bytes();
+    IpAddr::from([10, network, high, low])
+}
+
+fn spec(link: Link) -> LinkSpec {
+    let share = |ppm: u32| f64::from(ppm) / 1e6;
+    LinkSpec {
+        delay_min: Duration::from_micros(link.delay_min_us),
+        delay_max: Duration::from_micros(link.delay_max_us),
+        loss: share(link.loss_ppm),
+        duplicate: share(link.duplicate_ppm),
+        reorder: share(link.reorder_ppm),
+        datagram_loss: 0.0,
+        datagram_duplicate: 0.0,
+        bandwidth_bytes_per_s: link.bandwidth_bytes_per_s,
+        quantiles: None,
+        blocked: false,
+        hold: false,
+    }
+}

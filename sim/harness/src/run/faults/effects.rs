@@ -1,0 +1,114 @@
+//! The effects of each kind of fault, by which checks can explain what they see.
+
+use crate::effect::{Disturbance, Effect, Fault};
+use crate::machine::Machine;
+use crate::plan::{FaultKind, Link};
+
+use super::Faults;
+
+/// The loss of datagrams, of a million, up to which a link does not count as bad.
+const DATAGRAM_LOSS_PPM_FREE: u32 = 10_000;
+
+impl Faults {
+    /// The effects of a fault of this kind. Those on single nodes that go down are logged as it
+    /// happens.
+    pub(super) fn effects(&self, kind: &FaultKind) -> Vec<Fault> {
+        match kind {
+            FaultKind::Isolate { node, clients: true } => vec![Effect::Isolated.on(*node)],
+            FaultKind::Partition { .. }
+            | FaultKind::OneWay { .. }
+            | FaultKind::Isolate { .. }
+            | FaultKind::ZoneSplit { .. } => self
+                .cluster
+                .node_pairs()
+                .into_iter()
+                .filter(|(a, b)| self.cuts(kind, *a, *b))
+                .map(|(a, b)| Effect::LinkCut.on_link(a, b))
+                .collect(),
+            FaultKind::SlowLink { from, to, .. } | FaultKind::LossyLink { from, to, .. } => {
+                vec![Effect::LinkBad.on_link(*from, *to)]
+            }
+            FaultKind::FlappingLink { from, to, .. } => {
+                let (from, to) = (*from, *to);
+                vec![Effect::LinkBad.on_link(from, to), Effect::LinkBad.on_link(to, from)]
+            }
+            FaultKind::LossyDatagrams { loss_ppm, .. } => self
+                .cluster
+                .node_pairs()
+                .into_iter()
+                .map(|(from, to)| match *loss_ppm {
+                    ..=DATAGRAM_LOSS_PPM_FREE => Effect::DatagramsRough.on_link(from, to),
+                    _ => Effect::LinkBad.on_link(from, to),
+                })
+                .collect(),
+            // These are logged node by node, as each goes down, comes back, or gets other data.
+            FaultKind::RolledBackDisk { .. }
+            | FaultKind::WipedDisk { .. }
+            | FaultKind::Crash { .. }
+            | FaultKind::PowerLoss { .. }
+            | FaultKind::Away { .. }
+            | FaultKind::CrashMinority { .. }
+            | FaultKind::RollingRestart { .. }
+            | FaultKind::FullRestart { .. } => Vec::new(),
+            FaultKind::Pause { node } | FaultKind::LongPause { node } => {
+                vec![Effect::Paused.on(*node)]
+            }
+            FaultKind::PauseMany { nodes } => {
+                nodes.iter().map(|node| Effect::Paused.on(*node)).collect()
+            }
+            // On every node, everything with a date is suddenly hours older.
+            FaultKind::HoursPass { .. } => self
+                .cluster
+                .stage()
+                .node_numbers()
+                .iter()
+                .map(|node| Effect::ClockWrong.on(*node))
+                .collect(),
+            FaultKind::ClockDrift { node, .. } | FaultKind::ClockStep { node, .. } => {
+                vec![Effect::ClockWrong.on(*node)]
+            }
+            FaultKind::SlowDisk { node, .. }
+            | FaultKind::FailingFsync { node, .. }
+            | FaultKind::FailingReads { node, .. }
+            | FaultKind::FailingWrites { node, .. }
+            | FaultKind::DiskFull { node, .. } => vec![Effect::DiskTrouble.on(*node)],
+        }
+    }
+
+    /// The effects of links that are rough during the whole run.
+    pub(super) fn rough_links(&self) -> Vec<Disturbance> {
+        let rough = |link: Link| {
+            link.loss_ppm > 0 || link.reorder_ppm > 0 || link.bandwidth_bytes_per_s.is_some()
+        };
+        let links = &self.cluster.stage().links;
+        let mut bad = Vec::new();
+        let wide = links.across_datacenters;
+        if rough(links.within_zone) || rough(links.across_zones) || wide.is_some_and(rough) {
+            let pairs = self.cluster.node_pairs().into_iter();
+            bad.extend(pairs.map(|(a, b)| (Machine::Node(a), Machine::Node(b))));
+        }
+        if rough(links.clients) {
+            for client in self
+                .cluster
+                .stage()
+                .client_numbers()
+                .into_iter()
+                .chain([self.cluster.stage().observer()])
+            {
+                let client = Machine::Client(client);
+                for node in self.cluster.stage().node_numbers() {
+                    let node = Machine::Node(node);
+                    bad.extend([(client, node), (node, client)]);
+                }
+            }
+        }
+        let end_ns = starling_world::now();
+        bad.into_iter()
+            .map(|(from, to)| Disturbance {
+                fault: Effect::LinkRough.on_link(from, to),
+                start_ns: 0,
+                end_ns,
+            })
+            .collect()
+    }
+}

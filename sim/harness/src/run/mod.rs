@@ -1,0 +1,195 @@
+//! The driver: runs one plan of any system in a world of its own.
+//!
+//! ```text
+//! machines on, every node ready          t = 0 for the plan's times
+//!   faults begin and end, clients do their operations
+//! faults_ms: every fault ends, and what is down starts
+//!   the system heals                     in time, or the run is stuck
+//! total_ms: the evidence is collected
+//! ```
+//!
+//! A system supplies its [`Servers`] and its [`Workload`]. All of it runs on one thread. The locks
+//! are here because futures must be `Send`. None is held across an await.
+
+mod cluster;
+mod faults;
+mod logs;
+mod text;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use starling_world::trace::{Keep, Trace};
+use starling_world::{Config, time};
+
+use crate::effect::Disturbance;
+use crate::page::Event;
+use crate::plan::{Cause, Fault, Plan, Stage};
+use crate::report::{Report, Verdict};
+use crate::subject::Keeping;
+
+pub use cluster::{Cluster, Death, Probe, READY_MS, Servers, address, host, observer_address};
+pub use faults::{Faults, OwnFaults};
+
+/// The time of every wall clock at the start: the first moment of 2026.
+pub const WALL_START_MS: u64 = 1_767_225_600_000;
+
+/// A future behind a pointer.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// What a system does in a run, beside serving. The driver calls the methods in their order. Those
+/// that return sentences say what did not happen in time. That skips the rest, up to the evidence.
+pub trait Workload: Send + 'static {
+    /// What its checks need to know of the run.
+    type Evidence: Send + 'static;
+
+    /// Starts the nodes, and waits until they are ready.
+    fn start(&mut self, cluster: &Arc<Cluster>) -> impl Future<Output = Vec<String>> + Send {
+        cluster.start_all();
+        cluster.all_ready()
+    }
+
+    /// Looks at the system before the first fault. The plan's times have begun.
+    fn prepare(&mut self) -> impl Future<Output = Vec<String>> + Send {
+        std::future::ready(Vec::new())
+    }
+
+    /// What injects the faults whose cause is [`Cause::Own`].
+    fn own_faults(&self) -> Option<Arc<dyn OwnFaults>> {
+        None
+    }
+
+    /// Starts the clients. The plan's times count from `start_ns`.
+    fn begin(&mut self, start_ns: u64);
+
+    /// Runs when the time for faults is over, before they end.
+    fn before_healing(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Waits for the clients, and until the system has recovered.
+    fn heal(&mut self) -> impl Future<Output = Vec<String>> + Send;
+
+    /// Ends the run.
+    fn evidence(self) -> Self::Evidence;
+}
+
+/// A run that is over.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Run<E> {
+    /// What the workload collected, or the panic that ended the run.
+    pub evidence: std::thread::Result<E>,
+    /// Sentences about what did not happen in time.
+    pub stuck: Vec<String>,
+    /// The effects of all faults, ordered by their start.
+    pub disturbances: Vec<Disturbance>,
+    /// The trace, with the events that were to be kept.
+    pub trace: Trace,
+    /// The digest and the counts. Its verdict is `crash` after a panic, and otherwise `ok` until
+    /// the system's checks change it.
+    pub report: Report,
+    stage: Stage,
+    faults: Vec<Fault<Cause>>,
+    logged: Vec<logs::Logged>,
+}
+
+/// Runs `plan`. `kinds` are the events that the trace keeps in any case. `workload` is called in
+/// the world, when the machines are there and nothing runs on them yet.
+pub fn run<W: Workload>(
+    plan: &impl Plan,
+    servers: Arc<dyn Servers>,
+    (keeping, kinds): (Keeping, &'static [&'static str]),
+    workload: impl FnOnce(&Arc<Cluster>, &Arc<Faults>) -> W + Send + 'static,
+) -> Run<W::Evidence> {
+    let (header, stage, planned) = (plan.header(), plan.stage(), plan.faults());
+    let logs = (keeping == Keeping::TraceAndLogs).then(logs::capture);
+    let keep_trace = match keeping {
+        Keeping::Nothing | Keeping::Mutants => Keep::Kinds(kinds),
+        Keeping::Trace | Keeping::TraceAndLogs => Keep::All,
+    };
+    let config = Config { seed: header.seed, wall_start_ms: WALL_START_MS, keep_trace };
+    // Kept outside of the world, for the report of a panic.
+    let injector: Arc<OnceLock<Arc<Faults>>> = Arc::default();
+    let inside = (stage.clone(), planned.clone(), Arc::clone(&injector));
+    let finished = starling_world::try_run(config, async move {
+        let (stage, planned, injector) = inside;
+        if let Some(mutant) = header.mutant {
+            starling_world::mutant::switch_on(mutant.leak());
+        } else if keeping == Keeping::Mutants {
+            starling_world::mutant::note_all();
+        }
+        let cluster = Cluster::build(stage, servers);
+        let faults = injector.get_or_init(|| Faults::new(planned, &cluster));
+        let mut workload = workload(&cluster, faults);
+        let stuck = drive(&mut workload, &cluster, faults).await;
+        faults.close_log();
+        (workload.evidence(), stuck, starling_world::mutant::noted())
+    });
+    let (evidence, stuck, mutants) = match finished.output {
+        Ok((evidence, stuck, mutants)) => (Ok(evidence), stuck, mutants),
+        Err(panic) => (Err(panic), Vec::new(), BTreeSet::new()),
+    };
+    let verdict = if evidence.is_ok() { Verdict::Ok } else { Verdict::Crash };
+    let (trace, injector) = (finished.trace, injector.get());
+    let counters = trace.counters().into_iter();
+    let report = Report {
+        digest: format!("{:032x}", trace.digest()),
+        simulated_ms: u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX),
+        faults: injector.map_or_else(BTreeMap::new, |faults| faults.counts()),
+        events: counters.map(|(kind, count)| (kind.to_owned(), count)).collect(),
+        mutants: mutants.into_iter().map(str::to_owned).collect(),
+        ..Report::broken(verdict, String::new())
+    };
+    let disturbances = injector.map(|faults| faults.take_log()).unwrap_or_default();
+    let logged = logs.map(|logs| logs.take()).unwrap_or_default();
+    Run { evidence, stuck, disturbances, trace, report, stage, faults: planned, logged }
+}
+
+async fn drive(
+    workload: &mut impl Workload,
+    cluster: &Arc<Cluster>,
+    faults: &Arc<Faults>,
+) -> Vec<String> {
+    let length = cluster.stage().length;
+    let mut stuck = workload.start(cluster).await;
+    let start_ns = starling_world::now();
+    if stuck.is_empty() {
+        stuck = workload.prepare().await;
+    }
+    crate::twins::leak();
+    if stuck.is_empty() {
+        let scheduled = faults.schedule(start_ns, workload.own_faults());
+        workload.begin(start_ns);
+        time::sleep(Duration::from_millis(length.faults_ms)).await;
+        workload.before_healing().await;
+        scheduled.end_all();
+        stuck = workload.heal().await;
+    }
+    sleep_until(start_ns + length.total_ms * 1_000_000).await;
+    stuck
+}
+
+/// The events that `trace` has kept, as plain data.
+pub fn events(trace: &Trace) -> impl Iterator<Item = Event> {
+    trace.events().map(|event| Event {
+        at_ns: event.at_ns,
+        machine: event.process.machine.number(),
+        kind: event.kind.to_owned(),
+        a: event.a,
+        b: event.b,
+    })
+}
+
+/// Sleeps until this time of the run.
+pub(crate) async fn sleep_until(at_ns: u64) {
+    time::sleep(Duration::from_nanos(at_ns.saturating_sub(starling_world::now()))).await;
+}
+
+/// Locks a mutex that only one thread uses.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

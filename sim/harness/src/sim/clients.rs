@@ -1,0 +1,206 @@
+//! The clients of a simulation, and their typed operations.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::future::Future;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::check::{Call, Outcome, Types, types};
+use super::role::Count;
+use crate::dice::Die;
+use crate::machine::ClientNo;
+
+/// The clients of a simulation.
+#[derive(Clone)]
+pub struct Clients {
+    pub(super) count: Count,
+    pub(super) operations: Arc<dyn Operations>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) per_second: Option<u32>,
+    pub(super) last: Option<Vec<Value>>,
+}
+
+impl Clients {
+    pub(super) fn new<Op, R, F>(
+        count: Count,
+        draw: impl Fn(&mut Die) -> Op + Send + Sync + 'static,
+        call: impl Fn(Op) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        Op: Serialize + DeserializeOwned + Debug + Send + 'static,
+        R: Debug + Send + 'static,
+        F: Future<Output = Outcome<R>> + Send + 'static,
+    {
+        let operations = Arc::new(Typed { draw, call, types: PhantomData });
+        Self {
+            count,
+            operations,
+            timeout: Some(Duration::from_secs(5)),
+            per_second: None,
+            last: None,
+        }
+    }
+
+    /// An operation that takes longer is dropped, and its outcome is unknown. The default is 5 s.
+    pub fn timeout(&mut self, timeout: Duration) -> &mut Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
+    /// An operation may take any time while faults go on.
+    pub fn no_timeout(&mut self) -> &mut Self {
+        self.timeout = None;
+        self
+    }
+
+    /// Sets the operations of all clients in one second. By default each seed draws 2 to 40.
+    ///
+    /// # Panics
+    /// Above 1,000.
+    pub fn per_second(&mut self, operations: u32) -> &mut Self {
+        assert!(operations <= 1_000, "{operations} operations a second: use at most 1,000");
+        self.per_second = Some(operations);
+        self
+    }
+
+    /// Sets the operations that must succeed after the faults, such as a read of each key. By
+    /// default one is drawn for each node.
+    ///
+    /// # Panics
+    /// If one is not an operation of these clients.
+    pub fn last<Op: Serialize>(&mut self, operations: impl IntoIterator<Item = Op>) -> &mut Self {
+        let operations: Vec<Value> = operations.into_iter().map(|op| to_json(&op)).collect();
+        for op in &operations {
+            if let Err(error) = self.operations.describe(op) {
+                panic!("`last` has {op}, which is no operation of the clients: {error}");
+            }
+        }
+        self.last = Some(operations);
+        self
+    }
+}
+
+/// The operation that a client is performing.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Client {
+    /// The number of the client.
+    pub number: ClientNo,
+    /// The id of the operation, which no other one has.
+    pub operation: u32,
+    /// Random numbers for this attempt alone. They stay the same when shrinking removes others.
+    pub rng: Die,
+    /// True if the faults are over and every node is ready.
+    pub is_last: bool,
+}
+
+thread_local! {
+    /// The clients of the run on this thread, by the numbers of their machines.
+    pub(super) static CLIENTS: RefCell<BTreeMap<u32, Client>> = RefCell::default();
+}
+
+/// The operation that the calling client is performing.
+///
+/// # Panics
+/// If it is not called from an operation.
+pub fn client() -> Client {
+    #[cfg(madsim)]
+    let machine = starling_world::process::current().machine.number();
+    #[cfg(not(madsim))]
+    let machine = 0;
+    let client = CLIENTS.with_borrow(|clients| clients.get(&machine).cloned());
+    client.expect("only an operation of a client may call `client()`")
+}
+
+/// A response of any type.
+pub(super) trait Response: Any + Debug + Send {}
+
+impl<R: Any + Debug + Send> Response for R {}
+
+/// A call whose operation is as in the plan.
+pub(super) type AnyCall = Call<Value, Box<dyn Response>>;
+
+/// An operation under way.
+type Calling = Pin<Box<dyn Future<Output = Outcome<Box<dyn Response>>> + Send>>;
+
+/// The operations of the clients, of any type.
+pub(super) trait Operations: Send + Sync {
+    fn types(&self) -> Types;
+
+    fn draw(&self, die: &mut Die) -> Value;
+
+    /// The `Debug` text of an operation. The error says why it is none.
+    fn describe(&self, op: &Value) -> Result<String, serde_json::Error>;
+
+    fn call(&self, op: &Value) -> Calling;
+
+    /// The `Vec<Call<Op, R>>` for the checks.
+    fn history(&self, calls: Vec<AnyCall>) -> Box<dyn Any>;
+}
+
+struct Typed<D, C, T> {
+    draw: D,
+    call: C,
+    types: PhantomData<fn() -> T>,
+}
+
+impl<Op, R, F, D, C> Operations for Typed<D, C, (Op, R, F)>
+where
+    Op: Serialize + DeserializeOwned + Debug + Send + 'static,
+    R: Debug + Send + 'static,
+    F: Future<Output = Outcome<R>> + Send + 'static,
+    D: Fn(&mut Die) -> Op + Send + Sync,
+    C: Fn(Op) -> F + Send + Sync,
+{
+    fn types(&self) -> Types {
+        types::<Op, R>()
+    }
+
+    fn draw(&self, die: &mut Die) -> Value {
+        to_json(&(self.draw)(die))
+    }
+
+    fn describe(&self, op: &Value) -> Result<String, serde_json::Error> {
+        Op::deserialize(op).map(|op| format!("{op:?}"))
+    }
+
+    fn call(&self, op: &Value) -> Calling {
+        let calling = (self.call)(from_json(op));
+        Box::pin(async move { map(calling.await, |response| Box::new(response) as Box<_>) })
+    }
+
+    fn history(&self, calls: Vec<AnyCall>) -> Box<dyn Any> {
+        let typed = |Call { id, client, op, outcome, from_ns, to_ns }: AnyCall| {
+            let outcome = map(outcome, |response| {
+                *(response as Box<dyn Any>).downcast::<R>().expect("`call` has made it")
+            });
+            Call { id, client, op: from_json::<Op>(&op), outcome, from_ns, to_ns }
+        };
+        Box::new(calls.into_iter().map(typed).collect::<Vec<_>>())
+    }
+}
+
+fn map<R, T>(outcome: Outcome<R>, change: impl FnOnce(R) -> T) -> Outcome<T> {
+    match outcome {
+        Outcome::Ok(response) => Outcome::Ok(change(response)),
+        Outcome::Failed => Outcome::Failed,
+        Outcome::Unknown => Outcome::Unknown,
+    }
+}
+
+fn to_json(op: &impl Serialize) -> Value {
+    serde_json::to_value(op).unwrap_or_else(|error| panic!("an operation must be JSON: {error}"))
+}
+
+fn from_json<Op: DeserializeOwned>(op: &Value) -> Op {
+    Op::deserialize(op).unwrap_or_else(|error| panic!("{op} cannot be read again: {error}"))
+}

@@ -1,0 +1,81 @@
+//! Draws the plan of a [`Sim`] from a seed.
+
+use super::Sim;
+use super::clients::Clients;
+use super::role::Count;
+use super::script::{LastOperation, Node, Operation, Script};
+use crate::dice::{Dice, Die};
+use crate::machine::{ClientNo, NodeNo};
+use crate::plan::{Guards, Length, Plan as _, VERSION, draw};
+
+/// The plan of `seed`.
+pub(super) fn script(sim: &Sim, seed: u64) -> Script {
+    let dice = Dice::new(seed);
+    let faults_ms = sim.length.as_millis() as u64;
+    let mut script = Script {
+        version: VERSION,
+        seed,
+        about: String::new(),
+        guards: Guards::default(),
+        expect: None,
+        mutant: None,
+        length: Length { faults_ms, total_ms: faults_ms },
+        nodes: nodes(sim, dice),
+        links: draw::links(dice, false),
+        clients: Vec::new(),
+        faults: Vec::new(),
+        operations: Vec::new(),
+        last_operations: Vec::new(),
+    };
+    let nodes_of = |role: Option<&str>| {
+        let is_hit =
+            |node: &NodeNo| role.is_none_or(|role| script.nodes[node.index()].role == role);
+        NodeNo::first(script.nodes.len()).filter(is_hit).collect()
+    };
+    let kinds: Vec<_> = sim.faults.kinds().map(|(name, role)| (name, nodes_of(role))).collect();
+    script.faults = draw::faults(dice, &script.stage(), &kinds);
+    if let Some(clients) = &sim.clients {
+        add_operations(&mut script, clients, dice);
+    }
+    script
+}
+
+fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
+    let mut die = dice.stream("nodes", 0, 0);
+    let (zones, is_drifting) = (die.within(1, 3), die.chance(50));
+    let mut nodes = Vec::new();
+    for role in &sim.roles {
+        for _ in 0..count(&mut die, &role.count) {
+            let drift_ppm = if is_drifting { draw::signed(&mut die, 1, 200) } else { 0 };
+            let zone = (nodes.len() as u64 % zones) as u32 + 1;
+            nodes.push(Node { role: role.name.clone(), zone, drift_ppm });
+        }
+    }
+    nodes
+}
+
+fn add_operations(script: &mut Script, clients: &Clients, dice: Dice) {
+    let mut die = dice.stream("clients", 0, 0);
+    script.clients = (1..).map(ClientNo).take(count(&mut die, &clients.count)).collect();
+    let per_second = clients.per_second.unwrap_or_else(|| die.pick(&[2, 5, 10, 40]));
+    let faults_ms = script.length.faults_ms;
+    let all = per_second * (faults_ms / 1_000) as u32;
+    let op = |id: u32| clients.operations.draw(&mut dice.stream("operation", 0, id.into()));
+    // Operations that are spread evenly would hardly ever overlap.
+    let (burst, mut at_ms) = (die.pick(&[1, 3, 8]), 0);
+    for id in 0..all {
+        if id % burst == 0 {
+            at_ms = die.within(0, faults_ms - 10);
+        }
+        let (at_ms, client) = (at_ms + die.within(0, 9), die.pick(&script.clients));
+        script.operations.push(Operation { id, at_ms, client, op: op(id) });
+    }
+    script.operations.sort_by_key(|operation| (operation.at_ms, operation.id));
+    let drawn = || (all..).take(script.nodes.len()).map(op).collect();
+    let last = clients.last.clone().unwrap_or_else(drawn);
+    script.last_operations = (all..).zip(last).map(|(id, op)| LastOperation { id, op }).collect();
+}
+
+fn count(die: &mut Die, Count(range): &Count) -> usize {
+    die.within(*range.start() as u64, *range.end() as u64) as usize
+}

@@ -1,0 +1,241 @@
+//! [`Sim`]: a system that is described by its roles, its clients, and what must hold.
+
+mod assertion;
+pub(crate) mod check;
+pub(crate) mod clients;
+mod draw;
+pub(crate) mod faults;
+pub(crate) mod role;
+#[cfg(madsim)]
+mod run;
+pub(crate) mod script;
+#[cfg(madsim)]
+mod story;
+
+use std::fmt::Debug;
+use std::future::Future;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::dice::Die;
+use crate::mutants::Mutant;
+use crate::page::Story;
+use crate::plan::PlanError;
+use crate::report::Report;
+use crate::subject::{Catalog, Keeping, NoFlags, Subject};
+
+use assertion::Assertion;
+use check::{AnyCheck, Check, Outcome};
+use clients::Clients;
+use faults::Faults;
+use role::{Count, Role, Server};
+use script::Script;
+
+/// The invariant of every simulation: after the faults, nodes get ready and operations succeed.
+const PROGRESS: &str = "progress";
+
+/// The shortest and the longest time of faults.
+const LENGTHS: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(20)..=Duration::from_secs(3_600);
+
+/// The description of a simulation.
+pub struct Sim {
+    roles: Vec<Role>,
+    clients: Option<Clients>,
+    faults: Faults,
+    checks: Vec<AnyCheck>,
+    always: Vec<Assertion>,
+    sometimes: Vec<Assertion>,
+    mutants: Vec<Mutant>,
+    length: Duration,
+}
+
+impl Default for Sim {
+    fn default() -> Self {
+        Self {
+            roles: Vec::new(),
+            clients: None,
+            faults: Faults::usual(),
+            checks: Vec::new(),
+            always: Vec::new(),
+            sometimes: Vec::new(),
+            mutants: Vec::new(),
+            length: Duration::from_secs(40),
+        }
+    }
+}
+
+impl Sim {
+    /// Adds machines that run `main`. DNS has all of them under `name`, and each under `name-1`,
+    /// `name-2` and so on. A process that ends starts again a second later, with its disk.
+    ///
+    /// # Panics
+    /// If the name is taken or is no host name, or the count may be 0 or above 1,000.
+    pub fn role<F>(
+        &mut self,
+        name: &str,
+        count: impl Into<Count>,
+        main: impl Fn(Server) -> F + Send + Sync + 'static,
+    ) -> &mut Role
+    where
+        F: Future<Output: Debug> + Send + 'static,
+    {
+        assert!(self.roles.iter().all(|role| role.name != name), "two roles are called {name}");
+        self.roles.push(Role::new(name, count.into(), main));
+        self.roles.last_mut().expect("it was just added")
+    }
+
+    /// Adds the clients. `draw` makes an operation for the plan, and `call` performs one. Each
+    /// client performs its operations one after the other, on its own machine.
+    ///
+    /// # Panics
+    /// If there are clients already, or the count may be 0 or above 1,000.
+    pub fn clients<Op, R, F>(
+        &mut self,
+        count: impl Into<Count>,
+        draw: impl Fn(&mut Die) -> Op + Send + Sync + 'static,
+        call: impl Fn(Op) -> F + Send + Sync + 'static,
+    ) -> &mut Clients
+    where
+        Op: Serialize + DeserializeOwned + Debug + Send + 'static,
+        R: Debug + Send + 'static,
+        F: Future<Output = Outcome<R>> + Send + 'static,
+    {
+        assert!(
+            self.clients.is_none(),
+            "`clients` is called twice: make one enum of all operations"
+        );
+        self.clients.insert(Clients::new(count.into(), draw, call))
+    }
+
+    /// Replaces the [usual](Faults::usual) faults.
+    pub fn faults(&mut self, faults: Faults) {
+        self.faults = faults;
+    }
+
+    /// Adds a check of the history of the clients.
+    pub fn check<Op: 'static, R: 'static>(&mut self, check: impl Check<Op, R>) {
+        self.checks.push(AnyCheck::new(check));
+    }
+
+    /// Asserts that `holds` is true at every moment. It gets all values of the type `T` that nodes
+    /// and clients have given to `starling_runtime::event::observe` so far, after each new one.
+    pub fn always<T: Clone + 'static>(
+        &mut self,
+        name: &str,
+        holds: impl Fn(&[T]) -> bool + Send + Sync + 'static,
+    ) {
+        self.always.push(Assertion::new(name, holds));
+    }
+
+    /// Asserts that `holds` is true at some moment of some run. A sweep fails otherwise: its seeds
+    /// have not reached what they should test. `holds` is called as for [`always`](Self::always).
+    pub fn sometimes<T: Clone + 'static>(
+        &mut self,
+        name: &str,
+        holds: impl Fn(&[T]) -> bool + Send + Sync + 'static,
+    ) {
+        self.sometimes.push(Assertion::new(name, holds));
+    }
+
+    /// Declares a bug that the code has where `starling_runtime::mutant(name)` is true. The command
+    /// `mutants` shows how many seeds it takes to find it.
+    pub fn mutant(&mut self, name: &'static str, about: &'static str) {
+        self.mutants.push(Mutant { name, class: "all", about });
+    }
+
+    /// Sets the simulated time of faults and operations. The default is 40 s.
+    ///
+    /// # Panics
+    /// Below 20 s, in which the longer faults have no room, and above an hour.
+    pub fn length(&mut self, length: Duration) {
+        assert!(LENGTHS.contains(&length), "the length of a run must be in {LENGTHS:?}");
+        self.length = length;
+    }
+
+    /// The simulation that `describe` sets up. Panics if its parts do not fit together.
+    pub(crate) fn described(describe: impl FnOnce(&mut Self)) -> Self {
+        let mut sim = Self::default();
+        describe(&mut sim);
+        assert!(!sim.roles.is_empty(), "a simulation needs a `role`");
+        for role in sim.faults.roles() {
+            assert!(sim.role_called(role).is_some(), "faults are `on` {role}, which is no role");
+        }
+        for check in &sim.checks {
+            let (name, wanted) = (&check.name, check.types.1);
+            let made = sim.clients.as_ref().map(|clients| clients.operations.types());
+            let made = made.unwrap_or_else(|| panic!("the check {name} needs `clients`"));
+            assert!(
+                made == check.types,
+                "the check {name} is for {wanted}; clients make {}",
+                made.1
+            );
+        }
+        let names = sim.invariants();
+        assert!(names.len() <= u8::MAX.into(), "a simulation has at most 255 invariants");
+        for (at, name) in names.iter().enumerate() {
+            assert!(!names[..at].contains(name), "two invariants are called {name}");
+        }
+        sim
+    }
+
+    fn role_called(&self, name: &str) -> Option<&Role> {
+        self.roles.iter().find(|role| role.name == name)
+    }
+
+    /// The names of the invariants, in the order of their numbers.
+    fn invariants(&self) -> Vec<String> {
+        let checks = self.checks.iter().map(|check| check.name.clone());
+        let always = self.always.iter().map(|assertion| assertion.name.clone());
+        checks.chain(always).chain([PROGRESS.to_owned()]).collect()
+    }
+}
+
+impl Subject for Sim {
+    type Plan = Script;
+    type Flags = NoFlags;
+
+    fn catalog(&self) -> Catalog {
+        Catalog {
+            invariants: self.invariants(),
+            faults: self.faults.names(),
+            required: self.sometimes.iter().map(Assertion::event).collect(),
+            lists: vec!["last_operations"],
+            mutants: self.mutants.clone(),
+            ..Catalog::default()
+        }
+    }
+
+    fn draw(&self, seed: u64) -> Script {
+        draw::script(self, seed)
+    }
+
+    fn read(&self, text: &str) -> Result<Script, PlanError> {
+        Script::read(self, text)
+    }
+
+    fn run(&self, plan: &Script, keeping: Keeping) -> (Report, Vec<String>) {
+        #[cfg(madsim)]
+        return run::run(self, plan, keeping).report_and_lines(keeping);
+        #[cfg(not(madsim))]
+        (wrong_build(plan, keeping), Vec::new())
+    }
+
+    fn story(&self, plan: &Script) -> Story {
+        #[cfg(madsim)]
+        return story::story(self, plan);
+        #[cfg(not(madsim))]
+        Story::new(plan, wrong_build(plan, Keeping::Trace), Vec::new())
+    }
+
+    fn details(&self, plan: &Script) -> Vec<String> {
+        plan.details()
+    }
+}
+
+#[cfg(not(madsim))]
+fn wrong_build(_plan: &Script, _keeping: Keeping) -> Report {
+    Report::broken(crate::report::Verdict::Harness, crate::cli::WRONG_BUILD.to_owned())
+}

@@ -1,0 +1,382 @@
+//! Runs the plan of a [`Sim`] under the driver, and checks the run.
+
+use std::any::Any;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde_json::Value;
+use starling_world::net::TcpStream;
+use starling_world::process::MachineId;
+use starling_world::time::Instant;
+use starling_world::{fs, machine, signal, time, trace};
+use tokio::sync::oneshot;
+
+use super::check::{Call, Outcome, Violation};
+use super::clients::{AnyCall, CLIENTS, Client, Clients};
+use super::role::{Role, Server};
+use super::script::{Script, kind_of};
+use super::{PROGRESS, Sim};
+use crate::dice::Dice;
+use crate::machine::{ClientNo, NodeNo};
+use crate::page::seconds;
+use crate::plan::Plan as _;
+use crate::report::{Report, Verdict};
+use crate::run::{self, BoxFuture, Cluster, Probe, Run, Servers, Workload, address, lock};
+use crate::subject::Keeping;
+
+/// The folder of a server on its own disk.
+const FOLDER: &str = "/data";
+
+/// After the faults, the time for operations to end, and then for each last one to succeed.
+const PROGRESS_WITHIN: Duration = Duration::from_secs(20);
+
+/// The pause before a last operation is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The observations that are shown before one that violates an assertion.
+const OBSERVATIONS_SHOWN: usize = 8;
+
+/// A run that was checked.
+pub(super) struct Checked {
+    pub(super) run: Run<()>,
+    /// The calls, with the `Debug` texts of their operations and outcomes.
+    pub(super) calls: Vec<Call<String, String>>,
+    pub(super) found: Vec<Found>,
+}
+
+/// A violation of one invariant.
+pub(super) struct Found {
+    /// The number and the name of the invariant.
+    pub(super) invariant: (u8, String),
+    pub(super) violation: Violation,
+    /// The lines that prove it.
+    pub(super) proof: Vec<String>,
+    /// The place of the observation after which an assertion was false.
+    pub(super) observation: Option<usize>,
+}
+
+/// What the machines of a run share. It outlives a panic.
+struct Shared {
+    plan: Script,
+    roles: Vec<Role>,
+    clients: Option<Clients>,
+    /// `to_ns` is `u64::MAX` while a call is under way.
+    calls: Mutex<Vec<AnyCall>>,
+}
+
+/// Runs `plan`, and checks the run.
+pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
+    let (roles, clients) = (sim.roles.clone(), sim.clients.clone());
+    let shared = Arc::new(Shared { plan: plan.clone(), roles, clients, calls: Mutex::default() });
+    let inside = Arc::clone(&shared);
+    let run = run::run(plan, shared.clone(), (keeping, &[]), move |cluster, _| {
+        for (node, planned) in NodeNo::first(inside.plan.nodes.len()).zip(&inside.plan.nodes) {
+            machine::add_alias(cluster.node_machine(node), &planned.role);
+        }
+        Running { shared: inside, cluster: Arc::clone(cluster), clients: Vec::new() }
+    });
+    let mut calls = std::mem::take(&mut *lock(&shared.calls));
+    let end_ns = (run.report.simulated_ms + 1) * 1_000_000;
+    calls.iter_mut().for_each(|call| call.to_ns = call.to_ns.min(end_ns));
+    let mut checked = Checked { run, calls: Vec::new(), found: Vec::new() };
+    if let Some(clients) = &sim.clients {
+        checked.check_history(sim, clients, calls);
+    }
+    checked.check_observations(sim);
+    checked.conclude(sim);
+    checked
+}
+
+impl Checked {
+    pub(super) fn report_and_lines(self, keeping: Keeping) -> (Report, Vec<String>) {
+        let describe = |event: &trace::Event| {
+            let call = self.calls.get(event.a as usize);
+            match event.kind {
+                "client_called" => call.map(|call| format!("#{} {}", call.id, call.op)),
+                "client_returned" => call.map(|call| format!("#{} {}", call.id, outcome(call))),
+                _ => None,
+            }
+        };
+        let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
+        let lines = if has_lines { self.run.lines(describe) } else { Vec::new() };
+        (self.run.report, lines)
+    }
+
+    fn check_history(&mut self, sim: &Sim, clients: &Clients, calls: Vec<AnyCall>) {
+        for call in &calls {
+            let counts = self.run.report.requests.entry(kind_of(&call.op).to_owned()).or_default();
+            let (count, outcome) = match &call.outcome {
+                Outcome::Ok(response) => (&mut counts.ok, Outcome::Ok(format!("{response:?}"))),
+                Outcome::Failed => (&mut counts.refused, Outcome::Failed),
+                Outcome::Unknown => (&mut counts.unknown, Outcome::Unknown),
+            };
+            *count += 1;
+            let op = clients.operations.describe(&call.op).unwrap_or_default();
+            let Call { id, client, from_ns, to_ns, .. } = *call;
+            self.calls.push(Call { id, client, op, outcome, from_ns, to_ns });
+        }
+        let history = clients.operations.history(calls);
+        for check in &sim.checks {
+            let checked = (check.check)(&*history);
+            let exempt = checked.exempt.into_iter().map(|(reason, cases)| (Some(reason), cases));
+            for (reason, cases) in exempt.chain([(None, checked.cases)]).filter(|one| one.1 > 0) {
+                self.run.report.count(&check.name, reason, cases);
+            }
+            let Some(violation) = checked.violation else { continue };
+            let proof = if violation.counterexample.is_empty() {
+                violation.calls.iter().filter_map(|at| self.calls.get(*at)).map(line).collect()
+            } else {
+                violation.counterexample.iter().map(|row| row.line()).collect()
+            };
+            let invariant = number(sim, &check.name);
+            self.found.push(Found { invariant, violation, proof, observation: None });
+        }
+    }
+
+    fn check_observations(&mut self, sim: &Sim) {
+        let observations = self.run.trace.observations();
+        let values: Vec<&dyn Any> =
+            observations.iter().map(|seen| &*seen.value as &dyn Any).collect();
+        for assertion in &sim.sometimes {
+            if (assertion.search)(&values, true).1.is_some() {
+                self.run.report.events.insert(assertion.event(), 1);
+            }
+        }
+        for assertion in &sim.always {
+            let (cases, place) = (assertion.search)(&values, false);
+            self.run.report.count(&assertion.name, None, cases);
+            let Some(place) = place else { continue };
+            let who =
+                |seen: &trace::Observation| self.run.machine_name(seen.process.machine.number());
+            let alike = observations[..=place].iter().rev().zip(values[..=place].iter().rev());
+            let alike = alike.filter(|(_, value)| (**value).type_id() == values[place].type_id());
+            let shown = alike.take(OBSERVATIONS_SHOWN).map(|(seen, _)| seen);
+            let mut proof: Vec<String> = shown
+                .map(|seen| format!("{:>10}  {} {}", seconds(seen.at_ns), who(seen), seen.text))
+                .collect();
+            proof.reverse();
+            let last = &observations[place];
+            let text = format!("it is false after {} observed {}", who(last), last.text);
+            let invariant = number(sim, &assertion.name);
+            self.found.push(Found {
+                invariant,
+                violation: text.into(),
+                proof,
+                observation: Some(place),
+            });
+        }
+    }
+
+    /// Writes the verdict and the explanation into the report.
+    fn conclude(&mut self, sim: &Sim) {
+        let is_safe = self.found.is_empty();
+        self.found.extend(self.run.stuck.iter().map(|sentence| Found {
+            invariant: number(sim, PROGRESS),
+            violation: sentence.clone().into(),
+            proof: Vec::new(),
+            observation: None,
+        }));
+        let report = &mut self.run.report;
+        report.count(PROGRESS, None, 1);
+        report.violated = self.found.iter().map(|found| found.invariant.clone()).collect();
+        let paragraphs = self.found.iter().map(|Found { invariant, violation, proof, .. }| {
+            let proof: String = proof.iter().map(|line| format!("\n    {line}")).collect();
+            format!("[{}] {}{proof}", invariant.1, violation.text)
+        });
+        report.explanation = paragraphs.collect::<Vec<_>>().join("\n\n");
+        if report.verdict == Verdict::Ok && !self.found.is_empty() {
+            report.verdict = if is_safe { Verdict::Liveness } else { Verdict::Safety };
+        }
+    }
+}
+
+/// The number and the name of an invariant.
+fn number(sim: &Sim, name: &str) -> (u8, String) {
+    let place = sim.invariants().iter().position(|known| known == name);
+    (place.map_or(0, |place| place as u8 + 1), name.to_owned())
+}
+
+/// The outcome of a call in words.
+pub(super) fn outcome(call: &Call<String, String>) -> &str {
+    match &call.outcome {
+        Outcome::Ok(response) => response,
+        Outcome::Failed => "failed",
+        Outcome::Unknown => "unknown",
+    }
+}
+
+fn line(call: &Call<String, String>) -> String {
+    let (from, to) = (seconds(call.from_ns), seconds(call.to_ns));
+    format!("{from:>10} to {to:>9}  {} #{} {} => {}", call.client, call.id, call.op, outcome(call))
+}
+
+impl Shared {
+    fn role(&self, node: NodeNo) -> &Role {
+        let name = &self.plan.nodes[node.index()].role;
+        self.roles.iter().find(|role| role.name == *name).expect("the plan was checked")
+    }
+
+    /// Performs one operation, on the machine of its client. True if it succeeded.
+    async fn call(&self, (number, id): (ClientNo, u32), op: &Value, attempt: u64) -> bool {
+        let Some(clients) = &self.clients else { return false };
+        let rng = Dice::new(self.plan.seed).stream("call", attempt, id.into());
+        let is_last = number.index() == self.plan.clients.len();
+        let machine = starling_world::process::current().machine.number();
+        let client = Client { number, operation: id, rng, is_last };
+        CLIENTS.with_borrow_mut(|clients| clients.insert(machine, client));
+        let (from_ns, outcome) = (starling_world::now(), Outcome::Unknown);
+        let call = Call { id, client: number, op: op.clone(), outcome, from_ns, to_ns: u64::MAX };
+        let place = lock(&self.calls).len();
+        lock(&self.calls).push(call);
+        trace::emit("client_called", place as u64, 0);
+        let calling = clients.operations.call(op);
+        let outcome = match clients.timeout {
+            Some(timeout) => time::timeout(timeout, calling).await.unwrap_or(Outcome::Unknown),
+            None => calling.await,
+        };
+        let is_ok = matches!(outcome, Outcome::Ok(_));
+        {
+            let call = &mut lock(&self.calls)[place];
+            (call.outcome, call.to_ns) = (outcome, starling_world::now());
+        }
+        trace::emit("client_returned", place as u64, u64::from(is_ok));
+        if is_ok {
+            // Plans can tie a fault to this.
+            trace::emit("client_acked", id.into(), 0);
+        }
+        is_ok
+    }
+
+    /// Performs the operations of `client` until the faults end.
+    async fn work(self: Arc<Self>, client: ClientNo, start_ns: u64) {
+        let at_ns = |at_ms: u64| start_ns + at_ms.min(self.plan.length.faults_ms) * 1_000_000;
+        for operation in self.plan.operations.iter().filter(|op| op.client == client) {
+            run::sleep_until(at_ns(operation.at_ms)).await;
+            // Shrinking may end the faults at the very moment of the last operation.
+            if starling_world::now() > at_ns(u64::MAX) + 1_000_000 {
+                break;
+            }
+            self.call((client, operation.id), &operation.op, 0).await;
+        }
+    }
+
+    /// Repeats each last operation until it succeeds. Returns a sentence if one does not in time.
+    async fn work_last(self: Arc<Self>) -> Option<String> {
+        let observer = self.plan.stage().observer();
+        for last in &self.plan.last_operations {
+            let insist = async {
+                let mut attempt = 0;
+                while !self.call((observer, last.id), &last.op, attempt).await {
+                    attempt += 1;
+                    time::sleep(RETRY_PAUSE).await;
+                }
+            };
+            if time::timeout(PROGRESS_WITHIN, insist).await.is_err() {
+                let op = self.clients.as_ref()?.operations.describe(&last.op).unwrap_or_default();
+                return Some(format!(
+                    "after all faults, {op} does not succeed within {PROGRESS_WITHIN:?}"
+                ));
+            }
+        }
+        None
+    }
+}
+
+impl Servers for Shared {
+    fn process(&self, node: NodeNo) -> BoxFuture<'static, String> {
+        let (role, index) = (self.role(node).clone(), self.plan.index_in_role(node.index()));
+        let server = Server {
+            name: format!("{}-{}", role.name, index + 1),
+            index,
+            count: self.plan.count(&role.name),
+            ip: address(node),
+            folder: FOLDER.into(),
+        };
+        Box::pin(async move {
+            if let Err(error) = make_folder().await {
+                return format!("it has no folder: {error}");
+            }
+            tokio::select! {
+                biased;
+                _ = signal::shutdown(), if !role.stops_itself => "it was asked to stop".to_owned(),
+                why = (role.main)(server) => why,
+            }
+        })
+    }
+
+    fn probe(&self, node: NodeNo) -> Box<dyn Probe> {
+        Box::new(Listening(self.role(node).port.map(|port| SocketAddr::new(address(node), port))))
+    }
+}
+
+/// Makes the server's folder, so that it survives a loss of power.
+async fn make_folder() -> std::io::Result<()> {
+    fs::create_dir_all(Path::new(FOLDER)).await?;
+    fs::sync_dir(Path::new("/")).await
+}
+
+/// Connects to the port of a node, if it has one.
+struct Listening(Option<SocketAddr>);
+
+impl Probe for Listening {
+    fn check(&mut self, deadline: Instant) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let Some(address) = self.0 else { return Ok(()) };
+            match time::timeout_at(deadline, TcpStream::connect(address)).await {
+                Ok(Ok(_accepted)) => Ok(()),
+                Ok(Err(error)) => Err(format!("no connection to {address}: {error}")),
+                Err(_) => Err(format!("no connection to {address} within a second")),
+            }
+        })
+    }
+}
+
+/// The phases of a run.
+struct Running {
+    shared: Arc<Shared>,
+    cluster: Arc<Cluster>,
+    /// Each client tells here that it is done.
+    clients: Vec<(ClientNo, oneshot::Receiver<()>)>,
+}
+
+impl Workload for Running {
+    type Evidence = ();
+
+    fn begin(&mut self, start_ns: u64) {
+        for client in self.shared.plan.clients.iter().copied() {
+            let work = Arc::clone(&self.shared).work(client, start_ns);
+            self.clients.push((client, start_on(self.cluster.client_machine(client), work)));
+        }
+    }
+
+    async fn heal(&mut self) -> Vec<String> {
+        let mut stuck = self.cluster.all_ready().await;
+        let timeout = self.shared.clients.as_ref().and_then(|clients| clients.timeout);
+        let deadline = time::now() + PROGRESS_WITHIN + timeout.unwrap_or_default();
+        for (client, done) in self.clients.drain(..) {
+            if time::timeout_at(deadline, done).await.is_err() {
+                stuck.push(format!("client {client} has not finished its last operation"));
+            }
+        }
+        if stuck.is_empty() {
+            let last = start_on(self.cluster.observer(), Arc::clone(&self.shared).work_last());
+            stuck.extend(last.await.expect("the observer's machine is never stopped"));
+        }
+        stuck
+    }
+
+    fn evidence(self) {}
+}
+
+/// Runs `work` as the process of `machine`. The receiver gets its result.
+fn start_on<T: Send + 'static>(
+    machine: MachineId,
+    work: impl Future<Output = T> + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (done, result) = oneshot::channel();
+    // An error says that the harness has given up waiting.
+    machine::start(machine, move || async move { done.send(work.await).ok() });
+    result
+}

@@ -1,0 +1,220 @@
+//! The plan of a [`Sim`]: its machines, faults and typed operations, as plain data.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{LENGTHS, Sim};
+use crate::machine::ClientNo;
+use crate::plan::text::{self, field, lines};
+use crate::plan::{
+    Cause, Expect, Fault, Guards, Header, Length, Links, Place, Plan, PlanError, Stage, VERSION,
+    is_default,
+};
+
+/// The most operations of which single fields are taken out.
+const DETAILED_MAX: usize = 50;
+
+/// The plan of a [`Sim`].
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Script {
+    pub(super) version: u32,
+    pub(super) seed: u64,
+    #[serde(default)]
+    pub(super) about: String,
+    #[serde(default)]
+    pub(super) guards: Guards,
+    pub(super) expect: Option<Expect>,
+    pub(super) mutant: Option<String>,
+    pub(super) length: Length,
+    pub(super) nodes: Vec<Node>,
+    pub(super) links: Links,
+    pub(super) clients: Vec<ClientNo>,
+    pub(super) faults: Vec<Fault>,
+    pub(super) operations: Vec<Operation>,
+    pub(super) last_operations: Vec<LastOperation>,
+}
+
+/// One machine of a role.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Node {
+    pub(super) role: String,
+    pub(super) zone: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) drift_ppm: i64,
+}
+
+/// An operation while faults go on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Operation {
+    pub(super) id: u32,
+    pub(super) at_ms: u64,
+    pub(super) client: ClientNo,
+    pub(super) op: Value,
+}
+
+/// An operation that must succeed after the faults.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LastOperation {
+    pub(super) id: u32,
+    pub(super) op: Value,
+}
+
+impl Script {
+    /// Reads a plan file, and checks that `sim` can run it.
+    pub(super) fn read(sim: &Sim, text: &str) -> Result<Self, PlanError> {
+        let script: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+        if script.version != VERSION {
+            return Err(PlanError::Version(script.version));
+        }
+        script.check(sim).map_err(PlanError::Contradiction)?;
+        Ok(script)
+    }
+
+    fn check(&self, sim: &Sim) -> Result<(), String> {
+        let Length { faults_ms, total_ms } = self.length;
+        if total_ms < faults_ms || u128::from(total_ms) > LENGTHS.end().as_millis() {
+            return Err("it must end after its faults do, and within an hour".to_owned());
+        }
+        let mut mutants = self.mutant.iter().chain(&self.guards.mutant);
+        if let Some(name) = mutants.find(|name| sim.mutants.iter().all(|one| one.name != *name)) {
+            return Err(format!("there is no mutant {name:?}"));
+        }
+        if let Some(node) = self.nodes.iter().find(|node| sim.role_called(&node.role).is_none()) {
+            return Err(format!("there is no role {:?}", node.role));
+        }
+        if let Some(node) = self.nodes.iter().find(|node| node.drift_ppm.unsigned_abs() > 100_000) {
+            return Err(format!("a drift of {} ppm: use at most 100000", node.drift_ppm));
+        }
+        for role in &sim.roles {
+            let (count, allowed) = (self.count(&role.name), &role.count.0);
+            if !allowed.contains(&count) {
+                return Err(format!("{count} machines of the role {}: use {allowed:?}", role.name));
+            }
+        }
+        let stage = self.stage();
+        if self.clients != stage.client_numbers() {
+            return Err("the clients must be c1, c2 and so on".to_owned());
+        }
+        for op in &self.operations {
+            if !self.clients.contains(&op.client) {
+                return Err(format!("there is no client {}", op.client));
+            }
+        }
+        let mut ids = BTreeSet::new();
+        for (id, op) in self.all_operations() {
+            let clients =
+                sim.clients.as_ref().ok_or("it has operations, but there are no clients")?;
+            clients.operations.describe(op).map_err(|error| format!("operation {id}: {error}"))?;
+            if !ids.insert(id) {
+                return Err(format!("two operations with id {id}"));
+            }
+        }
+        Fault::check_all(&self.faults(), &stage)
+    }
+
+    /// The number of machines of `role`.
+    pub(super) fn count(&self, role: &str) -> usize {
+        self.nodes.iter().filter(|node| node.role == role).count()
+    }
+
+    /// The place of the node at `index` among those of its role.
+    pub(super) fn index_in_role(&self, index: usize) -> usize {
+        self.nodes[..index].iter().filter(|node| node.role == self.nodes[index].role).count()
+    }
+
+    fn all_operations(&self) -> impl Iterator<Item = (u32, &Value)> {
+        let last = self.last_operations.iter().map(|last| (last.id, &last.op));
+        self.operations.iter().map(|operation| (operation.id, &operation.op)).chain(last)
+    }
+
+    /// Pointers to the drifts, the flaws of links, and the parts of the first operations.
+    pub(super) fn details(&self) -> Vec<String> {
+        let mut found: Vec<String> =
+            (0..self.nodes.len()).map(|at| format!("/nodes/{at}/drift_ppm")).collect();
+        for link in ["within_zone", "across_zones", "clients"] {
+            let flaws = ["loss_ppm", "duplicate_ppm", "reorder_ppm", "bandwidth_bytes_per_s"];
+            found.extend(flaws.map(|flaw| format!("/links/{link}/{flaw}")));
+        }
+        for (at, operation) in self.operations.iter().enumerate().take(DETAILED_MAX) {
+            add_parts(&format!("/operations/{at}/op"), &operation.op, &mut found);
+        }
+        found
+    }
+}
+
+/// Adds pointers to the fields and elements in `value`. Those that its type does not need can go.
+fn add_parts(pointer: &str, value: &Value, found: &mut Vec<String>) {
+    let fields = value.as_object().into_iter().flatten().map(|(name, part)| (name.clone(), part));
+    let elements = value.as_array().into_iter().flatten().enumerate().take(DETAILED_MAX);
+    for (name, part) in fields.chain(elements.map(|(at, part)| (at.to_string(), part))) {
+        let pointer = format!("{pointer}/{name}");
+        found.push(pointer.clone());
+        add_parts(&pointer, part, found);
+    }
+}
+
+/// The name of an enum's variant, as serde writes it.
+pub(super) fn kind_of(op: &Value) -> &str {
+    let variant =
+        op.as_object().filter(|fields| fields.len() == 1).and_then(|one| one.keys().next());
+    let name = variant.map(String::as_str).or(op.as_str());
+    name.filter(|name| name.chars().all(|c| c.is_alphabetic() || c == '_')).unwrap_or("operation")
+}
+
+impl Plan for Script {
+    fn header(&self) -> Header {
+        Header {
+            seed: self.seed,
+            about: self.about.clone(),
+            guards: self.guards.clone(),
+            expect: self.expect.clone(),
+            mutant: self.mutant.clone(),
+        }
+    }
+
+    fn set_header(&mut self, Header { seed, about, guards, expect, mutant }: Header) {
+        (self.seed, self.about, self.guards) = (seed, about, guards);
+        (self.expect, self.mutant) = (expect, mutant);
+    }
+
+    fn stage(&self) -> Stage {
+        let nodes = self.nodes.iter().enumerate().map(|(at, node)| Place {
+            name: format!("{}-{}", node.role, self.index_in_role(at) + 1),
+            zone: node.zone,
+            datacenter: 1,
+            drift_ppm: node.drift_ppm,
+        });
+        let (clients, links, length) = (self.clients.len(), self.links, self.length);
+        Stage { nodes: nodes.collect(), clients, links, length }
+    }
+
+    fn faults(&self) -> Vec<Fault<Cause>> {
+        let common =
+            |Fault { id, at, for_ms, what }| Fault { id, at, for_ms, what: Cause::Common(what) };
+        self.faults.iter().cloned().map(common).collect()
+    }
+
+    fn operations(&self) -> Vec<(u64, String)> {
+        self.operations.iter().map(|one| (one.at_ms, kind_of(&one.op).to_owned())).collect()
+    }
+
+    fn to_json(&self) -> String {
+        let mut fields = text::header(&self.header());
+        fields.extend([
+            field("length", &self.length),
+            lines("nodes", &self.nodes),
+            field("links", &self.links),
+            field("clients", &self.clients),
+            lines("faults", &self.faults),
+            lines("operations", &self.operations),
+            lines("last_operations", &self.last_operations),
+        ]);
+        text::object(&fields)
+    }
+}

@@ -1,0 +1,155 @@
+//! Tells the run of a [`Sim`] in words.
+
+use starling_world::trace;
+
+use super::Sim;
+use super::run::{Checked, outcome, run};
+use super::script::Script;
+use crate::page::{Request, Step, Story, Told, Tone, split, step};
+use crate::plan::Plan as _;
+use crate::report::Verdict;
+use crate::subject::Keeping;
+use crate::sweep::guarded_with;
+
+/// The groups of events that a reader can hide.
+const GROUPS: [&str; 4] = ["notes", "processes", "disk calls", "connections"];
+const NOTES: usize = 0;
+const PROCESSES: usize = 1;
+
+/// The beginnings of the kinds of the world's events, with their groups.
+const WORLD: [(&str, usize); 10] = [
+    ("process_", PROCESSES),
+    ("power_", PROCESSES),
+    ("panic", PROCESSES),
+    ("node_", PROCESSES),
+    ("clock_", PROCESSES),
+    ("fault_", PROCESSES),
+    ("disk_", 2),
+    ("tcp_", 3),
+    ("datagram_", 3),
+    ("packet_", 3),
+];
+
+/// The events of processes that are steps of the story.
+const STEPS: [(&str, &str); 7] = [
+    ("panic", "panics"),
+    ("power_loss", "loses its power"),
+    ("process_exit", "its process ends"),
+    ("process_kill", "its process is killed"),
+    ("process_pause", "is paused"),
+    ("process_resume", "is resumed"),
+    ("process_start", "its process starts"),
+];
+
+/// The most operations of a plan that are listed one by one.
+const OPERATIONS_MAX: usize = 12;
+
+/// Runs `plan`, and tells the run.
+pub(super) fn story(sim: &Sim, plan: &Script) -> Story {
+    let (report, checked) = guarded_with(|| {
+        let checked = run(sim, plan, Keeping::Trace);
+        (checked.run.report.clone(), checked)
+    });
+    let Some(checked) = checked else { return Story::new(plan, report, Vec::new()) };
+    let events = checked.run.trace.events().zip(crate::run::events(&checked.run.trace));
+    let events = events.map(|(traced, event)| {
+        let group = WORLD.iter().find(|(prefix, _)| traced.kind.starts_with(prefix));
+        let group = group.map_or(NOTES, |(_, group)| *group);
+        let is_compared = group <= PROCESSES && is_node(plan, event.machine);
+        // The number of an observation says nothing of its value.
+        let a = if traced.kind == "observed" { 0 } else { event.a };
+        let event = crate::page::Event { a, ..event };
+        Told { event, words: words(&checked, traced), group, key: None, is_compared }
+    });
+    let has_panicked = report.verdict == Verdict::Crash;
+    let mut story = Story::new(plan, report, events.collect());
+    let mut found = checked.found.iter();
+    let lead = if has_panicked { None } else { found.next() };
+    story.findings =
+        found.map(|one| format!("[{}] {}", one.invariant.1, one.violation.text)).collect();
+    if let Some(lead) = lead {
+        let (text, name) = (&lead.violation.text, &lead.invariant.1);
+        (story.sentence, story.details) = match lead.observation {
+            Some(_) => (format!("\"{name}\" is violated."), vec![split(text).0]),
+            None => split(text),
+        };
+        story.invariant = Some(lead.invariant.clone());
+        story.proof.clone_from(&lead.proof);
+        story.counterexample.clone_from(&lead.violation.counterexample);
+    }
+    let proofs = lead.map_or(&[][..], |lead| &lead.violation.calls);
+    story.requests = requests(sim, plan);
+    let roles = sim.roles.iter().map(|role| format!("{} × {}", plan.count(&role.name), role.name));
+    story.settings.extend(roles.chain(plan.mutant.iter().map(|name| format!("mutant {name}"))));
+    story.about_steps = "What nodes and clients did.".to_owned();
+    story.steps = steps(plan, &checked, proofs, lead.and_then(|lead| lead.observation));
+    story.timeline.groups = GROUPS.map(str::to_owned).into();
+    story.timeline.requests.extend(checked.calls.iter().enumerate().map(|(place, call)| Request {
+        at_ns: (call.from_ns, call.to_ns),
+        client: call.client,
+        node: None,
+        key: None,
+        is_proof: proofs.contains(&place),
+        text: format!("#{} {} => {}", call.id, call.op, outcome(call)),
+    }));
+    story.timeline.disturbances = checked.run.disturbances;
+    story
+}
+
+fn is_node(plan: &Script, machine: u32) -> bool {
+    (1..=plan.nodes.len()).contains(&(machine as usize))
+}
+
+fn words(checked: &Checked, event: &trace::Event) -> String {
+    let step = STEPS.iter().find(|(kind, _)| *kind == event.kind).map(|(_, words)| *words);
+    let known = checked.run.describe(event).or(step.map(str::to_owned));
+    known.unwrap_or_else(|| event.kind.replace('_', " "))
+}
+
+/// The operations of the plan: all if they are few, else their number.
+fn requests(sim: &Sim, plan: &Script) -> Vec<String> {
+    let Some(clients) = &sim.clients else { return Vec::new() };
+    let (count, last) = (plan.operations.len(), plan.last_operations.len());
+    if count + last > OPERATIONS_MAX {
+        return vec![format!(
+            "{count} requests of {} clients, and {last} last ones",
+            plan.clients.len()
+        )];
+    }
+    let text = |op| clients.operations.describe(op).unwrap_or_default();
+    let last =
+        plan.last_operations.iter().map(|last| format!("after the faults: {}", text(&last.op)));
+    let all = plan.operations.iter().map(|one| format!("{}: {}", one.client, text(&one.op)));
+    all.chain(last).collect()
+}
+
+/// Calls, observations and the changes of processes, in the order of their times. `proofs` are the
+/// places of the calls that prove the failure, and `wrong` is that of the observation.
+fn steps(plan: &Script, checked: &Checked, proofs: &[usize], wrong: Option<usize>) -> Vec<Step> {
+    let stage = plan.stage();
+    let step = |event: &trace::Event| {
+        let (machine, place) = (event.process.machine.number(), event.a as usize);
+        let call = checked.calls.get(place);
+        let is_first_start = event.kind == "process_start" && event.process.epoch == 1;
+        let (text, is_wrong) = match event.kind {
+            "client_called" => (call.map(|call| format!("#{} {}", call.id, call.op))?, false),
+            "client_returned" => (
+                call.map(|call| format!("#{} => {}", call.id, outcome(call)))?,
+                proofs.contains(&place),
+            ),
+            "observed" => (words(checked, event), wrong == Some(place)),
+            "panic" => (words(checked, event), true),
+            "fault_begins" => (format!("fault: {}", words(checked, event)), false),
+            "fault_ends" => (format!("over: {}", words(checked, event)), false),
+            kind if STEPS.iter().any(|step| step.0 == kind) => (is_node(plan, machine)
+                && !is_first_start)
+                .then(|| (words(checked, event), false))?,
+            _ => return None,
+        };
+        let is_fault = event.kind.starts_with("fault_");
+        let who = if is_fault { String::new() } else { stage.machine_name(machine) };
+        let tone = if is_wrong { Tone::Wrong } else { Tone::Plain };
+        Some(Step { at_ns: event.at_ns, who, text, tone })
+    };
+    step::shorten(checked.run.trace.events().filter_map(step).collect())
+}

@@ -1,0 +1,106 @@
+//! What the command line needs of a system under test.
+//!
+//! [`Sim`](crate::Sim) is a subject, and enough for most services. Implement [`Subject`] for a
+//! system with its own plans, faults, oracles or reports.
+
+use crate::mutants::Mutant;
+use crate::page::Story;
+use crate::plan::{Plan, PlanError};
+use crate::report::Report;
+use crate::sweep::{Checks, Figures};
+
+/// A system under test.
+pub trait Subject: Sync {
+    /// Its setup, operations and faults.
+    type Plan: Plan + Sync;
+
+    /// Its own flags of `sweep`, or [`NoFlags`].
+    type Flags: clap::Args;
+
+    /// The names that it knows.
+    fn catalog(&self) -> Catalog;
+
+    /// The plan of `seed`.
+    fn draw(&self, seed: u64) -> Self::Plan;
+
+    /// Reads a plan file and checks that it can run.
+    ///
+    /// # Errors
+    /// [`PlanError`] says what to correct.
+    fn read(&self, text: &str) -> Result<Self::Plan, PlanError>;
+
+    /// Runs `plan` and checks the run. Also returns the lines that `keeping` asks for. Only a build
+    /// with `cfg(madsim)` calls this.
+    fn run(&self, plan: &Self::Plan, keeping: Keeping) -> (Report, Vec<String>);
+
+    /// Runs `plan`, and tells the run in words. Only a build with `cfg(madsim)` calls this.
+    fn story(&self, plan: &Self::Plan) -> Story;
+
+    /// Applies its own flags to a plan of a sweep.
+    fn adjust(&self, _plan: &mut Self::Plan, _flags: &Self::Flags) {}
+
+    /// JSON pointers to optional parts of the plan's file, which shrinking tries to remove.
+    fn details(&self, _plan: &Self::Plan) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Adapts a plan that shrinking has made from `larger`. `None`: it must not be tried.
+    fn fit(&self, _larger: &Self::Plan, smaller: Self::Plan) -> Option<Self::Plan> {
+        Some(smaller)
+    }
+
+    /// A much smaller plan that is likely to fail as `failure` says. Shrinking tries it first.
+    fn focus(&self, _plan: &Self::Plan, _failure: &Report) -> Option<Self::Plan> {
+        None
+    }
+
+    /// Sums up [`Report::figures`] for the page of a sweep.
+    fn figures(&self) -> Option<Box<dyn Figures>> {
+        None
+    }
+
+    /// A sentence for each check that checked too few of its cases. `None`: it has no floors.
+    fn missed_floors(&self, _checks: &Checks) -> Option<Vec<String>> {
+        None
+    }
+}
+
+/// The [flags](Subject::Flags) of a system that has none.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct NoFlags {}
+
+/// The names that a system knows.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    /// The invariants. The first has the number 1.
+    pub invariants: Vec<String>,
+    /// The kinds of fault that a long sweep should meet.
+    pub faults: Vec<&'static str>,
+    /// The events that a long sweep should meet.
+    pub events: Vec<String>,
+    /// The events without which a sweep of seeds fails.
+    pub required: Vec<String>,
+    /// The lists of a plan file whose elements can go one by one, beside `faults` and `operations`.
+    pub lists: Vec<&'static str>,
+    /// The planted bugs.
+    pub mutants: Vec<Mutant>,
+    /// The names of those that few seeds find. `mutants --quick` tries them.
+    pub easy: Vec<&'static str>,
+    /// The name of the one that `demo` plants by default; `None`: the first.
+    pub demo: Option<&'static str>,
+    /// The Markdown file to which `mutants --write` writes its table.
+    pub table: Option<&'static str>,
+}
+
+/// What is kept of a run beside its verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keeping {
+    /// Nothing.
+    Nothing,
+    /// The names of the [mutants](crate::mutants) that the run came to.
+    Mutants,
+    /// The whole trace.
+    Trace,
+    /// The trace, and what nodes log. Only one run of a process can have it.
+    TraceAndLogs,
+}

@@ -1,0 +1,293 @@
+//! The failures of a sweep, grouped by what is wrong, for people and for programs.
+//!
+//! One bug can violate several invariants, and other ones in each run. So runs are in one group if
+//! they share a violated invariant or the place of a panic, directly or through other runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::plan::Plan;
+use crate::report::Report;
+
+/// A run that failed.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    /// The seed, or the file of the plan.
+    pub run: String,
+    /// The file of its plan.
+    pub plan: PathBuf,
+    /// The command that runs it again.
+    pub again: String,
+    /// What came of it.
+    pub report: Report,
+    /// The kinds of faults and requests that its minimized plan has, if there is one.
+    pub needs: Option<String>,
+}
+
+impl Finding {
+    /// The kinds of faults and requests in `plan`, for [`needs`](Self::needs).
+    pub fn kinds_in(plan: &impl Plan) -> String {
+        let faults: BTreeSet<String> =
+            plan.faults().iter().map(|fault| fault.what.name().to_owned()).collect();
+        let requests: BTreeSet<String> = plan.operations().into_iter().map(|op| op.1).collect();
+        faults.into_iter().chain(requests).collect::<Vec<_>>().join(" + ")
+    }
+
+    /// What is wrong, for programs: the verdict, the numbers of the invariants or the first words,
+    /// and what it needs.
+    pub fn fingerprint(&self) -> String {
+        let points: Vec<String> = self.report.violated.keys().map(u8::to_string).collect();
+        self.describe(format!("point {}", points.join(", ")))
+    }
+
+    /// The fingerprint for people: invariants have their names.
+    pub(crate) fn title(&self) -> String {
+        let names: Vec<&str> = self.report.violated.values().map(String::as_str).collect();
+        self.describe(names.join(", "))
+    }
+
+    fn describe(&self, invariants: String) -> String {
+        let Report { verdict, violated, explanation, .. } = &self.report;
+        let what = if violated.is_empty() {
+            explanation.split_whitespace().take(4).collect::<Vec<_>>().join(" ")
+        } else {
+            invariants
+        };
+        let needs = self.needs.as_ref().map(|needs| format!(", needs {needs}"));
+        format!("{}: {what}{}", verdict.name(), needs.unwrap_or_default())
+    }
+
+    /// What it may share with other runs of the same bug.
+    fn symptoms(&self) -> BTreeSet<String> {
+        let Report { verdict, violated, explanation, .. } = &self.report;
+        let words = explanation.split_whitespace();
+        if explanation.starts_with("panic at ") {
+            BTreeSet::from([words.take(3).collect()])
+        } else if violated.is_empty() {
+            // Words with digits are names, counts and times.
+            let words = words.take(4).filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
+            BTreeSet::from([words.chain([verdict.name()]).collect()])
+        } else {
+            violated.values().cloned().collect()
+        }
+    }
+}
+
+/// What a sweep has to tell the system that started it.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// The runs that failed.
+    pub failed: Vec<Finding>,
+    /// The others, with their times.
+    pub passed: BTreeMap<String, Duration>,
+    /// What identifies all runs.
+    pub digest: String,
+}
+
+impl Findings {
+    /// The failures that most likely show one bug, as places in [`failed`](Self::failed). The first
+    /// of a group stands for it.
+    pub fn groups(&self) -> Vec<Vec<usize>> {
+        let mut groups: Vec<(BTreeSet<String>, Vec<usize>)> = Vec::new();
+        for (place, finding) in self.failed.iter().enumerate() {
+            let (mut symptoms, mut places) = (finding.symptoms(), vec![place]);
+            let own = symptoms.clone();
+            for (known, runs) in groups.extract_if(.., |(known, _)| !known.is_disjoint(&own)) {
+                symptoms.extend(known);
+                places.extend(runs);
+            }
+            places.sort_unstable();
+            groups.push((symptoms, places));
+        }
+        let mut groups: Vec<Vec<usize>> = groups.into_iter().map(|(_, places)| places).collect();
+        groups.sort_by_cached_key(|places| self.failed[places[0]].fingerprint());
+        groups
+    }
+
+    /// The runs of each of the [groups](Self::groups).
+    pub(crate) fn grouped(&self) -> impl Iterator<Item = Vec<&Finding>> {
+        let runs = |places: Vec<usize>| places.into_iter().map(|at| &self.failed[at]).collect();
+        self.groups().into_iter().map(runs)
+    }
+
+    /// For other programs.
+    pub fn json(&self) -> String {
+        format!("{:#}\n", self.value())
+    }
+
+    /// What [`json`](Self::json) prints.
+    pub(crate) fn value(&self) -> serde_json::Value {
+        let group = |findings: Vec<&Finding>| {
+            let runs: Vec<_> = findings
+                .iter()
+                .map(|finding| json!({ "run": finding.run, "again": finding.again }))
+                .collect();
+            let first = &findings[0].report;
+            let violated: BTreeMap<_, _> =
+                findings.iter().flat_map(|f| &f.report.violated).collect();
+            json!({
+                "fingerprint": findings[0].fingerprint(),
+                "verdict": first.verdict.name(),
+                "points": violated.keys().collect::<Vec<_>>(),
+                "invariants": violated.values().collect::<Vec<_>>(),
+                "explanation": first.explanation,
+                "runs": runs,
+            })
+        };
+        let groups: Vec<_> = self.grouped().map(group).collect();
+        json!({
+                    "passed": self.passed.len(),
+                    "failed": self.failed.len(),
+                    "digest": self.digest,
+                    "groups": groups,
+        })
+    }
+
+    /// For systems that show tests: `JUnit` XML, with a test for each run.
+    pub fn junit(&self) -> String {
+        let (all, failed) = (self.passed.len() + self.failed.len(), self.failed.len());
+        let mut text = format!(
+            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
+             <testsuites>\n<testsuite name=\"starling-sim\" tests=\"{all}\" failures=\"{failed}\">\n"
+        );
+        for (run, time) in &self.passed {
+            let (run, seconds) = (escape(run), time.as_secs_f64());
+            let _infallible = writeln!(
+                text,
+                "<testcase classname=\"sim\" name=\"{run}\" time=\"{seconds:.2}\"/>"
+            );
+        }
+        for finding in &self.failed {
+            let _infallible = writeln!(
+                text,
+                "<testcase classname=\"sim\" name=\"{}\" time=\"{:.2}\">\n\
+                 <failure message=\"{}\">{}\n\nagain: {}</failure>\n</testcase>",
+                escape(&finding.run),
+                finding.report.real_ms as f64 / 1e3,
+                escape(&finding.fingerprint()),
+                escape(&finding.report.explanation),
+                escape(&finding.again),
+            );
+        }
+        text + "</testsuite>\n</testsuites>\n"
+    }
+
+    /// For the page of a CI run: Markdown, with a section for each group.
+    pub fn markdown(&self) -> String {
+        let (passed, failed) = (self.passed.len(), self.failed.len());
+        if failed == 0 {
+            return format!("**All {passed} simulated runs passed.**\n");
+        }
+        let mut text = format!("**{failed} of {} simulated runs failed.**\n", passed + failed);
+        for findings in self.grouped() {
+            let first = findings[0];
+            let title = first.title();
+            let plan = first.plan.display();
+            let more = match findings.len() {
+                1 => String::new(),
+                all => format!(" ({all} runs)"),
+            };
+            let _infallible = write!(
+                text,
+                "\n### {title}{more}\n\n```\n{}\n```\n\nRun it again at this commit, or with its plan `{plan}`:\n\n```\n{}\n```\n",
+                first.report.explanation.replace("```", "'''"),
+                first.again,
+            );
+        }
+        text
+    }
+}
+
+/// `text` inside of XML. Characters that XML has not become question marks.
+fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '&' => escaped.push_str("&amp;"),
+            '<' => escaped.push_str("&lt;"),
+            '>' => escaped.push_str("&gt;"),
+            '"' => escaped.push_str("&quot;"),
+            '\n' | '\t' => escaped.push(character),
+            '\u{0}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => escaped.push('?'),
+            _ => escaped.push(character),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::Verdict;
+
+    fn name(point: u8) -> &'static str {
+        ["lost-write", "", "convergence", "resurrection", "", "stale-read"][usize::from(point) - 1]
+    }
+
+    fn finding(run: &str, points: &[u8], explanation: &str) -> Finding {
+        Finding {
+            run: run.to_owned(),
+            plan: PathBuf::from(format!("{run}.json")),
+            again: format!("cargo sim replay {run}"),
+            report: Report {
+                violated: points.iter().map(|point| (*point, name(*point).to_owned())).collect(),
+                ..Report::broken(Verdict::Safety, explanation.to_owned())
+            },
+            needs: None,
+        }
+    }
+
+    fn findings() -> Findings {
+        Findings {
+            failed: vec![
+                finding("7", &[1, 6], "[point 1] key b/k0: <lost> & \"gone\""),
+                finding("9", &[1, 6], "[point 1] key b/k3: lost"),
+                finding("12", &[], "panic at node/src/node.rs:3:1: \u{1b}planted"),
+            ],
+            passed: BTreeMap::from([("8".to_owned(), Duration::from_millis(120))]),
+            digest: "00ff".to_owned(),
+        }
+    }
+
+    #[test]
+    fn summary_groups_what_fails_alike() {
+        insta::assert_snapshot!(findings().markdown());
+        let nothing = Findings { failed: Vec::new(), ..findings() };
+        assert_eq!(nothing.markdown(), "**All 1 simulated runs passed.**\n");
+    }
+
+    #[test]
+    fn tests_are_valid_xml() {
+        insta::assert_snapshot!(findings().junit());
+    }
+
+    #[test]
+    fn programs_read_the_groups() {
+        let read: serde_json::Value = serde_json::from_str(&findings().json()).unwrap();
+        assert_eq!(read["groups"][1]["runs"].as_array().map(Vec::len), Some(2));
+        assert_eq!(read["groups"][1]["points"], json!([1, 6]));
+    }
+
+    #[test]
+    fn one_bug_makes_one_group() {
+        let mut failed = vec![
+            finding("0", &[1], ""),
+            finding("1", &[3], ""),
+            finding("2", &[6], ""),
+            finding("3", &[1, 6], ""),
+            finding("4", &[], "panic at a.rs:3:1: key 7"),
+            finding("5", &[1], "panic at a.rs:3:1: other words"),
+            finding("6", &[], "panic at a.rs:4:1: key 7"),
+            finding("7", &[], "node n1 is not ready"),
+            finding("8", &[], "node n2 is not ready"),
+        ];
+        failed[0].needs = Some("crash + put".to_owned());
+        let mut groups = Findings { failed, ..Findings::default() }.groups();
+        groups.sort();
+        assert_eq!(groups, [vec![0, 2, 3], vec![1], vec![4, 5], vec![6], vec![7, 8]]);
+    }
+}

@@ -1,0 +1,179 @@
+//! Runs many cases, one process each, and collects their reports.
+//!
+//! The parent has one thread, draws no plan and starts no runtime. It forks a child for each case,
+//! keeps `jobs` of them busy, and reads their reports from pipes. A child that dies, or does not
+//! end in time, is a finding with its seed. What a case does is a function from the case to a
+//! [`Report`].
+
+mod checks;
+mod findings;
+mod guard;
+#[expect(unsafe_code, reason = "fork has no safe wrapper")]
+mod process;
+mod summary;
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::report::{Report, Verdict};
+
+use process::{Child, Ended, Exit};
+
+pub use checks::{Cases, Checks};
+pub use findings::{Finding, Findings};
+pub use guard::{guarded, guarded_with};
+pub use summary::{Figures, Summary};
+
+/// How a sweep runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// The number of children at once; at least 1.
+    pub jobs: usize,
+    /// No case is begun later than this after the start; `None`: all are.
+    pub time_budget: Option<Duration>,
+    /// How long one case may take before its child is ended and it counts as a crash.
+    pub case_limit: Duration,
+    /// False: after the first failure no further case is begun.
+    pub keep_going: bool,
+}
+
+/// The progress of a sweep.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// Cases that have ended.
+    pub done: u64,
+    /// Cases that failed.
+    pub failed: u64,
+    /// Simulated time of all of them.
+    pub simulated_ms: u64,
+    /// The time since the start.
+    pub elapsed: Duration,
+}
+
+struct Running<C> {
+    case: C,
+    child: Child,
+    started: Instant,
+    overdue: bool,
+}
+
+/// Runs `run` on each of `cases` in a process of its own. Calls `ended` with each report as it
+/// comes, and `progress` at least ten times a second.
+///
+/// # Errors
+/// When the system refuses processes or pipes. Children that run then are ended.
+pub fn sweep<C>(
+    cases: impl IntoIterator<Item = C>,
+    options: Options,
+    run: impl Fn(&C) -> Report,
+    mut ended: impl FnMut(&C, &Report),
+    mut progress: impl FnMut(Progress),
+) -> io::Result<Duration> {
+    let started = Instant::now();
+    let mut cases = cases.into_iter();
+    let mut running: Vec<Running<C>> = Vec::new();
+    let mut at = Progress { done: 0, failed: 0, simulated_ms: 0, elapsed: Duration::ZERO };
+    loop {
+        let stop = (at.failed > 0 && !options.keep_going)
+            || options.time_budget.is_some_and(|budget| started.elapsed() >= budget);
+        while !stop && running.len() < options.jobs.max(1) {
+            let Some(case) = cases.next() else { break };
+            let child = process::fork(|| encode(&run(&case)))?;
+            running.push(Running { case, child, started: Instant::now(), overdue: false });
+        }
+        if running.is_empty() {
+            return Ok(started.elapsed());
+        }
+        for ready in collect(&mut running, options.case_limit)?.into_iter().rev() {
+            let Running { case, child, started, overdue } = running.swap_remove(ready);
+            let report = outcome(child, started.elapsed(), overdue)?;
+            at.done += 1;
+            at.failed += u64::from(report.verdict != Verdict::Ok);
+            at.simulated_ms += report.simulated_ms;
+            ended(&case, &report);
+        }
+        at.elapsed = started.elapsed();
+        progress(at);
+    }
+}
+
+/// Runs `job` in a child that has only the calling thread, and returns its exit code. For a test:
+/// its runner has a main thread, which only waits for it, so no sweep could fork from there.
+pub(crate) fn single_threaded(job: impl FnOnce() -> u8) -> io::Result<u8> {
+    let mut child = process::fork_beside_idle_thread(|| vec![job()])?;
+    while !child.pump()? {}
+    Ok(child.reap()?.output.first().copied().unwrap_or(Verdict::Crash.exit_code()))
+}
+
+/// Runs `job` in a process of its own, and returns what it made.
+///
+/// # Errors
+/// When the system refuses a process, or the process ended early or not within `limit`.
+pub fn alone<T: Serialize + DeserializeOwned>(
+    limit: Duration,
+    job: impl FnOnce() -> T,
+) -> io::Result<T> {
+    let encoded = || serde_json::to_vec(&job()).expect("what a job makes can be written as JSON");
+    let child = process::fork(encoded)?;
+    let mut running = [Running { case: (), child, started: Instant::now(), overdue: false }];
+    while collect(&mut running, limit)?.is_empty() {}
+    let [Running { child, overdue, .. }] = running;
+    let Ended { output, exit, .. } = child.reap()?;
+    match (output, exit) {
+        (output, Exit::Code(0)) => Ok(serde_json::from_slice(&output)?),
+        (_, _) if overdue => {
+            let limit_s = limit.as_secs();
+            Err(io::Error::other(format!("the run had not ended after {limit_s} s")))
+        }
+        (_, Exit::Code(code)) => {
+            Err(io::Error::other(format!("the run ended early with exit code {code}")))
+        }
+        (_, Exit::Signal(signal)) => {
+            Err(io::Error::other(format!("the run died by signal {signal}")))
+        }
+    }
+}
+
+/// Waits a little for output. Returns the indexes of the children that are done, ascending.
+fn collect<C>(running: &mut [Running<C>], case_limit: Duration) -> io::Result<Vec<usize>> {
+    let children: Vec<&Child> = running.iter().map(|r| &r.child).collect();
+    let readable = process::wait_any(&children, Duration::from_millis(100))?;
+    let mut through = Vec::new();
+    for (index, (run, readable)) in running.iter_mut().zip(readable).enumerate() {
+        if !run.overdue && run.started.elapsed() > case_limit {
+            run.overdue = true;
+            run.child.kill();
+        }
+        if readable && run.child.pump()? {
+            through.push(index);
+        }
+    }
+    Ok(through)
+}
+
+fn encode(report: &Report) -> Vec<u8> {
+    serde_json::to_vec(report).expect("a report has string keys alone, so it can be written")
+}
+
+fn outcome(child: Child, took: Duration, overdue: bool) -> io::Result<Report> {
+    let Ended { output, exit, cpu } = child.reap()?;
+    let broken = |explanation: String| Report::broken(Verdict::Crash, explanation);
+    let mut report = match (exit, serde_json::from_slice::<Report>(&output)) {
+        (Exit::Code(0), Ok(report)) => report,
+        (Exit::Code(0), Err(error)) => {
+            Report::broken(Verdict::Harness, format!("the run's report cannot be read: {error}"))
+        }
+        (Exit::Signal(_), _) if overdue => broken(format!(
+            "the run was stuck: it had not ended after {:.0} s and was stopped",
+            took.as_secs_f64()
+        )),
+        (Exit::Signal(signal), _) => broken(format!("the run died by signal {signal}")),
+        (Exit::Code(code), _) => broken(format!("the run ended early with exit code {code}")),
+    };
+    report.real_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    report.cpu_ms = u64::try_from(cpu.as_millis()).unwrap_or(u64::MAX);
+    Ok(report)
+}

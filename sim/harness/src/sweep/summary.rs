@@ -1,0 +1,286 @@
+//! Writes the summary page of a sweep.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use super::checks::{self, Checks};
+use crate::dice::fnv1a;
+use crate::report::{Outcomes, Report, Verdict};
+use crate::subject::Catalog;
+
+/// How many of the slowest runs are named.
+const SLOWEST: usize = 3;
+
+/// Sums up what a system measures in its runs.
+pub trait Figures {
+    /// Adds the [figures](Report::figures) of one run.
+    fn add(&mut self, report: &Report);
+
+    /// The lines for the page of the sweep.
+    fn render(&self) -> String;
+}
+
+/// The counts of a sweep.
+#[derive(Clone, Debug, Default)]
+pub struct Summary {
+    verdicts: BTreeMap<Verdict, u64>,
+    faults: BTreeMap<String, Counter>,
+    events: BTreeMap<String, Counter>,
+    invariants: Vec<String>,
+    checks: Checks,
+    requests: BTreeMap<String, Outcomes>,
+    simulated_ms: u64,
+    /// The time and digest of each run, by its name.
+    runs: BTreeMap<String, (u64, String)>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Counter {
+    times: u64,
+    runs: u64,
+    /// The name of the first run that has it; empty: none.
+    first: String,
+}
+
+impl Summary {
+    /// An empty summary that lists all names of `catalog`, so that the page shows what never
+    /// happened.
+    pub fn expecting(catalog: &Catalog) -> Self {
+        let zero = |name: &str| (name.to_owned(), Counter::default());
+        Self {
+            faults: catalog.faults.iter().copied().map(zero).collect(),
+            events: catalog.events.iter().chain(&catalog.required).map(|name| zero(name)).collect(),
+            invariants: catalog.invariants.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// True if some run had `event`.
+    pub(crate) fn has_met(&self, event: &str) -> bool {
+        self.events.get(event).is_some_and(|counter| counter.times > 0)
+    }
+
+    /// The counts of all checks, for other programs.
+    pub(crate) fn checks_json(&self) -> serde_json::Value {
+        self.checks.json(&self.invariants)
+    }
+
+    /// Adds the `report` of the run `name`.
+    pub fn add(&mut self, name: &str, report: &Report) {
+        *self.verdicts.entry(report.verdict).or_default() += 1;
+        for (counters, counts) in
+            [(&mut self.faults, &report.faults), (&mut self.events, &report.events)]
+        {
+            let ordinary = counts.iter().filter(|(kind, _)| checks::parse(kind).is_none());
+            for (kind, times) in ordinary.filter(|(_, times)| **times > 0) {
+                let counter = counters.entry(kind.clone()).or_default();
+                counter.times += times;
+                counter.runs += 1;
+                let earlier = (name.len(), name) < (counter.first.len(), &counter.first);
+                if counter.first.is_empty() || earlier {
+                    name.clone_into(&mut counter.first);
+                }
+            }
+        }
+        for (asked, outcomes) in &report.requests {
+            self.requests.entry(asked.clone()).or_default().add(*outcomes);
+        }
+        self.checks.add(report);
+        self.simulated_ms += report.simulated_ms;
+        self.runs.insert(name.to_owned(), (report.real_ms, report.digest.clone()));
+    }
+
+    /// The worst verdict of all runs.
+    pub fn verdict(&self) -> Verdict {
+        let failures = self.verdicts.keys().copied().filter(|v| *v != Verdict::Ok);
+        failures.min().unwrap_or(Verdict::Ok)
+    }
+
+    /// A number that stands for the digests of all runs, in any order.
+    pub fn digest(&self) -> String {
+        format!("{:016x}", fnv1a(&self.digests().join("\n")))
+    }
+
+    /// The name and digest of each run, a line each.
+    pub fn digests(&self) -> Vec<String> {
+        self.runs.iter().map(|(name, (_, digest))| format!("{name} {digest}")).collect()
+    }
+
+    /// The page. Its last line is the verdict. Only `took` and the times of runs differ from sweep
+    /// to sweep. `figures` are the lines of the system's own [`Figures`].
+    pub fn render(&self, figures: &str, took: Duration, jobs: usize) -> String {
+        let mut page = String::new();
+        render_counters(&mut page, "faults", &self.faults);
+        render_counters(&mut page, "events", &self.events);
+        self.render_requests(&mut page);
+        page.push_str(figures);
+        self.checks.whole().iter().for_each(|line| put(&mut page, line));
+        let mut slowest: Vec<(u64, &str)> =
+            self.runs.iter().map(|(name, (ms, _))| (*ms, name.as_str())).collect();
+        slowest.sort_unstable_by(|a, b| b.cmp(a));
+        let slowest: Vec<String> = slowest
+            .iter()
+            .take(SLOWEST)
+            .map(|(ms, name)| format!("{name} ({:.2} s)", *ms as f64 / 1e3))
+            .collect();
+        put(&mut page, &format!("\nslowest    {}", slowest.join(", ")));
+        put(&mut page, &format!("digest     {}", self.digest()));
+        self.render_verdict(&mut page, took, jobs);
+        page.trim_start().to_owned()
+    }
+
+    /// The page on one screen: what ran, the faults, the invariants, the verdict.
+    pub fn render_brief(&self, took: Duration, jobs: usize) -> String {
+        let mut page = String::new();
+        let mut all = Outcomes::default();
+        self.requests.values().for_each(|outcomes| all.add(*outcomes));
+        if all.total() > 0 {
+            let (total, Outcomes { ok, refused, unknown }) = (all.total(), all);
+            put(
+                &mut page,
+                &format!("requests   {total}: {ok} ok, {refused} refused, {unknown} unknown"),
+            );
+        }
+        let mut faults: Vec<_> = self.faults.iter().filter(|(_, fault)| fault.times > 0).collect();
+        faults.sort_by_key(|(_, fault)| std::cmp::Reverse(fault.times));
+        let faults = faults.iter().map(|(name, fault)| format!("{} {name}", fault.times));
+        put_list(&mut page, "faults", faults);
+        let never = |all: &BTreeMap<String, Counter>| all.values().filter(|c| c.times == 0).count();
+        let (faults, events) = (never(&self.faults), never(&self.events));
+        if faults + events > 0 {
+            let line =
+                format!("unreached  {faults} kinds of fault, {events} of event; -v names them");
+            put(&mut page, &line);
+        }
+        self.checks.brief(&self.invariants).iter().for_each(|line| put(&mut page, line));
+        put(&mut page, &format!("\ndigest     {}", self.digest()));
+        self.render_verdict(&mut page, took, jobs);
+        page.trim_start().to_owned()
+    }
+
+    fn render_verdict(&self, page: &mut String, took: Duration, jobs: usize) {
+        let seconds = took.as_secs_f64().max(1e-3);
+        let simulated = self.simulated_ms as f64 / 1e3;
+        put(
+            page,
+            &format!(
+                "time       {simulated:.0} s simulated in {seconds:.1} s with {jobs} at once: \
+                 {:.0} to 1, {:.1} runs a second",
+                simulated / seconds,
+                self.runs.len() as f64 / seconds,
+            ),
+        );
+        let verdicts = self.verdicts.iter().map(|(v, count)| format!("{count} {}", v.name()));
+        let verdicts: Vec<String> = verdicts.collect();
+        let told = if self.verdict() == Verdict::Ok { "all ok" } else { &verdicts.join(", ") };
+        put(page, &format!("runs       {}: {told}", self.runs.len()));
+    }
+
+    fn render_requests(&self, page: &mut String) {
+        if self.requests.is_empty() {
+            return;
+        }
+        let mut all = Outcomes::default();
+        put(page, &row("\nrequests", ["all", "ok", "refused", "unknown"]));
+        for (asked, outcomes) in &self.requests {
+            all.add(*outcomes);
+            put(page, &outcomes_row(asked, *outcomes));
+        }
+        put(page, &outcomes_row("together", all));
+    }
+}
+
+fn outcomes_row(name: &str, outcomes: Outcomes) -> String {
+    let share =
+        |part: u64| format!("{:.1} %", 100.0 * part as f64 / outcomes.total().max(1) as f64);
+    let cells = [outcomes.ok, outcomes.refused, outcomes.unknown].map(share);
+    row(
+        &format!("  {name}"),
+        [&outcomes.total().to_string(), &cells[0], &cells[1], &cells[2]].map(String::as_str),
+    )
+}
+
+fn render_counters(page: &mut String, title: &str, counters: &BTreeMap<String, Counter>) {
+    if counters.is_empty() {
+        return;
+    }
+    put(page, &row(&format!("\n{title}"), ["times", "in runs", "such as"]));
+    for (name, counter) in counters {
+        let never = if counter.times == 0 { "   <- never happened" } else { "" };
+        let cells = [&counter.times.to_string(), &counter.runs.to_string(), &counter.first];
+        let line = row(&format!("  {name}"), cells.map(String::as_str));
+        put(page, format!("{line}{never}").trim_end());
+    }
+}
+
+/// A name and right-aligned cells. A line break at the start stays.
+fn row<const N: usize>(name: &str, cells: [&str; N]) -> String {
+    let width = 34 + usize::from(name.starts_with('\n'));
+    cells.iter().fold(format!("{name:<width$}"), |line, cell| format!("{line} {cell:>11}"))
+}
+
+/// Writes `items` behind `title`, in lines that fit a terminal.
+fn put_list(page: &mut String, title: &str, items: impl Iterator<Item = String>) {
+    const COLUMNS: usize = 100;
+    let mut lines: Vec<String> = Vec::new();
+    for item in items {
+        match lines.last_mut() {
+            Some(line) if line.len() + item.len() + 3 <= COLUMNS => *line += &format!(", {item}"),
+            Some(_) => lines.push(format!("{:<10} {item}", "")),
+            None => lines.push(format!("{title:<10} {item}")),
+        }
+    }
+    if !lines.is_empty() {
+        put(page, &lines.join(",\n"));
+    }
+}
+
+fn put(page: &mut String, line: &str) {
+    writeln!(page, "{line}").expect("a string takes all that is written to it");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(verdict: Verdict, digest: &str) -> Report {
+        let mut report = Report::broken(verdict, String::new());
+        report.digest = digest.to_owned();
+        report.simulated_ms = 60_000;
+        report.real_ms = 120;
+        report.faults.insert("crash".to_owned(), 3);
+        report.events.insert("read_repair".to_owned(), 41);
+        report.requests.insert("get".to_owned(), Outcomes { ok: 90, refused: 0, unknown: 10 });
+        report.requests.insert("put".to_owned(), Outcomes { ok: 45, refused: 5, unknown: 10 });
+        report
+    }
+
+    #[test]
+    fn the_verdict_is_the_failure_that_matters_most() {
+        let verdict = |verdicts: &[Verdict]| {
+            let mut summary = Summary::default();
+            for (n, v) in verdicts.iter().enumerate() {
+                summary.add(&n.to_string(), &report(*v, ""));
+            }
+            summary.verdict()
+        };
+        assert_eq!(verdict(&[]), Verdict::Ok);
+        assert_eq!(verdict(&[Verdict::Ok, Verdict::Ok]), Verdict::Ok);
+        assert_eq!(verdict(&[Verdict::Crash, Verdict::Ok, Verdict::Harness]), Verdict::Crash);
+        assert_eq!(verdict(&[Verdict::Liveness, Verdict::Safety]), Verdict::Safety);
+    }
+
+    #[test]
+    fn the_digest_does_not_depend_on_the_order() {
+        let digest = |order: [usize; 2]| {
+            let runs = [("1", report(Verdict::Ok, "aa")), ("2", report(Verdict::Ok, "bb"))];
+            let mut summary = Summary::default();
+            for i in order {
+                summary.add(runs[i].0, &runs[i].1);
+            }
+            summary.digest()
+        };
+        assert_eq!(digest([0, 1]), digest([1, 0]));
+    }
+}

@@ -1,0 +1,135 @@
+//! What Starling does in each phase of a run.
+
+use std::sync::Arc;
+
+use starling_harness::run::{self, OwnFaults};
+use tokio::sync::mpsc;
+
+use super::cluster::Cluster;
+use super::faults::Faults;
+use super::heal::{self, Healed};
+use super::nodes::Abilities;
+use super::processes::Processes;
+use super::recorder::Recorder;
+use super::ring::Changes;
+use super::{Driven, budget, client, extras, film, outsiders};
+use crate::events;
+use crate::history::{Evidence, Ring, Rings};
+use crate::machine::ClientNo;
+use crate::plan::Scenario;
+
+/// The state of a run between its phases.
+pub(super) struct Workload {
+    plan: Arc<Scenario>,
+    abilities: Abilities,
+    cluster: Arc<Cluster>,
+    faults: Arc<Faults>,
+    recorder: Arc<Recorder>,
+    /// Each client tells here that it is done.
+    clients: Option<mpsc::UnboundedReceiver<ClientNo>>,
+    changes: Option<Changes>,
+    /// A sentence, if a change of the ring took too long without any fault.
+    late: Option<String>,
+    healed: Healed,
+    rings: Vec<Ring>,
+    /// Sentences about what an operator found wrong.
+    wrong: Vec<String>,
+}
+
+impl Workload {
+    pub(super) fn new(
+        processes: Arc<Processes>,
+        machines: &Arc<run::Cluster>,
+        faults: &Arc<run::Faults>,
+    ) -> Self {
+        let (plan, abilities) = (Arc::clone(&processes.plan), processes.nodes.abilities());
+        let is_on = |name: &&&str| plan.rare.iter().any(|on| on == **name);
+        events::RARE.iter().filter(is_on).copied().for_each(starling_world::rare::switch_on);
+        let cluster = Cluster::build(machines, processes);
+        Self {
+            abilities,
+            faults: Arc::new(Faults::new(faults, &cluster)),
+            cluster,
+            recorder: Arc::new(Recorder::new(&plan)),
+            plan,
+            clients: None,
+            changes: None,
+            late: None,
+            healed: Healed::default(),
+            rings: Vec::new(),
+            wrong: Vec::new(),
+        }
+    }
+}
+
+impl run::Workload for Workload {
+    type Evidence = Driven;
+
+    async fn start(&mut self, _machines: &Arc<run::Cluster>) -> Vec<String> {
+        self.cluster.found().await
+    }
+
+    async fn prepare(&mut self) -> Vec<String> {
+        let owners = if self.abilities.hints { self.plan.owners() } else { Vec::new() };
+        let homes = self.cluster.homes(&self.plan.keys()).await;
+        homes.map(|homes| self.recorder.set_homes(homes, &owners)).err().into_iter().collect()
+    }
+
+    fn own_faults(&self) -> Option<Arc<dyn OwnFaults>> {
+        Some(self.faults.clone())
+    }
+
+    fn begin(&mut self, start_ns: u64) {
+        let Self { plan, cluster, recorder, abilities, .. } = self;
+        extras::start(cluster, start_ns);
+        self.clients = Some(client::start_all(plan, cluster, recorder, start_ns));
+        self.changes = abilities.changes_ring.then(|| Changes::start(plan, cluster, start_ns));
+    }
+
+    async fn before_healing(&mut self) {
+        if self.abilities.changes_ring {
+            self.late = Changes::late(&self.plan, &self.cluster).await;
+        }
+    }
+
+    async fn heal(&mut self) -> Vec<String> {
+        let Self { plan, cluster, recorder, abilities, changes, .. } = self;
+        let clients = self.clients.take().expect("the clients have begun");
+        let mut stuck = client::join_all(clients, plan).await;
+        cluster.upgrade().await;
+        stuck.extend(self.late.take());
+        self.healed = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck).await;
+        self.rings = changes.take().map(|changes| changes.take()).unwrap_or_default();
+        if stuck.is_empty() && abilities.hints {
+            self.wrong = self.faults.check_snapshots().await;
+            self.wrong.extend(outsiders::let_in(plan, cluster).await);
+        }
+        stuck
+    }
+
+    fn evidence(self) -> Driven {
+        let Self { plan, abilities, cluster, faults, recorder, healed, rings, wrong, .. } = self;
+        let evidence = Evidence {
+            history: recorder.take(),
+            finals: healed.finals,
+            unrepaired: healed.unrepaired,
+            disturbances: faults.damages(),
+            samples: cluster.take_samples(),
+            membership: abilities.gossips.then(|| budget::membership(&plan, healed.views)),
+            hints: abilities.hints.then(|| budget::hints(&plan, healed.hints_left)),
+            rings: Rings { seen: rings, ..Rings::default() },
+            datacenters: plan.nodes.iter().map(|node| node.datacenter).collect(),
+            rules: budget::rules(&plan),
+            ..Evidence::default()
+        };
+        Driven {
+            evidence: evidence.into(),
+            stuck: Vec::new(),
+            wrong,
+            values: recorder.value_words(),
+            tells_steps: abilities.tells_steps,
+            film: film::end(),
+            converged_ms: healed.converged_ms,
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Starling as a [`Subject`] of the harness.
+
+use starling_harness::cli::WRONG_BUILD;
+use starling_harness::page::Story;
+use starling_harness::report::{Report, Verdict};
+use starling_harness::subject::{Catalog, Keeping, Subject};
+use starling_harness::sweep::{Checks, Figures, guarded_with};
+
+use crate::page::{self, Record};
+use crate::plan::{self, Action, FaultKind, PlanError, SMALLEST, Scenario};
+#[cfg(madsim)]
+use crate::run;
+use crate::{events, mutants, oracle, shrink, sweep};
+
+/// Starling's nodes.
+#[derive(Default)]
+pub(crate) struct Store {
+    /// What boots the nodes of an earlier version, in a cluster that has two.
+    #[cfg(madsim)]
+    pub(crate) before: Option<run::Boot>,
+}
+
+/// Starling's own flags of `sweep`.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct Flags {
+    /// Gives every seed the smallest memtables and tables, so that each flushes and compacts.
+    #[arg(long)]
+    small_engine: bool,
+}
+
+impl Subject for Store {
+    type Plan = Scenario;
+    type Flags = Flags;
+
+    fn catalog(&self) -> Catalog {
+        let events = match self.is_mixed() {
+            true => vec!["earlier_version"],
+            false => [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE]
+                .concat(),
+        };
+        Catalog {
+            invariants: oracle::names().map(str::to_owned).collect(),
+            faults: FaultKind::NAMES.to_vec(),
+            events: events.into_iter().map(str::to_owned).collect(),
+            required: Vec::new(),
+            lists: vec!["changes"],
+            mutants: mutants::all().collect(),
+            easy: mutants::easy().map(|mutant| mutant.name).collect(),
+            // Few seeds find it, and its report is short.
+            demo: Some("merge-compares-only-actors"),
+            table: Some("sim/docs/mutation-testing.md"),
+        }
+    }
+
+    fn draw(&self, seed: u64) -> Scenario {
+        if !self.is_mixed() {
+            return Scenario::draw(seed);
+        }
+        let mut plan = plan::draw(seed);
+        // The harness asks nodes of today's version alone, and follows changes of the ring so.
+        // Nor may n1 restart before it was asked where keys live.
+        plan.changes.clear();
+        plan.founding = None;
+        plan.into()
+    }
+
+    fn read(&self, text: &str) -> Result<Scenario, PlanError> {
+        Scenario::from_json(text)
+    }
+
+    fn run(&self, plan: &Scenario, keeping: Keeping) -> (Report, Vec<String>) {
+        match refusal(plan, Workload::Store) {
+            Some(refusal) => (refusal, Vec::new()),
+            None => self.run_keeping(plan, keeping),
+        }
+    }
+
+    fn story(&self, plan: &Scenario) -> Story {
+        let (report, record) = match refusal(plan, Workload::Store) {
+            Some(refusal) => (refusal, None),
+            None => guarded_with(|| {
+                let record = self.record(plan);
+                (record.report.clone().into(), record)
+            }),
+        };
+        let record = match record {
+            Some(record) => Record { report: report.into(), ..record },
+            None => Record::broken(report.into()),
+        };
+        page::story(plan, &record)
+    }
+
+    fn adjust(&self, plan: &mut Scenario, flags: &Flags) {
+        if flags.small_engine {
+            plan.settings.engine = Some(SMALLEST);
+        }
+    }
+
+    fn details(&self, plan: &Scenario) -> Vec<String> {
+        shrink::details(plan)
+    }
+
+    fn fit(&self, larger: &Scenario, smaller: Scenario) -> Option<Scenario> {
+        shrink::fit(larger, smaller)
+    }
+
+    /// Keeps only the requests for the key that `failure` names.
+    fn focus(&self, plan: &Scenario, failure: &Report) -> Option<Scenario> {
+        let first = failure.explanation.lines().next()?;
+        let mut focused = plan.clone();
+        focused.operations.retain(|op| first.contains(&format!("] key {}: ", op.key)));
+        (!focused.operations.is_empty() && focused.check().is_ok()).then_some(focused)
+    }
+
+    fn figures(&self) -> Option<Box<dyn Figures>> {
+        Some(Box::new(sweep::figures::Figures::default()))
+    }
+
+    fn missed_floors(&self, checks: &Checks) -> Option<Vec<String>> {
+        (!self.is_mixed()).then(|| sweep::floors::missed(checks))
+    }
+}
+
+/// Whose operations a plan has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Workload {
+    Store,
+    /// Those of a [`System`](crate::system::System).
+    Other,
+}
+
+/// A report that says why `plan` cannot run with `workload`; `None`: it can.
+pub(crate) fn refusal(plan: &Scenario, workload: Workload) -> Option<Report> {
+    let is_other = plan.operations.iter().any(|op| op.action == Action::Ask);
+    let why = if !cfg!(madsim) {
+        WRONG_BUILD
+    } else if is_other != (workload == Workload::Other) && !plan.operations.is_empty() {
+        "this plan is for another server: run it with the program that wrote it"
+    } else {
+        return None;
+    };
+    Some(Report::broken(Verdict::Harness, why.to_owned()))
+}
+
+#[cfg(madsim)]
+impl Store {
+    const fn is_mixed(&self) -> bool {
+        self.before.is_some()
+    }
+
+    fn run_keeping(&self, plan: &Scenario, keeping: Keeping) -> (Report, Vec<String>) {
+        let keeping = match keeping {
+            Keeping::Nothing => run::Keeping::Nothing,
+            Keeping::Mutants => run::Keeping::Mutants,
+            Keeping::Trace => run::Keeping::Trace,
+            Keeping::TraceAndLogs => run::Keeping::TraceAndLogs,
+        };
+        let ended = run::run_version(plan, keeping, self.before.as_ref());
+        (ended.report.into(), ended.lines)
+    }
+
+    fn record(&self, plan: &Scenario) -> Record {
+        run::run_version(plan, run::Keeping::Trace, self.before.as_ref()).record()
+    }
+}
+
+/// Runs `seed`. The report says which events met.
+#[cfg(madsim)]
+pub(crate) fn noting_pairs(seed: u64) -> Report {
+    run::run_scenario(&Scenario::draw(seed), run::Keeping::Pairs).report.into()
+}
+
+/// There is no simulated world in this build, so every plan is refused.
+#[cfg(not(madsim))]
+impl Store {
+    const fn is_mixed(&self) -> bool {
+        false
+    }
+
+    fn run_keeping(&self, _plan: &Scenario, _keeping: Keeping) -> (Report, Vec<String>) {
+        unreachable!("{WRONG_BUILD}")
+    }
+
+    fn record(&self, _plan: &Scenario) -> Record {
+        unreachable!("{WRONG_BUILD}")
+    }
+}
+
+#[cfg(not(madsim))]
+pub(crate) fn noting_pairs(seed: u64) -> Report {
+    Store::default().run(&Scenario::draw(seed), Keeping::Nothing).0
+}
