@@ -20,16 +20,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full};
-use hyper::body::{Body, Incoming};
-use hyper::client::conn::http1;
+use bytes::Bytes;
+use http_body_util::Full;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue, InvalidHeaderValue};
 use hyper::http::uri::InvalidUri;
 use hyper::{Method, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use starling_http1 as http1;
 
-use crate::http::io::HyperIo;
 use crate::runtime::event;
 use crate::runtime::net::TcpStream;
 use crate::runtime::task::{self, JoinHandle};
@@ -46,7 +44,7 @@ pub const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Time between two requests after which a new connection is opened. It is shorter than the time
 /// after which a node closes idle connections (`timeouts.idle_ms`). Otherwise a request could be
 /// sent just as the node closes the connection.
-pub const IDLE_MAX: Duration = Duration::from_secs(4);
+pub const IDLE_MAX: Duration = http1::IDLE_MAX;
 
 /// Header of a causal context, in requests and answers.
 pub const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
@@ -169,7 +167,7 @@ pub struct Client {
 /// An open connection. The `driver` task reads and writes, `sender` passes requests to it.
 #[derive(Debug)]
 struct Connection {
-    sender: http1::SendRequest<Full<Bytes>>,
+    sender: http1::Connection,
     driver: JoinHandle<()>,
     /// Time from which on it is not used again.
     stale_at: Instant,
@@ -344,21 +342,22 @@ impl Client {
         // the request, and it is sent on a new connection.
         loop {
             let (mut connection, reused) = self.connect(deadline).await?;
-            let answer = connection.sender.try_send_request(request);
+            let answer = connection.sender.send(request, self.body_bytes_max);
             let answer = time::timeout_at(deadline, answer).await;
             let answer = answer.map_err(|_| self.late(true))?;
             match answer {
                 Ok(answer) => {
-                    let answer = self.read_body(answer, deadline).await?;
                     connection.stale_at = time::now() + IDLE_MAX;
                     self.connection = Some(connection);
-                    return Ok(answer);
+                    return Ok(Response::of(answer));
                 }
-                Err(mut refused) => match refused.take_message() {
-                    Some(unsent) if reused => request = unsent,
-                    Some(_) => return Err(self.unsent(&refused.into_error())),
-                    None => return Err(self.broken(&refused.into_error())),
-                },
+                Err(http1::Error::NotSent(unsent, _)) if reused => request = *unsent,
+                Err(http1::Error::NotSent(_, error)) => return Err(self.unsent(&error)),
+                Err(http1::Error::Broken(error)) => return Err(self.broken(&error)),
+                Err(http1::Error::TooLarge(status)) => {
+                    let (address, limit_bytes) = (self.address, self.body_bytes_max);
+                    return Err(ClientError::TooLarge { address, status, limit_bytes });
+                }
             }
         }
     }
@@ -390,63 +389,14 @@ impl Client {
             Some(trust) => trust.connect(stream).await.map_err(failed)?,
             None => Stream::plain(stream),
         };
-        let (sender, connection) = http1::handshake(HyperIo::new(stream))
+        let (sender, driver) = http1::Connection::open(stream)
             .await
             .map_err(|error| failed(io::Error::other(error)))?;
-        let driver = task::spawn(async move {
-            // The sender gets an error from hyper too.
-            if let Err(error) = connection.await {
-                tracing::trace!(%error, "client connection ended");
-            }
-        });
+        let driver = task::spawn(driver);
         let mut connection = Connection { sender, driver, stale_at: time::now() + IDLE_MAX };
         let ready = connection.sender.ready().await;
         ready.map_err(|error| failed(io::Error::other(error)))?;
         Ok(connection)
-    }
-
-    async fn read_body(
-        &self,
-        answer: hyper::Response<Incoming>,
-        deadline: Instant,
-    ) -> Result<Response, ClientError> {
-        let status = answer.status().as_u16();
-        let limit_bytes = self.body_bytes_max;
-        let too_large = ClientError::TooLarge { address: self.address, status, limit_bytes };
-        let (head, mut body) = answer.into_parts();
-        if body.size_hint().lower() > limit_bytes as u64 {
-            return Err(too_large);
-        }
-        let mut first = Bytes::new();
-        let mut rest = BytesMut::new();
-        loop {
-            let frame = time::timeout_at(deadline, body.frame()).await;
-            let frame = match frame.map_err(|_| self.late(true))? {
-                None => break,
-                Some(frame) => frame.map_err(|error| self.broken(&error))?,
-            };
-            let Ok(data) = frame.into_data() else { continue };
-            if first.len() + rest.len() + data.len() > limit_bytes {
-                return Err(too_large);
-            }
-            // Most answers come in one piece and need no copy.
-            if first.is_empty() {
-                first = data;
-            } else {
-                rest.extend_from_slice(&data);
-            }
-        }
-        let body =
-            if rest.is_empty() { first } else { Bytes::from([first, rest.freeze()].concat()) };
-        let text = |name| header_text(&head.headers, name);
-        Ok(Response {
-            status,
-            context: text(CAUSAL_CONTEXT),
-            expires_at: text(EXPIRES_AT),
-            retry_after: text(header::RETRY_AFTER).and_then(|seconds| seconds.parse().ok()),
-            content_type: text(header::CONTENT_TYPE),
-            body,
-        })
     }
 
     fn late(&self, sent: bool) -> ClientError {
@@ -461,6 +411,21 @@ impl Client {
     fn unsent(&self, error: &hyper::Error) -> ClientError {
         let source = io::Error::new(io::ErrorKind::ConnectionReset, error.to_string());
         ClientError::Connect { address: self.address, source }
+    }
+}
+
+impl Response {
+    fn of(response: hyper::Response<Bytes>) -> Self {
+        let (head, body) = response.into_parts();
+        let text = |name| header_text(&head.headers, name);
+        Self {
+            status: head.status.as_u16(),
+            context: text(CAUSAL_CONTEXT),
+            expires_at: text(EXPIRES_AT),
+            retry_after: text(header::RETRY_AFTER).and_then(|seconds| seconds.parse().ok()),
+            content_type: text(header::CONTENT_TYPE),
+            body,
+        }
     }
 }
 

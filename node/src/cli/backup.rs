@@ -17,7 +17,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{Exit, Failure, note};
@@ -44,15 +43,8 @@ pub(super) struct Args {
     file_bytes: u64,
 }
 
-#[derive(Deserialize)]
-struct Page<'a> {
-    cluster: ClusterIdentity,
-    /// It must be there, if only as `null`: its absence does not end a range.
-    #[serde(deserialize_with = "Option::deserialize")]
-    next: Option<String>,
-    #[serde(borrow)]
-    items: Vec<&'a RawValue>,
-}
+/// A page of an export, whose lines are passed on as they are.
+type Page<'a> = starling_api::data::Export<&'a RawValue>;
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let dir = &args.dir;

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
+
 use serde_json::json;
+use starling_api::cluster::{Cluster, Conflicts};
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print};
@@ -33,39 +34,6 @@ pub(super) struct Args {
     json: bool,
 }
 
-/// Members of the cluster. Missing fields get defaults, since nodes may have another version.
-#[derive(Debug, Deserialize)]
-struct Members {
-    members: Vec<Member>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Member {
-    name: String,
-    #[serde(default)]
-    status: String,
-    #[serde(default)]
-    http: String,
-    #[serde(default)]
-    vnodes: u32,
-}
-
-/// One page of the answer of a node.
-#[derive(Debug, Deserialize)]
-struct Page {
-    conflicts: Vec<Conflict>,
-    next: Option<String>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Conflict {
-    bucket: String,
-    key: String,
-    siblings: u64,
-    bytes: u64,
-    written_at: String,
-}
-
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     block_on(conflicts(args))
 }
@@ -77,7 +45,7 @@ async fn conflicts(args: &Args) -> Result<Exit, Failure> {
     }
     let unexpected =
         |error| Failure::unavailable(format!("unexpected answer of {}: {error}", args.node));
-    let Members { members } = serde_json::from_slice(&answer.body).map_err(unexpected)?;
+    let Cluster { members, .. } = serde_json::from_slice(&answer.body).map_err(unexpected)?;
     let mut printed = BTreeSet::new();
     let mut exit = Exit::Ok;
     for member in members.iter().filter(|member| member.vnodes > 0) {
@@ -114,7 +82,7 @@ async fn list_member(
         }
         let unexpected =
             |error| Failure::unavailable(format!("unexpected answer of {url}: {error}"));
-        let page: Page = serde_json::from_slice(&answer.body).map_err(unexpected)?;
+        let page: Conflicts = serde_json::from_slice(&answer.body).map_err(unexpected)?;
         for conflict in page.conflicts {
             let key = format!("{}/{}", conflict.bucket, conflict.key);
             let line = match args.json {

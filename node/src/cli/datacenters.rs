@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// True if `names` has more than one datacenter. Old nodes do not say theirs: `None`.
-pub(super) fn are_several<'a>(names: impl Iterator<Item = Option<&'a String>>) -> bool {
-    names.flatten().collect::<BTreeSet<_>>().len() > 1
+/// True if `names` has more than one datacenter. Old nodes do not say theirs: it is empty.
+pub(super) fn are_several<'a>(names: impl Iterator<Item = &'a String>) -> bool {
+    names.filter(|name| !name.is_empty()).collect::<BTreeSet<_>>().len() > 1
 }
 
 /// Formats the copies of each key by datacenter: "3 copies in east, 2 in west".

@@ -14,8 +14,8 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use serde::Deserialize;
 use serde_json::json;
+use starling_api::cluster::Cluster;
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print_bytes};
@@ -55,21 +55,6 @@ pub(super) struct Args {
     node: NodeUrl,
 }
 
-/// Members of the cluster. Missing fields get defaults, since nodes may have another version.
-#[derive(Debug, Deserialize)]
-struct Members {
-    #[serde(default)]
-    node: String,
-    members: Vec<Member>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Member {
-    name: String,
-    #[serde(default)]
-    http: String,
-}
-
 /// What one node has answered.
 struct Answers {
     name: String,
@@ -92,7 +77,7 @@ async fn debug(args: &Args) -> Result<Exit, Failure> {
     }
     let unexpected =
         |error| Failure::unavailable(format!("unexpected answer of {}: {error}", args.node));
-    let Members { node, members } = serde_json::from_slice(&answer.body).map_err(unexpected)?;
+    let Cluster { node, members, .. } = serde_json::from_slice(&answer.body).map_err(unexpected)?;
     let asked = members.into_iter().map(|member| {
         // The address that the user gave works from here. Others may not.
         let url = if member.name == node { Ok(args.node.clone()) } else { member.http.parse() };

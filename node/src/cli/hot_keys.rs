@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use starling_api::cluster::{HotKey, HotKeys};
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, print, print_bytes};
@@ -23,21 +23,6 @@ pub(super) struct Args {
     json: bool,
 }
 
-/// Answer to `GET /v1/cluster/hot-keys`.
-#[derive(Debug, Deserialize)]
-struct Answer {
-    keys: Vec<HotKey>,
-}
-
-#[derive(Debug, Deserialize)]
-struct HotKey {
-    bucket: String,
-    key: String,
-    share: f64,
-    reads_per_s: f64,
-    writes_per_s: f64,
-}
-
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let answer = block_on(ask(&args.node, Request::get("/v1/cluster/hot-keys"), TIMEOUT))?;
     let doing = format!("cannot read the hot keys of {}", args.node);
@@ -49,7 +34,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         return Ok(Exit::Ok);
     }
     let unexpected = |error| Failure::unavailable(format!("{doing}: unexpected answer: {error}"));
-    let Answer { keys } = serde_json::from_slice(&answer.body).map_err(unexpected)?;
+    let HotKeys { keys, .. } = serde_json::from_slice(&answer.body).map_err(unexpected)?;
     if keys.is_empty() {
         print("no key had enough requests in the last minute to be in the sample\n")?;
     }

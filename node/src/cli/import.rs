@@ -22,8 +22,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
-use serde::Deserialize;
 use serde_json::value::RawValue;
+use starling_api::data::{Outcome, Results};
 
 use super::export::{PATIENCE, PAUSE};
 use super::node_url::{NodeUrl, ask, failure};
@@ -58,17 +58,6 @@ pub(super) struct Args {
     /// Any node of the cluster
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
     node: NodeUrl,
-}
-
-#[derive(Debug, Deserialize)]
-struct Results {
-    results: Vec<Box<RawValue>>,
-}
-
-/// The part that all results have.
-#[derive(Debug, Deserialize)]
-struct Status {
-    status: u16,
 }
 
 /// A key to import.
@@ -290,7 +279,7 @@ impl Import<'_> {
                 return Err(failure(&format!("cannot import {bucket}"), &answer));
             }
             let results = serde_json::from_slice(&answer.body);
-            let Results { results } = results.map_err(|error| {
+            let Results::<Box<RawValue>> { results } = results.map_err(|error| {
                 Failure::unavailable(format!("unexpected answer of {node}: {error}"))
             })?;
             all.extend(results);
@@ -311,8 +300,9 @@ impl Import<'_> {
         self.kept += 1;
         if self.kept <= NAMED_MAX {
             let Entry { line, key, .. } = entry;
-            self.progress.show("");
-            note(&format!("{}: not written, has another value than line {line}", Printable(key)));
+            let text =
+                format!("{}: not written, has another value than line {line}", Printable(key));
+            Progress::aside(|| note(&text));
         }
     }
 
@@ -348,7 +338,7 @@ fn values_of(result: &RawValue) -> Result<Vec<Value>, Box<Response>> {
 
 /// Returns the answer that a single request would have got, if the operation failed.
 fn refusal_of(result: &RawValue) -> Option<Response> {
-    let Status { status } = serde_json::from_str(result.get()).unwrap_or(Status { status: 500 });
+    let status = serde_json::from_str(result.get()).map_or(500, |result: Outcome| result.status);
     (!matches!(status, 200 | 300)).then(|| answer_of(status, result))
 }
 

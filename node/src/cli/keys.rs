@@ -11,10 +11,11 @@ use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::value::RawValue;
+use starling_api::data::{Acks, Sibling, Siblings, Written};
 
-use super::list::{present, printable};
+use super::list::printable;
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print_bytes};
 use crate::client::{Request, Response, kv_target};
@@ -155,35 +156,6 @@ impl KeyArgs {
     }
 }
 
-/// Body of an answer with siblings.
-#[derive(Debug, Default, Deserialize)]
-struct Siblings<'a> {
-    #[serde(borrow, default)]
-    siblings: Vec<Sibling<'a>>,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-struct Sibling<'a> {
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
-    value: Option<&'a RawValue>,
-    #[serde(default, skip_serializing_if = "is_false")]
-    deleted: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    written_at: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    expires_at: Option<String>,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
-fn is_false(value: &bool) -> bool {
-    !*value
-}
-
 /// Output of `get --json`.
 #[derive(Debug, Serialize)]
 struct GetAnswer<'a> {
@@ -191,7 +163,7 @@ struct GetAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    siblings: Vec<Sibling<'a>>,
+    siblings: Vec<Sibling>,
     context: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<&'a str>,
@@ -240,9 +212,7 @@ fn output_of_get(at: &KeyArgs, answer: &Response) -> Result<Output, Failure> {
     let unexpected =
         |error| Failure::unavailable(format!("cannot read {name}: unexpected answer: {error}"));
     let siblings = match exit {
-        Exit::Conflict => {
-            serde_json::from_slice::<Siblings<'_>>(&answer.body).map_err(unexpected)?
-        }
+        Exit::Conflict => serde_json::from_slice::<Siblings>(&answer.body).map_err(unexpected)?,
         Exit::Ok | Exit::NotFound | Exit::Unavailable | Exit::NothingNew | Exit::Usage => {
             Siblings::default()
         }
@@ -289,16 +259,19 @@ fn output_of_get(at: &KeyArgs, answer: &Response) -> Result<Output, Failure> {
     })
 }
 
-fn siblings_text(at: &KeyArgs, siblings: &[Sibling<'_>], context: &str) -> String {
+fn siblings_text(at: &KeyArgs, siblings: &[Sibling], context: &str) -> String {
     let name = at.name();
     let mut lines = format!("{name} has {} siblings, written concurrently:\n", siblings.len());
     for sibling in siblings {
-        let value = match sibling.value {
+        let value = match &sibling.value {
             Some(value) => &printable(value),
             None if sibling.deleted => "(deleted)",
             None => "(unknown)",
         };
-        let when = sibling.written_at.as_deref().map(|at| format!("  # {at}")).unwrap_or_default();
+        let when = match sibling.written_at.as_str() {
+            "" => String::new(),
+            at => format!("  # {at}"),
+        };
         lines.push_str(&format!("  {value}{when}\n"));
     }
     let (_, put) = at.commands();
@@ -339,25 +312,6 @@ fn value_of(argument: &str) -> Result<Bytes, Failure> {
             )))
         }
     }
-}
-
-/// Answer to a write. Missing fields get defaults, since the node may have another version.
-#[derive(Debug, Default, Deserialize)]
-struct Written {
-    #[serde(default)]
-    acks: Acks,
-    #[serde(default)]
-    siblings: u64,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Acks {
-    #[serde(default)]
-    required: u64,
-    #[serde(default)]
-    received: u64,
-    #[serde(default)]
-    hinted: u64,
 }
 
 fn output_of_write(

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
+use starling_api::data::Item;
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, print};
@@ -35,13 +35,8 @@ pub(super) struct Args {
     json: bool,
 }
 
-/// One page of a listing.
-#[derive(Debug, Deserialize)]
-pub(super) struct Page {
-    pub(super) items: Vec<Box<RawValue>>,
-    /// Where the next page begins. `None`: this is the last one.
-    pub(super) next: Option<String>,
-}
+/// One page of a listing, whose items are passed on as they are.
+pub(super) type Page = starling_api::data::Page<Box<RawValue>>;
 
 /// Asks a node for the pages of a listing.
 #[derive(Debug)]
@@ -82,22 +77,6 @@ fn quoted(text: &str) -> String {
 
 fn unexpected(node: &NodeUrl, error: &serde_json::Error) -> Failure {
     Failure::unavailable(format!("unexpected answer of {node}: {error}"))
-}
-
-#[derive(Debug, Deserialize)]
-struct Item<'a> {
-    key: String,
-    #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<&'a RawValue>,
-    #[serde(borrow, default)]
-    siblings: Vec<&'a RawValue>,
-}
-
-/// Reads a field that is there. It may be `null`, which serde would take for a missing one.
-pub(super) fn present<'de, D: Deserializer<'de>>(
-    from: D,
-) -> Result<Option<&'de RawValue>, D::Error> {
-    <&RawValue>::deserialize(from).map(Some)
 }
 
 /// Puts JSON on one line. Text in it has no line breaks: JSON escapes them.
@@ -149,9 +128,9 @@ async fn list(args: &Args) -> Result<Exit, Failure> {
 }
 
 /// Formats a key, a tab, and its value or the number of its values.
-fn line(item: &Item<'_>) -> String {
+fn line(item: &Item) -> String {
     let key = Printable(&item.key);
-    match item.value {
+    match &item.value {
         Some(value) => format!("{key}\t{}\n", printable(value)),
         None => format!("{key}\t({} values)\n", item.siblings.len()),
     }

@@ -36,6 +36,7 @@ mod sentence;
 mod serve;
 mod snapshot;
 mod status;
+mod table;
 mod token;
 
 use std::io::{self, Write};

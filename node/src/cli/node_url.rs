@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::Deserialize;
+use starling_api::data::Problem;
 
 use super::credentials::{Credentials, can_trust, secret_file};
 use super::{Exit, Failure};
@@ -143,15 +143,6 @@ fn speaks_no_tls(error: &ClientError) -> bool {
     source.kind() == ErrorKind::UnexpectedEof || source.to_string().contains("does not encrypt")
 }
 
-/// Problem document (RFC 9457) of an answer. Every field may be missing.
-#[derive(Debug, Default, Deserialize)]
-struct Problem {
-    #[serde(default)]
-    title: Option<String>,
-    #[serde(default)]
-    detail: Option<String>,
-}
-
 /// Makes a failure of an answer with an error status. `doing` says what failed: "cannot read b/k".
 pub(super) fn failure(doing: &str, answer: &Response) -> Failure {
     let exit = match answer.status {
@@ -163,7 +154,10 @@ pub(super) fn failure(doing: &str, answer: &Response) -> Failure {
     };
     let problem: Problem = serde_json::from_slice(&answer.body).unwrap_or_default();
     let status = answer.status;
-    let text = problem.detail.or(problem.title).unwrap_or_else(|| format!("HTTP status {status}"));
+    let text = [problem.detail, problem.title]
+        .into_iter()
+        .find(|text| !text.is_empty())
+        .unwrap_or_else(|| format!("HTTP status {status}"));
     let hint = match (answer.status, answer.retry_after) {
         (401, _) => {
             "\n  commands take it from STARLING_TOKEN, or make one with the secret file in \

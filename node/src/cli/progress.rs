@@ -1,39 +1,40 @@
 //! A line on stderr that says how far a command is. It is shown on terminals only.
 
-use std::io::{IsTerminal, Write, stderr};
+use std::sync::LazyLock;
+
+use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
+
+/// All lines of this process, so that a message from any thread can make room.
+static LINES: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// The line. It is removed when this is dropped.
 #[derive(Debug)]
-pub(super) struct Progress {
-    is_terminal: bool,
-}
+pub(super) struct Progress(ProgressBar);
 
 impl Progress {
     pub(super) fn new() -> Self {
-        Self { is_terminal: stderr().is_terminal() }
+        let style = ProgressStyle::with_template("{wide_msg}").expect("the template is valid");
+        Self(LINES.add(ProgressBar::no_length().with_style(style)))
     }
 
     /// True if stderr is a terminal.
     pub(super) fn is_shown(&self) -> bool {
-        self.is_terminal
+        !self.0.is_hidden()
     }
 
-    /// Removes the line that another thread shows, to make room for a message.
-    pub(super) fn clear() {
-        drop(Self::new());
+    /// Removes the line while `print` writes a message.
+    pub(super) fn aside<T>(print: impl FnOnce() -> T) -> T {
+        LINES.suspend(print)
     }
 
     /// Replaces the line.
     pub(super) fn show(&self, text: &str) {
-        if self.is_terminal {
-            // Errors are ignored, as for all of stderr.
-            write!(stderr().lock(), "\r\x1b[K{text}").unwrap_or_default();
-        }
+        self.0.set_message(text.to_owned());
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        self.show("");
+        self.0.finish_and_clear();
     }
 }

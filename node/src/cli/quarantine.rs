@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::http::Method;
-use serde::Deserialize;
 use serde_json::json;
+use starling_api::admin::Quarantine;
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::status::counted;
@@ -50,15 +50,6 @@ struct Target {
     node: NodeUrl,
 }
 
-/// The node's response.
-#[derive(Debug, Deserialize)]
-struct Counts {
-    folder: String,
-    tables: u64,
-    values: u64,
-    overflow: u64,
-}
-
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let (node, request, state) = match &args.command {
         Command::Export { directory, bucket } => {
@@ -76,7 +67,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     if response.status != 200 {
         return Err(failure(&doing, &response));
     }
-    let Counts { folder, tables, values, overflow } = serde_json::from_slice(&response.body)
+    let Quarantine { folder, tables, values, overflow } = serde_json::from_slice(&response.body)
         .map_err(|error| Failure::unavailable(format!("{doing}: unexpected response: {error}")))?;
     let (tables, values) = (counted(tables, "damaged table"), counted(values, "value"));
     print(&format!("{}\n{state}: {tables}, {values}\n", Printable(&folder)))?;

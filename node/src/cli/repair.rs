@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use axum::http::Method;
-use serde::Deserialize;
+use starling_api::admin::{Exchange, Partition, Repair};
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print, print_bytes};
@@ -37,61 +37,6 @@ pub(super) struct Args {
     /// Print the answer of the node, which is JSON
     #[arg(long)]
     json: bool,
-}
-
-/// Answer of the node. Missing fields get defaults, since the node may have another version.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Progress {
-    node: String,
-    busy: bool,
-    unverified: u64,
-    bytes_per_s: u64,
-    bytes_per_s_max: u64,
-    clients_wait: bool,
-    partitions: Vec<Partition>,
-}
-
-impl Progress {
-    /// Returns true if the requested partitions were compared and none of them is unverified.
-    fn is_done(&self, asked: Option<u32>) -> bool {
-        let mut asked = self.partitions.iter().filter(|p| asked.is_none_or(|n| n == p.partition));
-        !self.busy && asked.all(|partition| !partition.unverified)
-    }
-
-    /// Describes the speed of a comparison under way, and what slows it down.
-    fn pace(&self) -> String {
-        if !self.busy {
-            return String::new();
-        }
-        let mb = |bytes: u64| bytes as f64 / 1e6;
-        let now = mb(self.bytes_per_s);
-        let most = mb(self.bytes_per_s_max);
-        let held_back = match self.clients_wait {
-            true => format!(", instead of {most:.1}, since clients wait"),
-            false => String::new(),
-        };
-        format!("; under way at up to {now:.1} MB/s{held_back}")
-    }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Partition {
-    partition: u32,
-    root: Option<String>,
-    keys: u64,
-    unverified: bool,
-    keys_sent: u64,
-    keys_received: u64,
-    exchanges: Vec<Exchange>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Exchange {
-    with: String,
-    ago_ms: Option<u64>,
 }
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
@@ -128,7 +73,7 @@ async fn repair(args: &Args) -> Result<Exit, Failure> {
 
 /// Makes the node compare its partitions, and with `--wait` waits until it is done. Sets
 /// `answered_at` to the time of each answer.
-async fn compare(args: &Args, answered_at: &mut Instant) -> Result<(Response, Progress), Failure> {
+async fn compare(args: &Args, answered_at: &mut Instant) -> Result<(Response, Repair), Failure> {
     let node = &args.node;
     let query = args.partition.map(|number| format!("?partition={number}")).unwrap_or_default();
     let begin = Request::new(Method::POST, format!("/v1/admin/repair{query}"));
@@ -143,14 +88,14 @@ async fn compare(args: &Args, answered_at: &mut Instant) -> Result<(Response, Pr
         let answer = ask(node, Request::new(Method::GET, "/v1/cluster/repair"), TIMEOUT).await?;
         *answered_at = time::now();
         let progress = read(node, &answer)?;
-        if !args.wait || progress.is_done(args.partition) {
+        if !args.wait || is_done(&progress, args.partition) {
             return Ok((answer, progress));
         }
         time::sleep(POLL_EVERY).await;
     }
 }
 
-fn read(node: &NodeUrl, answer: &Response) -> Result<Progress, Failure> {
+fn read(node: &NodeUrl, answer: &Response) -> Result<Repair, Failure> {
     if answer.status != 200 {
         return Err(failure(&format!("cannot read the progress of {node}"), answer));
     }
@@ -159,8 +104,29 @@ fn read(node: &NodeUrl, answer: &Response) -> Result<Progress, Failure> {
     })
 }
 
-fn page(progress: &Progress, partition: Option<u32>) -> String {
-    let Progress { node, unverified, partitions, .. } = progress;
+/// Returns true if the requested partitions were compared and none of them is unverified.
+fn is_done(progress: &Repair, asked: Option<u32>) -> bool {
+    let mut asked = progress.partitions.iter().filter(|p| asked.is_none_or(|n| n == p.partition));
+    !progress.busy && asked.all(|partition| !partition.unverified)
+}
+
+/// Describes the speed of a comparison under way, and what slows it down.
+fn pace(progress: &Repair) -> String {
+    if !progress.busy {
+        return String::new();
+    }
+    let mb = |bytes: u64| bytes as f64 / 1e6;
+    let now = mb(progress.bytes_per_s);
+    let most = mb(progress.bytes_per_s_max);
+    let held_back = match progress.clients_wait {
+        true => format!(", instead of {most:.1}, since clients wait"),
+        false => String::new(),
+    };
+    format!("; under way at up to {now:.1} MB/s{held_back}")
+}
+
+fn page(progress: &Repair, partition: Option<u32>) -> String {
+    let Repair { node, unverified, partitions, .. } = progress;
     let sum = |count: fn(&Partition) -> u64| partitions.iter().map(count).sum::<u64>();
     let mut page = format!(
         "{node}: {} partitions ({unverified} unverified), {} keys; sent {}, received {}{}\n",
@@ -168,7 +134,7 @@ fn page(progress: &Progress, partition: Option<u32>) -> String {
         sum(|p| p.keys),
         sum(|p| p.keys_sent),
         sum(|p| p.keys_received),
-        progress.pace(),
+        pace(progress),
     );
     for part in partitions.iter().filter(|part| partition == Some(part.partition)) {
         let root = part.root.as_deref().unwrap_or("being built");
@@ -195,7 +161,7 @@ mod tests {
             {"partition":7,"root":"00ff","keys":3,"unverified":true,"keys_sent":1,"keys_received":2,
              "exchanges":[{"with":"n2","ago_ms":1500},{"with":"n3","ago_ms":null}]},
             {"partition":8,"root":null,"keys":0}]}"#;
-        let progress: Progress = serde_json::from_str(body).unwrap();
+        let progress: Repair = serde_json::from_str(body).unwrap();
         insta::assert_snapshot!(page(&progress, Some(7)), @r"
         n1: 2 partitions (1 unverified), 3 keys; sent 1, received 2; under way at up to 6.0 MB/s, instead of 48.0, since clients wait
         partition 7: 3 keys, root 00ff, unverified
@@ -203,9 +169,9 @@ mod tests {
           not compared with n3 by this node
         ");
         assert_eq!(page(&progress, None).lines().count(), 1);
-        let free = Progress { clients_wait: false, ..progress };
+        let free = Repair { clients_wait: false, ..progress };
         assert!(page(&free, None).ends_with("; under way at up to 6.0 MB/s\n"));
-        let idle = Progress { busy: false, ..free };
+        let idle = Repair { busy: false, ..free };
         assert!(page(&idle, None).ends_with("received 2\n"));
     }
 }

@@ -15,6 +15,7 @@ use std::time::Instant;
 
 use hyper::Method;
 use serde::Deserialize;
+use starling_api::data::Imported;
 
 use super::backup::files::DataFile;
 use super::backup::jobs::Jobs;
@@ -25,7 +26,6 @@ use super::{Exit, Failure, note};
 use crate::client::Request;
 use crate::domain::key::{Key, Printable};
 use crate::http::batch::OPERATIONS_MAX;
-use crate::http::export::ClusterIdentity;
 use crate::http::export_line::Item;
 use crate::http::import::PATH;
 use report::{Mode, Report};
@@ -67,12 +67,6 @@ pub(super) struct Args {
 struct Line {
     key: Key,
     text: Vec<u8>,
-}
-
-#[derive(Deserialize)]
-struct Imported {
-    cluster: ClusterIdentity,
-    results: Vec<serde_json::Value>,
 }
 
 /// A restore in progress.
@@ -179,7 +173,7 @@ impl Restore<'_> {
         let mut advanced_at = Instant::now();
         while !batch.is_empty() {
             let body = self.nodes.send(&self.request(&batch))?;
-            let Imported { cluster, results } = nodes::parse(&body)?;
+            let Imported::<serde_json::Value> { cluster, results } = nodes::parse(&body)?;
             self.nodes.check(&cluster)?;
             if results.len() != batch.len() {
                 return Err(Failure::unavailable("unexpected response: results are missing"));

@@ -3,43 +3,29 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use starling_api::overview::{Finding, Overview};
 
 use super::status::duration;
 
-/// Answer to `GET /v1/cluster/overview`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Overview {
-    /// `None`: the node is of an earlier version.
-    findings: Option<Vec<Finding>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Finding {
-    what: String,
-    since_ms: Option<u64>,
-    todo: String,
-}
-
-impl Overview {
-    /// How the cluster is; `None`: unknown.
-    pub(super) fn sentence(&self) -> Option<String> {
-        let Some((worst, others)) = self.findings.as_ref()?.split_first() else {
-            return Some("All is well.".to_owned());
-        };
-        let what = |finding: &Finding| match finding.since_ms {
-            None => finding.what.clone(),
-            Some(ms) => format!("{}, for {}", finding.what, duration(Duration::from_millis(ms))),
-        };
-        let mut text = format!("{}. {}", what(worst), worst.todo);
-        if !others.is_empty() {
-            let others: Vec<String> = others.iter().map(what).collect();
-            text += &format!(" Besides: {}.", others.join("; "));
-        }
-        Some(text)
+/// How the cluster is; `None`: unknown.
+pub(super) fn sentence(overview: &Overview) -> Option<String> {
+    if overview.node.is_empty() {
+        // The node is of an earlier version.
+        return None;
     }
+    let Some((worst, others)) = overview.findings.split_first() else {
+        return Some("All is well.".to_owned());
+    };
+    let what = |finding: &Finding| match finding.since_ms {
+        None => finding.what.clone(),
+        Some(ms) => format!("{}, for {}", finding.what, duration(Duration::from_millis(ms))),
+    };
+    let mut text = format!("{}. {}", what(worst), worst.todo);
+    if !others.is_empty() {
+        let others: Vec<String> = others.iter().map(what).collect();
+        text += &format!(" Besides: {}.", others.join("; "));
+    }
+    Some(text)
 }
 
 #[cfg(test)]
@@ -48,10 +34,10 @@ mod tests {
 
     #[test]
     fn sentence_says_the_worst_thing_and_what_to_do() {
-        let sentence = |body: &str| serde_json::from_str::<Overview>(body).unwrap().sentence();
+        let sentence = |body: &str| sentence(&serde_json::from_str(body).unwrap());
         assert_eq!(sentence("{}"), None);
-        assert_eq!(sentence(r#"{"findings":[]}"#).unwrap(), "All is well.");
-        let two = r#"{"findings":[{"what":"n3 is down","since_ms":12000,"todo":"Start it again."},
+        assert_eq!(sentence(r#"{"node":"n1","findings":[]}"#).unwrap(), "All is well.");
+        let two = r#"{"node":"n1","findings":[{"what":"n3 is down","since_ms":12000,"todo":"Start it again."},
             {"what":"n1 does not hear n2","since_ms":null,"todo":"Look at the network."}]}"#;
         assert_eq!(
             sentence(two).unwrap(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::Method;
-use serde::Deserialize;
+use starling_api::admin::Snapshot;
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::status::{counted, size};
@@ -29,17 +29,6 @@ pub(super) struct Args {
     json: bool,
 }
 
-/// Answer of the node. Missing fields get defaults, since the node may have another version.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Made {
-    folder: String,
-    tables: u64,
-    entries: u64,
-    bytes: u64,
-    hints: u64,
-}
-
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let name = &args.name;
     let node = &args.node;
@@ -59,14 +48,14 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         print_bytes(&[answer.body.trim_ascii_end(), b"\n"].concat())?;
         return Ok(Exit::Ok);
     }
-    let made: Made = serde_json::from_slice(&answer.body).map_err(|error| {
+    let made: Snapshot = serde_json::from_slice(&answer.body).map_err(|error| {
         Failure::unavailable(format!("{doing}: unexpected answer: {error}; see it with --json"))
     })?;
     print(&page(&made))?;
     Ok(Exit::Ok)
 }
 
-fn page(made: &Made) -> String {
+fn page(made: &Snapshot) -> String {
     let folder = &made.folder;
     let entries = match made.entries {
         1 => "1 entry".to_owned(),

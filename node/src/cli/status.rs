@@ -4,16 +4,17 @@
 //! Long names are shortened in the middle, long sentences are wrapped. `--json` prints the whole
 //! answer, with the values of the failure detector.
 
-use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use starling_api::cluster::{Cluster, Hints, Member, Transition, Work, Worker};
+use starling_api::overview::Overview;
 
 use super::datacenters::{are_several, copies_in};
 use super::node_url::{NodeUrl, ask, failure};
-use super::sentence::Overview;
+use super::sentence::sentence;
+use super::table::aligned;
 use super::{Exit, Failure, block_on, print, print_bytes};
 use crate::client::Request;
 
@@ -34,103 +35,6 @@ pub(super) struct Args {
     json: bool,
 }
 
-/// Answer to `GET /v1/cluster`. Every field may be missing, since the node may have another
-/// version.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Cluster {
-    cluster: Option<String>,
-    node: Option<String>,
-    version: Option<String>,
-    ring: RingStatus,
-    members: Vec<MemberStatus>,
-    storage: StorageStatus,
-    transition: Option<TransitionStatus>,
-    /// From `GET /v1/cluster/work`.
-    workers: Vec<WorkerStatus>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct RingStatus {
-    partitions: Option<u64>,
-    n: Option<u64>,
-    /// Copies of each key, by datacenter.
-    datacenters: BTreeMap<String, u64>,
-    digest: Option<String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct MemberStatus {
-    name: Option<String>,
-    status: Option<String>,
-    zone: Option<String>,
-    datacenter: Option<String>,
-    vnodes: Option<u64>,
-    share: Option<f64>,
-    http: Option<String>,
-    since_ms: Option<f64>,
-    rtt_ms: Option<f64>,
-    reasons: Option<String>,
-    error: Option<String>,
-}
-
-/// Requests that will be refused after the transition to a secret.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct TransitionStatus {
-    unready_requests: u64,
-    last_client: Option<String>,
-    quiet_ms: f64,
-}
-
-/// Answer to `GET /v1/cluster/work`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Work {
-    workers: Vec<WorkerStatus>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct WorkerStatus {
-    name: Option<String>,
-    doing: Option<String>,
-    done: Option<u64>,
-    all: Option<u64>,
-    of: Option<String>,
-    waits_for: Option<String>,
-}
-
-/// Answer to `GET /v1/cluster/hints`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Hints {
-    owners: Vec<OwnerHints>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct OwnerHints {
-    owner: Option<String>,
-    count: u64,
-    bytes: u64,
-    drain_s: Option<f64>,
-    state: Option<String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct StorageStatus {
-    keys: Option<u64>,
-    memtable_bytes: Option<u64>,
-    log_bytes: Option<u64>,
-    stalled: Option<String>,
-    partitions: Option<u64>,
-    unverified_partitions: Option<u64>,
-}
-
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let answer = block_on(ask(&args.node, Request::get("/v1/cluster"), TIMEOUT))?;
     let doing = format!("cannot read the status of {}", args.node);
@@ -144,18 +48,17 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         print_bytes(&[answer.body.trim_ascii_end(), b"\n"].concat())?;
         return Ok(Exit::Ok);
     }
-    let mut cluster: Cluster = serde_json::from_slice(&answer.body).map_err(|error| {
+    let cluster: Cluster = serde_json::from_slice(&answer.body).map_err(|error| {
         Failure::unavailable(format!("{doing}: unexpected response: {error}; see it with --json"))
     })?;
     let hints: Hints = detail(&args.node, "/v1/cluster/hints");
     let work: Work = detail(&args.node, "/v1/cluster/work");
-    cluster.workers = work.workers;
     let overview: Overview = detail(&args.node, "/v1/cluster/overview");
-    if let Some(sentence) = overview.sentence() {
+    if let Some(sentence) = sentence(&overview) {
         print(&(paragraph(&sentence, "") + "\n"))?;
     }
     let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    print(&page(&cluster, &hints, colours))?;
+    print(&(page(&cluster, &hints, colours) + &background_work(&work.workers)))?;
     Ok(Exit::Ok)
 }
 
@@ -167,11 +70,11 @@ fn detail<T: Default + DeserializeOwned>(node: &NodeUrl, path: &str) -> T {
 
 /// Returns the whole page.
 fn page(cluster: &Cluster, hints: &Hints, colours: bool) -> String {
-    let up = cluster.members.iter().filter(|member| member.status.as_deref() == Some("up")).count();
+    let up = cluster.members.iter().filter(|member| member.status == "up").count();
     let count = cluster.members.len();
     let head = format!("cluster {}: {up} of {count} members up", or_dash(&cluster.cluster));
     let mut page = paragraph(&head, "");
-    if let (Some(partitions), Some(n)) = (cluster.ring.partitions, cluster.ring.n) {
+    if let (partitions @ 1.., n) = (cluster.ring.partitions, cluster.ring.n) {
         let digest = or_dash(&cluster.ring.digest);
         let replicas = match has_several_datacenters(&cluster.members) {
             true => copies_in(&cluster.ring.datacenters),
@@ -186,20 +89,21 @@ fn page(cluster: &Cluster, hints: &Hints, colours: bool) -> String {
     for line in foot(cluster, hints) {
         page.push_str(&paragraph(&line, ""));
     }
-    page + &background_work(&cluster.workers)
+    page
 }
 
 /// What the asked node does beside serving: a line for each kind of work, and what holds it up.
-fn background_work(workers: &[WorkerStatus]) -> String {
+fn background_work(workers: &[Worker]) -> String {
     let mut lines = String::new();
     // Raising the generation is bookkeeping that never ends. It matters only if it is blocked.
-    let is_routine = |worker: &WorkerStatus| {
-        worker.name.as_deref() == Some("generation") && worker.waits_for.is_none()
-    };
+    let is_routine = |worker: &Worker| worker.name == "generation" && worker.waits_for.is_none();
     for worker in workers.iter().filter(|worker| !is_routine(worker)) {
         let mut line = format!("{}: {}", or_dash(&worker.name), or_dash(&worker.doing));
         if let (Some(done), Some(all)) = (worker.done, worker.all) {
-            line.push_str(&format!(", {done} of {all} {} done", or_dash(&worker.of)));
+            line.push_str(&format!(
+                ", {done} of {all} {} done",
+                worker.of.as_deref().unwrap_or("-")
+            ));
         }
         lines.push_str(&paragraph(&line, "    "));
         if let Some(reason) = &worker.waits_for {
@@ -213,15 +117,15 @@ fn background_work(workers: &[WorkerStatus]) -> String {
 fn foot(cluster: &Cluster, hints: &Hints) -> Vec<String> {
     let storage = &cluster.storage;
     let mut own = format!("node {}", or_dash(&cluster.node));
-    if let Some(version) = &cluster.version {
-        own.push_str(&format!(", version {version}"));
+    if !cluster.version.is_empty() {
+        own.push_str(&format!(", version {}", cluster.version));
     }
-    if let Some(keys) = storage.keys {
-        own.push_str(&format!(": {}", counted(keys, "key")));
+    if storage.keys > 0 || storage.log_segments > 0 {
+        own.push_str(&format!(": {}", counted(storage.keys, "key")));
         for (what, bytes) in
             [("in memtables", storage.memtable_bytes), ("of commit log", storage.log_bytes)]
         {
-            if let Some(bytes) = bytes {
+            if bytes > 0 {
                 own.push_str(&format!(", {} {what}", size(bytes)));
             }
         }
@@ -230,8 +134,7 @@ fn foot(cluster: &Cluster, hints: &Hints) -> Vec<String> {
     if let Some(reason) = &storage.stalled {
         foot.push(format!("the commit log is stalled: {reason}"));
     }
-    if let (Some(unverified @ 1..), Some(all)) = (storage.unverified_partitions, storage.partitions)
-    {
+    if let (unverified @ 1.., all) = (storage.unverified_partitions, storage.partitions) {
         foot.push(format!(
             "{unverified} of {all} partitions are unverified: reads of them count only the other \
              replicas until anti-entropy has verified this one"
@@ -258,8 +161,8 @@ fn foot(cluster: &Cluster, hints: &Hints) -> Vec<String> {
 }
 
 /// Says if the operator can end the transition on this node.
-fn transition(status: &TransitionStatus) -> String {
-    let quiet = duration(Duration::from_secs_f64(status.quiet_ms.clamp(0.0, 1e12) / 1e3));
+fn transition(status: &Transition) -> String {
+    let quiet = duration(Duration::from_millis(status.quiet_ms));
     match &status.last_client {
         Some(client) => format!(
             "transition: {} came without https or an access token, the last one {quiet} ago from \
@@ -285,7 +188,7 @@ const SHRINKABLE: [(usize, usize); 4] = [(0, 8), (DATACENTER, 10), (5, 7), (7, 2
 /// Spaces between two columns.
 const GAP: usize = 2;
 
-fn table(members: &[MemberStatus], colours: bool) -> String {
+fn table(members: &[Member], colours: bool) -> String {
     let rows: Vec<[String; COLUMNS.len()]> = members.iter().map(row).collect();
     let mut widths = COLUMNS.map(str::len);
     for row in &rows {
@@ -297,26 +200,39 @@ fn table(members: &[MemberStatus], colours: bool) -> String {
         widths[DATACENTER] = 0;
     }
     fit(&mut widths);
-    let mut out = line(&COLUMNS.map(str::to_owned), &widths, None);
-    for (row, member) in rows.iter().zip(members) {
-        let colour = match member.status.as_deref() {
-            Some("up") => "32",
-            Some("down") => "31",
+    let shown = |row: &[String; COLUMNS.len()]| -> Vec<String> {
+        let cells = row.iter().zip(widths).filter(|(_, width)| *width > 0);
+        cells.map(|(cell, width)| cut(cell, width)).collect()
+    };
+    let head = COLUMNS.map(str::to_owned);
+    let table = aligned(&[&head].into_iter().chain(&rows).map(shown).collect::<Vec<_>>());
+    let mut lines = table.split_inclusive('\n');
+    let mut out = lines.next().unwrap_or_default().to_owned();
+    for (line, member) in lines.zip(members) {
+        let status = or_dash(&member.status);
+        let colour = match status {
+            "up" => "32",
+            "down" => "31",
             _ => "33",
         };
-        out.push_str(&line(row, &widths, colours.then_some(colour)));
+        // A name has no spaces, so this finds the second column.
+        let coloured = format!("  \x1b[{colour}m{status}\x1b[0m");
+        out += &if colours {
+            line.replacen(&format!("  {status}"), &coloured, 1)
+        } else {
+            line.to_owned()
+        };
         // The reasons of a status matter only if something is wrong.
-        let well = member.status.as_deref() == Some("up");
-        let why = member.reasons.as_deref().filter(|_| !well);
-        for reason in [why, member.error.as_deref()].into_iter().flatten() {
+        let why = Some(&member.reasons).filter(|why| status != "up" && !why.is_empty());
+        for reason in why.into_iter().chain(member.link.iter().flat_map(|link| &link.error)) {
             out.push_str(&paragraph(&format!("  └ {reason}"), "    "));
         }
     }
     out
 }
 
-fn has_several_datacenters(members: &[MemberStatus]) -> bool {
-    are_several(members.iter().map(|member| member.datacenter.as_ref()))
+fn has_several_datacenters(members: &[Member]) -> bool {
+    are_several(members.iter().map(|member| &member.datacenter))
 }
 
 /// Makes the widest columns narrower until a line fits. A column of width 0 is left out.
@@ -359,43 +275,25 @@ fn paragraph(text: &str, indent: &str) -> String {
     out + "\n"
 }
 
-fn row(member: &MemberStatus) -> [String; COLUMNS.len()] {
+fn row(member: &Member) -> [String; COLUMNS.len()] {
     let share = member.share.map(|share| format!("{:.1} %", share * 100.0));
     [
         or_dash(&member.name).to_owned(),
         or_dash(&member.status).to_owned(),
-        member.since_ms.map_or_else(
-            || "-".to_owned(),
-            |ms| rough(Duration::from_secs_f64(ms.clamp(0.0, 1e12) / 1e3)),
-        ),
-        member.rtt_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms")),
+        member.since_ms.map_or_else(|| "-".to_owned(), |ms| rough(Duration::from_millis(ms))),
+        member
+            .link
+            .as_ref()
+            .and_then(|link| link.rtt_ms)
+            .map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms")),
         or_dash(&member.datacenter).to_owned(),
         or_dash(&member.zone).to_owned(),
-        match member.vnodes {
-            Some(0) => "proxy".to_owned(),
-            _ => or_dash(&share).to_owned(),
+        match member.vnodes == 0 && member.share.is_none_or(|share| share == 0.0) {
+            true if !member.name.is_empty() => "proxy".to_owned(),
+            true | false => share.unwrap_or_else(|| "-".to_owned()),
         },
         or_dash(&member.http).to_owned(),
     ]
-}
-
-/// Formats one line, without trailing spaces. `colour` is that of the status.
-fn line(
-    row: &[String; COLUMNS.len()],
-    widths: &[usize; COLUMNS.len()],
-    colour: Option<&str>,
-) -> String {
-    let mut out = String::new();
-    let shown = row.iter().zip(widths).enumerate().filter(|(_, (_, width))| **width > 0);
-    for (index, (cell, &width)) in shown {
-        let cell = cut(cell, width);
-        let padding = " ".repeat(width.saturating_sub(cell.chars().count()) + GAP);
-        match colour.filter(|_| COLUMNS[index] == "STATUS") {
-            Some(colour) => out.push_str(&format!("\x1b[{colour}m{cell}\x1b[0m{padding}")),
-            None => out.push_str(&format!("{cell}{padding}")),
-        }
-    }
-    format!("{}\n", out.trim_end())
 }
 
 /// Formats a number of things: "1 key", "2 keys".
@@ -403,8 +301,8 @@ pub(super) fn counted(number: u64, thing: &str) -> String {
     if number == 1 { format!("1 {thing}") } else { format!("{number} {thing}s") }
 }
 
-fn or_dash(text: &Option<String>) -> &str {
-    text.as_deref().unwrap_or("-")
+fn or_dash(text: &str) -> &str {
+    if text.is_empty() { "-" } else { text }
 }
 
 /// Formats a duration in its two largest units.

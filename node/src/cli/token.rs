@@ -125,14 +125,10 @@ fn name(text: &str) -> Result<String, String> {
 
 /// Reads a time of at least a minute and at most ten years.
 fn days(text: &str) -> Result<Duration, &'static str> {
-    let units = [("m", 60), ("h", 3600), ("d", 86_400)];
-    let seconds = units.iter().find_map(|(unit, seconds)| {
-        let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
-        number.checked_mul(*seconds)
-    });
-    let is_allowed = |seconds: &u64| (60..=3650 * 86_400).contains(seconds);
-    let seconds = seconds.filter(is_allowed).map(Duration::from_secs);
-    seconds.ok_or("allowed: 1m to 3650d, such as 12h or 90d")
+    let is_allowed = |time: &Duration| (60..=3650 * 86_400).contains(&time.as_secs());
+    crate::http::date::duration(text)
+        .filter(is_allowed)
+        .ok_or("allowed: 1m to 3650d, such as 12h or 90d")
 }
 
 #[cfg(test)]

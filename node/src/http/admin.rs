@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
-use serde_json::json;
+use starling_api::admin::{Quarantine, RepairBegun, Snapshot};
 
 use super::App;
 use super::cluster::{Json, as_json};
@@ -25,10 +25,13 @@ pub async fn snapshot(
     let made = app.replica.engine().checkpoint(&name).await;
     let made = made.map_err(|error| Problem::from_checkpoint(&error))?;
     tracing::info!(folder = %made.folder.display(), tables = made.tables, "made a snapshot");
-    let body = json!({
-        "folder": made.folder.display().to_string(), "tables": made.tables, "bytes": made.bytes,
-        "entries": made.entries, "hints": made.hints,
-    });
+    let body = Snapshot {
+        folder: made.folder.display().to_string(),
+        tables: made.tables,
+        bytes: made.bytes,
+        entries: made.entries,
+        hints: made.hints,
+    };
     Ok((StatusCode::CREATED, as_json(&body)))
 }
 
@@ -42,7 +45,7 @@ pub async fn repair(State(app): State<Arc<App>>, uri: Uri) -> Result<(StatusCode
     if !app.anti_entropy.compare_now(partition) {
         return Err(Problem::no_such_partition(partition.unwrap_or_default()));
     }
-    Ok((StatusCode::ACCEPTED, as_json(&json!({"partition": partition}))))
+    Ok((StatusCode::ACCEPTED, as_json(&RepairBegun { partition })))
 }
 
 /// Counts what this node has quarantined, and no operator has acknowledged.
@@ -61,5 +64,5 @@ pub(super) async fn acknowledge(State(app): State<Arc<App>>) -> Result<Json, Pro
 
 fn quarantined(app: &App, Counts { tables, values, overflow, .. }: Counts) -> Json {
     let folder = app.config.data.join(FOLDER).display().to_string();
-    as_json(&json!({"folder": folder, "tables": tables, "values": values, "overflow": overflow}))
+    as_json(&Quarantine { folder, tables, values, overflow })
 }

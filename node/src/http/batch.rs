@@ -36,7 +36,7 @@ use crate::runtime::{mutant, time};
 /// Path of the route.
 pub const PATH: &str = "/v1/batch";
 /// Highest number of operations in a batch.
-pub const OPERATIONS_MAX: usize = 1_000;
+pub const OPERATIONS_MAX: usize = starling_api::data::OPERATIONS_MAX;
 /// Highest number of bytes in a batch's body. Its answer may be a little longer.
 pub const BATCH_BYTES: usize = 8 << 20;
 /// Highest number of a batch's operations that run at a time.

@@ -1,16 +1,16 @@
 //! Changes of the ring: plans them, commits them, and shows how far they are.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::http::{Method, Request};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
+use starling_api::change::{self as api, Commit, Committed};
 
 use super::App;
-use super::cluster::{Json, as_json};
+use super::cluster::{Json, as_json, factors};
 use super::problem::Problem;
 use super::upload::Upload;
 use crate::domain::ring::RingNumber;
@@ -23,17 +23,6 @@ pub const COMMIT: &str = "/v1/cluster/commit";
 
 /// Longest description of a change.
 const BODY_BYTES_MAX: usize = 256 << 10;
-
-/// A change, and the plan that the operator has seen.
-#[derive(Deserialize)]
-struct Commit {
-    /// Number of the ring that was planned on.
-    after: u32,
-    /// Digest that the plan had.
-    digest: String,
-    #[serde(flatten)]
-    change: BTreeMap<String, Value>,
-}
 
 /// Answers a request to plan or to commit a change.
 ///
@@ -54,17 +43,18 @@ pub(super) async fn answer(
         let plan = app.ring.plan(&read(&body.bytes)?).map_err(|error| problem(&error))?;
         return Ok(as_json(&shown(app, &plan, bytes_of_partition(app).await)).into_response());
     }
-    let Commit { after, digest, change } = read(&body.bytes)?;
+    // A flattened struct would not refuse unknown fields.
+    let Commit::<Map<String, Value>> { after, digest, change } = read(&body.bytes)?;
     let change: Asked =
-        serde_json::from_value(json!(change)).map_err(|error| unreadable(&error))?;
+        serde_json::from_value(change.into()).map_err(|error| unreadable(&error))?;
     let present = app.ring.view();
     let present = present.ring();
     if digest == hex(present.digest()) {
         // It was made already.
-        return Ok(as_json(&json!({"ring": present.number().number})).into_response());
+        return Ok(as_json(&Committed { ring: present.number().number.into() }).into_response());
     }
     let outdated = || problem(&CommitError::Outdated(present.number()));
-    if after != present.number().number {
+    if after != u64::from(present.number().number) {
         return Err(outdated());
     }
     let plan = app.ring.plan(&change).map_err(|error| problem(&error))?;
@@ -73,7 +63,7 @@ pub(super) async fn answer(
     }
     let number = plan.record.number;
     app.ring.commit(plan).await.map_err(|error| problem(&error))?;
-    Ok(as_json(&json!({"ring": number.number})).into_response())
+    Ok(as_json(&Committed { ring: number.number.into() }).into_response())
 }
 
 fn read<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Problem> {
@@ -110,35 +100,40 @@ fn hex(digest: u64) -> String {
     format!("{digest:016x}")
 }
 
-/// The plan as JSON. `bytes` is the size of one partition.
-fn shown(app: &App, plan: &Plan, bytes: u64) -> Value {
+/// The plan as the API has it. `bytes` is the size of one partition.
+fn shown(app: &App, plan: &Plan, bytes: u64) -> api::Plan {
     let record = &plan.record;
     let view = app.ring.view();
     let nodes = plan.shares.iter().map(|share| {
         let member = &record.members[usize::from(share.node.0)];
-        let is_leaving = member.vnodes == 0;
-        json!({
-            "name": member.name, "zone": member.zone, "datacenter": member.datacenter,
-            "vnodes": member.vnodes,
-            "now": share.now, "then": share.then, "receives": share.receives,
-            "receives_bytes": u64::from(share.receives) * bytes, "leaves": is_leaving,
-        })
+        api::Share {
+            name: member.name.clone(),
+            zone: member.zone.clone(),
+            datacenter: member.datacenter.clone(),
+            vnodes: member.vnodes.into(),
+            now: share.now.into(),
+            then: share.then.into(),
+            receives: share.receives.into(),
+            receives_bytes: u64::from(share.receives) * bytes,
+            leaves: member.vnodes == 0,
+        }
     });
-    let moves: u32 = plan.shares.iter().map(|share| share.receives).sum();
-    json!({
-        "after": plan.after.number, "ring": record.number.number,
-        "digest": hex(record.digest()), "copies": total(&plan.copies), "datacenters": plan.copies,
-        "partitions_lost": plan.partitions_lost,
-        "partitions": record.partitions, "moves": moves, "moves_bytes": u64::from(moves) * bytes,
-        "bytes_per_s": app.config.anti_entropy.bytes_per_s,
-        "nodes": nodes.collect::<Vec<_>>(),
-        "open": !view.ring().record().is_closed(),
-    })
-}
-
-/// Copies of each key in all datacenters together.
-fn total(copies: &BTreeMap<String, u8>) -> u32 {
-    copies.values().map(|count| u32::from(*count)).sum()
+    let moves: u64 = plan.shares.iter().map(|share| u64::from(share.receives)).sum();
+    let datacenters = factors(&plan.copies);
+    api::Plan {
+        after: plan.after.number.into(),
+        ring: record.number.number.into(),
+        digest: hex(record.digest()),
+        copies: datacenters.values().sum(),
+        datacenters,
+        partitions_lost: plan.partitions_lost.into(),
+        partitions: record.partitions.into(),
+        moves,
+        moves_bytes: moves * bytes,
+        bytes_per_s: app.config.anti_entropy.bytes_per_s,
+        nodes: nodes.collect(),
+        open: !view.ring().record().is_closed(),
+    }
 }
 
 /// Bytes that one partition takes at a node, about. This node may hold none, so all are asked.
@@ -156,30 +151,35 @@ pub async fn progress(State(app): State<Arc<App>>) -> Json {
     let record = view.ring().record();
     let owners: Vec<&str> = record.owners().collect();
     let nodes = app.ring.all_moves().await.into_iter().map(|(name, moves)| {
-        let leaves = !owners.contains(&&*name);
         let node = view.ring().index_of(&name);
-        let then = node.map_or(0, |node| view.ring().replicas_held(node));
-        let datacenter = node.map(|node| &view.ring().member(node).datacenter);
-        match moves {
-            None => json!({
-                "name": name, "datacenter": datacenter, "leaves": leaves, "answers": false,
-                "then": then,
+        api::Moving {
+            datacenter: node.map(|node| view.ring().member(node).datacenter.clone()),
+            leaves: !owners.contains(&&*name),
+            answers: moves.is_some(),
+            then: node.map_or(0, |node| view.ring().replicas_held(node).into()),
+            moves: moves.map(|moves| api::Moves {
+                ring: moves.ring.number.into(),
+                held: moves.held.into(),
+                to_receive: moves.to_receive.into(),
+                to_give: moves.to_give.into(),
+                received_bytes: moves.received_bytes,
+                data_bytes: moves.data_bytes,
+                hints: moves.hints,
+                unverified: moves.unverified.into(),
             }),
-            Some(moves) => json!({
-                "name": name, "datacenter": datacenter, "leaves": leaves, "answers": true, "ring": moves.ring.number,
-                "held": moves.held, "then": then,
-                "to_receive": moves.to_receive, "to_give": moves.to_give,
-                "received_bytes": moves.received_bytes, "data_bytes": moves.data_bytes,
-                "hints": moves.hints, "unverified": moves.unverified,
-            }),
+            name,
         }
     });
-    let copies = record.copies_after();
-    as_json(&json!({
-        "ring": record.number.number, "open": !record.is_closed(), "partitions": record.partitions,
-        "copies": total(&copies), "datacenters": copies, "copies_now": record.read_slots().len(),
-        "nodes": nodes.collect::<Vec<_>>(),
-    }))
+    let datacenters = factors(&record.copies_after());
+    as_json(&api::Change {
+        ring: record.number.number.into(),
+        open: !record.is_closed(),
+        partitions: record.partitions.into(),
+        copies: datacenters.values().sum(),
+        datacenters,
+        copies_now: record.read_slots().len() as u64,
+        nodes: nodes.collect(),
+    })
 }
 
 /// `GET /v1/cluster/may-stop/{name}`: whether every partition keeps its quorums without a node.
@@ -195,5 +195,5 @@ pub async fn may_stop(
     let reasons = app.ring.reasons_to_stay_for(&name, levels).await;
     let holds_nothing = || app.gossip.knows(&name).then(Vec::new);
     let reasons = reasons.or_else(holds_nothing).ok_or_else(|| Problem::no_such_node(&name))?;
-    Ok(as_json(&json!({"node": name, "may_stop": reasons.is_empty(), "reasons": reasons})))
+    Ok(as_json(&api::MayStop { node: name, may_stop: reasons.is_empty(), reasons }))
 }

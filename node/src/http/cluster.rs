@@ -1,11 +1,14 @@
 //! Shows what this node knows of the cluster: members, ring, hints, conflicts, replicas of a key.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
 use axum::http::header::{CONTENT_TYPE, HeaderName};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
+use starling_api::{admin, cluster as api};
 
 use super::App;
 use super::date::rfc3339;
@@ -22,8 +25,18 @@ use crate::service::worker::Status;
 /// A JSON answer.
 pub(super) type Json = ([(HeaderName, &'static str); 1], String);
 
-pub(super) fn as_json(value: &Value) -> Json {
-    ([(CONTENT_TYPE, "application/json")], text_of(value) + "\n")
+pub(super) fn as_json(body: &impl Serialize) -> Json {
+    ([(CONTENT_TYPE, "application/json")], text_of(&value_of(body)) + "\n")
+}
+
+/// A body as JSON, with its fields in alphabetical order.
+pub(super) fn value_of(body: &impl Serialize) -> Value {
+    serde_json::to_value(body).expect("a body has string keys alone")
+}
+
+/// Replication factors as the API has them.
+pub(super) fn factors(copies: &BTreeMap<String, u8>) -> BTreeMap<String, u64> {
+    copies.iter().map(|(name, count)| (name.clone(), u64::from(*count))).collect()
 }
 
 /// Formats `value` as JSON that is safe to print on a terminal: characters that [mislead](misleads)
@@ -53,106 +66,108 @@ pub async fn members(State(app): State<Arc<App>>) -> Json {
     let identity = app.replica.engine().identity();
     app.gossip.set_load(u32::try_from(app.in_flight()).unwrap_or(u32::MAX));
     let views = app.gossip.members();
-    let mut members: Vec<Value> = views.iter().map(|view| member(&app, view)).collect();
+    let mut members: Vec<_> = views.iter().map(|view| member(&app, view)).collect();
     // Members from the configuration that gossip does not know yet.
     for listed in ring.members() {
         if !views.iter().any(|view| *view.info.name == *listed.name) {
-            members.push(json!({
-                "name": listed.name, "status": Health::Unknown.word(), "zone": listed.zone,
-                "datacenter": listed.datacenter, "vnodes": listed.vnodes, "reasons": "never heard of",
-            }));
+            members.push(api::Member {
+                name: listed.name.clone(),
+                status: Health::Unknown.word().to_owned(),
+                zone: listed.zone.clone(),
+                datacenter: listed.datacenter.clone(),
+                vnodes: listed.vnodes.into(),
+                reasons: "never heard of".to_owned(),
+                ..api::Member::default()
+            });
         }
     }
     let (unverified, partitions) = app.anti_entropy.progress();
-    as_json(&super::deprecated::cluster_fields(json!({
-        "cluster": app.config.cluster,
-        "node": app.config.node,
-        "id": identity.node.to_string(),
-        "generation": identity.generation,
-        "version": env!("CARGO_PKG_VERSION"),
-        "ready": app.is_ready(),
-        "ring": {
-            "number": ring.number().number,
-            "open": !ring.record().is_closed(),
-            "partitions": ring.partitions(),
-            "n": ring.n(),
-            "datacenters": ring.record().copies_after(),
-            "digest": format!("{:016x}", ring.digest()),
+    as_json(&api::Cluster {
+        cluster: app.config.cluster.clone(),
+        node: app.config.node.clone(),
+        id: identity.node.to_string(),
+        generation: identity.generation,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        ready: app.is_ready(),
+        ring: api::RingSummary {
+            number: ring.number().number.into(),
+            open: !ring.record().is_closed(),
+            partitions: ring.partitions().into(),
+            n: ring.n() as u64,
+            datacenters: factors(&ring.record().copies_after()),
+            digest: format!("{:016x}", ring.digest()),
         },
-        "members": members,
-        "storage": {
-            "keys": stats.keys,
-            "memtable_bytes": stats.memtable_bytes,
-            "log_bytes": stats.log_bytes,
-            "log_segments": stats.segments,
-            "stalled": stats.stalled.as_deref(),
-            "tables": stats.tables,
-            "table_bytes": stats.table_bytes,
-            "tables_stalled": stats.tables_stalled.as_deref(),
-            "unverified_ranges": stats.unverified_ranges,
-            "partitions": partitions,
-            "unverified_partitions": unverified,
+        members,
+        storage: api::Storage {
+            keys: stats.keys,
+            memtable_bytes: stats.memtable_bytes,
+            log_bytes: stats.log_bytes,
+            log_segments: stats.segments,
+            stalled: stats.stalled.as_deref().map(str::to_owned),
+            tables: stats.tables,
+            table_bytes: stats.table_bytes,
+            tables_stalled: stats.tables_stalled.as_deref().map(str::to_owned),
+            unverified_ranges: stats.unverified_ranges,
+            partitions: partitions as u64,
+            unverified_partitions: unverified as u64,
+            doubtful_ranges: stats.unverified_ranges,
+            doubtful_partitions: unverified as u64,
         },
-        "requests_in_flight": app.in_flight(),
-        "transition": app.transition.as_ref().map(|transition| transition.status(&app)),
-    })))
+        requests_in_flight: app.in_flight() as u64,
+        transition: app.transition.as_ref().map(|transition| transition.status(&app)),
+    })
 }
 
-fn member(app: &App, view: &View) -> Value {
+fn member(app: &App, view: &View) -> api::Member {
     let cluster = app.coordinator.cluster().view();
     let ring = cluster.ring();
     let info = &view.info;
-    let since_ms = time::now().since(view.since).as_millis() as u64;
-    let mut value = json!({
-        "name": &*info.name,
-        "status": view.health.word(),
-        "since_ms": since_ms,
-        "reasons": view.reasons,
-        "suspected_by": view.suspected_by.iter().map(|name| &**name).collect::<Vec<_>>(),
-        "heartbeat": view.heartbeat,
-        "heartbeat_age_ms": view.heartbeat_age.as_millis() as u64,
-        "phi": (view.phi * 100.0).round() / 100.0,
-        "id": info.node.to_string(),
-        "generation": info.generation,
-        "incarnation": view.incarnation,
-        "zone": &*info.zone,
-        "datacenter": &*info.datacenter,
-        "vnodes": info.vnodes,
-        "load": info.load,
-        "rpc": &*info.rpc,
-        "http": &*info.http,
-    });
-    let Some(node) = ring.index_of(&info.name) else { return value };
-    value["share"] = json!((ring.share(node) * 1000.0).round() / 1000.0);
-    value["replicas"] = json!(ring.replicas_held(node));
-    if let Some(peer) = cluster.peer(node) {
+    let node = ring.index_of(&info.name);
+    let link = node.and_then(|node| {
+        let peer = cluster.peer(node)?;
         let status = peer.status();
-        value["live"] = json!(cluster.is_live(node));
-        value["rtt_ms"] = json!(status.rtt.map(|rtt| rtt.as_secs_f64() * 1e3));
-        value["error"] = json!(status.last_error.as_deref().filter(|_| !peer.is_usable()));
+        Some(api::Link {
+            live: cluster.is_live(node),
+            rtt_ms: status.rtt.map(|rtt| rtt.as_secs_f64() * 1e3),
+            error: status.last_error.as_deref().filter(|_| !peer.is_usable()).map(str::to_owned),
+        })
+    });
+    api::Member {
+        name: info.name.to_string(),
+        status: view.health.word().to_owned(),
+        since_ms: Some(time::now().since(view.since).as_millis() as u64),
+        reasons: view.reasons.clone(),
+        suspected_by: Some(view.suspected_by.iter().map(ToString::to_string).collect()),
+        heartbeat: Some(view.heartbeat),
+        heartbeat_age_ms: Some(view.heartbeat_age.as_millis() as u64),
+        phi: Some((view.phi * 100.0).round() / 100.0),
+        id: info.node.to_string(),
+        generation: Some(info.generation),
+        incarnation: Some(view.incarnation.into()),
+        zone: info.zone.to_string(),
+        datacenter: info.datacenter.to_string(),
+        vnodes: info.vnodes.into(),
+        load: Some(info.load.into()),
+        rpc: info.rpc.to_string(),
+        http: info.http.to_string(),
+        share: node.map(|node| (ring.share(node) * 1000.0).round() / 1000.0),
+        replicas: node.map(|node| ring.replicas_held(node).into()),
+        link,
     }
-    value
 }
 
 /// `GET /v1/cluster/hints`: hints that this node keeps, by owner.
 pub async fn hints(State(app): State<Arc<App>>) -> Json {
-    let owners: Vec<Value> = app
-        .handoff
-        .stats()
-        .iter()
-        .map(|owner| {
-            json!({
-                "owner": &*owner.owner,
-                "count": owner.count,
-                "bytes": owner.bytes,
-                "oldest_ms": owner.oldest_ms,
-                "rate_per_s": (owner.rate_per_s * 10.0).round() / 10.0,
-                "drain_s": owner.drain_s.map(|seconds| seconds.ceil()),
-                "state": owner.state.word(),
-            })
-        })
-        .collect();
-    as_json(&json!({"node": app.config.node, "owners": owners}))
+    let owners = app.handoff.stats().into_iter().map(|owner| api::OwnerHints {
+        owner: owner.owner.to_string(),
+        count: owner.count,
+        bytes: owner.bytes,
+        oldest_ms: owner.oldest_ms,
+        rate_per_s: (owner.rate_per_s * 10.0).round() / 10.0,
+        drain_s: owner.drain_s.map(f64::ceil),
+        state: owner.state.word().to_owned(),
+    });
+    as_json(&api::Hints { node: app.config.node.clone(), owners: owners.collect() })
 }
 
 /// `GET /v1/cluster/conflicts`: a page of keys with siblings. A node shows only partitions whose
@@ -167,87 +182,91 @@ pub async fn conflicts(State(app): State<Arc<App>>, uri: Uri) -> Result<Json, Pr
     let now_ms = time::wall_clock_ms();
     let page = conflicts::page(engine, cluster, bucket.as_deref(), after, limit, now_ms);
     let page = page.await.map_err(|error| Problem::unreadable(&error))?;
-    let rows = page.conflicts.iter().map(|conflict| {
-        json!({
-            "bucket": conflict.key.bucket(), "key": conflict.key.name(),
-            "siblings": conflict.siblings, "bytes": conflict.bytes,
-            "written_at": rfc3339(conflict.written_at_ms),
-        })
+    let rows = page.conflicts.iter().map(|conflict| api::Conflict {
+        bucket: conflict.key.bucket().to_owned(),
+        key: conflict.key.name().to_owned(),
+        siblings: conflict.siblings as u64,
+        bytes: conflict.bytes as u64,
+        written_at: rfc3339(conflict.written_at_ms),
     });
-    Ok(as_json(&json!({
-        "node": app.config.node,
-        "conflicts": rows.collect::<Vec<_>>(),
-        "next": page.next.map(|key| page_token(&format!("{}/{}", key.bucket(), key.name()))),
-    })))
+    Ok(as_json(&api::Conflicts {
+        node: app.config.node.clone(),
+        conflicts: rows.collect(),
+        next: page.next.map(|key| page_token(&format!("{}/{}", key.bucket(), key.name()))),
+    }))
 }
 
 /// `GET /v1/cluster/hot-keys`: the keys that clients of this node use most.
 pub async fn hot_keys(State(app): State<Arc<App>>) -> Json {
     let Hottest { period, sampled, keys } = app.coordinator.hot_keys().hottest();
     let rounded = |number: f64| (number * 1000.0).round() / 1000.0;
-    let keys = keys.iter().map(|hot| {
-        json!({
-            "bucket": hot.key.bucket(), "key": hot.key.name(), "share": rounded(hot.share),
-            "reads_per_s": rounded(hot.reads_per_s), "writes_per_s": rounded(hot.writes_per_s),
-        })
+    let keys = keys.iter().map(|hot| api::HotKey {
+        bucket: hot.key.bucket().to_owned(),
+        key: hot.key.name().to_owned(),
+        share: rounded(hot.share),
+        reads_per_s: rounded(hot.reads_per_s),
+        writes_per_s: rounded(hot.writes_per_s),
     });
-    as_json(&json!({
-        "node": app.config.node,
-        "period_ms": period.as_millis() as u64,
-        "sampled": sampled,
-        "keys": keys.collect::<Vec<_>>(),
-    }))
+    as_json(&api::HotKeys {
+        node: app.config.node.clone(),
+        period_ms: period.as_millis() as u64,
+        sampled: sampled as u64,
+        keys: keys.collect(),
+    })
 }
 
 /// `GET /v1/cluster/work`: what each worker does, how far it is and what it waits for.
 pub async fn work(State(app): State<Arc<App>>) -> Json {
     let workers = app.workers.iter().map(|worker| {
         let Status { doing, progress, waits_for } = worker.status();
-        json!({
-            "name": worker.name(),
-            "doing": doing,
-            "done": progress.map(|progress| progress.done),
-            "all": progress.map(|progress| progress.all),
-            "of": progress.map(|progress| progress.of),
-            "waits_for": waits_for,
-        })
+        api::Worker {
+            name: worker.name().to_owned(),
+            doing,
+            done: progress.map(|progress| progress.done),
+            all: progress.map(|progress| progress.all),
+            of: progress.map(|progress| progress.of.to_owned()),
+            waits_for,
+        }
     });
-    as_json(&json!({"node": app.config.node, "workers": workers.collect::<Vec<_>>()}))
+    as_json(&api::Work { node: app.config.node.clone(), workers: workers.collect() })
 }
 
 /// `GET /v1/cluster/repair`: when each home partition was compared with which replicas.
 pub async fn repair(State(app): State<Arc<App>>) -> Json {
     let stats = app.anti_entropy.stats();
-    let partitions: Vec<Value> = stats
-        .iter()
-        .map(|stats| {
-            let compared = stats.compared.iter().map(|(name, ago)| {
-                json!({"with": name, "ago_ms": ago.map(|ago| ago.as_millis() as u64)})
-            });
-            json!({
-                "partition": stats.partition,
-                "root": stats.root.map(|root| format!("{root:016x}")),
-                "keys": stats.keys,
-                "unverified": stats.unverified,
-                "keys_sent": stats.shipped.0,
-                "keys_received": stats.shipped.1,
-                "exchanges": compared.collect::<Vec<_>>(),
-            })
-        })
-        .collect();
+    let partitions = stats.iter().map(|stats| {
+        let compared = stats.compared.iter().map(|(name, ago)| admin::Exchange {
+            with: name.clone(),
+            ago_ms: ago.map(|ago| ago.as_millis() as u64),
+        });
+        admin::Partition {
+            partition: stats.partition,
+            root: stats.root.map(|root| format!("{root:016x}")),
+            keys: stats.keys,
+            unverified: stats.unverified,
+            doubtful: stats.unverified,
+            keys_sent: stats.shipped.0,
+            keys_received: stats.shipped.1,
+            exchanges: compared.collect(),
+        }
+    });
     let pace = app.anti_entropy.pace();
-    as_json(&super::deprecated::repair_fields(json!({
-        "node": app.config.node,
-        "period_ms": app.config.anti_entropy.period_ms,
-        "busy": app.anti_entropy.is_busy(),
-        "bytes_per_s": pace.bytes_per_s,
-        "bytes_per_s_max": pace.bytes_per_s_max,
-        "clients_wait": pace.clients_wait,
-        "collectable_keys": app.tombstones.candidates(),
-        "forgotten": app.metrics.tombstones_collected.get(),
-        "unverified": stats.iter().filter(|stats| stats.unverified).count(),
-        "partitions": partitions,
-    })))
+    let unverified = stats.iter().filter(|stats| stats.unverified).count() as u64;
+    let collectable_keys = app.tombstones.candidates() as u64;
+    as_json(&admin::Repair {
+        node: app.config.node.clone(),
+        period_ms: app.config.anti_entropy.period_ms,
+        busy: app.anti_entropy.is_busy(),
+        bytes_per_s: pace.bytes_per_s,
+        bytes_per_s_max: pace.bytes_per_s_max,
+        clients_wait: pace.clients_wait,
+        collectable_keys,
+        spent_keys: collectable_keys,
+        forgotten: app.metrics.tombstones_collected.get(),
+        unverified,
+        doubtful: unverified,
+        partitions: partitions.collect(),
+    })
 }
 
 /// `GET /v1/cluster/ring`: every partition's preference list, and each node's share.
@@ -255,24 +274,22 @@ pub async fn ring(State(app): State<Arc<App>>) -> Json {
     let view = app.coordinator.cluster().view();
     let ring = view.ring();
     let name = |node: &NodeIndex| ring.members()[usize::from(node.0)].name.clone();
-    let partitions: Vec<Value> = (0..ring.partitions())
-        .map(|p| {
-            let p = PartitionId(p);
-            json!({
-                "partition": p.0,
-                "home": ring.homes(p).iter().map(|home| name(&home.node)).collect::<Vec<_>>(),
-                "fallbacks": fallbacks(ring, p).iter().map(name).collect::<Vec<_>>(),
-            })
-        })
-        .collect();
-    let shares: serde_json::Map<String, Value> = (0..ring.members().len())
-        .map(|at| {
-            let node = NodeIndex(at as u16);
-            (name(&node), json!({"replicas": ring.replicas_held(node), "share": ring.share(node)}))
-        })
-        .collect();
-    let digest = format!("{:016x}", ring.digest());
-    as_json(&json!({"digest": digest, "n": ring.n(), "shares": shares, "partitions": partitions}))
+    let partitions = (0..ring.partitions()).map(PartitionId).map(|p| api::Preference {
+        partition: p.0,
+        home: ring.homes(p).iter().map(|home| name(&home.node)).collect(),
+        fallbacks: fallbacks(ring, p).iter().map(name).collect(),
+    });
+    let shares = (0..ring.members().len()).map(|at| {
+        let node = NodeIndex(at as u16);
+        let replicas = ring.replicas_held(node).into();
+        (name(&node), api::Share { replicas, share: ring.share(node) })
+    });
+    as_json(&api::Ring {
+        digest: format!("{:016x}", ring.digest()),
+        n: ring.n() as u64,
+        shares: shares.collect(),
+        partitions: partitions.collect(),
+    })
 }
 
 /// `GET /v1/cluster/where/{bucket}/{key}`: the replicas of a key.
@@ -285,23 +302,19 @@ pub async fn locate(State(app): State<Arc<App>>, uri: Uri) -> Result<Json, Probl
     let view = app.coordinator.cluster().view();
     let ring = view.ring();
     let partition = ring.partition_of(key.token());
-    let show = |nodes: &[NodeIndex]| -> Vec<Value> {
-        let up = |node| view.is_live(node);
-        let shown = |node: NodeIndex| {
-            let member = ring.member(node);
-            json!({"name": member.name, "datacenter": member.datacenter, "up": up(node)})
-        };
-        nodes.iter().map(|&node| shown(node)).collect()
+    let shown = |node: NodeIndex| api::Replica {
+        name: ring.member(node).name.clone(),
+        datacenter: ring.member(node).datacenter.clone(),
+        up: view.is_live(node),
     };
-    let homes: Vec<NodeIndex> = ring.homes(partition).iter().map(|home| home.node).collect();
-    Ok(as_json(&json!({
-        "bucket": key.bucket(),
-        "key": key.name(),
-        "token": key.token().to_string(),
-        "partition": partition.0,
-        "home": show(&homes),
-        "fallbacks": show(&fallbacks(ring, partition)),
-    })))
+    Ok(as_json(&api::Place {
+        bucket: key.bucket().to_owned(),
+        key: key.name().to_owned(),
+        token: key.token().to_string(),
+        partition: partition.0,
+        home: ring.homes(partition).iter().map(|home| shown(home.node)).collect(),
+        fallbacks: fallbacks(ring, partition).into_iter().map(shown).collect(),
+    }))
 }
 
 /// The fallbacks of `partition`: one datacenter after the other, in the order in which to ask them.
@@ -317,7 +330,7 @@ mod tests {
     #[test]
     fn json_text_escapes_terminal_codes() {
         let name = "a\n\u{1b}[31m\u{7f}\u{9b}ü\u{202e}";
-        let text = text_of(&json!({"key": name}));
+        let text = text_of(&serde_json::json!({"key": name}));
         assert_eq!(text, r#"{"key":"a\n\u001b[31m\u007f\u009bü\u202e"}"#);
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap()["key"], name);
     }

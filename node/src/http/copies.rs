@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use starling_api::cluster::{Copies, NodeCopy, Read, Text};
 
 use super::access::Caller;
 use super::cluster::as_json;
@@ -65,23 +65,25 @@ pub(super) async fn answer(
     let read = read.await;
     let merged = read.as_ref().ok().and_then(Option::as_ref);
     let answer = match &read {
-        Ok(None) => json!({"values": []}),
-        Ok(Some(object)) => {
-            json!({"values": values(object), "context": kv::token_of(app, &key, object)})
+        Ok(object) => Read {
+            values: Some(object.as_deref().map(values).unwrap_or_default()),
+            context: object.as_ref().map(|object| kv::token_of(app, &key, object)),
+            problem: None,
+        },
+        Err(refusal) => {
+            let problem = Problem::from_refusal(refusal, &key).body();
+            Read { problem: problem["detail"].as_str().map(str::to_owned), ..Read::default() }
         }
-        Err(refusal) => json!({"problem": Problem::from_refusal(refusal, &key).body()["detail"]}),
     };
 
     let view = app.coordinator.cluster().view();
     let partition = view.partition_of(&key);
-    let shown = |node: NodeIndex, holds: &str, object: Option<&Arc<Object>>| {
-        json!({
-            "node": view.name(node),
-            "datacenter": view.ring().member(node).datacenter,
-            "holds": holds,
-            "values": object.map(|object| values(object)),
-            "is_answer": object == merged,
-        })
+    let shown = |node: NodeIndex, holds: &str, object: Option<&Arc<Object>>| NodeCopy {
+        node: view.name(node).to_owned(),
+        datacenter: view.ring().member(node).datacenter.clone(),
+        holds: holds.to_owned(),
+        values: object.map(|object| values(object)),
+        is_answer: object == merged,
     };
     let copies = copies.iter().map(|(node, copy)| match copy {
         Copy::Object(object) => shown(*node, "object", Some(object)),
@@ -90,33 +92,28 @@ pub(super) async fn answer(
         Copy::Away => shown(*node, "away", None),
     });
     let hints = hints.iter().map(|(node, object)| shown(*node, "hint", Some(object)));
-    let answer = json!({
-        "bucket": key.bucket(),
-        "key": key.name(),
-        "token": key.token().to_string(),
-        "partition": partition.0,
-        "partitions": view.ring().partitions(),
-        "copies": copies.collect::<Vec<_>>(),
-        "hints": hints.collect::<Vec<_>>(),
-        "answer": answer,
-    });
+    let answer = Copies {
+        bucket: key.bucket().to_owned(),
+        key: key.name().to_owned(),
+        token: key.token().to_string(),
+        partition: partition.0,
+        partitions: view.ring().partitions().into(),
+        copies: copies.collect(),
+        hints: hints.collect(),
+        answer,
+    };
     Ok(as_json(&answer).into_response())
 }
 
 /// What a reader of `object` sees: the text of each value, or that it is deleted.
-fn values(object: &Object) -> Vec<Value> {
+fn values(object: &Object) -> Vec<Text> {
     let shown = object.shown(time::wall_clock_ms());
-    let one = shown.into_iter().map(|(sibling, value)| {
-        let written_at = rfc3339(sibling.written_at_ms);
-        match value {
-            // Stored values are valid JSON and so valid UTF-8: they were checked when written.
-            Some(value) => json!({
-                "text": String::from_utf8_lossy(value),
-                "written_at": written_at,
-                "expires_at": sibling.expires_at_ms.map(rfc3339),
-            }),
-            None => json!({"deleted": true, "written_at": written_at}),
-        }
+    let one = shown.into_iter().map(|(sibling, value)| Text {
+        // Stored values are valid JSON and so valid UTF-8: they were checked when written.
+        text: value.map(|value| String::from_utf8_lossy(value).into_owned()),
+        deleted: value.is_none(),
+        written_at: rfc3339(sibling.written_at_ms),
+        expires_at: value.map(|_| sibling.expires_at_ms.map(rfc3339)),
     });
     one.collect()
 }

@@ -1,9 +1,7 @@
-//! Deprecated names, fields and metrics of release 4ed1480: see `node/docs/upgrading.md`.
+//! Deprecated names and metrics of release 4ed1480: see `node/docs/upgrading.md`.
 //!
 //! The module `x` re-exports the contents of `in_x`.
 #![doc(hidden)]
-
-use serde_json::Value;
 
 use super::App;
 use super::openmetrics::Text;
@@ -34,24 +32,6 @@ impl Problem {
     pub fn from_request(refusal: &Refusal, key: &Key) -> Problem {
         Self::from_refusal(refusal, key)
     }
-}
-
-/// Adds the deprecated fields to the response of `GET /v1/cluster`.
-pub(super) fn cluster_fields(mut cluster: Value) -> Value {
-    let storage = &mut cluster["storage"];
-    storage["doubtful_partitions"] = storage["unverified_partitions"].clone();
-    storage["doubtful_ranges"] = storage["unverified_ranges"].clone();
-    cluster
-}
-
-/// Adds the deprecated fields to the response of `GET /v1/cluster/repair`.
-pub(super) fn repair_fields(mut repair: Value) -> Value {
-    repair["doubtful"] = repair["unverified"].clone();
-    repair["spent_keys"] = repair["collectable_keys"].clone();
-    for partition in repair["partitions"].as_array_mut().into_iter().flatten() {
-        partition["doubtful"] = partition["unverified"].clone();
-    }
-    repair
 }
 
 /// Adds the deprecated metrics. The help text of each names its replacement.

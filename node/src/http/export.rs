@@ -8,8 +8,8 @@ use axum::http::Method;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
+pub(crate) use starling_api::data::ClusterIdentity;
 
 use super::access::Caller;
 use super::list::PAGE_BYTES;
@@ -32,25 +32,10 @@ pub(crate) const RANGES: usize = 16;
 /// Type of the problem when too many replicas run an earlier release.
 pub(crate) const UPGRADE_NEEDED: &str = "upgrade-needed";
 
-/// Tells clusters apart, also those of one name.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ClusterIdentity {
-    pub(crate) name: String,
-    /// The ids of its members.
-    members: Vec<String>,
-}
-
-impl ClusterIdentity {
-    pub(super) fn of(app: &App) -> Self {
-        let members = app.gossip.members().iter().map(|view| view.info.node.to_string()).collect();
-        Self { name: app.config.cluster.clone(), members }
-    }
-
-    /// True if both are one cluster, in which members may have joined or left.
-    #[cfg(not(madsim))]
-    pub(crate) fn matches(&self, other: &Self) -> bool {
-        self.name == other.name && self.members.iter().any(|id| other.members.contains(id))
-    }
+/// The cluster as this node knows it.
+pub(super) fn identity(app: &App) -> ClusterIdentity {
+    let members = app.gossip.members().iter().map(|view| view.info.node.to_string()).collect();
+    ClusterIdentity { name: app.config.cluster.clone(), members }
 }
 
 /// Responds with one page.
@@ -87,7 +72,7 @@ pub(super) async fn answer(
         .filter_map(|(key, answer)| export_line::format(key, answer.object.as_deref()?, now_ms));
     let items = lines.collect::<Vec<_>>().join(",");
     let next = json!(page.next.map(|next| query::page_token(&next.to_text(ALL_BUCKETS))));
-    let cluster = json!(ClusterIdentity::of(app));
+    let cluster = json!(identity(app));
     let body = format!("{{\"cluster\":{cluster},\"next\":{next},\"items\":[{items}]}}\n");
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
 }

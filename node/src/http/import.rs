@@ -15,12 +15,13 @@ use rand::RngCore;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use starling_api::data::Imported;
 
 use super::access::Caller;
 use super::batch::OPERATIONS_MAX;
 use super::cluster::as_json;
 use super::date::parse_rfc3339;
-use super::export::{ClusterIdentity, split_query};
+use super::export::{identity, split_query};
 use super::export_line::Item;
 use super::problem::Problem;
 use super::upload::Upload;
@@ -117,7 +118,7 @@ pub(super) async fn answer(
         let Some(result) = running.next().await else { break };
         results.push(result.unwrap_or_else(|problem| problem.body()));
     }
-    Ok(as_json(&json!({"cluster": ClusterIdentity::of(app), "results": results})).into_response())
+    Ok(as_json(&Imported { cluster: identity(app), results }).into_response())
 }
 
 impl Import<'_> {

@@ -62,7 +62,6 @@ pub(crate) mod export;
 pub(crate) mod export_line;
 mod foreign_pages;
 pub(crate) mod import;
-pub mod io;
 pub mod kv;
 pub mod list;
 pub mod metrics;
@@ -79,6 +78,8 @@ pub mod server;
 pub mod starting;
 mod transition;
 mod upload;
+
+pub use starling_http1::io;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

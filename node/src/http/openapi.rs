@@ -9,11 +9,12 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use serde_json::{Map, Value, json};
+use starling_api::admin::Index;
 
 use super::App;
 use super::access::Needs;
 use super::batch::{BATCH_BYTES, OPERATIONS_MAX};
-use super::cluster::Json;
+use super::cluster::{Json, value_of};
 use super::query::{self, PAGE_MAX};
 use super::routes::{ALWAYS, ROUTES, Route, Shape};
 use super::schemas::{self, called};
@@ -41,24 +42,25 @@ fn summary(config: &Config) -> Value {
     let routes = ROUTES.iter().map(|route| {
         let query = if route.query.is_empty() { "" } else { "; query: " };
         let name = format!("{} {}", route.method.to_uppercase(), route.path.replace("{*", "{"));
-        (name, json!(format!("{}{query}{}", route.summary, route.query)))
+        (name, format!("{}{query}{}", route.summary, route.query))
     });
     let Config { limits, timeouts, .. } = config;
-    json!({
-        "version": env!("CARGO_PKG_VERSION"),
-        "description": PATH,
-        "routes": routes.collect::<Map<String, Value>>(),
-        "limits": {
-            "bucket_bytes": BUCKET_BYTES_MAX,
-            "key_bytes": KEY_BYTES_MAX,
-            "pair_bytes": limits.pair_bytes,
-            "siblings": limits.siblings,
-            "batch_operations": OPERATIONS_MAX,
-            "batch_bytes": BATCH_BYTES,
-            "page_items": PAGE_MAX,
-            "timeout_ms": timeouts.request_max_ms,
-            "header_bytes": limits.header_bytes,
-        },
+    let limits = [
+        ("bucket_bytes", BUCKET_BYTES_MAX as u64),
+        ("key_bytes", KEY_BYTES_MAX as u64),
+        ("pair_bytes", limits.pair_bytes as u64),
+        ("siblings", limits.siblings as u64),
+        ("batch_operations", OPERATIONS_MAX as u64),
+        ("batch_bytes", BATCH_BYTES as u64),
+        ("page_items", PAGE_MAX as u64),
+        ("timeout_ms", timeouts.request_max_ms),
+        ("header_bytes", limits.header_bytes as u64),
+    ];
+    value_of(&Index {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        description: PATH.to_owned(),
+        routes: routes.collect(),
+        limits: limits.into_iter().map(|(name, limit)| (name.to_owned(), limit)).collect(),
     })
 }
 

@@ -336,13 +336,16 @@ impl Problem {
 
     /// Returns the document.
     pub fn body(&self) -> Value {
-        let mut body = Map::new();
-        body.insert("type".into(), json!(self.kind));
-        body.insert("title".into(), json!(self.status.canonical_reason().unwrap_or("Error")));
-        body.insert("status".into(), json!(self.status.as_u16()));
-        body.insert("detail".into(), json!(self.detail));
-        body.extend(self.fields.clone());
-        Value::Object(body)
+        let mut body = super::cluster::value_of(&starling_api::data::Problem {
+            kind: self.kind.to_owned(),
+            title: self.status.canonical_reason().unwrap_or("Error").to_owned(),
+            status: self.status.as_u16(),
+            detail: self.detail.clone(),
+        });
+        for (name, value) in &self.fields {
+            body[name] = value.clone();
+        }
+        body
     }
 }
 

@@ -161,13 +161,7 @@ pub fn parse(
 
 /// Reads a time such as `30s` or `500ms`. None: it is no such time, or zero.
 pub fn wait(text: &str) -> Option<Duration> {
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    let number = number.parse().ok().filter(|number| *number > 0)?;
-    match unit {
-        "s" => Some(Duration::from_secs(number)),
-        "ms" => Some(Duration::from_millis(number)),
-        _ => None,
-    }
+    super::date::duration(text)
 }
 
 /// Checks a time to live from JSON, where `60.0` is a whole number too.

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
 use axum::http::request::Parts;
-use serde_json::{Value, json};
+use starling_api::cluster as api;
 
 use super::App;
 use super::access::{Needs, token_of};
@@ -61,13 +61,13 @@ impl Transition {
     }
 
     /// What `GET /v1/cluster` says of it.
-    pub(super) fn status(&self, app: &App) -> Value {
+    pub(super) fn status(&self, app: &App) -> api::Transition {
         let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let since = last.map_or(self.began, |(at, _)| at);
-        json!({
-            "unready_requests": app.metrics.http_transition_unready.get(),
-            "last_client": last.map(|(_, client)| client.to_string()),
-            "quiet_ms": time::now().since(since).as_millis() as u64,
-        })
+        api::Transition {
+            unready_requests: app.metrics.http_transition_unready.get(),
+            last_client: last.map(|(_, client)| client.to_string()),
+            quiet_ms: time::now().since(since).as_millis() as u64,
+        }
     }
 }

@@ -31,8 +31,7 @@ impl Check {
     }
 
     /// The name in output: `invariant`, or `invariant/check`.
-    #[cfg(any(madsim, test))]
-    #[cfg_attr(not(any(madsim, test)), expect(dead_code, reason = "only simulated runs count"))]
+    #[cfg(madsim)]
     pub(crate) fn label(self) -> String {
         let invariant = super::name(self.point);
         if invariant == self.name {

@@ -13,12 +13,14 @@ use syn::{Attribute, Fields, ImplItem, Item, TraitItem, Type, UseTree};
 use super::shape::{self, has_attribute, is_public, text};
 
 /// The library crates with their root files. An earlier release may lack some.
-const CRATES: [(&str, &str); 10] = [
+const CRATES: [(&str, &str); 12] = [
     ("starling", "node/src/lib.rs"),
+    ("starling_api", "node/api/src/lib.rs"),
     ("starling_client", "node/clients/rust/src/lib.rs"),
     ("starling_cryptography", "node/cryptography/src/lib.rs"),
     ("starling_domain", "node/domain/src/lib.rs"),
     ("starling_harness", "sim/harness/src/lib.rs"),
+    ("starling_http1", "node/http1/src/lib.rs"),
     ("starling_rpc", "node/rpc/src/lib.rs"),
     ("starling_runtime", "node/runtime/src/lib.rs"),
     ("starling_sim", "sim/src/lib.rs"),

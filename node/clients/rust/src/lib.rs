@@ -23,13 +23,12 @@ mod json;
 pub mod merges;
 mod nodes;
 mod raw;
-mod stream;
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
@@ -428,7 +427,8 @@ impl<'a> Request<'a> {
 
 /// Returns the TTL that ends nearest to a time in RFC 3339.
 fn seconds_until(expires_at: &str) -> Option<u64> {
-    let left = humantime::parse_rfc3339(expires_at).ok()?.duration_since(SystemTime::now());
+    let left = jiff::Timestamp::now().duration_until(expires_at.parse().ok()?);
+    let left = Duration::try_from(left);
     let rounded = left.unwrap_or_default() + Duration::from_millis(500);
     Some(rounded.as_secs().clamp(1, TTL_MAX_S))
 }

@@ -10,20 +10,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::{self, SendRequest};
+use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Method, Uri};
 use rustls::pki_types::ServerName;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use starling_http1::{self as http1, Connection, IDLE_MAX};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::error::Error;
-use crate::stream::Stream;
 
 /// Time for which a node is asked last, after it did not answer or could not do it.
 const REST: Duration = Duration::from_secs(10);
@@ -33,9 +33,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// A request that may be repeated leaves time for so many nodes.
 const ATTEMPTS: u32 = 3;
-
-/// An unused connection is replaced after this time. The network may have dropped it silently.
-const IDLE_MAX: Duration = Duration::from_secs(4);
 
 /// Longest time that a node allows for a request.
 const TIMEOUT_MAX_MS: u128 = 60_000;
@@ -97,7 +94,7 @@ struct State {
     pid: u32,
     rests_until: Instant,
     /// Unused connections, with the time of their last use.
-    unused: Vec<(SendRequest<Full<Bytes>>, Instant)>,
+    unused: Vec<(Connection, Instant)>,
 }
 
 type Failure = Box<dyn StdError + Send + Sync>;
@@ -277,23 +274,21 @@ impl Node {
             headers.insert("expires-at", HeaderValue::from_str(expires_at)?);
         }
         *is_sent = true;
-        let answer = sender.try_send_request(message).await.map_err(|mut error| {
-            // hyper gives a request back if it sent nothing of it.
-            *is_sent = error.take_message().is_none();
-            error.into_error()
-        })?;
+        let answer = sender.send(message, ANSWER_BYTES_MAX).await;
+        *is_sent = !matches!(answer, Err(http1::Error::NotSent(..)));
+        let answer = answer?;
         let status = answer.status().as_u16();
         let header = |name: &str| answer.headers().get(name).and_then(|text| text.to_str().ok());
         let context = header("causal-context").unwrap_or_default().to_owned();
         let expires_at = header("expires-at").map(str::to_owned);
         let is_lww = header("conflict-policy") == Some("lww");
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
+        let body = answer.into_body();
         self.state().unused.push((sender, Instant::now()));
         // This fails for the page of a proxy, which is no JSON.
         Ok(Answer { status, context, expires_at, is_lww, body: serde_json::from_slice(&body)? })
     }
 
-    async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {
+    async fn connect(&self) -> Result<Connection, Failure> {
         loop {
             let unused = self.state().unused.pop();
             let Some((mut sender, since)) = unused else { break };
@@ -305,14 +300,18 @@ impl Node {
         let port = self.url.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let stream = TcpStream::connect((&*self.host, port)).await?;
         stream.set_nodelay(true)?;
-        let stream = match &self.tls {
-            Some((tls, name)) => Stream(Box::new(tls.connect(name.clone(), stream).await?)),
-            None => Stream(Box::new(stream)),
-        };
-        let (mut sender, connection) = http1::handshake(stream).await?;
-        // It ends with the connection. The sender gets its errors.
-        tokio::spawn(connection);
-        sender.ready().await?;
-        Ok(sender)
+        match &self.tls {
+            Some((tls, name)) => open(tls.connect(name.clone(), stream).await?).await,
+            None => open(stream).await,
+        }
     }
+}
+
+async fn open(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+) -> Result<Connection, Failure> {
+    let (mut connection, driver) = Connection::open(stream).await?;
+    tokio::spawn(driver);
+    connection.ready().await?;
+    Ok(connection)
 }

@@ -276,12 +276,7 @@ fn share(text: &str) -> Result<f64, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let units = [("ms", 0.001), ("s", 1.0), ("m", 60.0)];
-    let parsed = units.iter().find_map(|(unit, seconds)| {
-        let number: f64 = text.strip_suffix(unit)?.parse().ok()?;
-        (number > 0.0 && number * seconds < 86_400.0)
-            .then(|| Duration::from_secs_f64(number * seconds))
-    });
+    let parsed = crate::http::date::duration(text).filter(|time| time.as_secs() < 86_400);
     parsed.ok_or_else(|| "use a time such as 10s, 500ms or 2m".into())
 }
 

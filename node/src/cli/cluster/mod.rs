@@ -10,7 +10,6 @@
 mod plan;
 mod watch;
 
-use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use axum::http::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use starling_api::change::{Commit, Committed};
 
 use self::plan::Plan;
 use super::node_url::{NodeUrl, ask, failure};
@@ -234,8 +234,8 @@ async fn show_plan(args: &PlanArgs) -> Result<Exit, Failure> {
         return print_answer(&answer);
     }
     let plan: Plan = read(node, &answer)?;
-    print(&plan.page(&asked))?;
-    print(&format!("to do it: {}\n", plan.command(&asked, node)))?;
+    print(&plan::page(&plan, &asked))?;
+    print(&format!("to do it: {}\n", plan::command(&plan, &asked, node)))?;
     Ok(Exit::Ok)
 }
 
@@ -259,7 +259,7 @@ async fn commit(args: &CommitArgs) -> Result<Exit, Failure> {
 pub(super) async fn change(node: &NodeUrl, asked: &Asked) -> Result<(), Failure> {
     let answer = ask_for_plan(node, asked).await?;
     let plan: Plan = read(node, &answer)?;
-    print(&plan.page(asked))?;
+    print(&plan::page(&plan, asked))?;
     commit_plan(node, asked, plan.after, &plan.digest).await
 }
 
@@ -285,15 +285,12 @@ async fn commit_plan(
     after: u64,
     digest: &str,
 ) -> Result<(), Failure> {
-    let mut body = json!(asked);
-    body["after"] = json!(after);
-    body["digest"] = json!(digest);
+    let body = json!(Commit { after, digest: digest.to_owned(), change: asked });
     let answer = ask(node, post("/v1/cluster/commit", &body), TIMEOUT).await?;
     if answer.status != 200 {
         return Err(refusal("cannot make this change", &answer));
     }
-    let committed: BTreeMap<String, Value> = read(node, &answer)?;
-    let ring = committed.get("ring").and_then(Value::as_u64).unwrap_or_default();
+    let Committed { ring } = read(node, &answer)?;
     print(&format!("committed: the cluster has ring {ring} now\n"))
 }
 
@@ -415,6 +412,8 @@ fn print_answer(answer: &Response) -> Result<Exit, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use bytes::Bytes;
     use clap::Parser;
 

@@ -1,14 +1,14 @@
 //! Shows a plan: what each node holds now and then, and what moves.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Deserialize;
+pub(super) use starling_api::change::Plan;
 
 use super::super::datacenters::{are_several, copies_in};
 use super::super::node_url::NodeUrl;
 use super::super::program;
 use super::super::status::{duration, size};
+use super::super::table::aligned;
 use super::DEFAULT_NODE;
 use crate::domain::shell;
 use crate::service::ring::commit::Asked;
@@ -16,164 +16,108 @@ use crate::service::ring::commit::Asked;
 /// With three copies, one machine may die: no data is lost, and requests go on.
 const USUAL_COPIES: u64 = 3;
 
-/// Answer to `POST /v1/cluster/plan`. Missing fields get defaults, since the node may have another
-/// version.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Plan {
-    /// Number of the ring that the change begins with.
-    pub(super) after: u64,
-    /// Digest of the next ring.
-    pub(super) digest: String,
-    ring: u64,
-    copies: u64,
-    /// Copies of each key, by datacenter.
-    datacenters: BTreeMap<String, u64>,
-    /// Partitions of which all copies are given up.
-    partitions_lost: u64,
-    partitions: u64,
-    moves: u64,
-    moves_bytes: u64,
-    bytes_per_s: u64,
-    nodes: Vec<Share>,
-    open: bool,
+/// Returns the plan as a table, with what it costs.
+pub(super) fn page(plan: &Plan, asked: &Asked) -> String {
+    let Plan { after, ring, partitions, moves, .. } = plan;
+    let is_one = !has_several_datacenters(plan);
+    let copies = match is_one {
+        true => format!("{} of each", counted_copies(plan.copies)),
+        false => copies_in(&plan.datacenters),
+    };
+    let mut page = format!("ring {after} → {ring}: {partitions} partitions, {copies}\n\n");
+    page += &table(plan);
+    let moved = format!("{} of partitions", counted_copies(*moves));
+    if plan.moves == 0 {
+        page += "\nno data moves\n";
+    } else {
+        let size = size(plan.moves_bytes);
+        page += &format!("\nmoves {moved}, about {size}{}\n", time(plan));
+        page += "requests go on meanwhile, and no copy is given up before its successor is whole\n";
+    }
+    if plan.partitions_lost > 0 {
+        let lost = plan.partitions_lost;
+        page += &format!(
+            "LOST FOR EVER: all keys of {lost} partitions, of which the lost nodes had all copies\n"
+        );
+    }
+    let nodes = plan.nodes.iter().filter(|share| !share.leaves).count() as u64;
+    let wanted = nodes.min(USUAL_COPIES);
+    if asked.copies.is_none() && plan.copies < wanted && is_one {
+        page += &format!("with --copies {wanted} a machine may die, and all data is still there\n");
+    }
+    if plan.open {
+        page += "data of the change before still moves, and goes on from there\n";
+    }
+    page
 }
 
-/// What a node holds now and after the change.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Share {
-    name: String,
-    zone: String,
-    datacenter: Option<String>,
-    vnodes: u64,
-    now: u64,
-    then: u64,
-    receives_bytes: u64,
-    receives: u64,
-    leaves: bool,
+fn has_several_datacenters(plan: &Plan) -> bool {
+    are_several(plan.nodes.iter().map(|share| &share.datacenter))
 }
 
-impl Plan {
-    /// Returns the plan as a table, with what it costs.
-    pub(super) fn page(&self, asked: &Asked) -> String {
-        let Plan { after, ring, partitions, moves, .. } = self;
-        let is_one = !self.has_several_datacenters();
-        let copies = match is_one {
-            true => format!("{} of each", counted_copies(self.copies)),
-            false => copies_in(&self.datacenters),
+/// Says how long it takes. Small partitions take longer than their bytes, and clients go first.
+fn time(plan: &Plan) -> String {
+    let most = plan.nodes.iter().map(|share| share.receives_bytes).max().unwrap_or_default();
+    if plan.bytes_per_s == 0 {
+        return String::new();
+    }
+    let seconds = most.div_ceil(plan.bytes_per_s).max(1);
+    let rate = size(plan.bytes_per_s);
+    let time = duration(Duration::from_secs(seconds));
+    format!(": {time} or more, at up to {rate}/s a node")
+}
+
+fn table(plan: &Plan) -> String {
+    let rows = plan.nodes.iter().map(|share| {
+        let weight = if share.leaves { "-".to_owned() } else { share.vnodes.to_string() };
+        let leaves = if share.leaves { ", leaves" } else { "" };
+        let receives = match share.receives {
+            0 => "-".to_owned(),
+            _ => size(share.receives_bytes),
         };
-        let mut page = format!("ring {after} → {ring}: {partitions} partitions, {copies}\n\n");
-        page += &self.table();
-        let moved = format!("{} of partitions", counted_copies(*moves));
-        if self.moves == 0 {
-            page += "\nno data moves\n";
-        } else {
-            let size = size(self.moves_bytes);
-            page += &format!("\nmoves {moved}, about {size}{}\n", self.time());
-            page +=
-                "requests go on meanwhile, and no copy is given up before its successor is whole\n";
-        }
-        if self.partitions_lost > 0 {
-            let lost = self.partitions_lost;
-            page += &format!(
-                "LOST FOR EVER: all keys of {lost} partitions, of which the lost nodes had all copies\n"
-            );
-        }
-        let nodes = self.nodes.iter().filter(|share| !share.leaves).count() as u64;
-        let wanted = nodes.min(USUAL_COPIES);
-        if asked.copies.is_none() && self.copies < wanted && is_one {
-            page +=
-                &format!("with --copies {wanted} a machine may die, and all data is still there\n");
-        }
-        if self.open {
-            page += "data of the change before still moves, and goes on from there\n";
-        }
-        page
+        let holds = format!("{} → {}{leaves}", share.now, share.then);
+        let datacenter = share.datacenter.clone();
+        vec![share.name.clone(), datacenter, share.zone.clone(), weight, holds, receives]
+    });
+    let head = ["NODE", "DATACENTER", "ZONE", "WEIGHT", "PARTITIONS", "RECEIVES"];
+    let head = head.map(str::to_owned).to_vec();
+    let mut rows: Vec<Vec<String>> = std::iter::once(head).chain(rows).collect();
+    if !has_several_datacenters(plan) {
+        rows.iter_mut().for_each(|row| drop(row.remove(1)));
     }
+    aligned(&rows)
+}
 
-    fn has_several_datacenters(&self) -> bool {
-        are_several(self.nodes.iter().map(|share| share.datacenter.as_ref()))
-    }
-
-    /// Says how long it takes. Small partitions take longer than their bytes, and clients go first.
-    fn time(&self) -> String {
-        let most = self.nodes.iter().map(|share| share.receives_bytes).max().unwrap_or_default();
-        if self.bytes_per_s == 0 {
-            return String::new();
+/// Returns the command that commits exactly this plan.
+pub(super) fn command(plan: &Plan, asked: &Asked, node: &NodeUrl) -> String {
+    let Plan { after, digest, .. } = plan;
+    let program = program();
+    let mut line = format!("{program} cluster commit --after {after} --digest {digest}");
+    let mut add = |option: &str, values: Vec<String>| {
+        if !values.is_empty() {
+            line += &format!(" --{option} {}", shell::quote(&values.join(",")));
         }
-        let seconds = most.div_ceil(self.bytes_per_s).max(1);
-        let rate = size(self.bytes_per_s);
-        let time = duration(Duration::from_secs(seconds));
-        format!(": {time} or more, at up to {rate}/s a node")
+    };
+    add("join", asked.join.clone());
+    add("leave", asked.leave.clone());
+    add("remove", asked.remove.clone());
+    add("lost", asked.lost.clone());
+    add("replace", asked.replace.iter().map(|(old, new)| format!("{old}={new}")).collect());
+    add("weight", asked.weight.iter().map(|(name, value)| format!("{name}={value}")).collect());
+    add("zone", asked.zone.iter().map(|(name, value)| format!("{name}={value}")).collect());
+    let datacenter = asked.datacenter.iter().map(|name| format!("{name}=")).collect::<String>();
+    add("copies", asked.copies.iter().map(|count| format!("{datacenter}{count}")).collect());
+    if asked.fewer_zones {
+        line += " --fewer-zones";
     }
-
-    fn table(&self) -> String {
-        let rows = self.nodes.iter().map(|share| {
-            let weight = if share.leaves { "-".to_owned() } else { share.vnodes.to_string() };
-            let leaves = if share.leaves { ", leaves" } else { "" };
-            let receives = match share.receives {
-                0 => "-".to_owned(),
-                _ => size(share.receives_bytes),
-            };
-            let holds = format!("{} → {}{leaves}", share.now, share.then);
-            let datacenter = share.datacenter.clone().unwrap_or_default();
-            vec![share.name.clone(), datacenter, share.zone.clone(), weight, holds, receives]
-        });
-        let head = ["NODE", "DATACENTER", "ZONE", "WEIGHT", "PARTITIONS", "RECEIVES"];
-        let head = head.map(str::to_owned).to_vec();
-        let mut rows: Vec<Vec<String>> = std::iter::once(head).chain(rows).collect();
-        if !self.has_several_datacenters() {
-            rows.iter_mut().for_each(|row| drop(row.remove(1)));
-        }
-        aligned(&rows)
+    if node.to_string() != DEFAULT_NODE {
+        line += &format!(" --node {}", shell::quote(&node.to_string()));
     }
-
-    /// Returns the command that commits exactly this plan.
-    pub(super) fn command(&self, asked: &Asked, node: &NodeUrl) -> String {
-        let Plan { after, digest, .. } = self;
-        let program = program();
-        let mut line = format!("{program} cluster commit --after {after} --digest {digest}");
-        let mut add = |option: &str, values: Vec<String>| {
-            if !values.is_empty() {
-                line += &format!(" --{option} {}", shell::quote(&values.join(",")));
-            }
-        };
-        add("join", asked.join.clone());
-        add("leave", asked.leave.clone());
-        add("remove", asked.remove.clone());
-        add("lost", asked.lost.clone());
-        add("replace", asked.replace.iter().map(|(old, new)| format!("{old}={new}")).collect());
-        add("weight", asked.weight.iter().map(|(name, value)| format!("{name}={value}")).collect());
-        add("zone", asked.zone.iter().map(|(name, value)| format!("{name}={value}")).collect());
-        let datacenter = asked.datacenter.iter().map(|name| format!("{name}=")).collect::<String>();
-        add("copies", asked.copies.iter().map(|count| format!("{datacenter}{count}")).collect());
-        if asked.fewer_zones {
-            line += " --fewer-zones";
-        }
-        if node.to_string() != DEFAULT_NODE {
-            line += &format!(" --node {}", shell::quote(&node.to_string()));
-        }
-        line
-    }
+    line
 }
 
 fn counted_copies(count: u64) -> String {
     if count == 1 { "1 copy".to_owned() } else { format!("{count} copies") }
-}
-
-/// Formats rows as columns, without spaces at the ends of lines. All rows have as many cells.
-pub(super) fn aligned(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let columns = rows.first().map_or(0, Vec::len);
-    let widths: Vec<usize> = (0..columns).map(|at| width(at).unwrap_or_default()).collect();
-    let mut out = String::new();
-    for row in rows {
-        let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:<width$}  "));
-        out += cells.collect::<String>().trim_end();
-        out.push('\n');
-    }
-    out
 }
 
 #[cfg(test)]
@@ -189,7 +133,7 @@ mod tests {
             {"name":"n4","zone":"b","vnodes":256,"now":0,"then":1024,"receives":1024,
              "receives_bytes":61000000000}]}"#;
         let plan: Plan = serde_json::from_str(body).unwrap();
-        insta::assert_snapshot!(plan.page(&Asked::default()), @"
+        insta::assert_snapshot!(super::page(&plan, &Asked::default()), @"
         ring 7 → 8: 1024 partitions, 3 copies of each
 
         NODE  ZONE  WEIGHT  PARTITIONS        RECEIVES
@@ -206,16 +150,16 @@ mod tests {
             zone: [("n3".to_owned(), "b".to_owned())].into(),
             ..Asked::default()
         };
-        let command = plan.command(&asked, &"10.0.0.1:8001".parse().unwrap());
+        let command = super::command(&plan, &asked, &"10.0.0.1:8001".parse().unwrap());
         let (_, arguments) = command.split_once(" cluster ").unwrap();
         insta::assert_snapshot!(arguments, @"commit --after 7 --digest 3fa9 --join n4,n5 --leave n2 --zone n3=b --node http://10.0.0.1:8001");
         let datacenters = [("east".to_owned(), 3), ("west".to_owned(), 2)].into();
         let mut wide: Plan = serde_json::from_str(body).unwrap();
         wide.datacenters = datacenters;
         for (share, name) in wide.nodes.iter_mut().zip(["east", "east", "west"]) {
-            share.datacenter = Some(name.to_owned());
+            share.datacenter = name.to_owned();
         }
-        let page = wide.page(&Asked::default());
+        let page = super::page(&wide, &Asked::default());
         insta::assert_snapshot!(page.split("\n\nmoves").next().unwrap(), @"
         ring 7 → 8: 1024 partitions, 3 copies in east, 2 in west
 
@@ -225,7 +169,7 @@ mod tests {
         n4    west        b     256     0 → 1024          56.8 GiB
         ");
         let nothing = Plan { moves: 0, open: true, ..plan };
-        insta::assert_snapshot!(nothing.page(&Asked::default()).split("\n\n").last().unwrap(), @"
+        insta::assert_snapshot!(super::page(&nothing, &Asked::default()).split("\n\n").last().unwrap(), @"
         no data moves
         data of the change before still moves, and goes on from there
         ");

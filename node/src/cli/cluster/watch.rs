@@ -3,16 +3,16 @@
 //! On a terminal the picture is drawn again and again at one place. Elsewhere, as in a log, a line
 //! is printed now and then.
 
-use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::time::Duration;
 
-use serde::Deserialize;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+pub(super) use starling_api::change::Change;
+use starling_api::change::{Moves, Moving};
 
 use super::super::datacenters::{are_several, copies_in};
 use super::super::node_url::{NodeUrl, ask};
 use super::super::status::{counted, duration, size};
-use super::plan::aligned;
+use super::super::table::aligned;
 use super::{Exit, Failure, TIMEOUT, note, print, print_answer, read, refusal};
 use crate::client::Request;
 use crate::runtime::time::{self, Instant};
@@ -30,43 +30,12 @@ const BAR: u64 = 20;
 /// Nodes that are drawn even if they have nothing to do.
 const IDLE_MAX: usize = 16;
 
-/// Answer to `GET /v1/cluster/change`. Missing fields get defaults, since the node may have another
-/// version.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Change {
-    ring: u64,
-    open: bool,
-    /// Copies of each key when all data has moved, by datacenter.
-    datacenters: BTreeMap<String, u64>,
-    pub(super) nodes: Vec<Moving>,
-}
-
-/// What one node still has to move.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Moving {
-    pub(super) name: String,
-    datacenter: Option<String>,
-    /// The node gives all its data away.
-    pub(super) leaves: bool,
-    answers: bool,
-    /// Partitions that it holds.
-    held: u64,
-    /// Partitions that it holds in the end.
-    then: u64,
-    to_receive: u64,
-    to_give: u64,
-    received_bytes: u64,
-    hints: u64,
-}
-
 /// Shows the progress of the change that `node` knows, until all data has moved.
 ///
 /// # Errors
 /// The node does not answer for a while.
 pub(super) async fn follow(node: &NodeUrl, json: bool) -> Result<Exit, Failure> {
-    let mut screen = Screen::new(std::io::stdout().is_terminal());
+    let mut screen = Screen::new();
     let mut answered_at = time::now();
     let mut first: Option<(Instant, Change)> = None;
     loop {
@@ -98,10 +67,10 @@ pub(super) async fn follow(node: &NodeUrl, json: bool) -> Result<Exit, Failure> 
         if json {
             print_answer(&answer)?;
         } else if change.open {
-            screen.show(&change.rows(before, now.since(since)), change.ring)?;
+            screen.show(&rows(&change, before, now.since(since)), change.ring);
         } else {
-            screen.clear()?;
-            print(&change.end())?;
+            screen.picture.finish_and_clear();
+            print(&end(&change))?;
         }
         if !change.open {
             return Ok(Exit::Ok);
@@ -122,89 +91,90 @@ struct Row {
     is_idle: bool,
 }
 
-impl Change {
-    /// The nodes as they are drawn. `before` is what they had to move `elapsed` ago.
-    fn rows(&self, before: &Change, elapsed: Duration) -> Vec<Row> {
-        let is_away = |node: &&Moving| !node.answers && elapsed >= CONNECT_WITHIN;
-        let away: Vec<&str> = self.nodes.iter().filter(is_away).map(|node| &*node.name).collect();
-        let is_wide = self.has_several_datacenters();
-        let row = |node: &Moving| {
-            let first = before.nodes.iter().find(|first| first.name == node.name);
-            let row = node.row(first.unwrap_or(node), elapsed, &away);
-            Row { datacenter: node.datacenter.clone().filter(|_| is_wide), ..row }
-        };
-        self.nodes.iter().map(row).collect()
-    }
-
-    fn has_several_datacenters(&self) -> bool {
-        are_several(self.nodes.iter().map(|node| node.datacenter.as_ref()))
-    }
-
-    /// The last line.
-    fn end(&self) -> String {
-        let copies = match self.has_several_datacenters() {
-            true => format!(", {}", copies_in(&self.datacenters)),
-            false => String::new(),
-        };
-        format!("ring {} is complete: all data is where it belongs{copies}\n", self.ring)
-    }
+/// The nodes as they are drawn. `before` is what they had to move `elapsed` ago.
+fn rows(change: &Change, before: &Change, elapsed: Duration) -> Vec<Row> {
+    let is_away = |node: &&Moving| !node.answers && elapsed >= CONNECT_WITHIN;
+    let away: Vec<&str> = change.nodes.iter().filter(is_away).map(|node| &*node.name).collect();
+    let is_wide = has_several_datacenters(change);
+    let shown = |node: &Moving| {
+        let first = before.nodes.iter().find(|first| first.name == node.name);
+        let row = row(node, first.unwrap_or(node), elapsed, &away);
+        Row { datacenter: node.datacenter.clone().filter(|_| is_wide), ..row }
+    };
+    change.nodes.iter().map(shown).collect()
 }
 
-impl Moving {
-    /// Partitions that it has to give to other nodes.
-    fn surplus(&self) -> u64 {
-        (self.held + self.to_receive).saturating_sub(self.then)
-    }
+fn has_several_datacenters(change: &Change) -> bool {
+    are_several(change.nodes.iter().filter_map(|node| node.datacenter.as_ref()))
+}
 
-    fn left(&self) -> u64 {
-        self.to_receive + self.surplus()
-    }
+/// The last line.
+fn end(change: &Change) -> String {
+    let copies = match has_several_datacenters(change) {
+        true => format!(", {}", copies_in(&change.datacenters)),
+        false => String::new(),
+    };
+    format!("ring {} is complete: all data is where it belongs{copies}\n", change.ring)
+}
 
-    fn row(&self, first: &Moving, elapsed: Duration, away: &[&str]) -> Row {
-        let name = self.name.clone();
-        if !self.answers {
-            let text = match away.contains(&&*name) {
-                true => "is unavailable: start it, since its data cannot move",
-                false => "connects to the others",
-            };
-            let text = text.to_owned();
-            return Row { name, datacenter: None, done: None, text, is_idle: false };
-        }
-        let left = self.left();
-        let mut text = if self.to_receive > 0 {
-            let held = self.then.saturating_sub(self.to_receive);
-            let received = match self.received_bytes {
-                0 => String::new(),
-                bytes => match per_second(bytes.saturating_sub(first.received_bytes), elapsed) {
-                    0 => format!(", {}", size(bytes)),
-                    rate => format!(", {} at {}/s", size(bytes), size(rate)),
-                },
-            };
-            format!("has {held} of {} partitions{received}", self.then)
-        } else if left > 0 {
-            format!("still gives {} away", counted(left, "partition"))
-        } else if self.to_give > 0 {
-            format!("removes {} that moved", counted(self.to_give, "partition"))
-        } else if self.leaves && self.hints > 0 {
-            format!("delivers {} that it keeps for others", counted(self.hints, "hint"))
-        } else {
-            "done".to_owned()
+/// The counts of `node`; zeros if it does not respond.
+fn moves(node: &Moving) -> Moves {
+    node.moves.clone().unwrap_or_default()
+}
+
+/// Partitions that it has to give to other nodes.
+fn surplus(node: &Moving) -> u64 {
+    (moves(node).held + moves(node).to_receive).saturating_sub(node.then)
+}
+
+fn left(node: &Moving) -> u64 {
+    moves(node).to_receive + surplus(node)
+}
+
+fn row(node: &Moving, first: &Moving, elapsed: Duration, away: &[&str]) -> Row {
+    let name = node.name.clone();
+    if !node.answers {
+        let text = match away.contains(&&*name) {
+            true => "is unavailable: start it, since its data cannot move",
+            false => "connects to the others",
         };
-        let moved = first.left().saturating_sub(left);
-        if left > 0 && moved > 0 {
-            let seconds = elapsed.as_secs_f64() * left as f64 / moved as f64;
-            text += &format!(", {} left", duration(Duration::from_secs_f64(seconds.ceil())));
-        }
-        if left > 0 && !away.is_empty() {
-            text += &format!("; may wait for {}", away.join(", "));
-        }
-        // A node that receives shows what it has, also if this command began late.
-        let all = if self.to_receive > 0 { self.then.max(left) } else { first.left().max(left) };
-        let done = (all - left) * BAR / all.max(1);
-        let done = if all == 0 { BAR } else { done };
-        let is_idle = left + self.to_give == 0;
-        Row { name, datacenter: None, done: Some(done), text, is_idle }
+        let text = text.to_owned();
+        return Row { name, datacenter: None, done: None, text, is_idle: false };
     }
+    let (left, counts) = (left(node), moves(node));
+    let mut text = if counts.to_receive > 0 {
+        let held = node.then.saturating_sub(counts.to_receive);
+        let received = match counts.received_bytes {
+            0 => String::new(),
+            bytes => match per_second(bytes.saturating_sub(moves(first).received_bytes), elapsed) {
+                0 => format!(", {}", size(bytes)),
+                rate => format!(", {} at {}/s", size(bytes), size(rate)),
+            },
+        };
+        format!("has {held} of {} partitions{received}", node.then)
+    } else if left > 0 {
+        format!("still gives {} away", counted(left, "partition"))
+    } else if counts.to_give > 0 {
+        format!("removes {} that moved", counted(counts.to_give, "partition"))
+    } else if node.leaves && counts.hints > 0 {
+        format!("delivers {} that it keeps for others", counted(counts.hints, "hint"))
+    } else {
+        "done".to_owned()
+    };
+    let moved = self::left(first).saturating_sub(left);
+    if left > 0 && moved > 0 {
+        let seconds = elapsed.as_secs_f64() * left as f64 / moved as f64;
+        text += &format!(", {} left", duration(Duration::from_secs_f64(seconds.ceil())));
+    }
+    if left > 0 && !away.is_empty() {
+        text += &format!("; may wait for {}", away.join(", "));
+    }
+    // A node that receives shows what it has, also if this command began late.
+    let all = if counts.to_receive > 0 { node.then.max(left) } else { self::left(first).max(left) };
+    let done = (all - left) * BAR / all.max(1);
+    let done = if all == 0 { BAR } else { done };
+    let is_idle = left + counts.to_give == 0;
+    Row { name, datacenter: None, done: Some(done), text, is_idle }
 }
 
 fn per_second(bytes: u64, elapsed: Duration) -> u64 {
@@ -214,25 +184,22 @@ fn per_second(bytes: u64, elapsed: Duration) -> u64 {
 
 /// Where the progress is shown.
 struct Screen {
-    is_terminal: bool,
-    /// Lines of the present picture.
-    lines: usize,
+    /// The picture, if stdout is a terminal.
+    picture: ProgressBar,
     /// Last line that was printed without a terminal, and when.
     printed: Option<(String, Instant)>,
 }
 
 impl Screen {
-    fn new(is_terminal: bool) -> Self {
-        Self { is_terminal, lines: 0, printed: None }
+    fn new() -> Self {
+        let picture = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout());
+        picture.set_style(ProgressStyle::with_template("{msg}").expect("the template is valid"));
+        Self { picture, printed: None }
     }
 
-    fn show(&mut self, rows: &[Row], ring: u64) -> Result<(), Failure> {
-        if self.is_terminal {
-            self.clear()?;
-            let picture = picture(rows);
-            self.lines = picture.lines().count();
-            // A line that is too long is cut and not wrapped, so that the number of lines is right.
-            return print(&format!("\x1b[?7l{picture}\x1b[?7h"));
+    fn show(&mut self, rows: &[Row], ring: u64) {
+        if !self.picture.is_hidden() {
+            return self.picture.set_message(picture(rows).trim_end().to_owned());
         }
         let line = line(rows, ring);
         let now = time::now();
@@ -243,15 +210,6 @@ impl Screen {
         if is_due {
             note(&line);
             self.printed = Some((line, now));
-        }
-        Ok(())
-    }
-
-    /// Removes the picture.
-    fn clear(&mut self) -> Result<(), Failure> {
-        match std::mem::take(&mut self.lines) {
-            0 => Ok(()),
-            lines => print(&format!("\x1b[{lines}A\x1b[J")),
         }
     }
 }
@@ -304,11 +262,11 @@ mod tests {
             {"name":"e1","datacenter":"east","answers":true,"held":8,"then":8},
             {"name":"w1","datacenter":"west","answers":true,"then":8,"to_receive":8}]}"#;
         let change: Change = serde_json::from_str(body).unwrap();
-        insta::assert_snapshot!(picture(&change.rows(&change, Duration::ZERO)), @"
+        insta::assert_snapshot!(picture(&rows(&change, &change, Duration::ZERO)), @"
         e1  east  ████████████████████  done
         w1  west  ░░░░░░░░░░░░░░░░░░░░  has 0 of 8 partitions
         ");
-        let end = change.end();
+        let end = end(&change);
         assert!(end.ends_with("where it belongs, 1 copy in east, 1 in west\n"), "{end}");
     }
 
@@ -316,7 +274,7 @@ mod tests {
     fn each_node_says_how_far_it_is_and_what_it_waits_for() {
         let before: Change = serde_json::from_str(BEFORE).unwrap();
         let now: Change = serde_json::from_str(NOW).unwrap();
-        let rows = now.rows(&before, Duration::from_secs(10));
+        let rows = rows(&now, &before, Duration::from_secs(10));
         insta::assert_snapshot!(picture(&rows), @"
         n1  ██████████░░░░░░░░░░  still gives 128 partitions away, 10 s left; may wait for n3
         n2  ████████████████████  delivers 3 hints that it keeps for others
@@ -324,7 +282,7 @@ mod tests {
         n4  █████░░░░░░░░░░░░░░░  has 192 of 768 partitions, 100.0 MiB at 10.0 MiB/s, 30 s left; may wait for n3
         ");
         insta::assert_snapshot!(line(&rows, 8), @"ring 8: n1 still gives 128 partitions away, 10 s left; may wait for n3; n3 is unavailable: start it, since its data cannot move; n4 has 192 of 768 partitions, 100.0 MiB at 10.0 MiB/s, 30 s left; may wait for n3");
-        let at_first = before.rows(&before, Duration::ZERO);
+        let at_first = super::rows(&before, &before, Duration::ZERO);
         insta::assert_snapshot!(picture(&at_first), @"
         n1  ░░░░░░░░░░░░░░░░░░░░  still gives 256 partitions away
         n2  ░░░░░░░░░░░░░░░░░░░░  still gives 1024 partitions away

@@ -55,8 +55,7 @@ impl Report {
             }
             _ => return Ok(()),
         };
-        Progress::clear();
-        print(&format!("{word}\t{key}\n")).map_err(|failure| match self.mode {
+        Progress::aside(|| print(&format!("{word}\t{key}\n"))).map_err(|failure| match self.mode {
             // A closed pipe must not turn a difference into success.
             Mode::Verify => Failure { exit: self.exit(), ..failure },
             Mode::DryRun | Mode::Write => failure,
@@ -102,7 +101,6 @@ impl Report {
 /// Names the first keys of a kind. `count` includes this one.
 fn name(count: u64, key: &Key, what: &str) {
     if count <= NAMED_MAX {
-        Progress::clear();
-        note(&format!("{key}: {what}"));
+        Progress::aside(|| note(&format!("{key}: {what}")));
     }
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use rand::{Rng as _, RngCore};
 
+pub use starling_api::change::Asked;
+
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::membership::{Health, MemberInfo, View};
 use crate::domain::ring::planner::{self, Changes, Copies, Reason, Share};
@@ -56,34 +58,6 @@ pub enum CommitError {
     /// This node's disk failed.
     #[error("the change is decided, and this node cannot write it down: {0}")]
     Disk(#[from] std::io::Error),
-}
-
-/// A change as an operator asks for it: nodes by their names.
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Asked {
-    /// Nodes that are to hold data; "all": every live one that holds none and is no proxy.
-    pub join: Vec<String>,
-    /// Nodes that are to give their data away.
-    pub leave: Vec<String>,
-    /// Nodes that are gone for good.
-    pub remove: Vec<String>,
-    /// Nodes that are gone with too many others for a majority, or with the only copies of keys.
-    pub lost: Vec<String>,
-    /// Nodes that others replace, each with the new one.
-    pub replace: BTreeMap<String, String>,
-    /// New vnodes of nodes.
-    pub weight: BTreeMap<String, u32>,
-    /// New zones of nodes.
-    pub zone: BTreeMap<String, String>,
-    /// The new number of copies of each key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub copies: Option<u8>,
-    /// The datacenter in which it changes. It may be left out if there is only one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub datacenter: Option<String>,
-    /// Replicas may lie in fewer zones than now.
-    pub fewer_zones: bool,
 }
 
 /// A planned change.
