@@ -85,3 +85,16 @@ jobs:
           persist-credentials: false
           fetch-depth: 0
       - run: cargo sim mixed sweep --base "$((GITHUB_RUN_NUMBER * 1000000))" --count 1000 --keep-going
+
+  # The portable paths of the runtime, and the simulator on another processor.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - run: cargo test --workspace --lib --test conformance
+      - run: cargo sim sweep --corpus --count 200

@@ -28,7 +28,7 @@ const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 /// kernel clears 2 MiB at the first access to one. In a virtual machine that took 5 to 7 ms, and
 /// all requests waited (perf). While a lost disk was refilled, clients' p99 was twice the usual one
 /// with huge pages, and 1.3 to 1.5 times without. Throughput was the same.
-#[cfg(not(madsim))]
+#[cfg(all(not(madsim), target_os = "linux"))]
 fn without_huge_pages() {
     // Fails on kernels without huge pages, which is fine.
     let _result = rustix::thread::disable_transparent_huge_pages(true);
@@ -57,6 +57,7 @@ fn main() -> ExitCode {
     return_free_memory_soon();
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     look_up_names_without_libraries();
+    #[cfg(target_os = "linux")]
     without_huge_pages();
     starling::cli::main()
 }

@@ -16,9 +16,7 @@ const KEY: &str = "/v1/kv/users/ada";
 
 /// Resident memory of this process, in MB. The nodes run in it.
 pub(crate) fn resident_mb() -> usize {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.trim().trim_end_matches("kB").trim().parse::<usize>().unwrap() / 1024
+    memory_stats::memory_stats().unwrap().physical_mem >> 20
 }
 
 #[test]

@@ -70,7 +70,7 @@ async fn serve(
     };
     let node =
         node.map_err(|error| Failure::unavailable(format!("cannot start node {name}: {error}")))?;
-    node.record_gauges(memory_bytes);
+    node.record_gauges(|| crate::http::metrics::memory_bytes().unwrap_or(0));
     // Another signal, or the end of stdin, which was read already.
     let stop_now = self::stop(stop_with_stdin);
     let ended = node.run_until(stop, stop_now).await;
@@ -128,14 +128,6 @@ async fn stop(stop_with_stdin: bool) {
         },
         () = stdin_closed => {}
     }
-}
-
-/// Returns the resident memory of this process. 0: the system does not tell it as Linux does.
-fn memory_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = resident.and_then(|kib| kib.trim().trim_end_matches(" kB").parse::<u64>().ok());
-    kib.unwrap_or(0) * 1_024
 }
 
 #[cfg(test)]

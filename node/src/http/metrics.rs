@@ -58,7 +58,7 @@ async fn process(app: &App, text: &mut Text) {
     text.metric(Kind::Info, "starling_build", "The program.").add(&version, 1);
     let started_s = app.started_ms as f64 / 1e3;
     text.gauge("starling_start_time_seconds", "When the node started, in Unix time.", started_s);
-    if let Some(bytes) = memory_bytes().await {
+    if let Some(bytes) = memory_bytes() {
         text.gauge("starling_memory_bytes", "Memory of the process.", bytes);
     }
     if let Ok(disk) = fs::space(&app.config.data).await {
@@ -69,13 +69,11 @@ async fn process(app: &App, text: &mut Text) {
 }
 
 /// Memory of this process. `None`: the system does not tell, as in simulation.
-async fn memory_bytes() -> Option<u64> {
-    let file = File::open(Path::new("/proc/self/status"), OpenMode::Read).await.ok()?;
-    let status = file.read_at(0, 4096).await.ok()?;
-    let status = std::str::from_utf8(&status).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kibibytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kibibytes * 1024)
+pub(crate) fn memory_bytes() -> Option<u64> {
+    #[cfg(not(madsim))]
+    return memory_stats::memory_stats().map(|memory| memory.physical_mem as u64);
+    #[cfg(madsim)]
+    None
 }
 
 /// Requests of clients.

@@ -4,14 +4,22 @@
 //! they do: [`File::read_at`] if the page cache has the bytes, and [`File::write_all_at_and_sync`].
 
 use std::fs::{File as StdFile, OpenOptions as StdOptions, TryLockError};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev2};
+
+#[cfg(target_os = "linux")]
+mod linux;
+mod portable;
+
+#[cfg(target_os = "linux")]
+use linux::{read_at_once, write_through};
+#[cfg(not(target_os = "linux"))]
+use portable::{read_at_once, write_through};
 
 /// Largest read that is tried on the calling thread. Copying more would delay the thread's other
 /// tasks for longer than a switch to the blocking pool takes.
@@ -198,43 +206,6 @@ impl File {
         let file = self.inner.clone();
         blocking(move || Ok(file.metadata()?.len())).await
     }
-}
-
-fn write_through(file: &StdFile, mut offset: u64, mut data: &[u8]) -> io::Result<()> {
-    while !data.is_empty() {
-        match pwritev2(file, &[IoSlice::new(data)], offset, ReadWriteFlags::DSYNC) {
-            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(written) => {
-                offset += written as u64;
-                data = &data[written..];
-            }
-            Err(Errno::INTR) => {}
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                file.write_all_at(data, offset)?;
-                return file.sync_data();
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(())
-}
-
-/// Reads into `buf` what the page cache has from `offset` on. Returns the number of bytes.
-///
-/// It ignores errors. `EAGAIN` (not cached) and `EOPNOTSUPP` (tmpfs and others) are normal, and the
-/// blocking read that follows meets all others again.
-fn read_at_once(file: &StdFile, buf: &mut [u8], offset: u64) -> usize {
-    let mut filled = 0;
-    while filled < buf.len() {
-        let mut rest = [IoSliceMut::new(&mut buf[filled..])];
-        match preadv2(file, &mut rest, offset + filled as u64, ReadWriteFlags::NOWAIT) {
-            Ok(0) => break,
-            Ok(n) => filled += n,
-            Err(Errno::INTR) => {}
-            Err(_) => break,
-        }
-    }
-    filled
 }
 
 /// Creates the folder at `path` and its missing parents.

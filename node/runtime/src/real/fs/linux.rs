@@ -1,0 +1,44 @@
+//! Reads and synced writes with the flags of Linux, which save a system call or a thread switch.
+
+use std::fs::File as StdFile;
+use std::io::{self, IoSlice, IoSliceMut};
+
+use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev2};
+
+use super::portable;
+
+pub(super) fn write_through(file: &StdFile, mut offset: u64, mut data: &[u8]) -> io::Result<()> {
+    while !data.is_empty() {
+        match pwritev2(file, &[IoSlice::new(data)], offset, ReadWriteFlags::DSYNC) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => {
+                offset += written as u64;
+                data = &data[written..];
+            }
+            Err(Errno::INTR) => {}
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
+                return portable::write_through(file, offset, data);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Reads into `buf` what the page cache has from `offset` on. Returns the number of bytes.
+///
+/// It ignores errors. `EAGAIN` (not cached) and `EOPNOTSUPP` (tmpfs and others) are normal, and the
+/// blocking read that follows meets all others again.
+pub(super) fn read_at_once(file: &StdFile, buf: &mut [u8], offset: u64) -> usize {
+    let mut filled = 0;
+    while filled < buf.len() {
+        let mut rest = [IoSliceMut::new(&mut buf[filled..])];
+        match preadv2(file, &mut rest, offset + filled as u64, ReadWriteFlags::NOWAIT) {
+            Ok(0) => break,
+            Ok(n) => filled += n,
+            Err(Errno::INTR) => {}
+            Err(_) => break,
+        }
+    }
+    filled
+}
