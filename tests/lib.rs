@@ -1,1 +1,3 @@
-//! Tests that need more than one module of the node.
+//! What the tests of several crates share.
+
+pub mod browser;

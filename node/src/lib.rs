@@ -1,6 +1,7 @@
 //! Starling: a Dynamo-style key-value store. `node/docs/consistency.md` has its guarantees.
 //!
-//! The modules form floors, and imports only go down (`tests/tidy.rs` checks this):
+//! The modules form floors, and imports only go down. Those of floors 0 to 2, except
+//! `config`, are crates of their own. `tests/tidy.rs` checks the others:
 //!
 //! | floor | modules | contents |
 //! |---|---|---|

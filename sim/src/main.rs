@@ -3,5 +3,11 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    if !cfg!(debug_assertions) {
+        eprintln!(
+            "warning: built without debug assertions, so runs do not check those of the node. \
+             Add `-C debug-assertions` to RUSTFLAGS"
+        );
+    }
     ExitCode::from(starling_sim::cli::main())
 }

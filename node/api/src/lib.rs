@@ -3,7 +3,7 @@
 //!
 //! A missing field gets its default and an unknown one is ignored, since the other side may have
 //! another version. The server writes reads, writes and listings of keys without these types, to
-//! copy no value; `tests/real/contract.rs` holds those responses against the schemas.
+//! copy no value; a contract test of the node checks those responses against the schemas.
 #![forbid(unsafe_code)]
 
 use serde::{Deserialize, Deserializer};

@@ -111,8 +111,8 @@ impl LocalInfo {
         self
     }
 
-    /// The [fence](starling_domain::ring::RingRecord::fence) of this node's ring, which each request
-    /// tells.
+    /// The [fence](starling_domain::ring::RingRecord::fence) of this node's ring, which each
+    /// request tells.
     pub fn fence(&self) -> Arc<AtomicU32> {
         self.fence.clone()
     }

@@ -143,7 +143,7 @@ fn member(app: &App, view: &View) -> api::Member {
         phi: Some((view.phi * 100.0).round() / 100.0),
         id: info.node.to_string(),
         generation: Some(info.generation),
-        incarnation: Some(view.incarnation.into()),
+        incarnation: Some(view.incarnation),
         zone: info.zone.to_string(),
         datacenter: info.datacenter.to_string(),
         vnodes: info.vnodes.into(),
@@ -210,7 +210,7 @@ pub async fn hot_keys(State(app): State<Arc<App>>) -> Json {
     as_json(&api::HotKeys {
         node: app.config.node.clone(),
         period_ms: period.as_millis() as u64,
-        sampled: sampled as u64,
+        sampled,
         keys: keys.collect(),
     })
 }

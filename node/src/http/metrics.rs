@@ -7,7 +7,6 @@
 //! `node/deploy/prometheus` has the alerts, and `node/deploy/grafana` the dashboard: change them
 //! with the names here.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -18,7 +17,7 @@ use super::App;
 use super::openmetrics::{Kind, Text};
 use crate::domain::membership::Health;
 use crate::domain::ring::{DatacenterId, NodeIndex, PartitionId};
-use crate::runtime::fs::{self, File, OpenMode};
+use crate::runtime::fs::{self};
 use crate::runtime::time;
 use crate::service::cluster::View;
 use crate::service::hints::OwnerStats;

@@ -9,7 +9,7 @@
 //!
 //! One round of gossip: `Inner::tick` calls [`Machine::tick`] and sends the summaries that it
 //! returns. `Inner::receive` passes the answers to [`Machine::receive`].
-//! `domain/membership/round.rs` has what happens in between.
+//! `domain/src/membership/round.rs` has what happens in between.
 //!
 //! All state is in the machine, behind one lock. The lock is held for one datagram or tick, and
 //! never across an await.

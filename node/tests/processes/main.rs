@@ -1,4 +1,5 @@
 //! Tests of the binary: three processes on loopback are killed and started again.
+//! [`embedded`] has the tests that look into a node, and so run it in this process.
 #![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -14,23 +15,22 @@ use starling::runtime::{task, time};
 
 mod access;
 mod backup;
-mod browser;
 mod clients;
 mod datacenters;
 mod debug;
+mod deploy;
+mod embedded;
 mod encryption;
 mod export;
 mod load;
 mod manual;
 mod page;
-#[path = "../../../tests/real/ports.rs"]
 mod ports;
 mod prometheus;
 mod recovery;
 mod releases;
 mod ring;
 mod stop;
-#[path = "../../../tests/real/wait.rs"]
 mod wait;
 
 use load::{Credentials, Load, check};

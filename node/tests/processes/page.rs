@@ -1,6 +1,7 @@
 //! The page of a node, as a person uses it.
 
-use super::browser::{self, Browser};
+use starling_tests::browser::{self, Browser};
+
 use super::*;
 
 #[test]

@@ -52,7 +52,7 @@ struct Refused;
 
 impl Hold {
     fn draw(rng: &mut Rng) -> Self {
-        Self { lock: rng.pick(&["a", "b"]).to_owned(), for_ms: rng.within(1, 1_000) }
+        Self { lock: rng.pick(&["a", "b"]).to_owned(), for_ms: rng.within(1, 3_000) }
     }
 }
 
@@ -102,8 +102,10 @@ async fn serve(server: Server) -> io::Result<()> {
             let (mut stream, mut line) = (BufReader::new(stream), String::new());
             stream.read_line(&mut line).await?;
             let mut locks = locks.lock().await;
+            let taken = locks.taken.len();
             let answer = locks.change(&line);
-            save(&file, &locks, line.starts_with("end") || !mutant("grant-before-sync")).await?;
+            let is_freed = locks.taken.len() < taken;
+            save(&file, &locks, is_freed || !mutant("grant-before-sync")).await?;
             stream.write_all(answer.as_bytes()).await
         });
     }

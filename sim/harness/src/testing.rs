@@ -4,7 +4,7 @@
 //! fork. So a test runs in three steps, each in a new process:
 //!
 //! ```text
-//! cargo test ──> cargo test with cfg(madsim), in target/sim ──> that test alone ──> a fork per seed
+//! cargo test ──> cargo test with cfg(madsim) ──> that test alone ──> a fork per seed
 //! ```
 //!
 //! The variable `STARLING_SIM` replaces the sweep by any other command, such as `replay 17 -v`.

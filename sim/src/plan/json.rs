@@ -39,7 +39,7 @@ impl Plan {
         header: &Header,
         extras: impl IntoIterator<Item = String>,
     ) -> Vec<String> {
-        let mut fields = text::header(header);
+        let mut fields = text::header(self.version, header);
         if !self.rare.is_empty() {
             fields.push(field("rare", &self.rare));
         }

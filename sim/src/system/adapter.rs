@@ -63,6 +63,7 @@ impl<S: System> Adapter<S> {
     }
 
     /// The same plan in the format of the harness.
+    #[expect(clippy::result_large_err, reason = "the report is the result of the run")]
     fn script(&self, plan: &Scenario) -> Result<Script, Report> {
         refusal(plan, Workload::Other).map_or(Ok(()), Err)?;
         let ask = |node: NodeNo, key: &String| Ask { node, key: key.clone() };

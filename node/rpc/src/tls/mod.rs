@@ -1,8 +1,8 @@
 //! Encrypted connections: between nodes, and from clients.
 //!
-//! The [secret](starling_domain::access::secret) of the cluster is the whole key infrastructure. Each
-//! node derives the same certificate authority from it, and makes a certificate of its own when it
-//! starts. So there is nothing to issue, to renew or to copy.
+//! The [secret](starling_domain::access::secret) of the cluster is the whole key infrastructure.
+//! Each node derives the same certificate authority from it, and makes a certificate of its own
+//! when it starts. So there is nothing to issue, to renew or to copy.
 //!
 //! ```text
 //! secret ──▶ authority ──signs──▶ certificate of this node     in memory only

@@ -185,7 +185,7 @@ impl Copies {
     /// Waits until the fallback `asked[at]` is free, and gives it the hint for `owner`. Then it and
     /// the slow home replica both have the write. Returns the ack that is not counted yet.
     ///
-    /// If `owner` is only slow too (`next`), the fallback becomes free again when that one responds.
+    /// If `owner` is only slow too (`next`), the fallback is free again when that one responds.
     async fn reuse(
         &self,
         at: usize,

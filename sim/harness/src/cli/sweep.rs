@@ -148,8 +148,8 @@ impl<S: Subject> Cli<'_, S> {
         files.into_iter().map(|file| self.read_plan(&file).map(|plan| (file, plan))).collect()
     }
 
-    /// Runs `cases`, writes the plans of those that fail, and prints the summary. Returns it, and the
-    /// counts of the seeds alone: floors do not apply to plan files.
+    /// Runs `cases`, writes the plans of those that fail, and prints the summary. Returns it, and
+    /// the counts of the seeds alone: floors do not apply to plan files.
     fn go<'c>(
         &self,
         cases: impl IntoIterator<Item = Case<'c, S::Plan>>,

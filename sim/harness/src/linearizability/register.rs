@@ -45,7 +45,7 @@ pub enum Response {
 }
 
 impl Op {
-    /// Draws a read or a write. Values are large random numbers, so a read shows which write it saw.
+    /// Draws a read or a write. Values are large random numbers, so a read shows their write.
     pub fn draw(rng: &mut Die) -> Self {
         let key = rng.pick(&KEYS).to_owned();
         if rng.chance(50) {

@@ -3,12 +3,12 @@
 
 use serde::Serialize;
 
-use super::{Header, VERSION};
+use super::Header;
 
 /// The first fields of a plan file.
-pub fn header(header: &Header) -> Vec<String> {
+pub fn header(version: u32, header: &Header) -> Vec<String> {
     let Header { seed, about, guards, expect, mutant } = header;
-    let mut fields = vec![field("version", &VERSION), field("seed", seed)];
+    let mut fields = vec![field("version", &version), field("seed", seed)];
     fields.extend((!about.is_empty()).then(|| field("about", about)));
     fields.extend((!guards.is_empty()).then(|| field("guards", guards)));
     fields.extend(expect.iter().map(|expect| field("expect", expect)));

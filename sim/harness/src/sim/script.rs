@@ -205,7 +205,7 @@ impl Plan for Script {
     }
 
     fn to_json(&self) -> String {
-        let mut fields = text::header(&self.header());
+        let mut fields = text::header(self.version, &self.header());
         fields.extend([
             field("length", &self.length),
             lines("nodes", &self.nodes),

@@ -1,14 +1,9 @@
 //! The page as a browser shows it.
-//!
-//! Needs Chromium: the program `chromium` on PATH, or the one that the variable CHROMIUM names.
-//! Without it the test says that it was skipped.
 
-use std::io::Write as _;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use serde_json::{Value, json};
+use starling_tests::browser::{self, Browser};
 
 use crate::plan;
 
@@ -39,47 +34,13 @@ seen.again = look();
 document.body.replaceChildren(JSON.stringify(seen));
 </script>"#;
 
-/// The browser; `None`: there is none.
-fn chromium() -> Option<PathBuf> {
-    if let Some(named) = std::env::var_os("CHROMIUM") {
-        return Some(named.into());
-    }
-    let path = std::env::var_os("PATH")?;
-    let mut programs = std::env::split_paths(&path).map(|folder| folder.join("chromium"));
-    programs.find(|program| program.is_file())
-}
-
-/// The browser. If there is none, stderr says that a test was skipped.
-fn chromium_or_skip() -> Option<PathBuf> {
-    let found = chromium();
-    if found.is_none() {
-        // Not a macro: the test harness would hide what that prints.
-        let why = "SKIPPED: no browser. Put chromium on PATH, or its file name in CHROMIUM.";
-        writeln!(std::io::stderr(), "{why}").unwrap();
-    }
-    found
-}
-
 /// The text of the page's body after its scripts have run.
-fn body(browser: &Path, page: &str) -> String {
+fn body(program: &Path, page: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("page.html");
     std::fs::write(&file, page).unwrap();
-    let mut command = Command::new(browser);
-    command.args(["--headless", "--disable-gpu", "--no-first-run", "--disable-sync"]);
-    command.args(["--disable-background-networking", "--disable-component-update"]);
-    command.arg(format!("--user-data-dir={}", folder.path().join("profile").display()));
-    // Chromium does not start as root without this. The folder is new, so its owner runs the test.
-    if folder.path().metadata().unwrap().uid() == 0 {
-        command.arg("--no-sandbox");
-    }
-    command.arg("--dump-dom").arg(&file);
-    let output = command.output().unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{errors}");
-    let dom = String::from_utf8(output.stdout).unwrap();
-    let (_, body) = dom.split_once("<body>").unwrap();
-    body.split_once("</body>").unwrap().0.to_owned()
+    let body = Browser::open_file(program, &file).value("document.body.innerHTML");
+    body.as_str().unwrap().to_owned()
 }
 
 /// Moves the slider of a film to its end, and leaves what it saw in the page's body.
@@ -94,7 +55,7 @@ document.body.replaceChildren(JSON.stringify(seen));
 
 #[test]
 fn the_page_of_a_node_plays_a_film() {
-    let Some(browser) = chromium_or_skip() else { return };
+    let Some(browser) = browser::find() else { return };
     let picture = |at_ms: u64, findings: Value| {
         let node = json!({"name": "n1", "http": "", "holds_data": true, "health": "up",
             "since_ms": 5, "answers": "report", "reads": null, "writes": null});
@@ -111,7 +72,7 @@ fn the_page_of_a_node_plays_a_film() {
 
 #[test]
 fn a_reader_sees_the_sentence_and_the_diagram_zooms_and_filters() {
-    let Some(browser) = chromium_or_skip() else { return };
+    let Some(browser) = browser::find() else { return };
     let plan = plan::draw(1);
     let page = page(&plan, &lost_write(&plan)).replace("</body>", &format!("{READER}</body>"));
     let body = body(&browser, &page);

@@ -93,7 +93,8 @@ impl Faults {
     /// Takes `node` down for the fault at `place`.
     pub fn take_down(&self, place: usize, node: NodeNo, death: Death) {
         // A plan may name a node twice.
-        if !lock(&self.state).held.contains_key(&(place, node)) {
+        let is_held = lock(&self.state).held.contains_key(&(place, node));
+        if !is_held {
             lock(&self.state).held.insert((place, node), (starling_world::now(), death));
             self.cluster.hold_down(node, death);
         }

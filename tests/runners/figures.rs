@@ -8,7 +8,7 @@
 use std::fmt::Write as _;
 use std::process::{Command, ExitCode, Stdio};
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/figures.md");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../figures.md");
 
 /// A cargo command, and the figures that its output holds.
 struct Measurement {

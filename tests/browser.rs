@@ -1,8 +1,9 @@
-//! A headless browser, to use the node's page as a person does.
+//! A headless browser, to use a page as a person does.
 //!
 //! Needs Chromium: the program `chromium` on PATH, or the one that the variable CHROMIUM names.
 //! Tests talk to it over two pipes, in the DevTools protocol: JSON, each message ended by a zero
 //! byte.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -13,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::{Value, json};
 
 /// A browser with one page.
-pub(super) struct Browser {
+pub struct Browser {
     process: Child,
     requests: File,
     answers: BufReader<File>,
@@ -24,7 +25,7 @@ pub(super) struct Browser {
 }
 
 /// The program; `None`: there is none, and stderr says that a test was skipped.
-pub(super) fn find() -> Option<PathBuf> {
+pub fn find() -> Option<PathBuf> {
     let on_path = || {
         let path = std::env::var_os("PATH")?;
         let mut programs = std::env::split_paths(&path).map(|folder| folder.join("chromium"));
@@ -42,7 +43,7 @@ pub(super) fn find() -> Option<PathBuf> {
 
 impl Browser {
     /// Starts `program` and opens `address`.
-    pub(super) fn open(program: &Path, address: &str) -> Self {
+    pub fn open(program: &Path, address: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let pipe = |name: &str| {
             let path = folder.path().join(name);
@@ -55,6 +56,7 @@ impl Browser {
         command.args(["-c", r#"exec "$@" 3<"$0/requests" 4>"$0/answers""#]).arg(folder.path());
         command.arg(program).args(["--headless", "--remote-debugging-pipe", "--disable-gpu"]);
         command.args(["--no-first-run", "--disable-sync", "--disable-background-networking"]);
+        command.arg("--disable-component-update");
         command.arg(format!("--user-data-dir={}", folder.path().join("profile").display()));
         // Chromium does not start as root without this. The folder is new, so its owner runs the
         // test.
@@ -71,6 +73,19 @@ impl Browser {
         let attach = json!({"targetId": target["targetId"], "flatten": true});
         this.session = this.call("Target.attachToTarget", &attach)["sessionId"].clone();
         this
+    }
+
+    /// Opens `file`, and waits until its scripts have run.
+    pub fn open_file(program: &Path, file: &Path) -> Self {
+        let mut this = Self::open(program, &format!("file://{}", file.display()));
+        let is_loaded = "location.protocol === 'file:' && document.readyState === 'complete'";
+        for _ in 0..12_000 {
+            if this.value(is_loaded) == true {
+                return this;
+            }
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        }
+        panic!("{} is not loaded after two minutes", file.display());
     }
 
     fn call(&mut self, method: &str, parameters: &Value) -> Value {
@@ -93,26 +108,26 @@ impl Browser {
     }
 
     /// The value of an expression in the page; null if it has none yet.
-    pub(super) fn value(&mut self, expression: &str) -> Value {
+    pub fn value(&mut self, expression: &str) -> Value {
         let evaluate = json!({"expression": expression, "returnByValue": true});
         self.call("Runtime.evaluate", &evaluate)["result"]["value"].take()
     }
 
     /// The text of the element `id`.
-    pub(super) fn text(&mut self, id: &str) -> String {
+    pub fn text(&mut self, id: &str) -> String {
         let text = self.value(&format!("document.getElementById('{id}').innerText"));
         text.as_str().unwrap_or_default().to_owned()
     }
 
     /// Types into the field `id`.
-    pub(super) fn enter(&mut self, id: &str, text: &str) {
+    pub fn enter(&mut self, id: &str, text: &str) {
         self.value(&format!("document.getElementById('{id}').focus()"));
         self.call("Input.insertText", &json!({"text": text}));
     }
 
     /// Clicks with the mouse on the first button that has this text and is inside of `selector`.
     /// Returns false if there is none.
-    pub(super) fn click(&mut self, selector: &str, text: &str) -> bool {
+    pub fn click(&mut self, selector: &str, text: &str) -> bool {
         let middle = self.value(&format!(
             "(() => {{
               const button = [...document.querySelectorAll('{selector} button')]

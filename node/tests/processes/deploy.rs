@@ -1,6 +1,5 @@
 //! The settings in the files of `deploy/` exist, and each node that they describe can start with
 //! them.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -61,6 +61,10 @@ const NOT_IN_PRODUCTION: &[&str] = &[
     "rayon",
 ];
 
+/// The packages of the store. Those that are not named depend on one of these.
+const STORE: &[&str] =
+    &["starling-api", "starling-cryptography", "starling-domain", "starling-http1"];
+
 /// Options of the alias `cargo sim`, with another profile.
 const SIM: [&str; 6] = [
     "--config",
@@ -89,6 +93,13 @@ fn steps() -> Vec<Step> {
             "the production build holds no simulation code",
             "tree -p starling-node -e normal --prefix none",
             Check::NamesNoneOf(NOT_IN_PRODUCTION),
+        ),
+        step(
+            "harness",
+            "the harness holds no code of the store",
+            "tree -p starling-harness -e normal --prefix none \
+             --config build.rustflags=['--cfg','madsim']",
+            Check::NamesNoneOf(STORE),
         ),
         step(
             "lint",
