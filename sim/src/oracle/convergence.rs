@@ -8,10 +8,11 @@
 //! nodes noted since that they collected the key.
 //!
 //! Where replicas never compare their data, a crash may leave the tombstone of a collected key at
-//! some of them. Others do not take it back from a read. So there it counts as nothing.
+//! some of them. Others do not take it back from a read. So there it counts as nothing. An expired
+//! value is such a tombstone: it has an expiry, and the read of all home replicas shows no value.
 
 use starling::domain::codec::Decoder;
-use starling::domain::object::{Content, Object};
+use starling::domain::object::{Content, Object, Sibling};
 
 use super::Violation;
 use super::story::{Story, answer};
@@ -31,10 +32,13 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
         let Some(read) = evidence.history.ops.get(state.read.0 as usize) else { continue };
         let leaves_tombstones = may_leave_tombstones(evidence, state);
         // With a value anywhere, the replicas must be equal all the same.
-        let is_deleted = || !state.copies.iter().filter_map(|c| c.bytes.as_deref()).any(has_value);
+        let is_hidden = matches!(&read.outcome, Outcome::Got(got) if got.values.is_empty());
+        let is_live = |bytes: &[u8]| has_value(bytes, is_hidden);
+        let is_deleted = || !state.copies.iter().filter_map(|c| c.bytes.as_deref()).any(is_live);
+        let counts = |bytes: &[u8]| !leaves_tombstones || is_live(bytes);
         found.count(CONVERGENCE, (leaves_tombstones && is_deleted()).then_some("no-anti-entropy"));
         let problem = match &read.outcome {
-            Outcome::Got(got) => unequal(state, leaves_tombstones).or_else(|| {
+            Outcome::Got(got) => unequal(state, counts).or_else(|| {
                 let empty = state.copies.iter().all(|c| c.bytes.is_none());
                 let shows = !got.values.is_empty() || !got.strange.is_empty();
                 let since = |(key, at_ns): &(_, u64)| *key == state.key && *at_ns >= read.start_ns;
@@ -104,12 +108,9 @@ fn may_leave_tombstones(evidence: &Observed, state: &FinalState) -> bool {
     evidence.rules.no_exchanges && evidence.collected.iter().any(|(key, _)| *key == state.key)
 }
 
-/// Says which replica differs from the first one, and how. With `leaves_tombstones`, a copy without
-/// a value is like none.
-fn unequal(state: &FinalState, leaves_tombstones: bool) -> Option<String> {
-    let held = |copy: &ReplicaCopy| {
-        copy.bytes.clone().filter(|bytes| !leaves_tombstones || has_value(bytes))
-    };
+/// Says which replica differs from the first one, and how. A copy that does not count is like none.
+fn unequal(state: &FinalState, counts: impl Fn(&[u8]) -> bool) -> Option<String> {
+    let held = |copy: &ReplicaCopy| copy.bytes.clone().filter(|bytes| counts(bytes));
     let (first, rest) = state.copies.split_first()?;
     let other = rest.iter().find(|copy| held(copy) != held(first))?;
     Some(format!(
@@ -121,12 +122,15 @@ fn unequal(state: &FinalState, leaves_tombstones: bool) -> Option<String> {
     ))
 }
 
-/// True for what is no object, too: then something is wrong.
-fn has_value(bytes: &[u8]) -> bool {
+/// True for what is no object, too: then something is wrong. If a read has shown nothing
+/// (`is_hidden`), a value with an expiry has expired.
+fn has_value(bytes: &[u8], is_hidden: bool) -> bool {
+    let is_live = |sibling: &Sibling| {
+        let has_expired = is_hidden && sibling.expires_at_ms.is_some();
+        matches!(sibling.content, Content::Value(_)) && !has_expired
+    };
     let object = Object::decode(&mut Decoder::new(bytes));
-    object.map_or(true, |object| {
-        object.siblings().iter().any(|sibling| matches!(sibling.content, Content::Value(_)))
-    })
+    object.map_or(true, |object| object.siblings().iter().any(is_live))
 }
 
 fn summary(bytes: Option<&[u8]>) -> String {

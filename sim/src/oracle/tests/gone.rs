@@ -76,10 +76,10 @@ fn a_value_with_a_time_to_live_is_shown_until_then_and_not_after() {
 }
 
 /// A replica that held one write of the key.
-fn copy(content: Content) -> Option<Vec<u8>> {
+fn copy(content: Content, expires_at_ms: Option<u64>) -> Option<Vec<u8>> {
     let dot = Dot { actor: Actor { node: NodeId(1), epoch: 1 }, counter: 1 };
     let mut object = Object::new();
-    let written = Sibling { dot, content, written_at_ms: 1, expires_at_ms: None };
+    let written = Sibling { dot, content, written_at_ms: 1, expires_at_ms };
     object.write(&CausalContext::new(), written);
     let mut bytes = Vec::new();
     object.encode(&mut bytes);
@@ -94,12 +94,30 @@ fn tombstone_may_be_left_only_where_nobody_compares() {
         evidence.collected = vec![(KeyIndex(0), 50 * 1_000_000)];
         evidence.rules.no_exchanges = no_exchanges;
         evidence.finals[0].copies.iter_mut().for_each(|copy| copy.bytes = None);
-        evidence.finals[0].copies[1].bytes = copy(content);
+        evidence.finals[0].copies[1].bytes = copy(content, None);
         points(&evidence)
     };
     assert_eq!(judge(Content::Tombstone, true), NONE);
     assert_eq!(judge(Content::Tombstone, false), [3]);
     assert_eq!(judge(Content::Value("1".into()), true), [3]);
+}
+
+#[test]
+fn value_with_an_expiry_may_be_left_only_if_the_final_read_hides_it() {
+    let differs = |shown: &str, no_exchanges, collected: &[(KeyIndex, u64)]| {
+        let mut evidence =
+            parse(&format!("a: put 1 @0-5 => acked \n z: final @200-210 => {shown}"));
+        evidence.collected = collected.to_vec();
+        evidence.rules.no_exchanges = no_exchanges;
+        evidence.finals[0].copies.iter_mut().for_each(|copy| copy.bytes = None);
+        evidence.finals[0].copies[1].bytes = copy(Content::Value("1".into()), Some(9));
+        points(&evidence).contains(&3)
+    };
+    let collected = [(KeyIndex(0), 50 * 1_000_000)];
+    assert!(!differs("gone", true, &collected));
+    assert!(differs("1", true, &collected));
+    assert!(differs("gone", false, &collected));
+    assert!(differs("gone", true, &[]));
 }
 
 #[test]
