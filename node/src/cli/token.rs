@@ -139,7 +139,7 @@ mod tests {
     fn time_has_a_unit_and_limits() {
         assert_eq!(days("90d"), Ok(Duration::from_secs(90 * 86_400)));
         assert_eq!(days("12h"), Ok(Duration::from_secs(12 * 3600)));
-        for wrong in ["", "90", "d", "0d", "-1d", "1.5d", "3651d", "99999999999999999999d", "1w"] {
+        for wrong in ["", "90", "d", "0d", "-1d", "1.5d", "3651d", "99999999999999999999d", "1y"] {
             assert!(days(wrong).is_err(), "{wrong}");
         }
     }

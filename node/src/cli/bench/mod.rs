@@ -289,7 +289,7 @@ mod tests {
         assert_eq!(duration("10s"), Ok(Duration::from_secs(10)));
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("1.5m"), Ok(Duration::from_secs(90)));
-        for bad in ["10", "s", "-1s", "0s", "1h"] {
+        for bad in ["10", "s", "-1s", "0s", "24h"] {
             assert!(duration(bad).is_err(), "{bad}");
         }
     }

@@ -434,7 +434,8 @@ fn logs_show_neither_secrets_nor_values() {
         return run(log_everything());
     }
     let mut process = std::process::Command::new(std::env::current_exe().unwrap());
-    process.args(["--exact", "encryption::logs_show_neither_secrets_nor_values", "--nocapture"]);
+    let name = "embedded::encryption::logs_show_neither_secrets_nor_values";
+    process.args(["--exact", name, "--nocapture"]);
     let output = process.env(LOGGED, "1").output().unwrap();
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{log}");
