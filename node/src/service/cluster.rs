@@ -257,6 +257,10 @@ impl Owners for Cluster {
         homes
     }
 
+    fn is_resizing(&self) -> bool {
+        self.view().ring.record().resize.is_some()
+    }
+
     fn datacenter(&self, owner: &str) -> Option<DatacenterId> {
         self.view().datacenter_called(owner)
     }

@@ -58,6 +58,11 @@ pub trait Owners: Send + Sync + 'static {
     /// The home replicas that the key has now, up or down.
     fn homes(&self, key: &Key) -> Vec<Home>;
 
+    /// True while N changes. The home replicas of a key may then be about to give their copies up.
+    fn is_resizing(&self) -> bool {
+        false
+    }
+
     /// Notes that the member `from`, or this node, does not hold the key, and that it has the ring
     /// `ring`.
     fn moved(&self, key: &Key, from: Option<&str>, ring: RingNumber);

@@ -56,7 +56,8 @@ impl Session {
     }
 }
 
-/// True if `key` has home replicas other than `owner`, and all of these are up.
+/// True if `key` has home replicas other than `owner`, and all of these are up. False while N
+/// changes: the owner may be the only one that keeps its copy.
 pub(super) fn others_live(owners: &dyn Owners, owner: &str, key: &Key) -> bool {
     let mut others = owners.homes(key);
     others.retain(|home| !home.is(owner));
@@ -65,7 +66,7 @@ pub(super) fn others_live(owners: &dyn Owners, owner: &str, key: &Key) -> bool {
         Home::Peer { name, .. } => owners.live_peer(name).is_some(),
         Home::Far { peer, .. } => peer.is_some(),
     };
-    let are_live = !others.is_empty() && others.iter().all(is_live);
+    let are_live = !owners.is_resizing() && !others.is_empty() && others.iter().all(is_live);
     if event::ARE_READ && !are_live {
         event::note("old_hint_kept", key.token().0, 0);
     }
