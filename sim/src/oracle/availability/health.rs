@@ -235,13 +235,17 @@ impl Health<'_> {
             faults.any(|d| d.fault.broken_link().is_some() && d.overlaps(from_ns, self.to_ns))
         };
         let was_interrupted = |loss: &Disturbance| {
-            let mut since_ns = loss.end_ns;
+            // The outage in which the data was lost interrupts nothing.
+            let (mut back_ns, mut since_ns) = (loss.end_ns, loss.end_ns);
             for outage in self.faults.of_node(node).filter(|d| d.fault.silences(node.into())) {
                 if outage.start_ns <= since_ns.saturating_add(self.evidence.rules.recovery_ns) {
                     since_ns = since_ns.max(outage.end_ns);
                 }
+                if outage.start_ns <= back_ns {
+                    back_ns = back_ns.max(outage.end_ns);
+                }
             }
-            since_ns > loss.end_ns && since_ns >= from_ns
+            since_ns > back_ns && since_ns >= from_ns
         };
         let has_broken_link = NodeNo::first(self.evidence.datacenters.len()).any(is_broken);
         let mut losses = self.faults.of_node(node).filter(|d| is_loss(d));

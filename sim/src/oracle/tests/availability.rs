@@ -273,6 +273,7 @@ fn an_unverified_copy_counts_only_after_damage_and_if_the_read_met_it() {
     met().fault(wiped).fault(down(11_001, 12_000)).is("unverified");
     met().fault(wiped).fault(down(11_002, 12_000)).is(VIOLATION);
     met().fault(wiped).fault(down(8_000, 8_999)).is(VIOLATION);
+    met().fault(wiped).fault(down(1, 9_500)).is(VIOLATION);
     read().fault(wiped).fault(down(11_001, 12_000)).is(VIOLATION);
 }
 
