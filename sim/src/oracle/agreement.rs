@@ -121,9 +121,11 @@ fn cleared_early(evidence: &Observed, found: &mut Ledger) {
         let own = held.clone().rfind(|held| held.node == *node && held.from_ns <= *at_ns);
         let Some(own) = own.filter(|own| own.is_given) else { continue };
         // A node that restarts after its removal takes nothing over.
+        // One that runs on an older image can, right after the replica was given.
+        let follows = |next: &Held| (own.to_ns.unwrap_or(*at_ns)..=*at_ns).contains(&next.from_ns);
         let next = held
             .filter(|next| !is_removed(rings, &Held { to_ns: Some(next.from_ns), ..**next }))
-            .filter(|next| !is_from_image(evidence, next))
+            .filter(|next| follows(next) || !is_from_image(evidence, next))
             .find(|next| {
                 next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
             });

@@ -311,3 +311,23 @@ fn a_disk_image_holds_a_replica_again_only_if_it_predates_the_hand_over() {
         assert_eq!(verdict(&run, "one-holder"), expected);
     }
 }
+
+#[test]
+fn a_node_on_an_older_image_may_take_its_replica_back() {
+    for (back_ms, expected) in [(301, "ok"), (250, "violation"), (360, "violation")] {
+        let mut run = observed("");
+        let held = |at, from_ms: u64, to_ms: u64| Held {
+            partition: 0,
+            replica: 0,
+            node: NodeNo(at),
+            from_ns: from_ms * MS,
+            to_ns: Some(to_ms * MS),
+            is_given: true,
+        };
+        run.rings.held = vec![held(1, 0, 100), held(2, 101, 300), held(1, back_ms, 400)];
+        run.rings.cleared =
+            vec![crate::history::Cleared { partition: 0, node: NodeNo(2), at_ns: 350 * MS }];
+        run.disturbances = vec![during(90, 200, Effect::SilentLoss.on(node(1)))];
+        assert_eq!(verdict(&run, "hand-over-before-delete"), expected);
+    }
+}
