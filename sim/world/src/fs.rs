@@ -28,7 +28,7 @@ use crate::world::{self, World};
 /// An open file with positioned reads and writes. Clones share it, and the last one closes it.
 #[derive(Clone, Debug)]
 pub struct File {
-    inner: Arc<Open>,
+    pub(crate) inner: Arc<Open>,
 }
 
 /// A lock on a file. It ends when this is dropped or the process ends.
@@ -39,9 +39,9 @@ pub struct FileLock {
 
 /// A handle of one process. Dropping it after the process ended does nothing.
 #[derive(Debug)]
-struct Open {
+pub(crate) struct Open {
     process: ProcessId,
-    handle: HandleId,
+    pub(crate) handle: HandleId,
 }
 
 impl File {
@@ -279,17 +279,17 @@ pub async fn lock_exclusive(path: &Path) -> io::Result<FileLock> {
 }
 
 /// A process at the moment when its call takes effect.
-struct At<'a> {
+pub(crate) struct At<'a> {
     world: &'a mut World,
     process: ProcessId,
 }
 
 impl At<'_> {
-    fn disk(&mut self) -> &mut Disk {
+    pub(crate) fn disk(&mut self) -> &mut Disk {
         &mut self.world.machines[self.process.machine.number() as usize].disk
     }
 
-    fn emit(&mut self, kind: &'static str, a: u64, b: u64) {
+    pub(crate) fn emit(&mut self, kind: &'static str, a: u64, b: u64) {
         self.world.emit(self.process, kind, a, b);
     }
 
@@ -322,7 +322,10 @@ impl At<'_> {
 }
 
 /// Waits for the latency of `work`, then applies `effect`. The top of this file has the rules.
-async fn call<T>(work: Work, effect: impl FnOnce(&mut At<'_>) -> io::Result<T>) -> io::Result<T> {
+pub(crate) async fn call<T>(
+    work: Work,
+    effect: impl FnOnce(&mut At<'_>) -> io::Result<T>,
+) -> io::Result<T> {
     let (process, latency) = at_once(|at| {
         let now = at.world.now();
         (at.process, at.disk().latency(now, work))
@@ -334,7 +337,7 @@ async fn call<T>(work: Work, effect: impl FnOnce(&mut At<'_>) -> io::Result<T>) 
 }
 
 /// Accesses the disk of the calling process without latency.
-fn at_once<T>(look: impl FnOnce(&mut At<'_>) -> T) -> T {
+pub(crate) fn at_once<T>(look: impl FnOnce(&mut At<'_>) -> T) -> T {
     world::with(|world| {
         let process = world.current();
         assert!(process != ProcessId::HARNESS, "the harness has no disk: use the module `disk`");

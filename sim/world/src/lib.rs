@@ -3,12 +3,13 @@
 //! Under `cfg(madsim)` this crate implements the node's runtime facade. Otherwise it is empty, so
 //! no simulation code can get into a production build.
 //!
-//! Two kinds of code call it:
+//! Three kinds of code call it:
 //!
 //! - The **node** uses `time`, `task`, `net`, `fs`, `rng`, `signal`, `event`, `rare` and `mutant`.
 //!   Their signatures are exactly those of the node's real world.
 //! - The **harness** uses `run`, `machine`, `link`, `clock`, `tcp`, `disk` and `trace`, and may
-//!   switch on a `mutant` and `rare` paths.
+//!   switch on a `mutant` and `rare` paths. With `fence` it keeps code from real sockets and files.
+//! - The layer for **guests** answers system calls with all of these, and with `system`.
 //!
 //! # How it works
 //!
@@ -38,6 +39,8 @@ pub mod disk;
 #[cfg(madsim)]
 pub mod event;
 #[cfg(madsim)]
+pub mod fence;
+#[cfg(madsim)]
 pub mod fs;
 #[cfg(madsim)]
 pub mod link;
@@ -58,6 +61,8 @@ pub mod signal;
 #[cfg(madsim)]
 mod slab;
 #[cfg(madsim)]
+pub mod system;
+#[cfg(madsim)]
 pub mod task;
 #[cfg(madsim)]
 pub mod tcp;
@@ -69,4 +74,4 @@ pub mod trace;
 pub mod world;
 
 #[cfg(madsim)]
-pub use world::{Config, Finished, note_panic, now, run, try_run};
+pub use world::{Config, Finished, failure, note_panic, now, run, try_run};

@@ -27,10 +27,15 @@ use crate::world::{self, Waiters, World};
 /// Adds a machine. It has no power until its first [`start`].
 ///
 /// # Panics
-/// If the name or the address is taken, or the address is not a usable unicast address.
+/// If the name or the address is taken, or the address is not a usable unicast address. One in
+/// 127.0.0.0/8 is usable, except for 127.0.0.0/16.
 pub fn add(name: &str, ip: impl Into<IpAddr>) -> MachineId {
     let ip = ip.into();
-    assert!(!ip.is_loopback() && !ip.is_unspecified(), "{ip} cannot be a machine's address");
+    let is_localhost = match ip {
+        IpAddr::V4(ip) => ip.octets()[..2] == [127, 0],
+        IpAddr::V6(ip) => ip.is_loopback(),
+    };
+    assert!(!is_localhost && !ip.is_unspecified(), "{ip} cannot be a machine's address");
     world::with(|w| {
         let taken = w.machines.iter().find(|machine| machine.name == name || machine.ip == ip);
         assert!(taken.is_none(), "a machine named {name} or with address {ip} exists already");

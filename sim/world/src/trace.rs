@@ -62,6 +62,7 @@ pub struct Trace {
     recent: Vec<(usize, usize, usize)>,
     events: VecDeque<Event>,
     pub(crate) observations: Vec<Observation>,
+    pub(crate) lines: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -87,6 +88,7 @@ impl Trace {
             recent: vec![(0, 0, 0); RECENT],
             events: VecDeque::new(),
             observations: Vec::new(),
+            lines: Vec::new(),
         }
     }
 
@@ -113,6 +115,21 @@ impl Trace {
     /// Returns the observations, oldest first. Each has an event `observed` with its index.
     pub fn observations(&self) -> &[Observation] {
         &self.observations
+    }
+
+    /// Returns the lines that guests have printed, if all events are kept. Each has an event
+    /// `stdout` or `stderr` with its index.
+    pub fn lines(&self) -> &[String] {
+        &self.lines
+    }
+
+    pub(crate) fn keeps_all(&self) -> bool {
+        self.keep == Keep::All
+    }
+
+    pub(crate) fn count_only(&mut self, kind: &'static str) {
+        let index = self.index_of(kind);
+        self.kinds[index].count += 1;
     }
 
     pub(crate) fn push(&mut self, event: Event) {

@@ -88,7 +88,9 @@ fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F
     let program = async move {
         WORLD.with(|cell| *cell.borrow_mut() = Some(World::new(config)));
         madsim::task::spawn(poll_fn(drive));
-        main.await
+        let output = main.await;
+        crate::fence::check();
+        output
     };
     let output = catch_unwind(AssertUnwindSafe(|| runtime.block_on(program)));
     // Remove the world before the runtime drops the remaining tasks, to hide it from destructors.
@@ -109,13 +111,30 @@ pub fn note_panic(panic: &std::panic::PanicHookInfo<'_>) {
     if panic.location().is_none_or(|at| at.file().contains("madsim-")) {
         return;
     }
+    // An escape has its own event.
+    if !crate::fence::has_escaped() {
+        note_unless_borrowed(if panic.payload().is::<Failure>() { "failure" } else { "panic" });
+    }
+}
+
+/// Adds an event of the running process, unless there is no world or it is borrowed.
+pub(crate) fn note_unless_borrowed(kind: &'static str) {
     let _no_world = WORLD.try_with(|cell| {
         if let Ok(mut borrow) = cell.try_borrow_mut()
             && let Some(world) = borrow.as_mut()
         {
-            world.emit(world.current(), "panic", 0, 0);
+            world.emit(world.current(), kind, 0, 0);
         }
     });
+}
+
+/// The payload of a panic that ends a run on purpose.
+pub(crate) struct Failure(pub(crate) String);
+
+/// For a panic hook: why the run ends, if the panic only carries that reason, or follows from it.
+pub fn failure(panic: &std::panic::PanicHookInfo<'_>) -> Option<String> {
+    let carried = || panic.payload().downcast_ref::<Failure>().map(|failure| failure.0.clone());
+    crate::fence::escape().or_else(carried)
 }
 
 thread_local! {
@@ -279,6 +298,7 @@ impl World {
 const TURNS_BETWEEN_SWEEPS: u64 = 4096;
 
 fn drive(cx: &mut Context<'_>) -> Poll<()> {
+    crate::fence::check();
     with(|w| w.turn(cx));
     Poll::Pending
 }

@@ -34,6 +34,11 @@ pub trait Servers: Send + Sync + 'static {
     /// Tells that the process of `node` has ended, or is being taken down.
     fn down(&self, _node: NodeNo) {}
 
+    /// The address that a machine gets in place of its `usual` one.
+    fn address(&self, usual: IpAddr) -> IpAddr {
+        usual
+    }
+
     /// What finds out whether `node` is ready. It runs on the observer's machine.
     fn probe(&self, node: NodeNo) -> Box<dyn Probe>;
 }
@@ -81,12 +86,13 @@ struct NodeState {
 impl Cluster {
     /// Adds the machines of `stage` to the world, with their links and clocks. Nothing runs yet.
     pub(super) fn build(stage: Stage, servers: Arc<dyn Servers>) -> Arc<Self> {
+        let add = |name: &str, usual| machine::add(name, servers.address(usual));
         let nodes = stage.node_numbers().into_iter().zip(&stage.nodes);
         let nodes: Vec<MachineId> =
-            nodes.map(|(node, place)| machine::add(&place.name, address(node))).collect();
+            nodes.map(|(node, place)| add(&place.name, address(node))).collect();
         let clients = stage.client_numbers().into_iter();
-        let clients = clients.map(|c| machine::add(&c.to_string(), host(CLIENTS, c.0))).collect();
-        let observer = machine::add("observer", observer_address());
+        let clients = clients.map(|c| add(&c.to_string(), host(CLIENTS, c.0))).collect();
+        let observer = add("observer", observer_address());
         for (place, id) in stage.nodes.iter().zip(&nodes) {
             if place.drift_ppm != 0 {
                 clock::drift(*id, place.drift_ppm as i32);

@@ -27,7 +27,7 @@ impl<E> Run<E> {
         lines.into_iter().map(|(_, line)| line).collect()
     }
 
-    /// The words of a fault or an observation.
+    /// The words of a fault, an observation or a line of output.
     pub(crate) fn describe(&self, event: &Event) -> Option<String> {
         match event.kind {
             "fault_begins" | "fault_ends" => {
@@ -35,6 +35,10 @@ impl<E> Run<E> {
                 Some(fault.what.words(&self.stage))
             }
             "observed" => Some(self.trace.observations().get(event.a as usize)?.text.clone()),
+            "stdout" | "stderr" => {
+                let line = self.trace.lines().get(event.a as usize);
+                Some(line.map_or("(too many lines)", String::as_str).to_owned())
+            }
             _ => None,
         }
     }

@@ -41,7 +41,7 @@ pub struct Server {
     pub count: usize,
     /// Its address.
     pub ip: IpAddr,
-    /// A folder on its own disk, empty at first. Only `starling_runtime::fs` can use it.
+    /// A folder on its own disk, empty at first. `starling_runtime::fs` and guests can use it.
     pub folder: PathBuf,
 }
 

@@ -1,7 +1,7 @@
 //! Runs the plan of a [`Sim`] under the driver, and checks the run.
 
 use std::any::Any;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -72,6 +72,7 @@ pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
     let shared = Arc::new(Shared { plan: plan.clone(), roles, clients, calls: Mutex::default() });
     let inside = Arc::clone(&shared);
     let run = run::run(plan, shared.clone(), (keeping, &[]), move |cluster, _| {
+        starling_world::fence::raise();
         for (node, planned) in NodeNo::first(inside.plan.nodes.len()).zip(&inside.plan.nodes) {
             machine::add_alias(cluster.node_machine(node), &planned.role);
         }
@@ -291,7 +292,7 @@ impl Servers for Shared {
             name: format!("{}-{}", role.name, index + 1),
             index,
             count: self.plan.count(&role.name),
-            ip: address(node),
+            ip: self.address(address(node)),
             folder: FOLDER.into(),
         };
         Box::pin(async move {
@@ -306,8 +307,16 @@ impl Servers for Shared {
         })
     }
 
+    /// Loopback addresses, so that a packet that did escape would stay on this machine.
+    fn address(&self, usual: IpAddr) -> IpAddr {
+        let IpAddr::V4(usual) = usual else { return usual };
+        let [_, network, high, low] = usual.octets();
+        IpAddr::from([127, network + 1, high, low])
+    }
+
     fn probe(&self, node: NodeNo) -> Box<dyn Probe> {
-        Box::new(Listening(self.role(node).port.map(|port| SocketAddr::new(address(node), port))))
+        let ip = self.address(address(node));
+        Box::new(Listening(self.role(node).port.map(|port| SocketAddr::new(ip, port))))
     }
 }
 

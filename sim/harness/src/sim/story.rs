@@ -12,12 +12,16 @@ use crate::subject::Keeping;
 use crate::sweep::guarded_with;
 
 /// The groups of events that a reader can hide.
-const GROUPS: [&str; 4] = ["notes", "processes", "disk calls", "connections"];
+const GROUPS: [&str; 5] = ["notes", "processes", "disk calls", "connections", "output"];
 const NOTES: usize = 0;
 const PROCESSES: usize = 1;
 
 /// The beginnings of the kinds of the world's events, with their groups.
-const WORLD: [(&str, usize); 10] = [
+const WORLD: [(&str, usize); 14] = [
+    ("stdout", 4),
+    ("stderr", 4),
+    ("failure", PROCESSES),
+    ("escape", PROCESSES),
     ("process_", PROCESSES),
     ("power_", PROCESSES),
     ("panic", PROCESSES),
@@ -31,7 +35,9 @@ const WORLD: [(&str, usize); 10] = [
 ];
 
 /// The events of processes that are steps of the story.
-const STEPS: [(&str, &str); 7] = [
+const STEPS: [(&str, &str); 9] = [
+    ("escape", "tries to leave the simulation"),
+    ("failure", "fails"),
     ("panic", "panics"),
     ("power_loss", "loses its power"),
     ("process_exit", "its process ends"),
@@ -138,7 +144,8 @@ fn steps(plan: &Script, checked: &Checked, proofs: &[usize], wrong: Option<usize
                 proofs.contains(&place),
             ),
             "observed" => (words(checked, event), wrong == Some(place)),
-            "panic" => (words(checked, event), true),
+            "stdout" | "stderr" => (format!("prints: {}", words(checked, event)), false),
+            "panic" | "failure" | "escape" => (words(checked, event), true),
             "fault_begins" => (format!("fault: {}", words(checked, event)), false),
             "fault_ends" => (format!("over: {}", words(checked, event)), false),
             kind if STEPS.iter().any(|step| step.0 == kind) => (is_node(plan, machine)

@@ -21,11 +21,16 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     let backtraces = std::env::var_os("RUST_BACKTRACE").is_some();
     panic::set_hook(Box::new(move |info| {
         let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
-        noted.get_or_insert_with(|| describe(info));
+        #[cfg(madsim)]
+        let failure = starling_world::failure(info);
+        #[cfg(not(madsim))]
+        let failure = None;
+        let is_plain = failure.is_none();
+        noted.get_or_insert_with(|| failure.unwrap_or_else(|| describe(info)));
         drop(noted);
         #[cfg(madsim)]
         starling_world::note_panic(info);
-        if backtraces {
+        if backtraces && is_plain {
             usual(info);
         }
     }));

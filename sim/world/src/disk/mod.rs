@@ -25,8 +25,8 @@
 //! - Unsynced data is bounded ([`PENDING_BYTES_MAX`]). Beyond that it is written back, as a kernel
 //!   does.
 //!
-//! What it does not have: symbolic links, permissions, times, removal of folders, or more than one
-//! process at a time. Its capacity counts the lengths of files, not blocks.
+//! What it does not have: symbolic links, permissions, times, or more than one process at a time.
+//! Its capacity counts the lengths of files, not blocks.
 
 mod deprecated;
 #[cfg(madsim)]
@@ -79,6 +79,20 @@ pub enum OpenMode {
     ReadWrite,
     /// Read and write; the file must not exist. Its name is durable after its folder was synced.
     CreateNew,
+}
+
+/// What `stat` says of a file or folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Metadata {
+    /// The number of its inode. It is never 0, and never used again.
+    pub inode: u64,
+    /// True for a folder.
+    pub is_dir: bool,
+    /// Size in bytes; 0 for a folder.
+    pub len: u64,
+    /// The number of its names.
+    pub links: u32,
 }
 
 /// An entry of a folder.

@@ -209,6 +209,15 @@ impl Disk {
         Ok(self.inode(handle.inode).len())
     }
 
+    /// Returns what `fstat` says of the file.
+    ///
+    /// # Errors
+    /// EBADF.
+    pub fn handle_metadata(&self, handle: HandleId) -> io::Result<super::Metadata> {
+        let handle = self.handles.get(&handle).ok_or_else(|| os_error(errno::EBADF))?;
+        Ok(self.inode_metadata(handle.inode))
+    }
+
     /// Makes the file's bytes and length durable, but not its name.
     ///
     /// # Errors

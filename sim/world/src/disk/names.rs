@@ -20,7 +20,7 @@ use std::path::{Component, Path};
 
 use super::faults::{errno, os_error};
 use super::file::FileBody;
-use super::{DirEntry, Disk, Fate};
+use super::{DirEntry, Disk, Fate, Metadata};
 
 /// Longest name that the filesystems of Linux allow, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -71,7 +71,7 @@ pub(super) struct Entry {
     pub(super) seq: u64,
     pub(super) inode: InodeId,
     pub(super) change: NameChange,
-    /// True if a folder was renamed.
+    /// True if a folder was renamed or removed.
     moves_dir: bool,
 }
 
@@ -133,6 +133,47 @@ impl Disk {
         let at = self.name_of(path)?;
         self.create(at, Body::Dir(DirBody::default()))?;
         Ok(())
+    }
+
+    /// Creates the folder at `path`.
+    ///
+    /// # Errors
+    /// `AlreadyExists`, `NotFound`, `NotADirectory`, `StorageFull`.
+    pub fn create_dir(&mut self, path: &Path) -> io::Result<()> {
+        if self.walk(path).is_ok() {
+            return Err(os_error(errno::EEXIST));
+        }
+        let at = self.name_of(path)?;
+        self.create(at, Body::Dir(DirBody::default())).map(drop)
+    }
+
+    /// Removes the empty folder at `path`. A power failure that keeps this keeps all earlier
+    /// changes of names.
+    ///
+    /// # Errors
+    /// `NotFound`, `NotADirectory`, `DirectoryNotEmpty`.
+    pub fn remove_dir(&mut self, path: &Path) -> io::Result<()> {
+        let at = self.name_of(path)?;
+        let id = self.find(&at).ok_or_else(|| os_error(errno::ENOENT))?;
+        if !self.dir(id)?.live.is_empty() {
+            return Err(os_error(errno::ENOTEMPTY));
+        }
+        self.log(id, NameChange::Remove(at.clone()), true);
+        self.unlink(&at, id);
+        Ok(())
+    }
+
+    /// Returns what `stat` says of `path`.
+    ///
+    /// # Errors
+    /// `NotFound`, `NotADirectory`.
+    pub fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        Ok(self.inode_metadata(self.walk(path)?))
+    }
+
+    pub(super) fn inode_metadata(&self, id: InodeId) -> Metadata {
+        let inode = self.inode(id);
+        Metadata { inode: id.0 + 1, is_dir: inode.is_dir(), len: inode.len(), links: inode.links }
     }
 
     /// Returns the entries of the folder at `path`, sorted by name.

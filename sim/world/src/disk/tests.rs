@@ -477,3 +477,25 @@ fn pending_lists_units_in_order() {
     let parts: Vec<Part> = disk.pending().into_iter().map(|Unit { part, .. }| part).collect();
     assert_eq!(parts, [Part::Name, Part::Length, Part::Sector(0), Part::Sector(1)]);
 }
+
+#[test]
+fn a_removed_folder_is_whole_or_gone_or_partly_emptied_after_a_power_loss() {
+    let (folder, file) = (Path::new("/a"), Path::new("/a/b"));
+    let mut outcomes = std::collections::BTreeSet::new();
+    for seed in 0..64 {
+        let mut disk = Disk::new(seed);
+        disk.create_dir(folder).unwrap();
+        let handle = disk.open(file, OpenMode::CreateNew).unwrap();
+        disk.close(handle);
+        disk.sync_all();
+        assert_eq!(
+            disk.remove_dir(folder).unwrap_err().kind(),
+            std::io::ErrorKind::DirectoryNotEmpty
+        );
+        disk.remove_file(file).unwrap();
+        disk.remove_dir(folder).unwrap();
+        disk.power_loss();
+        outcomes.insert([folder, file].map(|path| disk.metadata(path).is_ok()));
+    }
+    assert_eq!(outcomes, [[false, false], [true, false], [true, true]].into());
+}

@@ -1,7 +1,7 @@
 //! Addresses: resolves names, finds machines by address, and picks free ports.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 use std::time::Duration;
 
 use rand::Rng as _;
@@ -140,9 +140,14 @@ pub async fn lookup_host(host: &str) -> io::Result<Vec<SocketAddr>> {
 }
 
 impl World {
+    /// True for a loopback address that no machine has as its own.
+    pub(crate) fn is_localhost(&self, ip: IpAddr) -> bool {
+        ip.is_loopback() && !self.net.by_ip.contains_key(&ip)
+    }
+
     /// Returns the machine that `ip` leads to from machine `here`.
     pub(crate) fn machine_at(&self, here: MachineId, ip: IpAddr) -> Option<MachineId> {
-        if ip.is_loopback() || ip.is_unspecified() {
+        if self.is_localhost(ip) || ip.is_unspecified() {
             return Some(here);
         }
         self.net.by_ip.get(&ip).copied()
@@ -150,8 +155,12 @@ impl World {
 
     /// Returns the address from which machine `here` reaches `ip`.
     pub(crate) fn source_ip(&self, here: MachineId, ip: IpAddr) -> IpAddr {
-        if ip.is_loopback() || ip.is_unspecified() {
-            return IpAddr::V4(Ipv4Addr::LOCALHOST);
+        if self.is_localhost(ip) || ip.is_unspecified() {
+            return if ip.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            };
         }
         self.machines[here.0 as usize].ip
     }
@@ -162,7 +171,7 @@ impl World {
             return Err(os_error(errno::ENETUNREACH));
         }
         let own = self.machines[process.machine.0 as usize].ip;
-        if ip.is_unspecified() || ip.is_loopback() || ip == own {
+        if ip.is_unspecified() || self.is_localhost(ip) || ip == own {
             return Ok(());
         }
         Err(os_error(errno::EADDRNOTAVAIL))
@@ -171,12 +180,12 @@ impl World {
 
 /// True if a socket bound to `bound` receives what is sent to `wanted`.
 pub(crate) fn serves(bound: IpAddr, wanted: IpAddr) -> bool {
-    bound.is_unspecified() || bound == wanted
+    bound == wanted || bound.is_unspecified() && (bound.is_ipv6() || wanted != Ipv6Addr::LOCALHOST)
 }
 
 /// True if two sockets cannot be bound to these addresses with the same port.
 pub(crate) fn conflicts(one: IpAddr, other: IpAddr) -> bool {
-    one.is_unspecified() || other.is_unspecified() || one == other
+    serves(one, other) || serves(other, one)
 }
 
 /// Ports that Linux picks from.

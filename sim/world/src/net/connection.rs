@@ -284,6 +284,11 @@ impl Incoming {
         }
     }
 
+    /// Copies up to `limit` bytes, which stay unread.
+    pub(crate) fn peek(&self, limit: usize) -> Vec<u8> {
+        self.ready.iter().flatten().copied().take(limit).collect()
+    }
+
     /// Gives up to `limit` bytes to the reader.
     pub(crate) fn read(&mut self, limit: usize, mut give: impl FnMut(&[u8])) {
         let mut left = limit;

@@ -29,7 +29,7 @@ pub(crate) struct Listener {
 /// A socket that accepts connections. Dropping it resets connections that were not accepted.
 #[derive(Debug)]
 pub struct TcpListener {
-    id: ListenerId,
+    pub(crate) id: ListenerId,
     local: SocketAddr,
 }
 

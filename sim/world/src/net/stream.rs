@@ -19,7 +19,7 @@ use crate::world::{self, World};
 /// A TCP connection. Dropping it ends the stream, or resets it if unread bytes are left.
 #[derive(Debug)]
 pub struct TcpStream {
-    end: End,
+    pub(crate) end: End,
 }
 
 /// The reading half of a [`TcpStream`]. The connection closes when both halves are dropped.
@@ -177,8 +177,8 @@ writes!(OwnedWriteHalf);
 /// One end of a connection. Dropping it closes the connection. In a dead process its id leads
 /// nowhere, and all calls stay pending: the calling task will be dropped soon.
 #[derive(Debug)]
-struct End {
-    id: ConnId,
+pub(crate) struct End {
+    pub(crate) id: ConnId,
     local: SocketAddr,
     remote: SocketAddr,
 }
@@ -262,7 +262,7 @@ fn gather(bufs: &[io::IoSlice<'_>], len: usize) -> Bytes {
 
 impl World {
     /// Sends the first SYN to `remote`. Returns the new end of the connection.
-    fn open(&mut self, owner: ProcessId, remote: SocketAddr) -> io::Result<End> {
+    pub(crate) fn open(&mut self, owner: ProcessId, remote: SocketAddr) -> io::Result<End> {
         if owner == ProcessId::HARNESS {
             return Err(os_error(errno::ENETUNREACH));
         }

@@ -21,9 +21,9 @@ pub(crate) type SocketId = Id<Socket>;
 pub(crate) struct Socket {
     pub(crate) owner: ProcessId,
     local: SocketAddr,
-    queue: VecDeque<(SocketAddr, Bytes)>,
+    pub(crate) queue: VecDeque<(SocketAddr, Bytes)>,
     queued_bytes: usize,
-    waiters: Waiters,
+    pub(crate) waiters: Waiters,
 }
 
 /// Largest payload of a datagram in IPv4.
@@ -38,7 +38,7 @@ const DATAGRAM_OVERHEAD: usize = 768;
 /// A datagram socket.
 #[derive(Debug)]
 pub struct UdpSocket {
-    id: SocketId,
+    pub(crate) id: SocketId,
     local: SocketAddr,
 }
 
@@ -154,7 +154,7 @@ impl World {
             target.set_ip(source_ip);
         }
         let there = self.machine_at(here, target.ip());
-        if local.ip().is_loopback() && there != Some(here) {
+        if self.is_localhost(local.ip()) && there != Some(here) {
             return Err(os_error(errno::EINVAL));
         }
         let ip = if local.ip().is_unspecified() { source_ip } else { local.ip() };

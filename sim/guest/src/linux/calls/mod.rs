@@ -1,0 +1,248 @@
+//! The table of system calls. Each family has its module. A call that is not here ends the run.
+
+pub(super) mod address;
+pub(super) mod channel;
+pub(super) mod clocks;
+mod descriptors;
+mod epoll;
+mod files;
+mod folders;
+pub(super) mod futex;
+pub(super) mod host;
+mod inet;
+mod locks;
+mod mappings;
+pub(super) mod output;
+mod pipes;
+mod poll;
+pub(super) mod signals;
+mod sockets;
+pub(super) mod system;
+mod threads;
+mod transfer;
+mod unix;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use libc::{AT_FDCWD, AT_REMOVEDIR, O_CLOEXEC, O_CREAT, O_TRUNC, O_WRONLY};
+use syscalls::Sysno;
+
+use super::thread::Thread;
+use super::{Result, errno, function, process, unsupported};
+use crate::program::Code;
+use transfer::Buffers;
+
+/// What the families keep for one process.
+#[derive(Default)]
+pub(super) struct State {
+    clocks: clocks::State,
+    files: files::State,
+    futexes: futex::State,
+    mappings: mappings::State,
+    output: output::State,
+    signals: signals::State,
+    unix: unix::State,
+    /// How often each call has trapped since one of its sites was patched.
+    traps: RefCell<BTreeMap<u64, u8>>,
+}
+
+impl State {
+    /// Counts a trap. The count starts again after 16.
+    pub(super) fn count_trap(&self, number: u64) -> u8 {
+        let mut traps = self.traps.borrow_mut();
+        let count = traps.entry(number).or_default();
+        *count = (*count + 1) % 16;
+        *count
+    }
+}
+
+/// The directory descriptor for a path that is relative to the working directory.
+const HERE: u64 = AT_FDCWD as u64;
+
+macro_rules! calls {
+    ($t:ident, $a:ident; $($($name:ident)|+ => $answer:expr,)*) => {
+        /// The system calls that are answered. A run counts each as the event `call_NAME`.
+        pub const CALLS: &[&str] = &[$($(stringify!($name)),+),*];
+
+        async fn known($t: &Thread, call: Sysno, $a: [u64; 6]) -> Result {
+            match call {
+                $($(Sysno::$name => starling_world::system::count(concat!("call_", stringify!($name))),)+)*
+                _ => {}
+            }
+            match call {
+                $($(Sysno::$name)|+ => $answer,)*
+                _ => unsupported(""),
+            }
+        }
+    };
+}
+
+calls! { t, a;
+    // Memory.
+    mmap => mappings::map(t, a).await,
+    munmap => mappings::unmap(t, a[0], a[1]).await,
+    msync => mappings::sync(t, a[0], a[1], a[2] as i32).await,
+    mprotect => t.process.memory.protect(a[0], a[1], a[2] as i32).map(|()| 0),
+    madvise => mappings::advise(t, a[0], a[1], a[2] as i32),
+    brk => Ok(t.process.memory.set_heap_end(a[0])),
+    // `realloc` then copies.
+    mremap => errno(libc::ENOMEM),
+
+    // Threads.
+    clone => threads::clone(t, a),
+    exit => threads::exit(t, a[0] as i32),
+    exit_group => threads::exit_group(t, a[0] as i32),
+    arch_prctl => threads::set_pointer(t, a[0], a[1]),
+    set_tid_address => threads::set_id_address(t, a[0]),
+    prctl => threads::control(t, a[0] as i32, a[1]),
+    gettid => Ok(t.id as u64),
+    sched_yield => threads::give_way(t).await,
+    futex => futex::futex(t, a).await,
+
+    // Signals.
+    rt_sigaction => signals::action(t, a[0] as i32, a[1], a[2]),
+    rt_sigprocmask => signals::mask(t, a[0] as i32, a[1], a[2]),
+    rt_sigreturn => signals::return_from_handler(t),
+    rt_sigtimedwait => signals::wait(t, a[0], a[1], a[2]).await,
+    sigaltstack => t.process.memory.write_optional(a[1], &[0, libc::SS_DISABLE as u64, 0]).map(|()| 0),
+    pause => t.wait(None, |_| None).await.map(|never| never.unwrap_or(0)),
+    kill => signals::kill(t, a[0] as i32, None, a[1] as i32),
+    tgkill => signals::kill(t, a[0] as i32, Some(a[1] as i32), a[2] as i32),
+
+    // Clocks.
+    clock_gettime => clocks::get(t, a[0] as i32, a[1]),
+    clock_getres => t.process.memory.write_optional(a[1], &[0u64, 1]).map(|()| 0),
+    gettimeofday => clocks::time_of_day(t, a[0]),
+    time => clocks::seconds(t, a[0]),
+    nanosleep => clocks::sleep(t, libc::CLOCK_MONOTONIC, 0, a[0], a[1]).await,
+    clock_nanosleep => clocks::sleep(t, a[0] as i32, a[1] as i32, a[2], a[3]).await,
+    timerfd_create => clocks::create_timer(t, a[0] as i32, a[1] as i32),
+    timerfd_settime => clocks::set_timer(t, a[0], a[1] as i32, a[2], a[3]),
+
+    // The machine.
+    getpid => Ok(process::ID as u64),
+    getppid => Ok(1),
+    getuid | geteuid | getgid | getegid => Ok(system::USER),
+    getrandom => system::random(t, a[0], a[1]),
+    uname => system::names(t, a[0]),
+    sysinfo => system::memory(t, a[0]),
+    getrusage => t.process.memory.write(a[1], &[0u64; 18]).map(|()| 0),
+    prlimit64 => system::limit(t, a[1] as u32, a[3]),
+    sched_getaffinity => system::processors(t, a[1], a[2]),
+    getcpu => system::processor(t, a[0], a[1]),
+    umask => Ok(0o077),
+    // Wishes that change nothing in a simulation.
+    set_robust_list | sched_setaffinity | setpriority | fadvise64 | mlock | munlock => Ok(0),
+    // libc and Rust do without these, as on an old kernel.
+    clone3 | rseq | statx | faccessat2 | membarrier | io_uring_setup | copy_file_range | sendfile
+        | splice | epoll_pwait2 | openat2 => errno(libc::ENOSYS),
+
+    // Descriptors.
+    close => t.process.descriptors.close(a[0]),
+    dup => descriptors::duplicate(t, a[0], 0, false),
+    dup2 => descriptors::replace(t, a[0], a[1], false),
+    dup3 => descriptors::replace(t, a[0], a[1], a[2] as i32 & O_CLOEXEC != 0),
+    fcntl => descriptors::control(t, a[0], a[1] as i32, a[2]).await,
+    ioctl => descriptors::device_control(t, a[0], a[1] as u32, a[2]),
+    read => transfer::read(t, a[0], Buffers::one(a[1], a[2]), None).await,
+    readv => transfer::read(t, a[0], Buffers::list(t, a[1], a[2])?, None).await,
+    pread64 => transfer::read(t, a[0], Buffers::one(a[1], a[2]), Some(a[3])).await,
+    preadv => transfer::read(t, a[0], Buffers::list(t, a[1], a[2])?, Some(a[3])).await,
+    preadv2 => transfer::read_with_flags(t, a).await,
+    write => transfer::write(t, a[0], Buffers::one(a[1], a[2]), None, 0).await,
+    writev => transfer::write(t, a[0], Buffers::list(t, a[1], a[2])?, None, 0).await,
+    pwrite64 => transfer::write(t, a[0], Buffers::one(a[1], a[2]), Some(a[3]), 0).await,
+    pwritev => transfer::write(t, a[0], Buffers::list(t, a[1], a[2])?, Some(a[3]), 0).await,
+    pwritev2 => transfer::write(t, a[0], Buffers::list(t, a[1], a[2])?, transfer::offset(a[3]), a[5] as i32).await,
+
+    // Readiness.
+    pipe => pipes::pipe(t, a[0], 0),
+    pipe2 => pipes::pipe(t, a[0], a[1] as i32),
+    eventfd2 => pipes::counter(t, a[0] as u32, a[1] as i32),
+    poll => poll::poll(t, a[0], a[1], clocks::milliseconds(a[2])).await,
+    ppoll => poll::poll(t, a[0], a[1], clocks::limit(t, poll::unmasked(a[2], a[3])?)?).await,
+    epoll_create => epoll::create(t, 0),
+    epoll_create1 => epoll::create(t, a[0] as i32),
+    epoll_ctl => epoll::control(t, a[0], a[1] as i32, a[2], a[3]),
+    epoll_wait => epoll::wait(t, a[0], a[1], a[2] as i32, a[3]).await,
+    epoll_pwait => epoll::wait(t, a[0], a[1], a[2] as i32, poll::unmasked(a[3], a[4])?).await,
+
+    // Sockets.
+    socket => sockets::create(t, a[0] as i32, a[1] as i32, a[2] as i32),
+    socketpair => unix::pair(t, a[0] as i32, a[1] as i32, a[3]),
+    bind => sockets::bind(t, a[0], a[1], a[2]).await,
+    listen => sockets::listen(t, a[0]),
+    accept => sockets::accept(t, a[0], a[1], a[2], 0).await,
+    accept4 => sockets::accept(t, a[0], a[1], a[2], a[3] as i32).await,
+    connect => sockets::connect(t, a[0], a[1], a[2]).await,
+    shutdown => sockets::shutdown(t, a[0], a[1] as i32),
+    getsockname => sockets::name(t, a[0], a[1], a[2], false),
+    getpeername => sockets::name(t, a[0], a[1], a[2], true),
+    getsockopt => sockets::option(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
+    setsockopt => sockets::set_option(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
+    recvfrom => transfer::receive_from(t, a).await,
+    recvmsg => transfer::receive_message(t, a[0], a[1], a[2] as i32).await,
+    sendto => transfer::send_to(t, a).await,
+    sendmsg => transfer::send_message(t, a[0], a[1], a[2] as i32).await,
+
+    // Files.
+    open => files::open(t, HERE, a[0], a[1] as i32).await,
+    creat => files::open(t, HERE, a[0], O_CREAT | O_WRONLY | O_TRUNC).await,
+    openat => files::open(t, a[0], a[1], a[2] as i32).await,
+    lseek => files::seek(t, a[0], a[1] as i64, a[2] as i32),
+    fsync | fdatasync => files::sync(t, a[0]).await,
+    ftruncate => files::truncate(t, a[0], a[1]).await,
+    fallocate => files::allocate(t, a[0], a[1] as i32, a[2].saturating_add(a[3])).await,
+    flock => locks::whole_file(t, a[0], a[1] as i32).await,
+    // The disk has no owners, rights or times, and writes back when it likes.
+    fchmod | fchown | sync_file_range => t.process.descriptors.get(a[0]).map(|_| 0),
+    chmod | access => folders::exists(t, HERE, a[0]).await,
+    fchmodat | faccessat | utimensat => folders::exists(t, a[0], a[1]).await,
+
+    // Folders and names.
+    stat | lstat => folders::status(t, HERE, a[0], a[1], 0).await,
+    fstat => folders::status(t, a[0], 0, a[1], libc::AT_EMPTY_PATH).await,
+    newfstatat => folders::status(t, a[0], a[1], a[2], a[3] as i32).await,
+    statfs => folders::space(t, HERE, a[0], a[1]).await,
+    fstatfs => folders::space(t, a[0], 0, a[1]).await,
+    getdents64 => folders::entries(t, a[0], a[1], a[2] as u32 as usize).await,
+    getcwd => folders::working(t, a[0], a[1]),
+    chdir => folders::change(t, a[0]).await,
+    mkdir => folders::create(t, HERE, a[0]).await,
+    mkdirat => folders::create(t, a[0], a[1]).await,
+    rmdir => folders::remove(t, HERE, a[0], AT_REMOVEDIR).await,
+    unlink => folders::remove(t, HERE, a[0], 0).await,
+    unlinkat => folders::remove(t, a[0], a[1], a[2] as i32).await,
+    rename => folders::rename(t, [HERE, a[0], HERE, a[1]], 0).await,
+    renameat => folders::rename(t, [a[0], a[1], a[2], a[3]], 0).await,
+    renameat2 => folders::rename(t, [a[0], a[1], a[2], a[3]], a[4] as u32).await,
+    link => folders::link(t, [HERE, a[0], HERE, a[1]]).await,
+    linkat => folders::link(t, [a[0], a[1], a[2], a[3]]).await,
+    readlink => folders::read_link(t, HERE, a[0], a[1], a[2]).await,
+    readlinkat => folders::read_link(t, a[0], a[1], a[2], a[3]).await,
+}
+
+/// Answers the call `number`.
+pub(super) async fn answer(thread: &Thread, number: u64, arguments: [u64; 6]) -> Result {
+    match Sysno::new(number as usize) {
+        Some(call) => known(thread, call, arguments).await,
+        None if number == function::OBSERVE => {
+            let json = thread.process.memory.bytes(arguments[1], arguments[2] as usize)?;
+            let is_function = matches!(thread.process.program.code, Code::Function(_));
+            function::observed(is_function, arguments[0], &json)
+        }
+        None => unsupported(""),
+    }
+}
+
+pub(super) fn name(number: u64) -> String {
+    Sysno::new(number as usize)
+        .map_or_else(|| format!("number {number}"), |call| call.name().to_owned())
+}
+
+pub(super) fn maps_memory(number: u64) -> bool {
+    use libc::{SYS_brk, SYS_madvise, SYS_mmap, SYS_mprotect, SYS_mremap, SYS_munmap};
+    [SYS_mmap, SYS_munmap, SYS_mprotect, SYS_madvise, SYS_mremap, SYS_brk]
+        .contains(&(number as i64))
+}

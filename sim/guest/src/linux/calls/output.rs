@@ -1,0 +1,133 @@
+//! A guest's stdout and stderr. Each line is an event of the run. A panic of a Rust program is
+//! known by what it prints, since tokio catches the panics of tasks.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+
+use starling_world::system;
+
+use super::super::descriptor::Device;
+use super::super::process::{End, Process};
+use super::super::thread::Thread;
+
+const LINE_BYTES_MAX: usize = 4_096;
+const LAST_LINES: usize = 10;
+
+#[derive(Default)]
+pub(super) struct State {
+    /// The unfinished line of stdout and of stderr.
+    partial: [RefCell<Vec<u8>>; 2],
+    last: RefCell<VecDeque<String>>,
+    /// The place and the message of a panic that is being printed.
+    panic: RefCell<Option<String>>,
+    /// The backtrace of that panic.
+    place: RefCell<String>,
+}
+
+pub(in super::super) struct Output(&'static str);
+
+impl Output {
+    pub(in super::super) const fn new(kind: &'static str) -> Self {
+        Self(kind)
+    }
+
+    pub(super) fn write(&self, t: &Thread, bytes: &[u8]) {
+        let partial = &t.process.calls.output.partial[usize::from(self.0 == "stderr")];
+        for byte in bytes {
+            if *byte == b'\n' {
+                line(&t.process, self.0, &partial.take());
+            } else if partial.borrow().len() < LINE_BYTES_MAX {
+                partial.borrow_mut().push(*byte);
+            }
+        }
+        let State { panic, place, .. } = &t.process.calls.output;
+        if panic.borrow().is_some() && place.borrow().is_empty() && !t.process.program.may_exit {
+            place.replace(t.place());
+        }
+    }
+}
+
+impl Device for Output {
+    fn mode(&self) -> u32 {
+        libc::S_IFIFO
+    }
+}
+
+fn line(process: &Process, kind: &'static str, bytes: &[u8]) {
+    let (state, line) = (&process.calls.output, plain(bytes));
+    system::print(kind, || line.clone());
+    let mut panic = state.panic.borrow_mut();
+    let place = line.strip_prefix("thread '").and_then(|rest| rest.split_once(" panicked at "));
+    match (&mut *panic, place) {
+        (None, Some((_, place))) if kind == "stderr" => *panic = Some(format!("panic at {place}")),
+        (Some(_), _) if line.starts_with("note: run with") => {}
+        (Some(text), _) if text.len() < LINE_BYTES_MAX => *text += &format!(" {line}"),
+        _ if line.is_empty() => {}
+        _ => {
+            let mut last = state.last.borrow_mut();
+            last.push_back(line);
+            if last.len() > LAST_LINES {
+                last.pop_front();
+            }
+        }
+    }
+}
+
+/// The text without colours. Other control characters are escaped.
+fn plain(bytes: &[u8]) -> String {
+    let (text, mut plain) = (String::from_utf8_lossy(bytes), String::new());
+    let mut characters = text.trim_end_matches('\r').chars().peekable();
+    while let Some(character) = characters.next() {
+        if character == '\x1b' && characters.next_if_eq(&'[').is_some() {
+            characters.find(char::is_ascii_alphabetic);
+        } else if character.is_control() && character != '\t' {
+            plain.extend(character.escape_default());
+        } else {
+            plain.push(character);
+        }
+    }
+    plain
+}
+
+/// Ends the lines that have no line break yet.
+pub(in super::super) fn flush(process: &Process) {
+    for (kind, partial) in ["stdout", "stderr"].into_iter().zip(&process.calls.output.partial) {
+        let bytes = partial.take();
+        if !bytes.is_empty() {
+            line(process, kind, &bytes);
+        }
+    }
+}
+
+/// A paragraph with the last lines. Empty if there are none.
+pub(in super::super) fn last_lines(process: &Process) -> String {
+    let last = process.calls.output.last.borrow();
+    let lines: String = last.iter().map(|line| format!("\n    {line}")).collect();
+    if lines.is_empty() { lines } else { format!("its last output:{lines}") }
+}
+
+/// Acts on a panic once it is printed: at the first call that is no write.
+pub(in super::super) fn end_panic(t: &Thread, number: u64) {
+    if number as i64 == libc::SYS_write || super::maps_memory(number) {
+        return;
+    }
+    let Some(panic) = t.process.calls.output.panic.take() else { return };
+    if t.process.program.may_exit {
+        return t.process.set_end(End::Panic);
+    }
+    let place = t.process.calls.output.place.take();
+    system::fail(format!("{panic}\n\non {}, {place}", t.process.name));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_cannot_steer_the_terminal() {
+        assert_eq!(
+            plain(b"\x1b[1;32mINFO\x1b[0m a\tb\x1b]0;x\x07\xff\r"),
+            "INFO a\tb\\u{1b}]0;x\\u{7}\u{fffd}"
+        );
+    }
+}

@@ -1,0 +1,192 @@
+//! Pipes and event counters. A connection of Unix sockets is two pipes.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use libc::{EAGAIN, EINVAL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT};
+
+use super::super::descriptor::{Bell, Device, Received};
+use super::super::thread::Thread;
+use super::super::{Result, errno, require};
+use super::address::Address;
+
+pub(super) const CAPACITY: usize = 64 << 10;
+
+/// One direction.
+pub(super) struct Queue {
+    bytes: RefCell<VecDeque<u8>>,
+    /// The lengths of the messages. `None`: it is a stream.
+    messages: Option<RefCell<VecDeque<usize>>>,
+    pub(super) is_read_shut: Cell<bool>,
+    pub(super) is_write_shut: Cell<bool>,
+    reader: Bell,
+    writer: Bell,
+}
+
+impl Queue {
+    pub(super) fn new(reader: &Bell, writer: &Bell, has_messages: bool) -> Rc<Self> {
+        let (is_read_shut, is_write_shut, bytes) = Default::default();
+        let (reader, writer, messages) =
+            (reader.clone(), writer.clone(), has_messages.then(RefCell::default));
+        Rc::new(Self { bytes, messages, is_read_shut, is_write_shut, reader, writer })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes.borrow().len()
+    }
+
+    pub(super) fn has_data(&self) -> bool {
+        self.messages.as_ref().map_or(self.len() > 0, |messages| !messages.borrow().is_empty())
+    }
+
+    /// True if a write of up to `PIPE_BUF` would not wait.
+    pub(super) fn has_room(&self) -> bool {
+        let messages = self.messages.as_ref().map_or(0, |messages| messages.borrow().len());
+        self.len() + libc::PIPE_BUF <= CAPACITY && messages < 512
+    }
+
+    pub(super) fn is_shut(&self) -> bool {
+        self.is_read_shut.get() || self.is_write_shut.get()
+    }
+
+    /// Shuts one end: pass `is_read_shut` or `is_write_shut`.
+    pub(super) fn shut(&self, end: &Cell<bool>) {
+        end.set(true);
+        self.reader.ring();
+        self.writer.ring();
+    }
+
+    pub(super) fn read(&self, limit: usize, peek: bool) -> Result<Received> {
+        require(self.has_data() || self.is_shut(), EAGAIN)?;
+        let message =
+            self.messages.as_ref().and_then(|messages| messages.borrow().front().copied());
+        let (len, was_full) = (message.unwrap_or(limit.min(self.len())), !self.has_room());
+        let bytes = self.bytes.borrow().range(..len).copied().collect();
+        if !peek {
+            self.bytes.borrow_mut().drain(..len);
+            self.messages.as_ref().map(|messages| messages.borrow_mut().pop_front());
+        }
+        if was_full {
+            self.writer.ring();
+        }
+        Ok((bytes, message.map(|_| Address::Unix(Vec::new()))))
+    }
+
+    pub(super) fn write(&self, bytes: &[u8]) -> Result<usize> {
+        require(!self.is_shut(), libc::EPIPE)?;
+        require(self.has_room(), EAGAIN)?;
+        let len = match &self.messages {
+            Some(_) if bytes.len() > 3 * CAPACITY => return errno(libc::EMSGSIZE),
+            Some(messages) => {
+                messages.borrow_mut().push_back(bytes.len());
+                bytes.len()
+            }
+            None => bytes.len().min(CAPACITY - self.len()),
+        };
+        self.bytes.borrow_mut().extend(&bytes[..len]);
+        self.reader.ring();
+        Ok(len)
+    }
+}
+
+/// One end of a pipe.
+struct End {
+    queue: Rc<Queue>,
+    is_reader: bool,
+}
+
+impl Device for End {
+    fn mode(&self) -> u32 {
+        libc::S_IFIFO
+    }
+
+    fn bell(&self) -> Option<&Bell> {
+        Some(if self.is_reader { &self.queue.reader } else { &self.queue.writer })
+    }
+
+    fn events(&self) -> i32 {
+        let queue = &self.queue;
+        match self.is_reader {
+            true => events([(queue.has_data(), EPOLLIN), (queue.is_shut(), EPOLLHUP)]),
+            false => events([(queue.has_room(), EPOLLOUT), (queue.is_shut(), EPOLLERR)]),
+        }
+    }
+
+    fn unread(&self) -> usize {
+        self.queue.len()
+    }
+
+    fn receive(&self, limit: usize, peek: bool) -> Result<Received> {
+        self.queue.read(limit, peek)
+    }
+
+    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
+        self.queue.write(bytes)
+    }
+}
+
+impl Drop for End {
+    fn drop(&mut self) {
+        let queue = &self.queue;
+        queue.shut(if self.is_reader { &queue.is_read_shut } else { &queue.is_write_shut });
+    }
+}
+
+/// The events whose conditions hold.
+pub(super) fn events<const N: usize>(all: [(bool, i32); N]) -> i32 {
+    all.into_iter().filter(|(holds, _)| *holds).fold(0, |sum, (_, event)| sum | event)
+}
+
+pub(super) fn pipe(t: &Thread, to: u64, flags: i32) -> Result {
+    let (table, queue) =
+        (&t.process.descriptors, Queue::new(&Bell::default(), &Bell::default(), false));
+    let reader = table.open(End { queue: Rc::clone(&queue), is_reader: true }, flags)?;
+    let writer = table.open(End { queue, is_reader: false }, flags | libc::O_WRONLY)?;
+    t.process.memory.write(to, &[reader as i32, writer as i32]).map(|()| 0)
+}
+
+/// An eventfd.
+struct Counter {
+    count: Cell<u64>,
+    is_semaphore: bool,
+    bell: Bell,
+}
+
+impl Device for Counter {
+    fn mode(&self) -> u32 {
+        0
+    }
+
+    fn bell(&self) -> Option<&Bell> {
+        Some(&self.bell)
+    }
+
+    fn events(&self) -> i32 {
+        events([(self.count.get() > 0, EPOLLIN), (self.count.get() < u64::MAX - 1, EPOLLOUT)])
+    }
+
+    fn receive(&self, limit: usize, _: bool) -> Result<Received> {
+        require(limit >= 8, EINVAL)?;
+        require(self.count.get() > 0, EAGAIN)?;
+        let taken = if self.is_semaphore { 1 } else { self.count.get() };
+        self.count.set(self.count.get() - taken);
+        self.bell.ring();
+        Ok((taken.to_ne_bytes().to_vec(), None))
+    }
+
+    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
+        let added = bytes.try_into().map_or(u64::MAX, u64::from_ne_bytes);
+        require(added < u64::MAX, EINVAL)?;
+        require(added < u64::MAX - self.count.get(), EAGAIN)?;
+        self.count.set(self.count.get() + added);
+        self.bell.ring();
+        Ok(bytes.len())
+    }
+}
+
+pub(super) fn counter(t: &Thread, count: u32, flags: i32) -> Result {
+    let is_semaphore = flags & libc::EFD_SEMAPHORE != 0;
+    let counter = Counter { count: u64::from(count).into(), is_semaphore, bell: Bell::default() };
+    t.process.descriptors.open(counter, flags & !libc::EFD_SEMAPHORE | libc::O_RDWR)
+}

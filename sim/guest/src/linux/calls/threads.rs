@@ -1,0 +1,88 @@
+//! The start and the end of threads.
+
+use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS};
+
+use super::super::process::End;
+use super::super::thread::Thread;
+use super::super::{Result, errno, require, unsupported};
+use super::futex;
+
+const THREADS_MAX: usize = 2_048;
+
+pub(super) fn clone(
+    t: &Thread,
+    [flags, stack, parent_word, child_word, pointer, _]: [u64; 6],
+) -> Result {
+    let has = |flag: i32| flags & flag as u64 != 0;
+    if !has(libc::CLONE_THREAD) {
+        return unsupported(" for a child process");
+    }
+    require(t.process.threads.borrow().len() < THREADS_MAX, libc::EAGAIN)?;
+    let mut context = t.context.borrow().clone();
+    context.set_result(0);
+    context.set_stack(stack);
+    if has(CLONE_SETTLS) {
+        context.thread_pointer = pointer;
+    }
+    let child = Thread::spawn(&t.process, context);
+    child.name.set(t.name.get());
+    child.signals.mask.set(t.signals.mask.get());
+    child.id_address.set(if has(CLONE_CHILD_CLEARTID) { child_word } else { 0 });
+    for (flag, word) in [(CLONE_PARENT_SETTID, parent_word), (CLONE_CHILD_SETTID, child_word)] {
+        t.process.memory.write_optional(if has(flag) { word } else { 0 }, &child.id)?;
+    }
+    Ok(child.id as u64)
+}
+
+pub(super) fn exit(t: &Thread, code: i32) -> Result {
+    t.has_ended.set(true);
+    t.process.threads.borrow_mut().remove(&t.id);
+    if t.process.threads.borrow().is_empty() {
+        return exit_group(t, code);
+    }
+    if t.process.memory.write(t.id_address.get(), &0i32).is_ok() {
+        futex::wake(&t.process, t.id_address.get(), 1, u32::MAX);
+    }
+    futex::check_deadlock(&t.process);
+    Ok(0)
+}
+
+pub(super) fn exit_group(t: &Thread, code: i32) -> Result {
+    t.process.end(End::Exit(code & 0xff), String::new);
+    Ok(0)
+}
+
+pub(super) fn set_pointer(t: &Thread, operation: u64, pointer: u64) -> Result {
+    const SET_FS: u64 = 0x1002;
+    require(operation == SET_FS, libc::EINVAL)?;
+    require(pointer < 1 << 47, libc::EPERM)?;
+    t.context.borrow_mut().thread_pointer = pointer;
+    Ok(0)
+}
+
+pub(super) fn set_id_address(t: &Thread, address: u64) -> Result {
+    t.id_address.set(address);
+    Ok(t.id as u64)
+}
+
+/// `prctl`: the name of the thread. All else fails, as on a kernel that does not know it.
+pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
+    match operation {
+        libc::PR_SET_NAME => {
+            let mut name = [0; 16];
+            name.iter_mut()
+                .take(15)
+                .zip(t.process.memory.text(address)?)
+                .for_each(|(to, byte)| *to = byte);
+            t.name.set(name);
+        }
+        libc::PR_GET_NAME => t.process.memory.write(address, &t.name.get())?,
+        _ => return errno(libc::EINVAL),
+    }
+    Ok(0)
+}
+
+pub(super) async fn give_way(t: &Thread) -> Result {
+    t.pause().await;
+    Ok(0)
+}

@@ -1,0 +1,253 @@
+//! Reads and writes, for every kind of descriptor.
+
+use std::time::Duration;
+
+use libc::{EAGAIN, EBADF, EINVAL, ENOTSOCK, MSG_DONTWAIT, MSG_PEEK, MSG_TRUNC, MSG_WAITALL};
+
+use super::super::descriptor::Open;
+use super::super::thread::Thread;
+use super::super::{Error, Result, errno, require, unsupported};
+use super::address::Address;
+use super::files::DiskFile;
+use super::host::{ReadOnly, Special};
+use super::output::Output;
+use super::{folders, system};
+
+/// The most bytes that one call moves, and that it hands to a socket or pipe at a time.
+const CALL_BYTES_MAX: usize = 64 << 20;
+const STEP_BYTES_MAX: usize = 256 << 10;
+
+/// Parts of a guest's memory: address and length.
+pub(super) struct Buffers(Vec<[u64; 2]>);
+
+impl Buffers {
+    pub(super) fn one(address: u64, len: u64) -> Self {
+        Self(vec![[address, len]])
+    }
+
+    /// Reads an array of `iovec`.
+    pub(super) fn list(t: &Thread, address: u64, count: u64) -> Result<Self> {
+        require(count <= libc::UIO_MAXIOV as u64, EINVAL)?;
+        let part = |index| t.process.memory.read(address.wrapping_add(16 * index));
+        Ok(Self((0..count).map(part).collect::<Result<_>>()?))
+    }
+
+    fn len(&self) -> usize {
+        self.0
+            .iter()
+            .fold(0usize, |sum, part| sum.saturating_add(part[1] as usize))
+            .min(CALL_BYTES_MAX)
+    }
+
+    /// The parts that hold `len` bytes after the first `skipped`.
+    fn parts(&self, mut skipped: usize, mut len: usize) -> impl Iterator<Item = (u64, usize)> {
+        self.0.iter().map(move |[address, size]| {
+            let start = skipped.min(*size as usize);
+            let taken = len.min(*size as usize - start);
+            (skipped, len) = (skipped - start, len - taken);
+            (address.wrapping_add(start as u64), taken)
+        })
+    }
+
+    fn gather(&self, t: &Thread, skipped: usize, len: usize) -> Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(len);
+        for (address, len) in self.parts(skipped, len) {
+            t.process.memory.with(address, len, |part| bytes.extend_from_slice(part))?;
+        }
+        Ok(bytes)
+    }
+
+    /// Returns the number of bytes that fit.
+    fn scatter(&self, t: &Thread, skipped: usize, bytes: &[u8]) -> Result<usize> {
+        let mut done = 0;
+        for (address, len) in self.parts(skipped, bytes.len()) {
+            t.process.memory.write_bytes(address, &bytes[done..done + len])?;
+            done += len;
+        }
+        Ok(done)
+    }
+}
+
+/// The offset of `preadv2` and `pwritev2`. `None`: that of the descriptor.
+pub(super) fn offset(offset: u64) -> Option<u64> {
+    Some(offset).filter(|offset| *offset != u64::MAX)
+}
+
+pub(super) async fn read(t: &Thread, number: u64, buffers: Buffers, offset: Option<u64>) -> Result {
+    let open = t.process.descriptors.get(number)?;
+    require(open.is_readable(), EBADF)?;
+    require(offset.is_none_or(|offset| offset as i64 >= 0), EINVAL)?;
+    let scatter = |bytes: &[u8]| buffers.scatter(t, 0, bytes).map(|len| len as u64);
+    if let Some(file) = open.get::<DiskFile>() {
+        return scatter(&file.read(t, offset, buffers.len()).await?);
+    } else if let Some(file) = open.get::<ReadOnly>() {
+        return scatter(&file.read(offset, buffers.len())?);
+    } else if let Some(Special::Random) = open.get() {
+        return scatter(&system::random_bytes(t, buffers.len() as u64));
+    }
+    require(open.get::<folders::Folder>().is_none(), libc::EISDIR)?;
+    require(offset.is_none(), libc::ESPIPE)?;
+    if buffers.len() == 0 { Ok(0) } else { Ok(receive(t, &open, &buffers, 0).await?.copied as u64) }
+}
+
+/// With `RWF_NOWAIT` nothing is in the page cache.
+pub(super) async fn read_with_flags(
+    t: &Thread,
+    [number, list, count, at, _, flags]: [u64; 6],
+) -> Result {
+    require(flags as i32 & libc::RWF_NOWAIT == 0, EAGAIN)?;
+    read(t, number, Buffers::list(t, list, count)?, offset(at)).await
+}
+
+pub(super) async fn write(
+    t: &Thread,
+    number: u64,
+    buffers: Buffers,
+    offset: Option<u64>,
+    flags: i32,
+) -> Result {
+    let open = t.process.descriptors.get(number)?;
+    require(open.is_writable(), EBADF)?;
+    require(offset.is_none_or(|offset| offset as i64 >= 0), EINVAL)?;
+    if let Some(file) = open.get::<DiskFile>() {
+        let appends = open.has(libc::O_APPEND) || flags & libc::RWF_APPEND != 0;
+        let syncs = open.has(libc::O_DSYNC) || flags & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0;
+        return file.write(t, offset, buffers.gather(t, 0, buffers.len())?, (appends, syncs)).await;
+    }
+    require(offset.is_none(), libc::ESPIPE)?;
+    if let Some(output) = open.get::<Output>() {
+        output.write(t, &buffers.gather(t, 0, buffers.len())?);
+        return Ok(buffers.len() as u64);
+    }
+    send(t, &open, &buffers, 0, None).await
+}
+
+/// The time limit that the socket option `name` sets.
+fn limit(open: &Open, name: i32) -> Option<Duration> {
+    let options = open.options.borrow();
+    let (words, _) = options.get(&(libc::SOL_SOCKET, name))?.as_chunks::<8>();
+    let [seconds, micros] =
+        [words.first()?, words.get(1)?].map(|word| u64::from_ne_bytes(*word).min(1 << 32));
+    Some(Duration::from_secs(seconds) + Duration::from_micros(micros))
+        .filter(|limit| !limit.is_zero())
+}
+
+/// Tries until `attempt` no longer fails with EAGAIN, if the descriptor blocks. `option` is the
+/// socket option with the time limit.
+pub(super) async fn blocking<T>(
+    t: &Thread,
+    open: &Open,
+    (flags, option): (i32, i32),
+    mut attempt: impl FnMut() -> Result<T>,
+) -> Result<T> {
+    if open.has(libc::O_NONBLOCK) || flags & MSG_DONTWAIT != 0 {
+        return attempt();
+    }
+    let ready = |waker: &_| match attempt() {
+        Err(Error::Errno(EAGAIN)) => {
+            open.poll(waker);
+            None
+        }
+        result => Some(result),
+    };
+    t.wait(limit(open, option), ready).await?.unwrap_or(errno(EAGAIN))
+}
+
+#[derive(Default)]
+struct Got {
+    copied: usize,
+    /// More than `copied` if a message did not fit.
+    whole: usize,
+    from: Option<Address>,
+}
+
+async fn receive(t: &Thread, open: &Open, buffers: &Buffers, flags: i32) -> Result<Got> {
+    if flags & (libc::MSG_OOB | libc::MSG_ERRQUEUE) != 0 {
+        return errno(EAGAIN);
+    }
+    let (mut got, peek) = (Got::default(), flags & MSG_PEEK != 0);
+    loop {
+        let attempt = || open.device.receive(buffers.len() - got.copied, peek);
+        let (bytes, from) = match blocking(t, open, (flags, libc::SO_RCVTIMEO), attempt).await {
+            Err(_) if got.copied > 0 => return Ok(got),
+            received => received?,
+        };
+        let copied = got.copied + buffers.scatter(t, got.copied, &bytes)?;
+        got = Got { copied, whole: got.whole + bytes.len(), from };
+        let wants_more = flags & MSG_WAITALL != 0 && !peek && got.from.is_none();
+        if !wants_more || bytes.is_empty() || copied == buffers.len() {
+            return Ok(got);
+        }
+    }
+}
+
+async fn send(
+    t: &Thread,
+    open: &Open,
+    buffers: &Buffers,
+    flags: i32,
+    to: Option<Address>,
+) -> Result {
+    let (mut done, len) = (0, buffers.len());
+    loop {
+        let bytes = buffers.gather(t, done, (len - done).min(STEP_BYTES_MAX))?;
+        let attempt = || open.device.send(&bytes, to.as_ref());
+        done += match blocking(t, open, (flags, libc::SO_SNDTIMEO), attempt).await {
+            Err(_) if done > 0 => return Ok(done as u64),
+            sent => sent?,
+        };
+        if done == len {
+            return Ok(done as u64);
+        }
+    }
+}
+
+fn socket(t: &Thread, number: u64) -> Result<std::rc::Rc<Open>> {
+    let open = t.process.descriptors.get(number)?;
+    require(open.device.mode() == libc::S_IFSOCK, ENOTSOCK).map(|()| open)
+}
+
+impl Got {
+    fn result(&self, flags: i32) -> u64 {
+        (if flags & MSG_TRUNC == 0 { self.copied } else { self.whole }) as u64
+    }
+}
+
+pub(super) async fn receive_from(
+    t: &Thread,
+    [number, at, len, flags, from, from_len]: [u64; 6],
+) -> Result {
+    let got = receive(t, &*socket(t, number)?, &Buffers::one(at, len), flags as i32).await?;
+    Address::write(got.from.as_ref(), t, from, from_len)?;
+    Ok(got.result(flags as i32))
+}
+
+pub(super) async fn receive_message(t: &Thread, number: u64, at: u64, flags: i32) -> Result {
+    let (memory, open) = (&t.process.memory, socket(t, number)?);
+    let header: libc::msghdr = memory.read(at)?;
+    let buffers = Buffers::list(t, header.msg_iov as u64, header.msg_iovlen as u64)?;
+    let got = receive(t, &open, &buffers, flags).await?;
+    let field = |offset: usize| at + offset as u64;
+    let name_len = field(std::mem::offset_of!(libc::msghdr, msg_namelen));
+    Address::write(got.from.as_ref(), t, header.msg_name as u64, name_len)?;
+    memory.write(field(std::mem::offset_of!(libc::msghdr, msg_controllen)), &0u64)?;
+    let result_flags = if got.whole > got.copied { MSG_TRUNC } else { 0 };
+    memory.write(field(std::mem::offset_of!(libc::msghdr, msg_flags)), &result_flags)?;
+    Ok(got.result(flags))
+}
+
+pub(super) async fn send_to(t: &Thread, [number, at, len, flags, to, to_len]: [u64; 6]) -> Result {
+    let to = (to != 0).then(|| Address::read(t, to, to_len)).transpose()?;
+    send(t, &*socket(t, number)?, &Buffers::one(at, len), flags as i32, to).await
+}
+
+pub(super) async fn send_message(t: &Thread, number: u64, at: u64, flags: i32) -> Result {
+    let header: libc::msghdr = t.process.memory.read(at)?;
+    if header.msg_controllen > 0 {
+        return unsupported(" with control messages");
+    }
+    let (to, to_len) = (header.msg_name as u64, u64::from(header.msg_namelen));
+    let to = (to != 0 && to_len > 0).then(|| Address::read(t, to, to_len)).transpose()?;
+    let buffers = Buffers::list(t, header.msg_iov as u64, header.msg_iovlen as u64)?;
+    send(t, &*socket(t, number)?, &buffers, flags, to).await
+}

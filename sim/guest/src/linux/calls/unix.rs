@@ -1,0 +1,203 @@
+//! Unix sockets. A machine has one process, so they connect its threads.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::os::unix::ffi::OsStrExt as _;
+use std::rc::{Rc, Weak};
+
+use libc::{EADDRINUSE, EAGAIN, EINVAL, ENOTCONN, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP};
+use starling_world::fs::{File, OpenMode};
+
+use super::super::descriptor::{Bell, Device, Open, Received};
+use super::super::thread::Thread;
+use super::super::{Error, Result, errno, require, unsupported};
+use super::address::Address;
+use super::pipes::{Queue, events};
+use super::{HERE, folders, sockets};
+
+const BACKLOG: usize = 1_024;
+
+#[derive(Default)]
+pub(super) struct State {
+    /// The bound sockets, by absolute path or abstract name.
+    names: RefCell<BTreeMap<Vec<u8>, Weak<Open>>>,
+}
+
+pub(super) struct Unix {
+    pub(super) kind: i32,
+    name: RefCell<Vec<u8>>,
+    role: RefCell<Role>,
+    bell: Bell,
+}
+
+enum Role {
+    New,
+    Listening(VecDeque<Unix>),
+    Connected { incoming: Rc<Queue>, outgoing: Rc<Queue>, peer: Vec<u8> },
+}
+
+/// The key of `name` among the bound sockets, and its path if it has one.
+fn key(t: &Thread, name: &[u8]) -> Result<(Vec<u8>, Option<std::path::PathBuf>)> {
+    if name.first().is_none_or(|first| *first == 0) {
+        return Ok((name.to_vec(), None));
+    }
+    let path = folders::absolute(t, HERE, name)?;
+    Ok((path.as_os_str().as_bytes().to_vec(), Some(path)))
+}
+
+impl Unix {
+    pub(super) fn new(kind: i32) -> Self {
+        Self { kind, name: RefCell::default(), role: Role::New.into(), bell: Bell::default() }
+    }
+
+    /// Connects this socket to a new one called `name`, and returns that.
+    fn join(&self, name: Vec<u8>) -> Self {
+        let (other, has_messages) = (Self::new(self.kind), self.kind != libc::SOCK_STREAM);
+        let incoming = Queue::new(&self.bell, &other.bell, has_messages);
+        let outgoing = Queue::new(&other.bell, &self.bell, has_messages);
+        let peer = self.name.borrow().clone();
+        other.role.replace(Role::Connected {
+            incoming: Rc::clone(&outgoing),
+            outgoing: Rc::clone(&incoming),
+            peer,
+        });
+        other.name.replace(name.clone());
+        self.role.replace(Role::Connected { incoming, outgoing, peer: name });
+        self.bell.ring();
+        other
+    }
+
+    /// A path gets an empty file, which stays after the socket, as on Linux.
+    pub(super) async fn bind(&self, t: &Thread, own: Weak<Open>, address: Address) -> Result<()> {
+        let Address::Unix(name) = address else { return errno(EINVAL) };
+        if self.kind == libc::SOCK_DGRAM {
+            return unsupported(" of a Unix datagram socket");
+        }
+        let (names, (key, path)) = (&t.process.calls.unix.names, key(t, &name)?);
+        match path {
+            Some(path) => match File::open(&path, OpenMode::CreateNew).await {
+                Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
+                    return errno(EADDRINUSE);
+                }
+                created => drop(created?),
+            },
+            None => {
+                require(names.borrow().get(&key).and_then(Weak::upgrade).is_none(), EADDRINUSE)?
+            }
+        }
+        names.borrow_mut().insert(key, own);
+        self.name.replace(name);
+        Ok(())
+    }
+
+    pub(super) fn listen(&self) -> Result<()> {
+        let role = &mut *self.role.borrow_mut();
+        require(!self.name.borrow().is_empty() && !matches!(role, Role::Connected { .. }), EINVAL)?;
+        if matches!(role, Role::New) {
+            *role = Role::Listening(VecDeque::new());
+        }
+        Ok(())
+    }
+
+    pub(super) fn accept(&self) -> Result<Self> {
+        let Role::Listening(waiting) = &mut *self.role.borrow_mut() else { return errno(EINVAL) };
+        waiting.pop_front().ok_or(Error::Errno(EAGAIN))
+    }
+
+    pub(super) async fn connect(&self, t: &Thread, address: Address) -> Result<()> {
+        let Address::Unix(name) = address else { return errno(EINVAL) };
+        let (key, path) = key(t, &name)?;
+        if let Some(path) = path {
+            folders::find(t, &path).await?;
+        }
+        require(matches!(*self.role.borrow(), Role::New), libc::EISCONN)?;
+        let open = t.process.calls.unix.names.borrow().get(&key).and_then(Weak::upgrade);
+        let listener: &Self =
+            open.as_ref().and_then(|open| open.get()).ok_or(Error::Errno(libc::ECONNREFUSED))?;
+        let Role::Listening(waiting) = &mut *listener.role.borrow_mut() else {
+            return errno(libc::ECONNREFUSED);
+        };
+        require(listener.kind == self.kind, libc::EPROTOTYPE)?;
+        require(waiting.len() < BACKLOG, EAGAIN)?;
+        waiting.push_back(self.join(listener.name.borrow().clone()));
+        listener.bell.ring();
+        Ok(())
+    }
+
+    pub(super) fn shutdown(&self, reads: bool, writes: bool) -> Result<()> {
+        let Role::Connected { incoming, outgoing, .. } = &*self.role.borrow() else {
+            return errno(ENOTCONN);
+        };
+        if reads {
+            incoming.shut(&incoming.is_read_shut);
+        }
+        if writes {
+            outgoing.shut(&outgoing.is_write_shut);
+        }
+        Ok(())
+    }
+
+    pub(super) fn address(&self, of_peer: bool) -> Result<Address> {
+        match &*self.role.borrow() {
+            _ if !of_peer => Ok(Address::Unix(self.name.borrow().clone())),
+            Role::Connected { peer, .. } => Ok(Address::Unix(peer.clone())),
+            Role::New | Role::Listening(_) => errno(ENOTCONN),
+        }
+    }
+}
+
+impl Device for Unix {
+    fn mode(&self) -> u32 {
+        libc::S_IFSOCK
+    }
+
+    fn bell(&self) -> Option<&Bell> {
+        Some(&self.bell)
+    }
+
+    fn events(&self) -> i32 {
+        match &*self.role.borrow() {
+            Role::New => EPOLLOUT | EPOLLHUP,
+            Role::Listening(waiting) => events([(!waiting.is_empty(), EPOLLIN)]),
+            Role::Connected { incoming, outgoing, .. } => events([
+                (incoming.has_data(), EPOLLIN),
+                (incoming.is_shut(), EPOLLIN | EPOLLRDHUP),
+                (outgoing.has_room() || outgoing.is_shut(), EPOLLOUT),
+                (incoming.is_shut() && outgoing.is_shut(), EPOLLHUP),
+            ]),
+        }
+    }
+
+    fn unread(&self) -> usize {
+        let Role::Connected { incoming, .. } = &*self.role.borrow() else { return 0 };
+        incoming.len()
+    }
+
+    fn receive(&self, limit: usize, peek: bool) -> Result<Received> {
+        let Role::Connected { incoming, .. } = &*self.role.borrow() else { return errno(ENOTCONN) };
+        incoming.read(limit, peek)
+    }
+
+    /// No datagram socket has a name, so one that is sent to a name finds nobody.
+    fn send(&self, bytes: &[u8], to: Option<&Address>) -> Result<usize> {
+        let Role::Connected { outgoing, .. } = &*self.role.borrow() else {
+            return errno(if to.is_some() { libc::ENOENT } else { ENOTCONN });
+        };
+        outgoing.write(bytes)
+    }
+}
+
+impl Drop for Unix {
+    fn drop(&mut self) {
+        self.shutdown(true, true).ok();
+    }
+}
+
+pub(super) fn pair(t: &Thread, family: i32, kind: i32, to: u64) -> Result {
+    require(family == libc::AF_UNIX, libc::EOPNOTSUPP)?;
+    let (table, one) = (&t.process.descriptors, Unix::new(kind & sockets::KIND));
+    let other = one.join(Vec::new());
+    let numbers =
+        [table.open(one, sockets::flags(kind))?, table.open(other, sockets::flags(kind))?];
+    t.process.memory.write(to, &numbers.map(|number| number as i32)).map(|()| 0)
+}

@@ -1,0 +1,245 @@
+//! File descriptors, what they refer to, and how a change of readiness gets around.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Wake, Waker};
+
+use libc::{EBADF, EINVAL, O_ACCMODE, O_CLOEXEC, O_RDONLY, O_RDWR, O_WRONLY};
+
+use super::calls::address::Address;
+use super::calls::channel::Channel;
+use super::calls::host::Special;
+use super::calls::output::Output;
+use super::{Error, Result, errno, require};
+
+pub(super) const DESCRIPTORS_MAX: usize = 65_536;
+
+/// What can be opened. Its methods never wait: they fail with EAGAIN.
+pub(super) trait Device: Any {
+    /// The type in `st_mode`.
+    fn mode(&self) -> u32;
+
+    /// `None`: it is always ready, and epoll refuses it.
+    fn bell(&self) -> Option<&Bell> {
+        None
+    }
+
+    /// The `EPOLL` events that hold now. Its bell rings when more may hold.
+    fn events(&self) -> i32 {
+        libc::EPOLLIN | libc::EPOLLOUT
+    }
+
+    /// The bytes that a read would get.
+    fn unread(&self) -> usize {
+        0
+    }
+
+    /// Reads up to `limit` bytes of a stream, or one whole message. With `peek` they stay unread.
+    fn receive(&self, _limit: usize, _peek: bool) -> Result<Received> {
+        errno(EINVAL)
+    }
+
+    /// Writes a part of `bytes`, or one whole message.
+    fn send(&self, _bytes: &[u8], _to: Option<&Address>) -> Result<usize> {
+        errno(EINVAL)
+    }
+}
+
+/// Bytes, with their sender if it has an address.
+pub(super) type Received = (Vec<u8>, Option<Address>);
+
+/// An open file description. Descriptors that are duplicates share one.
+pub(super) struct Open {
+    pub(super) device: Box<dyn Device>,
+    /// As `F_GETFL` returns them.
+    pub(super) flags: Cell<i32>,
+    /// The socket options that were set, by level and name.
+    pub(super) options: RefCell<BTreeMap<(i32, i32), Vec<u8>>>,
+}
+
+impl Open {
+    pub(super) fn new(device: impl Device, flags: i32) -> Rc<Self> {
+        let flags = flags & !(O_CLOEXEC | libc::O_CREAT | libc::O_EXCL | libc::O_TRUNC);
+        Rc::new(Self { device: Box::new(device), flags: flags.into(), options: RefCell::default() })
+    }
+
+    pub(super) fn get<T: Device>(&self) -> Option<&T> {
+        (&*self.device as &dyn Any).downcast_ref()
+    }
+
+    /// Its device, or the error `number` if that is no `T`.
+    pub(super) fn expect<T: Device>(&self, number: i32) -> Result<&T> {
+        self.get().ok_or(Error::Errno(number))
+    }
+
+    pub(super) fn has(&self, flag: i32) -> bool {
+        self.flags.get() & flag != 0
+    }
+
+    pub(super) fn is_readable(&self) -> bool {
+        self.flags.get() & O_ACCMODE != O_WRONLY
+    }
+
+    pub(super) fn is_writable(&self) -> bool {
+        self.flags.get() & O_ACCMODE != O_RDONLY
+    }
+
+    /// The events of its device. `waker` is woken when there may be more.
+    pub(super) fn poll(&self, waker: &Waker) -> i32 {
+        self.device.bell().inspect(|bell| bell.listen(waker));
+        self.device.events()
+    }
+}
+
+/// A descriptor, with its flag `FD_CLOEXEC`.
+type Entry = (Rc<Open>, bool);
+
+/// The descriptors of a process.
+pub(super) struct Table(RefCell<Vec<Option<Entry>>>);
+
+impl Table {
+    /// An empty stdin, stdout and stderr, then `channel`.
+    pub(super) fn standard(channel: Option<Channel>) -> Self {
+        let output = |kind| Open::new(Output::new(kind), O_WRONLY);
+        let all = [Open::new(Special::Null, O_RDONLY), output("stdout"), output("stderr")];
+        let channel = channel.map(|channel| Open::new(channel, O_RDWR | libc::O_NONBLOCK));
+        Self(RefCell::new(all.into_iter().chain(channel).map(|open| Some((open, false))).collect()))
+    }
+
+    /// Opens `device` under the lowest free number.
+    pub(super) fn open(&self, device: impl Device, flags: i32) -> Result {
+        self.add(Open::new(device, flags), 0, flags & O_CLOEXEC != 0)
+    }
+
+    /// Gives `open` the lowest free number from `least` on.
+    pub(super) fn add(&self, open: Rc<Open>, least: usize, closes_on_exec: bool) -> Result {
+        let is_free = |number: &usize| self.0.borrow().get(*number).is_none_or(Option::is_none);
+        let number = (least..DESCRIPTORS_MAX).find(is_free).ok_or(Error::Errno(libc::EMFILE))?;
+        self.put(number as u64, open, closes_on_exec)
+    }
+
+    /// Gives `open` this number, and closes what had it.
+    pub(super) fn put(&self, number: u64, open: Rc<Open>, closes_on_exec: bool) -> Result {
+        let (table, index) = (&mut *self.0.borrow_mut(), number as u32 as usize);
+        require(index < DESCRIPTORS_MAX, EBADF)?;
+        table.resize(table.len().max(index + 1), None);
+        table[index] = Some((open, closes_on_exec));
+        Ok(index as u64)
+    }
+
+    pub(super) fn entry(&self, number: u64) -> Result<Entry> {
+        self.0.borrow().get(number as u32 as usize).cloned().flatten().ok_or(Error::Errno(EBADF))
+    }
+
+    pub(super) fn get(&self, number: u64) -> Result<Rc<Open>> {
+        Ok(self.entry(number)?.0)
+    }
+
+    pub(super) fn close(&self, number: u64) -> Result {
+        let closed = self.0.borrow_mut().get_mut(number as u32 as usize).and_then(Option::take);
+        closed.map_or(errno(EBADF), |_| Ok(0))
+    }
+}
+
+/// Rings when a device may have become ready. It wakes threads, and rings the bells of the epoll
+/// instances that watch the device. The world rings it as a [`Waker`].
+#[derive(Clone)]
+pub(super) struct Bell {
+    listeners: Arc<Listeners>,
+    waker: Waker,
+}
+
+/// The lock is here because a waker must be `Sync`.
+#[derive(Default)]
+struct Listeners(Mutex<Lists>);
+
+#[derive(Default)]
+struct Lists {
+    threads: Vec<Waker>,
+    /// Each epoll instance, with the descriptor under which it watches.
+    epolls: Vec<(Weak<Listeners>, i32)>,
+    /// Of an epoll instance: the descriptors whose bells have rung, oldest first.
+    rung: VecDeque<i32>,
+}
+
+impl Default for Bell {
+    fn default() -> Self {
+        let listeners = Arc::<Listeners>::default();
+        Self { waker: Arc::clone(&listeners).into(), listeners }
+    }
+}
+
+impl Bell {
+    pub(super) fn ring(&self) {
+        self.waker.wake_by_ref();
+    }
+
+    /// For the world, which then rings it.
+    pub(super) fn context(&self) -> std::task::Context<'_> {
+        std::task::Context::from_waker(&self.waker)
+    }
+
+    /// Wakes `waker` at the next ring.
+    pub(super) fn listen(&self, waker: &Waker) {
+        let threads = &mut self.listeners.lock().threads;
+        if !threads.iter().any(|known| known.will_wake(waker)) {
+            threads.push(waker.clone());
+        }
+    }
+
+    /// Tells `epoll` of each ring under this `number`, or stops that.
+    pub(super) fn set_watched(&self, epoll: &Bell, number: i32, is_watched: bool) {
+        let (epolls, epoll) = (&mut self.listeners.lock().epolls, Arc::downgrade(&epoll.listeners));
+        epolls.retain(|known| {
+            known.0.strong_count() > 0 && !(known.0.ptr_eq(&epoll) && known.1 == number)
+        });
+        epolls.extend(is_watched.then_some((epoll, number)));
+    }
+
+    /// Of an epoll instance: notes that `number` may be ready, and rings.
+    pub(super) fn ring_for(&self, number: i32) {
+        self.listeners.ring_for(number);
+    }
+
+    /// Of an epoll instance: the descriptors that may be ready.
+    pub(super) fn rung<T>(&self, change: impl FnOnce(&mut VecDeque<i32>) -> T) -> T {
+        change(&mut self.listeners.lock().rung)
+    }
+}
+
+impl Listeners {
+    fn lock(&self) -> MutexGuard<'_, Lists> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn ring(&self) {
+        let mut lists = self.lock();
+        lists.threads.drain(..).for_each(Waker::wake);
+        // No epoll instance watches itself, not through another one either.
+        for (epoll, number) in &lists.epolls {
+            epoll.upgrade().inspect(|epoll| epoll.ring_for(*number));
+        }
+    }
+
+    fn ring_for(&self, number: i32) {
+        let mut lists = self.lock();
+        if !lists.rung.contains(&number) {
+            lists.rung.push_back(number);
+        }
+        drop(lists);
+        self.ring();
+    }
+}
+
+impl Wake for Listeners {
+    fn wake(self: Arc<Self>) {
+        self.ring();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.ring();
+    }
+}

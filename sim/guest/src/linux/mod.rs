@@ -1,0 +1,69 @@
+//! Guests on Linux.
+//!
+//! A guest is loaded as the kernel would load it, with its own dynamic linker and libc, into a
+//! fixed range of the simulator's address space. So it has its own statics, heap and environment,
+//! at the same addresses in every run, and all of that is unmapped when it dies. Each of its threads
+//! is one task of the world, which runs the thread up to its next system call and answers that.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `cpu` | running guest code; all that depends on the processor. Unsafe |
+//! | `memory` | the range of one process, and checked access to it. Unsafe |
+//! | `function` | calls from one copy of the executable into another. Unsafe |
+//! | `loader`, `backtrace` | the start of a program; where a thread is |
+//! | `process`, `thread` | their state, their loops, and how they end |
+//! | `descriptor`, `calls` | open files; one module for each family of system calls |
+//! | `client` | the guest that performs a client's operations |
+
+mod backtrace;
+mod calls;
+mod client;
+#[expect(unsafe_code, reason = "it switches between the simulator and guest code")]
+#[path = "cpu/x86_64.rs"]
+mod cpu;
+mod descriptor;
+#[expect(unsafe_code, reason = "it calls functions by their addresses")]
+mod function;
+mod loader;
+#[expect(unsafe_code, reason = "it maps memory and makes references to it")]
+mod memory;
+mod process;
+mod thread;
+
+use std::io;
+
+pub use calls::CALLS;
+pub(crate) use client::perform;
+pub(crate) use function::{Function, observe};
+pub(crate) use process::serve;
+pub(crate) use starling_world::mutant::mutant;
+
+/// Why a system call has no result.
+#[derive(Debug, PartialEq, Eq)]
+enum Error {
+    /// The guest gets this error number.
+    Errno(i32),
+    /// The world cannot do this form of the call, so the run ends.
+    Unsupported(String),
+}
+
+type Result<T = u64> = std::result::Result<T, Error>;
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        Self::Errno(error.raw_os_error().unwrap_or(libc::EIO))
+    }
+}
+
+const fn errno<T>(number: i32) -> Result<T> {
+    Err(Error::Errno(number))
+}
+
+fn unsupported<T>(form: impl Into<String>) -> Result<T> {
+    Err(Error::Unsupported(form.into()))
+}
+
+/// Fails with the error `number` unless `is_fine`.
+const fn require(is_fine: bool, number: i32) -> Result<()> {
+    if is_fine { Ok(()) } else { errno(number) }
+}

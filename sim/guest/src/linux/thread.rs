@@ -1,0 +1,189 @@
+//! A guest thread: one task of the world, which runs it from call to call.
+//!
+//! Nothing preempts a thread. Another one runs when it waits, wakes a futex, yields, or has made
+//! many calls without waiting. The seed decides which.
+
+use std::cell::{Cell, RefCell};
+use std::future::{Future as _, poll_fn};
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{self, Poll, Waker};
+use std::time::Duration;
+
+use starling_world::{system, time};
+
+use super::calls::{self, clocks, futex, output, signals};
+use super::cpu::{Context, Cpu, Stop};
+use super::process::Process;
+use super::{Error, Result, backtrace, errno};
+
+/// Calls without a wait after which a thread pauses, so that time passes for one that polls.
+const CALLS_BEFORE_PAUSE: u32 = 256;
+
+/// A patch costs as much as a few signals, so only a call that has trapped this often gets one.
+const TRAPS_BEFORE_PATCH: u8 = 8;
+
+pub(super) struct Thread {
+    pub(super) process: Rc<Process>,
+    pub(super) id: i32,
+    pub(super) context: RefCell<Box<Context>>,
+    pub(super) name: Cell<[u8; 16]>,
+    pub(super) signals: signals::OfThread,
+    pub(super) futex: Cell<Option<futex::Wait>>,
+    /// The word that is cleared and woken when it ends.
+    pub(super) id_address: Cell<u64>,
+    pub(super) has_ended: Cell<bool>,
+    waker: RefCell<Waker>,
+    /// The calls since its task last let others run.
+    calls: Cell<u32>,
+    /// The pauses since it last waited for something.
+    pauses: Cell<u32>,
+}
+
+impl Thread {
+    pub(super) fn spawn(process: &Rc<Process>, context: Box<Context>) -> Rc<Self> {
+        process.last_id.set(process.last_id.get() + 1);
+        let thread = Rc::new(Self {
+            process: Rc::clone(process),
+            id: process.last_id.get(),
+            context: RefCell::new(context),
+            name: Cell::default(),
+            signals: signals::OfThread::default(),
+            futex: Cell::new(None),
+            id_address: Cell::new(0),
+            has_ended: Cell::new(false),
+            waker: RefCell::new(Waker::noop().clone()),
+            calls: Cell::new(0),
+            pauses: Cell::new(0),
+        });
+        process.threads.borrow_mut().insert(thread.id, Rc::downgrade(&thread));
+        let own = Rc::clone(&thread);
+        system::spawn_local(async move {
+            let mut running = pin!(own.run());
+            poll_fn(|cx| {
+                own.calls.set(0);
+                own.waker.borrow_mut().clone_from(cx.waker());
+                running.as_mut().poll(cx)
+            })
+            .await;
+        });
+        thread
+    }
+
+    async fn run(&self) {
+        let process = &*self.process;
+        while !self.has_ended.get() && !process.has_ended() {
+            let stop = Cpu::run(&mut self.context.borrow_mut(), process.program.spin_limit);
+            self.calls.set(self.calls.get() + 1);
+            match stop {
+                Stop::Call(has_trapped) => self.call(has_trapped).await,
+                Stop::Fault(signal, address) => self.fault(signal, address),
+                Stop::Spin => self.fail(&format!(
+                    "spins: a thread has computed for {:?} without a system call. Nothing preempts \
+                     a thread, so a loop that waits for another one must yield. If the work is \
+                     real, raise `Program::spin_limit`.",
+                    process.program.spin_limit
+                )),
+            }
+        }
+    }
+
+    async fn call(&self, has_trapped: bool) {
+        let (number, arguments) = self.context.borrow().call();
+        if has_trapped && self.process.calls.count_trap(number) >= TRAPS_BEFORE_PATCH {
+            self.process.patch(&self.context.borrow());
+        }
+        output::end_panic(self, number);
+        // malloc may hold a spin lock while it maps memory.
+        let limit = CALLS_BEFORE_PAUSE * if calls::maps_memory(number) { 256 } else { 1 };
+        if self.calls.get() > limit {
+            self.pause().await;
+        }
+        if self.process.has_ended() {
+            return;
+        }
+        let answer = calls::answer(self, number, arguments).await;
+        if self.process.program.prints_calls {
+            let line =
+                || format!("[{}] {}{arguments:x?} = {answer:?}", self.id, calls::name(number));
+            system::print("stderr", line);
+        }
+        let result = match answer {
+            Ok(result) => result,
+            Err(Error::Errno(number)) => i64::from(-number).cast_unsigned(),
+            Err(Error::Unsupported(form)) => self.fail(&format!(
+                "made a system call that is not simulated: {}{form}. Turn off the feature that needs \
+                 it, or add the call to starling-guest (sim/docs/guests.md says how).",
+                calls::name(number)
+            )),
+        };
+        self.context.borrow_mut().set_result(result);
+        signals::deliver(self, (number, arguments), result);
+    }
+
+    fn fault(&self, signal: i32, address: u64) {
+        let now = || clocks::monotonic_ns(&self.process);
+        let is_emulated = signal == libc::SIGSEGV
+            && self.context.borrow_mut().emulate_counter(&self.process.memory, now);
+        if !is_emulated {
+            let is_overflow = self.context.borrow().pointers()[1].abs_diff(address) < 64 << 10;
+            let cause = if is_overflow { ": its stack overflows" } else { "" };
+            self.fail(&format!(
+                "crashes with {} at the address {address:#x}{cause}.",
+                signals::name(signal)
+            ));
+        }
+    }
+
+    /// Lets a microsecond pass, and up to a millisecond if the thread never waits for anything.
+    pub(super) async fn pause(&self) {
+        self.pauses.set(self.pauses.get() + 1);
+        time::sleep(Duration::from_micros(1 << (self.pauses.get() / 8).min(10))).await;
+    }
+
+    /// Waits until `ready` has a value. `None`: `limit` has passed. A signal ends it with EINTR.
+    pub(super) async fn wait<T>(
+        &self,
+        limit: Option<Duration>,
+        mut ready: impl FnMut(&Waker) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let mut timer = pin!(time::sleep(limit.unwrap_or_default()));
+        poll_fn(|cx: &mut task::Context<'_>| {
+            if let Some(value) = ready(cx.waker()) {
+                return Poll::Ready(Ok(Some(value)));
+            }
+            if signals::is_pending(self) {
+                return Poll::Ready(errno(libc::EINTR));
+            }
+            if limit.is_some_and(|limit| limit.is_zero() || timer.as_mut().poll(cx).is_ready()) {
+                return Poll::Ready(Ok(None));
+            }
+            self.pauses.set(0);
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Makes its [`wait`](Self::wait) look again.
+    pub(super) fn wake(&self) {
+        self.waker.borrow().wake_by_ref();
+    }
+
+    /// Its name and its backtrace.
+    pub(super) fn place(&self) -> String {
+        let name = self.name.get();
+        let name =
+            String::from_utf8_lossy(name.split(|byte| *byte == 0).next().unwrap_or_default());
+        let title = format!("thread {} {}", self.id, name.escape_debug());
+        format!(
+            "{}:\n{}",
+            title.trim_end(),
+            backtrace::backtrace(&self.process, &self.context.borrow())
+        )
+    }
+
+    /// Ends the run, with the backtrace of this thread.
+    pub(super) fn fail(&self, what: &str) -> ! {
+        self.process.fail(what, &self.place())
+    }
+}

@@ -1,0 +1,101 @@
+//! The description of a guest.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::Termination;
+use std::time::Duration;
+
+use crate::platform::Function;
+
+/// A program with its arguments and its environment.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Program {
+    pub(crate) code: Code,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) environment: BTreeMap<String, String>,
+    pub(crate) files: BTreeMap<PathBuf, Vec<u8>>,
+    pub(crate) host_paths: Vec<PathBuf>,
+    pub(crate) may_exit: bool,
+    pub(crate) prints_calls: bool,
+    pub(crate) spin_limit: Duration,
+}
+
+#[derive(Clone, Debug)]
+#[allow(dead_code, reason = "it is read only where guests can run")]
+pub(crate) enum Code {
+    Executable(PathBuf),
+    Function(Function),
+}
+
+impl Program {
+    /// The executable at `path` on the real disk, in any language. It must be position-independent,
+    /// as those of rustc and of Linux distributions are.
+    pub fn new(path: impl Into<PathBuf>) -> Self {
+        Self::of(Code::Executable(path.into()))
+    }
+
+    /// A function of the test's own executable, such as a `#[tokio::main]`. It runs as the `main`
+    /// of a new process, with fresh statics.
+    pub fn call<T: Termination>(main: fn() -> T) -> Self {
+        Self::of(Code::Function(Function::of_main(main)))
+    }
+
+    pub(crate) fn of(code: Code) -> Self {
+        Self {
+            code,
+            arguments: Vec::new(),
+            environment: BTreeMap::new(),
+            files: BTreeMap::new(),
+            host_paths: Vec::new(),
+            may_exit: false,
+            prints_calls: false,
+            spin_limit: Duration::from_secs(10),
+        }
+    }
+
+    /// Adds arguments.
+    pub fn args(mut self, arguments: impl IntoIterator<Item: ToString>) -> Self {
+        self.arguments.extend(arguments.into_iter().map(|argument| argument.to_string()));
+        self
+    }
+
+    /// Sets a variable. A guest inherits none: it has only these, `HOME` and `HOSTNAME`.
+    pub fn env(mut self, name: &str, value: impl ToString) -> Self {
+        self.environment.insert(name.to_owned(), value.to_string());
+        self
+    }
+
+    /// Adds a read-only file at the absolute `path`, such as a configuration. No fault touches it.
+    pub fn file(mut self, path: impl Into<PathBuf>, contents: impl Into<Vec<u8>>) -> Self {
+        self.files.insert(path.into(), contents.into());
+        self
+    }
+
+    /// Lets the guest read the real files at and below the absolute `path`. It can always read its
+    /// executable and the system's libraries.
+    pub fn host_path(mut self, path: impl Into<PathBuf>) -> Self {
+        self.host_paths.push(path.into());
+        self
+    }
+
+    /// The program may exit, abort or panic, as one does on purpose when its disk fails. It then
+    /// starts again. Without this, that fails the run.
+    pub const fn may_exit(mut self) -> Self {
+        self.may_exit = true;
+        self
+    }
+
+    /// Adds each system call and its result to the guest's output, as `strace` does.
+    pub const fn print_calls(mut self) -> Self {
+        self.prints_calls = true;
+        self
+    }
+
+    /// Sets the real processor time without a system call after which a thread counts as spinning.
+    /// The default is 10 s.
+    pub const fn spin_limit(mut self, limit: Duration) -> Self {
+        self.spin_limit = limit;
+        self
+    }
+}

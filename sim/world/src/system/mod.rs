@@ -1,0 +1,53 @@
+//! What a layer of system calls needs beyond the facade. `starling-guest` is such a layer.
+
+mod files;
+mod sockets;
+
+use std::future::Future;
+
+pub use files::{create_dir, file_metadata, metadata, remove_dir};
+pub use sockets::{
+    StreamState, begin_connect, has_waiting, hosts, peek, peek_datagram, reset, source_ip,
+    stream_state, take_error,
+};
+
+use crate::world::{self, Failure};
+
+/// The most lines of output that a run keeps.
+const LINES_MAX: usize = 200_000;
+
+/// Starts a detached task that need not be `Send`.
+pub fn spawn_local(future: impl Future<Output = ()> + 'static) {
+    madsim::task::spawn_local(future);
+}
+
+/// Returns the wall clock in nanoseconds since the Unix epoch.
+pub fn wall_clock_ns() -> u64 {
+    world::with(|w| {
+        let clock = &w.machines[w.current().machine.0 as usize].clock;
+        let ms = clock.wall_ms(w.now(), w.wall_start_ms);
+        ms.saturating_mul(1_000_000).saturating_add(clock.monotonic(w.now()) % 1_000_000)
+    })
+}
+
+/// Adds a line of output as an event of `kind`. Its text is not part of the digest.
+pub fn print(kind: &'static str, line: impl FnOnce() -> String) {
+    world::with(|w| {
+        let Some(process) = w.current_alive() else { return };
+        let index = w.trace.count("stdout") + w.trace.count("stderr");
+        if w.trace.keeps_all() && w.trace.lines.len() < LINES_MAX {
+            w.trace.lines.push(line());
+        }
+        w.emit(process, kind, index, 0);
+    });
+}
+
+/// Counts `kind` like an event, but leaves it out of the trace and its digest.
+pub fn count(kind: &'static str) {
+    world::with(|w| w.trace.count_only(kind));
+}
+
+/// Ends the run with the verdict `crash`. The first sentence of `explanation` says why.
+pub fn fail(explanation: String) -> ! {
+    std::panic::panic_any(Failure(explanation))
+}

@@ -1,0 +1,110 @@
+//! The state of sockets, as `poll` and `getsockopt` tell it.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::task::Context;
+
+use bytes::Bytes;
+
+use crate::net::connection::{Fin, State};
+use crate::net::{TcpListener, TcpStream, UdpSocket};
+use crate::process::when_alive;
+use crate::world;
+
+/// What a TCP connection can do now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamState {
+    /// The handshake is under way.
+    pub is_connecting: bool,
+    /// The bytes that a read would get.
+    pub unread: usize,
+    /// The peer has ended its stream.
+    pub is_ended: bool,
+    /// A write would not wait.
+    pub is_writable: bool,
+    /// Both streams have ended, or the connection is broken.
+    pub is_closed: bool,
+    /// It has an error that no call has returned yet.
+    pub has_error: bool,
+}
+
+/// Begins to connect, and does not wait for the answer.
+///
+/// # Errors
+/// `AddrInUse` if no port is free.
+pub async fn begin_connect(address: SocketAddr) -> io::Result<TcpStream> {
+    Ok(TcpStream { end: when_alive(|w, owner| w.open(owner, address)).await? })
+}
+
+/// The state of `stream`. `cx` is woken when more arrives, and when it becomes writable.
+pub fn stream_state(stream: &TcpStream, cx: &Context<'_>) -> StreamState {
+    world::with(|w| {
+        let buffer = w.net.tcp.send_buffer_bytes;
+        let Some(c) = w.net.connections.get_mut(stream.end.id) else {
+            return StreamState::default();
+        };
+        let (is_broken, is_shut) = (c.state == State::Broken, c.out.fin != Fin::Open);
+        let is_connecting = !is_broken && c.state != State::Established;
+        let is_writable = !is_connecting && (is_broken || is_shut || c.out.room(buffer) > 0);
+        c.wait_to_read(cx);
+        if !is_writable {
+            c.wait_to_write(cx);
+        }
+        StreamState {
+            is_connecting,
+            unread: c.incoming.unread(),
+            is_ended: is_broken || c.incoming.fin,
+            is_writable,
+            is_closed: is_broken || is_shut && c.incoming.fin,
+            has_error: c.error.is_some(),
+        }
+    })
+}
+
+/// Takes the number of the error that no call has returned yet.
+pub fn take_error(stream: &TcpStream) -> Option<i32> {
+    world::with(|w| w.net.connections.get_mut(stream.end.id)?.error.take())
+}
+
+/// Copies up to `limit` bytes, which stay unread.
+pub fn peek(stream: &TcpStream, limit: usize) -> Vec<u8> {
+    world::with(|w| w.net.connections.get(stream.end.id).map(|c| c.incoming.peek(limit)))
+        .unwrap_or_default()
+}
+
+/// Resets the connection. For a destructor too.
+pub fn reset(stream: &TcpStream) {
+    world::try_with(|w| w.abort_connection(stream.end.id));
+}
+
+/// True if a connection waits to be accepted. `cx` is woken by the next one.
+pub fn has_waiting(listener: &TcpListener, cx: &Context<'_>) -> bool {
+    world::with(|w| {
+        let Some(listener) = w.net.listeners.get_mut(listener.id) else { return false };
+        listener.waiters.add(cx);
+        listener.queue.iter().any(|id| w.net.connections.get(*id).is_some())
+    })
+}
+
+/// The next datagram with its sender. It stays unread. `cx` is woken by the next one that arrives.
+pub fn peek_datagram(socket: &UdpSocket, cx: &Context<'_>) -> Option<(SocketAddr, Bytes)> {
+    world::with(|w| {
+        let socket = w.net.sockets.get_mut(socket.id)?;
+        socket.waiters.add(cx);
+        socket.queue.front().cloned()
+    })
+}
+
+/// The address from which this machine reaches `ip`.
+pub fn source_ip(ip: IpAddr) -> IpAddr {
+    world::with(|w| w.source_ip(w.current().machine, ip))
+}
+
+/// The address of each machine, with its names in DNS.
+pub fn hosts() -> Vec<(IpAddr, Vec<String>)> {
+    world::with(|w| {
+        let machines = w.machines.iter().skip(1);
+        machines.map(|m| (m.ip, [std::slice::from_ref(&m.name), &m.aliases].concat())).collect()
+    })
+}
