@@ -98,3 +98,17 @@ jobs:
           persist-credentials: false
       - run: cargo test --workspace --lib --test conformance
       - run: cargo sim sweep --corpus --count 200
+
+  # Unmodified programs as guests: each passes its seeds, and its mistake is found.
+  programs:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - run: cargo build --release -p starling-node
+      - run: STARLING_SIM="sweep --count 500" cargo programs --workspace
+      - run: STARLING_SIM=demo cargo programs --workspace

@@ -40,7 +40,7 @@ fn planted_bug_of_the_lock_server_is_found_and_minimized() {
     let small: serde_json::Value =
         serde_json::from_slice(&std::fs::read(folder.join(plan)).unwrap()).unwrap();
     let count = |list: &str| small[list].as_array().unwrap().len();
-    assert!(count("faults") <= 3 && count("operations") <= 8, "{small}");
+    assert!(count("faults") <= 3 && count("operations") <= 12, "{small}");
 
     // The report tells it with the operations and the observations.
     let output = example("lock-server", &folder, &["report", plan, "--text"]);

@@ -97,7 +97,7 @@ fn steps() -> Vec<Step> {
         step(
             "harness",
             "the harness holds no code of the store",
-            "tree -p starling-harness -e normal --prefix none \
+            "tree -p starling-harness -p starling-guest -e normal --prefix none \
              --config build.rustflags=['--cfg','madsim']",
             Check::NamesNoneOf(STORE),
         ),
@@ -125,7 +125,8 @@ fn steps() -> Vec<Step> {
         in_sim(step(
             "test-sim",
             "tests in the simulated world",
-            "test -p starling-world -p starling-harness -p starling-sim -p starling-tests",
+            "test -p starling-world -p starling-harness -p starling-guest -p starling-sim \
+             -p starling-tests",
             Check::CountsTests,
         )),
         step("corpus", "regression plans in seeds/", "sim corpus", Check::Shows),
@@ -136,6 +137,12 @@ fn steps() -> Vec<Step> {
             Check::Shows,
         ),
         step("sweep", "seeds 1 to 200", "sim sweep --seeds 1..201 --floors", Check::Shows),
+        step(
+            "guests",
+            "axum with SQLite, unmodified",
+            "programs -p sqlite-example",
+            Check::CountsTests,
+        ),
     ]
 }
 

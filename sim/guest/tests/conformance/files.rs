@@ -28,6 +28,7 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(call!(SYS_open, name, O_DIRECTORY), error(ENOTDIR));
         assert_eq!(call!(SYS_open, c".".as_ptr(), O_WRONLY), error(EISDIR));
         assert_eq!(call!(SYS_open, 8, O_RDONLY), error(EFAULT));
+        assert_eq!(call!(SYS_newfstatat, 0, 0, [0u64; 18].as_mut_ptr(), 0), error(EFAULT));
         File::options().append(true).open("f").unwrap().write_all(b"d").unwrap();
         assert_eq!(fs::read("f").unwrap(), b"abcd");
         assert_eq!(File::create("f").unwrap().metadata().unwrap().len(), 0);

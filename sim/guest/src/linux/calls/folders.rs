@@ -131,6 +131,7 @@ pub(super) async fn exists(t: &Thread, folder: u64, address: u64) -> Result {
 pub(super) async fn status(t: &Thread, folder: u64, address: u64, to: u64, flags: i32) -> Result {
     let is_own =
         flags & libc::AT_EMPTY_PATH != 0 && t.process.memory.read::<u8>(address).unwrap_or(0) == 0;
+    require(is_own || address != 0, libc::EFAULT)?;
     let found = find_at(t, folder, if is_own { 0 } else { address }).await?;
     let mut status = libc::stat::zeroed();
     (status.st_mode, status.st_dev, status.st_ino) = (found.mode, found.device, found.inode);

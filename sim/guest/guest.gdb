@@ -1,0 +1,17 @@
+# Lets gdb stop in a guest: see sim/docs/guests.md. It loads the symbols of the guests of one
+# machine, whose name is in $machine.
+set follow-fork-mode child
+set breakpoint pending on
+set confirm off
+# The simulator gets system calls, reads of the time stamp counter and its timer as signals.
+handle SIGSYS SIGSEGV SIGVTALRM nostop noprint pass
+break starling_guest_mapped
+commands
+  silent
+  set language c
+  if $_streq((char *) $rdi, $machine)
+    eval "add-symbol-file %s -o %lu", (char *) $rsi, $rdx
+  end
+  set language auto
+  continue
+end
