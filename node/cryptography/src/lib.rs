@@ -8,7 +8,7 @@
 //! Both files have the same functions, and these return the same bytes. So a cluster may have nodes
 //! of both kinds.
 //!
-//! Hashes do not depend on this choice: [`access`](starling_domain::access) signs tokens with the
+//! Hashes do not depend on this choice: `access` signs tokens with the
 //! crates `sha2` and `hmac`.
 #![forbid(unsafe_code)]
 

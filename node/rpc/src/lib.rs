@@ -29,7 +29,7 @@
 //!   reply that is ready too late is not sent. A running handler must check the deadline itself.
 //!
 //! What it does not do: choose peers, repeat a request unless [asked to](Peer::call_with_retry), or
-//! encrypt: [`tls`](crate::tls) does.
+//! encrypt: [`tls`] does.
 #![forbid(unsafe_code)]
 
 mod deprecated;

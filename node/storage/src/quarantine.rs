@@ -3,7 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `table-<number>.sst` | a damaged table, as it was found; empty if it was missing |
-//! | `values-<number>-<count>` | a [small file](super::small) with `count` keys and objects |
+//! | `values-<number>-<count>` | a small file with `count` keys and objects |
 //! | `overflow-<count>` | nothing: `count` more objects found no room |
 //! | `acknowledged-<number>/` | files that an operator has acknowledged |
 //!

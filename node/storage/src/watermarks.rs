@@ -1,6 +1,6 @@
 //! The file `watermarks`: the [collection watermark](Watermark) of each partition.
 //!
-//! It is a [small file](super::small). Its fields are pairs of a partition's number (varint) and
+//! It is a small file. Its fields are pairs of a partition's number (varint) and
 //! its watermark. Snapshots leave it out: a restored copy is no evidence of a delete.
 //!
 //! Invariant: a watermark is durable before the collection, or the verification, that it stands

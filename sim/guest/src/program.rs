@@ -11,6 +11,7 @@ use crate::platform::Function;
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Program {
+    #[allow(dead_code, reason = "it is read only where guests can run")]
     pub(crate) code: Code,
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: BTreeMap<String, String>,

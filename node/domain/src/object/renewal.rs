@@ -20,11 +20,11 @@
 //! # Tokens
 //!
 //! Reads with `after` and `wait` compare contexts. So the context holds the key's highest stamp, as
-//! the counter of the reserved actor [`CLOCK`]: one entry, however many nodes renew the key.
+//! the counter of the reserved actor `CLOCK`: one entry, however many nodes renew the key.
 //!
 //! The entry does not say which sibling was renewed. If two siblings were renewed on two sides of a
 //! partition, a context can cover a renewal that its object lacks. A read with `after` may then
-//! show the older expiry. Anti-entropy does not rely on the entry ([`mentions_renewals`]).
+//! show the older expiry. Anti-entropy does not rely on the entry (`mentions_renewals`).
 
 use super::Object;
 use crate::causality::{Actor, CausalContext, Dot, NodeId, hash_dot};

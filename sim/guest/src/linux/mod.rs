@@ -2,8 +2,8 @@
 //!
 //! A guest is loaded as the kernel would load it, with its own dynamic linker and libc, into a
 //! fixed range of the simulator's address space. So it has its own statics, heap and environment,
-//! at the same addresses in every run, and all of that is unmapped when it dies. Each of its threads
-//! is one task of the world, which runs the thread up to its next system call and answers that.
+//! at the same addresses in every run, and all of that is unmapped when it dies. Each thread is
+//! one task of the world, which runs the thread up to its next system call and answers that.
 //!
 //! | module | holds |
 //! |---|---|

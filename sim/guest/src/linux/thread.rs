@@ -103,6 +103,9 @@ impl Thread {
             return;
         }
         let answer = calls::answer(self, number, arguments).await;
+        if !system::is_alive() {
+            return self.has_ended.set(true);
+        }
         if self.process.program.prints_calls {
             let line =
                 || format!("[{}] {}{arguments:x?} = {answer:?}", self.id, calls::name(number));

@@ -3,6 +3,9 @@
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::{Arc, Mutex, PoisonError};
 
+#[cfg(madsim)]
+use starling_world::failure;
+
 use crate::report::{Report, Verdict};
 
 /// Runs `run`. Turns the first panic of any of its tasks into the verdict `crash`, with its message
@@ -21,10 +24,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     let backtraces = std::env::var_os("RUST_BACKTRACE").is_some();
     panic::set_hook(Box::new(move |info| {
         let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
-        #[cfg(madsim)]
-        let failure = starling_world::failure(info);
-        #[cfg(not(madsim))]
-        let failure = None;
+        let failure = failure(info);
         let is_plain = failure.is_none();
         noted.get_or_insert_with(|| failure.unwrap_or_else(|| describe(info)));
         drop(noted);
@@ -48,6 +48,11 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
             (Report::broken(Verdict::Crash, panicked), None)
         }
     }
+}
+
+#[cfg(not(madsim))]
+fn failure(_: &PanicHookInfo<'_>) -> Option<String> {
+    None
 }
 
 fn describe(info: &PanicHookInfo<'_>) -> String {

@@ -21,6 +21,12 @@ pub fn spawn_local(future: impl Future<Output = ()> + 'static) {
     madsim::task::spawn_local(future);
 }
 
+/// False if the calling process is dead. A fault that is tied to an event kills it in the middle of
+/// a call, and its task goes on up to the next wait.
+pub fn is_alive() -> bool {
+    world::with(|w| w.current_alive().is_some())
+}
+
 /// Returns the wall clock in nanoseconds since the Unix epoch.
 pub fn wall_clock_ns() -> u64 {
     world::with(|w| {

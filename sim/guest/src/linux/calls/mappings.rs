@@ -1,8 +1,8 @@
 //! `mmap` and its relatives.
 //!
-//! A mapping of a file on the disk is a copy. A shared one sees each `write` at once. What the guest
-//! stores in it reaches the file at the next read, sync or `munmap`, and is lost with the process
-//! before that.
+//! A mapping of a file on the disk is a copy. A shared one sees each `write` at once. What the
+//! guest stores in it reaches the file at the next read, sync or `munmap`, and is lost with the
+//! process before that.
 
 use std::cell::RefCell;
 use std::ops::Range;
