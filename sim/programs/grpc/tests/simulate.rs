@@ -35,6 +35,9 @@ fn orders_are_placed_once(sim: &mut Sim) {
 async fn place((): ()) -> Outcome<u64> {
     static CHANNEL: LazyLock<Channel> = LazyLock::new(|| {
         let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(AUTHORITY));
+        // The endpoint's timeouts leave the handshake out. It would wait for ever for a server that
+        // lost its power.
+        let tls = tls.timeout(Duration::from_secs(1));
         let endpoint = Channel::from_static("https://shop:8443").tls_config(tls).unwrap();
         endpoint
             .timeout(Duration::from_secs(1))
