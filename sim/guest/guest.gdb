@@ -1,5 +1,8 @@
-# Lets gdb stop in a guest: see sim/docs/guests.md. It loads the symbols of the guests of one
-# machine, whose name is in $machine.
+# Lets gdb stop in a guest: see sim/docs/guests.md. The command `guest NAME` chooses the machine
+# whose symbols are loaded.
+define guest
+  with language c -- set $machine = "$arg0"
+end
 set follow-fork-mode child
 set breakpoint pending on
 set confirm off
