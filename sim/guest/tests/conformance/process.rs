@@ -132,6 +132,7 @@ pub(crate) const ROWS: &[Row] = &[
         call!(SYS_clock_gettime, CLOCK_MONOTONIC, time.as_mut_ptr());
         assert_eq!(call!(SYS_clock_nanosleep, CLOCK_MONOTONIC, TIMER_ABSTIME, time.as_ptr()), 0);
         assert_eq!((call!(SYS_clock_getres, CLOCK_MONOTONIC, time.as_mut_ptr()), time[0]), (0, 0));
+        assert_eq!(call!(SYS_setitimer, ITIMER_REAL, [0u64; 4].as_ptr()), 0);
         assert_eq!(call!(SYS_clock_gettime, 99, time.as_mut_ptr()), error(EINVAL));
         assert_eq!(call!(SYS_nanosleep, [0u64, 2_000_000_000].as_ptr()), error(EINVAL));
     }),

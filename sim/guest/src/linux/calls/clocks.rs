@@ -88,6 +88,14 @@ pub(super) async fn sleep(t: &Thread, clock: i32, flags: i32, wanted: u64, left:
     slept.map(|_| 0)
 }
 
+/// `setitimer`, to switch off a timer that is never on.
+pub(super) fn disarm(t: &Thread, new: u64, old: u64) -> Result {
+    match t.process.memory.read_optional::<[u64; 4]>(new)? {
+        None | Some([.., 0, 0]) => t.process.memory.write_optional(old, &[0u64; 4]).map(|()| 0),
+        Some(_) => super::unsupported(" with a time"),
+    }
+}
+
 /// A timerfd.
 #[derive(Default)]
 struct Timer {

@@ -117,6 +117,7 @@ calls! { t, a;
     time => clocks::seconds(t, a[0]),
     nanosleep => clocks::sleep(t, libc::CLOCK_MONOTONIC, 0, a[0], a[1]).await,
     clock_nanosleep => clocks::sleep(t, a[0] as i32, a[1] as i32, a[2], a[3]).await,
+    setitimer => clocks::disarm(t, a[1], a[2]),
     timerfd_create => clocks::create_timer(t, a[0] as i32, a[1] as i32),
     timerfd_settime => clocks::set_timer(t, a[0], a[1] as i32, a[2], a[3]),
 
