@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
+
 use super::super::{Shared, scheduler, watermarks};
 use super::{Session, SessionError};
 use crate::domain::anti_entropy::exchange::ExchangeError;
@@ -45,9 +47,7 @@ pub(in super::super) async fn hand_off(
         dropped.extend(drops_a_value(own, &keep).then(|| (key.clone(), own.clone())));
         to_send.extend((!send.is_empty()).then(|| (key.clone(), Arc::new(send))));
     }
-    for session in &sessions {
-        session.send(partition, to_send.clone()).await?;
-    }
+    try_join_all(sessions.iter().map(|session| session.send(partition, to_send.clone()))).await?;
     shared.replica.engine().quarantine(dropped).await.map_err(SessionError::Quarantine)
 }
 
@@ -124,24 +124,31 @@ impl Session {
         if !homes.iter().any(|(node, _)| *node == self.with) {
             return Err(ExchangeError::NotReady.into());
         }
-        let mut witnesses = Vec::new();
-        for (node, peer) in &homes {
-            let copies = self.copies((*node, peer), partition, keys).await?;
-            let mut collected = Watermark::default();
-            if !self.is_copying() && copies.iter().any(|copy| !copy.unverified) {
-                // After the copies, so that it covers each collection that they show.
-                let timeout = self.shared.options.ask_timeout;
-                let mark = watermarks::fetch(peer, &[partition], timeout).await?.remove(&partition);
-                collected = mark.ok_or(ExchangeError::NotReady)?.watermark;
-            }
-            witnesses.push(Witness { copies, collected });
-        }
+        let asked = homes.iter().map(|(node, peer)| self.witness((*node, peer), partition, keys));
+        let witnesses = try_join_all(asked).await?;
         let has_no_evidence = witnesses.iter().all(|w| w.copies.iter().any(|copy| copy.unverified));
         // The holder has to verify its copy first, or a replica that may be intact will be there.
         if has_no_evidence && (self.is_copying() || self.expects_more(partition, &homes)) {
             return Err(ExchangeError::NotReady.into());
         }
         Ok(witnesses)
+    }
+
+    async fn witness(
+        &self,
+        (node, peer): (NodeIndex, &Peer),
+        partition: u32,
+        keys: &[Key],
+    ) -> Result<Witness, SessionError> {
+        let copies = self.copies((node, peer), partition, keys).await?;
+        let mut collected = Watermark::default();
+        if !self.is_copying() && copies.iter().any(|copy| !copy.unverified) {
+            // After the copies, so that it covers each collection that they show.
+            let timeout = self.shared.options.ask_timeout;
+            let mark = watermarks::fetch(peer, &[partition], timeout).await?.remove(&partition);
+            collected = mark.ok_or(ExchangeError::NotReady)?.watermark;
+        }
+        Ok(Witness { copies, collected })
     }
 
     /// True if a home replica of this datacenter may be up and is not among `asked`.
