@@ -18,6 +18,7 @@ pub struct Program {
     pub(crate) files: BTreeMap<PathBuf, Vec<u8>>,
     pub(crate) host_paths: Vec<PathBuf>,
     pub(crate) may_exit: bool,
+    pub(crate) has_strict_sync: bool,
     pub(crate) prints_calls: bool,
     pub(crate) spin_limit: Duration,
 }
@@ -50,6 +51,7 @@ impl Program {
             files: BTreeMap::new(),
             host_paths: Vec::new(),
             may_exit: false,
+            has_strict_sync: false,
             prints_calls: false,
             spin_limit: Duration::from_secs(10),
         }
@@ -84,6 +86,13 @@ impl Program {
     /// starts again. Without this, that fails the run.
     pub const fn may_exit(mut self) -> Self {
         self.may_exit = true;
+        self
+    }
+
+    /// A new file or folder survives a power loss only after a sync of the folder above it, which
+    /// is all that POSIX promises. Without this, its own sync is enough, as on Linux.
+    pub const fn strict_sync(mut self) -> Self {
+        self.has_strict_sync = true;
         self
     }
 

@@ -18,9 +18,19 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 
-const MISTAKES: [&str; 11] = [
-    "no-sync", "panic", "exit", "abort", "deadlock", "spin", "segfault", "overflow", "child",
-    "missing", "not-elf",
+const MISTAKES: [&str; 12] = [
+    "no-sync",
+    "strict-sync",
+    "panic",
+    "exit",
+    "abort",
+    "deadlock",
+    "spin",
+    "segfault",
+    "overflow",
+    "child",
+    "missing",
+    "not-elf",
 ];
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -79,7 +89,6 @@ fn next() -> io::Result<u64> {
     file.write_all(b".")?;
     if !is_mistake("no-sync") {
         file.sync_data()?;
-        std::fs::File::open(".")?.sync_all()?;
     }
     Ok(file.metadata()?.len())
 }
@@ -129,6 +138,7 @@ async fn take((): ()) -> Outcome<u64> {
 fn numbers_are_unique(sim: &mut Sim) {
     let program = |_: &_| match MISTAKES.into_iter().find(|name| mutant(name)).unwrap_or_default() {
         "deadlock" => Program::call(main_with_deadlock),
+        "strict-sync" => Program::call(main_of_counter).strict_sync(),
         "missing" => Program::new("/no/such/program"),
         "not-elf" => Program::new(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")),
         "spin" => Program::call(main_of_counter)
@@ -187,8 +197,10 @@ fn each_failure_is_named_with_its_place() {
 
 #[test]
 fn a_missing_sync_is_found() {
-    let (text, passed) = command("sweep --seeds 1..200 --mutant no-sync");
-    assert!(!passed && text.contains("got a used number"), "{text}");
+    for mistake in ["no-sync", "strict-sync"] {
+        let (text, passed) = command(&format!("sweep --seeds 1..200 --mutant {mistake}"));
+        assert!(!passed && text.contains("got a used number"), "{text}");
+    }
 }
 
 #[test]

@@ -76,6 +76,7 @@ impl fmt::Debug for End {
 
 /// Runs `program` as the process of the current machine.
 pub(crate) async fn serve(program: Program) -> End {
+    system::sync_new_paths(!program.has_strict_sync);
     // If the disk is full, the program does without.
     fs::create_dir_all(Path::new("/tmp")).await.ok();
     let (send, ended) = oneshot::channel();

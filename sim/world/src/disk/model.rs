@@ -48,6 +48,8 @@ pub struct Disk {
     pub(super) faults: Faults,
     pub(super) timing: Timing,
     pub(super) counters: Counters,
+    /// A sync of a new file or folder makes its path durable too.
+    pub(crate) syncs_new_paths: bool,
 }
 
 impl Disk {
@@ -64,6 +66,7 @@ impl Disk {
             faults: Faults::new(seed),
             timing: Timing::new(seed),
             counters: Counters::default(),
+            syncs_new_paths: false,
         };
         disk.wipe();
         disk
@@ -288,6 +291,9 @@ impl Disk {
         }
         self.counters.syncs += 1;
         self.changed();
+        if self.syncs_new_paths {
+            self.sync_new_path(id);
+        }
         if self.inode(id).is_dir() {
             return Synced::Done(self.sync_names(id) as u64);
         }

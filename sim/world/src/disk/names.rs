@@ -12,7 +12,8 @@
 //!   itself.
 //!
 //! This is stricter than ext4: syncing a file does not make its name durable, and syncing a new
-//! folder does not make the folder's name durable.
+//! folder does not make the folder's name durable. For [guests](crate::system::sync_new_paths)
+//! it does both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -259,11 +260,29 @@ impl Disk {
 
     /// Makes the names in the folder durable. Returns the number of changes.
     pub(super) fn sync_names(&mut self, dir: InodeId) -> usize {
+        self.sync_entries(|entry| entry.change.any(|at| at.dir == dir))
+    }
+
+    /// Makes the creation of `id` durable, and that of each folder above it.
+    pub(super) fn sync_new_path(&mut self, id: InodeId) {
+        let mut path = BTreeSet::from([id]);
+        self.sync_entries(|entry| match &entry.change {
+            NameChange::Create(at) if path.contains(&entry.inode) => {
+                path.insert(at.dir);
+                true
+            }
+            NameChange::Create(_) | NameChange::Remove(_) | NameChange::Rename(..) => false,
+        });
+    }
+
+    /// Applies the entries that `is_due` chooses, and those that they depend on. It sees the latest
+    /// entry first.
+    fn sync_entries(&mut self, mut is_due: impl FnMut(&Entry) -> bool) -> usize {
         let mut wanted = BTreeSet::new();
         let mut all_before = false;
         let mut chosen = vec![false; self.journal.len()];
         for (entry, chosen) in self.journal.iter().zip(&mut chosen).rev() {
-            *chosen = all_before || entry.change.any(|at| at.dir == dir || wanted.contains(at));
+            *chosen = all_before || is_due(entry) || entry.change.any(|at| wanted.contains(at));
             if *chosen {
                 all_before |= entry.moves_dir;
                 let (first, second) = entry.change.names();

@@ -112,6 +112,24 @@ fn synced_file_without_a_synced_name_is_lost() {
 }
 
 #[test]
+fn sync_may_keep_a_new_path_but_no_other_change_of_names() {
+    let mut disk = Disk::new(1);
+    durable_file(&mut disk, "/removed", b"1");
+    let renamed = durable_file(&mut disk, "/from", b"2");
+    disk.syncs_new_paths = true;
+    disk.remove_file(path("/removed")).unwrap();
+    disk.rename(path("/from"), path("/to")).unwrap();
+    disk.create_dir_all(path("/a/b")).unwrap();
+    create(&mut disk, "/a/b/other");
+    let file = create(&mut disk, "/a/b/file");
+    sync(&mut disk, file);
+    sync(&mut disk, renamed);
+    lose_everything(&mut disk);
+    let names = ["/a/b/file", "/a/b/other", "/removed", "/from", "/to"];
+    assert_eq!(names.map(|at| content(&disk, at).is_some()), [true, false, true, true, false]);
+}
+
+#[test]
 fn file_in_an_unsynced_folder_is_lost() {
     let mut disk = Disk::new(1);
     disk.create_dir_all(path("/a/b")).unwrap();

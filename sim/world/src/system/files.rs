@@ -41,3 +41,9 @@ pub async fn remove_dir(path: &Path) -> io::Result<()> {
     })
     .await
 }
+
+/// Sets whether, on this machine, a sync of a new file or folder makes its path durable too. The
+/// file systems of Linux do that, and POSIX does not promise it.
+pub fn sync_new_paths(is_on: bool) {
+    at_once(|at| at.disk().syncs_new_paths = is_on);
+}

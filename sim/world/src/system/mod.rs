@@ -5,7 +5,7 @@ mod sockets;
 
 use std::future::Future;
 
-pub use files::{create_dir, file_metadata, metadata, remove_dir};
+pub use files::{create_dir, file_metadata, metadata, remove_dir, sync_new_paths};
 pub use sockets::{
     StreamState, begin_connect, has_waiting, hosts, peek, peek_datagram, reset, source_ip,
     stream_state, take_error,
