@@ -136,6 +136,7 @@ pub const STEPS: &[&str] = &[
     "copy_digested",
     "copy_kept_apart",
     "copy_met_hint",
+    "creation_awaited",
     "damage_found",
     "datacenter_gone",
     "delivery_kept",

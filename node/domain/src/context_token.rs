@@ -12,7 +12,8 @@
 //! ```
 //!
 //! Version 2 is for buckets where the last write wins. No write in the context has a higher stamp
-//! than the newest one ([`lww`](super::object::lww)).
+//! than the newest one ([`lww`](super::object::lww)). In other buckets it is for keys with an
+//! expired value, and the stamp is the latest expiry that has passed.
 //!
 //! Version 3 is for long contexts. Each replica bounds its own
 //! ([`pruning`](super::object::pruning)), but a read joins those of several replicas, which after
@@ -24,7 +25,7 @@
 //! - A token belongs to one key: the context of another key would claim writes that the client
 //!   never saw.
 //! - The checksum finds tokens that were cut, mixed up or mistyped.
-//! - Equal contexts of one key give equal tokens.
+//! - Equal contexts and stamps of one key give equal tokens.
 //!
 //! What it does not do: a token is neither secret nor signed. A client can forge one. Then its
 //! write may replace siblings that it never read, which it could also do by reading them first. The
@@ -86,7 +87,7 @@ pub enum TokenError {
 }
 
 /// Encodes `context` as a token for `key`, of at most [`TOKEN_BYTES_MAX`]. `newest_ms`: highest
-/// stamp in the context; 0 in buckets that keep siblings.
+/// stamp in the context, or an expiry; 0 if there is neither.
 pub fn encode(context: &CausalContext, newest_ms: u64, key: &Key) -> String {
     let version = if newest_ms == 0 { VERSION } else { STAMPED };
     // Nodes of earlier versions know only the first two forms, so those come first.

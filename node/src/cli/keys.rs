@@ -73,8 +73,8 @@ pub(super) struct GetArgs {
     /// Causal context of an earlier answer about this key: get what it covers, or newer
     #[arg(long, value_name = "TOKEN")]
     after: Option<String>,
-    /// Wait for something newer, such as 30s
-    #[arg(long, value_name = "TIME", requires = "after", value_parser = parse_wait)]
+    /// Wait this long for a change, such as 30s. Without --after: for the key to have a value
+    #[arg(long, value_name = "TIME", value_parser = parse_wait)]
     wait: Option<Duration>,
 }
 

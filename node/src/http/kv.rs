@@ -13,6 +13,7 @@
 //! `prolong` changes the lifetime of a value without sending it.
 
 mod prolong;
+mod watch;
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -71,15 +72,15 @@ pub(super) enum Replaces {
 #[derive(Default)]
 pub(super) struct Seen {
     context: CausalContext,
-    /// Highest timestamp of the writes in the context, in Unix milliseconds. 0 in buckets that keep
-    /// siblings.
+    /// The token's [timestamp](newest_ms), in Unix milliseconds.
     newest_ms: u64,
 }
 
 impl Seen {
     /// What a client has seen that has read `object`.
     fn of(app: &App, key: &Key, object: &Object) -> Self {
-        Self { context: object.context().clone(), newest_ms: newest_ms(app, key, object) }
+        let newest_ms = newest_ms(app, key, object, time::wall_clock_ms());
+        Self { context: object.context().clone(), newest_ms }
     }
 
     /// Reads a token that belongs to `key`. `field`: where the client sent it.
@@ -183,32 +184,14 @@ async fn get(
     mut request: Request<&mut Upload<'_>>,
 ) -> Result<Response, Problem> {
     let parameters = parameters(app, request.uri(), Operation::Get)?;
-    let token = parameters.after.as_deref();
-    let mut after = token.map(|token| after(token, key)).transpose()?;
-    if let (Some(after), Some(wait)) = (&mut after, parameters.wait) {
-        let waiting = app.begin_waiting()?;
-        let began = time::now();
-        let watching = app.coordinator.watch(id, key, &after.seen, began + wait);
-        after.news = Box::pin(watching).await;
-        request.body_mut().add_wait(time::now().since(began));
-        drop(waiting);
-        if after.news.is_none() {
-            return Ok(nothing_new(token.unwrap_or_default()));
-        }
+    if let Some(wait) = parameters.wait {
+        return Box::pin(watch::answer(app, id, key, (&parameters, wait), request.body_mut()))
+            .await;
     }
+    let after = parameters.after.as_deref().map(|token| after(token, key)).transpose()?;
     let _under_way = app.begin_request()?;
     let head = head(id, &parameters);
     Ok(read(app, head, key, parameters.wanted(), after.as_ref()).await?.into_response())
-}
-
-/// Answers a client that waited for a write and has seen all that there is. It gets its own token
-/// back, to wait again with.
-fn nothing_new(token: &str) -> Response {
-    let mut response = StatusCode::NOT_MODIFIED.into_response();
-    if let Ok(token) = HeaderValue::try_from(token) {
-        response.headers_mut().insert(CAUSAL_CONTEXT, token);
-    }
-    response
 }
 
 /// Reads `key`. The answer covers `after`.
@@ -441,14 +424,21 @@ fn check_json(value: &[u8]) -> Result<(), Problem> {
 
 /// Returns the context token of a read that found `object`.
 pub(super) fn token_of(app: &App, key: &Key, object: &Object) -> String {
-    context_token::encode(object.context(), newest_ms(app, key, object), key)
+    token_at(app, key, object, time::wall_clock_ms())
 }
 
-/// Returns the timestamp that a token of `object` carries.
-fn newest_ms(app: &App, key: &Key, object: &Object) -> u64 {
+fn token_at(app: &App, key: &Key, object: &Object, now_ms: u64) -> String {
+    context_token::encode(object.context(), newest_ms(app, key, object, now_ms), key)
+}
+
+/// Returns the timestamp that a token of `object` carries at `now_ms`. It rises when a value
+/// expires, so that a watch can tell whether its client knows of that.
+fn newest_ms(app: &App, key: &Key, object: &Object, now_ms: u64) -> u64 {
+    let expiries = object.siblings().iter().filter_map(|sibling| sibling.expires_at_ms);
+    let expired_ms = expiries.filter(|at_ms| *at_ms <= now_ms).max();
     match app.replica.rules().policies.of(key.bucket()) {
-        Policy::Siblings => 0,
-        Policy::LastWrite => object.newest_ms(),
+        Policy::Siblings => expired_ms.unwrap_or(0),
+        Policy::LastWrite => object.newest_ms().saturating_add(expired_ms.is_some().into()),
     }
 }
 
@@ -514,8 +504,9 @@ impl Answer {
 /// # Errors
 /// 404: all values are deleted or expired.
 pub(super) fn show(app: &App, key: &Key, object: &Object) -> Result<Answer, Problem> {
-    let token = token_of(app, key, object);
-    match object.shown(time::wall_clock_ms()).as_slice() {
+    let now_ms = time::wall_clock_ms();
+    let token = token_at(app, key, object, now_ms);
+    match object.shown(now_ms).as_slice() {
         [] | [(_, None)] => Err(Problem::no_such_key(key, Some(token))),
         [(sibling, Some(value))] => {
             let content = Shown::Value((*value).clone(), sibling.expires_at_ms);

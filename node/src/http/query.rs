@@ -40,7 +40,7 @@ pub struct Parameters {
     pub ttl: Option<Duration>,
     /// Token that the answer must cover.
     pub after: Option<String>,
-    /// Time to wait for a write that the token does not cover. None: the answer comes at once.
+    /// Time to wait for a change, or without a token for a value. None: the answer comes at once.
     pub wait: Option<Duration>,
 }
 
@@ -147,10 +147,6 @@ pub fn parse(
                 return Err(Problem::bad_request("unknown-parameter", detail));
             }
         }
-    }
-    if parameters.wait.is_some() && parameters.after.is_none() {
-        let detail = "wait needs after=TOKEN: the Causal-Context of what you have seen";
-        return Err(Problem::bad_request("bad-parameter", detail));
     }
     parameters.level = level;
     parameters.required = level

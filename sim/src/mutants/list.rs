@@ -137,6 +137,7 @@ const LISTINGS: &[Bug] = &[
 
 const EXPIRY: &[Bug] = &[
     ("expired-values-are-shown", "reads show expired values"),
+    ("watch-misses-an-expiry", "a read that waits says \"unchanged\" of a value that has expired"),
     ("ttl-counts-milliseconds", "a ttl in seconds counts as milliseconds"),
     ("new-value-keeps-the-old-expiry", "a write without a ttl takes over that of the value before"),
     ("forwarded-write-never-expires", "a forwarded write loses its ttl"),

@@ -2,21 +2,22 @@
 //!
 //! **Violation:** a read shows a value although the clock of its node is past the expiry. That is
 //! the TTL plus the clock of the node that took the write. Each retry counts, and each PATCH that
-//! may have found the value.
+//! may have found the value. `watched-expiry`: a read that waits says "unchanged" of such a value.
 //!
 //! **Exemptions:** the TTL has passed in true time, but not by these clocks (`clock-skew`), or a
 //! node may have taken a request after its client gave up (`no-response`).
 //!
 //! [`lost`](super::lost) sees a value that is gone before its time.
 
-use super::knowledge::{Item, KeyView, Reading};
+use super::knowledge::{Item, KeyView};
 use super::meeting::Promise;
 use super::story::{Story, list};
-use crate::history::OpId;
+use crate::history::{OpId, Operation, Outcome};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
 const EXPIRY: Check = Check::safety(4, "expiry");
+const WATCHED_EXPIRY: Check = Check::safety(4, "watched-expiry");
 
 pub(super) fn check(
     evidence: &Observed,
@@ -25,7 +26,7 @@ pub(super) fn check(
     found: &mut Ledger,
 ) {
     for reading in &view.readings {
-        let promise = |item| promise(evidence, view, reading, item);
+        let promise = |item| promise(evidence, view, (reading.op, reading.horizon), item);
         // The read is counted by the newest value that has expired.
         let begun = view.attempts[..reading.horizon].iter().rev();
         let mut with_ttl = begun.filter(|attempt| attempt.op.asked.ttl_ns.is_some());
@@ -47,19 +48,60 @@ pub(super) fn check(
     }
 }
 
-/// The promise that `reading` does not show `item`; `None`: it is no value that has expired.
+/// Checks the reads that waited with the token of a value which had expired before they began.
+pub(super) fn check_watches(
+    evidence: &Observed,
+    view: &KeyView<'_>,
+    ops: &[&Operation],
+    story: &Story<'_>,
+    found: &mut Ledger,
+) {
+    // This is unknown in runs with two versions, and the last release misses an expiry.
+    if evidence.data.fallback_replies.is_none() {
+        return;
+    }
+    for watch in ops.iter().filter(|op| op.asked.waits_ns > 0 && !op.asked.listed) {
+        let Some(from) = watch.context_from else { continue };
+        let is_unchanged = match watch.outcome {
+            Outcome::Refused { status: Some(304) } => true,
+            Outcome::Got(_) => false,
+            _ => continue,
+        };
+        let read = view.readings.iter().filter(|reading| reading.op.id == from);
+        let written =
+            view.attempts.iter().filter(|write| write.op.id == from && write.op.is_acked());
+        let shown = read.flat_map(|reading| reading.items.iter().copied());
+        let horizon = view.attempts.partition_point(|write| write.op.start_ns <= watch.end_ns);
+        let promises = shown.chain(written.map(|write| write.item)).filter_map(|item| {
+            promise(evidence, view, (watch, horizon), item).map(|promise| (promise.exemption, item))
+        });
+        let Some((exemption, item)) = promises.min() else { continue };
+        found.count(WATCHED_EXPIRY, exemption);
+        if is_unchanged && exemption.is_none() {
+            let explanation = format!(
+                "{} says that nothing has changed since {from}, and {} had expired before it began.",
+                watch.id,
+                list(&[item]),
+            );
+            let violation = story.violation(4, view.key, vec![watch.id, from], explanation);
+            found.report(WATCHED_EXPIRY, violation);
+        }
+    }
+}
+
+/// The promise that `read` does not show `item`; `None`: it is no value that has expired. `horizon`
+/// attempts began before it ended.
 fn promise(
     evidence: &Observed,
     view: &KeyView<'_>,
-    reading: &Reading<'_>,
+    (read, horizon): (&Operation, usize),
     item: Item,
 ) -> Option<Promise> {
     if item == Item::Deleted {
         return None;
     }
-    let read = reading.op;
     let now = view.clocks.of(read.node).read(read.start_ns, read.end_ns);
-    let writes = view.candidates(item, reading.horizon).iter().map(|&at| view.attempts[at].op);
+    let writes = view.candidates(item, horizon).iter().map(|&at| view.attempts[at].op);
     let mut promise = None;
     for op in writes.flat_map(|write| std::iter::once(write).chain(view.renewals_of(write))) {
         let Some(taken_ns) = view.taken_by(evidence, op, read.end_ns) else { continue };

@@ -203,6 +203,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
         siblings::check(evidence, &view, &story, &mut found);
         stale::check(evidence, &view, &story, &mut found);
         patch::check(evidence, &view, &story, &mut found);
+        expiry::check_watches(evidence, &view, &ops, &story, &mut found);
         waiting::check(evidence, &view, &ops, &story, &mut found);
         after::check(&view, &story, &mut found);
         acks::check(&view, &story, &mut found);

@@ -1,7 +1,7 @@
 //! `availability/waiting-read`: a write wakes the reads that wait for one.
 //!
 //! **Cases:** reads with `wait` that got a response, and before whose end an acked write began that
-//! their token cannot cover.
+//! their token cannot cover. Without a token: of a key whose values have all stayed so far.
 //!
 //! **Violation:** the read ends later than [`WAKE_NS`] and its service time after the ack, be it
 //! with the write or with "nothing new".
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use super::availability::health::Faults;
 use super::availability::placement::{Placement, datacenter};
 use super::availability::{Exemption, route};
-use super::knowledge::{Attempt, KeyView};
+use super::knowledge::{Attempt, Item, KeyView, Known};
 use super::story::{Story, seconds};
 use super::{Check, Ledger};
 use crate::history::{Operation, Outcome};
@@ -40,13 +40,22 @@ pub(super) fn check(
 ) {
     let mut faults = None;
     for read in ops.iter().filter(|op| op.asked.waits_ns > 0 && !op.asked.listed) {
-        let (Outcome::Got(_) | Outcome::Refused { status: Some(304) }, Some(from)) =
-            (&read.outcome, read.context_from)
-        else {
-            continue;
+        let stays = |write: &Attempt<'_>| {
+            let may_go = write.item == Item::Deleted || write.op.asked.ttl_ns.is_some();
+            write.op.start_ns > read.end_ns || !may_go
+        };
+        let sent = match (&read.outcome, read.context_from) {
+            (Outcome::Got(_) | Outcome::Refused { status: Some(304) }, Some(from)) => {
+                view.token(from)
+            }
+            (Outcome::Got(_), None)
+                if view.renewals.is_empty() && view.attempts.iter().all(stays) =>
+            {
+                Known::default()
+            }
+            _ => continue,
         };
         let faults = faults.get_or_insert_with(|| Faults::new(evidence));
-        let sent = view.token(from);
         let news = view.attempts.iter().enumerate().filter(|(at, write)| {
             write.op.is_acked() && write.op.start_ns <= read.end_ns && !sent.may.contains(*at)
         });

@@ -16,6 +16,8 @@ pub(crate) struct Extras {
     pub(crate) autojoin_s: Option<u64>,
     /// Further options of ring changes.
     pub(crate) change_options: Vec<ChangeOption>,
+    /// The clients whose reads send no token when they wait, and so wait for a value.
+    pub(crate) creation_clients: Vec<ClientNo>,
     /// The clients that send level `global` in place of `each`, for plain reads and writes.
     pub(crate) global_clients: Vec<ClientNo>,
     /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
@@ -77,7 +79,8 @@ impl Extras {
     /// Says what is impossible with `plan`.
     pub(super) fn check(&self, plan: &Plan) -> Result<(), String> {
         self.access.map_or(Ok(()), |access| access.check(plan))?;
-        self.global_clients.iter().try_for_each(|client| plan.check_client(*client))?;
+        let mut clients = self.global_clients.iter().chain(&self.creation_clients);
+        clients.try_for_each(|client| plan.check_client(*client))?;
         let mut named = self.stops.iter().flat_map(|stop| [stop.node, stop.asked]);
         named.try_for_each(|node| plan.check_node(node))?;
         if plan.changes_copies() && !(self.global_clients.is_empty() && self.stops.is_empty()) {
@@ -140,7 +143,15 @@ mod tests {
             assert_eq!(Scenario::from_json(&plan.to_json()).unwrap(), plan);
             texts.push(plan.to_json());
         }
-        let fields = ["revoke_ms", "rotate_ms", "autojoin_s", "global_clients", "stops", "weight"];
+        let fields = [
+            "revoke_ms",
+            "rotate_ms",
+            "autojoin_s",
+            "global_clients",
+            "creation_clients",
+            "stops",
+            "weight",
+        ];
         let others = ["replace", r#""what":{"zone""#, r#""partitions":1024"#, "n11"];
         for part in fields.into_iter().chain(others) {
             let count = texts.iter().filter(|text| text.contains(part)).count();

@@ -245,9 +245,13 @@ impl Session {
             | Action::Ask => {}
             Action::Get => {
                 if let Some(waits_ms) = operation.after_ms {
-                    ask.context = self.context(&operation.key, Context::Last);
-                    let most_ms = budget::request_max_ms(&self.plan);
-                    ask.waits_ms = if ask.context.is_some() { waits_ms.min(most_ms) } else { 0 };
+                    let for_value =
+                        waits_ms > 0 && self.plan.extras.creation_clients.contains(&self.client);
+                    let token = self.context(&operation.key, Context::Last);
+                    if for_value || token.is_some() {
+                        ask.waits_ms = waits_ms.min(budget::request_max_ms(&self.plan));
+                    }
+                    ask.context = token.filter(|_| !for_value);
                 }
             }
             Action::Put { context, .. } if ask.renews => {

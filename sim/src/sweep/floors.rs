@@ -74,6 +74,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("resurrection/one-write-per-request", 100),
     ("resurrection/renewed-expiry", 74),
     ("resurrection/unverified-value-sent", 100),
+    ("resurrection/watched-expiry", 80),
     ("stale-read", 94),
     ("stale-read/ack-counts", 100),
     ("stale-read/acks-are-stored", 100),

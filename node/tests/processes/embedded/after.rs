@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use starling::client::{Client, Request, Response};
+use starling::config::{Bucket, Conflicts};
 use starling::runtime::task::{self, JoinHandle};
 use starling::runtime::time;
 
@@ -54,7 +55,7 @@ fn post(target: &str) -> Request {
 #[test]
 fn write_wakes_the_clients_that_wait_at_any_node() {
     run(async {
-        let cluster = Cluster::start(4, |_| {}).await;
+        let mut cluster = Cluster::start(4, |_| {}).await;
         let put = |value: &'static str, seen| Request::put(KEY, value).with_context(seen);
         let first = token(&cluster.send(0, put("1", None)).await);
         let wait = |seen: &str, how_long: &str| {
@@ -78,7 +79,6 @@ fn write_wakes_the_clients_that_wait_at_any_node() {
 
         for (query, problem) in [
             ("after=x", "bad-context"),
-            ("wait=1s", "bad-parameter"),
             ("after=x&wait=1", "bad-parameter"),
             ("after=x&wait=61s", "bad-parameter"),
         ] {
@@ -89,7 +89,34 @@ fn write_wakes_the_clients_that_wait_at_any_node() {
         // A node that stops does not wait for those that wait.
         let left = begin(&cluster, 3, wait(&token(&written), "60s"));
         time::sleep(Duration::from_millis(300)).await;
-        cluster.stop().await;
+        cluster.nodes.remove(3).stop().await;
         assert_eq!(left.await.unwrap().status, 304);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn watch_tells_an_expiry_once_and_waits_for_a_creation() {
+    run(async {
+        let lww = ("last".to_owned(), Bucket { conflicts: Conflicts::Lww });
+        let cluster = Cluster::start(3, |config| config.buckets.extend([lww.clone()])).await;
+        for key in [KEY, "/v1/kv/last/ada"] {
+            let get = |query: &str| Request::get(format!("{key}?{query}"));
+            assert_eq!(cluster.send(0, get("wait=50ms")).await.status, 404);
+            let seen = token(&cluster.send(0, Request::put(&format!("{key}?ttl=1"), "1")).await);
+            let during = cluster.send(1, get(&format!("after={seen}&wait=60s"))).await;
+            let later = cluster.send(2, get(&format!("after={seen}&wait=60s"))).await;
+            assert_eq!((during.status, later.status), (404, 404), "{key}");
+            let again = cluster.send(0, get(&format!("after={}&wait=50ms", token(&later)))).await;
+            assert_eq!(again.status, 304, "{key}: the client knows that it is gone");
+
+            let created = begin(&cluster, 1, get("wait=60s"));
+            time::sleep(Duration::from_millis(100)).await;
+            cluster.send(0, Request::new(hyper::Method::DELETE, key)).await;
+            cluster.send(0, Request::put(key, "2")).await;
+            let created = created.await.unwrap();
+            assert_eq!((created.status, text(&created)), (200, "2"), "{key}");
+        }
+        cluster.stop().await;
     });
 }

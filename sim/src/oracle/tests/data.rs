@@ -92,6 +92,24 @@ fn a_timestamp_inherits_the_skew_of_earlier_writes() {
 }
 
 #[test]
+fn a_watch_is_not_told_that_an_expired_value_is_unchanged() {
+    for (watch, expected) in [
+        ("from a ~100 @700-805 => refused 304", "violation"),
+        ("from b ~100 @700-805 => refused 304", "violation"),
+        ("from b ~100 @700-705 => gone", "ok"),
+        ("from b ~100 @300-405 => refused 304", "no case"),
+        ("from c ~100 @700-805 => refused 304", "no case"),
+    ] {
+        let mut run = observed(&format!(
+            "a: put 1 t500 @0-5 => acked \n b: get @10-15 => 1 \n c: get @600-605 => gone \n \
+             d: get {watch}"
+        ));
+        run.data.fallback_replies = Some(Default::default());
+        assert_eq!(verdict(&run, "watched-expiry"), expected, "{watch}");
+    }
+}
+
+#[test]
 fn a_wrong_clock_shifts_an_expiry_by_its_skew() {
     for (read, stepped, by_ms, check, expected) in [
         ("@700-705 => 1", 2, -150, "expiry", "violation"),

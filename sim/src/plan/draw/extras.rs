@@ -40,9 +40,16 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         access: draw_access(dice, plan),
         autojoin_s: autojoins.then(|| die.within(2, 6)),
         change_options,
+        creation_clients: draw_creation_clients(dice, plan),
         global_clients: draw_global_clients(dice, plan),
         stops: draw_stops(dice, plan),
     }
+}
+
+fn draw_creation_clients(dice: Dice, plan: &Plan) -> Vec<ClientNo> {
+    let waiting = plan.operations.iter().find(|operation| operation.after_ms > Some(0));
+    let is_drawn = dice.stream("creation", 0, 0).chance(20);
+    waiting.filter(|_| is_drawn).map(|operation| operation.client).into_iter().collect()
 }
 
 /// Gives some WANs a round-trip time of 250 to 340 ms.
