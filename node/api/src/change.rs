@@ -65,6 +65,8 @@ bodies! {
         pub datacenters: BTreeMap<String, u64>,
         /// The partitions of which all copies are given up.
         pub partitions_lost: u64,
+        /// Further partitions in which only the nodes that are given up may have an acked write.
+        pub partitions_at_risk: u64,
         /// The number of all partitions.
         pub partitions: u64,
         /// The replicas that move.
@@ -97,6 +99,8 @@ bodies! {
         pub receives: u64,
         /// Their estimated size.
         pub receives_bytes: u64,
+        /// The free space on its disk, if that is known.
+        pub free_bytes: Option<u64>,
         /// True if it gives all its data away.
         pub leaves: bool,
     }
@@ -129,6 +133,8 @@ bodies! {
         pub leaves: bool,
         /// True if it responds.
         pub answers: bool,
+        /// Why it takes no writes, such as a full disk.
+        pub stalled: Option<String>,
         /// The partitions that it holds in the end.
         pub then: u64,
         /// Its counts.

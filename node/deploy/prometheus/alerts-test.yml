@@ -41,6 +41,17 @@ tests:
         eval_time: 12m
         exp_samples: [{ labels: '{alertname="StarlingMemberDown"}', value: 1 }]
 
+  - name: a member was stopped, and stays away
+    interval: 1m
+    input_series:
+      - { series: 'starling_members{job="s",instance="a",state="up"}', values: "2x20" }
+      - { series: 'starling_members{job="s",instance="a",state="stopped"}', values: "0x5 1x20" }
+    promql_expr_test:
+      - { expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: [] }
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: [{ labels: '{alertname="StarlingMemberDown"}', value: 1 }]
+
   - name: no node answers Prometheus
     interval: 1m
     input_series:

@@ -6,11 +6,11 @@ groups:
   - name: starling
     rules:
       - alert: StarlingMemberDown
-        expr: max by (job) (starling_members{state=~"down|unreachable"}) > 0 or absent(starling_members)
+        expr: max by (job) (starling_members{state!="up"}) > 0 or absent(starling_members)
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: A member is down, or no node answers Prometheus.
+          summary: A member is down or stopped, or no node answers Prometheus.
           action: See which one with `starling status`, and start it again. If its machine is dead for good, replace it.
 
       - alert: StarlingDataAtRisk

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
-use axum::http::{Method, Request};
+use axum::http::{Method, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures_util::future::join;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use starling_api::change::{self as api, Commit, Committed};
@@ -13,7 +14,7 @@ use super::App;
 use super::cluster::{Json, as_json, factors};
 use super::problem::Problem;
 use super::upload::Upload;
-use crate::domain::ring::RingNumber;
+use crate::domain::ring::{RingNumber, planner};
 use crate::service::ring::commit::{Asked, CommitError, Plan};
 
 /// Path that plans a change.
@@ -41,7 +42,15 @@ pub(super) async fn answer(
     let body = upload.receive(app, BODY_BYTES_MAX, Problem::pair_too_large).await?;
     if path == PLAN {
         let plan = app.ring.plan(&read(&body.bytes)?).map_err(|error| problem(&error))?;
-        return Ok(as_json(&shown(app, &plan, bytes_of_partition(app).await)).into_response());
+        let mut shown = shown(app, &plan);
+        let names: Vec<&str> = shown.nodes.iter().map(|share| &*share.name).collect();
+        let (bytes, conditions) = join(bytes_of_partition(app), app.ring.conditions(names)).await;
+        shown.moves_bytes = shown.moves * bytes;
+        for share in &mut shown.nodes {
+            share.receives_bytes = share.receives * bytes;
+            share.free_bytes = conditions.get(&share.name).and_then(|told| told.free_bytes);
+        }
+        return Ok(as_json(&shown).into_response());
     }
     // A flattened struct would not refuse unknown fields.
     let Commit::<Map<String, Value>> { after, digest, change } = read(&body.bytes)?;
@@ -100,8 +109,8 @@ fn hex(digest: u64) -> String {
     format!("{digest:016x}")
 }
 
-/// The plan as the API has it. `bytes` is the size of one partition.
-fn shown(app: &App, plan: &Plan, bytes: u64) -> api::Plan {
+/// The plan as the API has it, without sizes.
+fn shown(app: &App, plan: &Plan) -> api::Plan {
     let record = &plan.record;
     let view = app.ring.view();
     let nodes = plan.shares.iter().map(|share| {
@@ -114,12 +123,15 @@ fn shown(app: &App, plan: &Plan, bytes: u64) -> api::Plan {
             now: share.now.into(),
             then: share.then.into(),
             receives: share.receives.into(),
-            receives_bytes: u64::from(share.receives) * bytes,
             leaves: member.vnodes == 0,
+            ..api::Share::default()
         }
     });
     let moves: u64 = plan.shares.iter().map(|share| u64::from(share.receives)).sum();
     let datacenters = factors(&plan.copies);
+    let gone = record.removed_after(plan.after);
+    let gone: Vec<&str> = gone.map(|node| &*record.members[usize::from(node.0)].name).collect();
+    let at_risk = planner::acked_only_at(view.ring().record(), &gone, app.config.replication.w);
     api::Plan {
         after: plan.after.number.into(),
         ring: record.number.number.into(),
@@ -127,9 +139,10 @@ fn shown(app: &App, plan: &Plan, bytes: u64) -> api::Plan {
         copies: datacenters.values().sum(),
         datacenters,
         partitions_lost: plan.partitions_lost.into(),
+        partitions_at_risk: at_risk.saturating_sub(plan.partitions_lost).into(),
         partitions: record.partitions.into(),
         moves,
-        moves_bytes: moves * bytes,
+        moves_bytes: 0,
         bytes_per_s: app.config.anti_entropy.bytes_per_s,
         nodes: nodes.collect(),
         open: !view.ring().record().is_closed(),
@@ -150,12 +163,16 @@ pub async fn progress(State(app): State<Arc<App>>) -> Json {
     let view = app.ring.view();
     let record = view.ring().record();
     let owners: Vec<&str> = record.owners().collect();
-    let nodes = app.ring.all_moves().await.into_iter().map(|(name, moves)| {
+    let busy = view.owners().into_iter().filter(|_| !record.is_closed());
+    let busy: Vec<&str> = busy.map(|node| view.name(node)).collect();
+    let (all, mut conditions) = join(app.ring.all_moves(), app.ring.conditions(busy)).await;
+    let nodes = all.into_iter().map(|(name, moves)| {
         let node = view.ring().index_of(&name);
         api::Moving {
             datacenter: node.map(|node| view.ring().member(node).datacenter.clone()),
             leaves: !owners.contains(&&*name),
             answers: moves.is_some(),
+            stalled: conditions.remove(&name).and_then(|told| told.log_stalled),
             then: node.map_or(0, |node| view.ring().replicas_held(node).into()),
             moves: moves.map(|moves| api::Moves {
                 ring: moves.ring.number.into(),
@@ -196,4 +213,10 @@ pub async fn may_stop(
     let holds_nothing = || app.gossip.knows(&name).then(Vec::new);
     let reasons = reasons.or_else(holds_nothing).ok_or_else(|| Problem::no_such_node(&name))?;
     Ok(as_json(&api::MayStop { node: name, may_stop: reasons.is_empty(), reasons }))
+}
+
+/// `POST /v1/cluster/stay-out`: this process does not join the ring by itself from now on.
+pub(super) async fn stay_out(State(app): State<Arc<App>>) -> StatusCode {
+    app.ring.stay_out().await;
+    StatusCode::NO_CONTENT
 }

@@ -328,6 +328,18 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         method: "post",
+        path: "/v1/cluster/stay-out",
+        summary: "Switch `autojoin_s` off until this node restarts",
+        needs: Needs::Admin,
+        query: "",
+        body: None,
+        contexts: false,
+        answers: &[(204, "it does not join by itself", Shape::Nothing)],
+        problems: &[503],
+        handler: Some(|| post(changes::stay_out)),
+    },
+    Route {
+        method: "post",
         path: "/v1/admin/quarantine/acknowledge",
         summary: "Stop reporting what is in this node's quarantine",
         needs: Needs::Admin,

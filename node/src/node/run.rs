@@ -47,6 +47,7 @@ impl Node {
             return;
         }
         self.app.set_ready(false);
+        self.app.ring.note_stopping();
         tracing::info!(node = %config.node, linger_ms, "asked to stop, and serves a little longer");
         tokio::select! {
             biased;

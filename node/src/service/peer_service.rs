@@ -201,7 +201,7 @@ impl Handler for PeerService {
                     return Handled::Now(Ok(Reply::Report(marks)));
                 }
                 let observer = self.observer.clone();
-                later(async move { Ok(observer.encoded_report()) }, Reply::Report)
+                later(async move { Ok(observer.encoded_report().await) }, Reply::Report)
             }
             Request::Write(write) => {
                 let size = match &write.content {

@@ -108,6 +108,37 @@ fn three_nodes_become_one_and_three_again_while_no_request_fails() {
 }
 
 #[test]
+fn node_that_left_joins_by_itself_after_a_restart_and_one_that_lingers_does_not_count() {
+    task::block_on(2, async {
+        let mut processes = Processes::start_with("ring: {partitions: 16}\n").await;
+        processes.add("autojoin_s: 1").await;
+        for round in 0..2 {
+            until("n3 has joined", async || {
+                let (_, text) = cluster(&processes, 3, "watch --json");
+                if text.contains(r#""name":"n3""#) { Ok(()) } else { Err(text) }
+            })
+            .await;
+            if round == 0 {
+                let (code, text) = cluster(&processes, 3, "leave --self --wait");
+                assert_eq!(code, Some(0), "{text}");
+                processes.kill(3);
+                let file = std::fs::read_to_string(&processes.configs[3]).unwrap();
+                let file = file.replace("timeouts: {", "timeouts: {linger_ms: 600000, ");
+                std::fs::write(&processes.configs[3], file).unwrap();
+                processes.boot(3);
+            }
+        }
+        processes.signal(3, "TERM");
+        until("n0 must not stop while n3 does", async || {
+            let (code, text) = cluster(&processes, 0, "may-stop n0");
+            if code == Some(1) && text.contains("n3 is stopping") { Ok(()) } else { Err(text) }
+        })
+        .await;
+    })
+    .unwrap();
+}
+
+#[test]
 fn lost_majority_is_given_up_and_its_folders_are_kept() {
     task::block_on(2, async {
         let mut processes = Processes::start_with("ring: {partitions: 64}\n").await;
@@ -131,8 +162,6 @@ fn lost_majority_is_given_up_and_its_folders_are_kept() {
             if code == Some(0) { Ok(()) } else { Err(format!("{code:?} {text}")) }
         })
         .await;
-        // Before that, the answers of the new nodes do not count.
-        new.into_iter().for_each(repair);
         check(&written, &[processes.http[0], new[0], new[1]]).await;
 
         processes.boot(1);

@@ -50,6 +50,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("POST /v1/admin/import", BACKUP),
     ("POST /v1/admin/quarantine/acknowledge", "it only silences a warning"),
     ("POST /v1/admin/repair", "replicas must converge without it"),
+    ("POST /v1/cluster/stay-out", "it only sets a flag of the process"),
     ("HEAD /v1/kv/{bucket}/{key}", "the handler of GET, without the value that the checks need"),
     ("PUT /v1/kv/{bucket}/{key} Expires-At", "another way to write `ttl`"),
     ("r=local", "another name of `quorum`"),

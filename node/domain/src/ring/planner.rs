@@ -23,6 +23,8 @@ use std::collections::BTreeSet;
 use super::places::{Group, drop_slots, groups, owners, place, replace_gone};
 use super::record::{DatacenterId, Removal, Replica, Resize, RingNumber, TABLES_MAX, Table, Voter};
 use super::{Member, NodeIndex, REPLICAS_MAX, ReplicaId, RingError, RingRecord, VNODES_MAX, check};
+use crate::quorum::{Level, Slots};
+use crate::ring::PartitionId;
 use starling_runtime::mutant;
 
 /// Changes of the ring that an operator asks for together.
@@ -230,7 +232,8 @@ pub fn plan(record: &RingRecord, changes: &Changes) -> Result<RingRecord, Vec<Re
     }
     let record = &without_lost_datacenters(record, &members, changes);
     let is_resizing = record.resize.is_some();
-    if record.tables.len() == TABLES_MAX || is_resizing && !changes.replaces_gone() {
+    let is_full = record.tables.len() == TABLES_MAX;
+    if (is_full || is_resizing) && !changes.replaces_gone() {
         reasons.push(Reason::Moving);
     }
     let n = record.replicas.len();
@@ -259,13 +262,18 @@ pub fn plan(record: &RingRecord, changes: &Changes) -> Result<RingRecord, Vec<Re
         return Err(reasons);
     }
     let table = if is_resizing { replace_gone(record, &members) } else { place(record, &members) };
-    let table = table.ok_or_else(|| vec![Reason::Moving])?;
+    let mut table = table.ok_or_else(|| vec![Reason::Moving])?;
     let index = |name: &String| members.iter().position(|member| member.name == *name);
     let indexes = |names: &[String]| -> Vec<NodeIndex> {
         names.iter().filter_map(index).map(|at| NodeIndex(at as u16)).collect()
     };
     let lost = indexes(&changes.lost);
     let gone = [indexes(&changes.remove), lost.clone()].concat();
+    if is_full {
+        // There is no room for another table, so only the replicas of the dead get new places.
+        let places = table.iter_mut().zip(&record.tables[0]);
+        places.filter(|(_, old)| !gone.contains(old)).for_each(|(new, old)| *new = *old);
+    }
     let mut number = record.number.next();
     let mut voters = record.voters.clone();
     if !lost.is_empty() {
@@ -444,11 +452,31 @@ pub fn outcome(record: &RingRecord) -> RingRecord {
     next
 }
 
-/// Counts the partitions that no other node than `nodes` has a copy of.
+/// Counts the partitions that no other node than `nodes` has a complete copy of.
 pub fn only_at(record: &RingRecord, nodes: &[&str]) -> u32 {
-    let is_there = |node: &NodeIndex| nodes.contains(&&*record.members[usize::from(node.0)].name);
-    let rows = record.tables.last().map(|table| table.chunks(record.replicas.len()));
-    rows.into_iter().flatten().filter(|row| row.iter().all(is_there)).count() as u32
+    let (complete, oldest) = (record.read_slots(), record.tables.last());
+    let is_there = |(slot, node): (usize, &NodeIndex)| {
+        !complete.contains(slot) || nodes.contains(&&*record.members[usize::from(node.0)].name)
+    };
+    let rows = oldest.map(|table| table.chunks(record.replicas.len()));
+    rows.into_iter().flatten().filter(|row| row.iter().enumerate().all(is_there)).count() as u32
+}
+
+/// Counts the partitions in which `nodes` alone may have acked a write of level `w`. This includes
+/// those that are [only there](only_at).
+#[doc(hidden)]
+pub fn acked_only_at(record: &RingRecord, nodes: &[&str], w: Level) -> u32 {
+    let is_there = |node: NodeIndex| nodes.contains(&&*record.members[usize::from(node.0)].name);
+    // While N changes, writes from before have the acks of the old N only.
+    let of_each = record.datacenter_ids().filter(|at| record.slots_in(*at).next().is_some());
+    let needs: Vec<_> = of_each.flat_map(|at| record.write_needs(w, Some(at))).collect();
+    let is_at_risk = |partition: &u32| {
+        let mut there = Slots::default();
+        let held = |slot: &usize| record.candidates(PartitionId(*partition), *slot).any(is_there);
+        (0..record.replicas.len()).filter(held).for_each(|slot| there.insert(slot));
+        needs.iter().any(|need| need.required > 0 && need.of.and(there).len() >= need.required)
+    };
+    (0..record.partitions).filter(is_at_risk).count() as u32
 }
 
 /// What each node holds before and after the change from `now` to `then`, in the order of names.

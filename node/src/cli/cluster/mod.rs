@@ -309,6 +309,13 @@ async fn leave(args: &LeaveArgs) -> Result<Exit, Failure> {
 /// There is no such node, or the change is refused.
 pub(super) async fn give_away(node: &NodeUrl, name: &str) -> Result<(), Failure> {
     let members: Members = get(node, "/v1/cluster").await?;
+    if members.node == name {
+        // An older node has no such route.
+        let answer = ask(node, Request::new(Method::POST, "/v1/cluster/stay-out"), TIMEOUT).await?;
+        if ![204, 404].contains(&answer.status) {
+            return Err(refusal("cannot leave", &answer));
+        }
+    }
     let now: watch::Change = get(node, "/v1/cluster/change").await?;
     let is_known = members.members.iter().any(|member| member.name == name);
     match now.nodes.iter().find(|moving| moving.name == name) {

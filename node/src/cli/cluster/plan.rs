@@ -40,6 +40,18 @@ pub(super) fn page(plan: &Plan, asked: &Asked) -> String {
             "LOST FOR EVER: all keys of {lost} partitions, of which the lost nodes had all copies\n"
         );
     }
+    if plan.partitions_at_risk > 0 {
+        let count = plan.partitions_at_risk;
+        page += &format!(
+            "MAY BE LOST: in {count} partitions, writes that only the nodes which are gone have acked\n"
+        );
+    }
+    for share in &plan.nodes {
+        if let Some(free) = share.free_bytes.filter(|free| *free < share.receives_bytes) {
+            let (name, free) = (&share.name, size(free));
+            page += &format!("NO ROOM: {name} has only {free} free, and the change would stall\n");
+        }
+    }
     let nodes = plan.nodes.iter().filter(|share| !share.leaves).count() as u64;
     let wanted = nodes.min(USUAL_COPIES);
     if asked.copies.is_none() && plan.copies < wanted && is_one {

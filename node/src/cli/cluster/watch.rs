@@ -1,4 +1,4 @@
-//! Shows how data moves, node by node, until the ring is closed.
+//! Shows how data moves, node by node, until the ring is closed and all copies are complete.
 //!
 //! On a terminal the picture is drawn again and again at one place. Elsewhere, as in a log, a line
 //! is printed now and then.
@@ -64,15 +64,16 @@ pub(super) async fn follow(node: &NodeUrl, json: bool) -> Result<Exit, Failure> 
                 (*since, &*before)
             }
         };
+        let is_open = change.open || change.nodes.iter().any(|node| moves(node).unverified > 0);
         if json {
             print_answer(&answer)?;
-        } else if change.open {
+        } else if is_open {
             screen.show(&rows(&change, before, now.since(since)), change.ring);
         } else {
             screen.picture.finish_and_clear();
             print(&end(&change))?;
         }
-        if !change.open {
+        if !is_open {
             return Ok(Exit::Ok);
         }
         time::sleep(POLL_EVERY).await;
@@ -114,6 +115,11 @@ fn end(change: &Change) -> String {
         true => format!(", {}", copies_in(&change.datacenters)),
         false => String::new(),
     };
+    let away = change.nodes.iter().filter(|node| !node.answers).map(|node| &*node.name);
+    let away = away.collect::<Vec<_>>().join(", ");
+    if !away.is_empty() {
+        return format!("ring {} is closed{copies}. No response from {away}\n", change.ring);
+    }
     format!("ring {} is complete: all data is where it belongs{copies}\n", change.ring)
 }
 
@@ -135,14 +141,16 @@ fn row(node: &Moving, first: &Moving, elapsed: Duration, away: &[&str]) -> Row {
     let name = node.name.clone();
     if !node.answers {
         let text = match away.contains(&&*name) {
-            true => "is unavailable: start it, since its data cannot move",
+            true => "is unavailable: start it, or take it out with --remove",
             false => "connects to the others",
         };
         let text = text.to_owned();
         return Row { name, datacenter: None, done: None, text, is_idle: false };
     }
     let (left, counts) = (left(node), moves(node));
-    let mut text = if counts.to_receive > 0 {
+    let mut text = if let Some(reason) = &node.stalled {
+        format!("takes no writes ({reason}): make room, or stop it and use --remove")
+    } else if counts.to_receive > 0 {
         let held = node.then.saturating_sub(counts.to_receive);
         let received = match counts.received_bytes {
             0 => String::new(),
@@ -158,6 +166,8 @@ fn row(node: &Moving, first: &Moving, elapsed: Duration, away: &[&str]) -> Row {
         format!("removes {} that moved", counted(counts.to_give, "partition"))
     } else if node.leaves && counts.hints > 0 {
         format!("delivers {} that it keeps for others", counted(counts.hints, "hint"))
+    } else if counts.unverified > 0 {
+        format!("completes {} from other replicas", counted(counts.unverified, "partition"))
     } else {
         "done".to_owned()
     };
@@ -173,7 +183,7 @@ fn row(node: &Moving, first: &Moving, elapsed: Duration, away: &[&str]) -> Row {
     let all = if counts.to_receive > 0 { node.then.max(left) } else { self::left(first).max(left) };
     let done = (all - left) * BAR / all.max(1);
     let done = if all == 0 { BAR } else { done };
-    let is_idle = left + counts.to_give == 0;
+    let is_idle = left + counts.to_give + counts.unverified == 0 && node.stalled.is_none();
     Row { name, datacenter: None, done: Some(done), text, is_idle }
 }
 
@@ -271,6 +281,17 @@ mod tests {
     }
 
     #[test]
+    fn full_disks_incomplete_copies_and_silent_nodes_are_told() {
+        let body = r#"{"ring":8,"nodes":[
+            {"name":"n1","answers":true,"held":8,"then":8,"unverified":3},
+            {"name":"n2","answers":true,"then":8,"to_receive":8,"stalled":"the disk is full"},
+            {"name":"n3","answers":false,"then":8}]}"#;
+        let change: Change = serde_json::from_str(body).unwrap();
+        insta::assert_snapshot!(line(&rows(&change, &change, Duration::ZERO), 8), @"ring 8: n1 completes 3 partitions from other replicas; n2 takes no writes (the disk is full): make room, or stop it and use --remove; n3 connects to the others");
+        assert_eq!(end(&change), "ring 8 is closed. No response from n3\n");
+    }
+
+    #[test]
     fn each_node_says_how_far_it_is_and_what_it_waits_for() {
         let before: Change = serde_json::from_str(BEFORE).unwrap();
         let now: Change = serde_json::from_str(NOW).unwrap();
@@ -278,10 +299,10 @@ mod tests {
         insta::assert_snapshot!(picture(&rows), @"
         n1  ██████████░░░░░░░░░░  still gives 128 partitions away, 10 s left; may wait for n3
         n2  ████████████████████  delivers 3 hints that it keeps for others
-        n3  --------------------  is unavailable: start it, since its data cannot move
+        n3  --------------------  is unavailable: start it, or take it out with --remove
         n4  █████░░░░░░░░░░░░░░░  has 192 of 768 partitions, 100.0 MiB at 10.0 MiB/s, 30 s left; may wait for n3
         ");
-        insta::assert_snapshot!(line(&rows, 8), @"ring 8: n1 still gives 128 partitions away, 10 s left; may wait for n3; n3 is unavailable: start it, since its data cannot move; n4 has 192 of 768 partitions, 100.0 MiB at 10.0 MiB/s, 30 s left; may wait for n3");
+        insta::assert_snapshot!(line(&rows, 8), @"ring 8: n1 still gives 128 partitions away, 10 s left; may wait for n3; n3 is unavailable: start it, or take it out with --remove; n4 has 192 of 768 partitions, 100.0 MiB at 10.0 MiB/s, 30 s left; may wait for n3");
         let at_first = super::rows(&before, &before, Duration::ZERO);
         insta::assert_snapshot!(picture(&at_first), @"
         n1  ░░░░░░░░░░░░░░░░░░░░  still gives 256 partitions away

@@ -235,8 +235,9 @@ impl Observer {
     }
 
     /// The report for another node.
-    pub(super) fn encoded_report(&self) -> Vec<u8> {
-        let full = FullReport { report: self.report(), quarantined: self.quarantined() };
+    pub(super) async fn encoded_report(&self) -> Vec<u8> {
+        let condition = self.ring.condition().await;
+        let full = FullReport { report: self.report(), quarantined: self.quarantined(), condition };
         serde_json::to_vec(&full).expect("names, numbers and texts are valid JSON")
     }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Finding, Report};
+use crate::service::ring::condition::Condition;
 use crate::storage::Engine;
 
 /// What no operator has acknowledged at one node. Earlier releases send none of it.
@@ -13,13 +14,15 @@ pub(super) struct Quarantined {
     quarantined_values: u64,
 }
 
-/// A report as it crosses the wire: one JSON object with the fields of both.
+/// A report as it crosses the wire: one JSON object with the fields of all parts.
 #[derive(Serialize)]
 pub(super) struct FullReport {
     #[serde(flatten)]
     pub(super) report: Report,
     #[serde(flatten)]
     pub(super) quarantined: Quarantined,
+    #[serde(flatten)]
+    pub(super) condition: Condition,
 }
 
 impl Quarantined {

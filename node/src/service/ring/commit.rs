@@ -26,6 +26,8 @@ use crate::service::calls;
 const BALLOTS_MAX: u32 = 8;
 /// Longest pause between two ballots.
 const BALLOT_PAUSE_MS: u64 = 100;
+/// Time for voters to get the ring that this node has. Ballots that they miss do not count.
+const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// Time between two looks whether all replicas have moved.
 const CLOSE_EVERY: Duration = Duration::from_secs(1);
 /// A record that a voter accepted this long ago is decided by the voter itself.
@@ -91,7 +93,7 @@ impl RingKeeper {
         // A node that was never heard of is missing in the plan, which may be empty then.
         let is_all = refused.is_empty();
         let is_other = |reason: &&Reason| is_all || **reason != Reason::Nothing;
-        refused.extend(reasons.iter().filter(is_other).map(ToString::to_string));
+        refused.extend(reasons.iter().filter(is_other).map(|reason| advice(&view, asked, reason)));
         match planned {
             Ok(record) if refused.is_empty() => {
                 let outcome = planner::outcome(&record);
@@ -236,7 +238,9 @@ impl RingKeeper {
         let mut missing = Vec::new();
         let mut reached = 0;
         let mut begins_anew = false;
-        for _ in 0..BALLOTS_MAX {
+        let (mut ballots, began) = (0, time::now());
+        while ballots < BALLOTS_MAX {
+            let mut is_behind = false;
             let begin = if gives_up || begins_anew { Election::of_all } else { Election::new };
             let mut election = begin(voters.len());
             let ballot = Ballot::new(round + 1, dice.next_u64(), begins_anew);
@@ -257,9 +261,11 @@ impl RingKeeper {
                         election.lost();
                         reached -= 1;
                     }
-                    Answer::OtherRing(_) | Answer::Accepted => reached -= 1,
+                    Answer::OtherRing(_) => (reached, is_behind) = (reached - 1, true),
+                    Answer::Accepted => reached -= 1,
                 }
             }
+            ballots += u32::from(!is_behind || time::now().since(began) >= CATCH_UP_MAX);
             if may_begin_anew && !begins_anew && missing.is_empty() && election.is_forgotten() {
                 tracing::warn!("most voters have new data folders: the change begins a new era");
                 event::note("era_begun", 0, 0);
@@ -414,6 +420,27 @@ impl RingKeeper {
             return all;
         }
         calls::all(view.owners().into_iter().map(ask).collect()).await
+    }
+}
+
+/// The text of `reason`. It advises nothing that needs a node which is away.
+fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) -> String {
+    let is_gone = |name: &&str| asked.remove.iter().chain(&asked.lost).any(|gone| gone == name);
+    let away = view.owners().into_iter().filter(|node| !view.is_live(*node));
+    let away: Vec<&str> = away.map(|node| view.name(node)).filter(|name| !is_gone(name)).collect();
+    match reason {
+        Reason::TooFewOwners { owners, copies } if asked.remove.len() + asked.lost.len() > 0 => {
+            format!(
+                "{owners} nodes would be left for {copies} copies: start {} more, on any machine, \
+                 and add --join. You can ask for fewer --copies afterwards",
+                copies - owners
+            )
+        }
+        Reason::Moving if !away.is_empty() => format!(
+            "data of earlier changes cannot move without {0}: start it, or commit --remove {0}",
+            away.join(",")
+        ),
+        _ => reason.to_string(),
     }
 }
 

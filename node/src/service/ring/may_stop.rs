@@ -1,9 +1,11 @@
 //! Says whether a node may be stopped without harm to clients, such as before its machine restarts.
 //!
-//! It may if each of its partitions keeps enough other replicas that are up and complete. A replica
-//! that is moving counts only if that is true of every node that may hold it.
+//! It may if each of its partitions keeps enough other replicas that are up, are complete and take
+//! writes. A replica that is moving counts only if that is true of every node that may hold it.
 
 use std::collections::BTreeSet;
+
+use futures_util::future::join;
 
 use super::RingKeeper;
 use crate::domain::quorum::{Level, Need, Slots};
@@ -42,16 +44,20 @@ impl RingKeeper {
         let node = view.ring().index_of(name).filter(|node| view.owners().contains(node))?;
         let mut reasons = Vec::new();
         let mut missing = BTreeSet::new();
-        for (other, moves) in self.all_moves().await {
-            let unverified = moves.map(|moves| moves.unverified);
-            if other != name && unverified != Some(0) {
-                let counts = !mutant("may-stop-ignores-down-nodes");
-                missing.extend(view.ring().index_of(&other).filter(|_| counts));
-                reasons.push(match unverified {
-                    None => format!("{other} is unavailable"),
-                    Some(count) => format!("{other} still compares {count} partitions with others"),
-                });
-            }
+        let names: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
+        let (all, mut conditions) = join(self.all_moves(), self.conditions(names)).await;
+        for (other, moves) in all.into_iter().filter(|(other, _)| other != name) {
+            let condition = conditions.remove(&other).unwrap_or_default();
+            let why = match (moves.map(|moves| moves.unverified), condition.log_stalled) {
+                (None, _) => "is unavailable".to_owned(),
+                _ if condition.is_stopping => "is stopping".to_owned(),
+                (_, Some(reason)) => format!("takes no writes: {reason}"),
+                (Some(0), None) => continue,
+                (Some(count), None) => format!("still compares {count} partitions with others"),
+            };
+            let counts = !mutant("may-stop-ignores-down-nodes");
+            missing.extend(view.ring().index_of(&other).filter(|_| counts));
+            reasons.push(format!("{other} {why}"));
         }
         let ring = view.ring();
         let datacenter = ring.record().datacenter(&ring.member(node).datacenter);

@@ -13,6 +13,7 @@
 //! | `mod` | the ring file, and the answers to other nodes |
 //! | `following` | gets newer rings from the members that have them |
 //! | `autojoin` | a new node that asks for data by itself |
+//! | `condition` | what nodes tell of their disks, and whether they are about to stop |
 //! | [`commit`] | plans and commits changes, and closes the ring when all has moved |
 //! | [`transfer`] | the worker that moves replicas |
 //! | `fencing` | the part of it that waits until all nodes know of a removal |
@@ -24,6 +25,7 @@
 
 mod autojoin;
 pub mod commit;
+pub(crate) mod condition;
 mod fencing;
 mod following;
 mod may_stop;
@@ -35,7 +37,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -71,6 +73,9 @@ pub struct RingKeeper {
     received_bytes: AtomicU64,
     /// Woken when an operator has given this node up.
     given_up: tokio::sync::Notify,
+    /// False once this process must not join by itself. Held while it asks to join.
+    may_join: Mutex<bool>,
+    is_stopping: AtomicBool,
 }
 
 impl RingKeeper {
@@ -92,6 +97,8 @@ impl RingKeeper {
             acceptor: Mutex::new(acceptor),
             received_bytes: AtomicU64::new(0),
             given_up: tokio::sync::Notify::new(),
+            may_join: Mutex::new(true),
+            is_stopping: AtomicBool::new(false),
         }
     }
 
@@ -230,6 +237,9 @@ impl RingKeeper {
                 RingReply::Ring(Box::new(self.cluster.view().ring().record().clone()))
             }
             RingRequest::AskVote(AskVote(question)) => {
+                if question.after > self.cluster.view().ring().number() {
+                    self.cluster.note_newer_ring(&from);
+                }
                 RingReply::Vote(Box::new(self.vote(question).await?))
             }
             RingRequest::TakeOver(request) => RingReply::Verdicts(self.give(&from, request).await?),

@@ -77,7 +77,7 @@ enum Pause {
 
 impl Transfer {
     /// Starts to move what the ring of `keeper` wants to be elsewhere. `autojoin`: a node that
-    /// never held data joins the ring after it was quiet for this time.
+    /// holds no data joins the ring after it was quiet for this time.
     pub fn start(
         keeper: Arc<RingKeeper>,
         governor: Arc<Governor>,

@@ -35,7 +35,12 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         change_options.extend(add_adjustment(dice, plan));
     }
     let mut die = dice.stream("autojoin", 0, 0);
-    let autojoins = plan.changes.first().is_some_and(RingChange::only_joins) && die.chance(30);
+    // A node that has left would join again after a restart.
+    let stay = |first: &RingChange| {
+        !plan.changes.iter().flat_map(|change| &change.leave).any(|node| first.join.contains(node))
+    };
+    let only_joins = plan.changes.first().is_some_and(|first| first.only_joins() && stay(first));
+    let autojoins = only_joins && die.chance(30);
     Extras {
         access: draw_access(dice, plan),
         autojoin_s: autojoins.then(|| die.within(2, 6)),

@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::ring::PartitionId;
 
 fn member(name: &str) -> Member {
     Member { name: name.into(), zone: String::new(), datacenter: "d".into(), vnodes: 64 }
@@ -26,6 +25,37 @@ fn members(count: usize) -> Vec<Member> {
 fn refused(record: &RingRecord, changes: Changes) -> String {
     let reasons = plan(record, &changes).unwrap_err();
     reasons.iter().map(Reason::to_string).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn loss_counts_complete_copies_and_acks() {
+    let closed = found(&members(5), 64, 3).unwrap();
+    let filling = plan(&closed, &to_copies(5)).unwrap();
+    let three = ["n1", "n2", "n3"];
+    assert!(only_at(&closed, &three) > 0);
+    assert_eq!(only_at(&filling, &three), only_at(&closed, &three));
+    let five = outcome(&filling);
+    assert_eq!((only_at(&five, &three), acked_only_at(&five, &three, Level::Quorum)), (0, 64));
+    assert_eq!(acked_only_at(&five, &three[..2], Level::Quorum), 0);
+    assert_eq!(acked_only_at(&five, &three[..1], Level::One), 64);
+}
+
+#[test]
+fn a_dead_node_is_removed_when_no_further_change_has_room() {
+    let join = |record: RingRecord, name: &str| {
+        plan(&record, &Changes { join: vec![member(name)], ..Changes::default() }).unwrap()
+    };
+    let full = ["n4", "n5", "n6"].into_iter().fold(found(&members(3), 64, 3).unwrap(), join);
+    assert_eq!(full.tables.len(), TABLES_MAX);
+    for (at, dead) in (0..).zip(members(6)) {
+        let next = plan(&full, &Changes { remove: vec![dead.name], ..Changes::default() }).unwrap();
+        assert!(!next.holders().contains(&NodeIndex(at)));
+        assert_eq!(RingRecord::from_bytes(&next.to_bytes()).as_ref(), Ok(&next));
+        for partition in (0..64).map(PartitionId) {
+            let all: Vec<_> = (0..3).flat_map(|slot| next.candidates(partition, slot)).collect();
+            assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len(), "one replica a node");
+        }
+    }
 }
 
 #[test]
