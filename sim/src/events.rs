@@ -177,6 +177,7 @@ pub const STEPS: &[&str] = &[
     "protection_sent_back",
     "range_compared",
     "read_overdue",
+    "reclaim_begun",
     "reconciled_object_pruned",
     "remote_fallback_asked",
     "removed_partition_wanted",

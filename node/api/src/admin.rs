@@ -82,6 +82,14 @@ bodies! {
         pub hints: u64,
     }
 
+    /// The size of a node's tables and log around a compaction.
+    pub struct Compacted {
+        /// Before it.
+        pub bytes_before: u64,
+        /// After it.
+        pub bytes_after: u64,
+    }
+
     /// What a node has quarantined.
     pub struct Quarantine {
         /// Its directory on the node's machine.

@@ -38,6 +38,7 @@ pub fn all() -> Map<String, Value> {
         ("Change", response::<change::Change>()),
         ("MayStop", response::<change::MayStop>()),
         ("Repair", response::<admin::Repair>()),
+        ("Compacted", response::<admin::Compacted>()),
         ("RepairBegun", response::<admin::RepairBegun>()),
         ("Snapshot", response::<admin::Snapshot>()),
         ("Quarantine", response::<admin::Quarantine>()),

@@ -9,6 +9,7 @@
 mod backup;
 mod bench;
 mod cluster;
+mod compact;
 mod completions;
 mod config;
 mod conflicts;
@@ -155,6 +156,8 @@ enum Command {
     Conflicts(conflicts::Args),
     /// Show a node's most requested keys
     HotKeys(hot_keys::Args),
+    /// Free the disk space of a node's replaced values and removed keys now
+    Compact(compact::Args),
     /// Check the data directory of a stopped node, without changing it
     Fsck(fsck::Args),
     /// Show, export or acknowledge the damaged tables and values that a node has set aside
@@ -203,6 +206,7 @@ pub fn main() -> ExitCode {
         Command::Conflicts(args) => conflicts::run(&args),
         Command::HotKeys(args) => hot_keys::run(&args),
         Command::Fsck(args) => fsck::run(&args),
+        Command::Compact(args) => compact::run(&args),
         Command::Quarantine(args) => quarantine::run(&args),
         Command::Debug(args) => debug::run(&args),
         Command::Bench(args) => bench::command(args),

@@ -1,15 +1,17 @@
-//! Commands of an operator: make a snapshot, compare replicas, review the quarantine.
+//! Commands of an operator: make a snapshot, compare replicas, compact, review the quarantine.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
-use starling_api::admin::{Quarantine, RepairBegun, Snapshot};
+use starling_api::admin::{Compacted, Quarantine, RepairBegun, Snapshot};
 
 use super::App;
 use super::cluster::{Json, as_json};
 use super::problem::Problem;
 use super::query;
+use crate::runtime::time;
 use crate::storage::quarantine::{Counts, FOLDER};
 
 /// Writes a snapshot to the folder `snapshots/{name}` of the data folder, and answers 201 when it
@@ -65,4 +67,27 @@ pub(super) async fn acknowledge(State(app): State<Arc<App>>) -> Result<Json, Pro
 fn quarantined(app: &App, Counts { tables, values, overflow, .. }: Counts) -> Json {
     let folder = app.config.data.join(FOLDER).display().to_string();
     as_json(&Quarantine { folder, tables, values, overflow })
+}
+
+/// Time between two looks whether a compaction is done.
+const COMPACTED_EVERY: Duration = Duration::from_millis(100);
+
+/// Merges all tables into one level and cuts the log. It goes on if the client goes away.
+pub(super) async fn compact(State(app): State<Arc<App>>) -> Result<Json, Problem> {
+    let engine = app.replica.engine();
+    let size = || engine.stats().table_bytes + engine.stats().log_bytes;
+    let bytes_before = size();
+    engine.begin_compaction().await;
+    loop {
+        time::sleep(COMPACTED_EVERY).await;
+        let stats = engine.stats();
+        if !app.is_ready() {
+            return Err(Problem::not_ready("it is stopping"));
+        } else if !engine.is_compaction_due() {
+            return Ok(as_json(&Compacted { bytes_before, bytes_after: size() }));
+        } else if let Some(reason) = stats.stalled.or(stats.tables_stalled) {
+            let detail = format!("it goes on when the disk takes writes again: {reason}");
+            return Err(Problem::unavailable("storage-unavailable", detail));
+        }
+    }
 }

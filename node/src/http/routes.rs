@@ -340,6 +340,18 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         method: "post",
+        path: "/v1/admin/compact",
+        summary: "Free the disk space of this node's replaced values and removed keys now",
+        needs: Needs::Admin,
+        query: "",
+        body: None,
+        contexts: false,
+        answers: &[(200, "it is done", Shape::Json("Compacted"))],
+        problems: &[503],
+        handler: Some(|| post(admin::compact)),
+    },
+    Route {
+        method: "post",
         path: "/v1/admin/quarantine/acknowledge",
         summary: "Stop reporting what is in this node's quarantine",
         needs: Needs::Admin,

@@ -1,5 +1,7 @@
 //! Frees the disk space of keys that were removed in great number.
 
+use std::sync::atomic::Ordering;
+
 use super::Engine;
 
 impl Engine {
@@ -11,6 +13,23 @@ impl Engine {
         if removed_bytes.saturating_mul(4) < stats.table_bytes + stats.memtable_bytes {
             return false;
         }
+        self.begin_compaction().await
+    }
+
+    /// The same if the keys removed since the last time are one of `share` entries, or more.
+    #[doc(hidden)]
+    pub async fn reclaim_removed(&self, share: u64) -> bool {
+        let (stats, removals) = (self.stats(), self.shared.tree.removals());
+        let is_small = stats.table_bytes + stats.log_bytes < self.shared.options.memtable_bytes / 8;
+        let is_due = removals > 0 && removals.saturating_mul(share) >= stats.keys && !is_small;
+        is_due && self.begin_compaction().await
+    }
+
+    /// Has all that is stored now merged into one level, and the log cut. False: the engine closes.
+    #[doc(hidden)]
+    pub async fn begin_compaction(&self) -> bool {
+        // The open segment is never removed, and holds the values that were written last.
+        self.shared.commits.wants_segment.store(true, Ordering::Release);
         // The markers of the removed keys have to be in tables too.
         while self.shared.tree.seal_now().is_none() {
             if self.shared.commits.is_closing() {
@@ -18,7 +37,13 @@ impl Engine {
             }
             self.shared.tree.flushed().await;
         }
-        self.shared.tree.set_reclaiming(true);
+        self.shared.tree.begin_reclaiming();
         true
+    }
+
+    /// True until what [`begin_compaction`](Self::begin_compaction) asked for is done.
+    #[doc(hidden)]
+    pub fn is_compaction_due(&self) -> bool {
+        self.shared.tree.is_reclaiming()
     }
 }

@@ -47,6 +47,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("GET /v1/cluster/where/{bucket}/{key}", REPORT),
     ("GET /v1/cluster/work", REPORT),
     ("GET /v1/export", BACKUP),
+    ("POST /v1/admin/compact", "nodes begin the same work by themselves"),
     ("POST /v1/admin/import", BACKUP),
     ("POST /v1/admin/quarantine/acknowledge", "it only silences a warning"),
     ("POST /v1/admin/repair", "replicas must converge without it"),

@@ -22,7 +22,24 @@ const REMOVE_BYTES: usize = 256 << 10;
 /// How long an older copy waits for the home replicas of its data. They may wait for this node.
 const HAND_OFF_WITHIN: Duration = Duration::from_secs(5);
 
+/// Time between two looks at the space of keys that tombstone collection has removed.
+const RECLAIM_EVERY: Duration = Duration::from_secs(30);
+
 impl Mover {
+    /// Frees the space of removed keys. That rewrites all tables, so a node that takes writes waits
+    /// for a larger share of them. Never returns.
+    pub(super) async fn reclaim(self: Arc<Self>) {
+        let engine = self.keeper.replica.engine();
+        loop {
+            let records = engine.stats().records;
+            time::sleep(RECLAIM_EVERY).await;
+            let share = if engine.stats().records == records { 16 } else { 4 };
+            if !engine.is_compaction_due() && engine.reclaim_removed(share).await {
+                event::note("reclaim_begun", share, 0);
+            }
+        }
+    }
+
     /// Removes the data of replicas that went, and frees their space. Never returns.
     pub(super) async fn remove(self: Arc<Self>) {
         let own = self.keeper.replica.partitions();

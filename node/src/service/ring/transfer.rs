@@ -99,6 +99,7 @@ impl Transfer {
         tasks.spawn(mover.clone().receive());
         tasks.spawn(mover.clone().finish());
         tasks.spawn(mover.clone().give_up_unwanted());
+        tasks.spawn(mover.clone().reclaim());
         tasks.spawn(mover.remove());
         Self { keeper, tasks }
     }

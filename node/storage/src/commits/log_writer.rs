@@ -12,6 +12,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -143,6 +144,9 @@ async fn persist<D: Device>(
     log: &mut Log<D>,
     batch: &mut Batch,
 ) -> Option<Written> {
+    if commits.wants_segment.swap(false, Ordering::AcqRel) {
+        log.close();
+    }
     let before = log.end();
     let mut pause = RETRY_MIN;
     let mut has_stalled = false;

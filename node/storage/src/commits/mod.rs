@@ -63,6 +63,8 @@ pub(super) struct Commits {
     /// Wakes writers that wait for room in memory or in the log, and tasks that
     /// [pause](Self::pause).
     pub(super) room: Notify,
+    /// The next batch begins a segment.
+    pub(super) wants_segment: AtomicBool,
 }
 
 impl Commits {
@@ -79,6 +81,7 @@ impl Commits {
             notified_for: AtomicU64::new(durable),
             inline_writer: OnceLock::new(),
             room: Notify::new(),
+            wants_segment: AtomicBool::new(false),
         }
     }
 

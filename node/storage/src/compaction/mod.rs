@@ -21,8 +21,9 @@
 //! for each. With more data the base moves up a level, so that level 0 never needs more than 8
 //! tables. Each such level costs four more.
 //!
-//! When a node has given many partitions away, [`reclaim`](crate::Engine::reclaim) has all
-//! levels merged into one. Else the space would be free only after many more writes.
+//! When a node has given many partitions away or removed many keys,
+//! [`reclaim`](crate::Engine::reclaim) has all levels merged into one. Else the space would be
+//! free only after many more writes.
 //!
 //! Sources: O'Neil et al., "The Log-Structured Merge-Tree" (1996); Dong et al., "Optimizing Space
 //! Amplification in `RocksDB`" (2017), for sizes that follow from the last level's.

@@ -53,15 +53,15 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
             continue;
         }
         // Asked first: if all memtables are tables now, the version has them.
-        let is_reclaiming = shared.tree.is_reclaiming();
+        let reclaim = shared.tree.reclaim_through();
         let version = shared.tree.view().version.clone();
         let tables = summaries(&version);
         let usual = pick(&tables, shared.options.memtable_bytes, &last_merged);
-        let highest = || is_reclaiming.then(|| pick_highest(&tables)).flatten();
+        let highest = || pick_oldest(&version, tables.clone(), reclaim?);
         let Some(job) = usual.or_else(highest) else {
             drop(version);
-            if is_reclaiming {
-                shared.tree.set_reclaiming(false);
+            if let Some(through) = reclaim {
+                shared.tree.end_reclaiming(through);
             }
             shared.tree.set_compacting(false);
             shared.tree.compaction_wake().await;
@@ -90,6 +90,15 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
             }
         }
     }
+}
+
+/// Picks the next job that brings the puts `through` that batch into one level. Levels with only
+/// later puts are left alone: else a node that takes writes would never be done.
+fn pick_oldest(version: &Version, mut tables: Vec<Vec<TableSummary>>, through: u64) -> Option<Job> {
+    let is_later = |level: &&Vec<Live>| level.iter().all(|live| live.meta.batches.0 > through);
+    let later = version.levels.iter().take_while(is_later).count();
+    tables[..later].iter_mut().for_each(Vec::clear);
+    pick_highest(&tables)
 }
 
 fn summaries(version: &Version) -> Vec<Vec<TableSummary>> {

@@ -124,6 +124,38 @@ fn space_of_removed_keys_is_reclaimed() {
 }
 
 #[test]
+fn removals_free_the_tables_and_the_log_also_after_a_restart() {
+    run(async {
+        for restarts in [false, true] {
+            let (dir, options) = (
+                temp_dir(),
+                Options { memtable_bytes: 1 << 19, segment_bytes: 64 << 20, ..tiny() },
+            );
+            let mut engine = open(dir.path(), options).await;
+            fill(&engine, 1000, &"x".repeat(100)).await;
+            assert!(!engine.reclaim_removed(4).await, "nothing was removed");
+            for n in 10..1000 {
+                engine.room().await;
+                drop(engine.put(&key(n), &Object::new()).unwrap());
+            }
+            engine.synced().await.unwrap();
+            let full = engine.stats().log_bytes;
+            if restarts {
+                engine.close().await.unwrap();
+                engine = open(dir.path(), options).await;
+            }
+            assert!(engine.reclaim_removed(4).await);
+            while engine.is_compaction_due() || engine.stats().log_bytes > full / 10 {
+                time::sleep(Duration::from_millis(1)).await;
+            }
+            assert_eq!((engine.stats().keys, contents(&engine).await.len()), (10, 10));
+            assert!(!engine.reclaim_removed(16).await, "it is done once");
+            engine.close().await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn log_stays_short_while_few_keys_are_overwritten() {
     run(async {
         let dir = temp_dir();

@@ -99,7 +99,10 @@ struct TableWork {
     flushes: u64,
     flushed_bytes: u64,
     is_compacting: bool,
-    is_reclaiming: bool,
+    /// All puts through this batch are to be in one level.
+    reclaim_through: Option<u64>,
+    /// Keys that were removed since that was last asked for.
+    removals: u64,
     compactions: u64,
     compacted_bytes: u64,
     failures: u64,
@@ -140,6 +143,7 @@ impl Memory {
         object: &Object,
         urgency: Urgency,
     ) {
+        self.work.removals += u64::from(object.is_empty());
         let encoded = self.memtable.insert(key, object);
         let encode = |out: &mut BytesMut| Record::encode_put(key, &encoded, out);
         pending.push_put(record_bytes_max(key, object), urgency, encode);
@@ -155,6 +159,11 @@ impl Tree {
         view: View,
         obsolete: Arc<ObsoleteFiles>,
     ) -> Self {
+        // The count of the last process is gone. In a settled tree this is too low to matter.
+        let upper = view.version.levels.iter().rev().skip(1).flatten();
+        let upper = memtable.len() as u64 + upper.map(|live| live.meta.entries).sum::<u64>();
+        let last = view.version.levels.last().into_iter().flatten();
+        let removals = upper.saturating_sub(last.map(|live| live.meta.entries).sum::<u64>() / 2);
         let memory = Memory {
             memtable,
             memtable_bytes_max: options.memtable_bytes,
@@ -162,7 +171,7 @@ impl Tree {
             view: Arc::new(view),
             closed: false,
             obsolete: obsolete.clone(),
-            work: TableWork::default(),
+            work: TableWork { removals, ..TableWork::default() },
         };
         Self { commits, memory: Mutex::new(memory), obsolete, compaction: Notify::new() }
     }
@@ -358,17 +367,31 @@ impl Tree {
         self.lock().work.is_compacting = is_compacting;
     }
 
-    /// Says whether all tables are to become one level.
-    pub(super) fn set_reclaiming(&self, is_reclaiming: bool) {
-        self.lock().work.is_reclaiming = is_reclaiming;
+    /// Asks that all tables and sealed memtables become one level.
+    pub(super) fn begin_reclaiming(&self) {
+        let mut memory = self.lock();
+        (memory.work.reclaim_through, memory.work.removals) = (Some(memory.first_batch - 1), 0);
         self.compaction.notify_one();
     }
 
-    /// True if all tables are to become one level. Memtables that are still to be written come
-    /// first.
+    /// Notes that this is done for the puts `through` that batch.
+    pub(super) fn end_reclaiming(&self, through: u64) {
+        self.lock().work.reclaim_through.take_if(|asked| *asked == through);
+    }
+
     pub(super) fn is_reclaiming(&self) -> bool {
+        self.lock().work.reclaim_through.is_some()
+    }
+
+    /// The last batch whose puts are to be in one level, once they are all in tables.
+    pub(super) fn reclaim_through(&self) -> Option<u64> {
         let memory = self.lock();
-        memory.work.is_reclaiming && memory.view.sealed.is_empty()
+        let is_flushed = |through: &u64| memory.view.sealed.iter().all(|s| s.batches.0 > *through);
+        memory.work.reclaim_through.filter(is_flushed)
+    }
+
+    pub(super) fn removals(&self) -> u64 {
+        self.lock().work.removals
     }
 
     /// Counts a flush, a compaction or an edit of the manifest that failed and is tried again.
