@@ -428,8 +428,9 @@ fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) 
     let is_gone = |name: &&str| asked.remove.iter().chain(&asked.lost).any(|gone| gone == name);
     let away = view.owners().into_iter().filter(|node| !view.is_live(*node));
     let away: Vec<&str> = away.map(|node| view.name(node)).filter(|name| !is_gone(name)).collect();
+    let has_gone = !(asked.remove.is_empty() && asked.lost.is_empty());
     match reason {
-        Reason::TooFewOwners { owners, copies } if asked.remove.len() + asked.lost.len() > 0 => {
+        Reason::TooFewOwners { owners, copies } if has_gone => {
             format!(
                 "{owners} nodes would be left for {copies} copies: start {} more, on any machine, \
                  and add --join. You can ask for fewer --copies afterwards",
@@ -440,6 +441,11 @@ fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) 
             "data of earlier changes cannot move without {0}: start it, or commit --remove {0}",
             away.join(",")
         ),
+        Reason::Moving if has_gone && asked.copies.is_none() => {
+            "data of earlier changes still moves, and no node is free to take over: start a new \
+             node and add --join, and leave other changes for later"
+                .to_owned()
+        }
         _ => reason.to_string(),
     }
 }

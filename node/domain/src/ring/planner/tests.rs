@@ -48,7 +48,10 @@ fn a_dead_node_is_removed_when_no_further_change_has_room() {
     let full = ["n4", "n5", "n6"].into_iter().fold(found(&members(3), 64, 3).unwrap(), join);
     assert_eq!(full.tables.len(), TABLES_MAX);
     for (at, dead) in (0..).zip(members(6)) {
-        let next = plan(&full, &Changes { remove: vec![dead.name], ..Changes::default() }).unwrap();
+        // In some partitions, each node but a dead founder may hold another replica already.
+        let join = if at < 3 { vec![member("n7")] } else { Vec::new() };
+        let next =
+            plan(&full, &Changes { remove: vec![dead.name], join, ..Changes::default() }).unwrap();
         assert!(!next.holders().contains(&NodeIndex(at)));
         assert_eq!(RingRecord::from_bytes(&next.to_bytes()).as_ref(), Ok(&next));
         for partition in (0..64).map(PartitionId) {
