@@ -220,6 +220,8 @@ pub mod restore;
 pub mod ring;
 #[doc(hidden)]
 pub mod shell;
+#[doc(hidden)]
+pub mod text;
 pub mod throttle;
 pub mod tombstones;
 

@@ -7,6 +7,7 @@ use super::status::counted;
 use super::{Exit, Failure, block_on, print};
 use crate::config::Config;
 use crate::domain::access::secret::Secret;
+use crate::domain::text;
 use crate::runtime::fs::{File, OpenMode};
 use crate::service::secrets;
 
@@ -119,6 +120,5 @@ pub(super) async fn read(path: &Path) -> Result<String, Failure> {
     if bytes.len() > FILE_BYTES_MAX {
         return Err(Failure::usage(format!("{shown} is longer than {FILE_BYTES_MAX} bytes")));
     }
-    let text = String::from_utf8(bytes.into());
-    text.map_err(|_| Failure::usage(format!("{shown} is not UTF-8 text")))
+    text::decode(&bytes).map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))
 }

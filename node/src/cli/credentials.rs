@@ -23,6 +23,8 @@ use crate::domain::access::secret::Secrets;
 use crate::service::secrets;
 use crate::tls::Trust;
 
+mod pasted_token;
+
 /// Names the secret file for commands, as it does for nodes.
 const SECRET_FILE: &str = "STARLING_SECRET_FILE";
 
@@ -68,7 +70,10 @@ impl Credentials {
             Some(path) => Some(read(path).await?),
             None => None,
         };
-        let given = variable(ACCESS_TOKEN).map(|token| token.to_string_lossy().into_owned());
+        let given =
+            variable(ACCESS_TOKEN).map(|token| pasted_token::read(token.as_encoded_bytes()));
+        let given =
+            given.transpose().map_err(|is| Failure::usage(format!("{ACCESS_TOKEN} {is}")))?;
         let mut renewal = secrets.as_ref().filter(|_| given.is_none()).map(Renewal::new);
         let text = match &mut renewal {
             Some(renewal) => Some(renewal.token(now_s())?),
@@ -76,10 +81,7 @@ impl Credentials {
         };
         let wrong =
             |_| Failure::usage(format!("{ACCESS_TOKEN} holds no access token: copy it again"));
-        let authorization = text
-            .map(|text| bearer(text.trim_start_matches('\u{feff}').trim()))
-            .transpose()
-            .map_err(wrong)?;
+        let authorization = text.map(|text| bearer(&text)).transpose().map_err(wrong)?;
         let trust = match (host, secrets) {
             (None, _) => None,
             (Some(_), Some(secrets)) => Some(trust(&secrets)?),

@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 use super::Failure;
 use crate::config::address::{HostPort, is_loopback};
 use crate::config::{Config, REPLICAS_MAX};
-use crate::domain::access::secret::Secret;
+use crate::domain::access::secret::{Secret, Secrets};
+use crate::domain::text;
 use crate::runtime::rng;
 
 /// Difference between the port for clients and the port for other nodes.
@@ -184,8 +185,11 @@ pub(super) fn secret_of(config: &Config) -> Result<Option<String>, Failure> {
 }
 
 fn read_secret(path: &Path) -> Result<String, Failure> {
-    let unread = |error| Failure::usage(format!("cannot read {}: {error}", path.display()));
-    std::fs::read_to_string(path).map_err(unread)
+    let unread = |error: String| Failure::usage(format!("cannot read {}: {error}", path.display()));
+    let bytes = std::fs::read(path).map_err(|error| unread(error.to_string()))?;
+    Secrets::from_file(&bytes).map_err(|error| unread(error.to_string()))?;
+    // Only a comment can be malformed now.
+    Ok(text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 /// Writes the secret file of `cluster` to `dir`, unless it is there already.
@@ -200,7 +204,7 @@ pub(super) fn write_secret(dir: &Path, cluster: &NewCluster) -> Result<(), Failu
         return write_new(&path, secret)
             .map_err(|error| Failure::usage(format!("cannot write {shown}: {error}; try --dir")));
     }
-    if read_secret(&path)? == *secret {
+    if read_secret(&path)?.parse::<Secrets>() == secret.parse() {
         return Ok(());
     }
     let problem = format!("{shown} is of another cluster: choose another folder with --dir");
@@ -229,7 +233,6 @@ fn scalar(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::access::secret::Secrets;
 
     fn cluster(nodes: Vec<NewNode>) -> NewCluster {
         let secret = Some("hush".to_owned());

@@ -25,6 +25,7 @@ mod schema;
 pub mod settings;
 #[cfg(test)]
 mod tests;
+mod typos;
 
 use std::collections::BTreeMap;
 

@@ -19,15 +19,33 @@ use super::address::HostPort;
 use super::errors::nearest;
 use super::schema::{Allowed, Default, Section, Setting};
 use super::settings::SECTIONS;
-use super::{BUCKETS_MAX, Config, ConfigErrors, MEMBERS_MAX, deprecated, env, rules};
+use super::{BUCKETS_MAX, Config, ConfigErrors, MEMBERS_MAX, deprecated, env, rules, typos};
 use crate::domain::access::secret::Secret;
-use crate::domain::key::BUCKET_BYTES_MAX;
+use crate::domain::key::{BUCKET_BYTES_MAX, Printable};
 use crate::domain::quorum::Level;
 
 pub(super) type Tree = Map<String, Value>;
 
 /// See [`Config::with_gossip_secret`].
 pub(super) fn from_yaml(
+    text: &str,
+    variables: &BTreeMap<String, String>,
+) -> Result<(Config, Option<Secret>), ConfigErrors> {
+    read(text, variables).map_err(|errors| {
+        let (corrected, mut found) = typos::correct(text);
+        if found.errors.is_empty() {
+            return errors;
+        }
+        let remaining = read(&corrected, variables).err().unwrap_or_default();
+        if remaining == errors {
+            return errors;
+        }
+        found.errors.extend(remaining.errors);
+        found
+    })
+}
+
+fn read(
     text: &str,
     variables: &BTreeMap<String, String>,
 ) -> Result<(Config, Option<Secret>), ConfigErrors> {
@@ -190,12 +208,15 @@ impl Check<'_> {
     fn settings(&mut self, section: &Section, at: &str, settings: &mut Tree) {
         let known = names(section);
         for name in settings.keys().filter(|name| !known.contains(&name.as_str())) {
-            let problem = match nearest(name, &known) {
-                Some(meant) => format!("no such field; did you mean {meant}?"),
-                None => format!("no such field; allowed here: {}", known.join(", ")),
+            let problem = match (home_of(name).filter(|_| at.is_empty()), nearest(name, &known)) {
+                (Some((section, name)), _) => {
+                    format!("no such field here; write {name} indented, below \"{section}:\"")
+                }
+                (None, Some(meant)) => format!("no such field; did you mean {meant}?"),
+                (None, None) => format!("no such field; allowed here: {}", known.join(", ")),
             };
             let name: String = name.chars().take(80).collect();
-            self.errors.add(path(at, &name), problem);
+            self.errors.add(path(at, &Printable(&name).to_string()), problem);
         }
         for Setting { name, default, allowed, .. } in section.settings {
             let problem = match (settings.get(*name), default) {
@@ -258,6 +279,14 @@ impl Check<'_> {
     }
 }
 
+/// Finds the one section that has the setting `name` or `section.name`. Returns both names.
+fn home_of(name: &str) -> Option<(&'static str, &'static str)> {
+    let sections = SECTIONS.iter().filter(|section| !section.path.ends_with([']', '}']));
+    let all = sections.flat_map(|section| section.settings.iter().map(|s| (section.path, s.name)));
+    let mut homes = all.filter(|&(section, own)| own == name || path(section, own) == name);
+    homes.next().filter(|_| homes.next().is_none())
+}
+
 /// Names that a section may hold. The top of the file also holds the other sections.
 fn names(section: &Section) -> Vec<&'static str> {
     let settings = section.settings.iter().map(|setting| setting.name);
@@ -310,7 +339,13 @@ pub(super) fn check(allowed: Allowed, value: &Value) -> Result<(), String> {
     }
     let needs_quotes = matches!(allowed, Allowed::Name | Allowed::Path)
         && (value.is_number() || value.is_boolean());
-    let hint = if needs_quotes { " (put it in quotes)" } else { "" };
+    let unquoted = text.and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let has_quotes = unquoted.is_some_and(|v| !v.is_string() && check(allowed, &v).is_ok());
+    let hint = match (needs_quotes, has_quotes) {
+        (true, _) => " (put it in quotes)",
+        (false, true) => " (remove the quotes)",
+        (false, false) => "",
+    };
     Err(format!("found {}{hint}; allowed: {allowed}", shown(value)))
 }
 

@@ -412,6 +412,43 @@ fn file_without_settings_is_refused() {
     "#);
 }
 
+#[test]
+fn typing_errors_are_named_by_their_cause() {
+    let start = "cluster: c\nnode: a\nhttp: a:1\nrpc: a:2\nseeds: [b:2]\n";
+    let errors = [
+        "zone:\u{a0}east\nthreads: 1",
+        "zone: “east”\nthreads: many",
+        "zone:east\nthreads = 1",
+        "```",
+        "threads: \"4\"",
+        "timeouts:\nrequest_ms: 300",
+        "timeouts.request_ms: 300",
+        // The path is valid, so it is not blamed.
+        "data: Zoë’s\nthreads: many",
+    ]
+    .map(|rest| Config::from_yaml(&format!("{start}{rest}"), &no_env()).unwrap_err().to_string());
+    insta::assert_snapshot!(errors.join("\n"), @r#"
+    1 error in the configuration:
+      line 6 has a no-break or other special space (U+00A0) in column 6: type a plain space
+    2 errors in the configuration:
+      line 6 has a curly quote (U+201C) in column 7: type "
+      threads: found "many"; allowed: a whole number from 0 to 1024
+    2 errors in the configuration:
+      line 6 needs a colon and a space after zone
+      line 7 needs a colon and a space after threads
+    1 error in the configuration:
+      line 6 is a Markdown code fence: remove it
+    1 error in the configuration:
+      threads: found "4" (remove the quotes); allowed: a whole number from 0 to 1024
+    1 error in the configuration:
+      request_ms: no such field here; write request_ms indented, below "timeouts:"
+    1 error in the configuration:
+      timeouts.request_ms: no such field here; write request_ms indented, below "timeouts:"
+    1 error in the configuration:
+      threads: found "many"; allowed: a whole number from 0 to 1024
+    "#);
+}
+
 /// A file with only this setting, written as `value`.
 fn only(section: &str, name: &str, value: &str) -> String {
     match section {

@@ -36,7 +36,8 @@ use hkdf::Hkdf;
 use rand::RngCore;
 use sha2::Sha256;
 
-use super::token::AccessTokenId;
+use super::token::{self, AccessTokenId};
+use crate::text::{self, TextError, unquoted};
 
 /// First letters of a secret as text. Tools that search files for secrets can look for it.
 pub const PREFIX: &str = "starling_secret_";
@@ -192,7 +193,7 @@ pub enum SecretsError {
     /// It has more than [`FILE_BYTES_MAX`] bytes.
     #[error("it has more than {FILE_BYTES_MAX} bytes: remove old `revoke` lines")]
     TooLong,
-    /// It is not UTF-8.
+    /// It is binary data.
     #[error("it is not text")]
     NotText,
     /// No line holds a secret.
@@ -214,7 +215,19 @@ impl Secrets {
         if bytes.len() > FILE_BYTES_MAX {
             return Err(SecretsError::TooLong);
         }
-        std::str::from_utf8(bytes).map_err(|_| SecretsError::NotText)?.parse()
+        match text::decode(bytes) {
+            Ok(text) => text.parse(),
+            Err(error @ TextError::Format { .. }) => {
+                Err(SecretsError::Line { line: 1, problem: error.to_string() })
+            }
+            Err(TextError::Malformed { line, encoding: "UTF-16" }) => {
+                let problem = "it is not UTF-16 like the lines before: save the file as UTF-8";
+                Err(SecretsError::Line { line, problem: problem.to_owned() })
+            }
+            Err(TextError::Malformed { .. }) if bytes.contains(&0) => Err(SecretsError::NotText),
+            // Comments may be in any code page: all that counts is ASCII.
+            Err(TextError::Malformed { .. }) => String::from_utf8_lossy(bytes).parse(),
+        }
     }
 
     /// Returns all secrets that are accepted. The first one signs.
@@ -240,15 +253,17 @@ impl FromStr for Secrets {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         for (at, line) in text.split(['\n', '\r']).enumerate() {
             let wrong = |problem: String| SecretsError::Line { line: at + 1, problem };
-            let line = line.split('#').next().unwrap_or_default().trim();
+            let line = unquoted(line.split('#').next().unwrap_or_default());
             if line.is_empty() {
                 continue;
             }
-            if let Some(id) = line.strip_prefix("revoke ") {
-                let id: AccessTokenId =
-                    id.trim().parse().map_err(|error| wrong(format!("{error}")))?;
+            if let Some(id) = revoked_id(line) {
+                let id: AccessTokenId = id.parse().map_err(|error| wrong(format!("{error}")))?;
                 revoked.insert(id);
                 continue;
+            }
+            if let Some(problem) = misplaced(line) {
+                return Err(wrong(problem.to_owned()));
             }
             let secret: Secret = line.parse().map_err(|error| wrong(format!("{error}")))?;
             if secrets.contains(&secret) {
@@ -263,6 +278,25 @@ impl FromStr for Secrets {
         let signing = secrets.next().ok_or(SecretsError::Empty)?;
         Ok(Self { signing, other: secrets.next(), revoked })
     }
+}
+
+/// Returns the rest of a line that begins with `revoke`.
+fn revoked_id(line: &str) -> Option<&str> {
+    let (word, id) = line.split_once(|letter: char| letter.is_whitespace() || letter == ':')?;
+    word.eq_ignore_ascii_case("revoke").then(|| unquoted(id))
+}
+
+/// Explains a line that holds something else than one secret.
+fn misplaced(line: &str) -> Option<&'static str> {
+    if line.contains(token::PREFIX) {
+        return Some("this is an access token, not a secret: commands take it in STARLING_TOKEN");
+    }
+    if line.contains('\u{1b}') {
+        return Some("it has colour codes of a terminal: remove them");
+    }
+    let is_alone = line.starts_with(PREFIX) && !line.contains(char::is_whitespace);
+    (line.contains(PREFIX) && !is_alone)
+        .then_some("a secret stands alone on its line, without spaces: begin a comment with #")
 }
 
 #[cfg(test)]
@@ -321,6 +355,31 @@ mod tests {
         let expected = Secrets { signing: secret(1), other: Some(secret(2)), revoked };
         assert_eq!(text.parse(), Ok(expected));
         assert_eq!(secret(1).to_text().parse(), Ok(Secrets::new(secret(1))));
+    }
+
+    #[test]
+    fn file_may_be_saved_and_pasted_in_many_ways() {
+        let one = secret(1).to_text();
+        let clean = format!("{one}\nrevoke 00000000000000ff\n");
+        let utf16 = format!("\u{feff}{clean}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [
+            utf16,
+            [b"# Zo\xeb\r\n", clean.as_bytes()].concat(),
+            format!("\"{one}\"\nRevoke:\t00000000000000FF").into_bytes(),
+            format!("```\n{one}\u{200b}\nrevoke\u{a0}00000000000000ff\n```").into_bytes(),
+        ] {
+            assert_eq!(Secrets::from_file(&bytes), Ok(clean.parse().unwrap()), "{bytes:?}");
+        }
+        for (text, cause) in [
+            ("starling_access_AAAA".to_owned(), "line 1: this is an access token"),
+            (format!("\u{1b}[32m{one}"), "line 1: it has colour codes"),
+            (format!("SECRET={one}"), "line 1: a secret stands alone"),
+            (format!("{one} (new)"), "line 1: a secret stands alone"),
+            ("{\\rtf1".to_owned(), "line 1: it is RTF"),
+        ] {
+            let error = Secrets::from_file(text.as_bytes()).unwrap_err().to_string();
+            assert!(error.starts_with(cause), "{error}");
+        }
     }
 
     #[test]
