@@ -1,4 +1,4 @@
-//! `starling import`: writes the keys that an export printed.
+//! `starling import`: writes the keys of an export, or the records of a JSON or CSV file.
 //!
 //! It writes the values that are missing, as siblings of each other, and nothing else. So it can be
 //! repeated, and an import that failed goes on when it is started again. A key that has another
@@ -11,13 +11,19 @@
 //! | 1, 2 | 1, 2 | nothing |
 //! | 1 | 3 | nothing |
 //!
+//! Records take effect in the order of the input, so a repeated key keeps its first value. A bad
+//! record is named and skipped. Memory holds one chunk of records.
+//!
 //! The contexts in the lines are not used: another cluster cannot read them. In the cluster that
 //! made them they would change nothing, since a value that changed is kept anyway.
 //!
 //! Known gap: of siblings, a bucket where the last write wins keeps one, and each import writes the
 //! others again.
 
-use std::io::{BufRead, Read, stdin};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{Read, stdin};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,17 +31,25 @@ use hyper::Method;
 use serde_json::value::RawValue;
 use starling_api::data::{Outcome, Results};
 
+use self::entry::{Entry, Expiry, Value, values_in};
+use self::source::{Found, Options, Source};
 use super::export::{PATIENCE, PAUSE};
 use super::node_url::{NodeUrl, ask, failure};
 use super::progress::Progress;
-use super::{Exit, Failure, block_on, note};
+use super::status::counted;
+use super::{Exit, Failure, block_on, note, print};
 use crate::client::{Request, Response};
-use crate::domain::key::Printable;
+use crate::domain::key::{Key, Printable};
 use crate::http::batch::{BATCH_BYTES, OPERATIONS_MAX, PATH};
-use crate::http::date::parse_rfc3339;
 use crate::http::export_line::Item;
 use crate::runtime::time;
 
+mod csv;
+mod entry;
+mod input;
+mod json;
+mod source;
+mod table;
 #[cfg(test)]
 mod tests;
 
@@ -43,37 +57,24 @@ mod tests;
 const CHUNK_LINES: usize = 500;
 /// Bytes of lines after which fewer are imported at a time.
 const CHUNK_BYTES: usize = 1 << 20;
-/// Longest line. A batch takes no more.
-const LINE_BYTES_MAX: usize = BATCH_BYTES;
 /// Time for the answer to a batch.
 const TIMEOUT: Duration = Duration::from_secs(61);
-/// Keys that are named because they have another value.
-const NAMED_MAX: usize = 20;
 
 /// Arguments of `starling import`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The bucket. It may be another one than was exported
     bucket: String,
+    /// An export, or with --key JSON Lines, a JSON array or CSV [default: stdin]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    options: Options,
+    /// Check the input and print it as export lines. Needs no cluster
+    #[arg(long)]
+    dry_run: bool,
     /// Any node of the cluster
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
     node: NodeUrl,
-}
-
-/// A key to import.
-#[derive(Debug, PartialEq, Eq)]
-struct Entry {
-    line: usize,
-    key: String,
-    values: Vec<Value>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Value {
-    /// On one line, like in an export.
-    json: String,
-    /// Unix milliseconds.
-    expires_at_ms: Option<u64>,
 }
 
 /// What to do with a key.
@@ -85,44 +86,14 @@ enum Step {
     Write(Vec<Value>),
     /// It has another value. Keep that.
     Keep,
-}
-
-/// Returns all values of a line, or of what a batch has read, that are not deleted.
-///
-/// # Errors
-/// The text that is no time.
-fn values_in(item: &Item<'_>) -> Result<Vec<Value>, String> {
-    let values = item.versions().filter_map(|one| Some((one.json()?, one.expires_at.as_deref())));
-    let values = values.map(|(json, expires_at)| {
-        let time = |text| parse_rfc3339(text).ok_or_else(|| text.to_owned());
-        let json = json.trim_ascii().replace(['\n', '\r'], " ");
-        Ok(Value { json, expires_at_ms: expires_at.map(time).transpose()? })
-    });
-    values.collect()
-}
-
-/// Reads one line of an export.
-fn entry_of(text: &[u8], line: usize) -> Result<Entry, Failure> {
-    let wrong = |what: String| {
-        let rest = "the lines before it are imported: correct it and import the file again";
-        Failure::usage(format!("line {line} {what}\n  {rest}"))
-    };
-    let item: Item<'_> = serde_json::from_slice(text)
-        .map_err(|error| wrong(format!("is not {{\"key\":…,\"value\":…}}: {error}")))?;
-    if item.key.is_empty() || item.versions().next().is_none() {
-        return Err(wrong("needs a key, and a value or siblings".to_owned()));
-    }
-    let values = values_in(&item).map_err(|text| {
-        let text = Printable(&text);
-        wrong(format!("expires at {text}: use the form 2030-01-01T00:00:00.000Z"))
-    })?;
-    Ok(Entry { line, key: item.key, values })
+    /// An earlier entry of this key is not done yet. Read the key again after it.
+    Wait,
 }
 
 /// Compares the values to import with those that are there.
 fn step(wanted: &[Value], there: &[Value], now_ms: u64) -> Step {
     let has = |values: &[Value], value: &Value| values.iter().any(|other| other.json == value.json);
-    let is_alive = |value: &&Value| value.expires_at_ms.is_none_or(|at| now_ms < at);
+    let is_alive = |value: &&Value| !matches!(value.expiry, Some(Expiry::At(at)) if at <= now_ms);
     let missing = wanted.iter().filter(is_alive).filter(|value| !has(there, value));
     let missing: Vec<Value> = missing.cloned().collect();
     if missing.is_empty() {
@@ -139,34 +110,44 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
 }
 
 async fn import(args: &Args) -> Result<Exit, Failure> {
-    let mut import = Import { args, written: 0, there: 0, kept: 0, progress: Progress::new() };
-    let mut input = stdin().lock();
+    // Otherwise the node would refuse each record alone.
+    Key::new(&args.bucket, "key").map_err(|error| Failure::usage(error.to_string()))?;
+    let path = args.file.as_ref().filter(|path| path.as_os_str() != "-");
+    let name = path.map_or("stdin".into(), |path| path.to_string_lossy());
+    let unread = |error| Failure::usage(format!("cannot read {}: {error}", Printable(&name)));
+    let file: Box<dyn Read> = match path {
+        Some(path) => Box::new(File::open(path).map_err(unread)?),
+        None => Box::new(stdin().lock()),
+    };
+    let mut source = Source::open(file, &args.options).map_err(unread)?;
+
+    let progress = Progress::new();
+    let mut import = Import { args, written: 0, there: 0, kept: 0, bad: 0, progress };
     let mut chunk = Vec::new();
     let mut bytes = 0;
-    let mut text = Vec::new();
-    for line in 1.. {
-        text.clear();
-        let read = (&mut input).take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut text);
-        let length = read.map_err(|error| Failure::usage(format!("cannot read stdin: {error}")))?;
-        if !text.trim_ascii().is_empty() {
-            match entry_of(&text, line) {
-                Ok(entry) => chunk.push(entry),
-                Err(wrong) => {
-                    import.write(chunk).await?;
-                    return Err(wrong);
-                }
-            }
+    let read = loop {
+        let Found { entry, error, warning } = match source.next() {
+            Ok(Some(found)) => found,
+            Ok(None) => break Ok(()),
+            Err(error) => break Err(unread(error)),
+        };
+        if let Some(warning) = warning {
+            Progress::aside(|| note(&format!("warning: {warning}")));
         }
-        bytes += length;
-        if length == 0 || chunk.len() >= CHUNK_LINES || bytes >= CHUNK_BYTES {
+        if let Some(error) = error {
+            import.skip(&error);
+        }
+        let Some(entry) = entry else { continue };
+        bytes += entry.key.len() + entry.values.iter().map(|value| value.json.len()).sum::<usize>();
+        chunk.push(entry);
+        if chunk.len() >= CHUNK_LINES || bytes >= CHUNK_BYTES {
             import.write(std::mem::take(&mut chunk)).await?;
             bytes = 0;
         }
-        if length == 0 {
-            break;
-        }
-    }
-    Ok(import.end())
+    };
+    import.write(chunk).await?;
+    let exit = import.end();
+    read.map(|()| exit)
 }
 
 /// An import under way.
@@ -178,12 +159,20 @@ struct Import<'a> {
     there: usize,
     /// Keys that keep another value.
     kept: usize,
+    /// Records that are wrong, or that the cluster refuses.
+    bad: usize,
     progress: Progress,
 }
 
 impl Import<'_> {
     /// Writes what is missing of `entries`. Tries again while the cluster does not answer.
     async fn write(&mut self, mut entries: Vec<Entry>) -> Result<(), Failure> {
+        if self.args.dry_run {
+            self.written += entries.len();
+            return Progress::aside(|| {
+                print(&entries.iter().map(Entry::to_line).collect::<String>())
+            });
+        }
         let mut advanced_at = time::now();
         while !entries.is_empty() {
             let before = entries.len();
@@ -212,11 +201,7 @@ impl Import<'_> {
         let now_ms = time::wall_clock_ms();
         let gets = entries.iter().map(|entry| format!(r#"{{"get":{{{}}}}}"#, self.names(entry)));
         let found = self.batch(&gets.collect::<Vec<_>>()).await?;
-        let steps = entries.iter().zip(&found).map(|(entry, result)| {
-            let there = values_of(result).map_err(|answer| self.refused("read", entry, &answer))?;
-            Ok(step(&entry.values, &there, now_ms))
-        });
-        let steps: Vec<Result<Step, Failure>> = steps.collect();
+        let steps = steps(entries, found.iter().map(|result| values_of(result)), now_ms);
 
         let mut puts = Vec::new();
         for (entry, step) in entries.iter().zip(&steps) {
@@ -228,27 +213,29 @@ impl Import<'_> {
         let mut written = written.iter();
         let mut outcome = Ok(());
         for (entry, step) in std::mem::take(entries).into_iter().zip(steps) {
-            let done = step.and_then(|step| match step {
-                Step::Nothing => {
-                    self.there += 1;
-                    Ok(())
-                }
-                Step::Keep => {
-                    self.keep(&entry);
-                    Ok(())
-                }
-                Step::Write(missing) => {
+            match step {
+                Ok(Step::Nothing) => self.there += 1,
+                Ok(Step::Keep) => self.keep(&entry),
+                Ok(Step::Wait) => entries.push(entry),
+                Ok(Step::Write(missing)) => {
                     let results = written.by_ref().take(missing.len());
                     let refused: Vec<Response> =
                         results.filter_map(|result| refusal_of(result)).collect();
-                    self.written += usize::from(refused.is_empty());
-                    let first = refused.first();
-                    first.map_or(Ok(()), |answer| Err(self.refused("write", &entry, answer)))
+                    match refused.iter().min_by_key(|answer| is_about_the_record(answer)) {
+                        None => self.written += 1,
+                        Some(answer) if is_about_the_record(answer) => {
+                            self.skip(&self.refused("write", &entry, answer).message);
+                        }
+                        Some(answer) => {
+                            outcome = Err(self.refused("write", &entry, answer));
+                            entries.push(entry);
+                        }
+                    }
                 }
-            });
-            if let Err(failed) = done {
-                outcome = Err(failed);
-                entries.push(entry);
+                Err(answer) => {
+                    outcome = Err(self.refused("read", &entry, &answer));
+                    entries.push(entry);
+                }
             }
         }
         outcome
@@ -261,17 +248,20 @@ impl Import<'_> {
     }
 
     fn put(&self, entry: &Entry, value: &Value, now_ms: u64) -> String {
-        // Rounded up, since a lifetime is at least a second.
-        let left = value.expires_at_ms.map(|at| at.saturating_sub(now_ms).div_ceil(1_000).max(1));
+        let left = value.expiry.map(|expiry| match expiry {
+            // Rounded up, since a lifetime is at least a second.
+            Expiry::At(at) => at.saturating_sub(now_ms).div_ceil(1_000).max(1),
+            Expiry::After(seconds) => seconds,
+        });
         let ttl = left.map(|seconds| format!(r#","ttl":{seconds}"#)).unwrap_or_default();
         format!(r#"{{"put":{{{},"value":{}{ttl}}}}}"#, self.names(entry), value.json)
     }
 
     /// Runs operations. Returns a result for each.
     async fn batch(&self, operations: &[String]) -> Result<Vec<Box<RawValue>>, Failure> {
-        let Args { bucket, node } = self.args;
+        let Args { bucket, node, .. } = self.args;
         let mut all = Vec::new();
-        for operations in operations.chunks(OPERATIONS_MAX) {
+        for operations in batches(operations) {
             let body = format!(r#"{{"ops":[{}]}}"#, operations.join(","));
             let request = Request { body: body.into(), ..Request::new(Method::POST, PATH) };
             let answer = ask(node, request, TIMEOUT).await?;
@@ -292,32 +282,86 @@ impl Import<'_> {
 
     fn refused(&self, doing: &str, entry: &Entry, answer: &Response) -> Failure {
         let key = Printable(&entry.key);
-        failure(&format!("cannot {doing} {}/{key}, line {}", self.args.bucket, entry.line), answer)
+        failure(&format!("cannot {doing} {}/{key}, {}", self.args.bucket, entry.place), answer)
     }
 
-    /// Counts a key that keeps another value, and names the first ones.
+    /// Counts and names a key that keeps another value.
     fn keep(&mut self, entry: &Entry) {
         self.kept += 1;
-        if self.kept <= NAMED_MAX {
-            let Entry { line, key, .. } = entry;
-            let text =
-                format!("{}: not written, has another value than line {line}", Printable(key));
-            Progress::aside(|| note(&text));
-        }
+        let Entry { place, key, .. } = entry;
+        let text = format!("{}: not written, has another value than {place}", Printable(key));
+        Progress::aside(|| note(&text));
+    }
+
+    /// Counts and names a bad record.
+    fn skip(&mut self, error: &str) {
+        self.bad += 1;
+        Progress::aside(|| note(error));
     }
 
     /// Says what was done.
     fn end(self) -> Exit {
-        let Self { args, written, there, kept, progress } = self;
+        let Self { args, written, there, kept, bad, progress } = self;
         drop(progress);
         let bucket = &args.bucket;
-        note(&format!("imported {bucket}: {written} keys written, {there} were there or expired"));
-        if kept == 0 {
-            return Exit::Ok;
+        note(&match args.dry_run {
+            true => format!("dry run: {} read, nothing written", counted(written as u64, "record")),
+            false => {
+                format!("imported {bucket}: {written} keys written, {there} were there or expired")
+            }
+        });
+        if kept > 0 {
+            note(&format!(
+                "{kept} keys were not written, since they have other values now, from the cluster \
+                 or from an earlier line"
+            ));
         }
-        note(&format!("{kept} keys were not written, since they have other values now"));
-        Exit::Conflict
+        if bad > 0 {
+            let bad = counted(bad as u64, "bad record");
+            note(&format!("{bad} skipped: correct the file and import it again"));
+            return Exit::Usage;
+        }
+        if kept > 0 { Exit::Conflict } else { Exit::Ok }
     }
+}
+
+/// Decides the step of each entry from what the read of its key `found`.
+fn steps<E>(
+    entries: &[Entry],
+    found: impl Iterator<Item = Result<Vec<Value>, E>>,
+    now_ms: u64,
+) -> Vec<Result<Step, E>> {
+    let mut unfinished = BTreeSet::new();
+    let steps = entries.iter().zip(found).map(|(entry, there)| {
+        if unfinished.contains(&entry.key) {
+            return Ok(Step::Wait);
+        }
+        let step = there.map(|there| step(&entry.values, &there, now_ms));
+        if matches!(step, Ok(Step::Write(_)) | Err(_)) {
+            unfinished.insert(&entry.key);
+        }
+        step
+    });
+    steps.collect()
+}
+
+/// Splits operations into batches that a node accepts.
+fn batches(mut operations: &[String]) -> impl Iterator<Item = &[String]> {
+    std::iter::from_fn(move || {
+        let mut bytes = r#"{"ops":[]}"#.len();
+        let fitting = operations.iter().take(OPERATIONS_MAX).take_while(|operation| {
+            bytes += operation.len() + 1;
+            bytes <= BATCH_BYTES
+        });
+        let batch;
+        (batch, operations) = operations.split_at_checked(fitting.count().max(1))?;
+        Some(batch)
+    })
+}
+
+/// True if a write was refused for its own value, such as its size. Other writes can succeed.
+fn is_about_the_record(answer: &Response) -> bool {
+    matches!(answer.status, 400 | 409 | 413)
 }
 
 /// Returns the values that a read found.

@@ -129,7 +129,7 @@ enum Command {
     List(list::Args),
     /// Export a bucket to stdout as NDJSON
     Export(export::Args),
-    /// Import an NDJSON export from stdin into a bucket
+    /// Import an export, JSON Lines, a JSON array or CSV into a bucket
     Import(import::Args),
     /// Back up all buckets of a running cluster into a directory, or verify a backup
     Backup(backup::Args),

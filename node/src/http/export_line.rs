@@ -36,6 +36,9 @@ pub(crate) struct Item<'a> {
     #[serde(default)]
     pub(crate) written_at: Value,
     pub(crate) expires_at: Option<String>,
+    /// Only in lines that users write. Exports have `expires_at`.
+    #[serde(borrow, default)]
+    pub(crate) ttl: Option<&'a RawValue>,
     #[serde(borrow, default)]
     siblings: Vec<Item<'a>>,
 }

@@ -20,12 +20,11 @@ use starling_api::data::Imported;
 use super::access::Caller;
 use super::batch::OPERATIONS_MAX;
 use super::cluster::as_json;
-use super::date::parse_rfc3339;
 use super::export::{identity, split_query};
 use super::export_line::Item;
 use super::problem::Problem;
 use super::upload::Upload;
-use super::{App, kv, query};
+use super::{App, expires_at, kv, query};
 use crate::config::{OBJECT_BYTES_MAX, REPLICAS_MAX};
 use crate::domain::access::rights::Right;
 use crate::domain::causality::NodeId;
@@ -145,8 +144,12 @@ impl Import<'_> {
         if !(1..=most).contains(&item.versions().count()) {
             return Err(invalid(format!("an item needs a value, or 1 to {most} siblings")));
         }
-        let time = |text: &str| {
-            parse_rfc3339(text).ok_or_else(|| invalid("write times as 2030-01-01T00:00:00.000Z"))
+        if item.versions().chain([&item]).any(|version| version.ttl.is_some()) {
+            return Err(invalid("a restore takes no ttl: give the time in expires_at"));
+        }
+        let time = |text: &str| match expires_at::parse(text) {
+            Ok(u64::MAX) => Err(invalid("a time is too far in the future")),
+            parsed => parsed.map_err(|why| invalid(format!("a time cannot be read: {why}"))),
         };
         let saved = item.versions().map(|version| {
             let content =

@@ -57,7 +57,7 @@ mod copies;
 pub mod date;
 pub mod debug;
 pub mod dispatch;
-mod expires_at;
+pub(crate) mod expires_at;
 pub(crate) mod export;
 pub(crate) mod export_line;
 mod foreign_pages;

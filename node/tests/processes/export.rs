@@ -91,6 +91,70 @@ fn imported_bucket_is_like_the_exported_one() {
 }
 
 #[test]
+fn files_of_users_are_imported_and_every_bad_line_is_named() {
+    task::block_on(1, async {
+        let processes = Processes::start_each(&["replication: {n: 1}"]).await;
+        let node = format!("http://{}", processes.http[0]);
+        let run = |arguments: &[&str], input: &str| {
+            starling(&[arguments, &["--node", &node]].concat(), input)
+        };
+
+        // The first value of a key wins, whether the second is in the same chunk or not.
+        let line = |key: &str, value: &str| format!("{{\"key\":\"{key}\",\"value\":{value}}}\n");
+        let mut lines = [line("near", "1"), line("near", "2"), line("far", "1")].concat();
+        lines += &(line("near", "1").repeat(500) + &line("far", "2"));
+        let (code, _, told) = run(&["import", "twice"], &lines);
+        assert_eq!(code, 2, "{told}");
+        for (key, line) in [("near", 2), ("far", 504)] {
+            let named = format!("{key}: not written, has another value than line {line}\n");
+            assert!(told.contains(&named), "{told}");
+            assert_eq!(run(&["get", "twice", key], "").1, "1\n");
+        }
+
+        let large = line("large", &format!("\"{}\"", "x".repeat(1_000_000)));
+        let lines = format!("{{\n{large}{}", r#"{"key":"brief","value":1,"ttl":6000}"#);
+        let (code, _, told) = run(&["import", "some"], &lines);
+        assert!(code == 64 && told.contains("line 1 is not JSON"), "{told}");
+        assert!(told.contains("some/large, line 2: ") && told.contains("2 bad records"), "{told}");
+        let stored = contents(&run(&["export", "some"], "").1);
+        assert_eq!(stored, [("brief".to_owned(), vec!["1".to_owned()], true)]);
+
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("users.csv");
+        let table = "\u{feff}Users\r\n\r\nid\tname\r\n007\tZoë\r\n".encode_utf16();
+        std::fs::write(&path, table.flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+        let import = ["import", "users", path.to_str().unwrap(), "--key", "id"];
+        let value = r#"{"id":"007","name":"Zoë"}"#;
+        assert_eq!(run(&[&import[..], &["--dry-run"]].concat(), "").1, line("007", value));
+        assert_eq!(run(&["get", "users", "007"], "").0, 1);
+        assert_eq!(run(&import, "").0, 0);
+        assert_eq!(run(&["get", "users", "007"], "").1.trim(), value);
+    })
+    .unwrap();
+}
+
+#[test]
+fn configuration_and_secret_in_utf_16_are_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    assert_eq!(starling(&["init", "--nodes", "3", "--dir", &path("")], "").0, 0);
+    let check = || starling(&["config", "--check", &path("n1.yml")], "");
+    let fingerprint = || {
+        let bytes = std::fs::read(path("secret")).unwrap();
+        starling::domain::access::secret::Secrets::from_file(&bytes).unwrap().to_string()
+    };
+    let clean = (check(), fingerprint());
+    assert_eq!(clean.0.0, 0, "{clean:?}");
+    for name in ["n1.yml", "secret"] {
+        let text = std::fs::read_to_string(path(name)).unwrap().replace('\n', "\r\n");
+        let text = format!("\u{feff}{text}");
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(path(name), bytes).unwrap();
+    }
+    assert_eq!((check(), fingerprint()), clean);
+}
+
+#[test]
 fn completions_and_man_pages_know_all_commands() {
     for shell in ["bash", "zsh", "fish"] {
         let (code, script, _) = starling(&["completions", shell], "");

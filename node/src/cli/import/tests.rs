@@ -1,9 +1,12 @@
 //! Tests of what an import reads and decides.
 
+use proptest::prelude::*;
+
+use super::entry::{Place, RECORD_BYTES_MAX};
 use super::*;
 
 fn values(texts: &[&str]) -> Vec<Value> {
-    let value = |text: &&str| Value { json: (*text).to_owned(), expires_at_ms: None };
+    let value = |text: &&str| Value { json: (*text).to_owned(), expiry: None };
     texts.iter().map(value).collect()
 }
 
@@ -19,33 +22,246 @@ fn only_what_is_missing_is_written() {
     ] {
         assert_eq!(step(&values(wanted), &values(there), 10), expected, "{wanted:?} {there:?}");
     }
-    let expired = Value { expires_at_ms: Some(10), ..values(&["1"]).remove(0) };
+    let expired = Value { expiry: Some(Expiry::At(10)), ..values(&["1"]).remove(0) };
     assert_eq!(step(std::slice::from_ref(&expired), &[], 10), Step::Nothing);
     assert_eq!(step(std::slice::from_ref(&expired), &[], 9), Step::Write(vec![expired]));
 }
 
 #[test]
+fn repeated_key_waits_for_the_write_before_it() {
+    let entry = |(key, value): (&str, &str)| {
+        Entry::of_record(Place::line(1), key.to_owned(), value.to_owned()).unwrap()
+    };
+    let entries = [("a", "1"), ("b", "1"), ("c", "1"), ("a", "2"), ("b", "2"), ("c", "2")];
+    let found = [Ok(Vec::new()), Ok(values(&["1"])), Err(503)].into_iter().cycle();
+    let [write, nothing, wait] = [Step::Write(values(&["1"])), Step::Nothing, Step::Wait].map(Ok);
+    let expected = [write, nothing, Err(503), wait, Ok(Step::Keep), Ok(Step::Wait)];
+    assert_eq!(steps(&entries.map(entry), found, 0), expected);
+}
+
+#[test]
+fn batches_stay_within_both_limits() {
+    let sizes = |operations: &[String]| batches(operations).map(<[_]>::len).collect::<Vec<_>>();
+    assert_eq!(sizes(&vec![String::new(); OPERATIONS_MAX + 1]), [OPERATIONS_MAX, 1]);
+    assert_eq!(sizes(&vec!["x".repeat(BATCH_BYTES / 3); 3]), [2, 1]);
+    assert!(sizes(&[]).is_empty());
+}
+
+/// Returns the export lines and the messages that a file gives.
+fn read_with(file: impl AsRef<[u8]>, options: &Options) -> String {
+    let mut all = String::new();
+    let read = Source::open(file.as_ref(), options).and_then(|mut source| {
+        while let Some(Found { entry, error, warning }) = source.next()? {
+            all.extend(warning.map(|warning| format!("warning: {warning}\n")));
+            all.extend(error.map(|error| error + "\n"));
+            all.extend(entry.map(|entry| entry.to_line()));
+        }
+        Ok(())
+    });
+    all + &read.err().map(|error| format!("stopped: {error}\n")).unwrap_or_default()
+}
+
+fn export(file: impl AsRef<[u8]>) -> String {
+    read_with(file, &Options::default())
+}
+
+fn by_id() -> Options {
+    Options { key: Some("id".to_owned()), ..Options::default() }
+}
+
+fn records(file: impl AsRef<[u8]>) -> String {
+    read_with(file, &by_id())
+}
+
+#[test]
 fn lines_of_an_export_are_read() {
-    let line = |text: &str| entry_of(text.as_bytes(), 7);
-    let entry = |values| Ok(Entry { line: 7, key: "k".to_owned(), values });
-    let written_at = r#""written_at":"2030-01-01T00:00:00.000Z""#;
-    assert_eq!(line(r#"{"key":"k","value":null,"context":"c"}"#), entry(values(&["null"])));
-    let siblings = format!(
-        r#"{{"key":"k","siblings":[{{"value":1,{written_at}}},{{"deleted":true,{written_at}}}]}}"#
+    insta::assert_snapshot!(export(r#"
+{"key":"a","value":null,"context":"c"}
+{"key":"b","value":{"n": 1.50, "m": 1e400},"expires_at":"1970-01-01T00:00:00.009Z"}
+{"key":"c","siblings":[{"value":1,"written_at":"2030-01-01T00:00:00.000Z"},{"deleted":true}]}
+{"key":"d","value":1,"ttl":60}
+{"key":"e","value":1,"ttl":60,"expires_at":"2030-01-01T01:00:00+01:00"},
+{"key":"f","ttl":"2h","siblings":[{"value":1},{"value":2,"ttl":5.0,"note":1}]}
+{"key":"g","value":1,"note":2,"expires":60}
+"#), @r#"
+    {"key":"a","value":null}
+    {"key":"b","value":{"n": 1.50, "m": 1e400},"expires_at":"1970-01-01T00:00:00.009Z"}
+    {"key":"c","value":1}
+    {"key":"d","value":1,"ttl":60}
+    {"key":"e","value":1,"expires_at":"2030-01-01T00:00:00.000Z"}
+    warning: line 7 has "note", which is ignored here and in later lines
+    {"key":"f","siblings":[{"value":1,"ttl":7200},{"value":2,"ttl":5}]}
+    warning: line 8 has "expires", which is ignored here and in later lines
+    {"key":"g","value":1}
+    "#);
+}
+
+#[test]
+fn every_bad_line_is_named() {
+    insta::assert_snapshot!(export(r#"ey":"cut","value":1}
+{"key":"a","value":
+{"value":1}
+{"key":7,"value":1}
+{"key":"a","value":NaN}
+{"key":"a","value":1,"expires_at":"soon\u001b"}
+{"key":"a","value":1,"expires_at":"2030-01-01T00:00:00"}
+{"key":"a","value":1,"expires_at":"9999-12-31T23:59:59Z"}
+{"key":"a","value":1,"ttl":0}
+{"key":"a","value":{"n":1, }}
+{"key":"good","value":1}
+"#), @r#"
+    line 1 is not a JSON object: ey":"cut","value":1}
+    line 2 is not JSON: it ends before its closing quote or brace
+    line 3 needs a key, and a value or siblings, but has "value": to store whole records, add --key FIELD
+    line 4 has a key that is not a string: put it in quotes
+    line 5 is not JSON: expected value, at: NaN}
+    line 6 expires at soon\u{1b}: write a date, a time and a zone, such as 2030-01-31T12:00:00Z
+    line 7 expires at 2030-01-01T00:00:00: add the time zone, such as Z or +01:00
+    line 8 expires in more than 100 years: leave expires_at out
+    line 9 has the ttl 0; allowed: whole seconds from 1 to 3153600000, or such as "12h"
+    line 10 is not JSON: trailing comma, at: }}
+    {"key":"good","value":1}
+    "#);
+}
+
+#[test]
+fn every_layout_and_encoding_of_json_gives_the_same_values() {
+    let [one, two] = [r#"{"id":"é ]}","n":[{"a":"\" "}]}"#, r#"{"id":12345678901234567890123}"#];
+    let expected = format!(
+        "{{\"key\":\"é ]}}\",\"value\":{one}}}\n\
+         {{\"key\":\"12345678901234567890123\",\"value\":{two}}}\n"
     );
-    assert_eq!(line(&siblings), entry(values(&["1"])));
-    let expires = r#"{"key":"k","value":1,"expires_at":"1970-01-01T00:00:00.009Z"}"#;
-    assert_eq!(line(expires).unwrap().values[0].expires_at_ms, Some(9));
-    for (wrong, what) in [
-        ("{", "line 7 is not"),
-        ("[]", "line 7 is not"),
-        (r#"{"value":1}"#, "line 7 needs a key"),
-        (r#"{"key":"k"}"#, "line 7 needs a key"),
-        (r#"{"key":"k","value":1,"expires_at":"soon"}"#, "line 7 expires at soon"),
+    let pretty = "{\n\"id\": \"é ]}\",\n\"n\": [\n{\n\"a\":\n\"\\\" \"\n}\n]\n}";
+    for file in [
+        format!("{one}\n{two}"),
+        format!("\u{feff}{one}\r\n \r\n\u{feff}{two}\r\n"),
+        format!("```json\r// users\r{one},\r{two}\r```"),
+        format!("[{one},{two}]"),
+        format!("[{one},\n# last\n{two}]"),
+        format!("[\n{pretty},\n// last\n{two},\n]\n"),
+        format!("{pretty}\n{two}\n"),
     ] {
-        let refused = line(wrong).unwrap_err();
-        assert_eq!(refused.exit, Exit::Usage);
-        assert!(refused.message.starts_with(what), "{}", refused.message);
+        assert_eq!(records(&file), expected, "{file}");
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            assert_eq!(records(file.encode_utf16().flat_map(unit).collect::<Vec<_>>()), expected);
+        }
+    }
+}
+
+#[test]
+fn bad_item_of_an_array_does_not_hide_the_others() {
+    insta::assert_snapshot!(records(r#"[
+  {"id":"a},
+  {"id":"b"}, null, {"id":1.5}, {"ID":"c"},
+  {"id":"d","n":{"m":1}},"more":2},
+  {
+    "id": “e”
+  },
+  {"id":"f"}
+"#), @r#"
+    line 2 (item 1) is not JSON: it ends before its closing quote or brace
+    {"key":"b","value":{"id":"b"}}
+    line 3 (item 3) is not a JSON object: null
+    line 3 (item 4) has 1.5 in "id": a key is a string or a whole number
+    line 3 (item 5) has no field "id", but "ID"
+    line 4 (item 6) is not JSON: trailing characters, at: ,"more":2}
+    line 5 (item 7) is not JSON: expected value in line 6, at: “e”
+    {"key":"f","value":{"id":"f"}}
+    stopped: it ends before the ] of its array: is it cut?
+    "#);
+}
+
+#[test]
+fn every_layout_of_a_table_gives_the_same_values() {
+    let expected = concat!(
+        r#"{"key":"007","value":{"id":"007","name":"Zoë, \"Z\"","n":"1.50"}}"#,
+        "\n",
+        r#"{"key":"b","value":{"id":"b","name":" two\nlines","n":""}}"#,
+        "\n"
+    );
+    let table = "id¦name¦n¶007¦\"Zoë, \"\"Z\"\"\"¦1.50¶b¦\" two\nlines\"¦¶";
+    for separator in [",", ";", "\t", "|", " , "] {
+        for end in ["\n", "\r\n", "\r", "¦\n", "\n\n¦¦\n  \n"] {
+            for title in ["", "[Users]¶¶", "id¦7¦¶\"Sales\" report¶", "Details¦¦Values¶"] {
+                let file = format!("{title}{table}").replace('¶', end).replace('¦', separator);
+                let read = records(&file);
+                let values = read.split_inclusive('\n').filter(|line| !line.contains("skipped"));
+                assert_eq!(values.collect::<String>(), expected, "{file}");
+            }
+        }
+    }
+    let one = "{\"key\":\"a\",\"value\":{\"column 1\":\"0\",\"ID\":\"a\"}}\n";
+    assert_eq!(records(",ID\n0,a,\n\u{feff},ID\n0,a,\n"), one.repeat(2));
+    assert_eq!(read_with(":ID\n0:a", &Options { separator: Some(b':'), ..by_id() }), one);
+    assert!(records("sep=:\n:ID\n0:a").ends_with(one));
+}
+
+#[test]
+fn every_bad_row_is_named() {
+    insta::assert_snapshot!(records(
+        "id,n\n,kg\na\nb,1,5\nc,\"5\" nails\nd,\"open\ne,\"x\"\nf,5\" nails\nTotal,9\ng,\"open\nh,1\n"
+    ), @r#"
+    line 2 has no key: "id" is empty
+    line 3 has 1 cell, and the header names 2
+    line 4 has 3 cells, and the header names 2: put quotes around a cell that holds the separator
+    line 5 has text after a closing quote: write a quote within quotes as ""
+    line 6 opens a quote that is not closed, and takes all up to line 7
+    {"key":"f","value":{"id":"f","n":"5\" nails"}}
+    warning: line 9 looks like a row of totals, and is taken as a record
+    {"key":"Total","value":{"id":"Total","n":"9"}}
+    line 10 opens a quote that is never closed, so no later line is imported
+    "#);
+}
+
+#[test]
+fn unusable_file_is_refused_with_the_cause() {
+    let all = [
+        export("id,n\na,1\n"),
+        records("Users\nuid;n\na;1\n"),
+        records("id,n,n\na,1,2\n"),
+        records(b"id,Gr\xf6\xdfe\n"),
+        records(b"PK\x03\x04"),
+        records("[".repeat(20_000)),
+    ];
+    insta::assert_snapshot!(all.concat(), @r#"
+    stopped: it is not an export: for CSV, name the key column with --key FIELD
+    stopped: none of the first 100 rows has a column "id"
+      line 2 has "uid", "n"
+    stopped: the header in line 1 has two columns "n": rename one
+    stopped: none of the first 100 rows has a column "id"
+      line 1 has bytes that are not valid text: save the file as UTF-8, or name its encoding, such as --encoding windows-1252
+    stopped: it is a spreadsheet, a document or a ZIP archive: save it as CSV or plain text
+    stopped: line 1 is nested deeper than 10000 levels
+    "#);
+}
+
+#[test]
+fn malformed_text_is_never_altered() {
+    let (file, bad) = (b"id\nZo\xeb\nb\n", "line 2 has bytes that are not valid text");
+    let unpaired = [0xfeff, 0x69, 0x64, 0x0a, 0xd800, 0x0a, 0x62].map(u16::to_le_bytes).concat();
+    for read in [records(file), records(unpaired)] {
+        assert!(read.starts_with(bad) && read.ends_with("{\"id\":\"b\"}}\n"), "{read}");
+    }
+    let western = Options { encoding: Some(encoding_rs::WINDOWS_1252), ..by_id() };
+    assert!(read_with(file, &western).starts_with("{\"key\":\"Zoë\""));
+}
+
+#[test]
+fn long_line_is_skipped() {
+    let long = format!("{{\"id\":\"{}\"}}\n{{\"id\":1}}", "x".repeat(RECORD_BYTES_MAX));
+    let expected = "line 1 is longer than 8388608 bytes\n{\"key\":\"1\",\"value\":{\"id\":1}}\n";
+    assert_eq!(records(long), expected);
+}
+
+proptest! {
+    #[test]
+    fn any_input_ends_and_gives_only_json(
+        start in "|id,n\n|\\[\\{|\\{\n",
+        rest in "(id|\"id\":1|[\\[\\]{}\",:;\\\\/ \r\né\u{feff}]){0,40}",
+    ) {
+        for line in records(start + &rest).lines().filter(|line| line.starts_with('{')) {
+            prop_assert!(serde_json::from_str::<serde_json::Value>(line).is_ok(), "{}", line);
+        }
     }
 }
 

@@ -1,0 +1,122 @@
+//! Splits CSV (RFC 4180) into rows of cells.
+//!
+//! The crate `csv` never reports a quoting error: a quote that is not closed silently joins all
+//! following rows into one cell, of any size. Here that is an error with its line.
+
+use std::io;
+
+use super::entry::RECORD_BYTES_MAX;
+use super::input::{BOM, Input, is_line_break, text_of};
+
+/// Highest number of cells in a row: the width of a spreadsheet.
+const CELLS_MAX: usize = 16_384;
+
+/// A row that is not empty.
+pub(super) struct Row {
+    /// Its first line.
+    pub(super) line: usize,
+    /// Its cells, or what is wrong with it. Whitespace around a cell counts only within quotes.
+    pub(super) cells: Result<Vec<String>, String>,
+}
+
+/// Reads the next row that has any text. `None`: the input has ended.
+///
+/// # Errors
+/// The rest of the input cannot be read.
+pub(super) fn next_row(input: &mut Input<'_>, separator: u8) -> io::Result<Option<Row>> {
+    loop {
+        input.skip(is_line_break)?;
+        if input.peek()?.is_none() {
+            return Ok(None);
+        }
+        let line = input.line();
+        let cells = RowReader { input, separator, line, bytes: 0 }.cells()?;
+        if !cells.as_ref().is_ok_and(|cells| cells.iter().all(|cell| cell.trim().is_empty())) {
+            return Ok(Some(Row { line, cells }));
+        }
+    }
+}
+
+struct RowReader<'a, 'b> {
+    input: &'a mut Input<'b>,
+    separator: u8,
+    /// First line of the row.
+    line: usize,
+    /// Bytes in its cells so far.
+    bytes: usize,
+}
+
+impl RowReader<'_, '_> {
+    /// Reads the whole row, also if a cell is wrong.
+    fn cells(&mut self) -> io::Result<Result<Vec<String>, String>> {
+        let mut cells = Vec::new();
+        let mut problem = None;
+        loop {
+            match self.cell()? {
+                Ok(cell) if cells.len() < CELLS_MAX => cells.push(cell),
+                Ok(_) => problem = problem.or(Some(format!("has more than {CELLS_MAX} cells"))),
+                Err(wrong) => problem = problem.or(Some(wrong)),
+            }
+            if self.input.next_if(|byte| byte == self.separator)?.is_none() {
+                return Ok(problem.map_or(Ok(cells), Err));
+            }
+        }
+    }
+
+    fn cell(&mut self) -> io::Result<Result<String, String>> {
+        let separator = self.separator;
+        let is_in_cell = |byte| byte != separator && !is_line_break(byte);
+        let is_blank = |bytes: &[u8]| without_bom(bytes).trim_ascii().is_empty();
+        let before = self.read_while(|byte| is_in_cell(byte) && byte != b'"')?;
+        if !is_blank(&before) || self.input.next_if(|byte| byte == b'"')?.is_none() {
+            let cell = [before, self.read_while(is_in_cell)?].concat();
+            let text = text_of(without_bom(&cell));
+            return Ok(text.map(|text| text.trim().to_owned()).map_err(str::to_owned));
+        }
+        let mut cell = Vec::new();
+        loop {
+            cell.append(&mut self.read_while(|byte| byte != b'"')?);
+            if self.input.next()?.is_none() {
+                let problem = "opens a quote that is never closed, so no later line is imported";
+                return Ok(Err(problem.to_owned()));
+            }
+            let Some(quote) = self.input.next_if(|byte| byte == b'"')? else { break };
+            self.count()?;
+            cell.push(quote);
+        }
+        if is_blank(&self.read_while(is_in_cell)?) {
+            return Ok(text_of(&cell).map(str::to_owned).map_err(str::to_owned));
+        }
+        Ok(Err(match self.input.line() {
+            line if line == self.line => {
+                "has text after a closing quote: write a quote within quotes as \"\"".to_owned()
+            }
+            line => format!("opens a quote that is not closed, and takes all up to line {line}"),
+        }))
+    }
+
+    fn read_while(&mut self, is_wanted: impl Fn(u8) -> bool) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        while let Some(byte) = self.input.next_if(&is_wanted)? {
+            self.count()?;
+            bytes.push(byte);
+        }
+        Ok(bytes)
+    }
+
+    /// Counts a byte of the row.
+    fn count(&mut self) -> io::Result<()> {
+        self.bytes += 1;
+        if self.bytes <= RECORD_BYTES_MAX {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the row in line {} is longer than {RECORD_BYTES_MAX} bytes: is a quote not closed?",
+            self.line
+        )))
+    }
+}
+
+fn without_bom(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(BOM).unwrap_or(bytes)
+}

@@ -1,0 +1,167 @@
+//! Detects the format of an import's input, and reads its records in order.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+
+use clap::builder::NonEmptyStringValueParser;
+use encoding_rs::Encoding;
+
+use super::csv::{Row, next_row};
+use super::entry::{Entry, Place, listed};
+use super::input::Input;
+use super::json::{Records, is_json};
+use super::table::Table;
+use crate::runtime::time;
+
+/// Unknown fields that get a warning.
+const UNKNOWN_FIELDS_MAX: usize = 20;
+
+/// The options that say how to read the input.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct Options {
+    /// Store each JSON object or CSV row as a value, under the key in this field or column
+    #[arg(long, value_name = "FIELD", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) key: Option<String>,
+    /// Format of the records: json (lines or an array) or csv [default: detected]
+    #[arg(long, value_name = "FORMAT", requires = "key", hide_possible_values = true)]
+    pub(super) format: Option<Format>,
+    /// Separator of CSV: one character, or tab [default: detected]
+    #[arg(long, value_name = "CHAR", requires = "key", value_parser = separator)]
+    pub(super) separator: Option<u8>,
+    /// Encoding of a file that is neither UTF-8 nor UTF-16, such as windows-1252 or shift_jis
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    pub(super) encoding: Option<&'static Encoding>,
+}
+
+/// A value of `--format`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Format {
+    Json,
+    Csv,
+}
+
+/// What one record of the input gives.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    /// `None`: there is nothing to import.
+    pub(super) entry: Option<Entry>,
+    /// Why the record cannot be imported, with its place.
+    pub(super) error: Option<String>,
+    /// What the user should check.
+    pub(super) warning: Option<String>,
+}
+
+/// The records of one input.
+pub(super) enum Source<'a> {
+    /// Lines of an export, and the unknown fields that got a warning.
+    Export(Records<'a>, BTreeSet<String>),
+    /// JSON objects, and the field that has their keys.
+    Objects(Records<'a>, &'a str),
+    /// CSV.
+    Rows(Input<'a>, Table),
+}
+
+impl<'a> Source<'a> {
+    /// Reads the beginning of `file` to detect its format.
+    ///
+    /// # Errors
+    /// Why nothing of it can be imported.
+    pub(super) fn open(file: impl Read + 'a, options: &'a Options) -> io::Result<Self> {
+        let (input, head) = Input::decode(file, options.encoding)?;
+        let Some(key) = &options.key else {
+            // An export may begin with a damaged line.
+            if !is_json(&head) && !head.contains(&b'{') {
+                let problem = "it is not an export: for CSV, name the key column with --key FIELD";
+                return Err(io::Error::other(problem));
+            }
+            return Ok(Self::Export(Records::new(input), BTreeSet::new()));
+        };
+        let format = options.format.or(options.separator.map(|_| Format::Csv));
+        let objects = |input| Ok(Self::Objects(Records::new(input), key));
+        if format.map_or_else(|| is_json(&head), |format| format == Format::Json) {
+            return objects(input);
+        }
+        match Table::find(&head, key, options.separator) {
+            Ok(table) => Ok(Self::Rows(input, table)),
+            // JSON whose first line is damaged.
+            Err(_) if format.is_none() && head.split(|&b| b == b'\n').any(begins_object) => {
+                objects(input)
+            }
+            Err(problem) => Err(io::Error::other(problem)),
+        }
+    }
+
+    /// Reads the next record. `None`: the input has ended.
+    ///
+    /// # Errors
+    /// The rest of the input cannot be read.
+    pub(super) fn next(&mut self) -> io::Result<Option<Found>> {
+        Ok(match self {
+            Self::Export(records, warned) => records.next()?.map(|record| {
+                match Entry::of_export(&record, time::wall_clock_ms()) {
+                    Ok((entry, unknown)) => Found {
+                        warning: warn_once(record.place, unknown, warned),
+                        ..Found::of(record.place, Ok(entry))
+                    },
+                    Err(problem) => Found::of(record.place, Err(problem)),
+                }
+            }),
+            Self::Objects(records, field) => {
+                records.next()?.map(|r| Found::of(r.place, Entry::of_object(&r, field)))
+            }
+            Self::Rows(input, table) => {
+                next_row(input, table.separator)?.map(|row| Found::of_row(row, table))
+            }
+        })
+    }
+}
+
+impl Found {
+    fn of(place: Place, entry: Result<Entry, String>) -> Self {
+        match entry {
+            Ok(entry) => Self { entry: Some(entry), ..Self::default() },
+            Err(problem) => Self { error: Some(format!("{place} {problem}")), ..Self::default() },
+        }
+    }
+
+    fn of_row(Row { line, cells }: Row, table: &Table) -> Self {
+        let place = Place::line(line);
+        if line < table.header_line {
+            let warning = format!("{place} is skipped: the header is line {}", table.header_line);
+            return Self { warning: Some(warning), ..Self::default() };
+        }
+        let cells = match cells {
+            Ok(cells) => cells,
+            Err(problem) => return Self::of(place, Err(problem)),
+        };
+        let Some(entry) = table.entry(line, &cells).transpose() else { return Self::default() };
+        let warning = (entry.is_ok() && table.is_total(&cells))
+            .then(|| format!("{place} looks like a row of totals, and is taken as a record"));
+        Self { warning, ..Self::of(place, entry) }
+    }
+}
+
+/// Names the `unknown` fields that no earlier line had.
+fn warn_once(place: Place, unknown: Vec<String>, warned: &mut BTreeSet<String>) -> Option<String> {
+    let is_new = |name: &String| warned.len() < UNKNOWN_FIELDS_MAX && warned.insert(name.clone());
+    let new: Vec<String> = unknown.into_iter().filter(is_new).collect();
+    (!new.is_empty())
+        .then(|| format!("{place} has {}, which is ignored here and in later lines", listed(&new)))
+}
+
+fn begins_object(line: &[u8]) -> bool {
+    line.trim_ascii_start().starts_with(b"{")
+}
+
+fn separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        &[byte] if !matches!(byte, b'"' | b'\n' | b'\r') => Ok(byte),
+        _ => Err("allowed: tab, or one ASCII character other than a quote"),
+    }
+}
+
+fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
+    Encoding::for_label_no_replacement(name.as_bytes())
+        .ok_or("allowed: the WHATWG labels, such as windows-1252, latin2, macintosh or shift_jis")
+}
