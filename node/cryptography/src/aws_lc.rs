@@ -7,8 +7,8 @@ use std::io;
 
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
-use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs as tls;
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 
 use super::{KEY_BYTES, NONCE_BYTES, TAG_BYTES};
 
@@ -117,6 +117,10 @@ impl SigningKey {
         bytes
     }
 }
+
+/// Key exchange over P-256, for clients without X25519.
+#[doc(hidden)]
+pub static P256_EXCHANGE: &dyn SupportedKxGroup = tls::kx_group::SECP256R1;
 
 /// The cryptography of connections: the algorithms that graviola has too.
 pub fn of_connections() -> CryptoProvider {

@@ -5,7 +5,7 @@
 use std::io;
 
 use graviola::aead::XChaCha20Poly1305;
-use graviola::key_agreement::x25519;
+use graviola::key_agreement::{p256, x25519};
 use graviola::signing::eddsa::Ed25519SigningKey;
 use rand::RngCore;
 use rustls::crypto::{
@@ -147,5 +147,54 @@ impl ActiveKeyExchange for Exchange {
 
     fn group(&self) -> NamedGroup {
         NamedGroup::X25519
+    }
+}
+
+/// Key exchange over P-256, for clients without X25519.
+#[doc(hidden)]
+pub static P256_EXCHANGE: &dyn SupportedKxGroup = &P256;
+
+/// Key exchange over P-256, with keys from [`rng`].
+#[derive(Debug)]
+struct P256;
+
+struct P256Exchange {
+    secret: p256::StaticPrivateKey,
+    public: [u8; 65],
+}
+
+impl SupportedKxGroup for P256 {
+    fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
+        let mut random = rng::fork("tls key exchange");
+        // One draw in 2^32 is no valid scalar.
+        loop {
+            let mut scalar = [0; 32];
+            random.fill_bytes(&mut scalar);
+            if let Ok(secret) = p256::StaticPrivateKey::from_bytes(&scalar) {
+                let public = secret.public_key_uncompressed();
+                return Ok(Box::new(P256Exchange { secret, public }));
+            }
+        }
+    }
+
+    fn name(&self) -> NamedGroup {
+        NamedGroup::secp256r1
+    }
+}
+
+impl ActiveKeyExchange for P256Exchange {
+    fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
+        let shared = p256::PublicKey::from_x962_uncompressed(peer)
+            .and_then(|public| self.secret.diffie_hellman(&public))
+            .map_err(|_| Error::from(PeerMisbehaved::InvalidKeyShare))?;
+        Ok(SharedSecret::from(&shared.0[..]))
+    }
+
+    fn pub_key(&self) -> &[u8] {
+        &self.public
+    }
+
+    fn group(&self) -> NamedGroup {
+        NamedGroup::secp256r1
     }
 }

@@ -9,18 +9,25 @@
 //! of both kinds.
 //!
 //! Hashes do not depend on this choice: `access` signs tokens with the
-//! crates `sha2` and `hmac`.
+//! crates `sha2` and `hmac`. Nor do the signatures of P-256 certificates: see `ecdsa`.
 #![forbid(unsafe_code)]
 
 #[cfg(all(feature = "aws-lc-rs", not(madsim)))]
 mod aws_lc;
+mod ecdsa;
 #[cfg(not(all(feature = "aws-lc-rs", not(madsim))))]
 mod graviola;
 
 #[cfg(all(feature = "aws-lc-rs", not(madsim)))]
-pub use self::aws_lc::{SigningKey, check_processor, decrypt, encrypt, of_connections};
+pub use self::aws_lc::{
+    P256_EXCHANGE, SigningKey, check_processor, decrypt, encrypt, of_connections,
+};
+#[doc(hidden)]
+pub use self::ecdsa::P256Key;
 #[cfg(not(all(feature = "aws-lc-rs", not(madsim))))]
-pub use self::graviola::{SigningKey, check_processor, decrypt, encrypt, of_connections};
+pub use self::graviola::{
+    P256_EXCHANGE, SigningKey, check_processor, decrypt, encrypt, of_connections,
+};
 
 /// Length of a key that encrypts.
 pub const KEY_BYTES: usize = 32;
@@ -72,5 +79,16 @@ mod tests {
         let signature = "e5564300c360ac729086e2cc806e828a84877f1eb8e5d974d873e06522490155\
             5fb8821590a33bacc61e39701cf9b46bd25bf5f0595bbe24655141438e7a100b";
         assert_eq!(key.sign(b""), bytes(signature));
+    }
+
+    #[test]
+    fn signs_with_p256_as_every_other_library() {
+        // Appendix A.2.5 of RFC 6979, with SHA-256.
+        let scalar = bytes("c9afa9d845ba75166b5c215767b1d6934e50c3db36e89b127b8a622b120f6721");
+        let signature = "3046\
+            022100efd48b2aacb6a8fd1140dd9cd45e81d69d2c877b56aaf991c34d0ea84eaf3716\
+            022100f7cb1c942d657c41d436c7a1b6e29f65f3e900dbb9aff4064dc4ab2f843acda8";
+        assert_eq!(P256Key::new(&scalar).unwrap().sign(b"sample"), bytes::<72>(signature));
+        assert!(P256Key::new(&[0; 32]).is_none() && P256Key::new(&[255; 32]).is_none());
     }
 }

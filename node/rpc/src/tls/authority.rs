@@ -14,8 +14,6 @@
 
 use std::io;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use rand::RngCore;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -91,6 +89,17 @@ impl Authority {
         Ok(certificate.der().clone())
     }
 
+    /// Returns its certificate, cross-signed by another CA.
+    pub(super) fn signed_by(
+        &self,
+        issuer: &Issuer<'_, impl SigningKey>,
+    ) -> io::Result<CertificateDer<'static>> {
+        let mut params = self.params.clone();
+        params.use_authority_key_identifier_extension = true;
+        let certificate = params.signed_by(&self.key, issuer).map_err(io::Error::other)?;
+        Ok(certificate.der().clone())
+    }
+
     /// Makes a certificate for this process of the node `member`, and its key. Callers with any of
     /// these `secrets` find the member's name in it.
     pub(super) fn node_certificate(
@@ -105,13 +114,9 @@ impl Authority {
         let mut names = vec![host_of(&any_node())];
         names.extend(secrets.accepted().map(|secret| host_of(&member_name(secret, member))));
         names.extend(hosts.iter().cloned());
-        let of_names = CertificateParams::new(names).map_err(io::Error::other)?;
-        let mut params = params("starling node", &key);
-        params.subject_alt_names = of_names.subject_alt_names;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        let mut params = node_params(names, &key)?;
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        params.use_authority_key_identifier_extension = true;
         let issuer = Issuer::from_params(&self.params, &self.key);
         let certificate = params.signed_by(&key, &issuer).map_err(io::Error::other)?;
         let encoded = [&PKCS8_ED25519[..], &seed].concat();
@@ -119,9 +124,22 @@ impl Authority {
     }
 }
 
+/// What the certificates of a node with these `names` have in common.
+pub(super) fn node_params(
+    names: Vec<String>,
+    key: &impl PublicKeyData,
+) -> io::Result<CertificateParams> {
+    let of_names = CertificateParams::new(names).map_err(io::Error::other)?;
+    let mut params = params("starling node", key);
+    params.subject_alt_names = of_names.subject_alt_names;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.use_authority_key_identifier_extension = true;
+    Ok(params)
+}
+
 /// What all our certificates have in common.
-fn params(name: &str, key: &Key) -> CertificateParams {
-    let id = Sha256::digest(key.public)[..16].to_vec();
+pub(super) fn params(name: &str, key: &impl PublicKeyData) -> CertificateParams {
+    let id = Sha256::digest(key.der_bytes())[..16].to_vec();
     let mut params = CertificateParams::default();
     params.not_before = date_time_ymd(2000, 1, 1);
     params.not_after = date_time_ymd(9999, 12, 31);
@@ -158,20 +176,4 @@ pub(super) fn is_of_member(
     secrets.accepted().any(|secret| {
         rustls::client::verify_server_name(&parsed, &member_name(secret, member)).is_ok()
     })
-}
-
-/// Returns the certificate of the authority of `secret`, as other programs read it: curl with
-/// `--cacert`, for example. It is not secret.
-///
-/// # Errors
-/// None, unless the cryptography fails.
-pub fn authority_pem(secret: &Secret) -> io::Result<String> {
-    let encoded = BASE64_STANDARD.encode(Authority::of(secret)?.certificate()?);
-    let mut text = "-----BEGIN CERTIFICATE-----\n".to_owned();
-    for line in encoded.as_bytes().chunks(64) {
-        text.extend(line.iter().map(|letter| char::from(*letter)));
-        text.push('\n');
-    }
-    text.push_str("-----END CERTIFICATE-----\n");
-    Ok(text)
 }

@@ -24,6 +24,8 @@
 //! | file | what |
 //! |---|---|
 //! | `authority` | certificates |
+//! | `client_authority` | the P-256 CA, which browsers need |
+//! | `for_clients` | chooses the certificate for each client |
 //! | `handshakes` | measures what a handshake costs |
 //! | `own_certificate` | the one that the operator may give for clients |
 //! | `provider` | what all connections have in common |
@@ -31,6 +33,8 @@
 //! | `verify` | names another secret in messages |
 
 mod authority;
+mod client_authority;
+mod for_clients;
 mod handshakes;
 mod own_certificate;
 mod provider;
@@ -49,9 +53,9 @@ use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use authority::Authority;
-pub use authority::authority_pem;
+pub use client_authority::authority_pem;
+use for_clients::ForClients;
 pub use handshakes::Handshakes;
-use own_certificate::ForClients;
 pub use own_certificate::{OwnCertificate, OwnCertificateError};
 use starling_domain::access::secret::{Secret, Secrets};
 use starling_runtime::net::TcpStream;
@@ -205,8 +209,7 @@ impl Configs {
         let (certificate, key) = signing.node_certificate(secrets, member, hosts)?;
         let chain = vec![certificate.clone()];
         let derived = CertifiedKey::from_der(chain, key.clone_key(), &provider::provider());
-        let derived = Arc::new(derived.map_err(io::Error::other)?);
-        let own = options.own_certificate.clone();
+        let derived = derived.map_err(io::Error::other)?;
         let roots = Arc::new(roots(secrets)?);
         let known = fingerprints(secrets);
 
@@ -215,9 +218,9 @@ impl Configs {
             .with_client_cert_verifier(callers)
             .with_single_cert(vec![certificate.clone()], key.clone_key())
             .map_err(io::Error::other)?;
-        let for_clients = provider::server()?
+        let for_clients = provider::server_for_clients()?
             .with_no_client_auth()
-            .with_cert_resolver(Arc::new(ForClients { derived, own }));
+            .with_cert_resolver(Arc::new(ForClients::new(derived, &secrets.signing, options)));
         let mut to_peers = provider::client()?
             .dangerous()
             .with_custom_certificate_verifier(verify::called(roots, known)?)

@@ -1,26 +1,23 @@
 //! The operator's own certificate, which clients get in place of the one that the node makes.
 //!
 //! Commands that have the secret of the cluster still get the node's one. They ask for the name
-//! [`ANY_NODE`], and need no file with authorities.
+//! [`ANY_NODE`](super::authority::ANY_NODE), and need no file with authorities.
 
 use std::fmt;
 use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{Error, InconsistentKeys};
 use sha2::{Digest, Sha256};
-use tokio::sync::watch;
 
-use super::authority::ANY_NODE;
 use super::provider::provider;
 
 /// A certificate with its key, and the certificates of those that signed it.
 #[derive(Debug)]
 pub struct OwnCertificate {
-    with_key: Arc<CertifiedKey>,
+    pub(super) with_key: Arc<CertifiedKey>,
 }
 
 /// The files hold no certificate with its key.
@@ -78,22 +75,5 @@ impl fmt::Display for OwnCertificate {
         let digits: Vec<String> =
             first.iter().flatten().map(|byte| format!("{byte:02X}")).collect();
         f.write_str(&digits.join(":"))
-    }
-}
-
-/// Chooses the certificate for each client.
-#[derive(Debug)]
-pub(super) struct ForClients {
-    /// The certificate that the node has made.
-    pub(super) derived: Arc<CertifiedKey>,
-    /// `None`: the operator has given none.
-    pub(super) own: Option<watch::Receiver<Arc<OwnCertificate>>>,
-}
-
-impl ResolvesServerCert for ForClients {
-    fn resolve(&self, client: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let has_secret = client.server_name() == Some(ANY_NODE);
-        let own = self.own.as_ref().filter(|_| !has_secret);
-        Some(own.map_or_else(|| self.derived.clone(), |own| own.borrow().with_key.clone()))
     }
 }

@@ -23,24 +23,42 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(cryptography::of_connections())
 }
 
+/// For connections with other programs, which may lack X25519.
+fn provider_with_p256() -> Arc<CryptoProvider> {
+    let mut provider = cryptography::of_connections();
+    provider.kx_groups.push(cryptography::P256_EXCHANGE);
+    Arc::new(provider)
+}
+
 pub(super) fn server() -> io::Result<ConfigBuilder<ServerConfig, WantsVerifier>> {
-    let builder = ServerConfig::builder_with_details(provider(), Arc::new(FixedTime));
+    server_with(provider())
+}
+
+pub(super) fn server_for_clients() -> io::Result<ConfigBuilder<ServerConfig, WantsVerifier>> {
+    server_with(provider_with_p256())
+}
+
+fn server_with(
+    provider: Arc<CryptoProvider>,
+) -> io::Result<ConfigBuilder<ServerConfig, WantsVerifier>> {
+    let builder = ServerConfig::builder_with_details(provider, Arc::new(FixedTime));
     builder.with_protocol_versions(&[&TLS13]).map_err(io::Error::other)
 }
 
 pub(super) fn client() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
-    client_at(Arc::new(FixedTime))
+    client_at(provider(), Arc::new(FixedTime))
 }
 
 /// For a client that may meet certificates with an end.
 pub(super) fn client_with_clock() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
-    client_at(Arc::new(WallClock))
+    client_at(provider_with_p256(), Arc::new(WallClock))
 }
 
 fn client_at(
+    provider: Arc<CryptoProvider>,
     time: Arc<dyn TimeProvider>,
 ) -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
-    let builder = ClientConfig::builder_with_details(provider(), time);
+    let builder = ClientConfig::builder_with_details(provider, time);
     builder.with_protocol_versions(&[&TLS13]).map_err(io::Error::other)
 }
 

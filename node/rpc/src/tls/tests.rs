@@ -141,6 +141,57 @@ fn all_nodes_derive_the_same_authority() {
     assert!(pem().starts_with("-----BEGIN CERTIFICATE-----\nMII"));
 }
 
+/// A secret, and the `ca.pem` that release c791a8d prints for it.
+const SECRET: &str = include_str!("../../../../tests/fixtures/certificates/derived/secret");
+const RELEASED_CA: &str =
+    include_str!("../../../../tests/fixtures/certificates/derived/c791a8d.pem");
+/// Browsers have imported this one, so it must not change either.
+const P256_CA: &str = include_str!("../../../../tests/fixtures/certificates/derived/p256.pem");
+
+#[test]
+fn authorities_of_a_secret_never_change() {
+    let cluster: Secrets = SECRET.parse().unwrap();
+    assert_eq!(authority_pem(&cluster.signing).unwrap(), [P256_CA, RELEASED_CA].concat());
+}
+
+/// A client that trusts only `ca`, and supports neither Ed25519 nor X25519.
+fn with_p256_alone(ca: &str) -> Trust {
+    let mut provider = starling_cryptography::of_connections();
+    provider.kx_groups = vec![starling_cryptography::P256_EXCHANGE];
+    let mut schemes = provider.signature_verification_algorithms.mapping.to_vec();
+    schemes.retain(|(scheme, _)| *scheme == rustls::SignatureScheme::ECDSA_NISTP256_SHA256);
+    provider.signature_verification_algorithms.mapping = schemes.leak();
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
+    let config = ClientConfig::builder_with_provider(Arc::new(provider));
+    let config =
+        config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+    Trust::new(config.with_no_client_auth(), "localhost".try_into().unwrap())
+}
+
+#[test]
+fn each_client_gets_a_certificate_that_it_can_verify() {
+    let node = tls(&SECRET.parse().unwrap(), "n1");
+    for ca in [RELEASED_CA, P256_CA] {
+        let ca = CertificateDer::from_pem_slice(ca.as_bytes()).unwrap();
+        let client = Trust::in_authorities(vec![ca], "localhost").unwrap();
+        assert!(node.is_of_member(&block_on(visit(&client, &node)).unwrap(), "n1"));
+    }
+    let browser = with_p256_alone(P256_CA);
+    assert!(!node.is_of_member(&block_on(visit(&browser, &node)).unwrap(), "n1"));
+    let foreign = block_on(visit(&browser, &tls(&secrets("two"), "n1"))).unwrap_err();
+    assert!(foreign.to_string().contains("UnknownIssuer"), "{foreign}");
+}
+
+#[test]
+fn p256_certificate_follows_a_secret_rotation() {
+    let (secrets, node) = changing(&secrets("old"), "n1");
+    let browser = with_p256_alone(P256_CA);
+    assert!(block_on(visit(&browser, &node)).is_err());
+    secrets.send_replace(Arc::new(SECRET.parse().unwrap()));
+    block_on(visit(&browser, &node)).unwrap();
+}
+
 /// A certificate and its key in one PEM file, as OpenSSL writes them.
 macro_rules! pem {
     ($name:literal) => {
