@@ -15,8 +15,9 @@ use crate::client::{ClientError, Request, Response};
 use crate::config::Config;
 use crate::config::address::{HostPort, is_loopback};
 use crate::domain::key::Printable;
-use crate::runtime::{net, time};
+use crate::runtime::time;
 
+pub(super) mod addresses;
 mod transport;
 
 /// Address of a node's HTTP interface: `http://127.0.0.1:8001`. Without a scheme it is `https` for
@@ -111,20 +112,10 @@ pub(super) async fn ask(
     request: Request,
     timeout: Duration,
 ) -> Result<Response, Failure> {
-    let host = node.at.to_string();
     let deadline = time::now() + timeout;
-    let found = time::timeout_at(deadline, net::lookup_host(&host)).await;
-    let found = found.map_err(|_| {
-        Failure::unavailable(format!("cannot find {host}: the name server did not answer in time"))
-    })?;
-    let addresses = found.map_err(|error| {
-        Failure::unavailable(format!("cannot find {host}: {error}; check the name in --node"))
-    })?;
-    let address = addresses.first().ok_or_else(|| {
-        Failure::unavailable(format!("{host} has no address; check the name in --node"))
-    })?;
-    let credentials = node.credentials(*address, deadline).await?;
-    let answer = credentials.client(*address).send(request, deadline).await;
+    let address = addresses::choose(&node.at.to_string(), deadline).await?;
+    let credentials = node.credentials(address, deadline).await?;
+    let answer = credentials.client(address).send(request, deadline).await;
     answer.map_err(|error| no_response(&error))
 }
 

@@ -258,10 +258,11 @@ async fn credentials_for(target: &str, address: SocketAddr) -> Result<Credential
 
 async fn resolve(target: &str) -> Result<SocketAddr, BenchError> {
     let bad = |reason: String| BenchError::Target { target: target.to_owned(), reason };
+    target.trim_end_matches('/').parse::<NodeUrl>().map_err(bad)?;
     let host = target.split_once("://").map_or(target, |(_, host)| host).trim_end_matches('/');
-    let found = crate::runtime::net::lookup_host(host).await;
-    let found = found.map_err(|error| bad(format!("{error}: write it as http://host:port")))?;
-    found.first().copied().ok_or_else(|| bad("it has no address".into()))
+    let deadline = crate::runtime::time::now() + Duration::from_secs(10);
+    let chosen = super::node_url::addresses::choose(host, deadline).await;
+    chosen.map_err(|failure| bad(failure.message))
 }
 
 /// Prints what is being measured, since a run takes many seconds.
