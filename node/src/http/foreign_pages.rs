@@ -83,6 +83,7 @@ fn is_own(config: &Config, host: &[u8]) -> bool {
         || name.eq_ignore_ascii_case("localhost")
         || [&config.http, &config.advertise.http]
             .into_iter()
+            .chain(&config.security.names)
             .any(|own| name.eq_ignore_ascii_case(name_of(own)))
 }
 
@@ -106,6 +107,8 @@ mod tests {
         {
             assert!(is_own(&config, own.as_bytes()), "{own}");
         }
+        config.security.names = vec!["shop.internal".to_owned()];
+        assert!(is_own(&config, b"Shop.internal:443") && !is_own(&config, b"a.shop.internal"));
         for foreign in ["", "::1", "[::1", "evil", "1.2.3.4.evil", "localhost.evil:1", "a:b:1"] {
             assert!(!is_own(&config, foreign.as_bytes()), "{foreign}");
         }

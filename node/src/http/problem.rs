@@ -100,8 +100,8 @@ impl Problem {
     /// 403: the request came over loopback, and its `Host` is no name of the node.
     pub fn foreign_host(host: &str) -> Self {
         let detail = format!(
-            "{host} is no name of this node: use its address or localhost, or set advertise.http \
-             to that name"
+            "{host} is no name of this node: use its address or localhost, or add that name to \
+             security.names"
         );
         Self::new(StatusCode::FORBIDDEN, "foreign-host", detail)
     }
