@@ -43,7 +43,7 @@ pub(super) async fn answer(
 ) -> Result<Response, Problem> {
     let path = request.uri.path();
     if request.method != Method::GET {
-        return Ok(Problem::wrong_method(&request.method, path).allowing("GET"));
+        return Ok(Problem::wrong_method(&request.method, path).allowing("GET,HEAD"));
     }
     let key = query::key_of(path.strip_prefix(PATH).unwrap_or_default())?;
     caller.may(Right::Read, &key)?;

@@ -100,7 +100,11 @@ async fn answer(
     );
     let method = Answers::place_of(request.method().as_str());
     let connection = &entry.connection;
-    let (parts, incoming) = request.into_parts();
+    let (mut parts, incoming) = request.into_parts();
+    // Every route of GET also takes HEAD: hyper leaves out the body.
+    if parts.method == Method::HEAD {
+        parts.method = Method::GET;
+    }
     let mut upload = Upload::new(incoming, &parts.headers, connection);
     let answered = match foreign_pages::check(&app.config, connection.is_local(), &parts) {
         Ok(()) if entry.is_extra() && !ops::is_always_answered(parts.uri.path()) => {
@@ -137,7 +141,7 @@ async fn dispatch(
     }
     let caller = Caller::identify(app, connection, needs, &request.headers)
         .inspect_err(|_| app.metrics.http_access_refused.increment())?;
-    let reads = matches!(request.method, Method::GET | Method::HEAD);
+    let reads = request.method == Method::GET;
     let response = if kv::is_key(path) {
         let started = time::now();
         let reads_lww = reads && is_lww(app, path);

@@ -49,7 +49,7 @@ pub(super) async fn answer(
     request: &Parts,
 ) -> Result<Response, Problem> {
     if request.method != Method::GET {
-        return Ok(Problem::wrong_method(&request.method, PATH).allowing("GET"));
+        return Ok(Problem::wrong_method(&request.method, PATH).allowing("GET,HEAD"));
     }
     // No right can name this bucket, so only the right to read all buckets covers it.
     caller.may_read_all("*")?;

@@ -47,7 +47,7 @@ pub(super) async fn answer(
     request: &Parts,
 ) -> Result<Response, Problem> {
     if request.method != Method::GET {
-        return Ok(Problem::wrong_method(&request.method, "a bucket").allowing("GET"));
+        return Ok(Problem::wrong_method(&request.method, "a bucket").allowing("GET,HEAD"));
     }
     let bucket = query::bucket_of(bucket)?;
     // Any key will do: it checks the bucket's name, and the refusal of a listing is about no key.

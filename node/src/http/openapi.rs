@@ -92,6 +92,7 @@ fn description(bounds: &Bounds) -> Value {
             "title": "Starling",
             "version": env!("CARGO_PKG_VERSION"),
             "summary": "A replicated key-value store",
+            "description": "Every path that takes GET also takes HEAD.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "paths": paths,

@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use percent_encoding::percent_decode_str;
 
+use super::export::split_query;
 use super::problem::Problem;
 use crate::config::Config;
 use crate::domain::key::{Key, Token};
@@ -193,12 +194,9 @@ pub fn batch(
     config: &Config,
     replicas: u8,
 ) -> Result<(Parameters, Parameters), Problem> {
-    let without = |name: &str| {
-        let pairs = query.unwrap_or_default().split('&');
-        pairs.filter(|pair| !pair.starts_with(name)).collect::<Vec<_>>().join("&")
-    };
-    let reads = parse(Some(&without("w=")), Operation::Read, config, replicas)?;
-    let writes = parse(Some(&without("r=")), Operation::Delete, config, replicas)?;
+    let without = |name| split_query(query, BATCH, [name]).map(|(_, rest)| rest);
+    let reads = parse(Some(&without("w")?), Operation::Read, config, replicas)?;
+    let writes = parse(Some(&without("r")?), Operation::Delete, config, replicas)?;
     Ok((reads, writes))
 }
 
@@ -291,6 +289,8 @@ pub fn place_of(value: String, mark: char) -> Result<String, Problem> {
     place.filter(|place| place.contains(mark)).ok_or_else(|| Problem::no_such_page(&value))
 }
 
+/// Parameters of a batch.
+pub(super) const BATCH: &str = "r, w, sloppy, timeout_ms";
 /// Parameters of a listing.
 pub(super) const LISTING: &str = "prefix, start, limit, reverse, r, timeout_ms";
 /// Parameters of `/v1/cluster/conflicts`.

@@ -140,7 +140,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: batch::PATH,
         summary: "Read, write and delete many keys, each for itself",
         needs: Needs::Keys,
-        query: "",
+        query: query::BATCH,
         body: Some("Batch"),
         contexts: false,
         answers: &[(200, "one result for each, with a status of its own", Shape::Json("Results"))],

@@ -16,6 +16,7 @@ mod membership;
 mod renewal;
 mod repair;
 mod requests;
+mod routes;
 mod server;
 mod wire;
 mod work;
