@@ -44,6 +44,16 @@ pub fn find() -> Option<PathBuf> {
 impl Browser {
     /// Starts `program` and opens `address`.
     pub fn open(program: &Path, address: &str) -> Self {
+        Self::start(program, address, None)
+    }
+
+    /// Like [`open`](Self::open), for the user with this `home` directory. Chromium trusts the CAs
+    /// in its `.pki/nssdb`. Names in `.example` resolve to loopback.
+    pub fn open_as(program: &Path, address: &str, home: &Path) -> Self {
+        Self::start(program, address, Some(home))
+    }
+
+    fn start(program: &Path, address: &str, home: Option<&Path>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let pipe = |name: &str| {
             let path = folder.path().join(name);
@@ -58,6 +68,10 @@ impl Browser {
         command.args(["--no-first-run", "--disable-sync", "--disable-background-networking"]);
         command.arg("--disable-component-update");
         command.arg(format!("--user-data-dir={}", folder.path().join("profile").display()));
+        if let Some(home) = home {
+            command.env("HOME", home).arg("--no-proxy-server");
+            command.arg("--host-resolver-rules=MAP *.example 127.0.0.1");
+        }
         // Chromium does not start as root without this. The folder is new, so its owner runs the
         // test.
         if folder.path().metadata().unwrap().uid() == 0 {

@@ -32,6 +32,7 @@ mod releases;
 mod ring;
 mod stop;
 mod wait;
+mod web;
 
 use load::{Credentials, Load, check};
 use wait::until;
