@@ -9,16 +9,21 @@
 """
 
 from . import merges
+from ._batch import Delete, Get, Put
+from ._entry import Entry
 from ._json import JsonNumber
-from .client import Bucket, Entry, Store
+from .client import Bucket, Store
 from .errors import Conflict, NotFound, Refused, StarlingError, Unavailable
 
 __all__ = [
     "Bucket",
     "Conflict",
+    "Delete",
     "Entry",
+    "Get",
     "JsonNumber",
     "NotFound",
+    "Put",
     "Refused",
     "StarlingError",
     "Store",

@@ -4,42 +4,29 @@ from __future__ import annotations
 
 import ssl
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
-from datetime import datetime
+from dataclasses import replace
+from datetime import datetime, timezone
 from typing import Any, TypeVar
 from urllib.parse import quote
 
+from . import _batch
+from ._batch import Delete, Get, Put
+from ._entry import Entry as Entry
+from ._entry import Found, not_found
 from ._json import dumps
-from .errors import Conflict, NotFound, Refused, StarlingError
+from .errors import Refused, StarlingError
 from .merges import Merge
-from .nodes import Answer, Nodes, Request
+from .nodes import WAIT_MIN_S, Answer, Nodes, Request, has_no_news
 
 T = TypeVar("T")
 
 _TTL_MAX_S = 100 * 365 * 24 * 3600
 """Longest TTL that a node accepts."""
 
-
-@dataclass(frozen=True)
-class Entry:
-    """A key with its value."""
-
-    key: str
-    value: Any
-    context: str
-    """Stands for what was read. A `put` or `delete` with it replaces exactly that."""
-
-
-@dataclass(frozen=True)
-class _Found:
-    """The result of a read."""
-
-    values: Sequence[Any]
-    context: str
-    expires_at: str | None
-    is_lww: bool
+_POLL_MAX_S = 30.0
+"""Longest single request of a watch. Proxies often end a request after 60 seconds."""
 
 
 class Store:
@@ -60,17 +47,47 @@ class Store:
         self._nodes = Nodes([nodes] if isinstance(nodes, str) else nodes, token, tls)
         self._timeout_s = timeout
 
-    def bucket(self, name: str) -> Bucket:
-        """Returns a bucket. Buckets need not be created."""
-        return Bucket(self._nodes, name, self._timeout_s)
+    def bucket(
+        self,
+        name: str,
+        *,
+        r: int | str | None = None,
+        w: int | str | None = None,
+        sloppy: bool | None = None,
+    ) -> Bucket:
+        """Returns a bucket. Buckets need not be created.
+
+        `r` and `w` say how many replicas must respond to its reads and writes: a number, or a level
+        such as `"one"` or `"all"`. With `sloppy=False`, fallback nodes do not count.
+        """
+        return Bucket(self._nodes, name, self._timeout_s, _query(r=r, w=w, sloppy=sloppy))
+
+    def batch(
+        self,
+        operations: Iterable[Get | Put | Delete],
+        *,
+        r: int | str | None = None,
+        w: int | str | None = None,
+        sloppy: bool | None = None,
+    ) -> list[Entry | str | Exception]:
+        """Runs any number of operations, in no order. It is not a transaction.
+
+        Returns one result for each: an `Entry` for a `Get`, a context for a `Put` or `Delete`, or
+        the error that the single call would raise. Check them all: it raises only for a value that
+        is no JSON, and then nothing was sent.
+        """
+        return _batch.run(self._nodes, operations, _query(r=r, w=w, sloppy=sloppy), self._timeout_s)
 
 
 class Bucket:
     """The keys of one bucket. The module `errors` says what each call may raise."""
 
-    def __init__(self, nodes: Nodes, name: str, timeout_s: float) -> None:
+    def __init__(
+        self, nodes: Nodes, name: str, timeout_s: float, quorum: Mapping[str, str] | None = None
+    ) -> None:
         self._nodes = nodes
-        self._path = f"/v1/kv/{quote(name, safe='')}"
+        self._name = name
+        self._quorum = quorum or {}
         self._timeout_s = timeout_s
 
     def update(
@@ -112,44 +129,96 @@ class Bucket:
                     self._write(key, value, found, ttl, deadline)
         return merge.read(value)
 
-    def get(self, key: str, merge: Merge[Any] | None = None) -> Entry:
-        """Returns the value of a key. Without `merge`, several values raise `Conflict`."""
-        found = self._read(key, self._deadline())
-        if not found.values:
-            error = NotFound(f"there is no value under {key}")
-            error.context = found.context
-            raise error
-        return _entry(key, found.values, found.context, merge)
+    def get(self, key: str, merge: Merge[Any] | None = None, *, after: str = "") -> Entry:
+        """Returns the value of a key. Without `merge`, several values raise `Conflict`. With the
+        context of an earlier call in `after`, the value is at least as new."""
+        return self._read(key, self._deadline(), after).entry(key, merge)
 
-    def put(self, key: str, value: Any, context: str = "", *, ttl: int | None = None) -> str:
+    def watch(
+        self, key: str, merge: Merge[Any] | None = None, *, after: str = "", wait: float = 30.0
+    ) -> Entry | None:
+        """Waits for a write that the context `after` does not cover, and returns what `get` would.
+        Raises `NotFound` once the value is deleted or has expired.
+
+        Without `after` it waits until the key has a value. Returns `None` if nothing happens for
+        `wait` seconds, which may be `math.inf`.
+        """
+        if not wait >= 0:
+            raise ValueError(f"wait is {wait}: give a number of seconds, at least 0")
+        end = time.monotonic() + wait
+        while True:
+            # No longer than the timeout of a write, which the node must allow anyway.
+            until = min(end, time.monotonic() + min(self._timeout_s * 0.9, _POLL_MAX_S))
+            request = replace(self._get(key, after), wait_until=until)
+            answer = self._ask(request, until + self._timeout_s)
+            if not has_no_news(request, answer.status):
+                return Found.of_answer(answer).entry(key, merge)
+            # Also after a response that came a moment early.
+            if time.monotonic() + WAIT_MIN_S >= end:
+                return None
+
+    def put(
+        self,
+        key: str,
+        value: Any,
+        context: str = "",
+        *,
+        ttl: int | None = None,
+        expires_at: datetime | None = None,
+    ) -> str:
         """Writes any JSON. It replaces what was read with `context`, or everything if that is `*`.
-        Without one it stands beside other values. Returns a context for the next write."""
-        request = self._put(key, value, context, ttl, may_repeat=False)
+        Without one it stands beside other values. Returns a context for the next write.
+
+        The value expires at `expires_at`, or else after `ttl` seconds, or else never.
+        """
+        request = replace(self._put(key, value, context, ttl, expires_at), may_repeat=False)
         return self._ask(request, self._deadline()).context
+
+    def prolong(self, key: str, ttl: int, context: str = "") -> str:
+        """Lets a value expire `ttl` seconds from now, without sending it. Returns a context.
+
+        Raises `NotFound` if it is gone. It is `Refused` with status 409 if the key has siblings, or
+        another value than the one that was read with `context`.
+        """
+        query = {**self._parameters("w", "sloppy"), "ttl": str(ttl)}
+        answer = self._ask(Request("PATCH", self._path_of(key), query, context), self._deadline())
+        if answer.status == 404:
+            raise not_found(key, answer.context)
+        return answer.context
 
     def delete(self, key: str, context: str = "") -> None:
         """Deletes what was read with `context`, or without one what is there."""
-        request = Request("DELETE", self._path_of(key), context=context, may_repeat=False)
+        query = self._parameters("w", "sloppy")
+        request = Request("DELETE", self._path_of(key), query, context, may_repeat=False)
         self._ask(request, self._deadline())
 
     def list(
         self,
-        prefix: str,
+        prefix: str = "",
         merge: Merge[Any] | None = None,
         *,
         on_error: Callable[[str, Exception], object] | None = None,
+        reverse: bool = False,
+        start_after: str = "",
+        page_size: int | None = None,
     ) -> Iterator[Entry]:
         """Returns the keys that begin with `prefix`, in order. It must hold a whole tag, such as
-        `{ada}/`.
+        `{ada}/`. Without one, it returns the whole bucket, in no useful order.
+
+        `reverse` and the key `start_after` need a prefix. One request fetches `page_size` keys.
 
         A key fails if `merge` cannot read it, or with `Conflict` if it has several values and there
         is no merge. The listing goes on, and `on_error` gets the key and its error. Without
         `on_error`, the first error is raised after the last key.
         """
         first_error = None
-        for item in self._items(prefix):
+        query = _query(prefix=prefix, start=start_after, reverse=reverse or None, limit=page_size)
+        if start_after and not prefix:
+            text = "a listing can start after a key only with a prefix"
+            raise Refused(text, 400, "bad-parameter")
+        for item in self._items({**self._parameters("r"), **query}):
             try:
-                entry = _entry(item["key"], _values(item), item["context"], merge)
+                entry = Found.of_item(item).entry(item["key"], merge)
             except Exception as error:  # noqa: BLE001 - a custom merge may raise anything
                 if on_error:
                     on_error(item["key"], error)
@@ -160,33 +229,23 @@ class Bucket:
         if first_error is not None:
             raise first_error
 
-    def _items(self, prefix: str) -> Iterator[Mapping[str, Any]]:
-        query = {"prefix": prefix}
+    def _items(self, query: dict[str, str]) -> Iterator[Mapping[str, Any]]:
         while True:
-            page = self._ask(Request("GET", self._path, query), self._deadline()).body
+            page = self._ask(Request("GET", self._path_of(), query), self._deadline()).body
             yield from page["items"]
             if page["next"] is None:
                 return
             query["start"] = page["next"]
 
-    def _read(self, key: str, deadline: float) -> _Found:
-        answer = self._ask(Request("GET", self._path_of(key)), deadline)
-        if answer.status == 404:
-            return _Found([], answer.context, None, answer.is_lww)
-        one = {"value": answer.body, "expires_at": answer.expires_at}
-        shown = one if answer.status == 200 else answer.body
-        return _Found(_values(shown), answer.context, _expiry(shown), answer.is_lww)
+    def _read(self, key: str, deadline: float, after: str = "") -> Found:
+        return Found.of_answer(self._ask(self._get(key, after), deadline))
 
-    def _write(self, key: str, value: Any, found: _Found, ttl: int | None, deadline: float) -> int:
+    def _write(self, key: str, value: Any, found: Found, ttl: int | None, deadline: float) -> int:
         """Returns how many siblings the key has now, or 0 if it had too many for one more."""
         expires_at = found.expires_at if ttl is None else None
-        if expires_at:
-            # Older nodes ignore `Expires-At` and use the TTL.
-            end = datetime.strptime(expires_at, "%Y-%m-%dT%H:%M:%S.%f%z").timestamp()
-            ttl = min(max(round(end - time.time()), 1), _TTL_MAX_S)
-        request = self._put(key, value, found.context, ttl, may_repeat=True)
+        request = self._put(key, value, found.context, ttl, expires_at)
         try:
-            answer = self._ask(replace(request, expires_at=expires_at), deadline)
+            answer = self._ask(request, deadline)
         except Refused as error:
             if error.status != 409:
                 raise
@@ -194,41 +253,44 @@ class Bucket:
         siblings: int = answer.body["siblings"]
         return siblings
 
+    def _get(self, key: str, after: str) -> Request:
+        query = {**self._parameters("r", "sloppy"), **_query(after=after)}
+        return Request("GET", self._path_of(key), query)
+
     def _put(
-        self, key: str, value: Any, context: str, ttl: int | None, may_repeat: bool
+        self, key: str, value: Any, context: str, ttl: int | None, expires_at: datetime | None
     ) -> Request:
+        header = None
+        if expires_at:
+            # Older nodes ignore `Expires-At` and use the TTL.
+            ttl = min(max(round(expires_at.timestamp() - time.time()), 1), _TTL_MAX_S)
+            in_utc = expires_at.astimezone(timezone.utc).isoformat(timespec="milliseconds")
+            header = in_utc.replace("+00:00", "Z")
+        query = {**self._parameters("w", "sloppy"), **_query(ttl=ttl)}
         body = dumps(value).encode()
-        query = {} if ttl is None else {"ttl": str(ttl)}
-        return Request("PUT", self._path_of(key), query, context, body, may_repeat)
+        return Request("PUT", self._path_of(key), query, context, body, expires_at=header)
+
+    def _parameters(self, *names: str) -> dict[str, str]:
+        return {name: self._quorum[name] for name in names if name in self._quorum}
 
     def _ask(self, request: Request, deadline: float) -> Answer:
         return self._nodes.ask(request, self._timeout_s, deadline)
 
-    def _path_of(self, key: str) -> str:
-        return f"{self._path}/{quote(key, safe='')}"
+    def _path_of(self, *key: str) -> str:
+        """Returns the path of the bucket, or of a key in it."""
+        names = [self._name, *key]
+        if "" in names:
+            raise Refused("the name of a bucket or key cannot be empty", 400, "bad-key")
+        return "/v1/kv/" + "/".join(quote(name, safe="") for name in names)
 
     def _deadline(self) -> float:
         return time.monotonic() + self._timeout_s
 
 
-def _values(shown: Mapping[str, Any]) -> Sequence[Any]:
-    """Returns the values of a key, as an answer shows them. Deleted siblings have none."""
-    siblings = shown.get("siblings", [shown])
-    return [sibling["value"] for sibling in siblings if "value" in sibling]
-
-
-def _expiry(shown: Mapping[str, Any]) -> str | None:
-    """Returns when the last value of a key expires, or `None` if one of them never does."""
-    siblings = shown.get("siblings", [shown])
-    times = [sibling.get("expires_at") for sibling in siblings if "value" in sibling]
-    # These times sort as text.
-    return max(times, default=None) if all(times) else None
-
-
-def _entry(key: str, values: Sequence[Any], context: str, merge: Merge[Any] | None) -> Entry:
-    if merge:
-        return Entry(key, merge.read(merge.merge(values)), context)
-    if len(values) > 1:
-        text = f"{key} has {len(values)} values: give a merge, or write one with their context"
-        raise Conflict(text, values, context)
-    return Entry(key, values[0], context)
+def _query(**parameters: object) -> dict[str, str]:
+    """Returns the parameters that are set, as text."""
+    given = {name: value for name, value in parameters.items() if value not in (None, "")}
+    return {
+        name: str(value).lower() if isinstance(value, bool) else str(value)
+        for name, value in given.items()
+    }

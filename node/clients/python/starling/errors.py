@@ -38,7 +38,7 @@ class Conflict(StarlingError):
 
 class Refused(StarlingError):
     """The store does not accept the request, such as one without the right token. The text is the
-    store's own, and says what to do. The client itself refuses with the kind `lww-bucket`."""
+    store's own, and says what to do. The client itself refuses with status 400."""
 
     def __init__(self, text: str, status: int, kind: str) -> None:
         super().__init__(text)

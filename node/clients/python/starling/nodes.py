@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import math
 import random
 import re
 import selectors
@@ -39,6 +40,9 @@ IDLE_MAX_S = 4.0
 TIMEOUT_MAX_MS = 60_000
 """Longest time that a node allows for a request."""
 
+WAIT_MIN_S = 0.1
+"""Shortest long poll. A node needs a moment to look at a replica."""
+
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 """Longest answer."""
 
@@ -54,11 +58,13 @@ class Request:
     value: bytes | None = None
     may_repeat: bool = True
     expires_at: str | None = None
+    wait_until: float | None = None
+    """Makes it a long poll that ends at this time of `time.monotonic`, at whichever node."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """An answer with status 200, 300, or 404 for a key without a value."""
+    """An answer with status 200, 300, 304, or 404 for a key without a value."""
 
     status: int
     context: str
@@ -90,12 +96,11 @@ class Nodes:
 
         `timeout_s` is the time for the whole call of the application, and `deadline` its end.
         """
-        attempt_s = timeout_s / ATTEMPTS if request.may_repeat else timeout_s
         reason = "no time was left"
         outcome_unknown = False
-        for node in self._in_turn(deadline):
+        for node in self.in_turn(deadline):
             try:
-                return node.ask(request, min(deadline - time.monotonic(), attempt_s))
+                return node.ask(request, attempt_time(request, timeout_s, deadline))
             except Unavailable as error:
                 reason = str(error)
                 outcome_unknown |= error.outcome_unknown
@@ -107,7 +112,7 @@ class Nodes:
                 raise
         raise Unavailable(f"the store did not answer in time: {reason}", outcome_unknown)
 
-    def _in_turn(self, deadline: float) -> Iterator[_Node]:
+    def in_turn(self, deadline: float) -> Iterator[_Node]:
         """Yields the nodes until the deadline: first those that do not rest. Then it pauses, and
         begins again."""
         while True:
@@ -137,33 +142,39 @@ class _Node:
         self._unused: list[tuple[_Connection, float]] = []
 
     def ask(self, request: Request, timeout_s: float) -> Answer:
-        """Sends a request once. After `Unavailable` the node rests."""
-        deadline = time.monotonic() + timeout_s
+        """Sends a request once. A long poll adds its wait to `timeout_s`. After `Unavailable` the
+        node rests."""
+        began = time.monotonic()
+        wait_s = 0.0 if request.wait_until is None else max(request.wait_until - began, WAIT_MIN_S)
         may_have_written = False
         try:
             connection = self._connect(timeout_s)
             may_have_written = request.method != "GET"
-            response, body = self._exchange(connection, request, deadline)
+            response, body = self._exchange(connection, request, began + timeout_s, wait_s)
             # This fails for the page of a proxy, which is no JSON.
-            answer = loads(body.decode(errors="replace"))
+            answer = None if response.status == 304 else loads(body.decode(errors="replace"))
         except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
-            self.rests_until = time.monotonic() + REST_S
+            self.rest()
             raise Unavailable(f"{self._url}: {error}", may_have_written) from error
         self.rests_until = 0.0
         status = response.status
         problem = answer if status >= 400 and isinstance(answer, dict) else {}
-        kind = problem.get("type", "")
-        if status in (200, 300) or kind == "no-such-key":
-            context = response.getheader("Causal-Context", "")
-            is_lww = response.getheader("Conflict-Policy") == "lww"
-            return Answer(status, context, answer, response.getheader("Expires-At"), is_lww)
-        text = problem.get("detail", f"{self._url} answers with HTTP status {status}")
-        if status < 500 and status not in (408, 429):
-            raise Refused(text, status, kind)
+        problem = {"detail": f"{self._url} answers with HTTP status {status}", **problem}
+        failure = error_of(status, problem, may_have_written)
+        if not failure and has_no_news(request, status) and time.monotonic() - began < wait_s / 2:
+            # A node that stops ends its long polls at once. Asking it again would spin.
+            failure = Unavailable(f"{self._url} ended the wait early", False)
+        if isinstance(failure, Unavailable):
+            self.rest()
+        if failure:
+            raise failure
+        context = response.getheader("Causal-Context", "")
+        is_lww = response.getheader("Conflict-Policy") == "lww"
+        return Answer(status, context, answer, response.getheader("Expires-At"), is_lww)
+
+    def rest(self) -> None:
+        """Lets other nodes be asked first for a while."""
         self.rests_until = time.monotonic() + REST_S
-        # Only a proxy leaves out the type, and it does not know the outcome.
-        is_unknown = problem.get("outcome") == "unknown" or not kind
-        raise Unavailable(text, may_have_written and is_unknown)
 
     def _connect(self, timeout_s: float) -> _Connection:
         with suppress(IndexError):
@@ -181,21 +192,23 @@ class _Node:
         return connection
 
     def _exchange(
-        self, connection: _Connection, request: Request, deadline: float
+        self, connection: _Connection, request: Request, deadline: float, wait_s: float
     ) -> tuple[http.client.HTTPResponse, bytes]:
         left_s = deadline - time.monotonic()
         # The node gives up a little earlier, so that it can say why.
         timeout_ms = min(max(int(left_s * 900), 1), TIMEOUT_MAX_MS)
-        query = urlencode({**request.query, "timeout_ms": timeout_ms})
+        wait = {"wait": f"{math.ceil(wait_s * 1000)}ms"} if wait_s else {}
+        query = urlencode({**request.query, **wait, "timeout_ms": timeout_ms})
+        deadline += wait_s
         headers = dict(self._headers)
         if request.context:
             headers["Causal-Context"] = request.context
         if request.expires_at:
             headers["Expires-At"] = request.expires_at
         sock = connection.sock
-        body = b""
+        body = bytearray()
         try:
-            sock.settimeout(max(left_s, 0.001))
+            sock.settimeout(max(left_s + wait_s, 0.001))
             connection.request(request.method, f"{request.path}?{query}", request.value, headers)
             response = connection.getresponse()
             while part := response.read1(65_536):
@@ -205,7 +218,7 @@ class _Node:
                 sock.settimeout(max(deadline - time.monotonic(), 0.001))
             if response.length:
                 # The beginning of a number is valid JSON too.
-                raise http.client.IncompleteRead(body, response.length)
+                raise http.client.IncompleteRead(bytes(body), response.length)
             response.close()
         except BaseException:
             connection.close()
@@ -214,7 +227,7 @@ class _Node:
             connection.close()
         else:
             self._unused.append((connection, time.monotonic()))
-        return response, body
+        return response, bytes(body)
 
 
 class _Connection(http.client.HTTPConnection):
@@ -238,6 +251,32 @@ class _Connection(http.client.HTTPConnection):
         self.sock.sendall(self._request)
         self._request = b""
         return super().getresponse()
+
+
+def attempt_time(request: Request, timeout_s: float, deadline: float) -> float:
+    """Returns the time that one node gets for a request."""
+    attempt_s = timeout_s / ATTEMPTS if request.may_repeat else timeout_s
+    return min(deadline - time.monotonic(), attempt_s)
+
+
+def error_of(
+    status: int, problem: Mapping[str, Any], may_have_written: bool
+) -> Refused | Unavailable | None:
+    """Returns the error that a status means. A key without a value is none."""
+    kind = problem.get("type", "")
+    if status in (200, 300, 304) or kind == "no-such-key":
+        return None
+    text = problem.get("detail", "")
+    if status < 500 and status not in (408, 429):
+        return Refused(text, status, kind)
+    # Only a proxy leaves out the type, and it does not know the outcome.
+    is_unknown = problem.get("outcome") == "unknown" or not kind
+    return Unavailable(text, may_have_written and is_unknown)
+
+
+def has_no_news(request: Request, status: int) -> bool:
+    """True if a long poll has ended without what it waits for."""
+    return status == (304 if "after" in request.query else 404)
 
 
 def _authorization(token: str | None) -> dict[str, str]:
