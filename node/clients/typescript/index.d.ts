@@ -12,8 +12,38 @@ export class Store {
   constructor(nodes: string[], options?: StoreOptions);
 
   /** Returns a bucket. Buckets need not be created. */
-  bucket(name: string): Bucket;
+  bucket(name: string, quorum?: Quorum): Bucket;
+
+  /**
+   * Runs any number of operations, in no order. It is not a transaction.
+   *
+   * Returns one result for each: an entry for a `get`, a context for a `put` or `delete`, or the
+   * error that the single call would throw. Check them all: it throws only for a value that is no
+   * JSON, and then nothing was sent.
+   */
+  batch<Each extends Operation>(
+    operations: Iterable<Each>,
+    quorum?: Quorum,
+  ): Promise<((Each extends { get: unknown } ? Entry<any> : string) | Error)[]>;
 }
+
+/** An operation of a batch. The fields are the arguments of the single calls of {@link Bucket}. */
+export type Operation =
+  | { get: { bucket: string; key: string; merge?: Merge<any>; after?: string } }
+  | { put: { bucket: string; key: string; value: unknown; context?: string; ttl?: number } }
+  | { delete: { bucket: string; key: string; context?: string } };
+
+/** How many replicas must respond. What is not set has the default of the node. */
+export interface Quorum {
+  /** To a read. */
+  r?: Level;
+  /** To a write. */
+  w?: Level;
+  /** If false, fallback nodes do not count. */
+  sloppy?: boolean;
+}
+
+export type Level = number | "one" | "quorum" | "local" | "all" | "each" | "global";
 
 export interface StoreOptions {
   /** An access token. */
@@ -43,27 +73,53 @@ export class Bucket {
     options?: { ttl?: number },
   ): Promise<Seen>;
 
-  /** Returns the value of a key. Without `merge`, several values are a {@link Conflict}. */
-  get(key: string): Promise<Entry<any>>;
-  get<Seen>(key: string, merge: Merge<Seen>): Promise<Entry<Seen>>;
+  /**
+   * Returns the value of a key. Without `merge`, several values are a {@link Conflict}. With the
+   * context of an earlier call in `after`, the value is at least as new.
+   */
+  get(key: string, merge?: undefined, options?: { after?: string }): Promise<Entry<any>>;
+  get<Seen>(key: string, merge: Merge<Seen>, options?: { after?: string }): Promise<Entry<Seen>>;
+
+  /**
+   * Waits for a write that the context `after` does not cover, and returns what `get` would. Throws
+   * {@link NotFound} once the value is deleted or has expired.
+   *
+   * Without `after` it waits until the key has a value. Returns null if nothing happens in time.
+   */
+  watch(key: string, merge?: undefined, options?: WatchOptions): Promise<Entry<any> | null>;
+  watch<Seen>(key: string, merge: Merge<Seen>, options?: WatchOptions): Promise<Entry<Seen> | null>;
 
   /**
    * Writes any JSON. It replaces what was read with `context`, or everything if that is `*`.
    * Without one it stands beside other values. Returns a context for the next write.
+   *
+   * The value expires at `expiresAt`, or else after `ttl` seconds, or else never.
    */
-  put(key: string, value: unknown, options?: { context?: string; ttl?: number }): Promise<string>;
+  put(
+    key: string,
+    value: unknown,
+    options?: { context?: string; ttl?: number; expiresAt?: Date },
+  ): Promise<string>;
+
+  /**
+   * Lets a value expire `ttl` seconds from now, without sending it. Returns a context.
+   *
+   * Throws {@link NotFound} if it is gone. It is {@link Refused} with status 409 if the key has
+   * siblings, or another value than the one that was read with `context`.
+   */
+  prolong(key: string, ttl: number, options?: { context?: string }): Promise<string>;
 
   /** Deletes what was read with `context`, or without one what is there. */
   delete(key: string, options?: { context?: string }): Promise<void>;
 
   /**
    * Returns the keys that begin with `prefix`, in order. It must hold a whole tag, such as
-   * `{ada}/`.
+   * `{ada}/`. Without one, it returns the whole bucket, in no useful order.
    *
    * A key fails if `merge` cannot read it, or with a {@link Conflict} if it has several values and
    * there is no merge. The listing goes on: see {@link ListOptions.onError}.
    */
-  list(prefix: string, merge?: undefined, options?: ListOptions): AsyncGenerator<Entry<any>, void>;
+  list(prefix?: string, merge?: undefined, options?: ListOptions): AsyncGenerator<Entry<any>, void>;
   list<Seen>(
     prefix: string,
     merge: Merge<Seen>,
@@ -74,6 +130,21 @@ export class Bucket {
 export interface ListOptions {
   /** Gets each key that fails. Without it, the first error is thrown after the last key. */
   onError?: (key: string, error: unknown) => unknown;
+  /** Lists in descending order. It needs a prefix. */
+  reverse?: boolean;
+  /** Begins after this key. It needs a prefix. */
+  startAfter?: string;
+  /** Keys that one request fetches: 100 if not set, and at most 1,000. */
+  pageSize?: number;
+}
+
+export interface WatchOptions {
+  /** The context of what you have seen. */
+  after?: string;
+  /** Longest wait, in milliseconds. It is 30,000 if not set, and may be `Infinity`. */
+  wait?: number;
+  /** Ends the wait: `watch` throws its reason. */
+  signal?: AbortSignal;
 }
 
 /**
@@ -94,6 +165,8 @@ export interface Entry<Seen> {
   value: Seen;
   /** Stands for what was read. A `put` or `delete` with it replaces exactly that. */
   context: string;
+  /** When the value expires, if it does. Merged siblings have the latest expiry. */
+  expiresAt?: Date;
 }
 
 /** Any error of this client. */

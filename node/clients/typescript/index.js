@@ -1,9 +1,12 @@
 // A store, its buckets, and the call that changes a value safely. The types in index.d.ts say how
 // to use them.
 
-import { Conflict, NotFound, Refused, StarlingError } from "./errors.js";
+import { runBatch } from "./batch.js";
+import { entry, foundInAnswer, foundInItem, notFound } from "./entry.js";
+import { Refused, StarlingError } from "./errors.js";
 import { stringify } from "./json.js";
-import { Nodes } from "./nodes.js";
+import { Nodes, WAIT_MIN_MS, hasNoNews } from "./nodes.js";
+import { canRequest } from "./transport.js";
 
 export * from "./errors.js";
 export * as merges from "./merges.js";
@@ -11,6 +14,9 @@ export { JsonNumber } from "./json.js";
 
 /** Longest TTL that a node accepts. */
 const TTL_MAX_S = 100 * 365 * 24 * 3600;
+
+/** Longest single request of a watch. Proxies often end a request after 60 seconds. */
+const POLL_MAX_MS = 30_000;
 
 export class Store {
   #nodes;
@@ -21,20 +27,28 @@ export class Store {
     this.#timeout = timeout;
   }
 
-  bucket(name) {
-    return new Bucket(this.#nodes, name, this.#timeout);
+  bucket(name, { r, w, sloppy } = {}) {
+    return new Bucket(this.#nodes, name, this.#timeout, { r, w, sloppy });
+  }
+
+  async batch(operations, { r, w, sloppy } = {}) {
+    return runBatch(this.#nodes, operations, { r, w, sloppy }, this.#timeout);
   }
 }
 
 export class Bucket {
   #nodes;
-  #path;
+  #name;
   #timeout;
+  #ofReads;
+  #ofWrites;
 
-  constructor(nodes, name, timeout) {
+  constructor(nodes, name, timeout, { r, w, sloppy } = {}) {
     this.#nodes = nodes;
-    this.#path = `/v1/kv/${segment(name)}`;
+    this.#name = String(name);
     this.#timeout = timeout;
+    this.#ofReads = { r, sloppy };
+    this.#ofWrites = { w, sloppy };
   }
 
   async update(key, change, merge, { ttl } = {}) {
@@ -73,28 +87,66 @@ export class Bucket {
     return merge.read(value);
   }
 
-  async get(key, merge) {
-    const { values, context } = await this.#read(key, this.#deadline());
-    if (values.length === 0) throw new NotFound(`there is no value under ${key}`, { context });
-    return entry(key, values, context, merge);
+  async get(key, merge, { after } = {}) {
+    if (!this.#canRequest(key)) return this.#inBatch("get", key, { merge, after });
+    return entry(key, await this.#read(key, this.#deadline(), after), merge);
   }
 
-  async put(key, value, { context, ttl } = {}) {
-    const request = this.#put(key, value, context, ttl, false);
+  async watch(key, merge, { after, wait = 30_000, signal } = {}) {
+    if (!(typeof wait === "number" && wait >= 0)) {
+      throw new RangeError(`wait is ${wait}: give a number of milliseconds, at least 0`);
+    }
+    const end = performance.now() + wait;
+    // No longer than the timeout of a write, which the node must allow anyway.
+    const poll = Math.min(this.#timeout * 0.9, POLL_MAX_MS);
+    for (;;) {
+      const waitUntil = Math.min(end, performance.now() + poll);
+      const request = { ...this.#get(key, after), waitUntil, signal };
+      const answer = await this.#ask(request, waitUntil + this.#timeout);
+      if (!hasNoNews(request, answer.status)) return entry(key, foundInAnswer(answer), merge);
+      // Also after a response that came a moment early.
+      if (performance.now() + WAIT_MIN_MS >= end) return null;
+    }
+  }
+
+  async put(key, value, { context, ttl, expiresAt } = {}) {
+    if (!this.#canRequest(key)) {
+      const seconds = expiresAt ? secondsUntil(expiresAt) : ttl;
+      return this.#inBatch("put", key, { value, context, ttl: seconds });
+    }
+    const request = { ...this.#put(key, value, context, ttl, expiresAt), mayRepeat: false };
     return (await this.#ask(request, this.#deadline())).context;
   }
 
-  async delete(key, { context } = {}) {
-    const request = { method: "DELETE", path: this.#pathOf(key), context, mayRepeat: false };
-    await this.#ask(request, this.#deadline());
+  async prolong(key, ttl, { context } = {}) {
+    const query = { ...this.#ofWrites, ttl };
+    const request = { method: "PATCH", path: this.#pathOf(key), query, context, mayRepeat: true };
+    const answer = await this.#ask(request, this.#deadline());
+    if (answer.status === 404) throw notFound(key, answer.context);
+    return answer.context;
   }
 
-  async *list(prefix, merge, { onError } = {}) {
+  async delete(key, { context } = {}) {
+    if (!this.#canRequest(key)) {
+      await this.#inBatch("delete", key, { context });
+      return;
+    }
+    const request = { method: "DELETE", path: this.#pathOf(key), query: this.#ofWrites, context };
+    await this.#ask({ ...request, mayRepeat: false }, this.#deadline());
+  }
+
+  async *list(prefix, merge, { onError, reverse, startAfter, pageSize } = {}) {
+    if (startAfter && !prefix) {
+      const message = "a listing can start after a key only with a prefix";
+      throw new Refused(message, { status: 400, kind: "bad-parameter" });
+    }
+    const range = { prefix: prefix || undefined, start: startAfter || undefined, reverse };
+    const query = { ...range, limit: pageSize, r: this.#ofReads.r };
     let firstError;
-    for await (const item of this.#items(prefix)) {
+    for await (const item of this.#items(query)) {
       let found;
       try {
-        found = entry(item.key, valuesOf(item), item.context, merge);
+        found = entry(item.key, foundInItem(item), merge);
       } catch (error) {
         if (onError) await onError(item.key, error);
         else firstError ??= error;
@@ -105,31 +157,24 @@ export class Bucket {
     if (firstError !== undefined) throw firstError;
   }
 
-  async *#items(prefix) {
-    let query = { prefix };
+  async *#items(query) {
     while (query) {
-      const request = { method: "GET", path: this.#path, query, mayRepeat: true };
+      const request = { method: "GET", path: this.#pathOf(), query, mayRepeat: true };
       const { items, next } = (await this.#ask(request, this.#deadline())).body;
       yield* items;
-      query = next === null ? null : { prefix, start: next };
+      query = next === null ? null : { ...query, start: next };
     }
   }
 
   /** Returns the values of a key, their context and their expiry. */
-  async #read(key, deadline) {
-    const request = { method: "GET", path: this.#pathOf(key), mayRepeat: true };
-    const { status, context, body, expiresAt, isLww } = await this.#ask(request, deadline);
-    if (status === 404) return { values: [], context, isLww };
-    if (status === 200) return { values: [body], context, expiresAt, isLww };
-    return { values: valuesOf(body), context, expiresAt: latestExpiry(body.siblings), isLww };
+  async #read(key, deadline, after) {
+    return foundInAnswer(await this.#ask(this.#get(key, after), deadline));
   }
 
   /** Returns how many siblings the key has now, or 0 if it had too many for one more. */
   async #write(key, value, found, ttl, deadline) {
-    const expiresAt = ttl === undefined ? found.expiresAt : null;
-    // Older nodes ignore `Expires-At` and use the TTL.
-    const seconds = expiresAt ? secondsUntil(expiresAt) : ttl;
-    const request = { ...this.#put(key, value, found.context, seconds, true), expiresAt };
+    const expiresAt = ttl === undefined ? found.expiresAt : undefined;
+    const request = this.#put(key, value, found.context, ttl, expiresAt);
     try {
       const answer = await this.#ask(request, deadline);
       return answer.body.siblings;
@@ -139,18 +184,48 @@ export class Bucket {
     }
   }
 
-  #put(key, value, context, ttl, mayRepeat) {
-    const json = stringify(value);
-    const query = ttl === undefined ? {} : { ttl };
-    return { method: "PUT", path: this.#pathOf(key), query, context, value: json, mayRepeat };
+  #get(key, after) {
+    const query = { ...this.#ofReads, after: after || undefined };
+    return { method: "GET", path: this.#pathOf(key), query, mayRepeat: true };
+  }
+
+  #put(key, value, context, ttl, expiresAt) {
+    return {
+      method: "PUT",
+      path: this.#pathOf(key),
+      // Older nodes ignore `Expires-At` and use the TTL.
+      query: { ...this.#ofWrites, ttl: expiresAt ? secondsUntil(expiresAt) : ttl },
+      expiresAt: expiresAt?.toISOString(),
+      context,
+      value: stringify(value),
+      mayRepeat: true,
+    };
+  }
+
+  /** Runs one operation as a batch, which has the names in its body and not in its path. */
+  async #inBatch(kind, key, fields) {
+    const operation = { [kind]: { bucket: this.#name, key: String(key), ...fields } };
+    const quorum = { ...this.#ofReads, ...this.#ofWrites };
+    const [result] = await runBatch(this.#nodes, [operation], quorum, this.#timeout);
+    if (result instanceof Error) throw result;
+    return result;
   }
 
   #ask(request, deadline) {
     return this.#nodes.ask(request, this.#timeout, deadline);
   }
 
-  #pathOf(key) {
-    return `${this.#path}/${segment(key)}`;
+  #canRequest(key) {
+    return canRequest(pathOf([this.#name, key]));
+  }
+
+  /** Returns the path of the bucket, or of a key in it. */
+  #pathOf(...key) {
+    const path = pathOf([this.#name, ...key]);
+    if (canRequest(path)) return path;
+    throw new TypeError(
+      'outside Node, only get, put, delete and batch work with the names "." and ".."',
+    );
   }
 
   #deadline() {
@@ -158,36 +233,14 @@ export class Bucket {
   }
 }
 
-/** Returns the values of a key, as an answer shows them. Deleted siblings have none. */
-function valuesOf(shown) {
-  const siblings = shown.siblings ?? [shown];
-  return siblings.filter((sibling) => "value" in sibling).map((sibling) => sibling.value);
-}
-
-/** Returns when the last value expires, or null if one of them never does. */
-function latestExpiry(siblings) {
-  const times = siblings.filter((one) => "value" in one).map((one) => one.expires_at);
-  return times.every(Boolean) ? times.sort().at(-1) : null;
-}
-
 function secondsUntil(time) {
-  return Math.min(Math.max(Math.round((Date.parse(time) - Date.now()) / 1000), 1), TTL_MAX_S);
+  return Math.min(Math.max(Math.round((time.getTime() - Date.now()) / 1000), 1), TTL_MAX_S);
 }
 
-/** Escapes a name for a path. `fetch` resolves "." and ".." even when they are escaped. */
-function segment(name) {
-  if (name === "." || name === "..") throw new TypeError(`fetch cannot request the name "${name}"`);
-  return encodeURIComponent(name);
-}
-
-function entry(key, values, context, merge) {
-  if (merge) return { key, value: merge.read(merge.merge(values)), context };
-  if (values.length > 1) {
-    const count = `${key} has ${values.length} values`;
-    throw new Conflict(`${count}: give a merge, or write one with their context`, {
-      values,
-      context,
-    });
+function pathOf(names) {
+  if (names.includes("")) {
+    const message = "the name of a bucket or key cannot be empty";
+    throw new Refused(message, { status: 400, kind: "bad-key" });
   }
-  return { key, value: values[0], context };
+  return `/v1/kv/${names.map(encodeURIComponent).join("/")}`;
 }

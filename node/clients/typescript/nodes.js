@@ -6,6 +6,7 @@
 
 import { Refused, Unavailable } from "./errors.js";
 import { parse } from "./json.js";
+import { exchange } from "./transport.js";
 
 /** Time for which a node is asked last, after it did not answer or could not do it. */
 const REST_MS = 10_000;
@@ -18,6 +19,9 @@ const ATTEMPTS = 3;
 
 /** Longest time that a node allows for a request. */
 const TIMEOUT_MAX_MS = 60_000;
+
+/** Shortest long poll. A node needs a moment to look at a replica. */
+export const WAIT_MIN_MS = 100;
 
 /** Errors of Node after which nothing was sent. Browsers do not say what went wrong. */
 const NOT_CONNECTED =
@@ -54,18 +58,17 @@ export class Nodes {
    * `deadline` its end.
    */
   async ask(request, timeout, deadline) {
-    const attempt = request.mayRepeat ? timeout / ATTEMPTS : timeout;
     let reason = "no time was left";
     let outcomeUnknown = false;
-    for await (const node of this.#inTurn(deadline)) {
+    for await (const node of this.inTurn(deadline)) {
       try {
-        return await this.#askOne(node, request, Math.min(deadline - performance.now(), attempt));
+        return await this.askOne(node, request, attemptTime(request, timeout, deadline));
       } catch (error) {
         if (error instanceof Refused && outcomeUnknown) {
           throw new Unavailable(error.message, { outcomeUnknown });
         }
         if (!(error instanceof Unavailable)) throw error;
-        node.restsUntil = performance.now() + REST_MS;
+        this.rest(node);
         reason = error.message;
         outcomeUnknown ||= error.outcomeUnknown;
         if (outcomeUnknown && !request.mayRepeat) throw error;
@@ -78,7 +81,7 @@ export class Nodes {
    * Yields the nodes until the deadline: first those that do not rest. Then it pauses, and begins
    * again.
    */
-  async *#inTurn(deadline) {
+  async *inTurn(deadline) {
     for (;;) {
       const now = performance.now();
       const rest = (node) => Math.max(node.restsUntil, now);
@@ -92,44 +95,89 @@ export class Nodes {
     }
   }
 
-  /** Sends a request to one node, once. */
-  async #askOne(node, { method, path, query, context, value, expiresAt }, timeout) {
+  /** Lets other nodes be asked first for a while. */
+  rest(node) {
+    node.restsUntil = performance.now() + REST_MS;
+  }
+
+  /**
+   * Sends a request to one node, once. With `waitUntil`, a time of `performance.now`, it is a long
+   * poll, and adds its wait to `timeout`.
+   */
+  async askOne(node, request, timeout) {
+    const { method, path, query, context, value, expiresAt, waitUntil, signal } = request;
+    signal?.throwIfAborted();
     const isWrite = method !== "GET";
+    const began = performance.now();
+    const wait = waitUntil === undefined ? 0 : Math.ceil(Math.max(waitUntil - began, WAIT_MIN_MS));
     // The node gives up a little earlier, so that it can say why.
     const timeoutMs = Math.min(Math.max(Math.floor(timeout * 0.9), 1), TIMEOUT_MAX_MS);
-    const target = `${node.url}${path}?${new URLSearchParams({ ...query, timeout_ms: timeoutMs })}`;
+    const search = searchOf({ ...query, timeout_ms: timeoutMs });
+    if (wait) search.set("wait", `${wait}ms`);
     const headers = { ...this.#headers };
     if (context) headers["Causal-Context"] = context;
     if (expiresAt) headers["Expires-At"] = expiresAt;
+    const controller = new AbortController();
+    const abort = () => controller.abort(new Error("no response in time"));
+    const timer = setTimeout(abort, Math.max(Math.ceil(timeout), 1) + wait);
+    signal?.addEventListener("abort", abort);
     let response;
     let answer;
     try {
-      const signal = AbortSignal.timeout(Math.max(Math.ceil(timeout), 1));
-      response = await fetch(target, { method, headers, body: value, signal });
+      const message = { method, headers, body: value, signal: controller.signal };
+      response = await exchange(node.url, path, search, message);
       // This fails for the page of a proxy, which is no JSON.
-      answer = parse(await response.text());
+      answer = response.status === 304 ? null : parse(response.text);
     } catch (error) {
-      const outcomeUnknown = isWrite && !NOT_CONNECTED.test(error.cause?.code);
+      signal?.throwIfAborted();
+      const outcomeUnknown = isWrite && !NOT_CONNECTED.test(error.cause?.code ?? error.code);
       const message = `${node.url}: ${error.cause?.message || error.message}`;
       throw new Unavailable(message, { outcomeUnknown });
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
     }
     const { status } = response;
-    const problem = status >= 400 ? answer : {};
-    if (status === 200 || status === 300 || problem.type === "no-such-key") {
-      return {
-        status,
-        context: response.headers.get("Causal-Context") ?? "",
-        expiresAt: response.headers.get("Expires-At"),
-        isLww: response.headers.get("Conflict-Policy") === "lww",
-        body: answer,
-      };
+    const detail = `${node.url} answers with HTTP status ${status}`;
+    const failure = errorOf(status, { detail, ...(status >= 400 && answer) }, isWrite);
+    if (failure) throw failure;
+    if (hasNoNews(request, status) && performance.now() - began < wait / 2) {
+      // A node that stops ends its long polls at once. Asking it again would spin.
+      throw new Unavailable(`${node.url} ended the wait early`, { outcomeUnknown: false });
     }
-    const message = problem.detail ?? `${node.url} answers with HTTP status ${status}`;
-    if (status < 500 && status !== 408 && status !== 429) {
-      throw new Refused(message, { status, kind: problem.type ?? "" });
-    }
-    // Only a proxy leaves out the type, and it does not know the outcome.
-    const outcomeUnknown = isWrite && (problem.outcome === "unknown" || !problem.type);
-    throw new Unavailable(message, { outcomeUnknown });
+    return {
+      status,
+      context: response.header("Causal-Context") ?? "",
+      expiresAt: response.header("Expires-At"),
+      isLww: response.header("Conflict-Policy") === "lww",
+      body: answer,
+    };
   }
+}
+
+/** Returns the time that one node gets for a request. */
+export function attemptTime(request, timeout, deadline) {
+  return Math.min(deadline - performance.now(), request.mayRepeat ? timeout / ATTEMPTS : timeout);
+}
+
+/** Returns the error that a status means, or null. A key without a value is none. */
+export function errorOf(status, problem, isWrite) {
+  if ([200, 300, 304].includes(status) || problem.type === "no-such-key") return null;
+  if (status < 500 && status !== 408 && status !== 429) {
+    return new Refused(problem.detail, { status, kind: problem.type ?? "" });
+  }
+  // Only a proxy leaves out the type, and it does not know the outcome.
+  const outcomeUnknown = isWrite && (problem.outcome === "unknown" || !problem.type);
+  return new Unavailable(problem.detail, { outcomeUnknown });
+}
+
+/** True if a long poll has ended without what it waits for. */
+export function hasNoNews(request, status) {
+  return status === (request.query?.after ? 304 : 404);
+}
+
+/** Returns the parameters that are set. */
+function searchOf(parameters) {
+  const given = Object.entries(parameters).filter(([, value]) => value !== undefined);
+  return new URLSearchParams(given);
 }
