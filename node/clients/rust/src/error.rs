@@ -24,7 +24,7 @@ pub enum Error {
     /// The store does not accept the request, such as one without the right token. Nothing was
     /// written. The text is the store's own, and says what to do.
     ///
-    /// The client itself refuses with status 400 and the kinds `lww-bucket` and `unreadable-value`.
+    /// The client itself refuses with status 400, and kinds such as `unreadable-value`.
     #[error("{text}")]
     Refused {
         /// What the store says.

@@ -17,20 +17,21 @@
 //!
 //! It runs on tokio. [`Bucket::update`] says how to change a value safely.
 
+mod batch;
 mod error;
 mod finite;
 mod json;
+mod listing;
 pub mod merges;
 mod nodes;
+mod quorum;
 mod raw;
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::crypto::CryptoProvider;
@@ -42,17 +43,20 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+pub use batch::{Operation, Outcome};
 pub use error::Error;
+pub use listing::Listing;
 use merges::Merge;
-use nodes::{Nodes, Request};
+use nodes::{Nodes, Poll, Request, WAIT_MIN};
+use quorum::parameter;
+pub use quorum::{Level, Quorum};
 pub use raw::RawEntry;
-use raw::{Item, Page};
 
 /// Characters to escape in a path or query: all but the unreserved ones (RFC 3986).
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-/// Errors that a listing holds back until its end. With more, it returns the oldest at once.
-const DEFERRED_MAX: usize = 10_000;
+/// Longest single request of a watch. Proxies often end a request after 60 seconds.
+const POLL_MAX: Duration = Duration::from_secs(30);
 
 /// Longest TTL that a node accepts: 100 years.
 const TTL_MAX_S: u64 = 100 * 365 * 24 * 3600;
@@ -95,8 +99,16 @@ pub struct Store {
 #[derive(Clone)]
 pub struct Bucket {
     nodes: Arc<Nodes>,
-    path: String,
-    ttl_s: Option<u64>,
+    name: String,
+    quorum: Quorum,
+    expiry: Option<Expiry>,
+}
+
+/// When a written value expires.
+#[derive(Clone, Copy)]
+enum Expiry {
+    After(Duration),
+    At(jiff::Timestamp),
 }
 
 /// What is under a key: one value or several.
@@ -108,17 +120,6 @@ pub struct Entry {
     pub values: Vec<Value>,
     /// Stands for what was read. A `put` or `delete` with it replaces exactly that.
     pub context: String,
-}
-
-/// The keys that begin with a prefix. See [`Bucket::list`].
-pub struct Listing {
-    bucket: Bucket,
-    prefix: String,
-    /// Parameter with which the next page begins. `None`: there is none.
-    next: Option<String>,
-    items: std::vec::IntoIter<Item>,
-    /// Errors of the keys that could not be read.
-    deferred: VecDeque<Error>,
 }
 
 impl Store {
@@ -143,8 +144,8 @@ impl Store {
 
     /// Returns a bucket. Buckets need not be created.
     pub fn bucket(&self, name: &str) -> Bucket {
-        let path = format!("/v1/kv/{}", utf8_percent_encode(name, ESCAPED));
-        Bucket { nodes: self.nodes.clone(), path, ttl_s: None }
+        let (nodes, name) = (self.nodes.clone(), name.to_owned());
+        Bucket { nodes, name, quorum: Quorum::default(), expiry: None }
     }
 }
 
@@ -165,7 +166,23 @@ impl Bucket {
     /// Returns the same bucket, with writes that expire after `time`, in whole seconds.
     #[must_use]
     pub fn expiring_after(self, time: Duration) -> Self {
-        Self { ttl_s: Some(time.as_secs()), ..self }
+        Self { expiry: Some(Expiry::After(time)), ..self }
+    }
+
+    /// Returns the same bucket, with writes that expire at `time`, in RFC 3339. A put with
+    /// [`RawEntry::expires_at`] keeps the expiry of the value that it replaces.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`]: it is no such time.
+    pub fn expiring_at(self, time: &str) -> Result<Self, Error> {
+        let invalid = |error| Error::Invalid(format!("{time:?} is no time in RFC 3339: {error}"));
+        Ok(Self { expiry: Some(Expiry::At(time.parse().map_err(invalid)?)), ..self })
+    }
+
+    /// Returns the same bucket, with reads and writes that need `quorum`.
+    #[must_use]
+    pub fn with_quorum(self, quorum: Quorum) -> Self {
+        Self { quorum, ..self }
     }
 
     /// Changes a value and returns the new one.
@@ -187,12 +204,12 @@ impl Bucket {
         merge: &M,
     ) -> Result<M::Seen, Error> {
         let deadline = self.nodes.deadline();
-        let answer = self.nodes.ask(&Request::get(&self.path_of(key)), deadline).await?;
+        let path = self.path_of(key)?;
+        let answer = self.nodes.ask(&self.request_to_read(&path, ""), deadline).await?;
         if answer.is_lww {
             let text = "update cannot merge in a last-write-wins bucket, which drops concurrent \
                         writes: use put, or a bucket that keeps siblings";
-            let (text, kind) = (text.to_owned(), "lww-bucket".to_owned());
-            return Err(Error::Refused { text, status: 400, kind });
+            return Err(refused("lww-bucket", text));
         }
         let mut found = RawEntry::of_read(key, answer)?;
         let old = found.decode()?.stored(merge)?;
@@ -202,7 +219,7 @@ impl Bucket {
         while siblings == 0 {
             // The key had too many siblings for one more. The next write replaces them.
             let expires_at = found.expires_at;
-            found = self.read(key, deadline).await?;
+            found = self.read(key, "", deadline).await?;
             if found.values.is_empty() {
                 found.expires_at = expires_at;
             }
@@ -210,7 +227,7 @@ impl Bucket {
             siblings = self.write(&found, &value, deadline).await?;
         }
         if siblings > 1
-            && let Ok(found) = self.read(key, deadline).await
+            && let Ok(found) = self.read(key, "", deadline).await
             && !found.values.is_empty()
             && let Ok(merged) = found.decode().and_then(|entry| entry.stored(merge))
         {
@@ -226,22 +243,61 @@ impl Bucket {
     /// # Errors
     /// [`Error::NotFound`], [`Error::Refused`], [`Error::Unavailable`].
     pub async fn get(&self, key: &str) -> Result<Entry, Error> {
-        let found = self.get_raw(key).await?;
-        if found.values.is_empty() {
-            return Err(Error::NotFound { key: found.key });
-        }
-        found.decode()
+        self.get_raw(key).await?.parse()
     }
 
-    /// Returns the values of a key as JSON text. It also reads what [`get`](Self::get) refuses
-    /// because a [`Value`] cannot hold it exactly, such as a number beyond 64 bits.
+    /// Returns the values of a key as JSON text, and their expiry. It also reads what
+    /// [`get`](Self::get) refuses because a [`Value`] cannot hold it exactly, such as `1e400`.
     ///
     /// A missing key is no error here: it has no values, and a context.
     ///
     /// # Errors
     /// [`Error::Refused`], [`Error::Unavailable`].
     pub async fn get_raw(&self, key: &str) -> Result<RawEntry, Error> {
-        self.read(key, self.nodes.deadline()).await
+        self.get_after(key, "").await
+    }
+
+    /// Like [`get_raw`](Self::get_raw), but at least as new as `after`, the context of an earlier
+    /// call.
+    ///
+    /// # Errors
+    /// [`Error::Refused`], [`Error::Unavailable`].
+    pub async fn get_after(&self, key: &str, after: &str) -> Result<RawEntry, Error> {
+        self.read(key, after, self.nodes.deadline()).await
+    }
+
+    /// Waits for a write that the context `after` does not cover, and returns what
+    /// [`get_raw`](Self::get_raw) would. That has no values once the value is deleted or has
+    /// expired.
+    ///
+    /// With an empty `after` it waits until the key has a value. Returns `None` if nothing happens
+    /// within `wait`, which may be [`Duration::MAX`]. Drop the future to stop waiting.
+    ///
+    /// # Errors
+    /// [`Error::Refused`], [`Error::Unavailable`].
+    pub async fn watch(
+        &self,
+        key: &str,
+        after: &str,
+        wait: Duration,
+    ) -> Result<Option<RawEntry>, Error> {
+        let (path, began) = (self.path_of(key)?, Instant::now());
+        let no_news = if after.is_empty() { 404 } else { 304 };
+        // No longer than the timeout of a write, which the node must allow anyway.
+        let longest = (self.nodes.timeout / 10 * 9).min(POLL_MAX);
+        loop {
+            let until = Instant::now() + wait.saturating_sub(began.elapsed()).min(longest);
+            let poll = Some(Poll { until, no_news });
+            let request = Request { poll, ..self.request_to_read(&path, after) };
+            let answer = self.nodes.ask(&request, until + self.nodes.timeout).await?;
+            if answer.status != no_news {
+                return RawEntry::of_read(key, answer).map(Some);
+            }
+            // Also after a response that came a moment early.
+            if began.elapsed() + WAIT_MIN >= wait {
+                return Ok(None);
+            }
+        }
     }
 
     /// Writes any JSON. It replaces what was read with `context`, or everything if that is `*`.
@@ -272,34 +328,50 @@ impl Bucket {
         self.put_text(key, value.get().to_owned(), context).await
     }
 
+    /// Lets a value expire `time` from now, in whole seconds, without sending it. Returns a
+    /// context.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`]: it is gone. [`Error::Refused`] with status 409: the key has siblings,
+    /// or another value than the one that was read with `context`, unless that is empty.
+    /// [`Error::Unavailable`].
+    pub async fn prolong(&self, key: &str, time: Duration, context: &str) -> Result<String, Error> {
+        let path = self.path_of(key)?;
+        let query = self.quorum.of_writes() + &parameter("ttl", Some(time.as_secs()));
+        let request = Request { method: Method::PATCH, context, ..Request::get(&path, query) };
+        let answer = self.nodes.ask(&request, self.nodes.deadline()).await?;
+        if answer.status == 404 {
+            return Err(Error::NotFound { key: key.to_owned() });
+        }
+        Ok(answer.context)
+    }
+
     /// Deletes what was read with `context`, or with an empty one what is there.
     ///
     /// # Errors
     /// As [`put`](Self::put).
     pub async fn delete(&self, key: &str, context: &str) -> Result<(), Error> {
-        let path = self.path_of(key);
-        let request = Request { method: Method::DELETE, context, ..Request::get(&path) };
-        let request = Request { may_repeat: false, ..request };
+        let path = self.path_of(key)?;
+        let request = Request::get(&path, self.quorum.of_writes());
+        let request = Request { method: Method::DELETE, context, may_repeat: false, ..request };
         self.nodes.ask(&request, self.nodes.deadline()).await?;
         Ok(())
     }
 
     /// Returns the keys that begin with `prefix`, in order. It must hold a whole tag, such as
-    /// `{ada}/`.
+    /// `{ada}/`. With an empty one, it returns the whole bucket, in no useful order.
     pub fn list(&self, prefix: &str) -> Listing {
-        let prefix = format!("prefix={}&", utf8_percent_encode(prefix, ESCAPED));
-        let next = Some(String::new());
-        Listing {
-            bucket: self.clone(),
-            prefix,
-            next,
-            items: Vec::new().into_iter(),
-            deferred: VecDeque::new(),
-        }
+        Listing::new(self.clone(), prefix)
     }
 
-    async fn read(&self, key: &str, deadline: Instant) -> Result<RawEntry, Error> {
-        RawEntry::of_read(key, self.nodes.ask(&Request::get(&self.path_of(key)), deadline).await?)
+    async fn read(&self, key: &str, after: &str, deadline: Instant) -> Result<RawEntry, Error> {
+        let path = self.path_of(key)?;
+        RawEntry::of_read(key, self.nodes.ask(&self.request_to_read(&path, after), deadline).await?)
+    }
+
+    fn request_to_read<'a>(&self, path: &'a str, after: &str) -> Request<'a> {
+        let after = parameter("after", (!after.is_empty()).then(|| escaped(after)));
+        Request::get(path, self.quorum.of_reads() + &after)
     }
 
     /// Replaces what was `found`. Returns how many siblings the key has now, or 0 if it had too
@@ -310,12 +382,10 @@ impl Bucket {
         value: &impl Serialize,
         deadline: Instant,
     ) -> Result<u64, Error> {
-        let path = self.path_of(&found.key);
-        let expires_at = found.expires_at.as_deref().filter(|_| self.ttl_s.is_none());
-        // Older nodes ignore `Expires-At` and use the TTL.
-        let ttl_s = self.ttl_s.or_else(|| seconds_until(expires_at?));
-        let put = Request::put(&path, json::encode(value)?, ttl_s);
-        let request = Request { context: &found.context, expires_at, may_repeat: true, ..put };
+        let path = self.path_of(&found.key)?;
+        let kept = || Some(Expiry::At(found.expires_at.as_ref()?.parse().ok()?));
+        let put = self.request_to_put(&path, json::encode(value)?, self.expiry.or_else(kept));
+        let request = Request { context: &found.context, may_repeat: true, ..put };
         match self.nodes.ask(&request, deadline).await {
             Ok(answer) => {
                 let written: Value = answer.parse().unwrap_or_default();
@@ -327,13 +397,28 @@ impl Bucket {
     }
 
     async fn put_text(&self, key: &str, value: String, context: &str) -> Result<String, Error> {
-        let path = self.path_of(key);
-        let request = Request { context, ..Request::put(&path, value, self.ttl_s) };
+        let path = self.path_of(key)?;
+        let request = Request { context, ..self.request_to_put(&path, value, self.expiry) };
         Ok(self.nodes.ask(&request, self.nodes.deadline()).await?.context)
     }
 
-    fn path_of(&self, key: &str) -> String {
-        format!("{}/{}", self.path, utf8_percent_encode(key, ESCAPED))
+    fn request_to_put<'a>(&self, path: &'a str, value: String, end: Option<Expiry>) -> Request<'a> {
+        let (ttl_s, expires_at) = match end {
+            None => (None, None),
+            Some(Expiry::After(time)) => (Some(time.as_secs()), None),
+            // Older nodes ignore `Expires-At` and use the TTL.
+            Some(Expiry::At(time)) => (Some(seconds_until(time)), Some(format!("{time:.3}"))),
+        };
+        let get = Request::get(path, self.quorum.of_writes() + &parameter("ttl", ttl_s));
+        Request { method: Method::PUT, value: value.into(), expires_at, may_repeat: false, ..get }
+    }
+
+    fn path(&self) -> Result<String, Error> {
+        Ok(format!("/v1/kv/{}", segment(&self.name)?))
+    }
+
+    fn path_of(&self, key: &str) -> Result<String, Error> {
+        Ok(format!("{}/{}", self.path()?, segment(key)?))
     }
 }
 
@@ -375,60 +460,26 @@ impl Entry {
     }
 }
 
-impl Listing {
-    /// Returns the next key, or `None` after the last one.
-    ///
-    /// Keys that [`Bucket::get`] cannot read exactly come after all others, each as an error.
-    ///
-    /// # Errors
-    /// [`Error::Refused`], [`Error::Unavailable`]: call it again to go on.
-    pub async fn next(&mut self) -> Result<Option<Entry>, Error> {
-        loop {
-            for item in self.items.by_ref() {
-                match RawEntry::of_item(item).decode() {
-                    Ok(entry) => return Ok(Some(entry)),
-                    Err(error) => self.deferred.push_back(error),
-                }
-            }
-            let has_room = self.deferred.len() <= DEFERRED_MAX;
-            let Some(start) = self.next.as_ref().filter(|_| has_room) else {
-                return self.deferred.pop_front().map_or(Ok(None), Err);
-            };
-            let query = format!("{}{start}", self.prefix);
-            let request = Request { query, ..Request::get(&self.bucket.path) };
-            let answer = self.bucket.nodes.ask(&request, self.bucket.nodes.deadline()).await?;
-            let page: Page = answer.parse()?;
-            self.next = page.next.map(|token| format!("start={token}&"));
-            self.items = page.items.into_iter();
-        }
-    }
-}
-
-impl<'a> Request<'a> {
-    fn get(path: &'a str) -> Self {
-        let (query, value) = (String::new(), Bytes::new());
-        Self {
-            method: Method::GET,
-            path,
-            query,
-            context: "",
-            expires_at: None,
-            value,
-            may_repeat: true,
-        }
-    }
-
-    fn put(path: &'a str, value: String, ttl_s: Option<u64>) -> Self {
-        let query = ttl_s.map(|ttl| format!("ttl={ttl}&")).unwrap_or_default();
-        let value = Bytes::from(value);
-        Self { method: Method::PUT, query, value, may_repeat: false, ..Self::get(path) }
-    }
-}
-
-/// Returns the TTL that ends nearest to a time in RFC 3339.
-fn seconds_until(expires_at: &str) -> Option<u64> {
-    let left = jiff::Timestamp::now().duration_until(expires_at.parse().ok()?);
-    let left = Duration::try_from(left);
+/// Returns the TTL that ends nearest to `time`.
+fn seconds_until(time: jiff::Timestamp) -> u64 {
+    let left = Duration::try_from(jiff::Timestamp::now().duration_until(time));
     let rounded = left.unwrap_or_default() + Duration::from_millis(500);
-    Some(rounded.as_secs().clamp(1, TTL_MAX_S))
+    rounded.as_secs().clamp(1, TTL_MAX_S)
+}
+
+/// Escapes the name of a bucket or key for a path.
+fn segment(name: &str) -> Result<impl fmt::Display, Error> {
+    if name.is_empty() {
+        return Err(refused("bad-key", "the name of a bucket or key cannot be empty"));
+    }
+    Ok(escaped(name))
+}
+
+fn escaped(text: &str) -> impl fmt::Display {
+    utf8_percent_encode(text, ESCAPED)
+}
+
+/// Makes the error for a request that the client itself refuses.
+fn refused(kind: &str, text: &str) -> Error {
+    Error::Refused { text: text.to_owned(), status: 400, kind: kind.to_owned() }
 }

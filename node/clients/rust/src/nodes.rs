@@ -14,8 +14,8 @@ use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Method, Uri};
 use rustls::pki_types::ServerName;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use serde_json::value::RawValue;
 use starling_http1::{self as http1, Connection, IDLE_MAX};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::error::Error;
+use crate::quorum::parameter;
 
 /// Time for which a node is asked last, after it did not answer or could not do it.
 const REST: Duration = Duration::from_secs(10);
@@ -37,6 +38,9 @@ const ATTEMPTS: u32 = 3;
 /// Longest time that a node allows for a request.
 const TIMEOUT_MAX_MS: u128 = 60_000;
 
+/// Shortest long poll. A node needs a moment to look at a replica.
+pub(crate) const WAIT_MIN: Duration = Duration::from_millis(100);
+
 /// Longest answer.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -48,12 +52,37 @@ pub(crate) struct Request<'a> {
     pub(crate) query: String,
     pub(crate) context: &'a str,
     /// When the value expires, as a read has returned it.
-    pub(crate) expires_at: Option<&'a str>,
+    pub(crate) expires_at: Option<String>,
     pub(crate) value: Bytes,
     pub(crate) may_repeat: bool,
+    pub(crate) poll: Option<Poll>,
 }
 
-/// An answer with status 200, 300, or 404 for a key without a value.
+/// What makes a read a long poll.
+#[derive(Clone, Copy)]
+pub(crate) struct Poll {
+    /// When it ends, at whichever node.
+    pub(crate) until: Instant,
+    /// Status of the response if what it waits for has not come.
+    pub(crate) no_news: u16,
+}
+
+impl<'a> Request<'a> {
+    pub(crate) fn get(path: &'a str, query: String) -> Self {
+        Self {
+            method: Method::GET,
+            path,
+            query,
+            context: "",
+            expires_at: None,
+            value: Bytes::new(),
+            may_repeat: true,
+            poll: None,
+        }
+    }
+}
+
+/// An answer with status 200, 300, 304, or 404 for a key without a value.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) context: String,
@@ -73,10 +102,56 @@ impl Answer {
     }
 }
 
+/// An error document. Fields that it lacks are empty.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Problem {
+    #[serde(rename = "type")]
+    kind: String,
+    detail: String,
+    outcome: String,
+}
+
+impl Problem {
+    pub(crate) fn of(status: u16, body: &RawValue) -> Self {
+        let parsed = (status >= 400).then(|| serde_json::from_str(body.get()).ok());
+        parsed.flatten().unwrap_or_default()
+    }
+
+    /// Fails with the error that a status means. A key without a value is none.
+    pub(crate) fn check(self, status: u16, may_have_written: bool) -> Result<(), Error> {
+        let Self { kind, detail, outcome } = self;
+        if matches!(status, 200 | 300 | 304) || kind == "no-such-key" {
+            return Ok(());
+        }
+        if status < 500 && !matches!(status, 408 | 429) {
+            return Err(Error::Refused { text: detail, status, kind });
+        }
+        // Only a proxy leaves out the type, and it does not know the outcome.
+        let is_unknown = outcome == "unknown" || kind.is_empty();
+        Err(Error::Unavailable { reason: detail, outcome_unknown: may_have_written && is_unknown })
+    }
+}
+
 /// The nodes of a cluster.
 pub(crate) struct Nodes {
     nodes: Vec<Node>,
+    pub(crate) timeout: Duration,
+}
+
+/// The nodes until a deadline: first those that do not rest. Then it pauses, and begins again.
+pub(crate) struct Turns<'a> {
+    nodes: &'a Nodes,
+    deadline: Instant,
+    round: std::vec::IntoIter<&'a Node>,
+}
+
+/// One attempt at one node.
+pub(crate) struct Turn<'a> {
+    node: &'a Node,
+    /// Time for the whole call, and what is left of it.
     timeout: Duration,
+    left: Duration,
 }
 
 /// One node.
@@ -138,35 +213,66 @@ impl Nodes {
         request: &Request<'_>,
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        let attempt = if request.may_repeat { self.timeout / ATTEMPTS } else { self.timeout };
         let mut last = "no time was left".to_owned();
         let mut is_unknown = false;
-        loop {
-            let now = Instant::now();
-            let mut nodes: Vec<&Node> = self.nodes.iter().collect();
-            nodes.sort_by_key(|node| node.state().rests_until.max(now));
-            for node in nodes {
-                let left = deadline.saturating_duration_since(Instant::now());
-                if left.is_zero() {
-                    let reason = format!("the store did not answer in time: {last}");
-                    return Err(Error::Unavailable { reason, outcome_unknown: is_unknown });
-                }
-                match node.ask(request, min(left, attempt)).await {
-                    Err(Error::Unavailable { reason, outcome_unknown }) => {
-                        is_unknown |= outcome_unknown;
-                        if is_unknown && !request.may_repeat {
-                            return Err(Error::Unavailable { reason, outcome_unknown });
-                        }
-                        last = reason;
+        let mut turns = self.in_turn(deadline);
+        while let Some(turn) = turns.next().await {
+            match turn.ask(request).await {
+                Err(Error::Unavailable { reason, outcome_unknown }) => {
+                    is_unknown |= outcome_unknown;
+                    if is_unknown && !request.may_repeat {
+                        return Err(Error::Unavailable { reason, outcome_unknown });
                     }
-                    Err(Error::Refused { text, .. }) if is_unknown => {
-                        return Err(Error::Unavailable { reason: text, outcome_unknown: true });
-                    }
-                    answer => return answer,
+                    last = reason;
                 }
+                Err(Error::Refused { text, .. }) if is_unknown => {
+                    return Err(Error::Unavailable { reason: text, outcome_unknown: true });
+                }
+                answer => return answer,
             }
-            sleep_until(min(Instant::now() + PAUSE, deadline)).await;
         }
+        let reason = format!("the store did not answer in time: {last}");
+        Err(Error::Unavailable { reason, outcome_unknown: is_unknown })
+    }
+
+    pub(crate) fn in_turn(&self, deadline: Instant) -> Turns<'_> {
+        Turns { nodes: self, deadline, round: self.round() }
+    }
+
+    fn round(&self) -> std::vec::IntoIter<&Node> {
+        let now = Instant::now();
+        let mut nodes: Vec<&Node> = self.nodes.iter().collect();
+        nodes.sort_by_cached_key(|node| node.state().rests_until.max(now));
+        nodes.into_iter()
+    }
+}
+
+impl<'a> Turns<'a> {
+    pub(crate) async fn next(&mut self) -> Option<Turn<'a>> {
+        if self.round.as_slice().is_empty() {
+            sleep_until(min(Instant::now() + PAUSE, self.deadline)).await;
+            self.round = self.nodes.round();
+        }
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        let node = self.round.next().filter(|_| !left.is_zero())?;
+        Some(Turn { node, timeout: self.nodes.timeout, left })
+    }
+}
+
+impl Turn<'_> {
+    /// Sends a request once. After `Unavailable` the node rests.
+    pub(crate) async fn ask(&self, request: &Request<'_>) -> Result<Answer, Error> {
+        let attempt = if request.may_repeat { self.timeout / ATTEMPTS } else { self.timeout };
+        let answer = self.node.ask(request, min(self.left, attempt)).await;
+        if matches!(answer, Err(Error::Unavailable { .. })) {
+            self.rest();
+        }
+        answer
+    }
+
+    /// Lets other nodes be asked first for a while.
+    pub(crate) fn rest(&self) {
+        self.node.state().rests_until = Instant::now() + REST;
     }
 }
 
@@ -214,52 +320,45 @@ impl Node {
         state
     }
 
-    /// Sends a request once. After `Unavailable` the node rests.
+    /// Sends a request once. A long poll adds its wait to `time`.
     async fn ask(&self, request: &Request<'_>, time: Duration) -> Result<Answer, Error> {
+        let began = Instant::now();
+        let wait = request.poll.map(|poll| poll.until.duration_since(began).max(WAIT_MIN));
+        // The node gives up a little earlier, so that it can say why.
+        let timeout_ms = (time.as_millis() * 9 / 10).clamp(1, TIMEOUT_MAX_MS);
+        let waits = parameter("wait", wait.map(|wait| format!("{}ms", wait.as_millis())));
+        let target = format!("{}?{}{waits}timeout_ms={timeout_ms}", request.path, request.query);
+        let wait = wait.unwrap_or_default();
         let mut is_sent = false;
-        let exchanged = timeout(time, self.exchange(request, time, &mut is_sent)).await;
+        let exchanged = timeout(time + wait, self.exchange(request, &target, &mut is_sent)).await;
         let may_have_written = is_sent && request.method != Method::GET;
-        let unavailable = |reason, outcome_unknown| {
-            self.state().rests_until = Instant::now() + REST;
-            Err(Error::Unavailable { reason, outcome_unknown })
+        let unavailable = |why: &str| Error::Unavailable {
+            reason: format!("{}: {why}", self.url),
+            outcome_unknown: may_have_written,
         };
-        let answer = match exchanged {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => {
-                return unavailable(format!("{}: {error}", self.url), may_have_written);
-            }
-            Err(_) => return unavailable(format!("{}: no answer", self.url), may_have_written),
-        };
-        let status = &answer.status;
-        let problem = if *status >= 400 { answer.parse().unwrap_or_default() } else { Value::Null };
-        let field = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
-        let kind = field("type");
-        if matches!(status, 200 | 300) || kind == "no-such-key" {
-            return Ok(answer);
+        let answer = exchanged.map_err(|_| unavailable("no answer"))?;
+        let answer = answer.map_err(|error| unavailable(&error.to_string()))?;
+        let status = answer.status;
+        let mut problem = Problem::of(status, &answer.body);
+        if problem.detail.is_empty() {
+            problem.detail = format!("{} answers with status {status}", self.url);
         }
-        let text = match field("detail") {
-            empty if empty.is_empty() => format!("{} answers with status {status}", self.url),
-            text => text,
-        };
-        if *status < 500 && !matches!(status, 408 | 429) {
-            return Err(Error::Refused { text, status: *status, kind });
+        problem.check(status, may_have_written)?;
+        if request.poll.is_some_and(|poll| poll.no_news == status) && began.elapsed() < wait / 2 {
+            // A node that stops ends its long polls at once. Asking it again would spin.
+            return Err(unavailable("it ended the wait early"));
         }
-        // Only a proxy leaves out the type, and it does not know the outcome.
-        let is_unknown = field("outcome") == "unknown" || kind.is_empty();
-        unavailable(text, may_have_written && is_unknown)
+        Ok(answer)
     }
 
     /// Sends a request, and sets `is_sent` if the node may have got a part of it.
     async fn exchange(
         &self,
         request: &Request<'_>,
-        time: Duration,
+        target: &str,
         is_sent: &mut bool,
     ) -> Result<Answer, Failure> {
         let mut sender = self.connect().await?;
-        // The node gives up a little earlier, so that it can say why.
-        let timeout_ms = (time.as_millis() * 9 / 10).clamp(1, TIMEOUT_MAX_MS);
-        let target = format!("{}?{}timeout_ms={timeout_ms}", request.path, request.query);
         let mut message = hyper::Request::new(Full::new(request.value.clone()));
         *message.method_mut() = request.method.clone();
         *message.uri_mut() = target.parse()?;
@@ -270,7 +369,7 @@ impl Node {
         if !request.context.is_empty() {
             headers.insert("causal-context", HeaderValue::from_str(request.context)?);
         }
-        if let Some(expires_at) = request.expires_at {
+        if let Some(expires_at) = &request.expires_at {
             headers.insert("expires-at", HeaderValue::from_str(expires_at)?);
         }
         *is_sent = true;
@@ -285,7 +384,8 @@ impl Node {
         let body = answer.into_body();
         self.state().unused.push((sender, Instant::now()));
         // This fails for the page of a proxy, which is no JSON.
-        Ok(Answer { status, context, expires_at, is_lww, body: serde_json::from_slice(&body)? })
+        let body = serde_json::from_slice(if status == 304 { b"null" } else { &body[..] })?;
+        Ok(Answer { status, context, expires_at, is_lww, body })
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {

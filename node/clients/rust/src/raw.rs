@@ -5,9 +5,11 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::nodes::Answer;
-use crate::{Entry, Error, json};
+use crate::{Entry, Error, json, refused};
 
-/// The values of a key as JSON text. See [`Bucket::get_raw`](crate::Bucket::get_raw).
+/// The values of a key as JSON text, with their expiry.
+///
+/// See [`Bucket::get_raw`](crate::Bucket::get_raw).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RawEntry {
@@ -66,7 +68,18 @@ impl RawEntry {
         Self { key: item.key, values, context: item.context, expires_at }
     }
 
-    /// Parses the values.
+    /// Parses the values, as [`Bucket::get`](crate::Bucket::get) does.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`]: there are none. [`Error::Refused`]: one cannot be read exactly.
+    pub fn parse(&self) -> Result<Entry, Error> {
+        if self.values.is_empty() {
+            return Err(Error::NotFound { key: self.key.clone() });
+        }
+        self.decode()
+    }
+
+    /// Parses the values. There may be none.
     pub(crate) fn decode(&self) -> Result<Entry, Error> {
         let values = self.values.iter().map(|value| json::decode(value.get()));
         let values = values.collect::<Result<_, _>>().map_err(|why| unreadable(&self.key, &why))?;
@@ -76,8 +89,7 @@ impl RawEntry {
 
 /// Makes the error for a value that this client would change by reading it.
 pub(crate) fn unreadable(key: &str, why: &str) -> Error {
-    let text = format!("cannot read {key:?} exactly ({why}): use get_raw");
-    Error::Refused { text, status: 400, kind: "unreadable-value".to_owned() }
+    refused("unreadable-value", &format!("cannot read {key:?} exactly ({why}): use get_raw"))
 }
 
 /// Reads a field that is there. It may be `null`.
