@@ -5,11 +5,17 @@ from __future__ import annotations
 import itertools
 import json
 import sys
+import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from starling import Conflict, StarlingError, Store, Unavailable, merges
+from starling import Conflict, Delete, Entry, Get, Put, StarlingError, Store, Unavailable, merges
+
+CALLS = ("get", "expiry", "watch", "put", "prolong", "delete")
+LIST_OPTIONS = ("reverse", "start_after", "page_size")
 
 
 def plain(value: Any) -> Any:
@@ -49,19 +55,26 @@ class Player:
 
     def __init__(self, case: dict[str, Any], cluster: dict[str, Any]) -> None:
         nodes = case.get("nodes", ["first", "second", "third"])
-        store = Store(
+        token = case.get("token", "all")
+        self.store = Store(
             [cluster["nodes"][name] for name in nodes],
-            token=cluster["tokens"][case.get("token", "all")],
+            token=cluster["tokens"].get(token, token),
             authority=cluster["authority"],
             timeout=case.get("timeout", 10),
         )
-        self.bucket = store.bucket("python")
-        self.case = case["case"]
-        self.context = ""
+        self.name = case.get("bucket", "python")
+        self.quorum = case.get("quorum", {})
+        self.bucket = self.store.bucket(self.name, **self.quorum)
+        self.case = case
+        self.contexts: dict[str, str] = {}
+        self.last: Any = None
 
     def play(self, step: dict[str, Any]) -> None:
+        self.expect(step, lambda: self.call(step))
+
+    def expect(self, step: dict[str, Any], call: Callable[[], Any]) -> None:
         try:
-            found = self.call(step)
+            found = call()
         except StarlingError as error:
             expected = step.get("fails", {})
             check(expected.get("error"), type(error).__name__)
@@ -70,7 +83,7 @@ class Player:
                 check(expected["outcome_unknown"], error.outcome_unknown)
             if isinstance(error, Conflict):
                 check(expected["values"], sorted(error.values))
-                self.context = error.context
+                self.remember(step, error.context)
             return
         assert "fails" not in step, f"it gives {found}"
         check(step.get("gives"), plain(found))
@@ -85,20 +98,74 @@ class Player:
                 return changed(value, step["change"])
 
             return self.bucket.update(self.key(step["update"]), change, merge)
-        if "get" in step:
-            return self.bucket.get(self.key(step["get"]), merge).value
+        if "batch" in step:
+            results = self.store.batch(map(self.operation, step["batch"]), **self.quorum)
+            check(len(step["batch"]), len(results))
+            for one, result in zip(step["batch"], results):
+                self.expect(one, partial(self.show, one, result))
+            return None
+        if "list" in step or "keys" in step:
+            options = {name: step[name] for name in LIST_OPTIONS if name in step}
+            prefix = step.get("list", step.get("keys"))
+            entries = self.bucket.list(*([prefix] if prefix else []), **options)
+            if "keys" in step:
+                return [entry.key for entry in entries]
+            return {entry.key: entry.value for entry in entries}
+        key, context = self.key_of(step), self.context_of(step)
+        if "watch" in step:
+            with ThreadPoolExecutor() as pool:
+                wait = step.get("wait", 60)
+                watch = pool.submit(self.bucket.watch, key, merge, after=context, wait=wait)
+                for other in step.get("meanwhile", []):
+                    self.play(other)
+                entry = watch.result()
+            return self.show(step, entry) if entry else "no news"
         if "put" in step:
-            context = step.get("context", "")
-            context = self.context if context == "of the last step" else context
-            self.bucket.put(self.key(step["put"]), step["value"], context)
-        elif "delete" in step:
-            self.bucket.delete(self.key(step["delete"]))
-        else:
-            return {entry.key: entry.value for entry in self.bucket.list(step["list"], merge)}
+            expiry = {"expires_at": self.last.expires_at} if "expires" in step else {}
+            written = self.bucket.put(key, step["value"], context, ttl=step.get("ttl"), **expiry)
+            return self.show(step, written)
+        if "prolong" in step:
+            return self.show(step, self.bucket.prolong(key, step["ttl"], context))
+        if "delete" in step:
+            return self.bucket.delete(key, context)
+        return self.show(step, self.bucket.get(key, merge, after=context))
+
+    def operation(self, step: dict[str, Any]) -> Get | Put | Delete:
+        key, context = self.key_of(step), self.context_of(step)
+        if "put" in step:
+            return Put(self.name, key, step["value"], context, step.get("ttl"))
+        if "delete" in step:
+            return Delete(self.name, key, context)
+        return Get(self.name, key, getattr(merges, step.get("merge", ""), None), context)
+
+    def show(self, step: dict[str, Any], result: Entry | str | Exception) -> Any:
+        """Returns a result as the table has it."""
+        if isinstance(result, Exception):
+            raise result
+        if isinstance(result, str):
+            return self.remember(step, result)
+        check(self.key_of(step), result.key)
+        self.remember(step, result.context)
+        self.last = result
+        if "expiry" in step:
+            return result.expires_at and round((result.expires_at.timestamp() - time.time()) / 3600)
+        return result.value
+
+    def remember(self, step: dict[str, Any], context: str) -> None:
+        self.contexts[step.get("as", "of the last step")] = context
+        self.contexts["of the last step"] = context
+
+    def context_of(self, step: dict[str, Any]) -> str:
+        name = step.get("context", step.get("after", ""))
+        return self.contexts.get(name, name)
+
+    def key_of(self, step: dict[str, Any]) -> str:
+        return self.key(next(step[call] for call in CALLS if call in step))
 
     def key(self, name: str) -> str:
         """Each case has keys of its own."""
-        return name if name.startswith("{") else f"{self.case}/{name}"
+        is_whole = name.startswith("{") or "bucket" in self.case
+        return name if is_whole else f"{self.case['case']}/{name}"
 
 
 def count_together(together: dict[str, Any], cluster: dict[str, Any]) -> None:
@@ -128,7 +195,7 @@ def main() -> None:
             try:
                 player.play(step)
             except Exception as error:
-                raise AssertionError(f"{case['case']}: {json.dumps(step)}") from error
+                raise AssertionError(f"{case['case']}: {json.dumps(step):.500}") from error
     count_together(table["together"], cluster)
 
 

@@ -12,11 +12,12 @@ import socket
 import threading
 import unittest
 from contextlib import closing
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
-from starling import NotFound, Refused, Store, Unavailable, merges
+from starling import Entry, Get, NotFound, Put, Refused, Store, Unavailable, merges
 
 URL = os.environ["NODE_URL"]
 
@@ -74,6 +75,11 @@ class ClientTest(unittest.TestCase):
             self.bucket.update(key, lambda fields: {**fields, "other": 1}, merges.map)
             self.assertIn(field, self.raw("GET", key)[0])
         self.assertEqual(len(list(self.bucket.list("{t}", merges.map))), len(texts))
+        entries = self.store.batch(Get(self.name, f"{{t}}{index}") for index in range(len(texts)))
+        values = [entry.value for entry in entries if isinstance(entry, Entry)]
+        self.store.batch(Put(self.name, str(index), value) for index, value in enumerate(values))
+        for index, text in enumerate(texts):
+            self.assertIn(f'"value":{text},', self.raw("GET", str(index))[0])
 
     def test_copied_numbers_keep_their_digits(self) -> None:
         self.raw("PUT", "k", "[0.1234567890123456789012]")
@@ -88,7 +94,20 @@ class ClientTest(unittest.TestCase):
         self.assertRaises(TypeError, self.bucket.update, "{t}", lambda _: {1}, merges.set)
         cart = {"milk": float("nan")}
         self.assertRaises(ValueError, self.bucket.update, "{t}", lambda _: cart, merges.cart)
+        puts = [Put(self.name, "{t}", 1), Put(self.name, "{t}", cart)]
+        self.assertRaises(ValueError, self.store.batch, puts)
         self.assertEqual(list(self.bucket.list("{t}")), [])
+
+    def test_batch_of_over_8_mib_is_split(self) -> None:
+        # The node refuses each value, and not the request.
+        results = self.store.batch([Put(self.name, "k", "ü" * (2 << 20))] * 2)
+        self.assertEqual([getattr(one, "kind", one) for one in results], ["pair-too-large"] * 2)
+
+    def test_expiry_may_be_in_any_time_zone(self) -> None:
+        end = datetime(2090, 1, 31, 12, 0, 0, 5000, timezone(timedelta(hours=2)))
+        self.bucket.put("k", 1, expires_at=end)
+        self.assertEqual(self.raw("GET", "k")[1], "2090-01-31T10:00:00.005Z")
+        self.assertEqual([entry.expires_at for entry in self.bucket.list()], [end])
 
     def test_listing_goes_on_after_an_odd_key(self) -> None:
         self.bucket.put("{t}a", "no counter")

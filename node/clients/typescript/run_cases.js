@@ -38,24 +38,31 @@ function mergeCase({ merge, values, gives, reads, fails }) {
 
 /** Plays the steps of one case. */
 class Player {
+  #store;
+  #name;
   #bucket;
   #case;
-  #context;
+  #contexts = new Map();
+  #last;
 
-  constructor(
-    { case: name, nodes = ["first", "second", "third"], token = "all", timeout = 10 },
-    cluster,
-  ) {
+  constructor(case_, cluster) {
+    const { nodes = ["first", "second", "third"], token = "all", timeout = 10 } = case_;
     const urls = nodes.map((node) => cluster.nodes[node]);
-    const store = new Store(urls, { token: cluster.tokens[token], timeout: timeout * 1000 });
-    this.#bucket = store.bucket("typescript");
-    this.#case = name;
+    const options = { token: cluster.tokens[token] ?? token, timeout: timeout * 1000 };
+    this.#store = new Store(urls, options);
+    this.#name = case_.bucket ?? "typescript";
+    this.#bucket = this.#store.bucket(this.#name, case_.quorum);
+    this.#case = case_;
   }
 
-  async play(step) {
+  play(step) {
+    return this.#expect(step, () => this.#call(step));
+  }
+
+  async #expect(step, call) {
     let found;
     try {
-      found = await this.#call(step);
+      found = await call();
     } catch (error) {
       if (!(error instanceof StarlingError)) throw error;
       const { error: name, says = "", outcome_unknown, values } = step.fails ?? {};
@@ -64,7 +71,7 @@ class Player {
       if (error instanceof Unavailable) assert.equal(error.outcomeUnknown, outcome_unknown, error);
       if (error instanceof Conflict) {
         assert.deepEqual(error.values.sort(), values);
-        this.#context = error.context;
+        this.#remember(step, error.context);
       }
       return;
     }
@@ -81,22 +88,77 @@ class Player {
       };
       return this.#bucket.update(this.#key(step.update), change, merge);
     }
-    if ("get" in step) return (await this.#bucket.get(this.#key(step.get), merge)).value;
-    if ("put" in step) {
-      const context = step.context === "of the last step" ? this.#context : step.context;
-      await this.#bucket.put(this.#key(step.put), step.value, { context });
-    } else if ("delete" in step) {
-      await this.#bucket.delete(this.#key(step.delete));
-    } else {
-      const found = {};
-      for await (const { key, value } of this.#bucket.list(step.list, merge)) found[key] = value;
-      return found;
+    if ("batch" in step) {
+      const operations = step.batch.map((one) => this.#operation(one));
+      const results = await this.#store.batch(operations, this.#case.quorum);
+      assert.equal(results.length, operations.length);
+      for (const [index, one] of step.batch.entries()) {
+        await this.#expect(one, () => this.#show(one, results[index]));
+      }
+      return;
     }
+    if ("list" in step || "keys" in step) {
+      const { reverse, start_after: startAfter, page_size: pageSize } = step;
+      const prefix = step.list || step.keys;
+      const listing = this.#bucket.list(prefix, merge, { reverse, startAfter, pageSize });
+      const found = [];
+      for await (const { key, value } of listing) found.push([key, value]);
+      return "keys" in step ? found.map(([key]) => key) : Object.fromEntries(found);
+    }
+    const [key, context] = [this.#keyOf(step), this.#contextOf(step)];
+    if ("watch" in step) {
+      const [entry] = await Promise.all([
+        this.#bucket.watch(key, merge, { after: context, wait: (step.wait ?? 60) * 1000 }),
+        ...(step.meanwhile ?? []).map((other) => this.play(other)),
+      ]);
+      return entry ? this.#show(step, entry) : "no news";
+    }
+    if ("put" in step) {
+      const options = { context, ttl: step.ttl, expiresAt: step.expires && this.#last.expiresAt };
+      return this.#show(step, await this.#bucket.put(key, step.value, options));
+    }
+    if ("prolong" in step) {
+      return this.#show(step, await this.#bucket.prolong(key, step.ttl, { context }));
+    }
+    if ("delete" in step) return this.#bucket.delete(key, { context });
+    return this.#show(step, await this.#bucket.get(key, merge, { after: context }));
+  }
+
+  #operation(step) {
+    const names = { bucket: this.#name, key: this.#keyOf(step) };
+    const context = this.#contextOf(step);
+    if ("put" in step) return { put: { ...names, value: step.value, context, ttl: step.ttl } };
+    if ("delete" in step) return { delete: { ...names, context } };
+    return { get: { ...names, merge: merges[step.merge], after: context } };
+  }
+
+  /** Returns a result as the table has it. */
+  #show(step, result) {
+    if (result instanceof Error) throw result;
+    if (typeof result === "string") return this.#remember(step, result);
+    assert.equal(result.key, this.#keyOf(step));
+    this.#remember(step, result.context);
+    this.#last = result;
+    if (!("expiry" in step)) return result.value;
+    return result.expiresAt ? Math.round((result.expiresAt - Date.now()) / 3_600_000) : null;
+  }
+
+  #remember(step, context) {
+    this.#contexts.set(step.as ?? "of the last step", context).set("of the last step", context);
+  }
+
+  #contextOf(step) {
+    const name = step.context ?? step.after;
+    return this.#contexts.get(name) ?? name;
+  }
+
+  #keyOf({ get, expiry, watch, put, prolong, delete: remove }) {
+    return this.#key(get ?? expiry ?? watch ?? put ?? prolong ?? remove);
   }
 
   /** Each case has keys of its own. */
   #key(name) {
-    return name.startsWith("{") ? name : `${this.#case}/${name}`;
+    return name.startsWith("{") || "bucket" in this.#case ? name : `${this.#case.case}/${name}`;
   }
 }
 
@@ -120,7 +182,7 @@ for (const case_ of table.cases) {
   const player = new Player(case_, cluster);
   for (const step of case_.steps) {
     await player.play(step).catch((error) => {
-      throw new Error(`${case_.case}: ${JSON.stringify(step)}`, { cause: error });
+      throw new Error(`${case_.case}: ${JSON.stringify(step).slice(0, 500)}`, { cause: error });
     });
   }
 }

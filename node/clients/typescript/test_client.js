@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { inspect } from "node:util";
-import { NotFound, Store, merges } from "./index.js";
+import { NotFound, Store, merges } from "starling-client";
 
 const url = String(process.env.NODE_URL);
 const name = crypto.randomUUID();
@@ -39,6 +39,16 @@ test("update keeps other fields", async () => {
   const others = [];
   for await (const { value } of bucket.list("{kept}", merges.map)) others.push(value.other);
   assert.deepEqual(others, Array(texts.length).fill(1));
+  const keys = texts.map((_, index) => ({ bucket: name, key: `{kept}${index}` }));
+  const entries = await store.batch(keys.map((get) => ({ get })));
+  const copies = entries.map((entry, index) => {
+    assert(!(entry instanceof Error));
+    return { put: { bucket: name, key: `copy${index}`, value: entry.value } };
+  });
+  await store.batch(copies);
+  for (const [index, text] of texts.entries()) {
+    assert((await raw(`copy${index}`)).text.includes(`"value":${text},`), text);
+  }
 });
 
 test("numbers come back with their type", async () => {
@@ -69,7 +79,36 @@ test("what cannot be read again is not stored", async () => {
   }
   await assert.rejects(bucket.update("none", () => new Map(), merges.map), TypeError);
   await assert.rejects(bucket.get("none"), NotFound);
-  assert.throws(() => store.bucket("."), TypeError);
+  const put = (/** @type {unknown} */ value) => ({ put: { bucket: name, key: "none", value } });
+  await assert.rejects(store.batch([put(1), put(undefined)]), TypeError);
+  await assert.rejects(bucket.get("none"), NotFound);
+});
+
+test("where only fetch is there, a batch reaches the names that it would resolve", async (t) => {
+  Reflect.set(globalThis, "Deno", {});
+  t.after(() => Reflect.deleteProperty(globalThis, "Deno"));
+  for (const [dots, key] of /** @type {const} */ ([[bucket, ".."], [store.bucket("."), name]])) {
+    await dots.put(key, 1n << 64n, { ttl: 9000 });
+    const { value, context, expiresAt } = await dots.get(key);
+    assert.deepEqual([value, expiresAt instanceof Date], [1n << 64n, true]);
+    await assert.rejects(dots.prolong(key, 1), /only get, put, delete and batch/);
+    await dots.delete(key, { context });
+    await assert.rejects(dots.get(key), NotFound);
+  }
+});
+
+test("a batch of over 8 MiB is split", async () => {
+  const put = { bucket: name, key: "k", value: "ü".repeat(2 << 20) };
+  // The node refuses each value, and not the request.
+  const kinds = (await store.batch([{ put }, { put }])).map((one) => Object(one).kind);
+  assert.deepEqual(kinds, ["pair-too-large", "pair-too-large"]);
+});
+
+test("a signal ends a watch", async () => {
+  const options = { after: await bucket.put("watched", 1), wait: Infinity };
+  const watch = bucket.watch("watched", undefined, { ...options, signal: AbortSignal.timeout(50) });
+  await assert.rejects(watch, { name: "TimeoutError" });
+  await assert.rejects(bucket.watch("watched", undefined, { wait: NaN }), RangeError);
 });
 
 test("a listing goes on after an odd key", async () => {

@@ -19,11 +19,16 @@ use super::encryption::new_secret;
 use super::{BUSY_MACHINE, Processes, free_row, ports, serve, until};
 
 mod generated;
+mod limits;
+mod mock;
+mod packages;
 mod rust;
 mod values;
 
 /// Plays the cases with the client for one language.
 struct Player {
+    /// Its folder in `node/clients`.
+    name: &'static str,
     program: &'static str,
     /// Code that ends with an error if the program is too old.
     check: [&'static str; 2],
@@ -33,11 +38,13 @@ struct Player {
 
 const PLAYERS: &[Player] = &[
     Player {
+        name: "python",
         program: "python3",
         check: ["-c", "import sys; sys.exit(sys.version_info < (3, 9))"],
         file: "python/run_cases.py",
     },
     Player {
+        name: "typescript",
         program: "node",
         check: ["-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)"],
         file: "typescript/run_cases.js",
@@ -57,11 +64,13 @@ impl Player {
         can_play
     }
 
-    /// Starts to play what the files in `folder` say. Returns the file with its errors too.
-    fn start(&self, folder: &Path) -> (Child, PathBuf) {
+    /// Starts to play `table` with the files in `folder`. Returns the file with its errors too.
+    fn start(&self, table: &Value, folder: &Path) -> (Child, PathBuf) {
+        let cases = folder.join(self.name).with_extension("json");
+        std::fs::write(&cases, table.to_string()).unwrap();
         let mut command = Command::new(self.program);
         command.arg(clients().join(self.file));
-        command.args([folder.join("cases.json"), folder.join("cluster.json")]);
+        command.args([cases, folder.join("cluster.json")]);
         command.env("PYTHONDONTWRITEBYTECODE", "1");
         command.env("NODE_EXTRA_CA_CERTS", folder.join("ca.pem"));
         let log = folder.join(self.program);
@@ -72,6 +81,18 @@ impl Player {
 
 fn clients() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
+}
+
+/// Returns all cases for one client, and gives their scripts to `mocks`.
+fn table_of(client: &str, mocks: &mock::Mocks) -> Value {
+    let table = std::fs::read_to_string(clients().join("cases.json")).unwrap();
+    let mut table: Value = table.replace("$client", client).parse().unwrap();
+    table["merges"].as_array_mut().unwrap().extend(generated::cases());
+    let at_limits = limits::cases(client, &table["names"]);
+    let cases = table["cases"].as_array_mut().unwrap();
+    cases.extend(at_limits);
+    cases.iter_mut().for_each(|case| mocks.take_over(client, case));
+    table
 }
 
 /// Starts three nodes that need access tokens. The first two encrypt what clients send.
@@ -159,7 +180,7 @@ fn clients_play_their_cases_and_count_together_while_a_node_dies() {
         // The system accepts connections to it, and nothing answers.
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let forgetful = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let cluster = json!({
+        let mut cluster = json!({
             "nodes": {
                 "first": format!("https://{first}"),
                 "second": format!("https://{second}"),
@@ -176,13 +197,12 @@ fn clients_play_their_cases_and_count_together_while_a_node_dies() {
             "authority": folder.join("ca.pem"),
         });
         task::spawn(forget(forgetful, third));
+        let mocks = mock::Mocks::start(&mut cluster["nodes"]).await;
 
-        let table = std::fs::read(clients().join("cases.json")).unwrap();
-        let mut table: Value = serde_json::from_slice(&table).unwrap();
-        table["merges"].as_array_mut().unwrap().extend(generated::cases());
-        std::fs::write(folder.join("cases.json"), table.to_string()).unwrap();
         std::fs::write(folder.join("cluster.json"), cluster.to_string()).unwrap();
-        let mut playing: Vec<_> = players.iter().map(|player| player.start(&folder)).collect();
+        let play = |player: &&Player| player.start(&table_of(player.name, &mocks), &folder);
+        let mut playing: Vec<_> = players.iter().map(play).collect();
+        let table = table_of("rust", &mocks);
 
         let options = Options {
             token: cluster["tokens"]["reader"].as_str().map(str::to_owned),
@@ -218,6 +238,7 @@ fn clients_play_their_cases_and_count_together_while_a_node_dies() {
             let is_success = ended.await.success();
             assert!(is_success, "{}", std::fs::read_to_string(log).unwrap());
         }
+        mocks.assert_all_played();
         let count = shared.get("count").await.unwrap().merged(&Counter).unwrap();
         assert_eq!(count, each * (1 + players.len() as i64));
     })

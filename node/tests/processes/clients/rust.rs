@@ -1,15 +1,18 @@
 //! Plays the table of cases with the client for Rust.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map as Object, Value, json};
 use starling::runtime::task;
 use starling_client::merges::{Cart, Counter, Map, Merge, Set};
-use starling_client::{Bucket, Error, Options, Store};
+use starling_client::{Bucket, Error, Level, Operation, Options, Outcome, Quorum, RawEntry, Store};
+
+const LAST: &str = "of the last step";
 
 /// Plays all cases. Panics if one fails.
 pub(super) fn play(table: &Value, cluster: &Value) {
@@ -57,7 +60,7 @@ fn store(nodes: &Value, token: &str, timeout_s: f64, cluster: &Value) -> Store {
     let nodes = nodes.as_array().unwrap().iter().map(text);
     let nodes: Vec<String> = nodes.map(|name| text(&cluster["nodes"][name])).collect();
     let options = Options {
-        token: Some(text(&cluster["tokens"][token])),
+        token: Some(cluster["tokens"][token].as_str().unwrap_or(token).to_owned()),
         authority: Some(text(&cluster["authority"]).into()),
         timeout: Duration::from_secs_f64(timeout_s),
     };
@@ -68,9 +71,14 @@ fn store(nodes: &Value, token: &str, timeout_s: f64, cluster: &Value) -> Store {
 struct Player<'a> {
     case: &'a Value,
     cluster: &'a Value,
+    store: Store,
+    name: &'a str,
+    quorum: Quorum,
     bucket: Bucket,
-    /// Of the last conflict.
-    context: RefCell<String>,
+    /// By their names in the table.
+    contexts: RefCell<BTreeMap<String, String>>,
+    /// Of the last read.
+    expires_at: RefCell<Option<String>>,
 }
 
 impl<'a> Player<'a> {
@@ -79,7 +87,11 @@ impl<'a> Player<'a> {
         let nodes = case.get("nodes").unwrap_or(&all);
         let token = case["token"].as_str().unwrap_or("all");
         let store = store(nodes, token, case["timeout"].as_f64().unwrap_or(10.0), cluster);
-        Self { case, cluster, bucket: store.bucket("rust"), context: RefCell::default() }
+        let name = case["bucket"].as_str().unwrap_or("rust");
+        let quorum = case.get("quorum").map(quorum).unwrap_or_default();
+        let bucket = store.bucket(name).with_quorum(quorum);
+        let (contexts, expires_at) = Default::default();
+        Self { case, cluster, store, name, quorum, bucket, contexts, expires_at }
     }
 
     async fn play(&self, step: &Value) {
@@ -90,13 +102,17 @@ impl<'a> Player<'a> {
             Some(_) => self.merge(step, &Cart).await,
             None => self.call(step).await,
         };
+        self.expect(step, outcome);
+    }
+
+    fn expect(&self, step: &Value, outcome: Result<Value, Error>) {
         let found = match outcome {
             Ok(found) => json!({ "gives": found }),
             Err(error) => json!({ "fails": self.describe(&error, &step["fails"]["says"]) }),
         };
         let gives = json!({ "gives": step["gives"] });
         let expected = step.get("fails").map_or(gives, |fails| json!({ "fails": fails }));
-        assert_eq!(found, expected, "{}: {step}", self.case["case"]);
+        assert_eq!(found, expected, "{}: {:.500}", self.case["case"], step.to_string());
     }
 
     /// Describes an error as the table does. `says` is a part of its text.
@@ -104,7 +120,7 @@ impl<'a> Player<'a> {
         match error {
             Error::NotFound { .. } => json!({ "error": "NotFound" }),
             Error::Conflict { values, context, .. } => {
-                self.context.replace(context.clone());
+                self.remember(&Value::Null, context);
                 let mut values = values.clone();
                 values.sort_by_key(Value::to_string);
                 json!({ "error": "Conflict", "values": values })
@@ -144,36 +160,134 @@ impl<'a> Player<'a> {
     }
 
     async fn call(&self, step: &Value) -> Result<Value, Error> {
-        if step.get("get").is_some() {
-            return self.bucket.get(&self.key(&step["get"])).await?.one();
-        }
-        if step.get("put").is_some() {
-            let context = match step["context"].as_str() {
-                Some("of the last step") => self.context.borrow().clone(),
-                context => context.unwrap_or_default().to_owned(),
-            };
-            self.bucket.put(&self.key(&step["put"]), &step["value"], &context).await?;
-        } else if step.get("delete").is_some() {
-            self.bucket.delete(&self.key(&step["delete"]), "").await?;
-        } else {
-            let mut listing = self.bucket.list(step["list"].as_str().unwrap());
-            let mut found = Object::new();
-            while let Some(entry) = listing.next().await? {
-                found.insert(entry.key.clone(), entry.one()?);
+        if let Some(steps) = step["batch"].as_array() {
+            let operations: Vec<_> = steps.iter().map(|one| self.operation(one)).collect();
+            let results = self.store.batch(&operations, self.quorum).await;
+            assert_eq!(results.len(), steps.len());
+            for (one, result) in steps.iter().zip(results) {
+                self.expect(one, result.and_then(|outcome| self.show(one, outcome)));
             }
-            return Ok(Value::Object(found));
+            return Ok(Value::Null);
         }
-        Ok(Value::Null)
+        if let Some(prefix) = step.get("list").or(step.get("keys")) {
+            return self.list(prefix.as_str().unwrap(), step).await;
+        }
+        let (key, context) = (self.key_of(step), self.context_of(step));
+        let outcome = if step.get("watch").is_some() {
+            let wait = Duration::from_secs_f64(step["wait"].as_f64().unwrap_or(60.0));
+            let others = step["meanwhile"].as_array().into_iter().flatten();
+            let others = join_all(others.map(|other| Box::pin(self.play(other))));
+            let (found, _) = join(self.bucket.watch(&key, &context, wait), others).await;
+            let Some(found) = found? else { return Ok(json!("no news")) };
+            Outcome::Read(found)
+        } else if step.get("put").is_some() {
+            let mut bucket = self.bucket.clone();
+            if let Some(ttl) = ttl(step) {
+                bucket = bucket.expiring_after(ttl);
+            } else if step.get("expires").is_some() {
+                bucket = bucket.expiring_at(&self.expires_at.take().unwrap())?;
+            }
+            Outcome::Written(bucket.put(&key, &step["value"], &context).await?)
+        } else if step.get("prolong").is_some() {
+            Outcome::Written(self.bucket.prolong(&key, ttl(step).unwrap(), &context).await?)
+        } else if step.get("delete").is_some() {
+            return self.bucket.delete(&key, &context).await.map(|()| Value::Null);
+        } else {
+            Outcome::Read(self.bucket.get_after(&key, &context).await?)
+        };
+        self.show(step, outcome)
+    }
+
+    async fn list(&self, prefix: &str, step: &Value) -> Result<Value, Error> {
+        let mut listing = self.bucket.list(prefix);
+        if step["reverse"] == true {
+            listing = listing.reverse();
+        }
+        if let Some(key) = step["start_after"].as_str() {
+            listing = listing.start_after(key);
+        }
+        if let Some(keys) = step["page_size"].as_u64() {
+            listing = listing.page_size(keys as usize);
+        }
+        let (mut keys, mut found) = (Vec::new(), Object::new());
+        while let Some(entry) = listing.next().await? {
+            keys.push(entry.key.clone());
+            found.insert(entry.key.clone(), entry.one()?);
+        }
+        Ok(if step.get("keys").is_some() { json!(keys) } else { Value::Object(found) })
+    }
+
+    fn operation(&self, step: &Value) -> Operation {
+        let (key, context) = (self.key_of(step), self.context_of(step));
+        if step.get("put").is_some() {
+            let put = Operation::put(self.name, &key, &step["value"], &context).unwrap();
+            ttl(step).into_iter().fold(put, Operation::expiring_after)
+        } else if step.get("delete").is_some() {
+            Operation::delete(self.name, &key, &context)
+        } else {
+            Operation::get_after(self.name, &key, &context)
+        }
+    }
+
+    /// Returns an outcome as the table has it.
+    fn show(&self, step: &Value, outcome: Outcome) -> Result<Value, Error> {
+        if let Outcome::Written(context) = &outcome {
+            self.remember(step, context);
+        }
+        let Outcome::Read(found) = outcome else { return Ok(Value::Null) };
+        assert_eq!(found.key, self.key_of(step));
+        self.remember(step, &found.context);
+        self.expires_at.replace(found.expires_at.clone());
+        let entry = found.parse()?;
+        if step.get("expiry").is_some() {
+            Ok(json!(hours_left(&found)))
+        } else if step["merge"] == "counter" {
+            Ok(json!(entry.merged(&Counter)?))
+        } else {
+            entry.one()
+        }
+    }
+
+    fn remember(&self, step: &Value, context: &str) {
+        let names = [step["as"].as_str().unwrap_or(LAST), LAST];
+        self.contexts.borrow_mut().extend(names.map(|name| (name.to_owned(), context.to_owned())));
+    }
+
+    fn context_of(&self, step: &Value) -> String {
+        let name = step["context"].as_str().or(step["after"].as_str()).unwrap_or_default();
+        self.contexts.borrow().get(name).map_or(name, String::as_str).to_owned()
+    }
+
+    fn key_of(&self, step: &Value) -> String {
+        let calls = ["get", "expiry", "watch", "put", "prolong", "delete"];
+        self.key(calls.iter().find_map(|call| step.get(call)).unwrap())
     }
 
     /// Each case has keys of its own.
     fn key(&self, name: &Value) -> String {
         let name = name.as_str().unwrap();
-        if name.starts_with('{') {
+        if name.starts_with('{') || self.case.get("bucket").is_some() {
             return name.to_owned();
         }
         format!("{}/{name}", self.case["case"].as_str().unwrap())
     }
+}
+
+fn quorum(of: &Value) -> Quorum {
+    let level = |level: &Value| {
+        let count = level.as_u64().map(|count| Level::Count(count as u8));
+        count.or((level == "all").then_some(Level::All)).unwrap()
+    };
+    Quorum::default().r(level(&of["r"])).w(level(&of["w"])).sloppy(of["sloppy"] == true)
+}
+
+fn ttl(step: &Value) -> Option<Duration> {
+    step["ttl"].as_u64().map(Duration::from_secs)
+}
+
+fn hours_left(found: &RawEntry) -> Option<i64> {
+    let end: jiff::Timestamp = found.expires_at.as_ref()?.parse().unwrap();
+    Some((jiff::Timestamp::now().duration_until(end).as_mins() + 30) / 60)
 }
 
 /// Returns `value` with a change of the table.

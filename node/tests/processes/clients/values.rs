@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use starling::client::{Client, Request, Response, kv_target};
 use starling::runtime::task;
 use starling_client::merges::{Cart, Counter, Map, Merge, Set};
-use starling_client::{Bucket, Error, Options, Store};
+use starling_client::{Bucket, Error, Operation, Options, Outcome, Quorum, Store};
 
-use super::{PLAYERS, clients};
+use super::{PLAYERS, clients, packages};
 use crate::{Processes, soon};
 
 /// One node, with a client of its bucket `b`.
@@ -48,11 +49,12 @@ fn is_refused<T>(result: &Result<T, Error>, expected: &str) -> bool {
 }
 
 #[test]
-fn python_and_typescript_pass_their_own_tests() {
+fn python_and_typescript_pass_their_own_tests_when_installed() {
     Fixture::run(async |at| {
         for player in PLAYERS.iter().filter(|player| player.can_play()) {
+            let folder = tempfile::tempdir().unwrap();
             let mut command = Command::new(player.program);
-            command.arg(clients().join(player.file.replace("run_cases", "test_client")));
+            command.arg(packages::install_with_tests(player, folder.path()));
             command.env("NODE_URL", format!("http://{}", at.node.http[0]));
             let done = command.env("PYTHONDONTWRITEBYTECODE", "1").output().unwrap();
             let output = [done.stdout, done.stderr].concat();
@@ -91,6 +93,14 @@ fn update_keeps_other_fields_or_refuses_and_a_listing_goes_on() {
             assert!(is_refused(&listing.next().await, "unreadable-value"));
         }
         assert!(listing.next().await.unwrap().is_none());
+
+        for (index, text) in refused.iter().chain(&kept).enumerate() {
+            let (key, value) = (index.to_string(), RawValue::from_string(text.clone()).unwrap());
+            let batch = async |one| at.store.batch(&[one], Quorum::default()).await.remove(0);
+            batch(Operation::put_raw("b", &key, &value, "")).await.unwrap();
+            let read = batch(Operation::get("b", &key)).await.unwrap();
+            assert!(matches!(read, Outcome::Read(raw) if raw.values[0].get() == text), "{text}");
+        }
     });
 }
 
@@ -118,6 +128,38 @@ fn writes_that_would_lose_data_are_refused() {
         assert!(is_refused(&lww.update("k", |n| n + 1, &Counter).await, "lww-bucket"));
         lww.put("k", &json!({}), "").await.unwrap();
         assert!(is_refused(&lww.update("k", |n| n + 1, &Counter).await, "lww-bucket"));
+    });
+}
+
+#[test]
+fn batch_of_over_8_mib_is_split() {
+    Fixture::run(async |at| {
+        let long = RawValue::from_string(format!("\"{}\"", "ü".repeat(2 << 20))).unwrap();
+        let puts = vec![Operation::put_raw("b", "k", &long, ""); 2];
+        // The node refuses each value, and not the request.
+        let results = at.store.batch(&puts, Quorum::default()).await;
+        let refused: Vec<_> = results.iter().map(|one| is_refused(one, "pair-too-large")).collect();
+        assert_eq!(refused, [true, true]);
+    });
+}
+
+#[test]
+fn spawned_task_can_run_a_batch_a_watch_and_a_listing() {
+    Fixture::run(async |at| {
+        let (store, bucket) = (at.store.clone(), at.bucket.clone());
+        // This compiles only if their futures are `Send`.
+        let calls = task::spawn(async move {
+            let put = [Operation::put("b", "k", &1, "").unwrap()];
+            let before = bucket.get_raw("k").await.unwrap().context;
+            store.batch(&put, Quorum::default()).await.remove(0).unwrap();
+            bucket.prolong("k", Duration::from_secs(9000), "").await.unwrap();
+            let watched = bucket.watch("k", &before, Duration::MAX).await.unwrap().unwrap();
+            let listed = bucket.list("").next_raw().await.unwrap().unwrap();
+            (watched.expires_at, listed.expires_at)
+        });
+        let (watched, listed) = calls.await.unwrap();
+        assert!(watched.is_some());
+        assert_eq!(watched, listed);
     });
 }
 
