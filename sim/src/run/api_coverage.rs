@@ -24,6 +24,7 @@ use crate::machine::NodeNo;
 use crate::plan::{Action, Level, Scenario};
 
 const REPORT: &str = "a report for operators: it changes nothing, and no invariant is about it";
+const SAME: &str = "it is parsed and used by the same code as for one key";
 const BACKUP: &str = "only backups use it, and the command line is not simulated";
 
 /// What no seed sends, and why. A route stands for its parameters too.
@@ -54,6 +55,9 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("POST /v1/cluster/stay-out", "it only sets a flag of the process"),
     ("HEAD /v1/kv/{bucket}/{key}", "the handler of GET, without the value that the checks need"),
     ("PUT /v1/kv/{bucket}/{key} Expires-At", "another way to write `ttl`"),
+    ("POST /v1/batch r", SAME),
+    ("POST /v1/batch w", SAME),
+    ("POST /v1/batch sloppy", SAME),
     ("r=local", "another name of `quorum`"),
     ("w=local", "another name of `quorum`"),
 ];
