@@ -13,6 +13,9 @@
 //! count from the last byte that came, and no ping is judged before its own time is over. If this
 //! process itself was paused, the ping starts anew: silence from the pause says nothing about the
 //! peer.
+//!
+//! A late reply shows nothing about the way to the peer. So bytes that overtake a ping put off
+//! silence only while they keep coming, and only the pong ends it.
 
 use std::io;
 use std::sync::Arc;
@@ -78,6 +81,8 @@ pub(super) enum LinkError {
 /// When a connected peer was last heard, and when it is asked again.
 pub(super) struct SignsOfLife {
     last_heard: Instant,
+    /// The same when the last ping was sent.
+    heard_before_ping: Instant,
     next_ping: Instant,
     /// When the last ping was sent; `None`: it is answered.
     ping_sent: Option<Instant>,
@@ -228,7 +233,12 @@ impl Shared {
             generation = info.sighting.generation, addr = %info.addr, "connected to peer");
         event::note("rpc_connected", self.word(), info.sighting.generation);
         let mut channel = lock(&self.channel);
-        let signs_of_life = SignsOfLife { last_heard: now, next_ping: now, ping_sent: None };
+        let signs_of_life = SignsOfLife {
+            last_heard: now,
+            heard_before_ping: now,
+            next_ping: now,
+            ping_sent: None,
+        };
         channel.signs_of_life = Some(signs_of_life);
         channel.info = Some(info);
         channel.last_used = now;
@@ -242,7 +252,7 @@ impl Shared {
         if let Some(signs) = &mut channel.signs_of_life {
             signs.last_heard = now;
         }
-        if channel.state == PeerState::Silent {
+        if channel.state == PeerState::Silent && mutant("late-reply-ends-silence") {
             self.enter(&mut channel, PeerState::Usable, now);
         }
     }
@@ -255,6 +265,9 @@ impl Shared {
         signs.next_ping = (sent + self.options.ping_interval).max(now);
         let sample = now.since(sent);
         channel.rtt = Some(channel.rtt.map_or(sample, |rtt| (rtt * 7 + sample) / 8));
+        if channel.state == PeerState::Silent {
+            self.enter(channel, PeerState::Usable, now);
+        }
     }
 
     pub(super) fn on_goodbye(&self) {
@@ -315,7 +328,7 @@ impl Shared {
             if now < signs.next_ping {
                 return Ok(signs.next_ping);
             }
-            signs.ping_sent = Some(now);
+            (signs.ping_sent, signs.heard_before_ping) = (Some(now), signs.last_heard);
             let frames = &mut channel.outbox.frames;
             let max = self.options.payload_bytes_max;
             message::encode_request(PING, (0, 0), dead_after, &Ping, max, frames)?;
@@ -326,8 +339,12 @@ impl Shared {
         if now >= due(dead_after) {
             return Err(LinkError::Silent(now.since(signs.last_heard)));
         }
-        if now < due(silent_after) {
-            return Ok(due(silent_after));
+        let gap_ends = signs.last_heard.max(sent) + (silent_after - ping_interval);
+        let silent_at = gap_ends.max(signs.heard_before_ping + silent_after);
+        let silent_at =
+            if mutant("late-reply-ends-silence") { due(silent_after) } else { silent_at };
+        if now < silent_at {
+            return Ok(silent_at);
         }
         let next = due(dead_after);
         if channel.state == PeerState::Usable {
@@ -348,20 +365,47 @@ mod tests {
     use starling_domain::causality::NodeId;
     use starling_runtime::task;
 
+    fn second(s: f64) -> Instant {
+        Instant::from_nanos((s * 1e9) as u64)
+    }
+
+    /// A peer that connected at 10 s.
+    fn connected() -> Shared {
+        let local = LocalInfo::new("c", "n1", NodeId(1), 1);
+        let options = Arc::new(Options::default());
+        let changes = Arc::new(Changes::default());
+        let shared = Shared::new("n2", "127.0.0.1:1", local, options, changes);
+        let sighting = Sighting { node: NodeId(2), generation: 1, process: 1 };
+        let addr = "127.0.0.1:1".parse().unwrap();
+        let info = PeerInfo { name: "n2".into(), sighting, addr, saw_us: None, can_watch: false };
+        shared.connected(info, second(10.0));
+        shared
+    }
+
+    #[test]
+    fn a_late_reply_neither_delays_nor_ends_silence_as_a_pong_does() {
+        task::block_on(1, async {
+            let shared = connected();
+            let state = || lock(&shared.channel).state;
+            for now in [10.0, 10.5, 11.5, 11.9] {
+                shared.heard(second(now - 0.1).max(second(10.0)));
+                shared.tick(second(now)).unwrap();
+                assert_eq!(state(), PeerState::Usable, "bytes keep coming at {now} s");
+            }
+            shared.tick(second(12.4)).unwrap();
+            shared.heard(second(12.5));
+            assert_eq!(state(), PeerState::Silent);
+            shared.on_pong(second(12.6));
+            assert_eq!(state(), PeerState::Usable);
+        })
+        .unwrap();
+    }
+
     #[test]
     fn a_pause_of_this_process_makes_no_peer_silent() {
-        let second = |s: f64| Instant::from_nanos((s * 1e9) as u64);
         // No time passes here, but waking a task needs a runtime.
         let judged = task::block_on(1, async {
-            let local = LocalInfo::new("c", "n1", NodeId(1), 1);
-            let options = Arc::new(Options::default());
-            let changes = Arc::new(Changes::default());
-            let shared = Shared::new("n2", "127.0.0.1:1", local, options, changes);
-            let sighting = Sighting { node: NodeId(2), generation: 1, process: 1 };
-            let addr = "127.0.0.1:1".parse().unwrap();
-            let info =
-                PeerInfo { name: "n2".into(), sighting, addr, saw_us: None, can_watch: false };
-            shared.connected(info, second(10.0));
+            let shared = connected();
             let mut lines = Vec::new();
             // The process is paused from 10 s to 14 s, with a ping under way.
             for now in [10.0, 14.0, 14.5, 16.0] {

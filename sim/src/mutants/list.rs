@@ -72,6 +72,7 @@ const REPLICATION: &[Bug] = &[
     ("strict-write-counts-fallbacks", "acks of fallbacks count in a strict write"),
     ("fallback-without-hint-counts", "a fallback that has nothing counts as \"not found\""),
     ("pending-copies-are-dropped", "at the limit of background work, copies get no hint"),
+    ("late-reply-ends-silence", "a reply to an old request makes a peer count as reachable"),
     ("idle-peer-is-not-connected", "a call to an idle peer fails instead of connecting"),
     ("timeouts-ignore-the-link", "a call over the WAN gets no more time than a local one"),
     ("owners-share-one-deadline", "owners report their moves one by one, under one deadline"),
