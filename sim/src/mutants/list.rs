@@ -166,6 +166,8 @@ const ANTI_ENTROPY: &[Bug] = &[
     ("tree-keeps-old-hashes", "a write leaves the hash of the old object in the tree"),
     ("pulled-objects-are-not-merged", "what the other replica has is not merged"),
     ("no-exchange-is-thorough", "exchanges that must be thorough skip recent writes"),
+    ("former-holder-verifies-its-copy", "a restored node verifies a replica that has moved away"),
+    ("small-tree-costs-a-whole-turn", "a restarted node builds only 100 Merkle trees a second"),
     ("one-exchange-verifies-a-copy", "a copy is verified after an exchange with one other replica"),
     ("unverified-copy-is-read", "a copy that may lack acked writes counts in reads"),
     ("absence-proves-a-delete", "a restored copy drops all that a verified one lacks"),

@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 
 use super::{Shared, lock, session};
 use crate::domain::anti_entropy::partition_tree::{PartitionTree, Progress};
-use crate::domain::ring::NodeIndex;
+use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{event, mutant, task};
 use crate::service::replica::Replica;
@@ -160,7 +160,7 @@ impl Scheduler {
             if event::ARE_READ && !is_scheduled {
                 event::note("retired_copy_stays_unverified", u64::from(*partition), 0);
             }
-            is_scheduled
+            is_scheduled && may_hold(shared, *partition)
         });
         let again = std::mem::replace(&mut self.damages, damages) != damages;
         shared.schedule().mark_unverified(now, &unverified, again);
@@ -209,6 +209,16 @@ impl Scheduler {
             }
         }
     }
+}
+
+/// False if this node holds `partition` by an older copy of its folder, and the ring has given that
+/// replica to another node since. The two are never compared, so this copy is never verified.
+fn may_hold(shared: &Shared, partition: u32) -> bool {
+    let view = shared.cluster.view();
+    let replica = shared.replica.partitions().holding(partition).replica;
+    let candidates = view.ring().candidates(PartitionId(partition), replica);
+    view.me().is_some_and(|me| candidates.contains(&me))
+        || mutant("former-holder-verifies-its-copy")
 }
 
 /// True for a member that may be up, whether or not it can be reached: it may hold writes that no
@@ -316,7 +326,10 @@ async fn build_tree(shared: Arc<Shared>, partition: u32) {
         let turn = shared.governor.turn().await;
         match partitions.build_page(engine, partition, PAGE_BYTES).await {
             Ok((Progress::Reading, bytes)) => shared.spent(turn, bytes, false),
-            Ok((Progress::Ready, _)) => {
+            Ok((Progress::Ready, bytes)) => {
+                if !mutant("small-tree-costs-a-whole-turn") {
+                    shared.spent(turn, bytes, false);
+                }
                 shared.metrics.trees_built.increment();
                 event::note("tree_built", u64::from(partition), 0);
                 return;
