@@ -429,24 +429,24 @@ fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) 
     let away = view.owners().into_iter().filter(|node| !view.is_live(*node));
     let away: Vec<&str> = away.map(|node| view.name(node)).filter(|name| !is_gone(name)).collect();
     let has_gone = !(asked.remove.is_empty() && asked.lost.is_empty());
-    match reason {
-        Reason::TooFewOwners { owners, copies } if has_gone => {
-            format!(
-                "{owners} nodes would be left for {copies} copies: start {} more, on any machine, \
-                 and add --join. You can ask for fewer --copies afterwards",
-                copies - owners
-            )
-        }
-        Reason::Moving if !away.is_empty() => format!(
+    let is_moving = *reason == Reason::Moving;
+    if let (Reason::TooFewOwners { owners, copies }, true) = (reason, has_gone) {
+        format!(
+            "{owners} nodes would be left for {copies} copies: start {} more, on any machine, and \
+             add --join. You can ask for fewer --copies afterwards",
+            copies - owners
+        )
+    } else if is_moving && !away.is_empty() {
+        format!(
             "data of earlier changes cannot move without {0}: start it, or commit --remove {0}",
             away.join(",")
-        ),
-        Reason::Moving if has_gone && asked.copies.is_none() => {
-            "data of earlier changes still moves, and no node is free to take over: start a new \
-             node and add --join, and leave other changes for later"
-                .to_owned()
-        }
-        _ => reason.to_string(),
+        )
+    } else if is_moving && has_gone && asked.copies.is_none() {
+        "data of earlier changes still moves, and no node is free to take over: start a new node \
+         and add --join, and leave other changes for later"
+            .to_owned()
+    } else {
+        reason.to_string()
     }
 }
 
