@@ -62,11 +62,10 @@ pub(super) fn check_watches(
     }
     for watch in ops.iter().filter(|op| op.asked.waits_ns > 0 && !op.asked.listed) {
         let Some(from) = watch.context_from else { continue };
-        let is_unchanged = match watch.outcome {
-            Outcome::Refused { status: Some(304) } => true,
-            Outcome::Got(_) => false,
-            _ => continue,
-        };
+        let is_unchanged = matches!(watch.outcome, Outcome::Refused { status: Some(304) });
+        if !is_unchanged && !matches!(watch.outcome, Outcome::Got(_)) {
+            continue;
+        }
         let read = view.readings.iter().filter(|reading| reading.op.id == from);
         let written =
             view.attempts.iter().filter(|write| write.op.id == from && write.op.is_acked());

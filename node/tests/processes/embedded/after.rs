@@ -103,7 +103,7 @@ fn watch_tells_an_expiry_once_and_waits_for_a_creation() {
         for key in [KEY, "/v1/kv/last/ada"] {
             let get = |query: &str| Request::get(format!("{key}?{query}"));
             assert_eq!(cluster.send(0, get("wait=50ms")).await.status, 404);
-            let seen = token(&cluster.send(0, Request::put(&format!("{key}?ttl=1"), "1")).await);
+            let seen = token(&cluster.send(0, Request::put(format!("{key}?ttl=1"), "1")).await);
             let during = cluster.send(1, get(&format!("after={seen}&wait=60s"))).await;
             let later = cluster.send(2, get(&format!("after={seen}&wait=60s"))).await;
             assert_eq!((during.status, later.status), (404, 404), "{key}");
