@@ -98,11 +98,10 @@ fn a_watch_is_not_told_that_an_expired_value_is_unchanged() {
         ("from b ~100 @700-805 => refused 304", "violation"),
         ("from b ~100 @700-705 => gone", "ok"),
         ("from b ~100 @300-405 => refused 304", "no case"),
-        ("from c ~100 @700-805 => refused 304", "no case"),
+        ("@600-605 => gone \n d: get from c ~100 @700-805 => refused 304", "no case"),
     ] {
         let mut run = observed(&format!(
-            "a: put 1 t500 @0-5 => acked \n b: get @10-15 => 1 \n c: get @600-605 => gone \n \
-             d: get {watch}"
+            "a: put 1 t500 @0-5 => acked \n b: get @10-15 => 1 \n c: get {watch}"
         ));
         run.data.fallback_replies = Some(Default::default());
         assert_eq!(verdict(&run, "watched-expiry"), expected, "{watch}");
