@@ -123,13 +123,17 @@ impl Watch<'_> {
     fn has_changed(&self, seen: &Seen, object: &Object) -> bool {
         let now = Seen::of(self.app, self.key, object);
         let has_expired = now.newest_ms > seen.newest_ms && !mutant("watch-misses-an-expiry");
-        has_expired || !seen.context.covers(&now.context) || !now.context.covers(&seen.context)
+        let is_forgotten = self.parameters.after.is_some() && !now.context.covers(&seen.context);
+        has_expired || is_forgotten || !seen.context.covers(&now.context)
     }
 
     async fn read(&self, seen: &Seen, news: Option<Arc<Object>>) -> Result<Arc<Object>, Problem> {
         let Self { app, id, key, parameters, .. } = *self;
         let _under_way = app.begin_request()?;
-        let (after, wanted) = (After { seen: seen.context.clone(), news }, parameters.wanted());
+        // Only a client's token must be covered. That fails if its writes are collected and a node
+        // is away.
+        let seen = parameters.after.as_ref().map(|_| seen.context.clone()).unwrap_or_default();
+        let (after, wanted) = (After { seen, news }, parameters.wanted());
         let read = Box::pin(app.coordinator.read_after(head(id, parameters), key, wanted, &after));
         Ok(read.await.map_err(|error| refused(app, &error, key, wanted.level))?.unwrap_or_default())
     }
