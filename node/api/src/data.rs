@@ -59,7 +59,28 @@ bodies! {
         pub context: String,
     }
 
-    /// A key in a listing. It has a value, or siblings.
+    /// A bucket, and what the client may read of it.
+    pub struct Bucket {
+        /// Its name.
+        #[schemars(schema_with = "crate::schema::bucket_schema")]
+        pub name: String,
+        /// The keys that have a value.
+        pub keys: u64,
+        /// The bytes of their names and values, in one replica and without compression.
+        pub bytes: u64,
+        /// False if there was no time to leave out expired values, or to compare all replicas.
+        pub exact: bool,
+    }
+
+    /// A page of buckets.
+    pub struct Buckets {
+        /// The buckets, by name.
+        pub buckets: Vec<Bucket>,
+        /// `start` for the next page; null on the last one.
+        pub next: Option<String>,
+    }
+
+    /// A key in a listing. It has a value or siblings, unless only keys are listed.
     pub struct Item {
         /// The key.
         #[schemars(schema_with = "crate::schema::key_schema")]

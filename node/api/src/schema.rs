@@ -20,6 +20,7 @@ pub fn all() -> Map<String, Value> {
         ("Sibling", response::<data::Sibling>()),
         ("Siblings", response::<data::Siblings>()),
         ("Page", response::<data::Page>()),
+        ("Buckets", response::<data::Buckets>()),
         ("Problem", response::<data::Problem>()),
         ("Results", response::<data::Results>()),
         ("Export", response::<data::Export>()),

@@ -113,8 +113,8 @@ export class Bucket {
   delete(key: string, options?: { context?: string }): Promise<void>;
 
   /**
-   * Returns the keys that begin with `prefix`, in order. It must hold a whole tag, such as
-   * `{ada}/`. Without one, it returns the whole bucket, in no useful order.
+   * Returns the keys that begin with `prefix`, or the whole bucket. They come in order if the
+   * prefix holds a whole tag, such as `{ada}/`.
    *
    * A key fails if `merge` cannot read it, or with a {@link Conflict} if it has several values and
    * there is no merge. The listing goes on: see {@link ListOptions.onError}.

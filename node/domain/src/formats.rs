@@ -36,9 +36,12 @@ impl FormatLevel {
     /// Siblings may carry the stamp of a [renewal](super::object::renewal).
     #[doc(hidden)]
     pub const RENEWALS: Self = Self(1);
+    /// Peers may send the requests of `rpc::message::extension`.
+    #[doc(hidden)]
+    pub const EXTENSIONS: Self = Self(2);
     /// The level of this program.
     #[doc(hidden)]
-    pub const CURRENT: Self = Self::RENEWALS;
+    pub const CURRENT: Self = Self::EXTENSIONS;
 
     /// Returns a process nonce that announces this level.
     #[doc(hidden)]

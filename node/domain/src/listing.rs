@@ -18,6 +18,8 @@
 //! [`bucket`] lists the keys of all tags.
 
 pub mod bucket;
+#[doc(hidden)]
+pub mod census;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -18,7 +18,7 @@ use super::frame::{self, FrameError, FrameReader, Kind};
 use super::identity::{PeerInfo, Sighting};
 use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRefusal};
 use super::lock;
-use super::message::{self, Reply, Request};
+use super::message::{self, Body, Reply, Request};
 use super::outbox::{self, Outbox};
 use super::server::{Handled, Inner, count};
 use crate::tls::{Accepted, Stream, Tls};
@@ -214,7 +214,7 @@ impl Connection {
     fn dispatch(self: &Arc<Self>, payload: &[u8], now: Instant) -> Result<bool, DecodeError> {
         let counters = &self.server.counters;
         let ((number, fence), head, request) = message::decode_request(payload, now)?;
-        if let Request::Ping(_) = request {
+        if let Body::Request(Request::Ping(_)) = request {
             return Ok(self.reply(number, &Ok(Reply::Pong)));
         }
         count(&counters.requests);
@@ -222,11 +222,19 @@ impl Connection {
             count(&counters.late);
             return Ok(true);
         }
-        if let Err(refusal) = self.server.handler.admit(fence, &self.peer, &request) {
-            return Ok(self.reply(number, &Err(refusal)));
-        }
         let caller = Caller { connection: self, number, deadline: head.deadline };
-        let work = match self.server.handler.handle(head, &caller, request) {
+        let handler = &self.server.handler;
+        let handled = match request {
+            Body::Request(request) => match handler.admit(fence, &self.peer, &request) {
+                Ok(()) => handler.handle(head, &caller, request),
+                Err(refusal) => Handled::Now(Err(refusal)),
+            },
+            Body::Extension(request) => {
+                let handled = handler.handle_extension((head, fence), &caller, request);
+                handled.ok_or(DecodeError::Invalid("request tag"))?
+            }
+        };
+        let work = match handled {
             Handled::Now(reply) => return Ok(self.reply(number, &reply)),
             Handled::Later(work) => work,
             Handled::Promised => return Ok(true),

@@ -25,6 +25,7 @@ use super::frame::{self, FrameError, Kind};
 use starling_domain::anti_entropy::message as anti_entropy;
 use starling_domain::causality::{CausalContext, Dot, decode_dot, encode_dot};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
+use starling_domain::formats::FormatLevel;
 use starling_domain::listing::Page;
 use starling_domain::listing::bucket::BucketPage;
 use starling_domain::object::Object;
@@ -33,6 +34,8 @@ use starling_domain::tombstones::message as tombstones;
 use starling_runtime::time::Instant;
 
 mod calls;
+#[doc(hidden)]
+pub mod extension;
 mod report;
 pub mod ring;
 #[doc(hidden)]
@@ -59,6 +62,19 @@ pub trait Call {
 
     /// Takes the reply out of what came; `None`: that belongs to another request.
     fn reply(from: Reply) -> Option<Self::Reply>;
+
+    /// The lowest format level of peers that know this request.
+    #[doc(hidden)]
+    fn level(&self) -> FormatLevel {
+        FormatLevel(0)
+    }
+}
+
+/// The body of a request, as it arrives.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Body {
+    Request(Request),
+    Extension(extension::Extension),
 }
 
 /// The part that all requests have.
@@ -187,12 +203,15 @@ pub(super) fn encode_request(
 pub(super) fn decode_request(
     payload: &[u8],
     now: Instant,
-) -> Result<((u64, u32), RequestHead, Request), DecodeError> {
+) -> Result<((u64, u32), RequestHead, Body), DecodeError> {
     let mut from = Decoder::new(payload);
     let number = from.u64("number")?;
     let request_id = from.u64("request id")?;
     let remaining = Duration::from_millis(from.varint("remaining time")?);
-    let request = report::or_report(Request::decode(&mut from)?, request_id);
+    let request = match from.rest().first() {
+        Some(extension::FIRST_TAG..) => Body::Extension(extension::Extension::decode(&mut from)?),
+        Some(_) | None => Body::Request(report::or_report(Request::decode(&mut from)?, request_id)),
+    };
     let fence = match from.remaining() {
         0 => 0,
         _ => match from.varint_u32("fence")? {

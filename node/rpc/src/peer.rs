@@ -30,6 +30,7 @@ use super::pending::Pending;
 use super::reconnect::{self, LinkError, PING, SignsOfLife};
 use super::status::{PeerCounters, PeerState, PeerStatus};
 use crate::tls::Stream;
+use starling_domain::formats::FormatLevel;
 use starling_domain::key::murmur3;
 use starling_domain::refusal::Refusal;
 use starling_runtime::event;
@@ -97,6 +98,12 @@ impl Peer {
     /// and close the connection when it comes.
     pub fn can_watch(&self) -> bool {
         lock(&self.shared.channel).info.as_ref().is_some_and(|info| info.can_watch)
+    }
+
+    /// The format level of the process that was connected last; `None`: there was none.
+    #[doc(hidden)]
+    pub fn level(&self) -> Option<FormatLevel> {
+        lock(&self.shared.channel).level()
     }
 
     /// Sets the address, `host:port`. Without a connection the next attempt goes there at once. A
@@ -328,6 +335,9 @@ impl Shared {
             }
             return Err(NotSent::NotConnected.into());
         }
+        if channel.level().is_some_and(|level| level < request.level()) {
+            return Err(NotSent::NotConnected.into());
+        }
         if channel.pending.len() >= options.in_flight_max
             || channel.outbox.queued_bytes() >= options.queue_bytes_max
         {
@@ -526,5 +536,11 @@ impl<C> Drop for PendingReply<C> {
         if let CallState::Waiting(number) = self.state {
             lock(&self.shared.channel).pending.forget(number);
         }
+    }
+}
+
+impl Channel {
+    fn level(&self) -> Option<FormatLevel> {
+        self.info.as_ref().map(|info| FormatLevel::of_nonce(info.sighting.process))
     }
 }

@@ -20,6 +20,7 @@ pub use super::connection::{Caller, Promise};
 use super::identity::{LocalInfo, PeerInfo, Sighting};
 use super::introduction::HandshakeRefusal;
 use super::lock;
+use super::message::extension::Extension;
 use super::message::{Reply, Request, RequestHead};
 use super::options::Options;
 use super::strangers::Strangers;
@@ -46,6 +47,18 @@ pub trait Handler: Send + Sync + 'static {
     /// [`Refusal`], which is the answer.
     fn admit(&self, _fence: u32, _from: &PeerInfo, _request: &Request) -> Result<(), Refusal> {
         Ok(())
+    }
+
+    /// Admits and handles an extension, which comes with the fence of the sender's ring. `None`:
+    /// the handler knows none, and the connection is closed.
+    #[doc(hidden)]
+    fn handle_extension(
+        &self,
+        _head: (RequestHead, u32),
+        _from: &Caller<'_>,
+        _request: Extension,
+    ) -> Option<Handled> {
+        None
     }
 
     /// True if the cluster has a member of this name. Other callers are refused.

@@ -182,7 +182,8 @@ async fn next_request(stream: &mut TcpStream, frames: &mut FrameReader) {
     loop {
         while let Some(frame) = frames.next_frame().unwrap() {
             assert_eq!(frame.kind, Kind::Request);
-            let (_, _, request) = message::decode_request(frame.payload, time::now()).unwrap();
+            let (_, _, body) = message::decode_request(frame.payload, time::now()).unwrap();
+            let message::Body::Request(request) = body else { panic!("{body:?}") };
             if !matches!(request, Request::Ping(_)) {
                 return;
             }

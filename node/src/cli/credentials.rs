@@ -56,6 +56,12 @@ impl Renewal {
     }
 }
 
+/// Returns the access token in the environment, if there is one.
+pub(super) fn given_token() -> Result<Option<String>, Failure> {
+    let given = variable(ACCESS_TOKEN).map(|token| pasted_token::read(token.as_encoded_bytes()));
+    given.transpose().map_err(|is| Failure::usage(format!("{ACCESS_TOKEN} {is}")))
+}
+
 impl Credentials {
     /// Finds what the environment and `secret_file` hold. `host`: the node to which connections are
     /// encrypted; `None`: they are not.
@@ -70,10 +76,7 @@ impl Credentials {
             Some(path) => Some(read(path).await?),
             None => None,
         };
-        let given =
-            variable(ACCESS_TOKEN).map(|token| pasted_token::read(token.as_encoded_bytes()));
-        let given =
-            given.transpose().map_err(|is| Failure::usage(format!("{ACCESS_TOKEN} {is}")))?;
+        let given = given_token()?;
         let mut renewal = secrets.as_ref().filter(|_| given.is_none()).map(Renewal::new);
         let text = match &mut renewal {
             Some(renewal) => Some(renewal.token(now_s())?),

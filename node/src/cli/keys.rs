@@ -15,6 +15,8 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use starling_api::data::{Acks, Sibling, Siblings, Written};
 
+use super::buckets::level;
+use super::delete_many::Deletion;
 use super::list::printable;
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print_bytes};
@@ -48,6 +50,13 @@ struct KeyArgs {
     bucket: String,
     /// Name of the key. It may contain slashes
     key: String,
+    #[command(flatten)]
+    request: RequestArgs,
+}
+
+/// Options of any request.
+#[derive(Clone, Debug, clap::Args)]
+struct RequestArgs {
     /// Any node of the cluster
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
     node: NodeUrl,
@@ -98,9 +107,23 @@ pub(super) struct PutArgs {
 
 /// Arguments of `starling delete`.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("keys").required(true).args(["key", "prefix", "all"]))]
 pub(super) struct DeleteArgs {
+    /// Name of the bucket
+    bucket: String,
+    /// Name of the key. It may contain slashes
+    key: Option<String>,
+    /// Delete all keys that begin so
+    #[arg(long, conflicts_with = "context", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// Delete all keys of the bucket
+    #[arg(long, conflicts_with = "context")]
+    all: bool,
+    /// With --prefix or --all: print the keys, and delete nothing
+    #[arg(long, conflicts_with = "key")]
+    dry_run: bool,
     #[command(flatten)]
-    at: KeyArgs,
+    request: RequestArgs,
     #[command(flatten)]
     write: WriteArgs,
 }
@@ -124,8 +147,8 @@ impl WriteArgs {
 impl KeyArgs {
     fn target(&self, own: &[(&'static str, Option<String>)]) -> String {
         let shared = [
-            ("sloppy", self.sloppy.map(|sloppy| sloppy.to_string())),
-            ("timeout_ms", self.timeout_ms.map(|ms| ms.to_string())),
+            ("sloppy", self.request.sloppy.map(|sloppy| sloppy.to_string())),
+            ("timeout_ms", self.request.timeout_ms.map(|ms| ms.to_string())),
         ];
         let all: Vec<(&str, &str)> = own
             .iter()
@@ -137,8 +160,9 @@ impl KeyArgs {
 
     /// Sends a request that waits for `wait` before its deadline begins.
     fn send(&self, request: Request, wait: Duration) -> Result<Response, Failure> {
-        let timeout = self.timeout_ms.map_or(TIMEOUT, |ms| Duration::from_millis(ms) + EXTRA_TIME);
-        block_on(ask(&self.node, request, wait + timeout))
+        let timeout =
+            self.request.timeout_ms.map_or(TIMEOUT, |ms| Duration::from_millis(ms) + EXTRA_TIME);
+        block_on(ask(&self.request.node, request, wait + timeout))
     }
 
     fn name(&self) -> String {
@@ -217,7 +241,7 @@ fn output_of_get(at: &KeyArgs, answer: &Response) -> Result<Output, Failure> {
             Siblings::default()
         }
     };
-    if at.json {
+    if at.request.json {
         let value = match exit {
             Exit::Ok => Some(serde_json::from_slice(&answer.body).map_err(unexpected)?),
             Exit::Conflict
@@ -288,10 +312,26 @@ pub(super) fn put(args: &PutArgs) -> Result<Exit, Failure> {
 }
 
 pub(super) fn delete(args: &DeleteArgs) -> Result<Exit, Failure> {
-    let request = Request::delete(args.at.target(&[("w", args.write.w.clone())]));
+    let Some(key) = args.key.clone() else { return delete_many(args) };
+    let at = KeyArgs { bucket: args.bucket.clone(), key, request: args.request.clone() };
+    let request = Request::delete(at.target(&[("w", args.write.w.clone())]));
     let request = request.with_context(Some(args.write.replaces()));
-    let answer = args.at.send(request, Duration::ZERO)?;
-    output_of_write(&args.at, "delete", "deleted", &answer)?.print()
+    let answer = at.send(request, Duration::ZERO)?;
+    output_of_write(&at, "delete", "deleted", &answer)?.print()
+}
+
+fn delete_many(args: &DeleteArgs) -> Result<Exit, Failure> {
+    let RequestArgs { node, sloppy, timeout_ms, json } = &args.request;
+    let w = args.write.w.as_deref().map(level).transpose();
+    let w = w.map_err(|allowed| Failure::usage(format!("--w is not allowed so: {allowed}")))?;
+    let query = [
+        w.map(|w| format!("w={w}")),
+        sloppy.map(|sloppy| format!("sloppy={sloppy}")),
+        timeout_ms.map(|ms| format!("timeout_ms={ms}")),
+    ];
+    let query = query.into_iter().flatten().collect::<Vec<_>>().join("&");
+    let (bucket, prefix) = (&args.bucket, args.prefix.as_deref().unwrap_or_default());
+    block_on(Deletion { node, bucket, prefix, query, dry_run: args.dry_run, json: *json }.run())
 }
 
 /// Returns the bytes to store: the argument, or all of stdin. The node checks that they are JSON.
@@ -327,7 +367,7 @@ fn output_of_write(
         return Err(Failure { exit, ..failed });
     }
     let exit = Exit::Ok;
-    if at.json {
+    if at.request.json {
         let stdout = [answer.body.trim_ascii_end(), b"\n"].concat();
         return Ok(Output { stdout, stderr: String::new(), exit });
     }

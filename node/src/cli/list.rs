@@ -1,4 +1,4 @@
-//! `starling list`: lists the keys of a bucket, or those of a tag that begin with a prefix.
+//! `starling list`: lists the keys of a bucket, or those that begin with a prefix.
 
 use std::time::Duration;
 
@@ -12,19 +12,22 @@ use crate::client::Request;
 use crate::domain::key::{Printable, misleads};
 
 /// Time for one page.
-const TIMEOUT: Duration = Duration::from_secs(61);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(61);
 
 /// Arguments of `starling list`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The bucket
     bucket: String,
-    /// Only keys that begin so, in order. It must hold a whole {tag}
+    /// Only keys that begin so. If it holds a whole {tag}, they come in order
     prefix: Option<String>,
     /// Any node of the cluster
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
     node: NodeUrl,
-    /// Start with the last key
+    /// Print only the keys
+    #[arg(long)]
+    keys_only: bool,
+    /// Start with the last key of a {tag}
     #[arg(long, requires = "prefix")]
     reverse: bool,
     /// Replicas that must answer: one, quorum, all, each, global or a number
@@ -65,7 +68,7 @@ impl<'a> Pages<'a> {
         let target = format!("/v1/kv/{}?limit=1000{parameters}{start}", quoted(bucket));
         let answer = ask(node, Request::get(target), TIMEOUT).await?;
         if answer.status != 200 {
-            return Err(failure(&format!("cannot list {bucket}"), &answer));
+            return Err(failure(&format!("cannot list {}", Printable(bucket)), &answer));
         }
         serde_json::from_slice(&answer.body).map_err(|error| unexpected(node, &error))
     }
@@ -75,7 +78,7 @@ fn quoted(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
-fn unexpected(node: &NodeUrl, error: &serde_json::Error) -> Failure {
+pub(super) fn unexpected(node: &NodeUrl, error: &serde_json::Error) -> Failure {
     Failure::unavailable(format!("unexpected answer of {node}: {error}"))
 }
 
@@ -105,21 +108,24 @@ async fn list(args: &Args) -> Result<Exit, Failure> {
     let parameters = [
         ("prefix", args.prefix.as_deref()),
         ("reverse", args.reverse.then_some("true")),
+        ("keys_only", args.keys_only.then_some("true")),
         ("r", args.r.as_deref()),
     ];
     let pages = Pages::new(&args.node, &args.bucket, &parameters);
     let mut start = None;
     loop {
         let page = pages.page(start.as_deref()).await?;
+        let mut lines = String::new();
         for item in page.items {
-            match args.json {
-                true => print(&(one_line(&item) + "\n"))?,
+            lines += &match args.json {
+                true => one_line(&item) + "\n",
                 false => {
                     let item = serde_json::from_str(item.get());
-                    print(&line(&item.map_err(|error| unexpected(&args.node, &error))?))?;
+                    line(&item.map_err(|error| unexpected(&args.node, &error))?)
                 }
-            }
+            };
         }
+        print(&lines)?;
         if page.next.is_none() {
             return Ok(Exit::Ok);
         }
@@ -132,6 +138,7 @@ fn line(item: &Item) -> String {
     let key = Printable(&item.key);
     match &item.value {
         Some(value) => format!("{key}\t{}\n", printable(value)),
+        None if item.siblings.is_empty() => format!("{key}\n"),
         None => format!("{key}\t({} values)\n", item.siblings.len()),
     }
 }

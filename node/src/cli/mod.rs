@@ -8,6 +8,7 @@
 
 mod backup;
 mod bench;
+mod buckets;
 mod cluster;
 mod compact;
 mod completions;
@@ -17,6 +18,7 @@ mod crash;
 mod credentials;
 mod datacenters;
 mod debug;
+mod delete_many;
 mod dev;
 mod export;
 mod fsck;
@@ -122,12 +124,14 @@ enum Command {
     Get(keys::GetArgs),
     /// Write a key
     Put(keys::PutArgs),
-    /// Delete a key
+    /// Delete a key, all keys with a prefix, or a whole bucket
     Delete(keys::DeleteArgs),
     /// Set a new TTL on a value, without resending the value
     Prolong(keys::ProlongArgs),
-    /// List the keys of a bucket, or those of a tag, with their values
+    /// List the keys of a bucket, or those with a prefix, with their values
     List(list::Args),
+    /// List the buckets, with the number and size of their keys
+    Buckets(buckets::Args),
     /// Export a bucket to stdout as NDJSON
     Export(export::Args),
     /// Import an export, JSON Lines, a JSON array or CSV into a bucket
@@ -191,6 +195,7 @@ pub fn main() -> ExitCode {
         Command::Delete(args) => keys::delete(&args),
         Command::Prolong(args) => keys::prolong(&args),
         Command::List(args) => list::run(&args),
+        Command::Buckets(args) => buckets::run(&args),
         Command::Export(args) => export::run(&args),
         Command::Import(args) => import::run(&args),
         Command::Backup(args) => backup::run(&args),

@@ -22,7 +22,7 @@ use axum::http::header::AUTHORIZATION;
 use super::App;
 use super::connections::Connection;
 use super::problem::Problem;
-use crate::domain::access::rights::Right;
+use crate::domain::access::rights::{Right, Rights};
 use crate::domain::access::token::{AccessToken, Refused};
 use crate::domain::key::Key;
 use crate::runtime::time;
@@ -110,6 +110,19 @@ impl Caller {
             Self::Trusted => Ok(()),
             Self::Holder(token) if token.rights.cover(right, key.bucket(), key.name()) => Ok(()),
             Self::Holder(token) => Err(Problem::no_right(&token.name, right, Some(key))),
+            Self::Unknown => Err(Problem::no_access_token()),
+        }
+    }
+
+    /// Returns the client's rights, if they let it read any key.
+    ///
+    /// # Errors
+    /// 403.
+    pub(super) fn reading_rights(&self) -> Result<Rights, Problem> {
+        match self {
+            Self::Trusted => Ok(Rights::all()),
+            Self::Holder(token) if !token.rights.read.is_empty() => Ok(token.rights.clone()),
+            Self::Holder(token) => Err(Problem::no_right(&token.name, Right::Read, None)),
             Self::Unknown => Err(Problem::no_access_token()),
         }
     }

@@ -25,6 +25,7 @@ use tower_service::Service;
 
 use super::access::{self, Caller};
 use super::body_memory::ALWAYS_GRANTED_BYTES;
+use super::buckets;
 use super::connections::{Connection, Entry};
 use super::export;
 use super::import;
@@ -170,6 +171,8 @@ async fn dispatch(
     } else if path == import::PATH {
         let request = Request::from_parts(request, upload);
         return Box::pin(import::answer(app, id, &caller, request)).await;
+    } else if path == buckets::PATH {
+        Box::pin(buckets::answer(app, id, &caller, &request)).await?
     } else if path == export::PATH {
         Box::pin(export::answer(app, id, &caller, &request)).await?
     } else if path == changes::PLAN || path == changes::COMMIT {

@@ -57,14 +57,10 @@ pub(super) async fn answer(
     let replicas = app.coordinator.cluster().view().copies();
     let parameters = query::parse(Some(&rest), Operation::Read, &app.config, replicas)?;
     let (from, last) = bounds(range, start)?;
-    let any = query::named("any", "any")?;
     let _under_way = app.begin_request()?;
     let head = RequestHead { request_id: id, deadline: time::now() + parameters.timeout };
     let page = app.coordinator.scan(head, from, last, PAGE_BYTES, parameters.level).await;
-    let page = page.map_err(|error| match error {
-        ScanError::Refused(refusal) => Problem::from_refusal(&refusal, &any),
-        ScanError::EarlierRelease(_) => Problem::unavailable(UPGRADE_NEEDED, error),
-    })?;
+    let page = page.map_err(problem_of)?;
     let now_ms = time::wall_clock_ms();
     let lines = page
         .entries
@@ -75,6 +71,17 @@ pub(super) async fn answer(
     let cluster = json!(identity(app));
     let body = format!("{{\"cluster\":{cluster},\"next\":{next},\"items\":[{items}]}}\n");
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// The response to a listing of all buckets that failed.
+pub(super) fn problem_of(error: ScanError) -> Problem {
+    match error {
+        ScanError::Refused(refusal) => match query::named("any", "any") {
+            Ok(any) => Problem::from_refusal(&refusal, &any),
+            Err(problem) => problem,
+        },
+        ScanError::EarlierRelease(_) => Problem::unavailable(UPGRADE_NEEDED, error),
+    }
 }
 
 /// Returns where the page begins, and the last token of its range.

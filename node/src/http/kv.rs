@@ -490,6 +490,11 @@ impl Answer {
         }
     }
 
+    /// Returns only the context, as a field of a JSON object.
+    pub(super) fn context_field(&self) -> String {
+        format!(r#""context":"{}""#, self.token)
+    }
+
     /// Returns the HTTP status.
     pub(super) fn status(&self) -> StatusCode {
         match self.content {

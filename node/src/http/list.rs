@@ -1,8 +1,8 @@
-//! `GET /v1/kv/{bucket}`: lists keys with their values. With `?prefix=` those of one `{tag}` that
-//! begin with it, in order, else all keys of the bucket, in the order of the ring.
+//! `GET /v1/kv/{bucket}`: lists keys with their values. If `?prefix=` holds a whole `{tag}`, they
+//! come in order, and otherwise in the order of the ring.
 //!
 //! An answer is a page of at most `limit` items and about [`PAGE_BYTES`]. Its `next` is the
-//! `start=` of the next page. With a prefix, `start=` also takes a key: the page then begins after
+//! `start=` of the next page. With a tag, `start=` also takes a key: the page then begins after
 //! it.
 //!
 //! Deleted and expired keys are left out. So a page may be short, or even empty, although another
@@ -20,7 +20,7 @@ use serde_json::json;
 use super::access::Caller;
 use super::cluster::text_of;
 use super::problem::Problem;
-use super::query::{self, Keys, PAGE_MAX, page_token};
+use super::query::{self, Keys, PAGE_MAX, PageWanted, page_token};
 use super::{App, kv};
 use crate::domain::access::rights::Right;
 use crate::domain::key::Key;
@@ -53,15 +53,16 @@ pub(super) async fn answer(
     // Any key will do: it checks the bucket's name, and the refusal of a listing is about no key.
     let any = query::named(&bucket, "any")?;
     let replicas = app.coordinator.cluster().view().copies();
-    let (keys, limit, parameters) =
-        query::listing(&bucket, request.uri.query(), &app.config, replicas)?;
+    let PageWanted { keys, filter, keys_only, limit, parameters } =
+        query::page_wanted(&bucket, request.uri.query(), &app.config, replicas)?;
     match &keys {
         Keys::Prefixed(listing) => caller.may(Right::Read, &listing.prefix)?,
-        Keys::All(_) => caller.may_read_all(&bucket)?,
+        Keys::All(_) if filter.is_empty() => caller.may_read_all(&bucket)?,
+        Keys::All(_) => caller.may(Right::Read, &query::named(&bucket, &filter)?)?,
     }
     let _under_way = app.begin_request()?;
     let head = RequestHead { request_id: id, deadline: time::now() + parameters.timeout };
-    let mut items = Items { limit, count: 0, json: String::new() };
+    let mut items = Items { limit, keys_only, count: 0, json: String::new() };
     let next = match keys {
         Keys::Prefixed(listing) => {
             let next = list_tag(app, head, listing, parameters.level, &mut items).await;
@@ -69,8 +70,12 @@ pub(super) async fn answer(
         }
         Keys::All(from) => {
             let sizes = (limit, PAGE_BYTES);
-            let listed =
-                app.coordinator.list_bucket(head, (&bucket, from), sizes, parameters.level);
+            let listed = app.coordinator.list_prefix(
+                head,
+                (&bucket, &filter, from),
+                sizes,
+                parameters.level,
+            );
             listed.await.map(|page| {
                 items.add(app, &page.entries);
                 page.next.map(|next| next.to_text(&bucket))
@@ -112,6 +117,7 @@ async fn list_tag(
 /// Items of a page, as JSON.
 struct Items {
     limit: usize,
+    keys_only: bool,
     count: usize,
     json: String,
 }
@@ -125,7 +131,8 @@ impl Items {
             let Ok(shown) = kv::show(app, key, object) else { continue };
             let comma = if self.count == 0 { "" } else { "," };
             let name = text_of(&json!(key.name()));
-            let _infallible = write!(self.json, r#"{comma}{{"key":{name},{}}}"#, shown.fields());
+            let fields = if self.keys_only { shown.context_field() } else { shown.fields() };
+            let _infallible = write!(self.json, r#"{comma}{{"key":{name},{fields}}}"#);
             self.count += 1;
         }
     }

@@ -50,6 +50,7 @@ pub mod admin;
 mod admission;
 pub mod batch;
 pub mod body_memory;
+mod buckets;
 pub mod changes;
 pub mod cluster;
 mod connections;

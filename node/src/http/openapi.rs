@@ -273,10 +273,10 @@ fn meaning(name: &str, bounds: &Bounds) -> (&'static str, Value) {
         "ttl" => ("seconds until the value expires", schemas::ttl()),
         "limit" => ("the most items on a page", from_to(1, PAGE_MAX as u64)),
         "reverse" => ("list in descending order", json!({"type": "boolean", "default": false})),
-        "prefix" => (
-            "key prefix, which must contain a whole {tag}; without it, all keys are listed",
-            schemas::prefix(),
-        ),
+        "prefix" => {
+            ("only keys that begin so; in order, if it holds a whole {tag}", schemas::key())
+        }
+        "keys_only" => ("leave out the values", json!({"type": "boolean", "default": false})),
         "range" => ("only this token range", from_to(0, super::export::RANGES as u64 - 1)),
         "dry_run" => ("write nothing", json!({"type": "boolean", "default": false})),
         "start" => ("`next` of the previous page, or a key of the tag", text()),

@@ -24,7 +24,7 @@ pub const TTL_MAX_S: u64 = 100 * 365 * 24 * 3600;
 /// Highest number of items on a page.
 pub const PAGE_MAX: usize = 1_000;
 /// Items on a page without `?limit=`.
-const PAGE_DEFAULT: usize = 100;
+pub(super) const PAGE_DEFAULT: usize = 100;
 
 /// Parameters of a request for a key. Missing ones have the node's defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -259,7 +259,7 @@ fn decoded(text: &str) -> Option<String> {
 }
 
 /// Reads `?limit=`, from 1 to [`PAGE_MAX`].
-fn page_limit(value: &str) -> Result<usize, Problem> {
+pub(super) fn page_limit(value: &str) -> Result<usize, Problem> {
     value.parse().ok().filter(|limit| (1..=PAGE_MAX).contains(limit)).ok_or_else(|| {
         let detail = format!("limit={value} is not allowed: use 1 to {PAGE_MAX}");
         Problem::bad_request("bad-parameter", detail)
@@ -288,7 +288,7 @@ pub fn place_of(value: String, mark: char) -> Result<String, Problem> {
 /// Parameters of a batch.
 pub(super) const BATCH: &str = "r, w, sloppy, timeout_ms";
 /// Parameters of a listing.
-pub(super) const LISTING: &str = "prefix, start, limit, reverse, r, timeout_ms";
+pub(super) const LISTING: &str = "prefix, start, limit, reverse, keys_only, r, timeout_ms";
 /// Parameters of `/v1/cluster/conflicts`.
 pub(super) const CONFLICTS: &str = "bucket, after, limit";
 /// Parameter of `/v1/admin/repair`.
@@ -340,6 +340,16 @@ pub enum Keys {
     All(Cursor),
 }
 
+/// What a request for a listing asks for.
+pub(super) struct PageWanted {
+    pub(super) keys: Keys,
+    /// The prefix of names, if it holds no whole tag. Empty: there is none.
+    pub(super) filter: String,
+    pub(super) keys_only: bool,
+    pub(super) limit: usize,
+    pub(super) parameters: Parameters,
+}
+
 /// Reads the parameters of a listing of `bucket`. Returns the keys to list, the number of items on
 /// the page, and the parameters that all reads have.
 ///
@@ -352,7 +362,25 @@ pub fn listing(
     config: &Config,
     replicas: u8,
 ) -> Result<(Keys, usize, Parameters), Problem> {
+    let wanted = page_wanted(bucket, query, config, replicas)?;
+    if !wanted.filter.is_empty() {
+        return Err(Problem::bad_request("bad-prefix", "the prefix must hold a whole {tag}"));
+    }
+    Ok((wanted.keys, wanted.limit, wanted.parameters))
+}
+
+/// Like [`listing`], with any prefix.
+pub(super) fn page_wanted(
+    bucket: &str,
+    query: Option<&str>,
+    config: &Config,
+    replicas: u8,
+) -> Result<PageWanted, Problem> {
     let bad = |detail: &str| Problem::bad_request("bad-parameter", detail);
+    let flag = |name: &str, value: &str| {
+        value.parse().map_err(|_| bad(&format!("{name} is not allowed so: use true or false")))
+    };
+    let mut keys_only = false;
     let mut prefix = None;
     let mut start = None;
     let mut limit = PAGE_DEFAULT;
@@ -360,16 +388,12 @@ pub fn listing(
     let mut rest = Vec::new();
     for (name, value) in pairs(query)? {
         match name {
-            "prefix" => prefix = Some(value),
+            "prefix" if value.is_empty() => prefix = None,
+            "prefix" => prefix = Some(named(bucket, &value)?),
             "start" => start = Some(value),
             "limit" => limit = page_limit(&value)?,
-            "reverse" => {
-                reverse = match value.as_str() {
-                    "true" => true,
-                    "false" => false,
-                    _ => return Err(bad("reverse is not allowed so: use true or false")),
-                };
-            }
+            "reverse" => reverse = flag(name, &value)?,
+            "keys_only" => keys_only = flag(name, &value)?,
             "r" | "timeout_ms" => rest.push(format!("{name}={value}")),
             _ => {
                 let detail = format!("there is no parameter {name} here: use {LISTING}");
@@ -378,27 +402,23 @@ pub fn listing(
         }
     }
     let parameters = parse(Some(&rest.join("&")), Operation::Read, config, replicas)?;
+    let filter = prefix.take_if(|prefix| !prefix.is_tagged());
+    let filter = filter.map(|prefix| prefix.name().to_owned()).unwrap_or_default();
     let keys = match prefix {
-        Some(prefix) => Keys::Prefixed(prefixed(bucket, &prefix, start, reverse)?),
+        Some(prefix) => Keys::Prefixed(prefixed(bucket, prefix, start, reverse)?),
         None if reverse => return Err(bad("reverse=true needs a prefix that holds a whole {tag}")),
         None => Keys::All(start.map_or(Ok(Cursor::before(Token(0))), |at| cursor(bucket, at))?),
     };
-    Ok((keys, limit, parameters))
+    Ok(PageWanted { keys, filter, keys_only, limit, parameters })
 }
 
 /// Returns the listing of the keys with `prefix`, which begins behind the item `start`.
 fn prefixed(
     bucket: &str,
-    prefix: &str,
+    prefix: Key,
     start: Option<String>,
     reverse: bool,
 ) -> Result<Listing, Problem> {
-    let prefix = named(bucket, prefix)?;
-    if !prefix.is_tagged() {
-        let untagged = "the prefix must hold a whole tag, such as prefix={user:1}: leave it out to \
-                        list the whole bucket";
-        return Err(Problem::bad_request("bad-prefix", untagged));
-    }
     let start = start.map(|start| place_of(start, '{')).transpose()?;
     let after = start.as_ref().map(|start| named(bucket, start)).transpose()?;
     if after.as_ref().is_some_and(|after| after.token() != prefix.token()) {

@@ -11,7 +11,7 @@ use super::access::Needs;
 use super::problem::Problem;
 use super::query::{self, Operation};
 use super::{App, admin, batch, changes, cluster, debug, metrics, openapi, ops, overview, page};
-use super::{export, import};
+use super::{buckets, export, import};
 
 /// One method of one path.
 pub(super) struct Route {
@@ -122,7 +122,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "get",
         path: "/v1/kv/{bucket}",
-        summary: "List the keys of a bucket, or those of one {tag} in order",
+        summary: "List the keys of a bucket, or those with a prefix",
         needs: Needs::Keys,
         query: query::LISTING,
         body: None,
@@ -132,6 +132,18 @@ pub(super) const ROUTES: &[Route] = &[
             "a page of items, which may be empty, and where the next one starts",
             Shape::Json("Page"),
         )],
+        problems: &[404, 503, 504],
+        handler: None,
+    },
+    Route {
+        method: "get",
+        path: buckets::PATH,
+        summary: "List the buckets, with the number and size of their keys",
+        needs: Needs::Keys,
+        query: buckets::QUERY,
+        body: None,
+        contexts: false,
+        answers: &[(200, "a page of buckets, by name", Shape::Json("Buckets"))],
         problems: &[404, 503, 504],
         handler: None,
     },

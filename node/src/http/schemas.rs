@@ -11,13 +11,6 @@ pub(super) fn called(name: &str) -> Value {
     json!({"$ref": format!("#/components/schemas/{name}")})
 }
 
-/// Prefix of the keys in a listing. It holds a whole tag.
-pub(super) fn prefix() -> Value {
-    let mut prefix = key();
-    prefix["pattern"] = json!("^[^{]*\\{[^}]+\\}");
-    prefix
-}
-
 /// Time to live, in seconds.
 pub(super) fn ttl() -> Value {
     json!({"type": "integer", "minimum": 1, "maximum": TTL_MAX_S})

@@ -22,8 +22,9 @@ use crate::domain::key::Key;
 use crate::domain::object::Content;
 use crate::domain::refusal::Refusal;
 use crate::rpc::identity::{PeerInfo, Sighting};
+use crate::rpc::message::extension::{Extension, GetCensus};
 use crate::rpc::message::{
-    Fetched, FoundWrite, KeepHint, Reply, Request, RequestHead, WriteReply, WriteRequest,
+    Fetched, FoundWrite, KeepHint, Ping, Reply, Request, RequestHead, WriteReply, WriteRequest,
     watermarks,
 };
 use crate::rpc::{Caller, Handled, Handler};
@@ -90,6 +91,24 @@ impl Handler for PeerService {
             && !mutant("older-rings-are-answered")
             || fence > own && matches!(request, Request::Exchange(_));
         if is_refused { Err(self.replica.partitions().not_holder()) } else { Ok(()) }
+    }
+
+    fn handle_extension(
+        &self,
+        (head, fence): (RequestHead, u32),
+        from: &Caller<'_>,
+        request: Extension,
+    ) -> Option<Handled> {
+        // The fence applies as to any other request for a replica.
+        if let Err(refusal) = self.admit(fence, from.peer(), &Request::Ping(Ping)) {
+            return Some(Handled::Now(Err(refusal)));
+        }
+        let replica = self.replica.clone();
+        Some(match request {
+            Extension::GetCensus(request) => {
+                now_or_later(async move { request.answer(replica, head).await }, GetCensus::respond)
+            }
+        })
     }
 
     fn is_member(&self, name: &str) -> bool {

@@ -16,6 +16,7 @@
 //! | [`partitions`] | what this node holds of each partition, and who may use it |
 //! | [`requests`] | answers for one replica |
 //! | `minting` | clients' writes: each gets a new dot |
+//! | `listing` | pages of listings |
 //! | `merging` | what other nodes send |
 //! | `replacing` | what is collected or removed |
 //! | [`watches`] | requests that wait for a write |
@@ -24,7 +25,6 @@
 pub use super::deprecated::in_replica::*;
 
 use std::future::Future;
-use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -33,21 +33,20 @@ use bytes::Bytes;
 use rand::RngCore;
 
 use self::collected::Collected;
-use self::partitions::{Partitions, up_to};
+use self::partitions::Partitions;
 use crate::config;
 use crate::domain::causality::{Actor, CausalContext, Dot, NodeId};
 use crate::domain::key::{Key, Token};
-use crate::domain::listing::bucket::{BucketListing, BucketPage};
-use crate::domain::listing::{Listing, Page};
 use crate::domain::mint::Minter;
 use crate::domain::object::{Content, Object};
 use crate::domain::policy::Policies;
 use crate::domain::refusal::Refusal;
-use crate::runtime::{event, mutant, rng, time};
-use crate::storage::{Engine, LocalCopy, ReserveError, Ticket, TokenRange};
+use crate::runtime::{event, rng, time};
+use crate::storage::{Engine, LocalCopy, ReserveError, Ticket};
 
 mod collected;
 mod commit;
+mod listing;
 mod merging;
 mod minting;
 pub mod partitions;
@@ -58,9 +57,6 @@ pub mod watches;
 /// Number of locks for keys. Two keys may share one, which costs a wait now and then. A lock is
 /// held for a read and a commit to memory, never for an fsync or a message.
 const KEY_LOCKS: usize = 1024;
-
-/// Bytes that a listing reads at a time.
-const LIST_STEP_BYTES: usize = 64 << 10;
 
 /// How often a write that finds no room in memory waits for it and tries again.
 const ROOM_TRIES: usize = 16;
@@ -199,77 +195,6 @@ impl Replica {
     /// [`Refusal`].
     pub async fn read(&self, key: &Key) -> Result<LocalCopy, Refusal> {
         Ok(self.engine.local_copy(key).await?)
-    }
-
-    /// The keys that `listing` asks for; `None`: the copy is unverified. Each key is as it was at
-    /// some moment of the call, so what was acked before it began is there.
-    ///
-    /// # Errors
-    /// [`Refusal::Storage`].
-    pub async fn list(&self, listing: &Listing) -> Result<Option<Page>, Refusal> {
-        let token = listing.prefix.token();
-        let (mut low, mut high) = listing.bounds();
-        let mut page = Page::default();
-        let entries_max = listing.entries.max(1) as usize;
-        let mut left = listing.bytes.max(1) as usize;
-        while page.entries.len() < entries_max && left > 0 {
-            // Small steps: what is read past the limit is thrown away.
-            let step = left.min(LIST_STEP_BYTES);
-            let entries = match listing.reverse {
-                false => self.engine.scan(low.clone(), high.clone(), step).await?,
-                true => self.engine.scan_back(low.clone(), high.clone(), step).await?,
-            };
-            let Some((last, _)) = entries.last() else { break };
-            match listing.reverse {
-                false => low = Bound::Excluded(last.clone()),
-                true => high = Bound::Excluded(last.clone()),
-            }
-            let weight =
-                |(key, object): &(Key, Arc<Object>)| key.size_bytes() + object.size_bytes();
-            left = left.saturating_sub(entries.iter().map(weight).sum());
-            page.entries.extend(entries);
-        }
-        page.more = page.entries.len() >= entries_max || left == 0;
-        if mutant("full-page-says-it-is-the-last") {
-            page.more = false;
-        }
-        page.entries.truncate(entries_max);
-        // Asked last: what a scan leaves out for damage is unverified by then.
-        let counts = !self.is_unverified(token) || mutant("unverified-copy-is-listed");
-        Ok(counts.then_some(page))
-    }
-
-    /// The keys of a bucket in one partition that `listing` asks for; `None`: the copy is
-    /// unverified. Each key is as it was at some moment of the call.
-    ///
-    /// # Errors
-    /// [`Refusal::Storage`].
-    pub async fn list_bucket(
-        &self,
-        listing: &BucketListing,
-    ) -> Result<Option<BucketPage>, Refusal> {
-        let mut from = listing.start();
-        let mut page = BucketPage::default();
-        let mut left = listing.bytes.max(1) as usize;
-        while left > 0 {
-            let step = left.min(LIST_STEP_BYTES);
-            let read = self.engine.scan(from, up_to(listing.last), step).await?;
-            let Some((last, _)) = read.last() else {
-                page.next = None;
-                break;
-            };
-            from = Bound::Excluded(last.clone());
-            let weight =
-                |(key, object): &(Key, Arc<Object>)| key.size_bytes() + object.size_bytes();
-            left = left.saturating_sub(read.iter().map(weight).sum());
-            if !page.take(listing, read) {
-                break;
-            }
-        }
-        // Asked last: what a scan leaves out for damage is unverified by then.
-        let listed = TokenRange { first: listing.from.token, last: listing.last };
-        let unverified = self.engine.unverified_ranges();
-        Ok((!unverified.iter().any(|range| range.overlaps(&listed))).then_some(page))
     }
 
     /// True if this node's copy of the keys with this token may lack acked writes.

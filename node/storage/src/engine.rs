@@ -181,6 +181,18 @@ impl Engine {
         }
     }
 
+    /// Frees the room of the reserve for a while, in which writes are refused. False: it has none.
+    #[doc(hidden)]
+    pub async fn lend_reserve(&self) -> bool {
+        reserve::lend(&self.shared, &self.identity_file).await
+    }
+
+    /// Says whether the node leaves the ring. Then hints may end while the reserve is missing.
+    #[doc(hidden)]
+    pub fn set_leaving(&self, is_leaving: bool) {
+        self.shared.commits.with(|pending| pending.is_leaving = is_leaving);
+    }
+
     /// Refuses further calls, writes what is pending, and frees the folder: it can be opened again
     /// when this returns.
     ///

@@ -17,6 +17,9 @@
 //! that a start needs. A start replaces files and adds none that lasts, so any number of starts
 //! fit.
 //!
+//! A node whose disk is full must still follow changes of the ring, or it could never leave. So the
+//! reserve is [lent](lend) for that: the node then is as after a start on a full disk.
+//!
 //! What this module cannot do: keep other programs from the disk. What they take between two starts
 //! is gone.
 
@@ -38,6 +41,9 @@ pub(super) const FILE: &str = "reserve";
 /// The pauses between tries while the disk is full.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// How long the reserve is lent at least: a stalled log tries again within this time.
+const LENT_FOR: Duration = Duration::from_secs(3);
 
 /// Gives the room back to the disk, for a start. If that fails, the start may still find room.
 pub(super) async fn release(folder: &Path) {
@@ -62,10 +68,37 @@ pub(super) async fn hold(shared: &Arc<Shared>, folder: &Arc<Mutex<Option<Identit
     if try_to_hold(shared, folder).await {
         return;
     }
+    hold_later(shared, folder, RETRY_MIN);
+}
+
+/// Gives the room back to the disk, and refuses writes until the reserve is held again. False: it
+/// was not held.
+pub(super) async fn lend(shared: &Arc<Shared>, folder: &Arc<Mutex<Option<IdentityFile>>>) -> bool {
+    let open = folder.lock().await;
+    let bytes = shared.options.reserve_bytes;
+    let Some(file) = open.as_ref().filter(|_| bytes > 0 && shared.commits.holds_reserve()) else {
+        return false;
+    };
+    shared.commits.reserve_missing(&format!(
+        "the disk must have {} KiB free before this node takes writes",
+        bytes >> 10
+    ));
+    hold_later(shared, folder, LENT_FOR);
+    event::note("reserve_lent", 0, bytes);
+    tracing::warn!("the disk is full: using the reserve to follow a change of the ring");
+    release(file.folder()).await;
+    true
+}
+
+/// Tries to make the reserve after `pause`, and then until that works.
+fn hold_later(
+    shared: &Arc<Shared>,
+    folder: &Arc<Mutex<Option<IdentityFile>>>,
+    mut pause: Duration,
+) {
     let shared = shared.clone();
     let folder = folder.clone();
     drop(task::spawn(async move {
-        let mut pause = RETRY_MIN;
         while !shared.commits.is_closing() {
             shared.commits.pause(pause).await;
             pause = (pause * 2).min(RETRY_MAX);

@@ -15,6 +15,7 @@ use starling::runtime::{task, time};
 
 mod access;
 mod backup;
+mod buckets;
 mod clients;
 mod datacenters;
 mod debug;

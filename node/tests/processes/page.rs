@@ -26,7 +26,19 @@ fn page_names_a_dead_node_and_settles_a_conflict_by_clicks() {
         }
         let both = client.send(Request::get("/v1/kv/cart/7"), soon()).await.unwrap();
         let both: serde_json::Value = serde_json::from_slice(&both.body).unwrap();
-        page.enter("bucket", "cart");
+        let markup = "/v1/kv/cart/%3Cb%3Ex?w=all";
+        assert_eq!(client.send(Request::put(markup, "1"), soon()).await.unwrap().status, 200);
+        for (list, button, shown) in [
+            ("buckets", ("main", "List buckets"), "cart 2 keys"),
+            ("keys", ("#buckets", "cart"), "<b>x"),
+        ] {
+            assert!(page.click(button.0, button.1));
+            until(&format!("the page lists {list}"), async || match page.text(list) {
+                text if text.contains(shown) => Ok(()),
+                text => Err(text + &page.text("told")),
+            })
+            .await;
+        }
         page.enter("key", "7");
         assert!(page.click("#find", "Look it up"));
         until("both values are shown, and three copies", async || {

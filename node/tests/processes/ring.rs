@@ -8,7 +8,7 @@ use starling::runtime::task;
 
 use super::load::{Load, check};
 use super::wait::until;
-use super::{Processes, soon};
+use super::{Processes, ports, soon};
 
 /// Runs `starling cluster` with the words of `line`. Returns the exit code and all output.
 fn cluster(processes: &Processes, asked: usize, line: &str) -> (Option<i32>, String) {
@@ -220,6 +220,71 @@ fn first_admin_request_through_an_idle_proxy_reaches_every_node() {
             let body: serde_json::Value = serde_json::from_slice(&response.unwrap().body).unwrap();
             assert_eq!(body.to_string().matches(expected).count(), times, "{route}: {body}");
         }
+    })
+    .unwrap();
+}
+
+#[test]
+fn node_that_was_told_to_leave_does_not_join_by_itself_until_it_restarts() {
+    task::block_on(1, async {
+        let mut processes = Processes::start_with("ring: {partitions: 16}\n").await;
+        // While most founders are down, the node cannot join.
+        processes.kill(1);
+        processes.kill(2);
+        let http = ports::free();
+        let file = std::fs::read_to_string(&processes.configs[0]).unwrap();
+        let seeds = file.lines().find(|line| line.starts_with("seeds")).unwrap();
+        let (config, rpc) = (processes.folder.path().join("n3.yml"), ports::free());
+        let own = format!("node: n3\ndata: new\nhttp: \"{http}\"\nrpc: \"{rpc}\"\nautojoin_s: 1");
+        std::fs::write(&config, format!("cluster: test\n{own}\n{seeds}\n")).unwrap();
+        processes.http.push(http);
+        processes.configs.push(config);
+        processes.children.push(None);
+        processes.boot(3);
+        until("n3 is told to stay out", async || match cluster(&processes, 3, "leave --self") {
+            (Some(0), _) => Ok(()),
+            (_, text) => Err(text),
+        })
+        .await;
+        processes.boot(1);
+        processes.boot(2);
+        processes.ready().await;
+
+        // A later node, which waits longer, joins first.
+        processes.add("autojoin_s: 3").await;
+        let holds = async |at: usize, processes: &Processes| {
+            let view =
+                Client::new(processes.http[at]).send(Request::get("/v1/cluster"), soon()).await;
+            let view: serde_json::Value = serde_json::from_slice(&view.unwrap().body).unwrap();
+            if view["storage"]["partitions"].as_u64() > Some(0) {
+                Ok(())
+            } else {
+                Err(view.to_string())
+            }
+        };
+        until("n4 has joined", async || holds(4, &processes).await).await;
+        assert!(holds(3, &processes).await.is_err());
+        processes.kill(3);
+        processes.boot(3);
+        processes.ready().await;
+        until("n3 has joined", async || holds(3, &processes).await).await;
+    })
+    .unwrap();
+}
+
+#[test]
+fn proxy_without_any_node_is_not_ready() {
+    task::block_on(1, async {
+        let mut processes = Processes::start_with("ring: {partitions: 16}\n").await;
+        let mut proxy = Client::new(processes.add("vnodes: 0").await);
+        (0..3).for_each(|at| processes.kill(at));
+        until("the proxy is not ready", async || {
+            let ready = proxy.send(Request::get("/health/ready"), soon()).await.unwrap();
+            if ready.status == 503 { Ok(()) } else { Err(format!("{ready:?}")) }
+        })
+        .await;
+        (0..3).for_each(|at| processes.boot(at));
+        processes.ready().await;
     })
     .unwrap();
 }

@@ -134,6 +134,9 @@ const LISTINGS: &[Bug] = &[
     ("next-page-repeats-a-key", "the next page begins with the last key of the page before"),
     ("listing-ends-at-deleted-keys", "a page on which all keys are deleted ends the listing"),
     ("unverified-copy-is-listed", "a copy that may lack acked writes counts in listings"),
+    ("prefix-skips-a-whole-token", "a listing by prefix skips keys that share a token with others"),
+    ("expired-keys-are-counted", "the count of a bucket includes expired keys"),
+    ("census-misses-a-slice", "a replica skips a part of a partition that has keys of the bucket"),
 ];
 
 const EXPIRY: &[Bug] = &[
@@ -220,16 +223,21 @@ const MEMBERSHIP: &[Bug] = &[
     ("no-member-helps-to-ping", "a silent member is not pinged through others"),
     ("own-pause-is-not-noticed", "after a pause, a node blames the others for the silence"),
     ("goodbye-is-ignored", "a member that stops is taken for live"),
+    ("forgotten-proxy-stays-out", "a proxy that was forgotten is never a member again"),
     ("generations-are-not-saved", "a restart forgets how new the folders of others are"),
     ("older-folder-is-trusted", "a node that starts on an older copy of its folder trusts it"),
 ];
 
 const RINGS: &[Bug] = &[
     ("may-stop-ignores-down-nodes", "`may-stop` counts the replicas of nodes that are down"),
+    ("may-stop-ignores-full-disks", "`may-stop` counts the replicas of nodes that take no writes"),
     ("replace-keeps-the-old-node", "`--replace` only lets the new node join"),
     ("weight-is-ignored", "`--weight` is committed and changes nothing"),
     ("zone-is-ignored", "`--zone` is committed and changes nothing"),
     ("autojoin-never-asks", "a new node never finds the ring quiet for long enough"),
+    ("plan-hides-lost-partitions", "the plan of `--lost` says that no partition is lost"),
+    ("full-disk-blocks-the-ring", "a node with a full disk cannot give its replicas away"),
+    ("former-member-never-joins-again", "`autojoin_s` does nothing for a name that has left"),
     ("partition-is-cut-to-a-byte", "requests are routed by the low 8 bits of their partition"),
     ("only-ten-members-are-live", "requests avoid the eleventh member and all later ones"),
     ("replica-is-given-uncopied", "a replica is given away before all of it was copied"),

@@ -28,6 +28,27 @@ pub(crate) struct Operator {
     pub(crate) final_ring: BTreeMap<NodeNo, Placement>,
     /// The nodes that would have voted on the next ring.
     pub(crate) final_voters: BTreeSet<NodeNo>,
+    /// When each node's log stalled (true) and recovered (false), in order.
+    pub(crate) stalls: Vec<(NodeNo, u64, bool)>,
+    /// The nodes that the only ring change gives up.
+    pub(crate) lost: Vec<NodeNo>,
+    /// The lost partitions that its plan named; `None`: it was not made.
+    pub(crate) loss_claimed: Option<u64>,
+    /// What a node said about the buckets after healing.
+    pub(crate) buckets: Option<BucketProbe>,
+}
+
+/// Listings and a count of all buckets, which one node gave one after the other.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BucketProbe {
+    /// The size of each key, by `bucket/name`, in a listing before the count.
+    pub(crate) before: BTreeMap<String, u64>,
+    /// The keys and bytes of each bucket that was counted, and whether that is exact.
+    pub(crate) counted: BTreeMap<String, (u64, u64, bool)>,
+    /// A prefix as `bucket/prefix`, and the keys that a listing of keys only had for it.
+    pub(crate) prefixed: (String, Vec<String>),
+    /// As `before`, after both.
+    pub(crate) after: BTreeMap<String, u64>,
 }
 
 /// A request that tests access control. It changes no data.

@@ -1,12 +1,13 @@
 //! `availability/may-stop`: after a yes, the stop fails no request with the default quorums.
 //! `availability/may-stop-refusal`: while all is well, a node that quorums can spare gets a yes.
+//! `availability/may-stop-full-disk`: a replica whose log is stalled does not count for a yes.
 //!
 //! A node that was down when the operator asked is no exemption for the first check, and neither is
 //! one that had just come back: `may-stop` is there to find those.
 
 use super::story::{Story, answer, request, seconds};
 use super::{Check, Ledger, Violation};
-use crate::history::{Disturbance, Effect, Kind, Operation, Outcome, Target};
+use crate::history::{Disturbance, Effect, KeyInfo, Kind, Operation, Outcome, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::Incident;
@@ -14,6 +15,7 @@ use crate::observed::operator::MayStop;
 
 const MAY_STOP: Check = Check::liveness(7, "may-stop");
 const REFUSAL: Check = Check::liveness(7, "may-stop-refusal");
+const FULL_DISK: Check = Check::liveness(7, "may-stop-full-disk");
 
 /// How long after a fault nodes may still reconnect and verify their data.
 const RECOVERY_NS: u64 = 10_000_000_000;
@@ -23,6 +25,7 @@ const PROCESS_NS: u64 = 2_000_000_000;
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
     let all = &evidence.operator.may_stops;
     for stop in all {
+        check_full_disk(evidence, stop, found);
         if found.count(REFUSAL, reason_to_refuse(evidence, stop)) && stop.back_ns.is_none() {
             let explanation = format!(
                 "at {}, {} said that {} may not stop, although all nodes were well and the default \
@@ -56,6 +59,42 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
             );
             found.report(MAY_STOP, story.violation(7, op.key, vec![op.id], explanation));
         }
+    }
+}
+
+/// Checks `stop` if it would leave a key with too few replicas that take writes.
+fn check_full_disk(evidence: &Observed, stop: &MayStop, found: &mut Ledger) {
+    let operator = &evidence.operator;
+    let is_stalled = |node: NodeNo| {
+        let mut own =
+            operator.stalls.iter().filter(|(of, at_ns, _)| *of == node && *at_ns <= stop.end_ns);
+        let is_whole_time =
+            |d: &Disturbance| d.start_ns <= stop.start_ns && stop.end_ns <= d.end_ns;
+        let mut troubles =
+            evidence.disturbances.iter().filter(|d| d.fault == Effect::DiskTrouble.on(node));
+        own.next_back().is_some_and(|(_, at_ns, stalled)| *stalled && *at_ns < stop.start_ns)
+            && troubles.any(is_whole_time)
+    };
+    let is_short = |key: &&KeyInfo| {
+        let working = key.homes.iter().filter(|home| **home != stop.node && !is_stalled(**home));
+        key.homes.contains(&stop.node)
+            && key.homes.iter().any(|home| *home != stop.node && is_stalled(*home))
+            && working.count() < usize::from(operator.default_need)
+    };
+    // The homes of keys are those of the last ring.
+    let mut keys = evidence.history.keys.iter().filter(|_| evidence.rings.seen.is_empty());
+    let Some(key) = keys.find(is_short) else { return };
+    found.count(FULL_DISK, None);
+    if stop.back_ns.is_some() {
+        let explanation = format!(
+            "at {}, {} said that {} may stop, although another replica of {} took no writes.",
+            seconds(stop.end_ns),
+            stop.asked,
+            stop.node,
+            key.name
+        );
+        let (ops, story) = Default::default();
+        found.report(FULL_DISK, Violation { point: 7, key: None, ops, explanation, story });
     }
 }
 

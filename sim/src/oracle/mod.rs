@@ -17,6 +17,7 @@
 //! | 6 | a read with `after` knows all that its client has seen, or waits for more | `after` |
 //! | 6 | k acks mean that k nodes had kept a copy or a hint | `acks` |
 //! | 6 | R home replicas say "not found", never a fallback | `not_found` |
+//! | 6 | the count of a bucket and a listing by prefix agree with the whole listing | `buckets` |
 //! | 7 | a request fails only if too few nodes that it needs can be reached | `availability` |
 //! | 7 | where nothing is wrong, answers come soon | `latency` |
 //! | 7, 12 | a valid request is never refused with a 4xx, an invalid one always | `refusals` |
@@ -61,6 +62,7 @@ mod agreement;
 mod availability;
 mod bits;
 mod bounds;
+mod buckets;
 mod clocks;
 mod convergence;
 mod copies;
@@ -223,6 +225,8 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     // Safety first, so that the limit never hides the worst verdict.
     may_stop::check(evidence, &story, &mut found);
     ring_change::check(evidence, &mut found);
+    ring_change::check_loss(evidence, &mut found);
+    buckets::check(evidence, &mut found);
     access::check(evidence, &mut found);
     found.violations.sort_by_key(|(check, v)| (v.point, check.is_liveness));
     let mut count = [0_usize; PROMISES.len() + 1];

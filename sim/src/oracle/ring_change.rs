@@ -3,12 +3,18 @@
 //! A case is a run with ring changes. Its storage nodes, with their weights and zones, must follow
 //! from the changes in their order. They are also its voters: a node that has left may be switched
 //! off. There is no exemption.
+//!
+//! `agreement/claimed-loss`: the plan of `--lost` counts each partition that loses all replicas. The
+//! oracle knows those that have a key of the run.
+
+use std::collections::BTreeSet;
 
 use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
 use crate::observed::operator::{Operator, Placement};
 
 const RING_CHANGE: Check = Check::safety(10, "ring-change");
+const CLAIMED_LOSS: Check = Check::safety(10, "claimed-loss");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Operator { wanted_ring, final_ring, final_voters, .. } = &evidence.operator;
@@ -34,6 +40,32 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     };
     let (ops, story) = Default::default();
     found.report(RING_CHANGE, Violation { point: 10, key: None, ops, explanation, story });
+}
+
+pub(super) fn check_loss(evidence: &Observed, found: &mut Ledger) {
+    let Operator { lost, loss_claimed, .. } = &evidence.operator;
+    let first = evidence
+        .rings
+        .seen
+        .first()
+        .filter(|ring| ring.is_closed && ring.owners.iter().any(|n| lost.contains(n)));
+    let (Some(claimed), Some(first)) = (*loss_claimed, first) else { return };
+    found.count(CLAIMED_LOSS, None);
+    // Keys with different homes are in different partitions.
+    let gone: BTreeSet<_> = first
+        .holders
+        .iter()
+        .filter(|homes| homes.iter().flatten().all(|node| lost.contains(node)))
+        .collect();
+    if claimed < gone.len() as u64 {
+        let explanation = format!(
+            "the plan of --lost said that {claimed} partitions are lost, but at least {} had all \
+             their replicas on those nodes.",
+            gone.len()
+        );
+        let (ops, story) = Default::default();
+        found.report(CLAIMED_LOSS, Violation { point: 10, key: None, ops, explanation, story });
+    }
 }
 
 fn describe(placement: Option<&Placement>) -> String {

@@ -7,6 +7,7 @@
 
 mod after;
 mod datacenters;
+mod dead_ends;
 pub(super) mod extras;
 mod fault;
 mod forgetful;

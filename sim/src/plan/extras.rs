@@ -13,6 +13,7 @@ pub(crate) struct Extras {
     /// Nodes require access tokens.
     pub(crate) access: Option<Access>,
     /// The spares that join in the first ring change do so by themselves, with this `autojoin_s`.
+    /// If a later change has the same nodes join, they are restarted and do so again.
     pub(crate) autojoin_s: Option<u64>,
     /// Further options of ring changes.
     pub(crate) change_options: Vec<ChangeOption>,
@@ -20,6 +21,8 @@ pub(crate) struct Extras {
     pub(crate) creation_clients: Vec<ClientNo>,
     /// The clients that send level `global` in place of `each`, for plain reads and writes.
     pub(crate) global_clients: Vec<ClientNo>,
+    /// Listings of a bucket whose `limit` is a multiple of 3 ask for the prefix `k1`.
+    pub(crate) prefix_listings: bool,
     /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
     pub(crate) stops: Vec<Stop>,
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::NodeNo;
 
-use super::{Level, Operation, Plan};
+use super::{At, Fault, Level, Operation, Plan};
 
 /// One change of the ring. The operator repeats it until it is made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +59,24 @@ impl Plan {
     pub fn copies_max(&self) -> u32 {
         let later = self.changes.iter().filter_map(|change| change.copies);
         later.max().unwrap_or(0).max(self.settings.replicas)
+    }
+
+    /// The nodes that the last change takes out while they are dead or their disks are full, if
+    /// the plan has no other fault, and those last from before the change until healing.
+    pub(crate) fn lasting_faults(&self) -> Option<Vec<NodeNo>> {
+        let last = self.changes.last().filter(|_| !self.faults.is_empty())?;
+        let node_of = |fault: &Fault| {
+            let At::Ms(at_ms) = fault.at else { return None };
+            let node = *fault.what.nodes().first()?;
+            let goes = match fault.what.name() {
+                "away" => last.remove.contains(&node),
+                "disk_full" => last.leave.contains(&node),
+                _ => false,
+            };
+            let lasts = at_ms <= last.at_ms && at_ms + fault.for_ms >= self.length.faults_ms;
+            (goes && lasts).then_some(node)
+        };
+        self.faults.iter().map(node_of).collect()
     }
 
     /// True if the default R and W are both `quorum`.

@@ -67,6 +67,10 @@ pub(super) const MOVE_MS: u64 = 60_000;
 /// happens, however much clients write.
 pub(super) const CALM_MOVE_MS: u64 = 10_000;
 
+/// The same if the change takes out a node that is dead or has a full disk. That includes the time
+/// to find it dead.
+pub(super) const RESCUE_MS: u64 = 25_000;
+
 /// The interval at which replicas are compared while they become equal.
 pub(super) const CONVERGE_LOOK_MS: u64 = 200;
 

@@ -27,6 +27,9 @@ const PAGES_MAX: usize = 20;
 /// The most pages of the listing of a bucket. Some may be empty.
 const BUCKET_PAGES_MAX: u64 = 60;
 
+/// The prefix of some listings. It holds no tag.
+const PREFIX: &str = "k1";
+
 #[derive(Deserialize)]
 struct Results<'a> {
     #[serde(borrow)]
@@ -123,7 +126,9 @@ impl Session {
     pub(super) async fn list_bucket(&mut self, operation: &Operation, limit: u64, end_ns: u64) {
         let bucket = operation.key.split_once('/').unwrap_or_default().0.to_owned();
         let mut keys = self.plan.keys();
-        keys.retain(|key| key.split_once('/').is_some_and(|(of, _)| of == bucket));
+        let prefix =
+            if self.plan.extras.prefix_listings && limit.is_multiple_of(3) { PREFIX } else { "" };
+        keys.retain(|key| key.starts_with(&format!("{bucket}/{prefix}")));
         let waits_ms = BUCKET_PAGES_MAX * self.client_plan.patience_ms;
         let mut open: BTreeMap<String, (OpId, Ask)> = BTreeMap::new();
         for key in keys {
@@ -139,6 +144,7 @@ impl Session {
                 break;
             }
             let mut parameters = vec![("limit", &*limit), ("timeout_ms", &*timeout)];
+            parameters.extend(Some(("prefix", prefix)).filter(|_| !prefix.is_empty()));
             parameters.extend(level.as_deref().map(|level| ("r", level)));
             parameters.extend(start.as_deref().map(|start| ("start", start)));
             let request = Request::get(bucket_target(&bucket, &parameters));

@@ -22,6 +22,7 @@ pub use super::deprecated::in_run::*;
 mod answer;
 #[cfg(test)]
 mod api_coverage;
+mod buckets;
 mod budget;
 mod claims;
 mod client;

@@ -11,12 +11,12 @@ use starling::client::Request;
 use starling_world::{machine, task, time, trace};
 use tokio::sync::oneshot;
 
-use crate::history::Ring;
+use crate::history::{Disturbance, Effect, Ring};
 use crate::machine::NodeNo;
 use crate::plan::extras::{Adjustment, ChangeOption};
 use crate::plan::{Plan, RingChange, Scenario};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Death};
 use super::encryption::{Caller, client};
 use super::nodes::Question;
 use super::{budget, lock};
@@ -30,6 +30,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The time between two looks at the ring of a node.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
+/// The time for which a node is down before it joins again.
+const RESTART: Duration = Duration::from_secs(1);
+
 /// The changes of the ring in a run.
 pub(super) struct Changes {
     seen: Arc<Mutex<BTreeMap<u64, Ring>>>,
@@ -37,6 +40,8 @@ pub(super) struct Changes {
     made: oneshot::Receiver<()>,
     /// What the operators heard last.
     heard: Arc<Mutex<String>>,
+    /// The place of the change that the operators began last, and when.
+    begun: Arc<Mutex<Option<(usize, u64)>>>,
 }
 
 impl Changes {
@@ -50,12 +55,18 @@ impl Changes {
             }
         }
         let (plan, cluster, told) = (Arc::clone(plan), Arc::clone(cluster), Arc::clone(&heard));
+        let begun: Arc<Mutex<_>> = Arc::default();
+        let begins = Arc::clone(&begun);
         task::spawn(async move {
             let mut ring = 0;
-            for change in &plan.changes {
+            for (place, change) in plan.changes.iter().enumerate() {
                 let at_ns = start_ns + change.at_ms * 1_000_000;
                 time::sleep_until(time::Instant::from_nanos(at_ns)).await;
-                let autojoin = is_autojoin(&plan, ring).then_some("ring_autojoin");
+                *lock(&begins) = Some((place, starling_world::now()));
+                let autojoin = is_autojoin(&plan, change).then_some("ring_autojoin");
+                if autojoin.is_some() && place > 0 {
+                    restart_when_out(&cluster, &change.join, ring).await;
+                }
                 ring = make(&cluster, change, ring, &told).await;
                 trace::emit("ring_changed", ring, change.join.len() as u64);
                 let options = plan.extras.options_of(change).into_iter();
@@ -69,15 +80,19 @@ impl Changes {
             // An error says that the run is over.
             tell.send(()).ok();
         });
-        Self { seen, made, heard }
+        Self { seen, made, heard, begun }
     }
 
     /// Says what a change that had its time still waits for, if no fault can be the reason.
-    pub(super) async fn late(plan: &Plan, cluster: &Cluster) -> Option<String> {
+    pub(super) async fn late(&self, plan: &Plan, cluster: &Cluster) -> Option<String> {
+        if let Some(faulty) = plan.lasting_faults() {
+            return self.dead_end(cluster, &faulty).await;
+        }
         let had_time =
             |change: &RingChange| change.at_ms + budget::CALM_MOVE_MS <= plan.length.faults_ms;
         let had_time = plan.changes.last().is_some_and(had_time);
-        let is_calm = plan.faults.is_empty() && cluster.plan.extras.stops.is_empty();
+        let rejoins = plan.changes.iter().skip(1).any(|change| is_autojoin(&cluster.plan, change));
+        let is_calm = plan.faults.is_empty() && cluster.plan.extras.stops.is_empty() && !rejoins;
         // Replicas that are too many are kept for a while.
         if !is_calm || !had_time || plan.changes_copies() {
             return None;
@@ -90,6 +105,31 @@ impl Changes {
             "no fault happened, and data still moves {} s after the last change of the ring: {}",
             budget::CALM_MOVE_MS / 1_000,
             progress(cluster).await
+        ))
+    }
+
+    /// Says why the ring has not closed without the `faulty` nodes, whose faults do not end.
+    async fn dead_end(&self, cluster: &Cluster, faulty: &[NodeNo]) -> Option<String> {
+        let plan = &cluster.plan;
+        let (place, began_ns) = (*lock(&self.begun))?;
+        let waited_ms = (starling_world::now() - began_ns) / 1_000_000;
+        // An earlier change is refused if its node died before it was made.
+        if place + 1 < plan.changes.len() || waited_ms < budget::RESCUE_MS {
+            return None;
+        }
+        let asked = plan.node_numbers().into_iter().find(|node| !faulty.contains(node))?;
+        let ring = cluster.ring(asked, 0).await.ok()??;
+        trace::emit("ring_rescue", ring.number, ring.is_closed.into());
+        if ring.is_closed && !faulty.iter().any(|node| ring.owners.contains(node)) {
+            return None;
+        }
+        let heard = lock(&self.heard).clone();
+        Some(format!(
+            "dead end: {} s after an operator asked to take {} out, the ring has not closed \
+             without it: {heard}; {}",
+            waited_ms / 1_000,
+            faulty[0],
+            progress_at(cluster, asked).await
         ))
     }
 
@@ -140,10 +180,33 @@ impl Changes {
     }
 }
 
+/// Restarts `nodes` once they know that the ring `left`, in which they leave, has closed.
+async fn restart_when_out(cluster: &Cluster, nodes: &[NodeNo], left: u64) {
+    for node in nodes {
+        let is_out = |ring: Ring| ring.number >= left && ring.is_closed;
+        while !cluster.ring(*node, 0).await.ok().flatten().is_some_and(is_out) {
+            time::sleep(LOOK_EVERY).await;
+        }
+    }
+    let start_ns = starling_world::now();
+    nodes.iter().for_each(|node| cluster.hold_down(*node, Death::Stop));
+    time::sleep(RESTART).await;
+    for node in nodes {
+        cluster.release(*node);
+        let (fault, end_ns) = (Effect::Down.on(*node), starling_world::now());
+        cluster.log(Disturbance { fault, start_ns, end_ns });
+        trace::emit("ring_rejoin", node.0.into(), 0);
+    }
+}
+
 /// What the first node says of the change.
 async fn progress(cluster: &Cluster) -> String {
+    progress_at(cluster, NodeNo(1)).await
+}
+
+async fn progress_at(cluster: &Cluster, node: NodeNo) -> String {
     let (tell, told) = oneshot::channel();
-    let (plan, address) = (Arc::clone(&cluster.plan), cluster.http_address(NodeNo(1)));
+    let (plan, address) = (Arc::clone(&cluster.plan), cluster.http_address(node));
     machine::start(cluster.ring_watcher(), move || async move {
         let request = Request::get("/v1/cluster/change");
         // An error says that the harness has given up waiting.
@@ -256,7 +319,7 @@ async fn attempt(
         let again = ask(&mut client, Request::get("/v1/cluster/change")).await?;
         return if again["ring"] == ring { Ok(ring) } else { Err("its ring changes".to_owned()) };
     }
-    if is_autojoin(plan, least) {
+    if is_autojoin(plan, change) {
         return Err("a node with autojoin_s has not joined".to_owned());
     }
     let mut wish = wish(change, &options);
@@ -264,6 +327,9 @@ async fn attempt(
     wish["after"] = plan["after"].clone();
     wish["digest"] = plan["digest"].clone();
     let made = ask(&mut client, post("/v1/cluster/commit", &wish)).await?;
+    if !change.lost.is_empty() {
+        trace::emit("loss_claimed", plan["partitions_lost"].as_u64().unwrap_or(0), ring);
+    }
     made["ring"].as_u64().ok_or_else(|| format!("an answer without a ring: {made}"))
 }
 
@@ -284,9 +350,10 @@ fn post(path: &str, body: &Value) -> Request {
     Request { body: body.to_string().into(), ..Request::new(Method::POST, path) }
 }
 
-/// True if the nodes make the change after the ring `least` by themselves. 0: it is the first one.
-fn is_autojoin(plan: &Scenario, least: u64) -> bool {
-    least == 0 && plan.extras.autojoin_s.is_some()
+/// True if the nodes make `change` by themselves: the first one, and any that repeats it.
+fn is_autojoin(plan: &Scenario, change: &RingChange) -> bool {
+    let is_same = !change.join.is_empty() && change.join == plan.extras.autojoining(plan);
+    is_same && change.leaving().next().is_none() && change.copies.is_none()
 }
 
 /// The body of the request that plans `change`.

@@ -12,10 +12,12 @@ use super::nodes::Abilities;
 use super::processes::Processes;
 use super::recorder::Recorder;
 use super::ring::Changes;
-use super::{Driven, budget, client, extras, film, outsiders};
+use super::{Driven, buckets, budget, client, extras, film, outsiders};
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
+use crate::observed::Observed;
+use crate::observed::operator::BucketProbe;
 use crate::plan::Scenario;
 
 /// The state of a run between its phases.
@@ -32,6 +34,7 @@ pub(super) struct Workload {
     late: Option<String>,
     healed: Healed,
     rings: Vec<Ring>,
+    buckets: Option<BucketProbe>,
     /// Sentences about what an operator found wrong.
     wrong: Vec<String>,
 }
@@ -56,6 +59,7 @@ impl Workload {
             changes: None,
             late: None,
             healed: Healed::default(),
+            buckets: None,
             rings: Vec::new(),
             wrong: Vec::new(),
         }
@@ -87,8 +91,8 @@ impl run::Workload for Workload {
     }
 
     async fn before_healing(&mut self) {
-        if self.abilities.changes_ring {
-            self.late = Changes::late(&self.plan, &self.cluster).await;
+        if let Some(changes) = &self.changes {
+            self.late = changes.late(&self.plan, &self.cluster).await;
         }
     }
 
@@ -101,6 +105,7 @@ impl run::Workload for Workload {
         self.healed = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck).await;
         self.rings = changes.take().map(|changes| changes.take()).unwrap_or_default();
         if stuck.is_empty() && abilities.hints {
+            self.buckets = buckets::probe(plan, cluster).await;
             self.wrong = self.faults.check_snapshots().await;
             self.wrong.extend(outsiders::let_in(plan, cluster).await);
         }
@@ -108,7 +113,9 @@ impl run::Workload for Workload {
     }
 
     fn evidence(self) -> Driven {
-        let Self { plan, abilities, cluster, faults, recorder, healed, rings, wrong, .. } = self;
+        let Self {
+            plan, abilities, cluster, faults, recorder, healed, rings, wrong, buckets, ..
+        } = self;
         let evidence = Evidence {
             history: recorder.take(),
             finals: healed.finals,
@@ -122,8 +129,10 @@ impl run::Workload for Workload {
             rules: budget::rules(&plan),
             ..Evidence::default()
         };
+        let mut evidence = Observed::from(evidence);
+        evidence.operator.buckets = buckets;
         Driven {
-            evidence: evidence.into(),
+            evidence,
             stuck: Vec::new(),
             wrong,
             values: recorder.value_words(),

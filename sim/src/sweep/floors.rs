@@ -9,6 +9,7 @@ use starling_harness::sweep::Checks;
 const FLOORS: &[(&str, u8)] = &[
     ("access-control", 95),
     ("agreement", 100),
+    ("agreement/claimed-loss", 0),
     ("agreement/copy-before-hand-over", 100),
     ("agreement/hand-over-before-delete", 51),
     ("agreement/majority-decides", 97),
@@ -23,6 +24,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("availability/holder-found", 6),
     ("availability/latency", 68),
     ("availability/may-stop", 0),
+    ("availability/may-stop-full-disk", 0),
     ("availability/may-stop-refusal", 0),
     ("availability/patch-refusal", 93),
     ("availability/refusal-status", 100),
@@ -78,6 +80,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("stale-read", 94),
     ("stale-read/ack-counts", 100),
     ("stale-read/acks-are-stored", 100),
+    ("stale-read/bucket-count", 100),
     ("stale-read/compare-before-verify", 98),
     ("stale-read/not-found", 100),
     ("stale-read/older-directory", 100),

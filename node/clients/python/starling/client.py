@@ -202,10 +202,10 @@ class Bucket:
         start_after: str = "",
         page_size: int | None = None,
     ) -> Iterator[Entry]:
-        """Returns the keys that begin with `prefix`, in order. It must hold a whole tag, such as
-        `{ada}/`. Without one, it returns the whole bucket, in no useful order.
+        """Returns the keys that begin with `prefix`, or the whole bucket. They come in order
+        if the prefix holds a whole tag, such as `{ada}/`.
 
-        `reverse` and the key `start_after` need a prefix. One request fetches `page_size` keys.
+        `reverse` and the key `start_after` need such a tag. One request fetches `page_size` keys.
 
         A key fails if `merge` cannot read it, or with `Conflict` if it has several values and there
         is no merge. The listing goes on, and `on_error` gets the key and its error. Without

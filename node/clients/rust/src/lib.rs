@@ -358,8 +358,8 @@ impl Bucket {
         Ok(())
     }
 
-    /// Returns the keys that begin with `prefix`, in order. It must hold a whole tag, such as
-    /// `{ada}/`. With an empty one, it returns the whole bucket, in no useful order.
+    /// Returns the keys that begin with `prefix`, which may be empty. They come in order if it
+    /// holds a whole tag, such as `{ada}/`.
     pub fn list(&self, prefix: &str) -> Listing {
         Listing::new(self.clone(), prefix)
     }

@@ -66,6 +66,12 @@ impl Rights {
             Right::Admin => self.admin,
         }
     }
+
+    /// True if the rights cover reading some key of `bucket`.
+    #[doc(hidden)]
+    pub fn read_any_of(&self, bucket: &str) -> bool {
+        self.read.iter().any(|pattern| pattern.covers(bucket, &pattern.prefix))
+    }
 }
 
 /// Keys that a right covers: those of one bucket or of all, whose names begin with a prefix.

@@ -122,6 +122,13 @@ impl AccessToken {
         Ok(token)
     }
 
+    /// Reads what a token claims, without checking its signature. Only for a client's own token.
+    #[doc(hidden)]
+    pub fn claims(text: &str) -> Option<Self> {
+        let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
+        Self::decode(bytes.split_last_chunk::<MAC_BYTES>()?.0).ok()
+    }
+
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut from = Decoder::new(bytes);
         if from.u8("version")? != VERSION {

@@ -14,7 +14,8 @@
 //! [`change`](PartitionTree::change), and while it begins or ends a page. So a write falls either
 //! before the end of a page, and is noted, or after it, and finds the digest that the page had.
 //!
-//! A tree that has become too small for its keys stays in use while a deeper one is built.
+//! A tree that has become too small for its keys stays in use while a deeper one is built. The
+//! census of buckets is built and changed with the tree.
 //!
 //! # Recent writes
 //!
@@ -28,8 +29,9 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::tree::Tree;
-use super::{PartitionRange, digest_of, mix, name_of};
-use crate::key::Key;
+use super::{PartitionRange, mix, name_of};
+use crate::key::{Key, Token};
+use crate::listing::census::{Census, Footprint};
 use starling_runtime::time::Instant;
 
 /// Time for which a write counts as recent.
@@ -46,6 +48,8 @@ const NOTED_MAX: usize = 4096;
 pub struct PartitionTree {
     section: PartitionRange,
     tree: Option<Tree>,
+    /// Valid while there is a tree.
+    census: Census,
     /// Boxed: it is seldom there, and the fields that each write changes stay close together.
     building: Option<Box<Building>>,
     /// A scan was requested, whatever the tree is like.
@@ -58,10 +62,11 @@ pub struct PartitionTree {
 #[derive(Clone, Debug)]
 struct Building {
     tree: Tree,
+    census: Census,
     /// Last key that is in the tree.
     cursor: Option<Key>,
     /// While a page is read: keys that were written behind the cursor, with their digests.
-    noted: Option<BTreeMap<Key, Option<u64>>>,
+    noted: Option<BTreeMap<Key, Option<Footprint>>>,
     /// More keys were written than `noted` can hold.
     overflowed: bool,
 }
@@ -80,7 +85,8 @@ pub enum Progress {
 impl PartitionTree {
     /// Creates the value without a tree: the keys of the partition are not known yet.
     pub fn new(section: PartitionRange) -> Self {
-        Self { section, tree: None, building: None, rescan: false, recent: VecDeque::new() }
+        let (census, recent) = Default::default();
+        Self { section, tree: None, census, building: None, rescan: false, recent }
     }
 
     /// Creates the value for a partition that has no keys.
@@ -96,6 +102,18 @@ impl PartitionTree {
     /// The tree; `None` until the first build is ready.
     pub fn tree(&self) -> Option<&Tree> {
         self.tree.as_ref()
+    }
+
+    /// The census; `None` until the first build is ready.
+    #[doc(hidden)]
+    pub fn census(&self) -> Option<&Census> {
+        self.tree.as_ref().map(|_| &self.census)
+    }
+
+    /// The first and last token of each range that may have keys of `bucket`; `None`: unknown.
+    #[doc(hidden)]
+    pub fn ranges_of(&self, bucket: &str) -> Option<Vec<(Token, Token)>> {
+        Some(self.census()?.ranges(&self.section, bucket))
     }
 
     /// True if a scan is needed: there is no tree, it is too small, or a scan was
@@ -118,12 +136,24 @@ impl PartitionTree {
         (old, new): (Option<u64>, Option<u64>),
         recent_at: Option<Instant>,
     ) {
+        let footprints = (old.map(Footprint::of_digest), new.map(Footprint::of_digest));
+        self.replace(key, footprints, recent_at);
+    }
+
+    /// [`change`](Self::change), with all that the census counts.
+    #[doc(hidden)]
+    pub fn replace(
+        &mut self,
+        key: &Key,
+        (old, new): (Option<Footprint>, Option<Footprint>),
+        recent_at: Option<Instant>,
+    ) {
         let leaf = self.fetch(key);
         let name = name_of(key);
-        let old = old.map(|digest| mix(name, digest));
-        let new = new.map(|digest| mix(name, digest));
+        let (old, new) = (old.map(|old| named(name, old)), new.map(|new| named(name, new)));
         if let Some(tree) = &mut self.tree {
-            tree.change(leaf, old, new);
+            tree.change(leaf, old.map(|old| old.digest), new.map(|new| new.digest));
+            self.census.change(&self.section, key, (old, new));
         }
         if let Some(building) = &mut self.building {
             building.change(&self.section, key, old, new);
@@ -165,6 +195,7 @@ impl PartitionTree {
     /// Drops the tree and any build: the data has changed without writes, such as by damage.
     pub fn discard(&mut self) {
         self.tree = None;
+        self.census = Census::default();
         self.building = None;
     }
 
@@ -173,7 +204,8 @@ impl PartitionTree {
         let known = self.tree.as_ref().map_or(0, Tree::keys);
         let tree = Tree::for_keys(known.max(keys));
         self.rescan = false;
-        let building = Building { tree, cursor: None, noted: None, overflowed: false };
+        let census = Census::default();
+        let building = Building { tree, census, cursor: None, noted: None, overflowed: false };
         self.building = Some(Box::new(building));
     }
 
@@ -189,38 +221,67 @@ impl PartitionTree {
     /// Ends a page. `entries`: its keys and the digests of their objects, in order. An empty page
     /// ends the build.
     pub fn end_page(&mut self, entries: &[(Key, u64)]) -> Progress {
+        let entries =
+            entries.iter().map(|(key, digest)| (key.clone(), Footprint::of_digest(*digest)));
+        self.add_page(&entries.collect::<Vec<_>>())
+    }
+
+    /// [`end_page`](Self::end_page), with all that the census counts.
+    #[doc(hidden)]
+    pub fn add_page(&mut self, entries: &[(Key, Footprint)]) -> Progress {
         let Some(building) = &mut self.building else { return Progress::Abandoned };
         let Some(mut noted) = building.noted.take() else { return Progress::Abandoned };
         if building.overflowed {
             return Progress::Reading;
         }
         let last = entries.last().map(|(key, _)| key);
-        let digests = entries.iter().map(|(key, object)| (key, digest_of(key, *object)));
-        let digests = digests.map(|(key, digest)| (key, Some(digest)));
-        let mut page: BTreeMap<&Key, Option<u64>> = digests.collect();
+        let read = entries.iter().map(|(key, object)| (key, Some(named(name_of(key), *object))));
+        let mut page: BTreeMap<&Key, Option<Footprint>> = read.collect();
         if let Some(last) = last {
             noted.retain(|key, _| key <= last);
         }
         page.extend(noted.iter().map(|(key, digest)| (key, *digest)));
-        for (key, digest) in page {
-            let leaf = self.section.node_of(key.token(), building.tree.bits());
-            building.tree.change(leaf, None, digest);
+        for (key, object) in page {
+            building.apply(&self.section, key, None, object);
         }
         if let Some(last) = last {
             building.cursor = Some(last.clone());
             return Progress::Reading;
         }
-        let built = self.building.take();
-        self.tree = built.map(|built| built.tree);
+        if let Some(built) = self.building.take() {
+            (self.tree, self.census) = (Some(built.tree), built.census);
+        }
         Progress::Ready
     }
 }
 
+/// Mixes the `name` of a key into the digest of its object.
+fn named(name: u64, object: Footprint) -> Footprint {
+    Footprint { digest: mix(name, object.digest), ..object }
+}
+
 impl Building {
-    fn change(&mut self, section: &PartitionRange, key: &Key, old: Option<u64>, new: Option<u64>) {
+    fn apply(
+        &mut self,
+        section: &PartitionRange,
+        key: &Key,
+        old: Option<Footprint>,
+        new: Option<Footprint>,
+    ) {
+        let leaf = section.node_of(key.token(), self.tree.bits());
+        self.tree.change(leaf, old.map(|old| old.digest), new.map(|new| new.digest));
+        self.census.change(section, key, (old, new));
+    }
+
+    fn change(
+        &mut self,
+        section: &PartitionRange,
+        key: &Key,
+        old: Option<Footprint>,
+        new: Option<Footprint>,
+    ) {
         if self.cursor.as_ref().is_some_and(|cursor| key <= cursor) {
-            let leaf = section.node_of(key.token(), self.tree.bits());
-            self.tree.change(leaf, old, new);
+            self.apply(section, key, old, new);
         } else if let Some(noted) = &mut self.noted {
             if noted.len() < NOTED_MAX {
                 noted.insert(key.clone(), new);

@@ -8,9 +8,9 @@
 //! partition 1   a/2  b/m  …                  listed: m
 //! ```
 //!
-//! A replica reads a limited number of bytes of its partition, other buckets included. It answers
-//! with what it found and a [`Cursor`] behind the last key that it read. So a page may be empty
-//! although the bucket has more keys.
+//! A replica reads a limited number of bytes of its partition, other buckets included. Its census
+//! lets it skip most of those. It answers with what it found and a [`Cursor`] behind the last key
+//! that it read. So a page may be empty although the bucket has more keys.
 //!
 //! A cursor is a place on the ring. It names no node and no partition, so it stays valid while
 //! nodes come and go. A key that exists during the whole listing is listed exactly once (property
@@ -28,6 +28,7 @@ use super::super::policy::Policy;
 use super::super::quorum::ReadAnswer;
 use super::super::ring::NodeIndex;
 use super::answers;
+use starling_runtime::mutant;
 
 /// Stands for all buckets in a listing. No bucket has this name.
 #[doc(hidden)]
@@ -54,6 +55,34 @@ impl Cursor {
     /// Behind all keys with this token. `None`: no token is higher.
     pub fn behind(token: Token) -> Option<Self> {
         token.0.checked_add(1).map(|next| Self::before(Token(next)))
+    }
+
+    /// Skips keys of this token that lack `prefix`. `None`: no key with it follows.
+    ///
+    /// The name in the result may be no key's.
+    #[doc(hidden)]
+    pub fn skip_to(self, prefix: &str) -> Option<Self> {
+        if self.name.starts_with(prefix) {
+            return Some(self);
+        }
+        if self.name.as_str() > prefix || mutant("prefix-skips-a-whole-token") {
+            return Self::behind(self.token);
+        }
+        let mut before = prefix.to_owned();
+        let lower = before.pop().and_then(|last| ('\0'..last).next_back());
+        before.extend(lower.into_iter().flat_map(|lower| [lower, char::MAX]));
+        Some(Self { token: self.token, name: self.name.max(before) })
+    }
+
+    /// The cursor for a client that may see only names with `prefix`. No key with the prefix lies
+    /// between the two.
+    #[doc(hidden)]
+    pub fn shown(self, prefix: &str) -> Option<Self> {
+        match self.name.starts_with(prefix) {
+            true => Some(self),
+            false if self.name.as_str() < prefix => Some(Self::before(self.token)),
+            false => Self::behind(self.token),
+        }
     }
 
     /// Formats the cursor for a client that lists `bucket`.
@@ -374,5 +403,22 @@ mod tests {
             assert_eq!(Cursor::parse("b", wrong), None, "{wrong}");
         }
         assert_eq!(Cursor::parse("c", &text), None);
+    }
+
+    #[test]
+    fn cursor_of_a_prefix_skips_no_key_and_shows_no_other_name() {
+        let names = ["", "\0", "a", "a\0", "a\0b", "aa", "ab", "b", "b\u{10ffff}z", "c", "ca", "é"];
+        for (prefix, name) in names.iter().flat_map(|prefix| names.map(|name| (*prefix, name))) {
+            let cursor = Cursor { token: Token(5), name: name.to_owned() };
+            let left = |from: &Cursor| {
+                let is_left = |key: &&str| (Token(5), *key) > (from.token, &*from.name);
+                names.into_iter().filter(|key| key.starts_with(prefix)).filter(is_left).count()
+            };
+            let skipped = cursor.clone().skip_to(prefix).unwrap();
+            let shown = cursor.clone().shown(prefix).unwrap();
+            assert_eq!([left(&skipped), left(&shown)], [left(&cursor); 2], "{prefix:?} {name:?}");
+            assert!(skipped >= cursor);
+            assert!(shown.name.is_empty() || shown.name.starts_with(prefix), "{shown:?}");
+        }
     }
 }

@@ -1,13 +1,13 @@
 //! The other members, in a sorted array.
 //!
 //! Each datagram looks up about a hundred members, each round walks over all of them, and members
-//! are added rarely and never removed. A sorted array does this faster than a tree: 1,000 simulated
+//! are rarely added or removed. A sorted array does this faster than a tree: 1,000 simulated
 //! nodes spent a third of their time on cache misses of a tree. Names are hashed, so hashes lie
 //! evenly and the position of one follows from its value, give or take a few places (interpolation
 //! search; Perl, Itai and Avni, CACM 21(7), 1978).
 //!
 //! Invariants: `hashes` ascends without duplicates; `slots[i]` is the entry of `hashes[i]`; entries
-//! never move and stay in the order in which they were added.
+//! stay in the order in which they were added.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
@@ -91,7 +91,7 @@ impl Entry {
     }
 }
 
-/// Position of an entry. It never changes.
+/// Position of an entry. It changes only when a member is removed.
 pub(super) type Slot = u32;
 
 /// All other members.
@@ -130,6 +130,15 @@ impl Members {
                 self.entries.push(entry);
             }
         }
+    }
+
+    /// Removes a member, and returns its entry.
+    pub(super) fn remove(&mut self, hash: u64) -> Option<Entry> {
+        let at = self.find(hash).ok()?;
+        self.hashes.remove(at);
+        let removed = self.slots.remove(at);
+        self.slots.iter_mut().filter(|slot| **slot > removed).for_each(|slot| *slot -= 1);
+        Some(self.entries.remove(removed as usize))
     }
 
     /// All entries, first added first.

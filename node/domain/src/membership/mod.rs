@@ -46,12 +46,13 @@
 //! bytes, and at most `ANSWER_DATAGRAMS_MAX` of them in answer to one; all state is bounded;
 //! equal inputs give equal outputs; a datagram changes nothing unless all of it could be read.
 //!
-//! Not done here: members are never removed, and one that is down for a year keeps its partitions.
-//! Gossip is not encrypted. Members that lie are believed.
+//! Only proxies are ever removed (`forgetting.rs`): a node that is down for a year keeps its
+//! partitions. Gossip is not encrypted. Members that lie are believed.
 
 pub use super::deprecated::in_membership::*;
 
 mod datacenters;
+mod forgetting;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -82,6 +83,7 @@ pub use types::{
 };
 pub use view::View;
 
+use self::forgetting::Forgotten;
 use self::members::{Entry, Members};
 use self::own_name::OwnName;
 use self::phi::Detector;
@@ -129,6 +131,7 @@ pub struct Machine {
     seeds: Vec<SocketAddr>,
     /// All other members, by the hashes of their names.
     members: Members,
+    forgotten: Forgotten,
     /// Members that this one or another one suspects.
     suspects: BTreeSet<u64>,
     /// When the silence of each member is checked next.
@@ -179,6 +182,7 @@ impl Machine {
             options,
             seeds: Vec::new(),
             members: Members::default(),
+            forgotten: Forgotten::default(),
             suspects: BTreeSet::new(),
             checks: BTreeSet::new(),
             probing: BTreeSet::new(),

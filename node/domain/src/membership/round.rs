@@ -84,6 +84,7 @@ impl Machine {
             self.recent_pauses -= 1;
         }
         self.expire_reports(now, out);
+        self.forget_proxies(now);
         let mut partners = self.partners(rng);
         let mut summaries = vec![self.summary(now, rng)];
         if now < self.learning_until && summaries[0].is_partial() {
@@ -296,7 +297,10 @@ impl Machine {
         now: Instant,
         out: &mut Effects,
     ) -> Compared {
-        let Some(entry) = self.members.get_mut(hash) else { return Compared::RecordMissing };
+        let Some(entry) = self.members.get_mut(hash) else {
+            let is_old = self.forgotten.covers(hash, version);
+            return if is_old { Compared::Same } else { Compared::RecordMissing };
+        };
         let known = entry.record.version;
         if version.incarnation > known.incarnation {
             if self.is_possible(version, now) {
@@ -418,6 +422,7 @@ impl Machine {
             return;
         }
         match self.members.get(hash).map(|entry| &entry.record) {
+            None if self.forgotten.covers(hash, record.version) => {}
             None => self.add_member(hash, record, header, now, out),
             Some(known) if known.info.name != record.info.name => self.counters.refused += 1,
             Some(known) if known.version.incarnation >= record.version.incarnation => {

@@ -18,6 +18,17 @@ use starling_domain::quorum::Level;
 use starling_domain::ring::handover::{Outcome, Verdict};
 use starling_domain::ring::{DatacenterId, RingNumber};
 
+/// Decodes a request that is no extension.
+fn decode_request(
+    payload: &[u8],
+    now: Instant,
+) -> Result<((u64, u32), RequestHead, Request), DecodeError> {
+    match super::decode_request(payload, now)? {
+        (numbers, head, Body::Request(request)) => Ok((numbers, head, request)),
+        (_, _, Body::Extension(_)) => Err(DecodeError::Invalid("extension")),
+    }
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }

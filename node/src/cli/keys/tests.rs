@@ -6,10 +6,12 @@ fn at(json: bool) -> KeyArgs {
     KeyArgs {
         bucket: "b".to_owned(),
         key: "k/1".to_owned(),
-        node: "http://h:1".parse().unwrap(),
-        sloppy: Some(false),
-        timeout_ms: Some(9),
-        json,
+        request: RequestArgs {
+            node: "http://h:1".parse().unwrap(),
+            sloppy: Some(false),
+            timeout_ms: Some(9),
+            json,
+        },
     }
 }
 

@@ -30,6 +30,7 @@ const SCRIPT: &str = concat!(
     include_str!("elements.js"),
     include_str!("pictures.js"),
     include_str!("keys.js"),
+    include_str!("buckets.js"),
     include_str!("film.js"),
     include_str!("page.js")
 );

@@ -201,3 +201,4 @@ if (film) {
   document.addEventListener("visibilitychange", () => document.hidden || look());
   look();
 }
+startBrowser({ ask, byId, counted, lookUp, make, size, tell });

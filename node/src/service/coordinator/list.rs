@@ -1,16 +1,13 @@
-//! Lists the keys with a prefix, or those of a whole bucket: merges a page from each of R home
-//! replicas of a partition ([`domain::listing`](crate::domain::listing)).
+//! Lists keys of one partition: merges a page from each of R home replicas
+//! ([`domain::listing`](crate::domain::listing)).
 //!
-//! A page of a bucket may cover many partitions, which are asked one after the other. It ends when
-//! it is full, after [`QUESTIONS_MAX`] questions or [`PAGE_TIME`]. If a partition cannot be read,
-//! the page ends before it, and only a page that begins there fails.
+//! `buckets` puts the pages of many partitions together.
 //!
 //! Only home replicas are asked, so a listing is always strict: hints are not in it until they are
 //! handed over. A home replica whose copy is unverified does not count. Stale replicas are repaired
 //! afterwards, for [`REPAIRS_MAX`] keys of a page at the most: anti-entropy repairs the others.
 
 use std::sync::OnceLock;
-use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -29,12 +26,6 @@ use crate::service::replica::requests::AnsweredHere;
 
 /// Keys of an answer that are repaired.
 const REPAIRS_MAX: usize = 64;
-
-/// Questions to partitions for one page of a bucket.
-const QUESTIONS_MAX: usize = 256;
-
-/// Time after which a page of a bucket asks no further partition.
-const PAGE_TIME: Duration = Duration::from_millis(500);
 
 /// Keys of a page of all buckets. It bounds the memory of a page of very small values.
 const SCAN_ENTRIES: u32 = 4_096;
@@ -81,70 +72,15 @@ impl Coordinator {
         Ok(merged)
     }
 
-    /// Returns the keys of a bucket that follow `from`, from R home replicas of each partition:
-    /// at most `entries`, and about `bytes`. There may be fewer, or none, although more follow.
-    ///
-    /// # Errors
-    /// As [`list`](Self::list), if the first partition cannot be read.
-    pub async fn list_bucket(
-        &self,
-        head: RequestHead,
-        (bucket, mut from): (&str, Cursor),
-        (entries, bytes): (usize, usize),
-        level: Level,
-    ) -> Result<MergedPage, Refusal> {
-        self.metrics.listings.increment();
-        let view = self.cluster.view();
-        let is_earlier =
-            |node: &NodeIndex| view.peer(*node).is_some_and(|p| p.is_usable() && !p.can_watch());
-        if let Some(node) = view.owners().into_iter().find(is_earlier) {
-            // It would close the connection.
-            let node = view.name(node);
-            tracing::warn!(node, "its version cannot list whole buckets: upgrade it first");
-            return Err(self.unmet(head.deadline, 1, 0, 0));
-        }
-        self.confirm_ring(head, None, level).await?;
-        let stop_at = time::now() + PAGE_TIME;
-        let mut listed = Vec::new();
-        let mut listed_bytes = 0;
-        for asked in 0..QUESTIONS_MAX {
-            if listed.len() >= entries || listed_bytes >= bytes || time::now() >= stop_at {
-                break;
-            }
-            let view = self.cluster.view();
-            let (_, last) = view.ring().token_range(view.ring().partition_of(from.token));
-            let listing = BucketListing {
-                bucket: bucket.to_owned(),
-                from: from.clone(),
-                last,
-                entries: (entries - listed.len()) as u32,
-                bytes: (bytes - listed_bytes) as u32,
-            };
-            let page = self.repeat_if_resized(|| self.list_partition(head, &listing, level)).await;
-            let page = match page {
-                Ok(page) => page,
-                Err(_) if asked > 0 => break,
-                Err(refusal) => return Err(refusal),
-            };
-            let objects = page.entries.iter().filter_map(|(_, answer)| answer.object.as_ref());
-            listed_bytes += objects.map(|object| object.size_bytes()).sum::<usize>();
-            listed.extend(page.entries);
-            match page.next.or_else(|| Cursor::behind(last)) {
-                Some(next) => from = next,
-                None => return Ok(MergedPage { entries: listed, next: None }),
-            }
-        }
-        Ok(MergedPage { entries: listed, next: Some(from) })
-    }
-
-    async fn list_partition(
+    pub(super) async fn list_partition(
         &self,
         head: RequestHead,
         listing: &BucketListing,
         level: Level,
     ) -> Result<MergedPage, Refusal> {
         let request = |replica| ListBucket { replica, listing: listing.clone() };
-        let pages = self.pages(head, listing.last, level, request, |_, page| Some(page)).await?;
+        let pages = || self.pages(head, listing.last, level, request, |_, page| Some(page));
+        let pages = self.repeat_if_resized(pages).await?;
         let policy = self.replica.rules().policies.of(&listing.bucket);
         let merged = listing.merge(policy, &pages);
         self.repair_some(head, &merged.entries);
@@ -207,7 +143,7 @@ impl Coordinator {
 
     /// Returns the pages of enough home replicas of the partition of `token`. `request` makes the
     /// question for one. `accept` returns the page of a node if it counts.
-    async fn pages<C: AnsweredHere + Sync>(
+    pub(super) async fn pages<C: AnsweredHere + Sync>(
         &self,
         head: RequestHead,
         token: Token,

@@ -32,6 +32,8 @@ pub use super::deprecated::in_coordinator::*;
 
 mod after;
 mod background;
+mod buckets;
+mod census;
 mod confirm;
 mod copies;
 mod far;
@@ -70,6 +72,7 @@ use crate::runtime::time::{self, Instant};
 use crate::runtime::{event, rng};
 
 pub use after::After;
+pub(crate) use census::{Scope, Totals};
 pub use inspect::Copy;
 pub(crate) use list::ScanError;
 pub use write::Wanted;

@@ -11,6 +11,7 @@ use crate::domain::key::{Key, Token};
 use crate::domain::listing::bucket::BucketPage;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::ReplicaId;
+use crate::rpc::message::extension::GetCensus;
 use crate::rpc::message::{Call, Fetch, Fetched, List, ListBucket, Replicate, RequestHead};
 use crate::runtime::{event, mutant, time};
 use crate::storage::{LocalCopy, Ticket, WriteError};
@@ -167,6 +168,17 @@ impl AnsweredHere for ListBucket {
         let page = replica.list_bucket(&self.listing).await?;
         replica.partitions.check_access(token, access)?;
         page.map(|page| self.listing.mark(page)).ok_or(Refusal::Unverified { held: None })
+    }
+}
+
+impl AnsweredHere for GetCensus {
+    fn replica(&self) -> ReplicaId {
+        self.replica
+    }
+
+    async fn answer(&self, replica: Arc<Replica>, _: RequestHead) -> Result<Self::Reply, Refusal> {
+        replica.partitions.check_access(self.token, Access::Replica(self.replica))?;
+        Ok(replica.census(self.token))
     }
 }
 

@@ -42,7 +42,11 @@ impl RingKeeper {
             let view = self.view();
             let is_settled = view.ring().index_of(&name).is_some_and(|node| {
                 let is_removed = view.ring().record().removed.iter().any(|gone| gone.node == node);
-                is_removed || view.ring().member(node).vnodes > 0 || view.owners().contains(&node)
+                let has_left = mutant("former-member-never-joins-again");
+                is_removed
+                    || has_left
+                    || view.ring().member(node).vnodes > 0
+                    || view.owners().contains(&node)
             });
             if is_settled || !*may_join || self.is_stopping.load(Ordering::Relaxed) {
                 return;

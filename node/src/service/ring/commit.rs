@@ -104,7 +104,8 @@ impl RingKeeper {
                     record,
                     shares,
                     copies: outcome.copies_after(),
-                    partitions_lost: planner::only_at(present, &lost),
+                    partitions_lost: planner::only_at(present, &lost)
+                        * u32::from(!mutant("plan-hides-lost-partitions")),
                 })
             }
             Ok(_) | Err(_) => Err(CommitError::Refused(refused)),
@@ -326,6 +327,7 @@ impl RingKeeper {
         let mut undecided: Option<(RingRecord, Instant)> = None;
         loop {
             time::sleep(CLOSE_EVERY).await;
+            self.make_room_for_leaving().await;
             let accepted = self.accepted().await;
             undecided = match (accepted, undecided) {
                 (Some(now), Some((before, since))) if now == before => Some((now, since)),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::rpc::message::GetReport;
-use crate::runtime::{fs, time};
+use crate::runtime::{fs, mutant, time};
 use crate::service::calls;
 
 /// A disk that hangs must not hold up the report.
@@ -31,6 +31,28 @@ impl RingKeeper {
     /// Notes that this node was asked to stop.
     pub(crate) fn note_stopping(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// True if the ring wants no data here, and still counts this node among the holders.
+    pub(super) fn is_leaving(&self) -> bool {
+        let view = self.view();
+        let is_wanted = |me| view.ring().member(me).vnodes > 0;
+        view.me().is_some_and(|me| !is_wanted(me) && view.owners().contains(&me))
+    }
+
+    /// Makes room on a full disk for what a change of the ring must write. False: there is none.
+    pub(super) async fn lend_reserve(&self) -> bool {
+        !mutant("full-disk-blocks-the-ring") && self.replica.engine().lend_reserve().await
+    }
+
+    /// Lets a node that leaves end its hints although its disk is full.
+    pub(super) async fn make_room_for_leaving(&self) {
+        let (engine, is_leaving) = (self.replica.engine(), self.is_leaving());
+        engine.set_leaving(is_leaving);
+        let stats = is_leaving.then(|| engine.stats());
+        if stats.is_some_and(|stats| stats.stalled.is_some() && stats.hints > 0) {
+            self.lend_reserve().await;
+        }
     }
 
     pub(crate) async fn condition(&self) -> Condition {

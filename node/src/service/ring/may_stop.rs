@@ -51,6 +51,7 @@ impl RingKeeper {
             let why = match (moves.map(|moves| moves.unverified), condition.log_stalled) {
                 (None, _) => "is unavailable".to_owned(),
                 _ if condition.is_stopping => "is stopping".to_owned(),
+                (_, Some(_)) if mutant("may-stop-ignores-full-disks") => continue,
                 (_, Some(reason)) => format!("takes no writes: {reason}"),
                 (Some(0), None) => continue,
                 (Some(count), None) => format!("still compares {count} partitions with others"),

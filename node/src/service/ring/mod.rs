@@ -181,7 +181,15 @@ impl RingKeeper {
         let folder = self.replica.engine().identity().node;
         let (record, acceptor) = (record.clone(), acceptor.clone());
         let state = RingState { folder, record, acceptor, holdings };
-        ring_file::save(&self.folder, &state).await
+        let saved = ring_file::save(&self.folder, &state).await;
+        let is_full = saved.as_ref().is_err_and(|error| {
+            matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+        });
+        let is_needed = self.view().is_owner() || self.is_leaving();
+        if is_full && is_needed && self.lend_reserve().await {
+            return ring_file::save(&self.folder, &state).await;
+        }
+        saved
     }
 
     /// Writes what this node holds, with `changed` in the place of what it holds in memory.
@@ -376,6 +384,8 @@ impl RingKeeper {
         };
         let view = self.cluster.view();
         let ring = view.ring();
+        let is_leaving = self.is_leaving();
+        let is_stalled = stats.stalled.is_some() || stats.tables_stalled.is_some();
         let unverified = engine.unverified_ranges();
         let must_fill = ring.record().is_filling() && !self.anti_entropy.is_filled(ring.number());
         let is_unverified = |partition: u32| {
@@ -385,6 +395,8 @@ impl RingKeeper {
         for (partition, holding) in (0..).zip(self.replica.partitions().holdings()) {
             match holding.role {
                 Role::Free => {}
+                // Others have its data. With a full disk this node cannot remove it.
+                Role::Released if is_stalled && is_leaving => {}
                 Role::Receiving { .. } | Role::Recovering => moves.to_receive += 1,
                 Role::Released | Role::HandingOver(_) => moves.to_give += 1,
                 Role::Serving { .. } if ring.slot(holding.replica).is_none() => moves.to_give += 1,

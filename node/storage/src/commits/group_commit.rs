@@ -117,6 +117,8 @@ pub(crate) struct Pending {
     /// Why the log cannot be written; `None`: it can.
     stalled: Option<Arc<str>>,
     reserve: Reserve,
+    /// The node leaves the ring.
+    pub(crate) is_leaving: bool,
     /// Segments of the log, oldest first.
     segments: VecDeque<Segment>,
     /// Bytes that were logged since the last [`cut`](Self::cut).
@@ -144,6 +146,7 @@ impl Pending {
             wakes_writer: false,
             closing: false,
             stalled: None,
+            is_leaving: false,
             reserve: if options.reserve_bytes > 0 { Reserve::Starting } else { Reserve::Held },
             bytes_since_cut: segments.iter().map(|segment| segment.bytes).sum(),
             segments,
@@ -160,10 +163,20 @@ impl Pending {
     /// # Errors
     /// [`WriteError`]: why they are refused.
     pub(crate) fn admit(&self, records: &[usize]) -> Result<(), WriteError> {
+        self.admit_unless(self.full_disk(), records)
+    }
+
+    /// Like [`admit`](Self::admit), for the end of a hint. A node that leaves must end all its
+    /// hints, so it may use the room of the reserve.
+    pub(crate) fn admit_hint_end(&self, bytes: usize) -> Result<(), WriteError> {
+        self.admit_unless(self.full_disk().filter(|_| !self.is_leaving), &[bytes])
+    }
+
+    fn admit_unless(&self, full: Option<&Arc<str>>, records: &[usize]) -> Result<(), WriteError> {
         if self.closing {
             return Err(WriteError::Closed);
         }
-        if let Some(reason) = self.stalled.as_ref().or(self.full_disk()) {
+        if let Some(reason) = self.stalled.as_ref().or(full) {
             return Err(WriteError::Stalled { reason: reason.clone() });
         }
         let limit = self.options.record_bytes_max;

@@ -312,7 +312,7 @@ fn remove(
 ) -> Result<bool, WriteError> {
     let bytes_max = RECORD_OVERHEAD_BYTES + owner.len() + key.size_bytes();
     pending
-        .admit(&[bytes_max])
+        .admit_hint_end(bytes_max)
         .inspect_err(|_| event::note("hint_end_refused", key.token().0, 0))?;
     let is_same = hints.remove(owner, key, digest);
     if is_same {

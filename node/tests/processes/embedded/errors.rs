@@ -30,7 +30,7 @@ fn bad_requests_say_what_to_do() {
             ("bad word", get(&format!("{KEY}?r=most"))),
             ("bad timeout", get(&format!("{KEY}?timeout_ms=0"))),
             ("bad context", put("1").with_context(Some("nonsense".into()))),
-            ("no tag", get("/v1/kv/users?prefix=a")),
+            ("no tag", get("/v1/kv/users?prefix=a&reverse=true")),
             ("long key", get(&format!("/v1/kv/users/{}", "k".repeat(1025)))),
             ("no route", get("/v2/kv")),
             ("wrong method", Request::new(Method::POST, KEY)),

@@ -184,8 +184,8 @@ fn keys_of_a_tag_are_listed_in_order_page_by_page() {
         for (wrong, kind) in [
             ("?reverse=true", "bad-parameter"),
             ("?start=b", "no-such-page"),
-            ("?prefix=a", "bad-prefix"),
-            ("?prefix=%7Ba", "bad-prefix"),
+            ("?prefix=a&reverse=true", "bad-parameter"),
+            ("?keys_only=1", "bad-parameter"),
             ("?prefix=%7Ba%7D&start=b", "no-such-page"),
             ("?prefix=%7Ba%7D&start=%7Bb%7D", "no-such-page"),
             ("?prefix=%7Ba%7D&limit=1001", "bad-parameter"),

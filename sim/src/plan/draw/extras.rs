@@ -3,9 +3,9 @@
 
 use super::super::access::Access;
 use super::super::extras::{Adjustment, ChangeOption, Extras, Stop};
-use super::super::{Fault, FaultKind, Level, NodePlan, Plan, RingChange};
+use super::super::{At, Fault, FaultKind, Level, NodePlan, Plan, RingChange};
 use super::size::Size;
-use super::{FAULTS_MS, Shape, draw_shape, draw_sized};
+use super::{FAULTS_MS, Shape, dead_ends, draw_shape, draw_sized};
 use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 
@@ -30,6 +30,7 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
             }
         }
     }
+    dead_ends::draw(dice, plan);
     let mut change_options = draw_replacements(dice, plan);
     if matches!(shape, Shape::Mixed | Shape::OwnerAway | Shape::Torn) {
         change_options.extend(add_adjustment(dice, plan));
@@ -41,13 +42,29 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
     };
     let only_joins = plan.changes.first().is_some_and(|first| first.only_joins() && stay(first));
     let autojoins = only_joins && die.chance(30);
+    if autojoins && plan.datacenters() == 1 && dice.stream("rejoin", 0, 0).chance(60) {
+        add_rejoin(dice, plan);
+    }
     Extras {
         access: draw_access(dice, plan),
         autojoin_s: autojoins.then(|| die.within(2, 6)),
         change_options,
         creation_clients: draw_creation_clients(dice, plan),
         global_clients: draw_global_clients(dice, plan),
+        prefix_listings: dice.stream("prefix listings", 0, 0).chance(50),
         stops: draw_stops(dice, plan),
+    }
+}
+
+/// Lets the nodes of the only change leave, and then join again by themselves.
+fn add_rejoin(dice: Dice, plan: &mut Plan) {
+    let [first] = &plan.changes[..] else { return };
+    let (first, mut die) = (first.clone(), dice.stream("rejoin", 1, 0));
+    let at_ms = first.at_ms + die.within(1, 5_000);
+    if at_ms + 1 < FAULTS_MS {
+        let leave = first.join.clone();
+        plan.changes.push(RingChange { at_ms, join: Vec::new(), leave, ..first.clone() });
+        plan.changes.push(RingChange { at_ms: at_ms + 1, ..first });
     }
 }
 
@@ -188,19 +205,25 @@ fn draw_access(dice: Dice, plan: &mut Plan) -> Option<Access> {
 /// Draws stops in plans with few faults, where a failed request can be blamed on a stop.
 fn draw_stops(dice: Dice, plan: &mut Plan) -> Vec<Stop> {
     let mut die = dice.stream("stops", 0, 0);
-    let is_simple =
-        |fault: &Fault| ["crash", "away", "power_loss", "partition"].contains(&fault.what.name());
+    let simple = ["crash", "away", "power_loss", "partition", "disk_full"];
+    let is_simple = |fault: &Fault| simple.contains(&fault.what.name());
     let keeps_replicas = |change: &RingChange| {
         change.copies.is_none() && change.remove.is_empty() && change.lost.is_empty()
     };
     let fits = plan.faults.len() <= 1
         && plan.faults.iter().all(is_simple)
         && plan.changes.iter().all(keeps_replicas)
+        && plan.lasting_faults().is_none()
         && draw_replacements(dice, plan).is_empty();
     if !fits || !die.chance(50) {
         return Vec::new();
     }
     let (nodes, owners) = (plan.node_numbers(), plan.owners());
+    if plan.faults.is_empty() && dice.stream("stops", 1, 0).chance(40) {
+        let what =
+            FaultKind::DiskFull { node: dice.stream("stops", 2, 0).pick(&owners), room_bytes: 0 };
+        plan.faults.push(Fault { id: 0, at: At::Ms(5_000), for_ms: 18_000, what });
+    }
     // No client uses this proxy, so it is idle.
     let proxy = die.chance(60).then(|| {
         plan.nodes.push(NodePlan {

@@ -18,6 +18,9 @@ pub(super) const KINDS: &[&str] = &[
     "client_global",
     "final_owner",
     "final_voter",
+    "log_recovered",
+    "log_stalled",
+    "loss_claimed",
     "may_stop_no",
     "may_stop_request",
     "may_stop_yes",
@@ -30,6 +33,9 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     operator.default_need =
         settings.count(settings.read_quorum).max(settings.count(settings.write_quorum)) as u8;
     operator.wanted_ring = wanted_ring(plan);
+    if let [only] = &plan.changes[..] {
+        operator.lost.clone_from(&only.lost);
+    }
     // Probes go one after the other, and so do `may-stop` requests.
     let (mut probe, mut may_stop) = (None, None);
     for event in trace.events() {
@@ -50,6 +56,11 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                 operator.final_ring.insert(node, placement);
             }
             "final_voter" => operator.final_voters.extend([node]),
+            "log_stalled" | "log_recovered" => {
+                let node = NodeNo(event.process.machine.number());
+                operator.stalls.push((node, end_ns, event.kind == "log_stalled"));
+            }
+            "loss_claimed" => operator.loss_claimed = Some(event.a),
             "may_stop_request" => may_stop = Some(event),
             "may_stop_no" | "may_stop_yes" => {
                 operator.may_stops.extend(may_stop.map(|sent| MayStop {

@@ -248,3 +248,31 @@ fn same_seed_gives_same_events() {
     };
     assert_eq!(events(), events());
 }
+
+#[test]
+fn proxy_that_is_gone_is_forgotten_until_it_comes_back() {
+    let proxy = |slot, named, process| MemberInfo { vnodes: 0, ..info(slot, named, process) };
+    let mut net = Net::settled(4, 1);
+    let [stopped, crashed, paused] =
+        [4, 5, 6].map(|slot| net.start(proxy(slot, slot, slot as u64)));
+    net.run_ms(10_000);
+    net.call(stopped, |machine, _, out| machine.goodbye(out));
+    [stopped, crashed, 3].into_iter().for_each(|slot| net.crash(slot));
+    net.pause(paused, 200_000);
+    net.run_ms(50_000);
+    assert_eq!([net.health(0, stopped), net.health(0, crashed)], [Health::Stopped, Health::Down]);
+
+    // This one learns of them late, and tells the others for another minute.
+    let late = net.start(info(7, 7, 7));
+    net.run_ms(30_000);
+    assert_eq!([stopped, crashed, paused].map(|of| net.health(0, of)), [Health::Unknown; 3]);
+    net.run_ms(90_000);
+    assert_eq!([net.known(0), net.known(late)], [net.known(1); 2]);
+    assert_eq!([net.health(late, crashed), net.health(0, 3)], [Health::Unknown, Health::Down]);
+
+    net.start_with(proxy(8, crashed, 8), WALL_MS - 1_000_000, vec![address(0)], Vec::new());
+    net.run_ms(45_000);
+    for slot in [0, 1, 2, late] {
+        assert_eq!([net.health(slot, crashed), net.health(slot, paused)], [Health::Up; 2]);
+    }
+}

@@ -21,7 +21,8 @@ use super::{Access, Partition, Partitions, up_to};
 use crate::domain::anti_entropy::digest;
 use crate::domain::anti_entropy::partition_tree::{PartitionTree, Progress};
 use crate::domain::anti_entropy::tree::Tree;
-use crate::domain::key::Key;
+use crate::domain::key::{Key, Token};
+use crate::domain::listing::census::Footprint;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::Role;
@@ -43,6 +44,19 @@ impl Partitions {
         held.has_tree().then(|| look(&held.tree))
     }
 
+    /// Calls `look` with the tree of the partition of `token`, unless damage has outdated it.
+    pub(in crate::service) fn with_tree_of<T>(
+        &self,
+        engine: &Engine,
+        token: Token,
+        look: impl FnOnce(&PartitionTree) -> Option<T>,
+    ) -> Option<T> {
+        if self.damages.load(Ordering::Acquire) != engine.damages() {
+            return None;
+        }
+        self.with_tree(self.partition_of(token), look)?
+    }
+
     /// Replaces `old` by `new` in `engine` and in the tree; an empty `new` removes the key. The
     /// caller holds the key's lock and has read `old` under it.
     ///
@@ -58,14 +72,15 @@ impl Partitions {
         recent_at: Option<Instant>,
         access: Access,
     ) -> Result<TreeChange<'a>, Refusal> {
-        let digests = (None, None);
+        let footprints = (None, None);
         let mut change =
-            TreeChange { partitions: self, key, new, digests, recent_at, partition: None };
+            TreeChange { partitions: self, key, new, footprints, recent_at, partition: None };
         if self.by_number.is_empty() {
             return Ok(change);
         }
         // Hashed before the lock is taken: others wait for it.
-        change.digests = (old.map(Object::digest), (!new.is_empty()).then(|| new.digest()));
+        let footprint = |object| Footprint::of(key, object);
+        change.footprints = (old.map(footprint), (!new.is_empty()).then(|| footprint(new)));
         let partition = self.lock(self.partition_of(key.token()));
         if !access.allows(partition.holding) {
             return Err(self.not_holder());
@@ -172,9 +187,9 @@ impl Partitions {
         {
             self.note(partition, is_driver, key, object);
         }
-        let digests = entries.into_iter().map(|(key, object)| (key, object.digest()));
-        let page: Vec<(Key, u64)> = digests.collect();
-        let progress = self.lock(partition).tree.end_page(&page);
+        let page = entries.iter().map(|(key, object)| (key.clone(), Footprint::of(key, object)));
+        let page: Vec<_> = page.collect();
+        let progress = self.lock(partition).tree.add_page(&page);
         Ok((progress, bytes))
     }
 
@@ -234,7 +249,7 @@ pub struct TreeChange<'a> {
     key: &'a Key,
     new: &'a Object,
     /// Of the old object and of the new one.
-    digests: (Option<u64>, Option<u64>),
+    footprints: (Option<Footprint>, Option<Footprint>),
     recent_at: Option<Instant>,
     /// `None`: there is no ring.
     partition: Option<MutexGuard<'a, Partition>>,
@@ -247,7 +262,7 @@ impl TreeChange<'_> {
             let number = self.partitions.partition_of(self.key.token());
             self.partitions.note(number, partition.is_driver(), self.key, self.new);
             let tree = &mut partition.tree;
-            tree.change(self.key, self.digests, self.recent_at);
+            tree.replace(self.key, self.footprints, self.recent_at);
             if tree.needs_build() {
                 self.partitions.wanting.store(true, Ordering::Release);
             }

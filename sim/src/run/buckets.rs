@@ -1,0 +1,110 @@
+//! Asks a healed cluster for the counts of its buckets, between two listings of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+use starling::client::{Request, bucket_target};
+use starling_world::{machine, time};
+use tokio::sync::oneshot;
+
+use super::cluster::Cluster;
+use super::encryption::{Caller, client};
+use crate::dice::Dice;
+use crate::observed::operator::BucketProbe;
+use crate::plan::Scenario;
+
+/// The share of runs that ask, in percent. The listings take time.
+const PERCENT: u64 = 25;
+/// The timeout of one request.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Deserialize)]
+struct Page {
+    #[serde(alias = "buckets")]
+    items: Vec<Box<RawValue>>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Item {
+    #[serde(default)]
+    key: String,
+    value: Option<Box<RawValue>>,
+    #[serde(default)]
+    siblings: Vec<Item>,
+}
+
+/// Returns what one node says; `None`: this run does not ask, or a request failed.
+pub(super) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<BucketProbe> {
+    let mut die = Dice::new(plan.seed).stream("buckets", 0, 0);
+    let keys = plan.keys();
+    if keys.is_empty() || !die.chance(PERCENT) {
+        return None;
+    }
+    let mut client = client(plan, cluster.http_address(die.pick(&plan.node_numbers())));
+    let key = &keys[die.index(keys.len())];
+    let (bucket, name) = key.split_once('/')?;
+    let length = die.within(1, name.chars().count() as u64) as usize;
+    let prefix = (bucket.to_owned(), name.chars().take(length).collect());
+    let buckets = keys.iter().filter_map(|key| Some(key.split_once('/')?.0.to_owned())).collect();
+    let limit = die.within(1, 20).to_string();
+    let (tell, told) = oneshot::channel();
+    machine::start(cluster.observer(), move || async move {
+        // An error says that the run is over.
+        tell.send(ask_all(&mut client, &buckets, prefix, &limit).await).ok();
+    });
+    told.await.ok()?
+}
+
+async fn ask_all(
+    client: &mut Caller,
+    buckets: &BTreeSet<String>,
+    (bucket, prefix): (String, String),
+    limit: &str,
+) -> Option<BucketProbe> {
+    let before = sizes(client, buckets).await?;
+    let mut counted = BTreeMap::new();
+    for row in items(client, "/v1/buckets?limit=1").await? {
+        let row: Value = serde_json::from_str(row.get()).ok()?;
+        let totals = (row["keys"].as_u64()?, row["bytes"].as_u64()?, row["exact"] == true);
+        counted.insert(row["name"].as_str()?.to_owned(), totals);
+    }
+    let query = [("prefix", &*prefix), ("keys_only", "true"), ("limit", limit)];
+    let mut listed = Vec::new();
+    for item in items(client, &bucket_target(&bucket, &query)).await? {
+        listed.push(format!("{bucket}/{}", serde_json::from_str::<Item>(item.get()).ok()?.key));
+    }
+    let prefixed = (format!("{bucket}/{prefix}"), listed);
+    Some(BucketProbe { before, counted, prefixed, after: sizes(client, buckets).await? })
+}
+
+/// Lists the buckets. Returns the bytes of each key's name and values.
+async fn sizes(client: &mut Caller, buckets: &BTreeSet<String>) -> Option<BTreeMap<String, u64>> {
+    let mut sizes = BTreeMap::new();
+    for bucket in buckets {
+        for item in items(client, &bucket_target(bucket, &[("limit", "1000")])).await? {
+            let item: Item = serde_json::from_str(item.get()).ok()?;
+            let values = item.siblings.iter().chain([&item]).filter_map(|one| one.value.as_ref());
+            let bytes = item.key.len() + values.map(|value| value.get().len()).sum::<usize>();
+            sizes.insert(format!("{bucket}/{}", item.key), bytes as u64);
+        }
+    }
+    Some(sizes)
+}
+
+/// The items of all pages of `target`, from all replicas.
+async fn items(client: &mut Caller, target: &str) -> Option<Vec<Box<RawValue>>> {
+    let (mut all, mut start) = (Vec::new(), String::new());
+    loop {
+        let request = Request::get(format!("{target}&r=all&timeout_ms=20000{start}"));
+        let response = client.send(request, time::now() + TIMEOUT).await.ok()?;
+        let page: Page = serde_json::from_slice(&response.body).ok()?;
+        all.extend(page.items);
+        let Some(next) = page.next else { return Some(all) };
+        start = format!("&start={next}");
+    }
+}
