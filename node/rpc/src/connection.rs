@@ -28,6 +28,10 @@ use starling_runtime::net::TcpStream;
 use starling_runtime::time::{self, Instant};
 use starling_runtime::{event, mutant, task};
 
+/// Places for anti-entropy beyond the limit of requests. Writes that wait for an unverified replica
+/// can take all the others, and only an exchange ends that wait.
+const REPAIR_HEADROOM: usize = 32;
+
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
 enum End {
@@ -222,7 +226,10 @@ impl Connection {
             count(&counters.late);
             return Ok(true);
         }
-        let caller = Caller { connection: self, number, deadline: head.deadline };
+        let is_repair = matches!(request, Body::Request(Request::Exchange(_)))
+            && !mutant("writes-crowd-out-repair");
+        let headroom = if is_repair { REPAIR_HEADROOM } else { 0 };
+        let caller = Caller { connection: self, number, deadline: head.deadline, headroom };
         let handler = &self.server.handler;
         let handled = match request {
             Body::Request(request) => match handler.admit(fence, &self.peer, &request) {
@@ -357,6 +364,8 @@ pub struct Caller<'a> {
     connection: &'a Arc<Connection>,
     number: u64,
     deadline: Instant,
+    /// Places beyond the limits that this request may take.
+    headroom: usize,
 }
 
 impl Caller<'_> {
@@ -370,8 +379,8 @@ impl Caller<'_> {
     /// # Errors
     /// [`Refusal::Overloaded`], which is the answer: too many requests are being handled.
     pub fn promise(&self) -> Result<Promise, Refusal> {
-        let Self { connection, number, deadline } = *self;
-        let Some(waiting) = Waiting::enter(connection) else {
+        let Self { connection, number, deadline, headroom } = *self;
+        let Some(waiting) = Waiting::enter(connection, headroom) else {
             count(&connection.server.counters.overloaded);
             event::note("rpc_overloaded", 0, 0);
             let retry = connection.server.options.overload_retry.as_millis();
@@ -412,13 +421,13 @@ struct Waiting(Arc<Connection>);
 
 impl Waiting {
     /// Counts one more request. `None`: the connection or the server has too many.
-    fn enter(connection: &Arc<Connection>) -> Option<Self> {
+    fn enter(connection: &Arc<Connection>, headroom: usize) -> Option<Self> {
         let options = &connection.server.options;
         let entered = Self(Arc::clone(connection));
         let of_connection = connection.waiting.fetch_add(1, Ordering::AcqRel);
         let total = connection.server.waiting.fetch_add(1, Ordering::AcqRel);
-        let fits =
-            of_connection < options.waiting_per_connection_max && total < options.waiting_total_max;
+        let fits = of_connection < options.waiting_per_connection_max + headroom
+            && total < options.waiting_total_max + headroom;
         fits.then_some(entered)
     }
 }

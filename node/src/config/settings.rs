@@ -216,7 +216,7 @@ settings! {
         body_bytes: usize = Number(67_108_864), Between(65_536, 68_719_476_736);
         /// Bytes that wait to be sent to one other node.
         peer_queue_bytes: usize = Number(16_777_216), Between(65_536, 1_073_741_824);
-        /// Requests of other nodes under way. More is refused.
+        /// Requests of other nodes under way. More is refused. Anti-entropy has 32 further places.
         peer_requests: usize = Number(8_192), Between(1, 1_000_000);
     }
 

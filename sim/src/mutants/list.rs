@@ -171,6 +171,10 @@ const ANTI_ENTROPY: &[Bug] = &[
     ("no-exchange-is-thorough", "exchanges that must be thorough skip recent writes"),
     ("former-holder-verifies-its-copy", "a restored node verifies a replica that has moved away"),
     ("small-tree-costs-a-whole-turn", "a restarted node builds only 100 Merkle trees a second"),
+    (
+        "writes-crowd-out-repair",
+        "anti-entropy is refused while writes take all places for requests",
+    ),
     ("one-exchange-verifies-a-copy", "a copy is verified after an exchange with one other replica"),
     ("unverified-copy-is-read", "a copy that may lack acked writes counts in reads"),
     ("absence-proves-a-delete", "a restored copy drops all that a verified one lacks"),
