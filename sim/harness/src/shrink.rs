@@ -5,8 +5,11 @@
 //!
 //! This works because every draw of a run has a stream of its own. What is left behaves as before.
 
+mod focus;
+
 use serde_json::Value;
 
+pub(crate) use self::focus::Focus;
 use crate::plan::{At, Plan};
 use crate::subject::Subject;
 

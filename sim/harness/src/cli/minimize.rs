@@ -1,5 +1,8 @@
 //! The command `minimize`: finds what a failure needs.
 //!
+//! It first cuts what the violation does not name. Each better plan is saved at once, so an
+//! interrupted search loses nothing.
+//!
 //! Delta debugging (Zeller and Hildebrandt, 2002): takes halves out of a plan, then quarters, …
 //! then single [parts](crate::shrink), and keeps every smaller plan that fails in the same way. It
 //! ends when nothing more can go. At last it shows for each fault that is left what happens without
@@ -13,7 +16,7 @@ use super::{Cli, CommandError, guards, save, save_failure};
 use crate::output::{self, Status};
 use crate::plan::{Expect, Plan};
 use crate::report::{Report, Verdict};
-use crate::shrink::Kind;
+use crate::shrink::{Focus, Kind};
 use crate::subject::{Keeping, Subject};
 use crate::sweep::{self, Options};
 
@@ -22,6 +25,10 @@ pub(super) const MINIMIZED: &str = ".min.json";
 
 /// The most rounds through all kinds of parts.
 const ROUNDS_MAX: usize = 6;
+
+/// After so many requests, or groups of them, in a row that cannot go, the failure depends on the
+/// timing of nearly all. The search then goes on with other parts.
+const MISSES_MAX: usize = 24;
 
 /// What a search may use.
 #[derive(Clone, Copy, Debug, Default)]
@@ -109,8 +116,15 @@ impl<S: Subject> Cli<'_, S> {
                 return Err(CommandError::LostGuard(name));
             }
         }
+        // A second file among the regression plans would be run as one.
+        let name =
+            file.file_name().filter(|_| has_guards || file.starts_with(self.program.corpus()));
+        let file = name.map_or(file.to_owned(), |name| self.program.failures().join(name));
+        let file = file.with_extension(&MINIMIZED[1..]);
         let mut search = Search {
             cli: self,
+            file: &file,
+            failure: failure.clone(),
             jobs,
             wanted: symptom(&failure),
             status: Status::default(),
@@ -118,13 +132,15 @@ impl<S: Subject> Cli<'_, S> {
             runs_max: effort.runs.unwrap_or(usize::MAX),
             keeps_guards,
         };
-        let mut small = search.focus(plan, &failure)?.with(|header| header.expect = None);
+        let mut small = search.focus(plan.with(|header| header.expect = None))?;
+        output::line(&format!("saving     the best plan so far in {}", file.display()));
         // Fewer requests may need fewer faults, and fewer nodes fewer requests.
         for _ in 0..ROUNDS_MAX {
             let before = small.clone();
             for kind in Kind::all(self.subject) {
                 small = search.cut(small, kind)?;
             }
+            small = search.focus(small)?;
             if small == before {
                 break;
             }
@@ -133,13 +149,9 @@ impl<S: Subject> Cli<'_, S> {
         search.status.clear();
         let report = self.run_all(vec![small.clone()], jobs)?.remove(0);
         let small = small.with(|header| header.expect = Some(Expect::of(&report)));
-        // A second file among the regression plans would be run as one.
-        let name =
-            file.file_name().filter(|_| has_guards || file.starts_with(self.program.corpus()));
-        let file = name.map_or(file.to_owned(), |name| self.program.failures().join(name));
-        let file = file.with_extension(&MINIMIZED[1..]);
         save_failure(&file, &small)?;
-        Ok(Small { plan: small, report, file, needed, runs: search.runs })
+        let runs = search.runs;
+        Ok(Small { plan: small, report, file, needed, runs })
     }
 
     /// Runs all of `plans`, a process each. Returns the reports in the same order.
@@ -162,6 +174,10 @@ impl<S: Subject> Cli<'_, S> {
 
 struct Search<'a, S> {
     cli: &'a Cli<'a, S>,
+    /// Where the best plan is saved.
+    file: &'a Path,
+    /// How that plan fails.
+    failure: Report,
     jobs: usize,
     wanted: (Verdict, String),
     status: Status,
@@ -182,21 +198,31 @@ impl<S: Subject> Search<'_, S> {
             if symptom(&report) != self.wanted {
                 continue;
             }
+            let failure = report.clone();
             if self.keeps_guards && plan.header().guards.mutant.is_some() {
                 report = self.cli.run_all(vec![(*plan).clone()], 1)?.remove(0);
                 self.runs += 1;
             }
             if !self.keeps_guards || guards::check_plain(*plan, report).verdict == Verdict::Ok {
+                self.failure = failure;
+                save_failure(self.file, *plan)?;
                 return Ok(Some(at));
             }
         }
         Ok(None)
     }
 
-    /// Tries what the subject takes for the core of `failure`.
-    fn focus(&mut self, plan: S::Plan, failure: &Report) -> Result<S::Plan, CommandError> {
-        let Some(focused) = self.cli.subject.focus(&plan, failure) else { return Ok(plan) };
-        Ok(if self.first_alike(&[&focused])?.is_some() { focused } else { plan })
+    /// Cuts what the failure does not name, as far as it still happens.
+    fn focus(&mut self, mut plan: S::Plan) -> Result<S::Plan, CommandError> {
+        for focus in Focus::ALL {
+            if let Some(smaller) = focus.of(self.cli.subject, &plan, &self.failure)
+                && self.runs < self.runs_max
+                && self.first_alike(&[&smaller])?.is_some()
+            {
+                plan = smaller;
+            }
+        }
+        Ok(plan)
     }
 
     /// Removes the parts of one kind that the failure does not need: halves, then quarters, … then
@@ -206,8 +232,14 @@ impl<S: Subject> Search<'_, S> {
         let mut size = parts.len().div_ceil(2);
         while size > 0 {
             // From the end, so that the places of what was not tried yet do not change.
-            let mut end = parts.len();
+            let (mut end, mut misses) = (parts.len(), 0);
             while end > 0 && self.runs < self.runs_max {
+                if kind == Kind::List("operations")
+                    && misses >= MISSES_MAX
+                    && parts.len() > MISSES_MAX
+                {
+                    return Ok(plan);
+                }
                 let starts = (0..self.jobs).map(|job| end.saturating_sub(size * (job + 1)));
                 let mut starts: Vec<usize> = starts.collect();
                 starts.dedup();
@@ -221,10 +253,10 @@ impl<S: Subject> Search<'_, S> {
                 match self.first_alike(&plans)? {
                     Some(at) => {
                         let (smaller, piece) = tried.swap_remove(at);
-                        (plan, end) = (smaller, piece.start);
+                        (plan, end, misses) = (smaller, piece.start, 0);
                         parts.drain(piece);
                     }
-                    None => end = *starts.last().unwrap_or(&0),
+                    None => (end, misses) = (*starts.last().unwrap_or(&0), misses + starts.len()),
                 }
                 self.show(&plan);
             }

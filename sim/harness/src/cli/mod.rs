@@ -185,7 +185,10 @@ fn save(file: &Path, text: &str) -> std::io::Result<()> {
 
 /// Writes the plan of a failing run.
 fn save_failure(file: &Path, plan: &impl crate::plan::Plan) -> Result<(), CommandError> {
-    save(file, &plan.to_json()).map_err(|error| CommandError::Failure(file.to_owned(), error))
+    // In one step, so that Ctrl-C leaves no half file.
+    let partial = file.with_extension(format!("{}.partial", std::process::id()));
+    let saved = save(&partial, &plan.to_json()).and_then(|()| std::fs::rename(&partial, file));
+    saved.map_err(|error| CommandError::Failure(file.to_owned(), error))
 }
 
 /// Why a command failed.

@@ -1,0 +1,102 @@
+//! The first cuts of a failing plan: what its violation does not name.
+
+use serde_json::Value;
+
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::subject::Subject;
+
+/// A way to cut much at once.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Focus {
+    /// Ends the plan at the last time that the violation names.
+    Time,
+    /// Keeps what the [subject](Subject::focus) takes for its core, such as one key.
+    Subject,
+    /// Keeps the requests of the clients that it names.
+    Clients,
+}
+
+impl Focus {
+    /// All of them. Time comes first: it changes nothing before the violation, and makes each
+    /// later run shorter.
+    pub(crate) const ALL: [Self; 3] = [Self::Time, Self::Subject, Self::Clients];
+
+    /// The smaller plan; `None`: there is none.
+    pub(crate) fn of<S: Subject>(
+        self,
+        subject: &S,
+        plan: &S::Plan,
+        failure: &Report,
+    ) -> Option<S::Plan> {
+        let first = failure.explanation.split("\n\n").next()?;
+        let mut text: Value = serde_json::from_str(&plan.to_json()).ok()?;
+        match self {
+            Self::Subject => return subject.focus(plan, failure).filter(|smaller| smaller != plan),
+            Self::Time => end_at(&mut text, last_time_ms(first)?, &subject.catalog().lists),
+            Self::Clients => {
+                let words: Vec<&str> =
+                    first.split(|letter: char| !letter.is_alphanumeric()).collect();
+                let is_named =
+                    |op: &Value| op["client"].as_str().is_some_and(|c| words.contains(&c));
+                let operations = text.get_mut("operations")?.as_array_mut()?;
+                operations.retain(is_named);
+                operations.first()?;
+            }
+        }
+        subject.fit(plan, subject.read(&text.to_string()).ok()?).filter(|smaller| smaller != plan)
+    }
+}
+
+/// The highest time like `12.345s` in `text`. It counts from the start of the run, so it is later
+/// than the same moment in the plan.
+fn last_time_ms(text: &str) -> Option<u64> {
+    let words = text.split(|letter: char| letter.is_whitespace() || ",:;()".contains(letter));
+    let seconds = words.filter_map(|word| word.trim_end_matches('.').strip_suffix('s'));
+    let times = seconds.filter(|number| number.contains('.')).filter_map(|n| n.parse::<f64>().ok());
+    times.map(|seconds| (seconds * 1_000.0).ceil() as u64).max()
+}
+
+/// Drops all that begins after `end_ms`, and ends the faults there.
+fn end_at(text: &mut Value, end_ms: u64, lists: &[&str]) {
+    let end_ms = text["length"]["faults_ms"].as_u64().map_or(end_ms, |ms| ms.min(end_ms));
+    let start_ms = |part: &Value| part["at_ms"].as_u64().or(part["at"]["ms"].as_u64());
+    for list in ["operations", "faults"].iter().chain(lists) {
+        let Some(parts) = text.get_mut(list).and_then(Value::as_array_mut) else { continue };
+        parts.retain(|part| start_ms(part).is_none_or(|at_ms| at_ms < end_ms));
+        for part in parts {
+            let left_ms = end_ms - start_ms(part).unwrap_or(0);
+            if part["for_ms"].as_u64().is_some_and(|for_ms| for_ms > left_ms) {
+                part["for_ms"] = left_ms.into();
+            }
+        }
+    }
+    text["length"] = serde_json::json!({"faults_ms": end_ms, "total_ms": end_ms});
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn plan_ends_with_the_last_time_of_the_violation() {
+        let violation = "k: #6 failed at 3.2004s: 3 nodes, timeout 2.000000s.\n  #6  3.1s +0.1s c6";
+        assert_eq!(last_time_ms(violation), Some(3_201));
+        assert_eq!(last_time_ms("no ring after 60 s of faults"), None);
+
+        let mut plan = json!({
+            "length": {"faults_ms": 9_000, "total_ms": 20_000},
+            "operations": [{"at_ms": 10}, {"at_ms": 4_000}],
+            "faults": [{"at": {"ms": 3_000}, "for_ms": 900}, {"at": {"ms": 5_000}, "for_ms": 1}],
+        });
+        end_at(&mut plan, 3_201, &["changes"]);
+        let expected = json!({
+            "length": {"faults_ms": 3_201, "total_ms": 3_201},
+            "operations": [{"at_ms": 10}],
+            "faults": [{"at": {"ms": 3_000}, "for_ms": 201}],
+        });
+        assert_eq!(plan, expected);
+    }
+}
