@@ -5,7 +5,6 @@ use std::process::ExitCode;
 /// A node allocates and frees buffers of many sizes. Under PUTs, glibc's allocator takes a fifth of
 /// the processor time (perf). In one run mimalloc gave a fifth more PUTs when it was preloaded.
 /// Linked in, the gain was within the spread of the measurements, so measure before you rely on it.
-/// The simulator uses the system's allocator.
 #[cfg(not(madsim))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

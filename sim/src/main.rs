@@ -2,6 +2,10 @@
 
 use std::process::ExitCode;
 
+#[cfg(madsim)]
+#[global_allocator]
+static ALLOCATOR: starling_world::allocator::Allocator = starling_world::allocator::Allocator;
+
 fn main() -> ExitCode {
     if !cfg!(debug_assertions) {
         eprintln!(

@@ -34,6 +34,8 @@ const DAY_MS: u64 = 86_400_000;
 
 /// What a client remembers.
 pub(super) struct Session {
+    /// The keys of the plan, in order.
+    pub(super) keys: Arc<[String]>,
     pub(super) plan: Arc<Scenario>,
     pub(super) recorder: Arc<Recorder>,
     client: ClientNo,
@@ -153,6 +155,7 @@ impl Session {
     ) -> Self {
         let client_plan = plan.clients.get(client.index()).copied();
         Self {
+            keys: Arc::clone(&cluster.keys),
             plan: Arc::clone(plan),
             recorder: Arc::clone(recorder),
             client,

@@ -90,9 +90,7 @@ impl Session {
         let (bucket, name) = operation.key.split_once('/').unwrap_or_default();
         let Some((tag, _)) = name.split_once('}') else { return };
         let prefix = format!("{bucket}/{tag}}}");
-        let mut keys = self.plan.keys();
-        keys.retain(|key| key.starts_with(&prefix));
-        keys.sort_unstable();
+        let mut keys = self.keys_with(&prefix);
         if reverse {
             keys.reverse();
         }
@@ -125,10 +123,9 @@ impl Session {
     /// Lists all keys of the bucket of `operation`, page by page.
     pub(super) async fn list_bucket(&mut self, operation: &Operation, limit: u64, end_ns: u64) {
         let bucket = operation.key.split_once('/').unwrap_or_default().0.to_owned();
-        let mut keys = self.plan.keys();
         let prefix =
             if self.plan.extras.prefix_listings && limit.is_multiple_of(3) { PREFIX } else { "" };
-        keys.retain(|key| key.starts_with(&format!("{bucket}/{prefix}")));
+        let keys = self.keys_with(&format!("{bucket}/{prefix}"));
         let waits_ms = BUCKET_PAGES_MAX * self.client_plan.patience_ms;
         let mut open: BTreeMap<String, (OpId, Ask)> = BTreeMap::new();
         for key in keys {
@@ -184,6 +181,11 @@ impl Session {
         for (id, _) in open.into_values() {
             self.recorder.end(id, Outcome::NextPage);
         }
+    }
+
+    /// The keys of the plan that begin with `prefix`, in order.
+    fn keys_with(&self, prefix: &str) -> Vec<String> {
+        self.keys.iter().filter(|key| key.starts_with(prefix)).cloned().collect()
     }
 
     /// Records an item that a listing must not have: it came before, or no client writes its key.

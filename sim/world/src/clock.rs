@@ -43,17 +43,19 @@ impl Clock {
 
     /// Returns the monotonic clock at simulated time `now`, in nanoseconds.
     pub(crate) fn monotonic(&self, now: u64) -> u64 {
-        let passed = i128::from(now - self.since.0);
-        let ticked = passed * i128::from(1_000_000 + self.ppm) / 1_000_000;
-        self.since.1 + u64::try_from(ticked).expect("drift is bounded, so the clock moves forward")
+        // In two parts, since a division of 128 bits is slow.
+        let (passed, rate) = (now - self.since.0, (1_000_000 + self.ppm).cast_unsigned());
+        self.since.1 + passed / 1_000_000 * rate + passed % 1_000_000 * rate / 1_000_000
     }
 
     /// Returns the first simulated time at which the monotonic clock reads at least `reading`.
     pub(crate) fn when(&self, reading: u64) -> u64 {
+        if self.ppm == 0 {
+            return self.since.0.saturating_add(reading.saturating_sub(self.since.1));
+        }
         let ticks = i128::from(reading.saturating_sub(self.since.1));
         let passed = (ticks * 1_000_000) / i128::from(1_000_000 + self.ppm);
-        let exact = if self.ppm == 0 { passed } else { passed + 1 };
-        self.since.0.saturating_add(u64::try_from(exact).unwrap_or(u64::MAX))
+        self.since.0.saturating_add(u64::try_from(passed + 1).unwrap_or(u64::MAX))
     }
 
     /// Returns the wall clock in milliseconds since the Unix epoch.

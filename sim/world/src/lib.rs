@@ -33,6 +33,8 @@
 //! a sandbox: the code that it runs is trusted.
 
 #[cfg(madsim)]
+#[doc(hidden)]
+pub mod allocator;
 pub mod clock;
 #[cfg(any(madsim, test))]
 pub mod disk;

@@ -76,7 +76,7 @@ struct Kind {
 
 /// Size of the cache from the address of a kind's name to the kind. The address only makes the
 /// lookup fast; it never decides the result.
-const RECENT: usize = 64;
+const RECENT: usize = 1_024;
 
 impl Trace {
     pub(crate) fn new(keep: Keep) -> Self {
@@ -159,7 +159,21 @@ impl Trace {
 
     /// Adds bytes that a process sends or stores to the digest.
     pub(crate) fn payload(&mut self, bytes: &[u8]) {
-        let (words, rest) = bytes.as_chunks::<8>();
+        // Four digests side by side keep the processor's multiplier busy.
+        let (rows, short) = bytes.as_chunks::<32>();
+        if !rows.is_empty() {
+            let mut columns = [const { Digest::new() }; 4];
+            for row in rows {
+                for (column, word) in columns.iter_mut().zip(row.as_chunks::<8>().0) {
+                    column.absorb(u64::from_le_bytes(*word));
+                }
+            }
+            columns
+                .iter()
+                .flat_map(|column| column.lanes)
+                .for_each(|lane| self.digest.absorb(lane));
+        }
+        let (words, rest) = short.as_chunks::<8>();
         let mut last = [0; 8];
         last[..rest.len()].copy_from_slice(rest);
         words.iter().for_each(|word| self.digest.absorb(u64::from_le_bytes(*word)));
@@ -169,7 +183,7 @@ impl Trace {
 
     fn index_of(&mut self, name: &'static str) -> usize {
         let place = (name.as_ptr() as usize, name.len());
-        let slot = (place.0 ^ place.0 >> 6) % RECENT;
+        let slot = (place.0 ^ place.0 >> 10) % RECENT;
         let (address, len, index) = self.recent[slot];
         if (address, len) == place {
             return index;

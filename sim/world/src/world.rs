@@ -151,22 +151,31 @@ pub(crate) fn with<R>(access: impl FnOnce(&mut World) -> R) -> R {
 
 /// Like [`with`], but does nothing without a world. For destructors, which may run after the run.
 pub(crate) fn try_with<R>(access: impl FnOnce(&mut World) -> R) -> Option<R> {
-    let (result, wake, hooks) = WORLD
+    let (result, has_work) = WORLD
         .try_with(|cell| {
             let mut borrow = cell.borrow_mut();
             let world = borrow.as_mut()?;
             let result = access(world);
-            Some((result, std::mem::take(&mut world.wake), world.due_hooks()))
+            Some((result, world.hook_is_due || !world.wake.is_empty()))
         })
         .ok()
         .flatten()?;
+    if has_work {
+        wake_and_run_hooks();
+    }
+    Some(result)
+}
+
+#[inline(never)]
+fn wake_and_run_hooks() {
+    let take = |world: &mut World| (std::mem::take(&mut world.wake), world.due_hooks());
+    let (wake, hooks) = WORLD.with_borrow_mut(|world| world.as_mut().map(take)).unwrap_or_default();
     for waker in wake {
         waker.wake();
     }
     for hook in hooks {
         (hook.action)();
     }
-    Some(result)
 }
 
 /// The state of a run.
@@ -230,7 +239,8 @@ impl World {
 
     /// Returns the time since the start of the run, in simulated nanoseconds.
     pub(crate) fn now(&self) -> u64 {
-        u64::try_from(self.clock.elapsed().as_nanos()).expect("runs end within 584 years")
+        let elapsed = self.clock.elapsed();
+        elapsed.as_secs() * 1_000_000_000 + u64::from(elapsed.subsec_nanos())
     }
 
     /// Schedules `what` at simulated time `at_ns`, or at once if that has passed.

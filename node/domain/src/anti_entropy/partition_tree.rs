@@ -113,7 +113,7 @@ impl PartitionTree {
     /// The first and last token of each range that may have keys of `bucket`; `None`: unknown.
     #[doc(hidden)]
     pub fn ranges_of(&self, bucket: &str) -> Option<Vec<(Token, Token)>> {
-        Some(self.census()?.ranges(&self.section, bucket))
+        Some(self.census.ranges(&self.section, bucket, self.tree.as_ref()?.keys()))
     }
 
     /// True if a scan is needed: there is no tree, it is too small, or a scan was

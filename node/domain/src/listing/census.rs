@@ -20,6 +20,9 @@ pub const BUCKETS_MAX: usize = 512;
 /// The level of the hash tree whose nodes are the slices.
 const SLICE_LEVEL: u8 = 6;
 
+/// To read fewer keys than this costs less than to begin another scan behind them.
+const GAP_KEYS: u64 = 64;
+
 /// What one object adds to the hash tree and to the census.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footprint {
@@ -126,18 +129,31 @@ impl Census {
         self.rows.binary_search_by(|row| (*row.usage.bucket).cmp(bucket))
     }
 
-    /// The first and last token of each range that may have keys of `bucket`, in order.
-    pub(crate) fn ranges(&self, range: &PartitionRange, bucket: &str) -> Vec<(Token, Token)> {
+    /// The first and last token of each range that may have keys of `bucket`, in order. The
+    /// partition has `keys` keys in all.
+    pub(crate) fn ranges(
+        &self,
+        range: &PartitionRange,
+        bucket: &str,
+        keys: u64,
+    ) -> Vec<(Token, Token)> {
         let unknown = if self.is_partial { u64::MAX } else { 0 };
         let mut slices = self.find(bucket).map_or(unknown, |at| self.rows[at].slices);
-        let mut ranges = Vec::new();
+        let mut runs: Vec<(u32, u32)> = Vec::new();
         while slices != 0 {
             let first = slices.trailing_zeros();
             let end = first + (slices >> first).trailing_ones();
-            ranges.push(range.tokens_of(SLICE_LEVEL, first, end - 1));
+            match runs.last_mut() {
+                Some((_, before))
+                    if (u64::from(first - *before) * keys) >> SLICE_LEVEL < GAP_KEYS =>
+                {
+                    *before = end
+                }
+                Some(_) | None => runs.push((first, end)),
+            }
             slices &= u64::MAX.checked_shl(end).unwrap_or(0);
         }
-        ranges
+        runs.into_iter().map(|(first, end)| range.tokens_of(SLICE_LEVEL, first, end - 1)).collect()
     }
 
     /// All buckets, by name; `None`: there are too many.
@@ -212,7 +228,7 @@ mod tests {
     }
 
     fn covers(census: &Census, key: &Key) -> bool {
-        let ranges = census.ranges(&all(), key.bucket());
+        let ranges = census.ranges(&all(), key.bucket(), 1 << 20);
         ranges.iter().any(|(first, last)| (*first..=*last).contains(&key.token()))
     }
 
@@ -241,10 +257,11 @@ mod tests {
             keys.clone().for_each(|key| census.change(&all(), &key, (None, value(1, None))));
             assert!(keys.clone().all(|key| covers(&census, &key)), "{bucket}");
         }
-        let small = census.ranges(&all(), "small");
+        let small = census.ranges(&all(), "small", 1 << 20);
         assert_eq!(small.iter().map(|(first, last)| last.0 - first.0 + 1).sum::<u64>(), 2 << 58);
-        assert_eq!(census.ranges(&all(), "large"), [all().tokens()]);
-        assert_eq!(census.ranges(&all(), "none"), []);
+        assert_eq!(census.ranges(&all(), "half", 40).len(), 1, "small gaps are read");
+        assert_eq!(census.ranges(&all(), "large", 1 << 20), [all().tokens()]);
+        assert_eq!(census.ranges(&all(), "none", 1 << 20), []);
     }
 
     #[test]

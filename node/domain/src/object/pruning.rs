@@ -227,7 +227,7 @@ impl Object {
             return Vec::new();
         }
         let mut actors: Vec<Actor> = self.context.actors().filter(|a| !self.is_live(*a)).collect();
-        actors.sort_unstable_by_key(|actor| std::cmp::Reverse(self.rank(*actor)));
+        actors.sort_by_cached_key(|actor| std::cmp::Reverse(self.rank(*actor)));
         actors.dedup();
         let past = actors.get(pruning.actors_max..).unwrap_or_default();
         let newest_s = self.newest_ms() / 1000;

@@ -51,6 +51,8 @@ pub(super) struct Scheduler {
     damages: u64,
     /// What the schedule knows of the ring: its version, and the partitions that are held.
     known: (Option<u64>, Vec<u32>),
+    /// The version of the holdings from which those partitions come.
+    holdings_version: u64,
     /// When it was told.
     pairs_at: Instant,
 }
@@ -69,6 +71,7 @@ impl Scheduler {
             clean_at: time::now(),
             damages,
             known: (None, Vec::new()),
+            holdings_version: 0,
             pairs_at: time::now(),
         }
     }
@@ -120,7 +123,10 @@ impl Scheduler {
     fn follow_ring(&mut self, now: Instant) {
         let shared = &self.shared;
         let version = Some(shared.cluster.version());
-        let held = shared.homes();
+        let holdings = shared.replica.partitions().holdings_version();
+        let is_same = (version, holdings) == (self.known.0, self.holdings_version);
+        self.holdings_version = holdings;
+        let held = (!is_same).then(|| shared.homes()).filter(|held| *held != self.known.1);
         // One replica is compared for its whole datacenter: the first that is up.
         // An unverified copy needs the present one. If it waited for one that has just gone down,
         // it would count as verified without any exchange with that datacenter.
@@ -130,10 +136,10 @@ impl Scheduler {
         };
         let is_far_due = shared.cluster.view().has_far_replicas()
             && (self.pairs_at + LOOK_MAX <= now || is_verifying());
-        if (version, &held) == (self.known.0, &self.known.1) && !is_far_due {
+        if version == self.known.0 && held.is_none() && !is_far_due {
             return;
         }
-        self.known = (version, held);
+        self.known = (version, held.unwrap_or_else(|| std::mem::take(&mut self.known.1)));
         self.pairs_at = now;
         let view = shared.cluster.view();
         if let Some(me) = view.me() {

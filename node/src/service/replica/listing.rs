@@ -42,8 +42,13 @@ impl Replica {
                 false => low = Bound::Excluded(last.clone()),
                 true => high = Bound::Excluded(last.clone()),
             }
-            left = left.saturating_sub(entries.iter().map(weight).sum());
+            let bytes = entries.iter().map(weight).sum();
+            left = left.saturating_sub(bytes);
             page.entries.extend(entries);
+            // Backwards, a short step need not be the last one.
+            if bytes < step && !listing.reverse {
+                break;
+            }
         }
         page.more = page.entries.len() >= entries_max || left == 0;
         if mutant("full-page-says-it-is-the-last") {
@@ -96,6 +101,9 @@ impl Replica {
                 left = left.saturating_sub(bytes);
                 if !page.take(listing, read) || left == 0 {
                     return Ok(page);
+                }
+                if bytes < step {
+                    break;
                 }
             }
         }

@@ -90,6 +90,8 @@ pub struct Partitions {
     ring: AtomicU64,
     /// The count of damages at the last [check](Self::check_damage).
     damages: AtomicU64,
+    /// Rises with each change of what this node holds.
+    holdings_version: AtomicU64,
     /// Some partition may need a scan.
     wanting: AtomicBool,
     candidates: Mutex<Candidates>,
@@ -130,6 +132,7 @@ impl Partitions {
             shift: 0,
             ring: AtomicU64::new(0),
             damages: AtomicU64::new(0),
+            holdings_version: AtomicU64::new(0),
             wanting: AtomicBool::new(false),
             candidates: Mutex::default(),
             watches: Watches::default(),
@@ -158,6 +161,7 @@ impl Partitions {
             shift: 64 - ring.partitions().ilog2(),
             ring: AtomicU64::new(ring.number().word()),
             damages,
+            holdings_version: AtomicU64::new(0),
             wanting: AtomicBool::new(!empty),
             candidates: Mutex::default(),
             watches: Watches::default(),
@@ -192,6 +196,11 @@ impl Partitions {
         self.by_number.len() as u32
     }
 
+    /// A number that rises with each change of what this node holds.
+    pub(in crate::service) fn holdings_version(&self) -> u64 {
+        self.holdings_version.load(Ordering::Acquire)
+    }
+
     /// What this node holds of each partition.
     pub fn holdings(&self) -> Vec<Holding> {
         (0..self.by_number.len() as u32).map(|partition| self.holding(partition)).collect()
@@ -217,6 +226,7 @@ impl Partitions {
         if before == after {
             return changed;
         }
+        self.holdings_version.fetch_add(1, Ordering::AcqRel);
         note_held(partition, before.served(), after.served());
         self.watches.wake_all(|key| self.partition_of(key.token()) == partition);
         match after.role {
