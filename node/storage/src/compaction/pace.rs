@@ -6,6 +6,9 @@
 //! when it rises, the share is halved (additive increase, multiplicative decrease, as for
 //! [hints](starling_domain::hint_pace)).
 //!
+//! While clients only read, no table is added, so compaction has time. It then leaves most of the
+//! processor to them.
+//!
 //! Invariants: the share lies between [`SHARE_MIN`] and 1; a pause is at most [`PAUSE_MAX`].
 
 use std::time::Duration;
@@ -16,6 +19,10 @@ use starling_runtime::time::Instant;
 
 /// Smallest share, even while clients wait: compaction makes their reads cheaper.
 const SHARE_MIN: f64 = 0.1;
+/// Largest share while clients only read, and do so busily.
+const SHARE_BESIDE_READS: f64 = 0.2;
+/// Reads from one step to the next that count as busy.
+const BUSY_READS: u64 = 16;
 /// Growth of the share with each step while clients do not wait.
 const SHARE_STEP: f64 = 0.02;
 /// Longest pause.
@@ -32,18 +39,26 @@ pub(super) struct Pace {
     latency_watch: LatencyWatch,
     /// Number of syncs when the last one was recorded.
     syncs: u64,
+    /// Number of reads at the last step.
+    reads: u64,
     /// Smoothed time of a sync in seconds; `None` before the first.
     smoothed: Option<f64>,
 }
 
 impl Pace {
     pub(super) fn new() -> Self {
-        Self { share: 1.0, latency_watch: LatencyWatch::new(NOISE), syncs: 0, smoothed: None }
+        Self {
+            share: 1.0,
+            latency_watch: LatencyWatch::new(NOISE),
+            syncs: 0,
+            reads: 0,
+            smoothed: None,
+        }
     }
 
     /// Adapts the share to the time of the last sync. `syncs` is the number of syncs so far, which
     /// tells whether there was a new one. Call it once after each step.
-    pub(super) fn record_sync(&mut self, now: Instant, last_sync: Duration, syncs: u64) {
+    fn record_sync(&mut self, now: Instant, last_sync: Duration, syncs: u64) {
         let mut latency = None;
         if syncs != self.syncs {
             self.syncs = syncs;
@@ -56,6 +71,16 @@ impl Pace {
             self.share = (self.share / 2.0).max(SHARE_MIN);
         } else {
             self.share = (self.share + SHARE_STEP).min(1.0);
+        }
+    }
+
+    /// Like [`record_sync`](Self::record_sync). `reads` is the number of reads so far.
+    pub(super) fn record(&mut self, now: Instant, (last_sync, syncs): (Duration, u64), reads: u64) {
+        let only_reads = syncs == self.syncs && reads - self.reads >= BUSY_READS;
+        self.reads = reads;
+        self.record_sync(now, last_sync, syncs);
+        if only_reads {
+            self.share = self.share.min(SHARE_BESIDE_READS);
         }
     }
 
@@ -117,5 +142,17 @@ mod tests {
             pace.record_sync(now, Duration::from_millis(30), 10);
         }
         assert_eq!(pace.pause(WORKED, 2), Duration::ZERO);
+    }
+
+    #[test]
+    fn busy_readers_get_most_of_the_time_unless_level_0_is_full() {
+        let (mut pace, worked) = (Pace::new(), Duration::from_millis(4));
+        let mut step = |syncs, reads| {
+            pace.record(Instant::default(), (Duration::ZERO, syncs), reads);
+            (pace.pause(worked, 1).as_millis(), pace.pause(worked, LEVEL0_FULL).as_millis())
+        };
+        assert_eq!(step(1, 1_000), (0, 0), "writers read too");
+        assert_eq!(step(1, 1_003), (0, 0));
+        assert_eq!(step(1, 2_000), (16, 0));
     }
 }

@@ -313,14 +313,13 @@ impl<'a, D: Device> Work<'a, D> {
             return Err(Stop::Closing);
         }
         let now = time::now();
-        let (last_sync, syncs) = shared.commits.syncs();
         let worked = now.since(self.step_from);
         if worked < STEP {
             task::yield_now().await;
             return Ok(());
         }
         let level0 = shared.tree.view().version.levels.first().map_or(0, Vec::len);
-        self.pace.record_sync(now, last_sync, syncs);
+        self.pace.record(now, shared.commits.syncs(), shared.tree.reads());
         let pause = self.pace.pause(worked, level0);
         if pause.is_zero() {
             task::yield_now().await;

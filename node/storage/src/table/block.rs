@@ -24,6 +24,10 @@ const LZ4: u8 = 1;
 /// allocated for it.
 const LZ4_RATIO_MAX: usize = 255;
 
+/// After so many blocks in a row that did not shrink, only one in so many is tried. Keys are in the
+/// order of their hashes, so all blocks of a table are much alike.
+const TRY_EVERY: usize = 16;
+
 /// What is wrong with a block, in words.
 pub(super) type Flaw = &'static str;
 
@@ -37,6 +41,8 @@ pub(super) struct Builder {
     base: Vec<u8>,
     entries: usize,
     table: CompressTable,
+    /// Blocks in a row that were stored as they are.
+    stored_in_a_row: usize,
 }
 
 impl std::fmt::Debug for Builder {
@@ -54,6 +60,7 @@ impl Builder {
             base: Vec::new(),
             entries: 0,
             table: CompressTable::large(),
+            stored_in_a_row: 0,
         }
     }
 
@@ -99,14 +106,17 @@ impl Builder {
         let start = out.len();
         out.resize(start + HEADER_BYTES + get_maximum_output_size(payload.len()), 0);
         let room = &mut out[start + HEADER_BYTES..];
-        let packed = compress_into_with_table(&payload, room, &mut self.table);
+        let misses = self.stored_in_a_row;
+        let tries = misses < TRY_EVERY || misses.is_multiple_of(TRY_EVERY);
+        let packed = tries.then(|| compress_into_with_table(&payload, room, &mut self.table));
         let (kind, stored) = match packed {
-            Ok(packed) if packed <= payload.len() - payload.len() / 8 => (LZ4, packed),
-            Ok(_) | Err(_) => {
+            Some(Ok(packed)) if packed <= payload.len() - payload.len() / 8 => (LZ4, packed),
+            Some(_) | None => {
                 room[..payload.len()].copy_from_slice(&payload);
                 (STORED, payload.len())
             }
         };
+        self.stored_in_a_row = if kind == STORED { misses + 1 } else { 0 };
         out.truncate(start + HEADER_BYTES + stored);
         let block = &mut out[start..];
         block[4] = kind;

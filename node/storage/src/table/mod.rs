@@ -29,7 +29,8 @@
 //! | 13 | … | payload |
 //!
 //! Ids and offset take 8 bytes each. They are part of the checksum, so that the right bytes in the
-//! wrong place are found too. LZ4 is used if it saves at least an eighth.
+//! wrong place are found too. LZ4 is used if it saves at least an eighth. A writer tries it less
+//! often while it does not.
 //!
 //! The payload has keys and objects apart, so that a search walks over few bytes:
 //!

@@ -96,6 +96,8 @@ pub(super) struct Memory {
 /// Counters of flushes and compactions since the start.
 #[derive(Debug, Default)]
 struct TableWork {
+    /// Reads of single keys, beside which compaction works less.
+    reads: u64,
     flushes: u64,
     flushed_bytes: u64,
     is_compacting: bool,
@@ -192,7 +194,8 @@ impl Tree {
 /// Reads of memory. `None`: the engine is closed.
 impl Tree {
     pub(super) fn look_up(&self, key: &Key) -> Option<MemoryLookup> {
-        let memory = self.lock();
+        let mut memory = self.lock();
+        memory.work.reads += 1;
         if memory.closed {
             return None;
         }
@@ -388,6 +391,10 @@ impl Tree {
         let memory = self.lock();
         let is_flushed = |through: &u64| memory.view.sealed.iter().all(|s| s.batches.0 > *through);
         memory.work.reclaim_through.filter(is_flushed)
+    }
+
+    pub(super) fn reads(&self) -> u64 {
+        self.lock().work.reads
     }
 
     pub(super) fn removals(&self) -> u64 {
