@@ -190,7 +190,8 @@ async fn read(batch: &BatchContext<'_>, get: &Get) -> Result<Answer, Problem> {
         let detail = "the values read before fill the answer: ask for this one in another batch";
         return Err(Problem::batch_too_large(detail.to_owned()));
     }
-    check_deadline(batch, &key, batch.read.required)?;
+    check_deadline(batch, batch.read.required)
+        .map_err(|late| Problem::from_refusal(&late, &key))?;
     let after = get.after.as_deref().map(|token| kv::after(token, &key)).transpose()?;
     kv::read(batch.app, batch.head, &key, batch.read.wanted(), after.as_ref()).await
 }
@@ -201,7 +202,8 @@ async fn write(batch: &BatchContext<'_>, put: &Put<'_>) -> Result<Answer, Proble
     let content = kv::content_of(batch.app, &key, put.value.get().as_bytes())?;
     let ttl = put.ttl.map(query::ttl_of_json).transpose()?;
     let change = Change { replaces, content, expires_at_ms: kv::expiry(ttl) };
-    check_deadline(batch, &key, batch.write.required)?;
+    check_deadline(batch, batch.write.required)
+        .map_err(|late| Problem::nothing_written(&late, &key))?;
     kv::write(batch.app, batch.head, &key, change, batch.write.wanted()).await
 }
 
@@ -209,7 +211,8 @@ async fn remove(batch: &BatchContext<'_>, delete: &Delete) -> Result<Answer, Pro
     let key = allowed(batch, Right::Write, &delete.bucket, &delete.key)?;
     let replaces = Replaces::from_token(delete.context.as_deref(), &key)?.or_all();
     let change = Change { replaces, content: Content::Tombstone, expires_at_ms: None };
-    check_deadline(batch, &key, batch.write.required)?;
+    check_deadline(batch, batch.write.required)
+        .map_err(|late| Problem::nothing_written(&late, &key))?;
     kv::write(batch.app, batch.head, &key, change, batch.write.wanted()).await
 }
 
@@ -226,10 +229,9 @@ fn allowed(
 }
 
 /// Refuses an operation that would begin after the deadline.
-fn check_deadline(batch: &BatchContext<'_>, key: &Key, required: u8) -> Result<(), Problem> {
+fn check_deadline(batch: &BatchContext<'_>, required: u8) -> Result<(), Refusal> {
     if time::now() < batch.head.deadline {
         return Ok(());
     }
-    let late = Refusal::DeadlineExceeded { required, received: 0, hinted: 0 };
-    Err(Problem::from_refusal(&late, key))
+    Err(Refusal::DeadlineExceeded { required, received: 0, hinted: 0 })
 }
