@@ -38,6 +38,10 @@ const fn engine(what: &'static str, behind: &'static [&'static str]) -> Figure {
     Figure { skip: 2, unit: " times fjall", ..plain(what, behind) }
 }
 
+const fn seconds(what: &'static str, behind: &'static [&'static str]) -> Figure {
+    Figure { unit: " s", ..plain(what, behind) }
+}
+
 const SHARE: &[&str] = &["\"share_of_first\":"];
 
 const MEASUREMENTS: &[Measurement] = &[
@@ -132,6 +136,27 @@ const MEASUREMENTS: &[Measurement] = &[
         ],
     },
     Measurement {
+        command: "run --release --manifest-path tests/peer_bench/Cargo.toml peers",
+        figures: &[
+            plain("PUT, W=2, relative to etcd", &["PUT W=2 over etcd:", " = "]),
+            plain("GET, R=2, relative to etcd", &["GET R=2 over etcd:", " = "]),
+            plain("PUT, W=2, relative to Valkey", &["PUT W=2 over Valkey:", " = "]),
+            plain("GET, R=1, relative to Valkey", &["GET R=1 over Valkey:", " = "]),
+            plain("keys in batches of 50, relative to Valkey's GET", &["Valkey's GET:", " = "]),
+            plain("keys in batches of 50, relative to Valkey's MGET", &["Valkey's MGET:", " = "]),
+        ],
+    },
+    Measurement {
+        command: "run --release --manifest-path tests/peer_bench/Cargo.toml size",
+        figures: &[
+            plain("GET, R=2: 1,000,000 keys relative to 100,000", &["GET R=2, large", " = "]),
+            plain("PUT, W=2: 1,000,000 keys relative to 100,000", &["PUT W=2, large", " = "]),
+            seconds("export of 10 keys beside 100,000 others", &["export beside 100000 keys:"]),
+            seconds("export of 10 keys beside 1,000,000 others", &["export beside 1000000 keys:"]),
+            seconds("count of buckets with 1,000,000 keys", &["count beside 1000000 keys:"]),
+        ],
+    },
+    Measurement {
         command: "sim replay tests/every-fault-on-five-nodes.json",
         figures: &[plain(
             "simulator: simulated seconds per second, five nodes, one core",
@@ -161,6 +186,10 @@ fn main() -> ExitCode {
             failed += 1;
             String::new()
         });
+        for skipped in output.lines().filter(|line| line.starts_with("skipped: ")) {
+            println!("{skipped}");
+            let _infallible = writeln!(commands, "    # {skipped}");
+        }
         for figure in measurement.figures {
             let row = row(figure, &output);
             print!("{row}");

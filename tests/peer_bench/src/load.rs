@@ -1,0 +1,108 @@
+//! The load: 64 connections on one thread, each with one request at a time and keys of its own.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use tokio::task::spawn_local;
+
+use crate::Result;
+use crate::processes::Processes;
+
+const CONNECTIONS: u32 = 64;
+const DURATION: Duration = Duration::from_secs(4);
+/// The keys of one batch.
+const BATCH: usize = 50;
+
+/// The size of each value.
+pub const VALUE_BYTES: usize = 1_000;
+
+/// A new JSON string of random letters, so that no store gains from equal values.
+pub fn value() -> [u8; VALUE_BYTES] {
+    let mut value = [0; VALUE_BYTES];
+    fastrand::fill(&mut value);
+    value.iter_mut().for_each(|byte| *byte = b'_' + *byte % 32);
+    (value[0], value[VALUE_BYTES - 1]) = (b'"', b'"');
+    value
+}
+
+/// The name of a key.
+pub fn name(key: u32) -> String {
+    format!("key-{key:08}")
+}
+
+/// A kind of request.
+#[derive(Clone, Copy)]
+pub enum Work {
+    /// A write that is durable on two of three processes.
+    Put,
+    /// A read that shows all acked writes.
+    Get,
+    /// A read from one process.
+    GetOne,
+    /// Many of those in one request.
+    Batch,
+}
+
+/// One connection to a store. Any response but success is an error.
+pub trait Client: 'static {
+    /// Does `work` with `keys`: one, unless it is a batch.
+    async fn request(&mut self, work: Work, keys: &[u32]) -> Result<()>;
+}
+
+/// A store that has its keys, and the connections to it.
+pub struct Load<C> {
+    clients: Vec<C>,
+    keys: u32,
+    _processes: Processes,
+}
+
+impl<C: Client> Load<C> {
+    /// Connects, and writes `keys` keys. `connect` gets all addresses, and the place of its own.
+    pub async fn fill(
+        processes: Processes,
+        keys: u32,
+        connect: impl AsyncFn(&[SocketAddr], usize) -> Result<C>,
+    ) -> Result<Self> {
+        let mut tasks = Vec::new();
+        for at in 0..CONNECTIONS {
+            let addresses = &processes.addresses;
+            let mut client = connect(addresses, at as usize % addresses.len()).await?;
+            tasks.push(spawn_local(async move {
+                for key in (at..keys).step_by(CONNECTIONS as usize) {
+                    client.request(Work::Put, &[key]).await?;
+                }
+                Result::Ok(client)
+            }));
+        }
+        let mut clients = Vec::new();
+        for task in tasks {
+            clients.push(task.await??);
+        }
+        Ok(Self { clients, keys, _processes: processes })
+    }
+
+    /// Returns the keys a second.
+    pub async fn measure(&mut self, work: Work) -> Result<f64> {
+        let (began, own) = (Instant::now(), self.keys / CONNECTIONS);
+        let count = if matches!(work, Work::Batch) { BATCH } else { 1 };
+        let run = |(at, mut client): (u32, C)| {
+            spawn_local(async move {
+                let (mut done, mut keys) = (0, vec![0; count]);
+                while began.elapsed() < DURATION {
+                    keys.fill_with(|| at + CONNECTIONS * fastrand::u32(..own));
+                    client.request(work, &keys).await?;
+                    done += count;
+                }
+                Result::Ok((client, done))
+            })
+        };
+        let tasks: Vec<_> = (0..).zip(self.clients.drain(..)).map(run).collect();
+        let mut total = 0;
+        for task in tasks {
+            let (client, done) = task.await??;
+            self.clients.push(client);
+            total += done;
+        }
+        Ok(total as f64 / began.elapsed().as_secs_f64())
+    }
+}

@@ -1,0 +1,127 @@
+//! Starling over HTTP/1.1. A write sends the context of the last one.
+
+use std::collections::HashMap;
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+use crate::Result;
+use crate::load::{self, VALUE_BYTES, Work, name};
+use crate::processes::Processes;
+
+/// Starts three nodes with one thread each, and default settings otherwise.
+pub async fn start(binary: &Path) -> Result<Processes> {
+    let mut processes = Processes::new()?;
+    let seeds: Vec<String> = processes.internal.iter().map(|rpc| format!("\"{rpc}\"")).collect();
+    for at in 0..3 {
+        let (http, rpc, seeds) =
+            (processes.addresses[at], processes.internal[at], seeds.join(", "));
+        let settings = format!(
+            "cluster: bench\nnode: n{at}\ndata: n{at}\nhttp: \"{http}\"\nrpc: \"{rpc}\"\n\
+             threads: 1\nfounders: [n0, n1, n2]\nseeds: [{seeds}]\n"
+        );
+        std::fs::write(processes.folder().join(format!("n{at}.yml")), settings)?;
+        processes.spawn(binary, &format!("serve --config n{at}.yml"))?;
+    }
+    let probe = async |all: &[SocketAddr], at| {
+        let mut client = connect(all, at).await?;
+        client.out.extend(b"GET /v1/buckets?r=all HTTP/1.1\r\nhost: localhost\r\n\r\n");
+        client.exchange().await.map(drop)
+    };
+    processes.ready(probe).await
+}
+
+/// Runs a command against `node`. Returns its stdout.
+pub fn command(binary: &Path, node: SocketAddr, arguments: &[&str]) -> Result<String> {
+    let done = Command::new(binary).args(arguments).args(["--node", &node.to_string()]).output()?;
+    match done.status.success() {
+        true => Ok(String::from_utf8(done.stdout)?),
+        false => Err(String::from_utf8_lossy(&done.stderr).into()),
+    }
+}
+
+/// One connection.
+pub struct Client {
+    stream: BufReader<TcpStream>,
+    contexts: HashMap<u32, String>,
+    out: Vec<u8>,
+    line: String,
+    body: Vec<u8>,
+}
+
+/// Connects to the node at the place `at`.
+pub async fn connect(all: &[SocketAddr], at: usize) -> Result<Client> {
+    let stream = TcpStream::connect(all[at]).await?;
+    stream.set_nodelay(true)?;
+    let (contexts, out, line, body) = Default::default();
+    let stream = BufReader::with_capacity(64 << 10, stream);
+    Ok(Client { stream, contexts, out, line, body })
+}
+
+impl Client {
+    /// Sends `out`, and reads the response into `body`. Returns its context.
+    async fn exchange(&mut self) -> Result<String> {
+        self.stream.write_all(&self.out).await?;
+        self.out.clear();
+        let (mut is_ok, mut length, mut context) = (false, 0, String::new());
+        loop {
+            self.line.clear();
+            self.stream.read_line(&mut self.line).await?;
+            match self.line.trim_end().split_once(' ') {
+                Some(("HTTP/1.1", status)) => is_ok = status.starts_with("200"),
+                Some(("content-length:", number)) => length = number.parse()?,
+                Some(("causal-context:", token)) => token.clone_into(&mut context),
+                Some(_) => {}
+                None => break,
+            }
+        }
+        self.body.resize(length, 0);
+        self.stream.read_exact(&mut self.body).await?;
+        if is_ok {
+            Ok(context)
+        } else {
+            Err(format!("starling: {}", String::from_utf8_lossy(&self.body)).into())
+        }
+    }
+}
+
+impl load::Client for Client {
+    async fn request(&mut self, work: Work, keys: &[u32]) -> Result<()> {
+        const HEAD: &str = "HTTP/1.1\r\nhost: localhost\r\n";
+        let (key, out) = (name(keys[0]), &mut self.out);
+        match work {
+            Work::Get => write!(out, "GET /v1/kv/bench/{key}?r=2 {HEAD}\r\n")?,
+            Work::GetOne => write!(out, "GET /v1/kv/bench/{key}?r=1 {HEAD}\r\n")?,
+            Work::Put => {
+                write!(out, "PUT /v1/kv/bench/{key}?w=2 {HEAD}")?;
+                if let Some(context) = self.contexts.get(&keys[0]) {
+                    write!(out, "causal-context: {context}\r\n")?;
+                }
+                write!(out, "content-length: {}\r\n\r\n", VALUE_BYTES)?;
+                out.extend(load::value());
+            }
+            Work::Batch => {
+                let get =
+                    |key: &u32| format!(r#"{{"get":{{"bucket":"bench","key":"{}"}}}}"#, name(*key));
+                let ops: Vec<String> = keys.iter().map(get).collect();
+                let body = format!(r#"{{"ops":[{}]}}"#, ops.join(","));
+                write!(
+                    out,
+                    "POST /v1/batch?r=1 {HEAD}content-length: {}\r\n\r\n{body}",
+                    body.len()
+                )?;
+            }
+        }
+        let context = self.exchange().await?;
+        if matches!(work, Work::Put) {
+            self.contexts.insert(keys[0], context);
+        } else if self.body.len() < keys.len() * VALUE_BYTES {
+            return Err("starling: a value is missing".into());
+        }
+        Ok(())
+    }
+}
