@@ -46,7 +46,7 @@ fn buckets_are_counted_listed_and_deleted() {
         }
         put(&mut client, "sessions", &names("s", 40), Some(1)).await;
         put(&mut client, "sessions", &names("t", 2), Some(9_000)).await;
-        let shop = r#"{"bytes":17745,"exact":true,"keys":2105,"name":"shop"}"#;
+        let shop = r#"{"bytes":16545,"exact":true,"keys":2105,"name":"shop"}"#;
         let sessions = r#"{"bytes":12,"exact":true,"keys":2,"name":"sessions"}"#;
         let buckets = || {
             let lines = run("buckets --json").1;
@@ -99,7 +99,7 @@ fn token_for_a_prefix_sees_and_deletes_nothing_else() {
         let settings = format!(
             "cluster: test\nnode: n1\ndata: data\nhttp: \"{http}\"\nrpc: \"{rpc}\"\nfounders: [n1]\n\
              replication: {{n: 1}}\nring: {{partitions: 16}}\nsecret_file: {}\n\
-             security: {{tls: off, access: tokens}}\n{BUSY_MACHINE}\n",
+             security: {{access: required}}\n{BUSY_MACHINE}\n",
             secret.display()
         );
         std::fs::write(&config, settings).unwrap();

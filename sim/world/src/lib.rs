@@ -35,6 +35,7 @@
 #[cfg(madsim)]
 #[doc(hidden)]
 pub mod allocator;
+#[cfg(madsim)]
 pub mod clock;
 #[cfg(any(madsim, test))]
 pub mod disk;
