@@ -134,7 +134,7 @@ const LISTINGS: &[Bug] = &[
     ("next-page-repeats-a-key", "the next page begins with the last key of the page before"),
     ("listing-ends-at-deleted-keys", "a page on which all keys are deleted ends the listing"),
     ("unverified-copy-is-listed", "a copy that may lack acked writes counts in listings"),
-    ("prefix-skips-a-whole-token", "a listing by prefix skips keys that share a token with others"),
+    ("cut-page-skips-keys", "the next page begins behind keys that did not fit"),
     ("expired-keys-are-counted", "the count of a bucket includes expired keys"),
     ("census-misses-a-slice", "a replica skips a part of a partition that has keys of the bucket"),
 ];

@@ -41,6 +41,8 @@ pub(crate) struct Operator {
 /// Listings and a count of all buckets, which one node gave one after the other.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BucketProbe {
+    /// False: a request failed, and the rest is empty.
+    pub(crate) is_complete: bool,
     /// The size of each key, by `bucket/name`, in a listing before the count.
     pub(crate) before: BTreeMap<String, u64>,
     /// The keys and bytes of each bucket that was counted, and whether that is exact.

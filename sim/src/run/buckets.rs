@@ -38,7 +38,7 @@ struct Item {
     siblings: Vec<Item>,
 }
 
-/// Returns what one node says; `None`: this run does not ask, or a request failed.
+/// Returns what one node says; `None`: this run does not ask.
 pub(super) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<BucketProbe> {
     let mut die = Dice::new(plan.seed).stream("buckets", 0, 0);
     let keys = plan.keys();
@@ -57,7 +57,7 @@ pub(super) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<Buc
         // An error says that the run is over.
         tell.send(ask_all(&mut client, &buckets, prefix, &limit).await).ok();
     });
-    told.await.ok()?
+    Some(told.await.ok()?.unwrap_or_default())
 }
 
 async fn ask_all(
@@ -79,7 +79,13 @@ async fn ask_all(
         listed.push(format!("{bucket}/{}", serde_json::from_str::<Item>(item.get()).ok()?.key));
     }
     let prefixed = (format!("{bucket}/{prefix}"), listed);
-    Some(BucketProbe { before, counted, prefixed, after: sizes(client, buckets).await? })
+    Some(BucketProbe {
+        is_complete: true,
+        before,
+        counted,
+        prefixed,
+        after: sizes(client, buckets).await?,
+    })
 }
 
 /// Lists the buckets. Returns the bytes of each key's name and values.
@@ -100,7 +106,7 @@ async fn sizes(client: &mut Caller, buckets: &BTreeSet<String>) -> Option<BTreeM
 async fn items(client: &mut Caller, target: &str) -> Option<Vec<Box<RawValue>>> {
     let (mut all, mut start) = (Vec::new(), String::new());
     loop {
-        let request = Request::get(format!("{target}&r=all&timeout_ms=20000{start}"));
+        let request = Request::get(format!("{target}&r=all{start}"));
         let response = client.send(request, time::now() + TIMEOUT).await.ok()?;
         let page: Page = serde_json::from_slice(&response.body).ok()?;
         all.extend(page.items);

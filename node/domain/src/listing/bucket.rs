@@ -28,7 +28,6 @@ use super::super::policy::Policy;
 use super::super::quorum::ReadAnswer;
 use super::super::ring::NodeIndex;
 use super::answers;
-use starling_runtime::mutant;
 
 /// Stands for all buckets in a listing. No bucket has this name.
 #[doc(hidden)]
@@ -65,7 +64,7 @@ impl Cursor {
         if self.name.starts_with(prefix) {
             return Some(self);
         }
-        if self.name.as_str() > prefix || mutant("prefix-skips-a-whole-token") {
+        if self.name.as_str() > prefix {
             return Self::behind(self.token);
         }
         let mut before = prefix.to_owned();

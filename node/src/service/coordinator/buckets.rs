@@ -18,7 +18,7 @@ use crate::domain::quorum::{Level, ReadAnswer};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::NodeIndex;
 use crate::rpc::message::RequestHead;
-use crate::runtime::time;
+use crate::runtime::{mutant, time};
 
 /// The most partitions that one request asks at once.
 pub(super) const WINDOW_MAX: usize = 32;
@@ -157,7 +157,9 @@ impl Filling<'_> {
             self.bytes_left = self.bytes_left.saturating_sub(bytes);
             self.entries.push(entry);
         }
-        if let (Some(_), Some((key, _))) = (entries.next(), self.entries.last()) {
+        if let (Some(_), Some((key, _))) = (entries.next(), self.entries.last())
+            && !mutant("cut-page-skips-keys")
+        {
             self.next = Some(Cursor { token: key.token(), name: key.name().to_owned() });
         }
     }

@@ -17,6 +17,8 @@ pub(super) fn draw(dice: Dice, plan: &mut Plan) {
     } else if let Some(&node) = first.leave.first().filter(|_| die.chance(20)) {
         let at_ms = die.within(2_000, 12_000);
         plan.changes = vec![RingChange { at_ms, ..first }];
+        // The log notices a full disk when it needs another segment.
+        plan.settings.segment_bytes = die.pick(&[4 << 10, plan.settings.segment_bytes]);
         (die.within(500, at_ms), FaultKind::DiskFull { node, room_bytes: 0 })
     } else {
         return;
