@@ -260,6 +260,7 @@ pub(crate) const EXTRAS: &[&str] = &[
     "cluster_slow_wan",
     "may_stop_no",
     "may_stop_yes",
+    "ring_advice_followed",
     "ring_autojoin",
     "ring_rejoin",
     "ring_replace",

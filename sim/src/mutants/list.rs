@@ -77,6 +77,10 @@ const REPLICATION: &[Bug] = &[
     ("timeouts-ignore-the-link", "a call over the WAN gets no more time than a local one"),
     ("owners-share-one-deadline", "owners report their moves one by one, under one deadline"),
     ("read-after-waits-for-the-wan", "a read with `after` misses a write that arrives meanwhile"),
+    (
+        "wait-covers-its-own-read",
+        "a wait without a token fails if no replica has what it saw first",
+    ),
     ("remote-acks-ignore-the-resize", "while N changes, a remote datacenter sends too few acks"),
     ("dropped-replicas-displace-acks", "a write fails if a dropped remote replica acks first"),
     ("fallback-turned-home-fails-a-write", "a write fails if a replica moves to its fallback"),
@@ -239,6 +243,10 @@ const RINGS: &[Bug] = &[
     ("weight-is-ignored", "`--weight` is committed and changes nothing"),
     ("zone-is-ignored", "`--zone` is committed and changes nothing"),
     ("autojoin-never-asks", "a new node never finds the ring quiet for long enough"),
+    (
+        "advice-is-to-wait-for-the-dead",
+        "a refusal says to wait for data that a dead node must move",
+    ),
     ("plan-hides-lost-partitions", "the plan of `--lost` says that no partition is lost"),
     ("full-disk-blocks-the-ring", "a node with a full disk cannot give its replicas away"),
     ("former-member-never-joins-again", "`autojoin_s` does nothing for a name that has left"),

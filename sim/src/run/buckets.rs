@@ -55,24 +55,21 @@ pub(super) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<Buc
     let (tell, told) = oneshot::channel();
     machine::start(cluster.observer(), move || async move {
         // An error says that the run is over.
-        tell.send(ask_all(&mut client, &buckets, prefix, &limit).await).ok();
+        tell.send(ask_all(&mut client, buckets, prefix, &limit).await).ok();
     });
     Some(told.await.ok()?.unwrap_or_default())
 }
 
 async fn ask_all(
     client: &mut Caller,
-    buckets: &BTreeSet<String>,
+    mut buckets: BTreeSet<String>,
     (bucket, prefix): (String, String),
     limit: &str,
 ) -> Option<BucketProbe> {
-    let before = sizes(client, buckets).await?;
-    let mut counted = BTreeMap::new();
-    for row in items(client, "/v1/buckets?limit=1").await? {
-        let row: Value = serde_json::from_str(row.get()).ok()?;
-        let totals = (row["keys"].as_u64()?, row["bytes"].as_u64()?, row["exact"] == true);
-        counted.insert(row["name"].as_str()?.to_owned(), totals);
-    }
+    // Faults write to buckets of their own.
+    buckets.extend(count(client).await?.into_keys());
+    let before = sizes(client, &buckets).await?;
+    let counted = count(client).await?;
     let query = [("prefix", &*prefix), ("keys_only", "true"), ("limit", limit)];
     let mut listed = Vec::new();
     for item in items(client, &bucket_target(&bucket, &query)).await? {
@@ -84,8 +81,18 @@ async fn ask_all(
         before,
         counted,
         prefixed,
-        after: sizes(client, buckets).await?,
+        after: sizes(client, &buckets).await?,
     })
+}
+
+async fn count(client: &mut Caller) -> Option<BTreeMap<String, (u64, u64, bool)>> {
+    let mut counted = BTreeMap::new();
+    for row in items(client, "/v1/buckets?limit=1").await? {
+        let row: Value = serde_json::from_str(row.get()).ok()?;
+        let totals = (row["keys"].as_u64()?, row["bytes"].as_u64()?, row["exact"] == true);
+        counted.insert(row["name"].as_str()?.to_owned(), totals);
+    }
+    Some(counted)
 }
 
 /// Lists the buckets. Returns the bytes of each key's name and values.

@@ -315,22 +315,56 @@ async fn attempt(
         is_made =
             is_made && is_owner(&mut client, &present, *node).await? == change.join.contains(node);
     }
-    if is_made {
+    // This operator stays until the ring is closed: a node may die while it leaves.
+    let stays = plan.lasting_faults().is_some_and(|faulty| change.remove == faulty);
+    let advised = match stays {
+        true => advice(&mut client, copies).await?,
+        false => Vec::new(),
+    };
+    if is_made && advised.is_empty() {
+        if stays && present["open"] != false {
+            return Err("its ring is open".to_owned());
+        }
         let again = ask(&mut client, Request::get("/v1/cluster/change")).await?;
         return if again["ring"] == ring { Ok(ring) } else { Err("its ring changes".to_owned()) };
     }
     if is_autojoin(plan, change) {
         return Err("a node with autojoin_s has not joined".to_owned());
     }
-    let mut wish = wish(change, &options);
+    let mut wish = if is_made { json!({"fewer_zones": true}) } else { wish(change, &options) };
+    if !advised.is_empty() && wish["replace"].is_null() {
+        wish["remove"] = advised.into();
+        trace::emit("ring_advice_followed", 0, 0);
+    }
     let plan = ask(&mut client, post("/v1/cluster/plan", &wish)).await?;
     wish["after"] = plan["after"].clone();
     wish["digest"] = plan["digest"].clone();
     let made = ask(&mut client, post("/v1/cluster/commit", &wish)).await?;
+    if stays {
+        return Err("its ring is open".to_owned());
+    }
     if !change.lost.is_empty() {
         trace::emit("loss_claimed", plan["partitions_lost"].as_u64().unwrap_or(0), ring);
     }
     made["ring"].as_u64().ok_or_else(|| format!("an answer without a ring: {made}"))
+}
+
+/// Asks for a change that needs a closed ring, as an operator would who does not know that a node
+/// is dead. Returns the nodes that the refusal says to remove. If it says to wait, that is the
+/// error.
+async fn advice(client: &mut Caller, copies: u64) -> Result<Vec<String>, String> {
+    let other = json!({"copies": if copies == 1 { 2 } else { copies - 1 }, "fewer_zones": true});
+    let Err(why) = ask(client, post("/v1/cluster/plan", &other)).await else {
+        return Ok(Vec::new());
+    };
+    match why.split_once("commit --remove ") {
+        Some((_, rest)) => {
+            let names = rest.split(|letter: char| !letter.is_alphanumeric() && letter != ',');
+            Ok(names.take(1).flat_map(|names| names.split(',')).map(str::to_owned).collect())
+        }
+        None if why.contains("still moves") => Err(why),
+        None => Ok(Vec::new()),
+    }
 }
 
 /// True if `node` is a storage node. `progress` lists only those that have a partition, so for

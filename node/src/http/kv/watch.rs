@@ -16,6 +16,7 @@ use super::super::query::Parameters;
 use super::super::upload::Upload;
 use super::super::{App, CAUSAL_CONTEXT};
 use super::{Seen, head, refused, show};
+use crate::domain::causality::CausalContext;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::runtime::time::{self, Instant};
@@ -123,7 +124,8 @@ impl Watch<'_> {
     fn has_changed(&self, seen: &Seen, object: &Object) -> bool {
         let now = Seen::of(self.app, self.key, object);
         let has_expired = now.newest_ms > seen.newest_ms && !mutant("watch-misses-an-expiry");
-        let is_forgotten = self.parameters.after.is_some() && !now.context.covers(&seen.context);
+        let must_cover = self.parameters.after.is_some() || mutant("wait-covers-its-own-read");
+        let is_forgotten = must_cover && !now.context.covers(&seen.context);
         has_expired || is_forgotten || !seen.context.covers(&now.context)
     }
 
@@ -132,7 +134,8 @@ impl Watch<'_> {
         let _under_way = app.begin_request()?;
         // Only a client's token must be covered. That fails if its writes are collected and a node
         // is away.
-        let seen = parameters.after.as_ref().map(|_| seen.context.clone()).unwrap_or_default();
+        let must_cover = parameters.after.is_some() || mutant("wait-covers-its-own-read");
+        let seen = if must_cover { seen.context.clone() } else { CausalContext::new() };
         let (after, wanted) = (After { seen, news }, parameters.wanted());
         let read = Box::pin(app.coordinator.read_after(head(id, parameters), key, wanted, &after));
         Ok(read.await.map_err(|error| refused(app, &error, key, wanted.level))?.unwrap_or_default())

@@ -438,7 +438,7 @@ fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) 
              add --join. You can ask for fewer --copies afterwards",
             copies - owners
         )
-    } else if is_moving && !away.is_empty() {
+    } else if is_moving && !away.is_empty() && !mutant("advice-is-to-wait-for-the-dead") {
         format!(
             "data of earlier changes cannot move without {0}: start it, or commit --remove {0}",
             away.join(",")

@@ -219,12 +219,12 @@ fn draw_stops(dice: Dice, plan: &mut Plan) -> Vec<Stop> {
         return Vec::new();
     }
     let (nodes, owners) = (plan.node_numbers(), plan.owners());
-    if plan.faults.is_empty() && dice.stream("stops", 1, 0).chance(50) {
+    if plan.changes.is_empty() && dice.stream("stops", 1, 0).chance(40) {
         let what =
             FaultKind::DiskFull { node: dice.stream("stops", 2, 0).pick(&owners), room_bytes: 0 };
         // The log notices a full disk when it needs another segment.
         plan.settings.segment_bytes = 4 << 10;
-        plan.faults.push(Fault { id: 0, at: At::Ms(5_000), for_ms: 18_000, what });
+        plan.faults = vec![Fault { id: 0, at: At::Ms(5_000), for_ms: 18_000, what }];
     }
     // No client uses this proxy, so it is idle.
     let proxy = die.chance(60).then(|| {
