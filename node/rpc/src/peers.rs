@@ -71,6 +71,21 @@ impl Peers {
         peer
     }
 
+    /// Closes and drops the peers that are `gone`, unless a caller still holds them.
+    #[doc(hidden)]
+    pub fn forget(&self, is_gone: impl Fn(&str) -> bool) {
+        let names: Vec<String> = lock(&self.inner.peers).keys().cloned().collect();
+        for name in names.into_iter().filter(|name| is_gone(name)) {
+            let mut peers = lock(&self.inner.peers);
+            // This map holds it, and its task.
+            if peers.get(&name).is_some_and(|peer| Arc::strong_count(&peer.shared) <= 2)
+                && let Some(peer) = peers.remove(&name)
+            {
+                peer.shared.stop.notify_one();
+            }
+        }
+    }
+
     /// Closes every connection for good. Open calls fail.
     pub fn stop(&self) {
         self.inner.stop();

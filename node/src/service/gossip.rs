@@ -392,10 +392,13 @@ impl Inner {
         }
     }
 
-    /// Resolves the seeds again and again.
+    /// Resolves the seeds again and again, and stops calling members that were forgotten.
     async fn resolve(&self, seeds: Vec<String>, mut pause: Duration) {
         loop {
             time::sleep(pause).await;
+            if let Some((_, peers)) = self.subscribers.get() {
+                peers.forget(|name| self.view(name).is_none());
+            }
             let found = resolve_all(&seeds).await;
             let addresses = addresses(&found);
             *self.seeds() = found;

@@ -77,3 +77,19 @@ fn peer_is_expected_to_answer_while_it_connects_unless_it_failed_before() {
         }
     });
 }
+
+#[test]
+fn forgotten_peer_is_closed_unless_a_caller_holds_it() {
+    run(async {
+        let n2 = server(quick(), absent).await;
+        let (peers, peer) = connected(&n2.addr, quick()).await;
+        peers.forget(|_| true);
+        assert_eq!(peer.call(long(), &fetch("1")).await, Ok(Fetched::Absent));
+        drop(peer);
+        peers.forget(|_| false);
+        assert!(peers.get("n2").is_some());
+        peers.forget(|_| true);
+        assert!(peers.get("n2").is_none());
+        until("closed", || n2.server.counters().connections == 0).await;
+    });
+}
