@@ -47,6 +47,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("GET /v1/cluster/ring", REPORT),
     ("GET /v1/cluster/where/{bucket}/{key}", REPORT),
     ("GET /v1/cluster/work", REPORT),
+    ("GET /v1/buckets timeout_ms", "the count runs with the default, and may become an estimate"),
     ("GET /v1/export", BACKUP),
     ("POST /v1/admin/compact", "nodes begin the same work by themselves"),
     ("POST /v1/admin/import", BACKUP),

@@ -45,14 +45,15 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
     if autojoins && plan.datacenters() == 1 && dice.stream("rejoin", 0, 0).chance(60) {
         add_rejoin(dice, plan);
     }
+    let access = draw_access(dice, plan);
     Extras {
-        access: draw_access(dice, plan),
+        access,
         autojoin_s: autojoins.then(|| die.within(2, 6)),
         change_options,
         creation_clients: draw_creation_clients(dice, plan),
         global_clients: draw_global_clients(dice, plan),
         prefix_listings: dice.stream("prefix listings", 0, 0).chance(50),
-        stops: draw_stops(dice, plan),
+        stops: draw_stops(dice, plan, access),
     }
 }
 
@@ -203,7 +204,7 @@ fn draw_access(dice: Dice, plan: &mut Plan) -> Option<Access> {
 }
 
 /// Draws stops in plans with few faults, where a failed request can be blamed on a stop.
-fn draw_stops(dice: Dice, plan: &mut Plan) -> Vec<Stop> {
+fn draw_stops(dice: Dice, plan: &mut Plan, access: Option<Access>) -> Vec<Stop> {
     let mut die = dice.stream("stops", 0, 0);
     let simple = ["crash", "away", "power_loss", "partition", "disk_full"];
     let is_simple = |fault: &Fault| simple.contains(&fault.what.name());
@@ -219,7 +220,9 @@ fn draw_stops(dice: Dice, plan: &mut Plan) -> Vec<Stop> {
         return Vec::new();
     }
     let (nodes, owners) = (plan.node_numbers(), plan.owners());
-    if plan.changes.is_empty() && dice.stream("stops", 1, 0).chance(40) {
+    // The secret file is on the same disk.
+    let may_fill = plan.changes.is_empty() && !access.is_some_and(Access::has_edits);
+    if may_fill && dice.stream("stops", 1, 0).chance(40) {
         let what =
             FaultKind::DiskFull { node: dice.stream("stops", 2, 0).pick(&owners), room_bytes: 0 };
         // The log notices a full disk when it needs another segment.
