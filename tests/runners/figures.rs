@@ -1,7 +1,7 @@
 //! `cargo figures`: measures how fast everything is, and writes `tests/figures.md`.
 //!
 //! Each measurement is a command that can be run by hand. `cargo figures WORD …` runs only those
-//! whose command holds one of the words, and writes nothing. All of them take some 20 minutes, on a
+//! whose command holds one of the words, and writes nothing. All of them take some 25 minutes, on a
 //! machine that does nothing else.
 #![expect(clippy::print_stdout, reason = "a command-line program")]
 
