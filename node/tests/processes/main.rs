@@ -580,7 +580,7 @@ fn command_line_lists_keys_and_conflicts() {
         let keys: Vec<serde_json::Value> =
             listed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!((&keys[0]["key"], &keys[1]["key"]), (&"{ada}/2".into(), &"{ada}/1".into()));
-        let (code, _, stderr) = starling(0, &["list", "shop", "ada"]);
+        let (code, _, stderr) = starling(0, &["list", "shop", "ada", "--reverse"]);
         assert_eq!(code, Some(64), "{stderr}");
         let (code, conflicts, stderr) = starling(0, &["conflicts", "--bucket", "shop"]);
         assert_eq!(code, Some(0), "{stderr}");

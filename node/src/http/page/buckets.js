@@ -14,6 +14,8 @@
  * @property {(work: () => Promise<string | void>) => Promise<void>} tell
  */
 
+/** @typedef { {name: string, keys: number, bytes: number, exact: boolean} } Bucket */
+
 /** @param {Page} page */
 // eslint-disable-next-line no-unused-vars -- page.js calls it.
 function startBrowser({ ask, byId, counted, lookUp, make, size, tell }) {
@@ -66,7 +68,7 @@ function startBrowser({ ask, byId, counted, lookUp, make, size, tell }) {
     if (bucket === "." || bucket === "..") return "A browser cannot request it. Use starling list.";
     const path =
       `/v1/kv/${encodeURIComponent(bucket)}?keys_only=true&prefix=${encodeURIComponent(prefix)}&`;
-    /** @param {{key: string}} item */
+    /** @param {Record<"key", string>} item */
     const row = ({ key }) => button(key, () => {
       byId("bucket").value = bucket;
       byId("key").value = key;
@@ -77,7 +79,7 @@ function startBrowser({ ask, byId, counted, lookUp, make, size, tell }) {
   }
 
   async function listBuckets() {
-    /** @param {{name: string, keys: number, bytes: number, exact: boolean}} bucket */
+    /** @param {Bucket} bucket */
     const row = ({ name, keys, bytes, exact }) => [
       button(name, () => {
         byId("bucket").value = name;
