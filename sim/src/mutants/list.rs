@@ -244,6 +244,10 @@ const RINGS: &[Bug] = &[
     ("zone-is-ignored", "`--zone` is committed and changes nothing"),
     ("autojoin-never-asks", "a new node never finds the ring quiet for long enough"),
     (
+        "empty-node-cannot-be-removed",
+        "`--remove` and `--lost` refuse a storage node that has no partition",
+    ),
+    (
         "advice-is-to-wait-for-the-dead",
         "a refusal says to wait for data that a dead node must move",
     ),

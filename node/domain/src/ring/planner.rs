@@ -566,8 +566,15 @@ fn changed_members(
     reasons.extend(wrong);
     let holders = record.holders();
     for name in changes.gone() {
-        // It may have been about to leave.
-        let holds = |at: &usize| holders.contains(&NodeIndex(*at as u16));
+        // It may have been about to leave, or be too small to have got a partition.
+        let holds = |at: &usize| {
+            let node = NodeIndex(*at as u16);
+            let is_owner = record.members.get(*at).is_some_and(|member| member.vnodes > 0);
+            let votes = record.voters.iter().any(|voter| voter.node == node);
+            let is_removed = record.removed.iter().any(|removal| removal.node == node);
+            holders.contains(&node)
+                || (is_owner || votes && !is_removed) && !mutant("empty-node-cannot-be-removed")
+        };
         match members.iter().position(|member| member.name == *name).filter(holds) {
             Some(at) => members[at].vnodes = 0,
             None => reasons.push(Reason::Unknown(name.clone())),

@@ -3,7 +3,7 @@
 //! Any node may be asked. It plans from the ring that it has, and asks the voters. If a later ring
 //! is there already, the operator gets to see that and plans again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -169,14 +169,15 @@ impl RingKeeper {
     /// both are gone.
     fn check_removal(&self, removed: &[String], refused: &mut Vec<String>) {
         let view = self.view();
-        for node in view.owners() {
+        let holders = view.owners();
+        for node in storage_nodes(&view) {
             let name = view.name(node);
             let is_removed = removed.iter().any(|removed| removed == name);
             if is_removed && (view.peer(node).is_none() || view.is_up_or_suspect(node)) {
                 refused.push(format!(
                     "{name} is up: use --leave. --remove is for machines that never come back"
                 ));
-            } else if !is_removed && !view.is_live(node) {
+            } else if !is_removed && !view.is_live(node) && holders.contains(&node) {
                 refused.push(format!(
                     "{name} is unavailable, and may have writes that only it and {} have: start it",
                     removed.join(", ")
@@ -425,10 +426,16 @@ impl RingKeeper {
     }
 }
 
+/// The nodes that hold data or should. With few partitions, some of them may have none.
+fn storage_nodes(view: &crate::service::cluster::View) -> BTreeSet<NodeIndex> {
+    let owners = view.ring().record().owners().filter_map(|name| view.ring().index_of(name));
+    owners.chain(view.owners()).collect()
+}
+
 /// The text of `reason`. It advises nothing that needs a node which is away.
 fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) -> String {
     let is_gone = |name: &&str| asked.remove.iter().chain(&asked.lost).any(|gone| gone == name);
-    let away = view.owners().into_iter().filter(|node| !view.is_live(*node));
+    let away = storage_nodes(view).into_iter().filter(|node| !view.is_live(*node));
     let away: Vec<&str> = away.map(|node| view.name(node)).filter(|name| !is_gone(name)).collect();
     let has_gone = !(asked.remove.is_empty() && asked.lost.is_empty());
     let is_moving = *reason == Reason::Moving;

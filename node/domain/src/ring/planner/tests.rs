@@ -295,3 +295,22 @@ fn node_without_a_partition_stops_voting_when_it_leaves() {
     assert_eq!(next.tables, [record.tables[0].clone(), record.tables[0].clone()]);
     assert!(!next.is_closed(), "the step that closes it changes the voters");
 }
+
+#[test]
+fn a_node_without_partitions_can_be_removed_or_given_up() {
+    let record = found(&members(6), 4, 1).unwrap();
+    let empty = (0..6).find(|at| !record.holders().contains(&NodeIndex(*at))).unwrap();
+    let names = vec![record.members[usize::from(empty)].name.clone()];
+    let lost = Changes { lost: names.clone(), ..Changes::default() };
+    let next = plan(&record, &lost).unwrap();
+    assert_eq!((next.owners().count(), next.voters.len()), (5, 5));
+    assert!(refused(&next, lost).contains("no node called"));
+
+    let record = found(&members(9), 2, 2).unwrap();
+    let empty = (0..9).find(|at| !record.holders().contains(&NodeIndex(*at))).unwrap();
+    let remove = vec![record.members[usize::from(empty)].name.clone()];
+    assert_eq!(
+        plan(&record, &Changes { remove, ..Changes::default() }).unwrap().owners().count(),
+        8
+    );
+}
