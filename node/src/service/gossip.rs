@@ -35,7 +35,7 @@ use crate::rpc::Peers;
 use crate::runtime::net::{self, UdpSocket};
 use crate::runtime::rng::{self, Rng};
 use crate::runtime::time;
-use crate::runtime::{event, mutant, task};
+use crate::runtime::{event, mutant, rare, task};
 
 /// Size of the receive buffer. Members send shorter datagrams, so a longer one is cut and dropped.
 const DATAGRAM_BYTES_MAX: usize = 2048;
@@ -101,6 +101,7 @@ impl Gossip {
         secrets: CurrentSecrets,
     ) -> Self {
         machine.set_keys(&gossip_keys(&secrets));
+        machine.forget_early_if(|| rare::path("rare_early_forgetting"));
         if secrets.is_transition() {
             machine.let_in_members_without_secret();
         }

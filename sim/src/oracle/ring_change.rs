@@ -4,8 +4,8 @@
 //! from the changes in their order. They are also its voters: a node that has left may be switched
 //! off. There is no exemption.
 //!
-//! `agreement/claimed-loss`: the plan of `--lost` counts each partition that loses all replicas. The
-//! oracle knows those that have a key of the run.
+//! `agreement/claimed-loss`: the plan of `--lost` counts each partition that loses all replicas.
+//! The oracle knows those that have a key of the run.
 
 use std::collections::BTreeSet;
 

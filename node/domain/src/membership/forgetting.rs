@@ -11,7 +11,7 @@ use super::members::Entry;
 use super::types::{Health, MEMBERS_MAX};
 use super::wire::Version;
 use starling_runtime::time::Instant;
-use starling_runtime::{event, mutant, rare};
+use starling_runtime::{event, mutant};
 
 /// Intervals for which a proxy stays listed as down or stopped. All members learn of it meanwhile.
 const FORGET_INTERVALS: u32 = 60;
@@ -22,6 +22,8 @@ pub(super) struct Forgotten {
     versions: BTreeMap<u64, Version>,
     /// Their hashes, oldest first.
     order: VecDeque<u64>,
+    /// Says whether a proxy that is gone is forgotten before its time.
+    is_early: Option<fn() -> bool>,
 }
 
 impl Forgotten {
@@ -48,12 +50,19 @@ impl Forgotten {
 }
 
 impl Machine {
+    /// Lets `is_early` decide in each round whether a proxy is forgotten at once. For simulations.
+    #[doc(hidden)]
+    pub fn forget_early_if(&mut self, is_early: fn() -> bool) {
+        self.forgotten.is_early = Some(is_early);
+    }
+
     pub(super) fn forget_proxies(&mut self, now: Instant) {
         let after = self.options.interval * FORGET_INTERVALS;
         let is_gone = |(_, entry): &(u64, &Entry)| {
             entry.record.info.vnodes == 0
                 && matches!(entry.health, Health::Down | Health::Stopped)
-                && (now.since(entry.health_since) >= after || rare::path("rare_early_forgetting"))
+                && (now.since(entry.health_since) >= after
+                    || self.forgotten.is_early.is_some_and(|ask| ask()))
         };
         let gone: Vec<u64> = self.members.range(..).filter(is_gone).map(|(hash, _)| hash).collect();
         for hash in gone {

@@ -5,6 +5,9 @@ use super::FAULTS_MS;
 use crate::dice::Dice;
 use crate::machine::NodeNo;
 
+const SPARE: NodePlan =
+    NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: false, spare: true };
+
 /// Replaces the faults of some plans by one that lasts.
 pub(super) fn draw(dice: Dice, plan: &mut Plan) {
     let mut die = dice.stream("dead end", 0, 0);
@@ -33,13 +36,7 @@ fn open_joins(dice: Dice, plan: &mut Plan, mut removal: RingChange) -> NodeNo {
     let at_ms = removal.at_ms.saturating_sub(die.within(200, 1_500));
     plan.changes.clear();
     for later_ms in 0..die.within(1, 3) {
-        plan.nodes.push(NodePlan {
-            zone: 1,
-            datacenter: 1,
-            drift_ppm: 0,
-            proxy: false,
-            spare: true,
-        });
+        plan.nodes.push(SPARE);
         let (join, asked) = (vec![NodeNo(plan.nodes.len() as u32)], removal.asked.clone());
         plan.changes.push(RingChange {
             at_ms: at_ms + later_ms,
@@ -50,6 +47,11 @@ fn open_joins(dice: Dice, plan: &mut Plan, mut removal: RingChange) -> NodeNo {
     }
     if die.chance(60) {
         removal.remove.clone_from(&plan.changes[0].join);
+    } else if plan.changes.len() == 3 && removal.join.is_empty() {
+        // Each other node may hold a replica of some partition already. The refusal then advises
+        // to start a new node and add `--join`.
+        plan.nodes.push(SPARE);
+        removal.join.push(NodeNo(plan.nodes.len() as u32));
     }
     let node = removal.remove[0];
     plan.changes.push(removal);
