@@ -14,8 +14,11 @@ const BUCKET_COUNT: Check = Check::safety(6, "bucket-count");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(probe) = &evidence.operator.buckets else { return };
-    found.count(BUCKET_COUNT, (!probe.is_complete).then_some("request-failed"));
-    if let Some(explanation) = wrong_count(probe).or_else(|| wrong_prefix(probe)) {
+    found.count(BUCKET_COUNT, None);
+    let failed = "a healed cluster failed three requests in a row to list or count its buckets.";
+    let failed = (!probe.is_complete).then(|| failed.to_owned());
+    if let Some(explanation) = failed.or_else(|| wrong_count(probe)).or_else(|| wrong_prefix(probe))
+    {
         let (ops, story) = Default::default();
         found.report(BUCKET_COUNT, Violation { point: 6, key: None, ops, explanation, story });
     }

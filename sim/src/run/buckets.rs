@@ -21,6 +21,8 @@ use crate::plan::Scenario;
 const PERCENT: u64 = 25;
 /// The timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Attempts for one page.
+const ATTEMPTS: usize = 3;
 
 #[derive(Deserialize)]
 struct Page {
@@ -113,11 +115,21 @@ async fn sizes(client: &mut Caller, buckets: &BTreeSet<String>) -> Option<BTreeM
 async fn items(client: &mut Caller, target: &str) -> Option<Vec<Box<RawValue>>> {
     let (mut all, mut start) = (Vec::new(), String::new());
     loop {
-        let request = Request::get(format!("{target}&r=all{start}"));
-        let response = client.send(request, time::now() + TIMEOUT).await.ok()?;
-        let page: Page = serde_json::from_slice(&response.body).ok()?;
+        let page = page(client, &format!("{target}&r=all{start}")).await?;
         all.extend(page.items);
         let Some(next) = page.next else { return Some(all) };
         start = format!("&start={next}");
     }
+}
+
+/// One page. It is requested again if that fails, since links of a healed cluster may lose packets.
+async fn page(client: &mut Caller, target: &str) -> Option<Page> {
+    for _ in 0..ATTEMPTS {
+        let response = client.send(Request::get(target), time::now() + TIMEOUT).await.ok();
+        if let Some(page) = response.and_then(|got| serde_json::from_slice(&got.body).ok()) {
+            return Some(page);
+        }
+        time::sleep(Duration::from_secs(1)).await;
+    }
+    None
 }

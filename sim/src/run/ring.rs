@@ -66,6 +66,7 @@ impl Changes {
                 let autojoin = is_autojoin(&plan, change).then_some("ring_autojoin");
                 if autojoin.is_some() && place > 0 {
                     restart_when_out(&cluster, &change.join, ring).await;
+                    *lock(&begins) = Some((place, starling_world::now()));
                 }
                 ring = make(&cluster, change, ring, &told).await;
                 trace::emit("ring_changed", ring, change.join.len() as u64);
@@ -92,7 +93,13 @@ impl Changes {
             |change: &RingChange| change.at_ms + budget::CALM_MOVE_MS <= plan.length.faults_ms;
         let had_time = plan.changes.last().is_some_and(had_time);
         let rejoins = plan.changes.iter().skip(1).any(|change| is_autojoin(&cluster.plan, change));
-        let is_calm = plan.faults.is_empty() && cluster.plan.extras.stops.is_empty() && !rejoins;
+        // A rejoin begins with its node's restart, whenever the leave has closed.
+        let quiet_ms = cluster.plan.extras.autojoin_s.unwrap_or(0) * 1_000;
+        let rejoin_had_time = |(_, began_ns): (usize, u64)| {
+            (starling_world::now() - began_ns) / 1_000_000 >= quiet_ms + budget::CALM_MOVE_MS
+        };
+        let had_time = had_time && (!rejoins || lock(&self.begun).is_some_and(rejoin_had_time));
+        let is_calm = plan.faults.is_empty() && cluster.plan.extras.stops.is_empty();
         // Replicas that are too many are kept for a while.
         if !is_calm || !had_time || plan.changes_copies() {
             return None;
