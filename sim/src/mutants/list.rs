@@ -224,6 +224,7 @@ const TOMBSTONES: &[Bug] = &[
 ];
 
 const MEMBERSHIP: &[Bug] = &[
+    ("name-is-taken-from-a-beating-process", "a copy takes the name after two of three heartbeats"),
     ("one-report-means-down", "one member is enough to declare another one down"),
     ("reports-outweigh-heartbeats", "a member is declared down though its heartbeat just came"),
     ("down-members-stay-down", "a member that was down is never up again"),

@@ -11,7 +11,8 @@
 //!   state, and the process is [`JoinState::Outdated`].
 //! - Any other process: it asks that one, and watches its heartbeat for four intervals. If the
 //!   heartbeat rises three times, the process is [`JoinState::NameTaken`] and goes on watching.
-//!   Else the other one is gone, and this one becomes the member, with a higher incarnation.
+//!   Else, two intervals after the last rise, the other one is gone, and this one becomes the
+//!   member, with a higher incarnation.
 //!
 //! **Others keep a live member.** While they hear it, they refuse a process of its name at another
 //! address, whatever its incarnation, and tell it about the member.
@@ -32,12 +33,15 @@ use std::net::SocketAddr;
 use super::Machine;
 use super::types::{Effects, Event, JoinState};
 use super::wire::{Record, Version};
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
 /// Number of times that a version must rise to prove that its process lives.
 const RISES_MIN: u32 = 3;
 /// Intervals in which it must do so before this process takes the name.
 const WATCHED_INTERVALS: u32 = 4;
+/// Intervals after a rise in which the watch goes on. Ticks jitter, so one may see no rise.
+const BEATING_INTERVALS: u32 = 2;
 /// A rival that a member has not heard for this many intervals is gone.
 const RIVAL_INTERVALS: u32 = 8;
 /// No folder is opened this often. Higher generations are forged, and are ignored.
@@ -53,6 +57,8 @@ struct Rival {
     /// Start of the watch while this process listens; once it is the member, the last time that the
     /// rival's version rose.
     since: Instant,
+    /// When its version last rose while this process listens.
+    risen_at: Option<Instant>,
 }
 
 /// What this process knows of its own name.
@@ -172,7 +178,9 @@ impl Machine {
                 self.set_join_state(JoinState::NameTaken { gossip }, out);
                 return;
             }
-            if now < rival.since + interval * WATCHED_INTERVALS {
+            let beats = rival.risen_at.is_some_and(|at| now < at + interval * BEATING_INTERVALS)
+                && !mutant("name-is-taken-from-a-beating-process");
+            if now < rival.since + interval * WATCHED_INTERVALS || beats {
                 return;
             }
         }
@@ -207,6 +215,7 @@ impl Machine {
             if version.beat > rival.record.version.beat {
                 rival.record.version = version;
                 rival.rises += 1;
+                rival.risen_at = Some(now);
             }
             self.try_to_join(now, out);
             return false;
@@ -231,7 +240,8 @@ impl Machine {
             rises = known.rises + 1;
             since = known.since;
         }
-        self.own_name.rival = Some(Rival { record: record.clone(), rises, since });
+        let risen_at = (rises > 0).then_some(now);
+        self.own_name.rival = Some(Rival { record: record.clone(), rises, since, risen_at });
         if is_as_new(&self.own, record) {
             let generation = record.info.generation;
             self.set_join_state(JoinState::Outdated { generation }, out);
@@ -277,7 +287,7 @@ impl Machine {
             (rises, since) =
                 if is_echo { (known.rises, known.since) } else { (known.rises + 1, now) };
         }
-        self.own_name.rival = Some(Rival { record: record.clone(), rises, since });
+        self.own_name.rival = Some(Rival { record: record.clone(), rises, since, risen_at: None });
         let rival = (record.started_ms, record.info.process);
         let own = (self.own.started_ms, self.own.info.process);
         let is_predecessor = is_former_process(&self.own, record) && !is_as_new(&self.own, record);
