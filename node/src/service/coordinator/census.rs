@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::sync::Semaphore;
 
 use super::buckets::WINDOW_MAX;
 use super::{Coordinator, ScanError};
@@ -26,6 +27,9 @@ use crate::runtime::time::{self, Instant};
 
 /// The bytes of one page of a listing that counts.
 const PAGE_BYTES: u32 = 256 << 10;
+
+/// Partitions whose census is requested at once. The default ring takes four round trips.
+const CENSUSES_MAX: usize = 256;
 
 /// The buckets and keys that are counted.
 pub(crate) struct Scope<'a> {
@@ -55,6 +59,8 @@ struct Count<'a> {
     /// From then on, nothing is listed for which there is an estimate.
     hurry_at: Instant,
     found: Mutex<BTreeMap<String, Totals>>,
+    /// Places for listings, whose pages are much larger than a census.
+    listings: Semaphore,
 }
 
 impl Coordinator {
@@ -74,13 +80,13 @@ impl Coordinator {
         }
         self.confirm_ring(head, None, level).await.map_err(ScanError::Refused)?;
         let hurry_at = time::now() + head.deadline.since(time::now()) / 2;
-        let count =
-            Count { coordinator: self, head, level, scope, hurry_at, found: Mutex::default() };
+        let (found, listings) = (Mutex::default(), Semaphore::new(WINDOW_MAX));
+        let count = Count { coordinator: self, head, level, scope, hurry_at, found, listings };
         let ranges =
             (0..view.ring().partitions()).map(|at| view.ring().token_range(PartitionId(at)));
         let partitions =
             stream::iter(ranges.collect::<Vec<_>>()).map(|range| count.partition(range));
-        partitions.buffer_unordered(WINDOW_MAX).try_collect::<()>().await?;
+        partitions.buffer_unordered(CENSUSES_MAX).try_collect::<()>().await?;
         Ok(count.found.into_inner().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -94,7 +100,10 @@ impl Count<'_> {
         let replicas = replies.len();
         let mut buckets: BTreeMap<Box<str>, Vec<Usage>> = BTreeMap::new();
         for (_, census) in replies {
-            let Some(census) = census else { return self.scan(first, last).await };
+            let Some(census) = census else {
+                let _place = self.listings.acquire().await;
+                return self.scan(first, last).await;
+            };
             for usage in census.into_iter().filter(|usage| scope.wants(&usage.bucket)) {
                 buckets.entry(usage.bucket.clone()).or_default().push(usage);
             }
@@ -108,7 +117,10 @@ impl Count<'_> {
             let is_exact = agree && !may_have_expired;
             // The census of a bucket also counts the keys that a prefix of a token excludes.
             let sees_all = scope.rights.cover(Right::Read, bucket, "");
-            if most.keys == 0 || sees_all && (is_exact || time::now() >= self.hurry_at) {
+            let suffices =
+                || most.keys == 0 || sees_all && (is_exact || time::now() >= self.hurry_at);
+            let _place = if suffices() { None } else { Some(self.listings.acquire().await) };
+            if suffices() {
                 self.add(
                     bucket,
                     Totals { keys: most.keys, bytes: most.bytes, is_estimate: !is_exact },
