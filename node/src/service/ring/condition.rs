@@ -14,6 +14,9 @@ use crate::service::calls;
 /// A disk that hangs must not hold up the report.
 const SPACE_WITHIN: Duration = Duration::from_millis(200);
 
+/// A disk with less room counts as full, although its log has not failed yet.
+const FULL_BELOW_BYTES: u64 = 1 << 20;
+
 /// The fields of a node's report that are about its disk and its process.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -25,6 +28,14 @@ pub(crate) struct Condition {
     pub(crate) free_bytes: Option<u64>,
     /// It got SIGTERM, and lingers.
     pub(crate) is_stopping: bool,
+}
+
+impl Condition {
+    /// Why the node takes no writes, or is about to take none.
+    pub(super) fn why_no_writes(&self) -> Option<&str> {
+        let is_full = self.free_bytes.is_some_and(|free| free < FULL_BELOW_BYTES);
+        self.log_stalled.as_deref().or(is_full.then_some("its disk is full"))
+    }
 }
 
 impl RingKeeper {
@@ -83,7 +94,9 @@ impl RingKeeper {
             return None;
         }
         let head = GetReport::head(calls::deadline(&view, node, ANSWER_WITHIN));
-        let report = calls::call(&peer, head, &GetReport).await.ok()??;
+        let Some(report) = calls::call(&peer, head, &GetReport).await.ok()? else {
+            return Some((name, Condition::default()));
+        };
         Some((name, serde_json::from_slice(&report).ok()?))
     }
 }

@@ -47,8 +47,10 @@ impl RingKeeper {
         let names: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
         let (all, mut conditions) = join(self.all_moves(), self.conditions(names)).await;
         for (other, moves) in all.into_iter().filter(|(other, _)| other != name) {
-            let condition = conditions.remove(&other).unwrap_or_default();
-            let why = match (moves.map(|moves| moves.unverified), condition.log_stalled) {
+            let condition = conditions.remove(&other);
+            let unverified = moves.filter(|_| condition.is_some()).map(|moves| moves.unverified);
+            let condition = condition.unwrap_or_default();
+            let why = match (unverified, condition.why_no_writes()) {
                 (None, _) => "is unavailable".to_owned(),
                 _ if condition.is_stopping => "is stopping".to_owned(),
                 (_, Some(_)) if mutant("may-stop-ignores-full-disks") => continue,
