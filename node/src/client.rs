@@ -332,9 +332,24 @@ impl Client {
         request: Request,
         deadline: Instant,
     ) -> Result<Response, ClientError> {
+        Ok(self.send_with(request, HeaderMap::new(), deadline).await?.0)
+    }
+
+    /// [`send`](Self::send) with further `headers`, such as `If-Match`. Also returns the ETag of
+    /// the answer, without its quotes.
+    ///
+    /// # Errors
+    /// As of [`send`](Self::send).
+    pub async fn send_with(
+        &mut self,
+        request: Request,
+        headers: HeaderMap,
+        deadline: Instant,
+    ) -> Result<(Response, Option<String>), ClientError> {
         let request = request.into_http(&self.host);
         let mut request =
             request.map_err(|(what, source)| ClientError::Invalid { what, source })?;
+        request.headers_mut().extend(headers);
         if let Some(authorization) = &self.authorization {
             request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
         }
@@ -349,7 +364,9 @@ impl Client {
                 Ok(answer) => {
                     connection.stale_at = time::now() + IDLE_MAX;
                     self.connection = Some(connection);
-                    return Ok(Response::of(answer));
+                    let etag = header_text(answer.headers(), header::ETAG);
+                    let etag = etag.map(|etag| etag.trim_matches('"').to_owned());
+                    return Ok((Response::of(answer), etag));
                 }
                 Err(http1::Error::NotSent(unsent, _)) if reused => request = *unsent,
                 Err(http1::Error::NotSent(_, error)) => return Err(self.unsent(&error)),

@@ -57,6 +57,7 @@ use crate::service::hints::{self, Handoff};
 use crate::service::metrics::Metrics;
 use crate::service::overview::Observer;
 use crate::service::peer_service::PeerService;
+use crate::service::registers::Registers;
 use crate::service::replica::partitions::Partitions;
 use crate::service::replica::{Replica, WriteRules};
 use crate::service::ring::transfer::Transfer;
@@ -180,6 +181,9 @@ impl Node {
         config: Config,
         secrets: CurrentSecrets,
     ) -> Result<Self, StartError> {
+        engine.load_registers(&config.linearizable_buckets).await.map_err(|source| {
+            StartError::Storage { path: config.data.display().to_string(), source }
+        })?;
         let recorded_ring = founding::recorded_ring(&config).await?;
         let rpc_listener = listen("rpc", &config.rpc).await?;
         let gossip = start_gossip(&config, &engine, &rpc_listener, secrets.clone()).await?;
@@ -230,7 +234,12 @@ impl Node {
             metrics.clone(),
             Timeouts { slow_request, ..Timeouts::default() },
         ));
-        let background = start_background(&config, &replica, &cluster, &metrics, &gossip, acceptor);
+        let mut background =
+            start_background(&config, &replica, &cluster, &metrics, &gossip, acceptor);
+        if replica.has_registers() {
+            let worker = Registers::start(coordinator.clone(), background.anti_entropy.clone());
+            background.workers.push(Arc::new(worker));
+        }
         let service = PeerService::new(
             replica.clone(),
             coordinator.clone(),

@@ -13,6 +13,9 @@ bodies! {
         /// Its causal context.
         #[schemars(schema_with = "crate::schema::context_schema")]
         pub context: String,
+        /// In a linearizable bucket: the ETag of the new value, without quotes.
+        #[serde(skip_serializing_if = "crate::is_default")]
+        pub etag: Option<String>,
         /// Its acks.
         pub acks: Acks,
         /// The values that the key has now.
@@ -94,6 +97,9 @@ bodies! {
         /// Their causal context.
         #[schemars(schema_with = "crate::schema::context_schema")]
         pub context: String,
+        /// In a linearizable bucket: the ETag of the value, without quotes.
+        #[serde(skip_serializing_if = "crate::is_default")]
+        pub etag: Option<String>,
         /// When the value expires.
         #[serde(skip_serializing_if = "crate::is_default")]
         #[schemars(extend("format" = "date-time"))]
@@ -256,6 +262,10 @@ pub enum Operation {
         value: Box<RawValue>,
         /// The causal context of what it replaces.
         context: Option<String>,
+        /// In a linearizable bucket: as the header `If-Match`.
+        if_match: Option<String>,
+        /// In a linearizable bucket: as the header `If-None-Match`.
+        if_none_match: Option<String>,
         /// The seconds until it expires.
         ttl: Option<f64>,
     },
@@ -267,5 +277,7 @@ pub enum Operation {
         key: String,
         /// The causal context of what it deletes.
         context: Option<String>,
+        /// In a linearizable bucket: as the header `If-Match`.
+        if_match: Option<String>,
     },
 }

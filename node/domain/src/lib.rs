@@ -63,6 +63,9 @@
 //! |---|---|
 //! | object | all that a replica holds for a key: siblings and a causal context ([`object`]) |
 //! | sibling | a value or tombstone that no other write has replaced |
+//! | register | the object of a key in a linearizable bucket, with a Paxos acceptor's state |
+//! | version | the number of a register's value, which clients see as its ETag |
+//! | floor | the highest round of the registers that a node has collected |
 //! | renewal | a new expiry for a value that keeps its dot |
 //! | tombstone | a sibling that says "deleted" |
 //! | actor | one process that writes, named by (node id, epoch) ([`causality`]) |
@@ -215,6 +218,8 @@ pub mod object;
 pub mod policy;
 pub mod quorum;
 pub mod refusal;
+#[doc(hidden)]
+pub mod register;
 #[doc(hidden)]
 pub mod restore;
 pub mod ring;

@@ -29,6 +29,8 @@ pub mod lifetime;
 pub mod lww;
 pub mod pruning;
 #[doc(hidden)]
+pub mod register;
+#[doc(hidden)]
 pub mod renewal;
 
 use std::collections::BTreeMap;
@@ -38,6 +40,7 @@ use bytes::Bytes;
 use super::causality::{CausalContext, Dot, decode_dot, encode_dot, hash_dot};
 use super::codec::{DecodeError, Decoder, Encode};
 use super::hash::WordHash;
+use super::register::Register;
 use pruning::Protected;
 use starling_runtime::mutant;
 
@@ -116,12 +119,16 @@ pub struct Object {
     protected: Vec<Protected>,
     /// Stamp of the latest [`renewal`] of each sibling that had one.
     renewals: BTreeMap<Dot, u64>,
+    /// The acceptor's state of a key in a linearizable bucket.
+    register: Option<Box<Register>>,
 }
 
 /// Format of an encoded object: its first byte.
 const FORMAT: u8 = 1;
 /// Format of an object with protected actors, which follow its siblings.
 const FORMAT_PROTECTED: u8 = 2;
+/// Format of a register, whose acceptor state follows its siblings.
+const FORMAT_REGISTER: u8 = 3;
 /// Flag of a sibling: a value follows. Not set for a tombstone.
 const HAS_VALUE: u8 = 1;
 /// Flag of a sibling: an expiry follows.
@@ -137,12 +144,13 @@ impl Object {
             siblings: Vec::new(),
             protected: Vec::new(),
             renewals: BTreeMap::new(),
+            register: None,
         }
     }
 
     /// True if the object has seen no write.
     pub fn is_empty(&self) -> bool {
-        self.context.is_empty()
+        self.context.is_empty() && self.register.is_none()
     }
 
     /// Every dot that the object has seen, replaced or not.
@@ -158,6 +166,9 @@ impl Object {
     /// Time from which on the object is collectable, in Unix milliseconds: when its last value
     /// expires, or 0 if all siblings are tombstones. `None`: never.
     pub fn collectable_at_ms(&self) -> Option<u64> {
+        if self.siblings.is_empty() && self.is_register() && mutant("promises-stay-for-ever") {
+            return None;
+        }
         let hidden_at_ms = |sibling: &Sibling| match &sibling.content {
             Content::Tombstone => Some(0),
             Content::Value(_) if mutant("removed-before-it-expires") => {
@@ -202,6 +213,9 @@ impl Object {
     pub fn merge(&mut self, other: &Object) -> bool {
         if self == other {
             return false;
+        }
+        if self.is_register() || other.is_register() {
+            return self.merge_register(other);
         }
         if self.is_empty() {
             self.clone_from(other);
@@ -287,12 +301,14 @@ impl Object {
             0 => 0,
             count => 10 + DOT_BYTES * count,
         };
-        HEAD + DOT_BYTES * self.context.len() + siblings + protected + 10 * self.renewals.len()
+        let more = 10 * self.renewals.len() + usize::from(self.is_register()) * Register::BYTES_MAX;
+        HEAD + DOT_BYTES * self.context.len() + siblings + protected + more
     }
 
     /// Appends the encoding. Equal objects have equal bytes.
     pub fn encode(&self, out: &mut impl Encode) {
-        out.put_u8(if self.protected.is_empty() { FORMAT } else { FORMAT_PROTECTED });
+        let plain = if self.protected.is_empty() { FORMAT } else { FORMAT_PROTECTED };
+        out.put_u8(if self.is_register() { FORMAT_REGISTER } else { plain });
         self.context.encode(out);
         out.put_varint(self.siblings.len() as u64);
         for sibling in &self.siblings {
@@ -315,7 +331,9 @@ impl Object {
                 out.put_block(bytes);
             }
         }
-        if !self.protected.is_empty() {
+        if let Some(register) = &self.register {
+            register.encode(out);
+        } else if !self.protected.is_empty() {
             Protected::encode_all(&self.protected, out);
         }
     }
@@ -330,7 +348,7 @@ impl Object {
         let context = if mutant("digest-leaves-context-out") { &nothing } else { &self.context };
         let hash = context.hashed(WordHash::default()).with(self.siblings.len() as u64);
         let hash = self.siblings.iter().map(|sibling| sibling.dot).fold(hash, hash_dot);
-        let hash = self.hash_renewals(hash);
+        let hash = self.hash_register(self.hash_renewals(hash));
         self.protected.iter().fold(hash, |hash, protected| protected.hashed(hash)).finish()
     }
 
@@ -358,7 +376,7 @@ impl Object {
     /// [`DecodeError`] if [`encode`](Self::encode) cannot have written these bytes.
     pub fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let format = from.u8("object format")?;
-        if !matches!(format, FORMAT | FORMAT_PROTECTED) {
+        if !matches!(format, FORMAT | FORMAT_PROTECTED | FORMAT_REGISTER) {
             return Err(DecodeError::Invalid("object format"));
         }
         let context = CausalContext::decode(from)?;
@@ -375,10 +393,11 @@ impl Object {
             siblings.push(sibling);
         }
         let protected = match format {
-            FORMAT => Vec::new(),
-            _ => Protected::decode_all(from, &context)?,
+            FORMAT_PROTECTED => Protected::decode_all(from, &context)?,
+            _ => Vec::new(),
         };
-        Ok(Self { context, siblings, protected, renewals })
+        let register = (format == FORMAT_REGISTER).then(|| Register::decode(from)).transpose()?;
+        Ok(Self { context, siblings, protected, renewals, register: register.map(Box::new) })
     }
 }
 

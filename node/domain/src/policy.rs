@@ -28,13 +28,27 @@ pub enum Policy {
 pub struct Policies {
     /// Buckets where the last write wins. All others keep siblings.
     last_write: BTreeSet<String>,
+    /// Buckets whose keys are registers.
+    linearizable: BTreeSet<String>,
     pruning: Pruning,
 }
 
 impl Policies {
     /// Creates policies where the last write wins in the given buckets, and in no other.
     pub fn new(last_write: impl IntoIterator<Item = String>) -> Self {
-        Self { last_write: last_write.into_iter().collect(), pruning: Pruning::default() }
+        Self { last_write: last_write.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Makes the keys of these buckets registers.
+    #[doc(hidden)]
+    pub fn with_linearizable(self, linearizable: BTreeSet<String>) -> Self {
+        Self { linearizable, ..self }
+    }
+
+    /// The buckets whose keys are registers. Those merge by their own rule, under any [`Policy`].
+    #[doc(hidden)]
+    pub fn linearizable(&self) -> &BTreeSet<String> {
+        &self.linearizable
     }
 
     /// Sets the bounds on causal contexts.
@@ -68,6 +82,11 @@ impl Policies {
             names.extend_from_slice(&(self.pruning.actors_max as u64).to_le_bytes());
             names.extend_from_slice(&self.pruning.age_s.to_le_bytes());
         }
+        for name in &self.linearizable {
+            // No bucket has a slash in its name.
+            names.push(b'/');
+            names.extend_from_slice(name.as_bytes());
+        }
         if names.is_empty() { 0 } else { murmur3(&names).0 }
     }
 }
@@ -94,6 +113,8 @@ mod tests {
         let all =
             [&[][..], &["a"], &["b"], &["ab"], &["a", "b"]].map(|names| policies(names).digest());
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len());
+        let linearizable = policies(&[]).with_linearizable(["a".to_owned()].into());
+        assert!(!all.contains(&linearizable.digest()));
         let pruned = |actors_max, age_s| {
             policies(&["a"]).with_pruning(Pruning { actors_max, age_s }).digest()
         };

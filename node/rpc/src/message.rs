@@ -36,6 +36,8 @@ use starling_runtime::time::Instant;
 mod calls;
 #[doc(hidden)]
 pub mod extension;
+#[doc(hidden)]
+pub mod register;
 mod report;
 pub mod ring;
 #[doc(hidden)]

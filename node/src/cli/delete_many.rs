@@ -127,7 +127,9 @@ impl Deletion<'_> {
         }
         let Results { results }: Results =
             serde_json::from_slice(&response.body).map_err(|e| unexpected(self.node, &e))?;
-        let failed = results.into_iter().zip(items).find(|(result, _)| result.status != 200);
+        // 412: a key of a linearizable bucket has changed since the listing, and so stays.
+        let failed =
+            results.into_iter().zip(items).find(|(one, _)| !matches!(one.status, 200 | 412));
         let Some((result, item)) = failed else { return Ok(()) };
         let (bucket, key) = (Printable(self.bucket), Printable(&item.key));
         let message =

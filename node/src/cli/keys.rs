@@ -11,6 +11,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::header::{HeaderMap, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use starling_api::data::{Acks, Sibling, Siblings, Written};
@@ -18,7 +19,7 @@ use starling_api::data::{Acks, Sibling, Siblings, Written};
 use super::buckets::level;
 use super::delete_many::Deletion;
 use super::list::printable;
-use super::node_url::{NodeUrl, ask, failure};
+use super::node_url::{NodeUrl, ask_with, failure};
 use super::{Exit, Failure, block_on, note, print_bytes};
 use crate::client::{Request, Response, kv_target};
 use crate::domain::key::Printable;
@@ -103,6 +104,9 @@ pub(super) struct PutArgs {
     /// Keep the values of the key, and add this one as a sibling
     #[arg(long, conflicts_with = "context")]
     beside: bool,
+    /// In a linearizable bucket: write only if the key has no value
+    #[arg(long, conflicts_with_all = ["context", "beside", "if_match"])]
+    if_absent: bool,
 }
 
 /// Arguments of `starling delete`.
@@ -114,10 +118,10 @@ pub(super) struct DeleteArgs {
     /// Name of the key. It may contain slashes
     key: Option<String>,
     /// Delete all keys that begin so
-    #[arg(long, conflicts_with = "context", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, conflicts_with_all = ["context", "if_match"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Delete all keys of the bucket
-    #[arg(long, conflicts_with = "context")]
+    #[arg(long, conflicts_with_all = ["context", "if_match"])]
     all: bool,
     /// With --prefix or --all: print the keys, and delete nothing
     #[arg(long, conflicts_with = "key")]
@@ -136,6 +140,25 @@ struct WriteArgs {
     /// Causal context of a get: replace only the values that it showed [default: replace all]
     #[arg(long, value_name = "TOKEN")]
     context: Option<String>,
+    #[command(flatten)]
+    condition: ConditionArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct ConditionArgs {
+    /// In a linearizable bucket: do it only if the value has this ETag
+    #[arg(long, value_name = "ETAG", conflicts_with = "context", value_parser = parse_etag)]
+    if_match: Option<u64>,
+}
+
+impl ConditionArgs {
+    fn headers(&self) -> HeaderMap {
+        self.if_match.map(|etag| (IF_MATCH, etag.into())).into_iter().collect()
+    }
+}
+
+fn parse_etag(text: &str) -> Result<u64, String> {
+    text.trim_matches('"').parse().map_err(|_| "use the number that get or put printed".to_owned())
 }
 
 impl WriteArgs {
@@ -158,11 +181,16 @@ impl KeyArgs {
         kv_target(&self.bucket, &self.key, &all)
     }
 
-    /// Sends a request that waits for `wait` before its deadline begins.
-    fn send(&self, request: Request, wait: Duration) -> Result<Response, Failure> {
+    /// Sends a request that waits for `wait` before its deadline begins. Also returns the ETag.
+    fn send(
+        &self,
+        request: Request,
+        headers: HeaderMap,
+        wait: Duration,
+    ) -> Result<(Response, Option<String>), Failure> {
         let timeout =
             self.request.timeout_ms.map_or(TIMEOUT, |ms| Duration::from_millis(ms) + EXTRA_TIME);
-        block_on(ask(&self.request.node, request, wait + timeout))
+        block_on(ask_with(&self.request.node, request, headers, wait + timeout))
     }
 
     fn name(&self) -> String {
@@ -191,6 +219,8 @@ struct GetAnswer<'a> {
     context: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    etag: Option<&'a str>,
 }
 
 /// Output and exit code of a command.
@@ -219,11 +249,12 @@ pub(super) fn get(args: &GetArgs) -> Result<Exit, Failure> {
     let wait = args.wait.map(|wait| format!("{}ms", wait.as_millis()));
     let own = [("r", args.r.clone()), ("after", args.after.clone()), ("wait", wait)];
     let wait = args.wait.unwrap_or_default();
-    let answer = args.at.send(Request::get(args.at.target(&own)), wait)?;
-    output_of_get(&args.at, &answer)?.print()
+    let (answer, etag) =
+        args.at.send(Request::get(args.at.target(&own)), HeaderMap::new(), wait)?;
+    output_of_get(&args.at, &answer, etag.as_deref())?.print()
 }
 
-fn output_of_get(at: &KeyArgs, answer: &Response) -> Result<Output, Failure> {
+fn output_of_get(at: &KeyArgs, answer: &Response, etag: Option<&str>) -> Result<Output, Failure> {
     let name = at.name();
     let context = answer.context.as_deref();
     let exit = match answer.status {
@@ -252,7 +283,8 @@ fn output_of_get(at: &KeyArgs, answer: &Response) -> Result<Output, Failure> {
         };
         let siblings = siblings.siblings;
         let expires_at = answer.expires_at.as_deref();
-        let answer = GetAnswer { status: answer.status, value, siblings, context, expires_at };
+        let answer =
+            GetAnswer { status: answer.status, value, siblings, context, expires_at, etag };
         let mut stdout = serde_json::to_vec(&answer).map_err(unexpected)?;
         stdout.push(b'\n');
         return Ok(Output { stdout, stderr: String::new(), exit });
@@ -277,7 +309,8 @@ fn output_of_get(at: &KeyArgs, answer: &Response) -> Result<Output, Failure> {
             let mut stdout = answer.body.to_vec();
             stdout.push(b'\n');
             let expiry = answer.expires_at.as_ref().map(|at| format!("\nexpires: {at}"));
-            let stderr = context.unwrap_or_default() + &expiry.unwrap_or_default();
+            let etag = etag.map(|etag| format!("\netag: {etag}")).unwrap_or_default();
+            let stderr = context.unwrap_or_default() + &expiry.unwrap_or_default() + &etag;
             Output { stdout, stderr, exit }
         }
     })
@@ -307,7 +340,9 @@ pub(super) fn put(args: &PutArgs) -> Result<Exit, Failure> {
     let own = [("w", args.write.w.clone()), ("ttl", args.ttl.map(|ttl| ttl.to_string()))];
     let replaces = (!args.beside).then(|| args.write.replaces());
     let request = Request::put(args.at.target(&own), value).with_context(replaces);
-    let answer = args.at.send(request, Duration::ZERO)?;
+    let mut headers = args.write.condition.headers();
+    headers.extend(args.if_absent.then_some((IF_NONE_MATCH, HeaderValue::from_static("*"))));
+    let (answer, _) = args.at.send(request, headers, Duration::ZERO)?;
     output_of_write(&args.at, "write", "stored", &answer)?.print()
 }
 
@@ -316,7 +351,7 @@ pub(super) fn delete(args: &DeleteArgs) -> Result<Exit, Failure> {
     let at = KeyArgs { bucket: args.bucket.clone(), key, request: args.request.clone() };
     let request = Request::delete(at.target(&[("w", args.write.w.clone())]));
     let request = request.with_context(Some(args.write.replaces()));
-    let answer = at.send(request, Duration::ZERO)?;
+    let (answer, _) = at.send(request, args.write.condition.headers(), Duration::ZERO)?;
     output_of_write(&at, "delete", "deleted", &answer)?.print()
 }
 
@@ -389,5 +424,6 @@ fn output_of_write(
     if let Some(context) = &answer.context {
         stderr.push_str(&format!("\ncontext: {context}"));
     }
+    stderr.extend(written.etag.map(|etag| format!("\netag: {etag}")));
     Ok(Output { stdout: Vec::new(), stderr, exit })
 }

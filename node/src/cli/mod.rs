@@ -106,7 +106,7 @@ struct Cli {
 }
 
 const AFTER_HELP: &str = "\
-Exit codes: 0 success, 1 no such key, 2 conflict (siblings), 3 unavailable, 4 wait timed out,
+Exit codes: 0 success, 1 no such key, 2 conflict (siblings, or a false condition), 3 unavailable, 4 wait timed out,
 64 usage error.
 Start with: starling dev (to try things out) or starling init (a cluster of your own)";
 

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use hyper::HeaderMap;
 use starling_api::data::Problem;
 
 use super::credentials::{Credentials, can_trust, secret_file};
@@ -112,10 +113,20 @@ pub(super) async fn ask(
     request: Request,
     timeout: Duration,
 ) -> Result<Response, Failure> {
+    Ok(ask_with(node, request, HeaderMap::new(), timeout).await?.0)
+}
+
+/// [`ask`] with further `headers`. Also returns the ETag of the answer.
+pub(super) async fn ask_with(
+    node: &NodeUrl,
+    request: Request,
+    headers: HeaderMap,
+    timeout: Duration,
+) -> Result<(Response, Option<String>), Failure> {
     let deadline = time::now() + timeout;
     let address = addresses::choose(&node.at.to_string(), deadline).await?;
     let credentials = node.credentials(address, deadline).await?;
-    let answer = credentials.client(address).send(request, deadline).await;
+    let answer = credentials.client(address).send_with(request, headers, deadline).await;
     answer.map_err(|error| no_response(&error))
 }
 
@@ -138,9 +149,9 @@ fn speaks_no_tls(error: &ClientError) -> bool {
 pub(super) fn failure(doing: &str, answer: &Response) -> Failure {
     let exit = match answer.status {
         404 => Exit::NotFound,
-        409 => Exit::Conflict,
+        409 | 412 => Exit::Conflict,
         408 | 429 => Exit::Unavailable,
-        400..=499 => Exit::Usage,
+        400..=499 | 501 => Exit::Usage,
         _ => Exit::Unavailable,
     };
     let problem: Problem = serde_json::from_slice(&answer.body).unwrap_or_default();

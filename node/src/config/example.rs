@@ -22,6 +22,7 @@ const BUCKETS: &str = "
 # Buckets that differ from the default, by name; the same on every node.
 # buckets:
 #   sessions: { conflicts: lww }
+#   locks: { conflicts: linearizable }
 ";
 
 /// See [`Config::example`](super::Config::example).

@@ -138,7 +138,9 @@ impl Config {
         let lww = self.buckets.iter().filter(|(_, bucket)| bucket.conflicts == Conflicts::Lww);
         let pruning =
             Pruning { actors_max: self.limits.vector_actors, age_s: self.limits.vector_age_s };
-        Policies::new(lww.map(|(name, _)| name.clone())).with_pruning(pruning)
+        Policies::new(lww.map(|(name, _)| name.clone()))
+            .with_pruning(pruning)
+            .with_linearizable(self.linearizable_buckets.clone())
     }
 
     /// True if clients need an access token.

@@ -104,7 +104,7 @@ macro_rules! settings {
         }
         $(with {
             $(
-                $(#[doc = $inner_about:literal])+
+                $(#[$inner_about:meta])+
                 $inner:ident: $inner_type:ty;
             )+
         })?
@@ -118,7 +118,7 @@ macro_rules! settings {
                     pub $name: $type,
                 )+
                 $($(
-                    $(#[doc = $inner_about])+
+                    $(#[$inner_about])+
                     pub $inner: $inner_type,
                 )+)?
             }

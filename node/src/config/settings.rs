@@ -3,7 +3,7 @@
 //! To add a setting, add an entry. Nothing else has to change: the file, environment variables,
 //! error messages and `starling config --example` follow from it. Units stand last in a name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -75,6 +75,10 @@ settings! {
         anti_entropy: AntiEntropy;
         /// Buckets that differ from the default.
         buckets: BTreeMap<String, Bucket>;
+        /// Buckets whose keys have compare-and-set. A file lists them under `buckets`, with
+        /// `conflicts: linearizable`.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        linearizable_buckets: BTreeSet<String>;
         /// Log lines.
         log: Log;
     }
@@ -265,9 +269,9 @@ settings! {
 
     /// Settings of one bucket.
     "buckets{}" Bucket {
-        /// Concurrent values of a key: keep all (siblings), or only the last write (lww). Set it
-        /// before the bucket is used.
-        conflicts: Conflicts = Text("siblings"), OneOf(&["siblings", "lww"]);
+        /// Concurrent values of a key: keep all (siblings), only the last write (lww), or order all
+        /// requests by Paxos (linearizable). Set it before the bucket is used.
+        conflicts: Conflicts = Text("siblings"), OneOf(&["siblings", "lww", "linearizable"]);
     }
 
     /// Log lines.

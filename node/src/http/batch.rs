@@ -22,7 +22,7 @@ use serde_json::value::RawValue;
 use super::App;
 use super::access::Caller;
 use super::body_memory::Reservation;
-use super::kv::{self, Answer, Change, Replaces};
+use super::kv::{self, Answer, Change, Replaces, register};
 use super::problem::Problem;
 use super::query::{self, Parameters};
 use super::upload::Upload;
@@ -75,6 +75,8 @@ struct Put<'a> {
     #[serde(borrow)]
     value: &'a RawValue,
     context: Option<String>,
+    if_match: Option<String>,
+    if_none_match: Option<String>,
     /// In seconds.
     ttl: Option<f64>,
 }
@@ -85,6 +87,7 @@ struct Delete {
     bucket: String,
     key: String,
     context: Option<String>,
+    if_match: Option<String>,
 }
 
 /// Parameters and state that all operations of a batch share.
@@ -198,7 +201,8 @@ async fn read(batch: &BatchContext<'_>, get: &Get) -> Result<Answer, Problem> {
 
 async fn write(batch: &BatchContext<'_>, put: &Put<'_>) -> Result<Answer, Problem> {
     let key = allowed(batch, Right::Write, &put.bucket, &put.key)?;
-    let replaces = Replaces::from_token(put.context.as_deref(), &key)?;
+    let condition = register::condition(put.if_match.as_deref(), put.if_none_match.as_deref())?;
+    let replaces = Replaces::from_token(put.context.as_deref(), &key)?.under(condition)?;
     let content = kv::content_of(batch.app, &key, put.value.get().as_bytes())?;
     let ttl = put.ttl.map(query::ttl_of_json).transpose()?;
     let change = Change { replaces, content, expires_at_ms: kv::expiry(ttl) };
@@ -209,7 +213,9 @@ async fn write(batch: &BatchContext<'_>, put: &Put<'_>) -> Result<Answer, Proble
 
 async fn remove(batch: &BatchContext<'_>, delete: &Delete) -> Result<Answer, Problem> {
     let key = allowed(batch, Right::Write, &delete.bucket, &delete.key)?;
-    let replaces = Replaces::from_token(delete.context.as_deref(), &key)?.or_all();
+    let condition = register::condition(delete.if_match.as_deref(), None)?;
+    let replaces =
+        Replaces::from_token(delete.context.as_deref(), &key)?.under(condition)?.or_all();
     let change = Change { replaces, content: Content::Tombstone, expires_at_ms: None };
     check_deadline(batch, batch.write.required)
         .map_err(|late| Problem::nothing_written(&late, &key))?;

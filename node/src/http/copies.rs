@@ -61,8 +61,11 @@ pub(super) async fn answer(
     let timeout = Duration::from_millis(app.config.timeouts.request_ms);
     let head = RequestHead { request_id: id, deadline: time::now() + timeout };
     let level = app.config.replication.r;
-    let read = app.coordinator.read(head, &key, Wanted { level, sloppy: true, datacenter: None });
-    let read = read.await;
+    let wanted = Wanted { level, sloppy: true, datacenter: None };
+    let read = match app.replica.is_linearizable(key.bucket()) {
+        true => app.coordinator.read_register(head, &key).await.map(Some),
+        false => app.coordinator.read(head, &key, wanted).await,
+    };
     let merged = read.as_ref().ok().and_then(Option::as_ref);
     let answer = match &read {
         Ok(object) => Read {

@@ -32,12 +32,13 @@ use super::import;
 use super::problem::Problem;
 use super::upload::Upload;
 use super::{App, REQUEST_ID, batch, changes, copies, foreign_pages, kv, list, ops, query, routes};
+use crate::config::Config;
 use crate::domain::key::Printable;
 use crate::domain::policy::Policy;
 use crate::runtime::time;
 use crate::service::metrics::Answers;
 
-/// Header of reads in a last-write-wins bucket. It tells clients that they cannot merge there.
+/// Header of reads in a bucket without siblings. It tells clients that they cannot merge there.
 const CONFLICT_POLICY: HeaderName = HeaderName::from_static("conflict-policy");
 
 /// Answers the requests of a connection.
@@ -145,7 +146,7 @@ async fn dispatch(
     let reads = request.method == Method::GET;
     let response = if kv::is_key(path) {
         let started = time::now();
-        let reads_lww = reads && is_lww(app, path);
+        let policy = if reads { policy_of(app, path) } else { None };
         let waits = reads && request.uri.query().is_some_and(|query| query.contains("wait="));
         let request = Request::from_parts(request, &mut *upload);
         let response = if waits {
@@ -159,8 +160,8 @@ async fn dispatch(
         let histogram = if reads { &app.metrics.get_seconds } else { &app.metrics.put_seconds };
         histogram.record(took);
         app.metrics.foreground.note(now, reads, took);
-        if reads_lww {
-            ([(CONFLICT_POLICY, HeaderValue::from_static("lww"))], response).into_response()
+        if let Some(policy) = policy {
+            ([(CONFLICT_POLICY, HeaderValue::from_static(policy))], response).into_response()
         } else {
             response?
         }
@@ -199,13 +200,24 @@ async fn dispatch(
     Ok(Response::from_parts(head, memory.until_sent(body).into()))
 }
 
-/// True if `path`, which is `/v1/kv/{bucket}/{key}`, is in a last-write-wins bucket.
-fn is_lww(app: &App, path: &str) -> bool {
-    if app.config.buckets.is_empty() {
-        return false;
+/// The policy of the key at `path`, which is `/v1/kv/{bucket}/{key}`; `None`: siblings.
+fn policy_of(app: &App, path: &str) -> Option<&'static str> {
+    if is_register(&app.config, path) {
+        return Some("linearizable");
+    } else if app.config.buckets.is_empty() {
+        return None;
     }
-    let bucket = query::bucket_of(path.split('/').nth(3).unwrap_or_default());
-    bucket.is_ok_and(|bucket| app.replica.rules().policies.of(&bucket) == Policy::LastWrite)
+    (app.replica.rules().policies.of(&bucket_in(path)?) == Policy::LastWrite).then_some("lww")
+}
+
+/// True if `path` is that of a key in a linearizable bucket.
+pub(super) fn is_register(config: &Config, path: &str) -> bool {
+    let buckets = &config.linearizable_buckets;
+    !buckets.is_empty() && kv::is_key(path) && bucket_in(path).is_some_and(|b| buckets.contains(&b))
+}
+
+fn bucket_in(path: &str) -> Option<String> {
+    query::bucket_of(path.split('/').nth(3)?).ok()
 }
 
 /// Formats a request id as 16 hex digits.

@@ -18,6 +18,7 @@ use super::query::{self, Operation};
 use super::{App, export_line};
 use crate::domain::key::Token;
 use crate::domain::listing::bucket::{ALL_BUCKETS, Cursor};
+use crate::domain::quorum::Level;
 use crate::domain::ring::{PartitionId, token_range};
 use crate::rpc::message::RequestHead;
 use crate::runtime::time;
@@ -60,7 +61,12 @@ pub(super) async fn answer(
     let _under_way = app.begin_request()?;
     let head = RequestHead { request_id: id, deadline: time::now() + parameters.timeout };
     let page = app.coordinator.scan(head, from, last, PAGE_BYTES, parameters.level).await;
-    let page = page.map_err(problem_of)?;
+    let mut page = page.map_err(problem_of)?;
+    // With one replica, an export must work on the last surviving node.
+    if !matches!(parameters.level, Level::One | Level::Count(1)) {
+        let confirmed = app.coordinator.confirm_registers(head, &mut page.entries).await;
+        confirmed.map_err(|refusal| problem_of(ScanError::Refused(refusal)))?;
+    }
     let now_ms = time::wall_clock_ms();
     let lines = page
         .entries

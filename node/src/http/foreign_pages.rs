@@ -18,6 +18,7 @@ use axum::http::header::{
 use axum::http::request::Parts;
 use axum::http::{Method, Version};
 
+use super::dispatch::is_register;
 use super::problem::Problem;
 use crate::config::Config;
 
@@ -37,7 +38,9 @@ pub(super) fn check(config: &Config, is_local: bool, request: &Parts) -> Result<
             HOST if host.is_some() => return Err(Problem::bad_host("several")),
             HOST => host = Some(value.as_bytes()),
             ORIGIN => origin = Some(value.as_bytes()),
-            IF_MATCH | IF_NONE_MATCH => return Err(Problem::conditional(name)),
+            IF_MATCH | IF_NONE_MATCH if !is_register(config, request.uri.path()) => {
+                return Err(Problem::conditional(name));
+            }
             ref other if *other == SEC_FETCH_SITE => fetched_from(value, request)?,
             _ => {}
         }

@@ -10,9 +10,11 @@
 //! | `*`, or a DELETE without one | all values: the node first reads the key for its context |
 //! | a PUT without one | tombstones only; the new value becomes a sibling of the old ones |
 //!
-//! `prolong` changes the lifetime of a value without sending it.
+//! `prolong` changes the lifetime of a value without sending it. `register` has the keys of
+//! linearizable buckets.
 
 mod prolong;
+pub(super) mod register;
 mod watch;
 
 use std::fmt::Write as _;
@@ -20,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -40,6 +42,7 @@ use crate::domain::object::{Content, Object, Sibling};
 use crate::domain::policy::Policy;
 use crate::domain::quorum::Level;
 use crate::domain::refusal::Refusal;
+use crate::domain::register::command::{Action, Condition};
 use crate::rpc::message::{RequestHead, WriteReply};
 use crate::runtime::{mutant, time};
 use crate::service::coordinator::{After, Wanted};
@@ -66,6 +69,8 @@ pub(super) enum Replaces {
     Seen(Seen),
     /// All values.
     All,
+    /// The value of a register, if this holds.
+    If(Condition),
 }
 
 /// Content of a context token.
@@ -119,7 +124,22 @@ impl Replaces {
         match self {
             Self::Tombstones if mutant("plain-delete-replaces-nothing") => self,
             Self::Tombstones => Self::All,
-            Self::Seen(_) | Self::All => self,
+            Self::Seen(_) | Self::All | Self::If(_) => self,
+        }
+    }
+
+    /// Adds the condition that came with the write, if there was one.
+    ///
+    /// # Errors
+    /// 400: the write has a token too.
+    pub(super) fn under(self, condition: Option<Condition>) -> Result<Self, Problem> {
+        match (self, condition) {
+            (replaces, None) => Ok(replaces),
+            (Self::Tombstones | Self::All, Some(condition)) => Ok(Self::If(condition)),
+            (Self::Seen(_) | Self::If(_), Some(_)) => {
+                let detail = "a causal context is a condition here too: send it or the ETag";
+                Err(Problem::bad_request("bad-parameter", detail))
+            }
         }
     }
 }
@@ -184,7 +204,10 @@ async fn get(
     mut request: Request<&mut Upload<'_>>,
 ) -> Result<Response, Problem> {
     let parameters = parameters(app, request.uri(), Operation::Get)?;
-    if let Some(wait) = parameters.wait {
+    if app.replica.is_linearizable(key.bucket()) {
+        let asked = (&parameters, register::condition_of(request.headers())?);
+        return Box::pin(register::get(app, id, key, asked, request.body_mut())).await;
+    } else if let Some(wait) = parameters.wait {
         return Box::pin(watch::answer(app, id, key, (&parameters, wait), request.body_mut()))
             .await;
     }
@@ -205,6 +228,9 @@ pub(super) async fn read(
     wanted: Wanted,
     after: Option<&After>,
 ) -> Result<Answer, Problem> {
+    if app.replica.is_linearizable(key.bucket()) {
+        return register::show(key, &*Box::pin(register::read(app, head, key)).await?);
+    }
     let read = match after {
         None => app.coordinator.read(head, key, wanted).await,
         Some(after) => Box::pin(app.coordinator.read_after(head, key, wanted, after)).await,
@@ -282,7 +308,15 @@ pub(super) async fn write(
     wanted: Wanted,
 ) -> Result<Answer, Problem> {
     let Change { replaces, content, expires_at_ms } = change;
+    if app.replica.is_linearizable(key.bucket()) {
+        let action = match content {
+            Content::Value(value) => Action::Put(value, expires_at_ms),
+            Content::Tombstone => Action::Delete,
+        };
+        return Box::pin(register::write(app, head, key, replaces, action)).await;
+    }
     let Seen { context: seen, newest_ms } = match replaces {
+        Replaces::If(_) => return Err(Problem::conditional(&IF_MATCH)),
         Replaces::Tombstones => Seen::default(),
         // The client saw nothing to delete. A tombstone would conflict with a value that came
         // since, or win over it in an lww bucket.
@@ -326,7 +360,7 @@ fn acked(key: &Key, reply: WriteReply) -> Answer {
         let _infallible = write!(body, r#","datacenters":{{{counted}}}"#);
     }
     let _infallible = write!(body, r#"}},"siblings":{siblings}{note}}}"#);
-    Answer { content: Shown::Written(body), token }
+    Answer { content: Shown::Written(body), token, version: None }
 }
 
 /// What a client gets when its request was refused. It names the datacenters that are away, if the
@@ -401,7 +435,7 @@ async fn read_before_write(
 fn replaces(headers: &HeaderMap, key: &Key) -> Result<Replaces, Problem> {
     // Bytes that are not text become a text that no token has. The decoder then reports the error.
     let token = headers.get(CAUSAL_CONTEXT).map(|token| token.to_str().unwrap_or("\u{fffd}"));
-    Replaces::from_token(token, key)
+    Replaces::from_token(token, key)?.under(register::condition_of(headers)?)
 }
 
 fn check_json(value: &[u8]) -> Result<(), Problem> {
@@ -424,6 +458,9 @@ fn check_json(value: &[u8]) -> Result<(), Problem> {
 
 /// Returns the context token of a read that found `object`.
 pub(super) fn token_of(app: &App, key: &Key, object: &Object) -> String {
+    if object.is_register() {
+        return register::token(key, register::version_of(object));
+    }
     token_at(app, key, object, time::wall_clock_ms())
 }
 
@@ -447,6 +484,8 @@ fn newest_ms(app: &App, key: &Key, object: &Object, now_ms: u64) -> u64 {
 pub(super) struct Answer {
     content: Shown,
     token: String,
+    /// The version of a register's value.
+    version: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -471,6 +510,9 @@ impl Answer {
         if let Some(expires_at) = expires_at {
             response.headers_mut().insert(EXPIRES_AT, expires_at);
         }
+        if let Some(version) = self.version {
+            response.headers_mut().insert(ETAG, register::etag(version));
+        }
         response
     }
 
@@ -481,7 +523,8 @@ impl Answer {
                 // Stored values are valid JSON and so valid UTF-8: they were checked when written.
                 let value = String::from_utf8_lossy(value);
                 let expiry = expiry_field(*expires_at_ms);
-                format!(r#""value":{value},"context":"{}"{expiry}"#, self.token)
+                let etag = etag_field(self.version);
+                format!(r#""value":{value},"context":"{}"{etag}{expiry}"#, self.token)
             }
             Shown::Siblings(body) | Shown::Written(body) => {
                 let inside = body.strip_prefix('{').and_then(|body| body.strip_suffix('}'));
@@ -492,7 +535,7 @@ impl Answer {
 
     /// Returns only the context, as a field of a JSON object.
     pub(super) fn context_field(&self) -> String {
-        format!(r#""context":"{}""#, self.token)
+        format!(r#""context":"{}"{}"#, self.token, etag_field(self.version))
     }
 
     /// Returns the HTTP status.
@@ -509,17 +552,24 @@ impl Answer {
 /// # Errors
 /// 404: all values are deleted or expired.
 pub(super) fn show(app: &App, key: &Key, object: &Object) -> Result<Answer, Problem> {
+    if object.is_register() {
+        return register::show(key, object);
+    }
     let now_ms = time::wall_clock_ms();
     let token = token_at(app, key, object, now_ms);
     match object.shown(now_ms).as_slice() {
         [] | [(_, None)] => Err(Problem::no_such_key(key, Some(token))),
         [(sibling, Some(value))] => {
             let content = Shown::Value((*value).clone(), sibling.expires_at_ms);
-            Ok(Answer { content, token })
+            Ok(Answer { content, token, version: None })
         }
         siblings => {
             app.metrics.conflicts.increment();
-            Ok(Answer { content: Shown::Siblings(conflict_body(siblings, &token)), token })
+            Ok(Answer {
+                content: Shown::Siblings(conflict_body(siblings, &token)),
+                token,
+                version: None,
+            })
         }
     }
 }
@@ -544,6 +594,11 @@ fn conflict_body(siblings: &[(&Sibling, Option<&Bytes>)], token: &str) -> String
 /// Returns one more field of an answer if a value expires.
 fn expiry_field(expires_at_ms: Option<u64>) -> String {
     expires_at_ms.map(|ms| format!(r#","expires_at":"{}""#, rfc3339(ms))).unwrap_or_default()
+}
+
+/// Returns one more field of an answer if a value has a version.
+fn etag_field(version: Option<u64>) -> String {
+    version.map(|version| format!(r#","etag":"{version}""#)).unwrap_or_default()
 }
 
 fn respond(status: StatusCode, body: Body, token: &str) -> Response {

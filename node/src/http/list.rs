@@ -63,23 +63,21 @@ pub(super) async fn answer(
     let _under_way = app.begin_request()?;
     let head = RequestHead { request_id: id, deadline: time::now() + parameters.timeout };
     let mut items = Items { limit, keys_only, count: 0, json: String::new() };
+    let level = app.coordinator.listing_level(&bucket, parameters.level);
     let next = match keys {
         Keys::Prefixed(listing) => {
-            let next = list_tag(app, head, listing, parameters.level, &mut items).await;
+            let next = list_tag(app, head, listing, level, &mut items).await;
             next.map(|next| next.map(|key| key.name().to_owned()))
         }
         Keys::All(from) => {
-            let sizes = (limit, PAGE_BYTES);
-            let listed = app.coordinator.list_prefix(
-                head,
-                (&bucket, &filter, from),
-                sizes,
-                parameters.level,
-            );
-            listed.await.map(|page| {
+            let listed = async {
+                let (start, sizes) = ((&*bucket, &*filter, from), (limit, PAGE_BYTES));
+                let mut page = app.coordinator.list_prefix(head, start, sizes, level).await?;
+                app.coordinator.confirm_registers(head, &mut page.entries).await?;
                 items.add(app, &page.entries);
-                page.next.map(|next| next.to_text(&bucket))
-            })
+                Ok(page.next.map(|next| next.to_text(&bucket)))
+            };
+            listed.await
         }
     };
     let next = next.map_err(|refusal| Problem::from_refusal(&refusal, &any))?;
@@ -100,7 +98,8 @@ async fn list_tag(
     for _ in 0..ROUNDS {
         listing.entries = items.limit.saturating_sub(items.count).min(PAGE_MAX) as u32;
         listing.bytes = PAGE_BYTES.saturating_sub(items.json.len()) as u32;
-        let merged = app.coordinator.list(head, &listing, level).await?;
+        let mut merged = app.coordinator.list(head, &listing, level).await?;
+        app.coordinator.confirm_registers(head, &mut merged.entries).await?;
         items.add(app, &merged.entries);
         let goes_on = items.count > 0 || !mutant("listing-ends-at-deleted-keys");
         next = merged.through.filter(|_| goes_on);

@@ -134,9 +134,13 @@ fn operation(route: &Route, bounds: &Bounds) -> Value {
                 json!({"description": about, "schema": schemas::time()});
         }
         if matches!(route.method, "get" | "head") && route.contexts {
-            let about = "lww in a last-write-wins bucket, also with status 404; else left out";
+            let about = "lww or linearizable in such a bucket, also with status 404; else left out";
             answer["headers"]["Conflict-Policy"] =
                 json!({"description": about, "schema": {"type": "string"}});
+        }
+        if route.contexts && route.method != "delete" && *status != 300 {
+            let about = "in a linearizable bucket: a number that rises with each write of the key";
+            answer["headers"]["ETag"] = json!({"description": about, "schema": {"type": "string"}});
         }
         responses.insert(status.to_string(), answer);
     }
@@ -213,6 +217,13 @@ fn parameters(route: &Route, bounds: &Bounds) -> Vec<Value> {
             "schema": schemas::context(),
         }));
     }
+    for (name, about) in CONDITIONS.iter().filter(|_| route.contexts) {
+        parameters.push(json!({
+            "name": name, "in": "header", "required": false,
+            "description": format!("in a linearizable bucket: {about}"),
+            "schema": {"type": "string", "minLength": 1},
+        }));
+    }
     if route.contexts && route.method == "put" {
         parameters.push(json!({
             "name": "Expires-At", "in": "header", "required": false,
@@ -222,6 +233,12 @@ fn parameters(route: &Route, bounds: &Bounds) -> Vec<Value> {
     }
     parameters
 }
+
+/// The conditional headers of requests for a key.
+const CONDITIONS: [(&str, &str); 2] = [
+    ("If-Match", "the value must have one of these ETags; *: there must be a value"),
+    ("If-None-Match", "the value must have none of these ETags; *: there must be no value"),
+];
 
 /// Description of `after` in reads of a key.
 const AFTER: &str = "the Causal-Context of an earlier response about this key: this one covers at \

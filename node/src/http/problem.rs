@@ -109,11 +109,33 @@ impl Problem {
     /// 501: the request has a condition, such as `If-Match`.
     pub fn conditional(header: &HeaderName) -> Self {
         let detail = format!(
-            "{header} is not supported, since no node can know what others write at this moment: \
-             to replace exactly what you read, send the Causal-Context of that read; writers who \
+            "{header} works only for a key in a bucket with `conflicts: linearizable`: elsewhere, \
+             send the Causal-Context of your read to replace exactly what you read; writers who \
              did not see each other both win, and the next read shows both values"
         );
         Self::new(StatusCode::NOT_IMPLEMENTED, "no-conditions", detail)
+    }
+
+    /// 412: a condition is false for the value of `version`, or for none. Nothing was written.
+    pub(super) fn precondition_failed(key: &Key, version: Option<u64>) -> Self {
+        let has = version.map_or("no value".to_owned(), |version| format!("the ETag {version}"));
+        let detail =
+            format!("{key} has {has}, so the condition is false: read it, and decide again");
+        let problem = Self::new(StatusCode::PRECONDITION_FAILED, "precondition-failed", detail)
+            .with("outcome", "nothing-written");
+        version
+            .into_iter()
+            .fold(problem, |problem, version| problem.with("etag", version.to_string()))
+    }
+
+    /// 503: a request for a register got fewer than the `required` votes in time.
+    pub(super) fn no_majority(required: u8, may_have_written: bool) -> Self {
+        let (outcome, advice) = match may_have_written {
+            true => ("unknown", "the write may take effect or not, so read the key first"),
+            false => ("nothing-written", "nothing was written, so try again"),
+        };
+        let detail = format!("no majority of {required} replicas agreed in time: {advice}");
+        Self::unavailable("no-majority", detail).with("required", required).with("outcome", outcome)
     }
 
     /// 400: the body is not JSON. The error is at byte `offset`.

@@ -53,16 +53,16 @@ pub(super) enum Shape {
 const READ: &[(u16, &str, Shape)] = &[
     (200, "the value's own bytes", Shape::Json("Value")),
     (300, "concurrent values, and the context that covers them all", Shape::Json("Siblings")),
-    (304, "no write came that `after` does not cover", Shape::Nothing),
+    (304, "no write came that `after` does not cover, or the value has that ETag", Shape::Nothing),
 ];
 const WRITTEN: &[(u16, &str, Shape)] = &[(
     200,
     "written: the context, who acked it, and how many siblings there are now",
     Shape::Json("Written"),
 )];
-const OF_READS: &[u16] = &[404, 503, 504];
-const OF_LIFETIMES: &[u16] = &[404, 409, 503, 504];
-const OF_WRITES: &[u16] = &[408, 409, 413, 503, 504];
+const OF_READS: &[u16] = &[404, 412, 503, 504];
+const OF_LIFETIMES: &[u16] = &[404, 409, 412, 503, 504];
+const OF_WRITES: &[u16] = &[408, 409, 412, 413, 503, 504];
 
 /// Status codes of problems that any request may get, for its headers and parameters.
 pub(super) const ALWAYS: &[u16] = &[400, 403, 501];

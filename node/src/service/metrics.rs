@@ -216,6 +216,7 @@ counters! {
     hedged_reads: "Reads that asked one more replica because the first ones were slow.",
     quorum_unmet: "Requests that failed because too few replicas answered.",
     deadline_exceeded: "Requests that failed at their deadline.",
+    ballots_refused: "Proposals in linearizable buckets that met a higher ballot, and were tried again.",
     conflicts: "Reads answered with siblings.",
     many_siblings: "Writes that left a key with limits.siblings_warn siblings or more.",
     too_many_siblings: "Writes refused because the key has too many or too large siblings.",

@@ -14,6 +14,8 @@
 //! | objects, log, node identity | [`storage`](crate::storage) |
 //! | order of the writes of one key; the actor that mints dots | [`replica`] |
 //! | what this node holds of each partition; hash trees | [`replica::partitions`] |
+//! | which partitions vote in linearizable buckets | [`replica`] |
+//! | commands that wait for a register; ballots that go on | [`coordinator`] |
 //! | connections to peers | [`rpc`](crate::rpc) |
 //! | members, heartbeats, suspicions | [`gossip`] |
 //! | the ring and the health of its members, as requests see them | [`cluster`] |
@@ -53,6 +55,7 @@ pub mod hot_keys;
 pub mod metrics;
 pub mod overview;
 pub mod peer_service;
+pub(crate) mod registers;
 pub mod replica;
 pub mod ring;
 pub mod roster;

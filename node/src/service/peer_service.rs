@@ -23,6 +23,7 @@ use crate::domain::object::Content;
 use crate::domain::refusal::Refusal;
 use crate::rpc::identity::{PeerInfo, Sighting};
 use crate::rpc::message::extension::{Extension, GetCensus};
+use crate::rpc::message::register::{GetStanding, Propose, Vote};
 use crate::rpc::message::{
     Fetched, FoundWrite, KeepHint, Ping, Reply, Request, RequestHead, WriteReply, WriteRequest,
     watermarks,
@@ -107,6 +108,16 @@ impl Handler for PeerService {
         Some(match request {
             Extension::GetCensus(request) => {
                 now_or_later(async move { request.answer(replica, head).await }, GetCensus::respond)
+            }
+            Extension::Vote(request) => {
+                now_or_later(async move { request.answer(replica, head).await }, Vote::respond)
+            }
+            Extension::Propose(request) => {
+                let coordinator = self.coordinator.clone();
+                later(async move { Ok(coordinator.propose(head, request).await) }, Propose::respond)
+            }
+            Extension::GetStanding(request) => {
+                Handled::Now(Ok(GetStanding::respond(&replica.standings(&request))))
             }
         })
     }

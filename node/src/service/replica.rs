@@ -19,6 +19,7 @@
 //! | `listing` | pages of listings |
 //! | `merging` | what other nodes send |
 //! | `replacing` | what is collected or removed |
+//! | `voting` | the acceptor of registers |
 //! | [`watches`] | requests that wait for a write |
 //! | `commit` | the step that changes data and hash tree together; all changes use it |
 
@@ -34,6 +35,7 @@ use rand::RngCore;
 
 use self::collected::Collected;
 use self::partitions::Partitions;
+use self::voting::Voting;
 use crate::config;
 use crate::domain::causality::{Actor, CausalContext, Dot, NodeId};
 use crate::domain::key::{Key, Token};
@@ -52,6 +54,7 @@ mod minting;
 pub mod partitions;
 mod replacing;
 pub mod requests;
+mod voting;
 pub mod watches;
 
 /// Number of locks for keys. Two keys may share one, which costs a wait now and then. A lock is
@@ -133,6 +136,7 @@ pub struct Replica {
     rules: WriteRules,
     pruned: AtomicU64,
     collected: Mutex<Collected>,
+    voting: Voting,
 }
 
 impl Replica {
@@ -171,6 +175,7 @@ impl Replica {
             rules,
             pruned: AtomicU64::new(0),
             collected: Mutex::default(),
+            voting: Voting::new(),
         })
     }
 

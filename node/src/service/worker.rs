@@ -7,6 +7,7 @@
 //! | [`tombstones`](super::tombstones) | removes tombstones that nothing needs |
 //! | [`ring`](super::ring::transfer) | moves replicas when the ring changes |
 //! | [`generation`](super::generation) | raises the generation of the data folder |
+//! | `registers` | recovers votes, in a cluster with linearizable buckets |
 //! | [`Compaction`] | merges tables |
 //!
 //! The node starts them as one list, shows them in `GET /v1/cluster/work` and `starling status`,

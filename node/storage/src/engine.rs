@@ -19,6 +19,7 @@ use super::local_copy::LocalCopy;
 use super::log::append::{Device, Disk};
 use super::opening::{self, Files, Opened};
 use super::quarantine::Quarantine;
+use super::registers::Registers;
 use super::shared::{Shared, Write};
 use super::snapshot::{Page, Snapshot};
 use super::stats::Stats;
@@ -52,11 +53,12 @@ pub struct Engine {
     pub(super) folder: Arc<Path>,
     pub(super) quarantine: Arc<Quarantine>,
     pub(super) watermarks: Arc<StdMutex<Watermarks>>,
+    pub(super) registers: Arc<StdMutex<Registers>>,
     pub(super) is_older_copy: Arc<AtomicBool>,
     cache: Arc<BlockCache>,
     identity: Arc<StdMutex<Identity>>,
     /// `None` once the engine has ended: then another process may have the folder.
-    identity_file: Arc<Mutex<Option<IdentityFile>>>,
+    pub(super) identity_file: Arc<Mutex<Option<IdentityFile>>>,
     /// Held while a checkpoint is written.
     checkpointing: Arc<Mutex<()>>,
     _closer: Arc<Closer>,
@@ -138,6 +140,7 @@ impl Engine {
             folder: identity_file.folder().into(),
             quarantine,
             watermarks: Arc::default(),
+            registers: Arc::default(),
             is_older_copy: Arc::default(),
             cache,
             identity: Arc::new(StdMutex::new(identity_file.identity())),

@@ -6,7 +6,7 @@
 //! | at | bytes | what |
 //! |---|---|---|
 //! | 0 | 8 | magic `ff` `STARLID` |
-//! | 8 | 4 | format version, 2; version 1 has no name |
+//! | 8 | 4 | format version, 2; version 1 has no name, and 3 says that there may be registers |
 //! | 12 | 4 | CRC-32 of bytes 0 to 11 and of all from 16 to the end |
 //! | 16 | 8 | node id |
 //! | 24 | 8 | generation: rises with each open, and sometimes while the folder is open |
@@ -56,7 +56,7 @@ pub(super) const MARKER: &str = "identity.snapshot";
 pub(super) const MARKER_TEMP: &str = "identity.snapshot.tmp";
 const KIND: Kind = Kind {
     magic: b"\xffSTARLID",
-    version: 2,
+    version: 3,
     bytes_max: 80 + 2 * NAME_BYTES_MAX,
     foreign: "it is not an identity file",
 };
@@ -100,6 +100,8 @@ struct Record {
     cluster: String,
     /// Empty: no member has claimed the folder.
     member: String,
+    /// True if the folder may hold registers. Releases that would misread them refuse the file.
+    has_registers: bool,
 }
 
 impl IdentityFile {
@@ -137,6 +139,7 @@ impl IdentityFile {
                     folder: node,
                     cluster,
                     member: String::new(),
+                    has_registers: false,
                 }
             }
         };
@@ -176,6 +179,21 @@ impl IdentityFile {
 
     pub(super) fn folder(&self) -> &Path {
         &self.folder
+    }
+
+    /// True if the folder may hold registers.
+    pub(super) fn has_registers(&self) -> bool {
+        self.record.has_registers
+    }
+
+    /// Notes durably that it may from now on.
+    pub(super) async fn allow_registers(&mut self) -> io::Result<()> {
+        let next = Record { has_registers: true, ..self.record.clone() };
+        if next != self.record {
+            replace(&self.folder, (TEMP, FILE), &next).await?;
+            self.record = next;
+        }
+        Ok(())
     }
 
     pub(super) fn identity(&self) -> Identity {
@@ -311,7 +329,8 @@ async fn read(path: &Path) -> Result<Option<Record>, OpenError> {
 
 /// Replaces the file in one durable step.
 async fn replace(folder: &Path, names: (&str, &str), record: &Record) -> io::Result<()> {
-    KIND.replace(folder, names, &record.encode()).await
+    let kind = Kind { version: if record.has_registers { 3 } else { 2 }, ..KIND };
+    kind.replace(folder, names, &record.encode()).await
 }
 
 /// Makes the names of a new folder and of the folders above it durable. A folder that this process
@@ -363,10 +382,11 @@ impl Record {
         let folder = NodeId(from.u64("folder id")?);
         let cluster = from.str("cluster")?.to_owned();
         let member = if version > 1 { from.str("member")?.to_owned() } else { String::new() };
+        let has_registers = version > 2;
         from.finish()?;
         if generation > COUNTER_MAX || reserved_through > COUNTER_MAX {
             return Err(DecodeError::Invalid("counter"));
         }
-        Ok(Self { node, generation, reserved_through, folder, cluster, member })
+        Ok(Self { node, generation, reserved_through, folder, cluster, member, has_registers })
     }
 }

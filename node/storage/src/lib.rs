@@ -18,6 +18,7 @@
 //! | `verified` | unverified ranges, damage, what is kept of it |
 //! | `quarantine` | damaged tables and discarded values, kept for an operator |
 //! | `watermarks` | which tombstones were collected |
+//! | `registers` | which partitions vote in linearizable buckets |
 //! | `hints` | objects that are kept for other members |
 //! | [`log`], `manifest`, [`table`] | the files, and the rules of recovery |
 //! | [`identity`], [`ring_file`] | the node of the folder, and what it holds of the ring |
@@ -71,6 +72,8 @@ mod opening;
 pub mod quarantine;
 mod reclaim;
 mod refusals;
+#[doc(hidden)]
+pub mod registers;
 mod reserve;
 pub mod ring_file;
 mod shared;

@@ -336,11 +336,13 @@ impl Exchange {
                 self.summary.skipped += 1;
             } else if held.unverified {
                 self.get.push_back(held.key.clone());
-                if !seen.covers(held.object.context()) {
+                if !seen.covers(held.object.context()) || held.object.is_register() {
                     self.reconcile.push(held.key.clone());
                 }
-            } else if mentions_renewals(&seen) && mentions_renewals(held.object.context()) {
-                // The contexts cannot tell which side lacks a renewal.
+            } else if held.object.is_register()
+                || mentions_renewals(&seen) && mentions_renewals(held.object.context())
+            {
+                // The contexts cannot tell which side lacks a ballot or a renewal.
                 self.merged_there.insert(held.key.clone());
                 self.put.push_back((held.key.clone(), held.object.clone()));
             } else if seen.covers(held.object.context()) && seen != *held.object.context() {

@@ -36,7 +36,7 @@
 //! unverified is kept.
 
 use crate::causality::Actor;
-use crate::object::{Object, Sibling};
+use crate::object::{Object, Sibling, register};
 use crate::policy::Policy;
 use crate::tombstones::watermark::Watermark;
 use starling_runtime::mutant;
@@ -97,6 +97,13 @@ pub fn reconcile_under(
     written_since: Option<&Object>,
 ) -> Reconciled {
     let mut reconciled = reconcile(policy, own, others, written_since);
+    if own.is_register() {
+        let is_deleted = collected.covers(register::actor_of(own.version()));
+        if !is_deleted && reconciled.keep.merge(own) {
+            reconciled.send = reconciled.keep.clone();
+        }
+        return reconciled;
+    }
     let known = &reconciled.keep;
     let only_here = own.siblings().iter().filter(|own| !known.context().contains(own.dot));
     let is_deleted = |actor: &Actor| {

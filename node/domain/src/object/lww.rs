@@ -128,6 +128,7 @@ impl Object {
     pub fn merge_under(&mut self, policy: Policy, other: &Object) -> bool {
         match policy {
             Policy::Siblings => self.merge(other),
+            Policy::LastWrite if self.is_register() || other.is_register() => self.merge(other),
             Policy::LastWrite => {
                 let before = (self.siblings.len(), self.highest());
                 let has_new_protected = self.join_protected(other);

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 
 use crate::causality::{Actor, NodeId};
 use crate::codec::{DecodeError, Decoder, Encode};
-use crate::object::Object;
 use crate::object::pruning::Pruning;
+use crate::object::{Object, register};
 
 /// Processes with an entry of their own. Older ones share the floor.
 const PROCESSES_MAX: usize = 16;
@@ -53,6 +53,10 @@ impl Watermark {
     /// Covers all writes that `collected` has seen, also those that were pruned from its context.
     #[doc(hidden)]
     pub fn add(&mut self, collected: &Object, pruning: Pruning) {
+        if collected.is_register() {
+            let actor = register::actor_of(collected.floor());
+            return self.raise(std::iter::once((actor.node, actor.epoch)));
+        }
         let actors = || collected.context().actors();
         if collected.may_be_pruned(pruning) {
             // A pruned actor has `actors_max` younger ones in the context.

@@ -7,6 +7,7 @@
 use bytes::BufMut;
 
 use super::calls::decode_replica;
+use super::register::{GetStanding, Propose, Vote};
 use super::{Call, Reply};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
 use starling_domain::formats::FormatLevel;
@@ -17,12 +18,18 @@ use starling_domain::ring::ReplicaId;
 /// The lowest first byte of these requests.
 pub(super) const FIRST_TAG: u8 = 128;
 const GET_CENSUS: u8 = FIRST_TAG;
+pub(super) const VOTE: u8 = FIRST_TAG + 1;
+pub(super) const PROPOSE: u8 = FIRST_TAG + 2;
+pub(super) const GET_STANDING: u8 = FIRST_TAG + 3;
 
 /// One of these requests, as it arrives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant is the struct of its name")]
 pub enum Extension {
     GetCensus(GetCensus),
+    Vote(Vote),
+    Propose(Propose),
+    GetStanding(GetStanding),
 }
 
 impl Extension {
@@ -32,6 +39,9 @@ impl Extension {
                 let replica = decode_replica(from)?;
                 Ok(Self::GetCensus(GetCensus { replica, token: Token(from.u64("token")?) }))
             }
+            VOTE => Vote::decode(from).map(Self::Vote),
+            PROPOSE => Propose::decode(from).map(Self::Propose),
+            GET_STANDING => GetStanding::decode(from).map(Self::GetStanding),
             _ => Err(DecodeError::Invalid("request tag")),
         }
     }

@@ -35,10 +35,10 @@ fn options_become_parameters() {
 #[test]
 fn value_is_printed_byte_for_byte() {
     let one = answer(200, r#"{"b": 1.00, "a":2}"#, Some("t"));
-    let (stdout, stderr, exit) = parts(output_of_get(&at(false), &one));
+    let (stdout, stderr, exit) = parts(output_of_get(&at(false), &one, None));
     assert_eq!(stdout, "{\"b\": 1.00, \"a\":2}\n");
     assert_eq!((stderr.as_str(), exit), ("context: t", Exit::Ok));
-    let (stdout, stderr, _) = parts(output_of_get(&at(true), &one));
+    let (stdout, stderr, _) = parts(output_of_get(&at(true), &one, None));
     assert_eq!(stdout, "{\"status\":200,\"value\":{\"b\": 1.00, \"a\":2},\"context\":\"t\"}\n");
     assert_eq!(stderr, "");
 }
@@ -47,7 +47,7 @@ fn value_is_printed_byte_for_byte() {
 fn siblings_are_printed_with_a_hint() {
     let body = r#"{"siblings":[{"value":[1],"written_at":"2025-01-01T00:00:00Z"},{"deleted":true}],"context":"t"}"#;
     let two = answer(300, body, Some("t"));
-    let (stdout, stderr, exit) = parts(output_of_get(&at(false), &two));
+    let (stdout, stderr, exit) = parts(output_of_get(&at(false), &two, None));
     assert_eq!((stdout.as_str(), exit), ("", Exit::Conflict));
     insta::assert_snapshot!(stderr, @r#"
     b/k/1 has 2 siblings, written concurrently:
@@ -56,7 +56,7 @@ fn siblings_are_printed_with_a_hint() {
     context: t
     to resolve it: starling put b k/1 VALUE --context TOKEN
     "#);
-    let (stdout, _, exit) = parts(output_of_get(&at(true), &two));
+    let (stdout, _, exit) = parts(output_of_get(&at(true), &two, None));
     assert_eq!(exit, Exit::Conflict);
     insta::assert_snapshot!(stdout.trim_end(), @r#"
     {"status":300,"siblings":[{"value":[1],"written_at":"2025-01-01T00:00:00Z"},{"deleted":true}],"context":"t"}
@@ -66,10 +66,10 @@ fn siblings_are_printed_with_a_hint() {
 #[test]
 fn missing_key_has_its_own_exit_code() {
     let none = answer(404, r#"{"type":"no-such-key"}"#, Some("t"));
-    let (stdout, stderr, exit) = parts(output_of_get(&at(false), &none));
+    let (stdout, stderr, exit) = parts(output_of_get(&at(false), &none, None));
     assert_eq!((stdout.as_str(), exit), ("", Exit::NotFound));
     assert_eq!(stderr, "there is no b/k/1\ncontext: t");
-    let (stdout, _, _) = parts(output_of_get(&at(true), &none));
+    let (stdout, _, _) = parts(output_of_get(&at(true), &none, None));
     assert_eq!(stdout, "{\"status\":404,\"context\":\"t\"}\n");
 }
 
@@ -106,7 +106,7 @@ fn errors_have_exit_codes() {
     assert_eq!([400, 404, 405, 413].map(exit), [Exit::Usage; 4]);
     assert_eq!([408, 429, 500, 503, 504].map(exit), [Exit::Unavailable; 5]);
     assert_eq!(exit(409), Exit::Conflict);
-    let failed = output_of_get(&at(false), &answer(503, "", None)).unwrap_err();
+    let failed = output_of_get(&at(false), &answer(503, "", None), None).unwrap_err();
     assert_eq!(failed, Failure::unavailable("cannot read b/k/1: HTTP status 503"));
 }
 

@@ -19,13 +19,14 @@ use super::super::problem::Problem;
 use super::super::query::Operation;
 use super::super::upload::Upload;
 use super::{Change, Replaces, Seen, expiry, head, parameters, read_before_write, replaces};
-use super::{acked, refused, token_of, write};
+use super::{acked, refused, register, token_of, write};
 use crate::domain::causality::CausalContext;
 use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::key::Key;
 use crate::domain::object::lifetime::{self, NoSuchValue};
 use crate::domain::object::renewal::Renewal;
 use crate::domain::object::{Content, Object};
+use crate::domain::register::command::Action;
 use crate::rpc::message::{RequestHead, WriteReply};
 use crate::runtime::{event, mutant, time};
 use crate::service::coordinator::After;
@@ -58,10 +59,14 @@ pub(super) async fn answer(
     }
     let _under_way = app.begin_request()?;
     let head = head(id, &parameters);
+    if app.replica.is_linearizable(key.bucket()) {
+        let renewed = register::write(app, head, key, replaces, Action::Renew(expires_at_ms));
+        return Ok(renewed.await?.into_response());
+    }
     let wanted = parameters.wanted();
     let seen = match &replaces {
         Replaces::Seen(seen) => Some(&seen.context),
-        Replaces::All | Replaces::Tombstones => None,
+        Replaces::All | Replaces::Tombstones | Replaces::If(_) => None,
     };
     let mut object = read_current(app, head, key, seen, wanted.sloppy).await?;
     let now_ms = time::wall_clock_ms();

@@ -143,7 +143,7 @@ impl Watch<'_> {
 }
 
 /// The client gets its own token back, to wait again with.
-fn unchanged(token: &str) -> Response {
+pub(super) fn unchanged(token: &str) -> Response {
     let mut response = StatusCode::NOT_MODIFIED.into_response();
     if let Ok(token) = HeaderValue::try_from(token) {
         response.headers_mut().insert(CAUSAL_CONTEXT, token);

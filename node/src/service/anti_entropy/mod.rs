@@ -32,7 +32,7 @@ pub(super) mod watermarks;
 #[cfg(not(madsim))]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -354,6 +354,12 @@ impl AntiEntropy {
     /// bytes that came. `is_urgent`: clients wait for it.
     pub async fn copy(&self, holder: NodeIndex, partitions: &[u32], is_urgent: bool) -> u64 {
         session::copy(self.shared.clone(), holder, partitions, is_urgent).await
+    }
+
+    /// Compares `partitions` with the home replicas on `node` now. Returns those of which this copy
+    /// then has all that the other had.
+    pub(super) async fn exchange_with(&self, node: NodeIndex, partitions: &[u32]) -> BTreeSet<u32> {
+        session::exchange_with(self.shared.clone(), node, partitions).await
     }
 
     /// Takes the watermarks of `partitions` from their holder, durably, after they were copied.

@@ -186,7 +186,17 @@ impl Scheduler {
             }
             let marks = inherited(shared, &verifiable);
             let marking = mark_verified(engine.clone(), ranges, marks, damages);
-            self.verification = Some(Box::pin(marking));
+            let replica = replica.clone();
+            self.verification = Some(Box::pin(async move {
+                let without_votes = verifiable.iter().map(|partition| (*partition, false));
+                match replica.reset_votes(without_votes.collect(), 0).await {
+                    Ok(()) => marking.await,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot write the file registers: trying again");
+                        time::sleep(LOOK_MAX).await;
+                    }
+                }
+            }));
         }
     }
 

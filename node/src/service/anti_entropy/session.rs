@@ -7,8 +7,9 @@
 
 pub(super) mod reconciliation;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use futures_util::StreamExt;
 use futures_util::stream;
@@ -64,6 +65,8 @@ struct Session {
     /// The other side's watermarks, where its copy had all that this one may have lost when the
     /// session began.
     intact: ByPartition,
+    /// The partitions that ended as equal, if the caller wants them in place of the schedule.
+    equal: Option<Mutex<BTreeSet<u32>>>,
 }
 
 /// Compares the partitions of `batch`, and tells the schedule how each ended. Returns the replica
@@ -95,6 +98,21 @@ pub(super) async fn copy(
     session.moved_bytes.into_inner()
 }
 
+/// Compares `partitions` beside the schedule. Returns those of which this copy now has all that
+/// `with` had at the beginning.
+pub(super) async fn exchange_with(
+    shared: Arc<Shared>,
+    with: NodeIndex,
+    partitions: &[u32],
+) -> BTreeSet<u32> {
+    let Some(peer) = shared.cluster.view().peer(with).cloned() else { return BTreeSet::new() };
+    let resets = Some(shared.schedule().resets());
+    let session = Session::new(shared, (with, peer), resets, true);
+    let session = Session { equal: Some(Mutex::default()), ..session };
+    session.compare(partitions).await;
+    session.equal.as_ref().map(|equal| lock(equal).clone()).unwrap_or_default()
+}
+
 impl Session {
     fn new(
         shared: Arc<Shared>,
@@ -112,6 +130,7 @@ impl Session {
             is_urgent: false,
             moved_bytes,
             intact: ByPartition::new(),
+            equal: None,
         }
     }
 
@@ -136,7 +155,7 @@ impl Session {
     /// them in its own exchange. The wait ends when nothing comes, so it cannot deadlock.
     fn waits_for_withheld(&self, partition: u32) -> bool {
         let is_coming = time::now().since(*lock(&self.shared.answering.filled_at)) < PATIENCE;
-        self.thorough && is_coming && !self.intact.contains_key(&partition)
+        self.thorough && is_coming && self.equal.is_none() && !self.intact.contains_key(&partition)
     }
 
     async fn compare(&self, partitions: &[u32]) {
@@ -392,6 +411,9 @@ impl Session {
     fn end(&self, partition: u32, outcome: Outcome) {
         if outcome == Outcome::Failed {
             self.shared.metrics.repair_failed.increment();
+        }
+        if let Some(equal) = &self.equal {
+            return lock(equal).extend((outcome == Outcome::Equal).then_some(partition));
         }
         let Self { with, resets, thorough, .. } = *self;
         let Some(resets) = resets else { return };

@@ -12,6 +12,7 @@
 //!       lost before it answers, the sender gathers the acks itself.                     forward
 //!       One node of each other datacenter gets the copy for all replicas there.            far
 //! PATCH any node coordinates: read, then send the renewed object like a write.            renew
+//!       In a linearizable bucket, each of these runs by Paxos.                        register
 //! list  a page of keys from each of R home replicas; merge; answer; repair.                list
 //! ```
 //!
@@ -42,6 +43,7 @@ mod forward;
 mod inspect;
 mod list;
 mod read;
+mod register;
 mod renew;
 mod restore;
 mod sending;
@@ -147,6 +149,7 @@ pub struct Coordinator {
     /// The id of the next write that is forwarded, or of the next search for a holder.
     write_ids: AtomicU64,
     recent: Mutex<RecentWrites>,
+    proposing: register::Proposing,
     /// When each node last answered that its copy is unverified, in nanoseconds of the monotonic
     /// clock; 0: never. A node's place is the low bits of its index, so two may share one.
     unverified_ns: [AtomicU64; UNVERIFIED_PLACES],
@@ -171,6 +174,7 @@ impl Coordinator {
             hot_keys: HotKeys::default(),
             write_ids: AtomicU64::new(rng::fork("write ids").next_u64()),
             recent: Mutex::default(),
+            proposing: register::Proposing::default(),
             unverified_ns: std::array::from_fn(|_| AtomicU64::new(0)),
         }
     }

@@ -32,6 +32,9 @@ impl Coordinator {
         writer: NodeId,
         (r, w): (Level, Option<Level>),
     ) -> Result<Outcome, Refusal> {
+        if self.replica.is_linearizable(key.bucket()) {
+            return self.restore_register(head, key, saved, w.is_some()).await;
+        }
         let strict = |level| Wanted { level, sloppy: false, datacenter: None };
         let policies = &self.replica.rules().policies;
         let policy = policies.of(key.bucket());

@@ -53,6 +53,9 @@ impl Replica {
         };
         let tree = self.partitions.change(key, before, after, recent_at, access)?;
         let ticket = self.engine.write(Write { key, object: after, urgency, written_since })?;
+        if after.is_register() {
+            self.voting.note_change(key, &ticket);
+        }
         tree.apply();
         self.partitions.watches().wake(key);
         note_siblings(key, before, after);

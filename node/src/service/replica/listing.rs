@@ -57,7 +57,7 @@ impl Replica {
         page.entries.truncate(entries_max);
         // Asked last: what a scan leaves out for damage is unverified by then.
         let counts = !self.is_unverified(token) || mutant("unverified-copy-is-listed");
-        Ok(counts.then_some(page))
+        Ok((counts && !self.may_lack_registers(listing.prefix.bucket(), token)).then_some(page))
     }
 
     /// The keys of a bucket in one partition that `listing` asks for; `None`: the copy is
@@ -75,7 +75,8 @@ impl Replica {
         let ranges = ranges.filter(|_| listing.bucket != ALL_BUCKETS);
         let page = self.read_ranges(listing, ranges.unwrap_or_else(|| vec![(first, last)])).await?;
         // Asked last: what a scan leaves out for damage is unverified by then.
-        Ok(self.is_verified(TokenRange { first, last }).then_some(page))
+        let is_verified = self.is_verified(TokenRange { first, last });
+        Ok((is_verified && !self.may_lack_registers(&listing.bucket, last)).then_some(page))
     }
 
     /// Reads the page of `listing` from those ranges of tokens that may have its keys.
@@ -117,7 +118,7 @@ impl Replica {
         self.is_verified(TokenRange { first, last }).then_some(usage)
     }
 
-    fn is_verified(&self, range: TokenRange) -> bool {
+    pub(super) fn is_verified(&self, range: TokenRange) -> bool {
         !self.engine.unverified_ranges().iter().any(|unverified| unverified.overlaps(&range))
     }
 }

@@ -49,6 +49,7 @@ impl Replica {
     /// # Errors
     /// [`Refusal`]; nothing was minted.
     pub async fn write(&self, key: &Key, intent: &Intent) -> Result<Minted, Refusal> {
+        self.check_not_register(key)?;
         let since = time::now();
         self.partitions.writable(key.token()).await;
         self.when_there_is_room(|| self.write_once(key, intent, since)).await
@@ -104,6 +105,7 @@ impl Replica {
         intent: &Intent,
         owner: &str,
     ) -> Result<Minted, Refusal> {
+        self.check_not_register(key)?;
         self.keep_epochs_reserved().await?;
         // Hints are merged without the policy.
         let hinted = self.hinted(key);

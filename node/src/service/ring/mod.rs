@@ -390,7 +390,9 @@ impl RingKeeper {
         let must_fill = ring.record().is_filling() && !self.anti_entropy.is_filled(ring.number());
         let is_unverified = |partition: u32| {
             let range = range_of(ring, partition);
-            must_fill || unverified.iter().any(|unverified| unverified.overlaps(&range))
+            must_fill
+                || self.replica.lacks_votes(partition)
+                || unverified.iter().any(|unverified| unverified.overlaps(&range))
         };
         for (partition, holding) in (0..).zip(self.replica.partitions().holdings()) {
             match holding.role {

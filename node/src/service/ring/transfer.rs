@@ -26,6 +26,7 @@ use crate::domain::ring::handover::{Outcome, Role, Verdict};
 use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::CallError;
 use crate::rpc::message::Call;
+use crate::rpc::message::register::GetStanding;
 use crate::rpc::message::ring::{PARTITIONS_MAX, TakeOver, Taken, TakenBy, Want, WasTaken};
 use crate::runtime::time::Instant;
 use crate::runtime::{event, rng, time};
@@ -359,7 +360,8 @@ impl Mover {
                 }
             }
         }
-        if !given.is_empty() {
+        wants.retain(|want| given.contains(&want.partition));
+        if !given.is_empty() && self.take_votes(from, &wants).await {
             self.take(&given, (token, from), damages).await;
         }
         // Whatever was given to this attempt and not taken is declined from now on.
@@ -367,6 +369,20 @@ impl Mover {
             own.change_holding(*partition, |holding, _| holding.attempt(None));
         }
         differing
+    }
+
+    /// Lets the replicas that were `given` vote here if they did at `from`. False: that is unknown.
+    async fn take_votes(&self, from: NodeIndex, given: &[Want]) -> bool {
+        let replica = &self.keeper.replica;
+        if !replica.has_registers() {
+            return true;
+        }
+        let replicas = given.iter().map(|want| (want.partition, want.replica)).collect();
+        let Ok(standings) = self.call(from, &GetStanding { replicas }).await else { return false };
+        let votes =
+            |at: usize| standings.replicas.get(at).copied().flatten().is_some_and(|s| s.is_voter);
+        let partitions = given.iter().enumerate().map(|(at, want)| (want.partition, votes(at)));
+        replica.reset_votes(partitions.collect(), standings.floor).await.is_ok()
     }
 
     /// Becomes the holder of what was given.

@@ -133,14 +133,22 @@ impl Answering {
         let pruning = self.replica.rules().policies.pruning();
         let view = self.cluster.view();
         let mut raised = ByPartition::new();
-        let mut held = Vec::new();
+        let (mut held, mut floor) = (Vec::new(), 0);
         for entry @ (key, digest) in entries {
             if let LocalCopy::Verified(Some(object)) = engine.local_copy(key).await.ok()?
                 && (object.digest() == *digest || mutant("collection-removes-newer-writes"))
             {
                 raised.entry(view.partition_of(key).0).or_default().add(&object, pruning);
+                floor = floor.max(if object.is_register() { object.floor() } else { 0 });
                 held.push(entry);
             }
+        }
+        if floor > 0 {
+            engine
+                .change_registers(move |saved| saved.floor = saved.floor.max(floor))
+                .await
+                .ok()?;
+            event::note("floor_raised", floor, 0);
         }
         let raise = move |marks: &mut ByPartition| {
             for (partition, mark) in raised {

@@ -195,6 +195,10 @@ impl Driver {
                 // It was written again after a scan had seen it.
                 None => partitions.candidates().remove(partition, &key),
                 Some(_) if !verified => {}
+                // A node with a slower clock would show a copy that missed its collection.
+                Some(object) if object.is_register() && object.register_value().is_some() => {
+                    replica.note_expired(key);
+                }
                 Some(object) => {
                     let home =
                         view.homes(view.partition_of(&key)).iter().map(|home| home.node).collect();

@@ -129,7 +129,7 @@ impl Commits {
     }
 
     /// True once `batch` is durable.
-    fn is_durable(&self, batch: u64) -> bool {
+    pub(super) fn is_durable(&self, batch: u64) -> bool {
         self.durable.load(Ordering::Acquire) >= batch
     }
 
@@ -137,7 +137,7 @@ impl Commits {
     ///
     /// # Errors
     /// [`WriteError::Closed`]: it never will be.
-    async fn synced(&self, batch: u64) -> Result<(), WriteError> {
+    pub(super) async fn synced(&self, batch: u64) -> Result<(), WriteError> {
         let waiters = &self.waiters[batch as usize % WAITER_GROUPS];
         loop {
             // Made before the check, so that no notification is missed between check and await.

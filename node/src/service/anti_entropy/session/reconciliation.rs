@@ -215,13 +215,16 @@ impl Session {
 
 /// True if `own` has a value that `keep` neither holds nor has replaced.
 fn drops_a_value(own: &Object, keep: &Object) -> bool {
+    if own.is_register() && keep.register().accepted >= own.register().accepted {
+        return false;
+    }
     let mut dropped = own.siblings().iter().filter(|sibling| !keep.context().contains(sibling.dot));
     dropped.any(|sibling| sibling.visible(time::wall_clock_ms()).is_some())
 }
 
 /// Tells the simulator of values that are sent though they may be deleted.
 fn note_old_values(key: &Key, sent: &Object, may_be_deleted: impl Fn(Actor) -> bool) {
-    if !event::ARE_READ {
+    if !event::ARE_READ || sent.is_register() {
         return;
     }
     for sibling in sent.siblings().iter().filter(|sibling| may_be_deleted(sibling.dot.actor)) {

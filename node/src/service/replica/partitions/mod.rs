@@ -13,7 +13,7 @@
 mod trees;
 
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -88,6 +88,8 @@ pub struct Partitions {
     shift: u32,
     /// Number of the ring, as a word, for refusals.
     ring: AtomicU64,
+    /// The fence of that ring.
+    fence: AtomicU32,
     /// The count of damages at the last [check](Self::check_damage).
     damages: AtomicU64,
     /// Rises with each change of what this node holds.
@@ -131,6 +133,7 @@ impl Partitions {
             by_number: Vec::new(),
             shift: 0,
             ring: AtomicU64::new(0),
+            fence: AtomicU32::new(0),
             damages: AtomicU64::new(0),
             holdings_version: AtomicU64::new(0),
             wanting: AtomicBool::new(false),
@@ -160,6 +163,7 @@ impl Partitions {
             by_number: (0..).zip(holdings).map(partition).collect(),
             shift: 64 - ring.partitions().ilog2(),
             ring: AtomicU64::new(ring.number().word()),
+            fence: AtomicU32::new(ring.record().fence()),
             damages,
             holdings_version: AtomicU64::new(0),
             wanting: AtomicBool::new(!empty),
@@ -187,7 +191,12 @@ impl Partitions {
         self.by_number[partition as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn partition_of(&self, token: Token) -> u32 {
+    /// The fence of the ring.
+    pub(super) fn fence(&self) -> u32 {
+        self.fence.load(Ordering::Acquire)
+    }
+
+    pub(super) fn partition_of(&self, token: Token) -> u32 {
         token.0.checked_shr(self.shift).unwrap_or(0) as u32
     }
 
@@ -284,6 +293,7 @@ impl Partitions {
     /// Takes a newer ring, for refusals and for the collection of tombstones.
     pub fn set_ring(&self, ring: &Ring) {
         self.ring.store(ring.number().word(), Ordering::Release);
+        self.fence.store(ring.record().fence(), Ordering::Release);
         for partition in 0..self.by_number.len() as u32 {
             let driver = ring.homes(PartitionId(partition))[0].replica;
             let mut held = self.lock(partition);

@@ -1,0 +1,255 @@
+//! Keys of linearizable buckets: ETags, conditions, and the status of each outcome.
+//!
+//! The ETag of a value is its version. A `Causal-Context` is a condition here: the key must still be
+//! as it was read. `r`, `w` and `sloppy` have no effect, and `after` matters only with `wait`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::response::Response;
+
+use super::super::App;
+use super::super::problem::Problem;
+use super::super::query::Parameters;
+use super::super::upload::Upload;
+use super::{Answer, Replaces, Seen, Shown, head, watch};
+use crate::domain::causality::{CausalContext, Dot};
+use crate::domain::context_token;
+use crate::domain::key::Key;
+use crate::domain::object::{Content, Object, register};
+use crate::domain::register::command::{Action, Command, Condition, Outcome, Tags, VERSIONS_MAX};
+use crate::rpc::message::RequestHead;
+use crate::runtime::time;
+
+/// The longest time between two reads of a request that waits. The watched replica may be cut off.
+const READ_EVERY: Duration = Duration::from_secs(5);
+/// The pause after a replica had news that a read did not confirm.
+const UNCONFIRMED_PAUSE: Duration = Duration::from_millis(100);
+
+/// Reads the conditions of a request; `None`: it has none.
+///
+/// # Errors
+/// 400: a list is empty or too long.
+pub(in crate::http) fn condition(
+    if_match: Option<&str>,
+    if_none_match: Option<&str>,
+) -> Result<Option<Condition>, Problem> {
+    let matches = if_match.map(|list| tags(&IF_MATCH, list)).transpose()?;
+    let none_match = if_none_match.map(|list| tags(&IF_NONE_MATCH, list)).transpose()?;
+    Ok(Some(Condition { matches, none_match }).filter(|found| *found != Condition::default()))
+}
+
+/// [`condition`], from the headers of a request.
+pub(super) fn condition_of(headers: &HeaderMap) -> Result<Option<Condition>, Problem> {
+    let list = |name: HeaderName| {
+        let lines =
+            headers.get_all(name).iter().map(|line| line.to_str().unwrap_or("?").to_owned());
+        lines.reduce(|list, line| format!("{list},{line}"))
+    };
+    condition(list(IF_MATCH).as_deref(), list(IF_NONE_MATCH).as_deref())
+}
+
+/// Reads a list of ETags, with or without their quotes. One that no node has made names no value.
+fn tags(header: &HeaderName, list: &str) -> Result<Tags, Problem> {
+    if list.trim() == "*" {
+        return Ok(Tags::Any);
+    }
+    let tags: Vec<&str> = list.split(',').map(str::trim).filter(|tag| !tag.is_empty()).collect();
+    if !(1..=VERSIONS_MAX).contains(&tags.len()) || tags.contains(&"*") {
+        let detail = format!("{header} needs * alone, or 1 to {VERSIONS_MAX} ETags of this key");
+        return Err(Problem::bad_request("bad-parameter", detail));
+    }
+    let version = |tag: &str| {
+        // RFC 9110 compares weakly for this header alone.
+        let tag = tag.strip_prefix("W/").filter(|_| header == IF_NONE_MATCH).unwrap_or(tag);
+        let digits = tag.trim_matches('"');
+        digits.parse().ok().filter(|version: &u64| version.to_string() == digits)
+    };
+    Ok(Tags::Of(tags.into_iter().filter_map(version).collect()))
+}
+
+impl Seen {
+    /// The version that the client has read; `None`: no value.
+    fn version(&self) -> Option<u64> {
+        // The token of another policy names no version that a register has.
+        self.context.actors().next().map(|actor| register::version_of(actor).unwrap_or(0))
+    }
+}
+
+impl Replaces {
+    fn into_condition(self) -> Condition {
+        match self {
+            Self::Tombstones | Self::All => Condition::default(),
+            Self::Seen(seen) => Condition::is(seen.version()),
+            Self::If(condition) => condition,
+        }
+    }
+}
+
+/// The context token of the value of `version`.
+pub(super) fn token(key: &Key, version: Option<u64>) -> String {
+    let dot = |version| Dot { actor: register::actor_of(version), counter: 1 };
+    context_token::encode(&version.map(dot).into_iter().collect::<CausalContext>(), 0, key)
+}
+
+/// The header `ETag` of `version`.
+pub(in crate::http) fn etag(version: u64) -> HeaderValue {
+    HeaderValue::try_from(format!("\"{version}\"")).unwrap_or(HeaderValue::from_static(""))
+}
+
+/// The version of the value of `register`; `None`: it has none.
+pub(super) fn version_of(register: &Object) -> Option<u64> {
+    register.register_value().map(|_| register.version())
+}
+
+/// The response that shows `register`. Its proposer has judged the expiry, not this node's clock.
+///
+/// # Errors
+/// 404.
+pub(super) fn show(key: &Key, register: &Object) -> Result<Answer, Problem> {
+    let version = version_of(register);
+    let token = token(key, version);
+    match register.register_value().map(|value| (&value.content, value.expires_at_ms)) {
+        Some((Content::Value(value), expires_at_ms)) => {
+            Ok(Answer { content: Shown::Value(value.clone(), expires_at_ms), token, version })
+        }
+        Some((Content::Tombstone, _)) | None => Err(Problem::no_such_key(key, Some(token))),
+    }
+}
+
+/// Reads the register `key`.
+///
+/// # Errors
+/// 503.
+pub(in crate::http) async fn read(
+    app: &App,
+    head: RequestHead,
+    key: &Key,
+) -> Result<Arc<Object>, Problem> {
+    match app.coordinator.run_command(head, key, Command::READ).await {
+        Outcome::Read(register) => Ok(register),
+        Outcome::Written(_) | Outcome::Unmet(_) | Outcome::Unavailable | Outcome::Unknown => {
+            Err(Problem::no_majority(app.coordinator.majority(), false))
+        }
+    }
+}
+
+/// Runs a write.
+///
+/// # Errors
+/// 404 for a renewal, 412, 503.
+pub(super) async fn write(
+    app: &App,
+    head: RequestHead,
+    key: &Key,
+    replaces: Replaces,
+    action: Action,
+) -> Result<Answer, Problem> {
+    let (condition, is_renewal) = (replaces.into_condition(), matches!(action, Action::Renew(_)));
+    let outcome = app.coordinator.run_command(head, key, Command { condition, action }).await;
+    let majority = app.coordinator.majority();
+    match outcome {
+        Outcome::Written(version) => {
+            let (token, etag) = (token(key, version), super::etag_field(version));
+            let acks = format!(r#""required":{majority},"received":{majority},"hinted":0"#);
+            let body = format!(r#"{{"context":"{token}"{etag},"acks":{{{acks}}},"siblings":1}}"#);
+            Ok(Answer { content: Shown::Written(body), token, version })
+        }
+        Outcome::Unmet(None) if is_renewal => {
+            Err(Problem::no_such_key(key, Some(token(key, None))))
+        }
+        Outcome::Unmet(version) => Err(Problem::precondition_failed(key, version)),
+        Outcome::Unavailable => Err(Problem::no_majority(majority, false)),
+        Outcome::Unknown | Outcome::Read(_) => Err(Problem::no_majority(majority, true)),
+    }
+}
+
+/// Responds to a GET, which may have conditions and may wait.
+///
+/// # Errors
+/// 400, 404, 412, 503.
+pub(super) async fn get(
+    app: &App,
+    id: u64,
+    key: &Key,
+    (parameters, condition): (&Parameters, Option<Condition>),
+    upload: &mut Upload<'_>,
+) -> Result<Response, Problem> {
+    let Condition { matches, none_match } = condition.unwrap_or_default();
+    let after = parameters.after.as_deref().map(|token| Seen::from_token("after", token, key));
+    let after = after.transpose()?.filter(|_| parameters.wait.is_some());
+    let is_known = |version: Option<u64>| match (&after, &none_match) {
+        (Some(seen), _) => seen.version() == version,
+        (None, Some(tags)) => tags.name(version),
+        (None, None) => version.is_none(),
+    };
+    let register = wait(app, (id, parameters), key, is_known, upload).await?;
+    let version = version_of(&register);
+    if version.is_some() && matches.is_some_and(|tags| !tags.name(version)) {
+        return Err(Problem::precondition_failed(key, version));
+    } else if !is_known(version) || version.is_none() && after.is_none() {
+        return Ok(show(key, &register)?.into_response());
+    }
+    let mut response = watch::unchanged(&token(key, version));
+    response.headers_mut().extend(version.map(|version| (ETAG, etag(version))));
+    Ok(response)
+}
+
+/// Reads `key` until the client does not know its version, or the time to wait is over.
+async fn wait(
+    app: &App,
+    (id, parameters): (u64, &Parameters),
+    key: &Key,
+    is_known: impl Fn(Option<u64>) -> bool,
+    upload: &mut Upload<'_>,
+) -> Result<Arc<Object>, Problem> {
+    let mut until = time::now() + parameters.wait.unwrap_or_default();
+    let mut pause = Duration::ZERO;
+    loop {
+        let under_way = app.begin_request()?;
+        let register = read(app, head(id, parameters), key).await?;
+        drop(under_way);
+        let began = time::now();
+        if began >= until || !is_known(version_of(&register)) {
+            return Ok(register);
+        }
+        let _waiting = app.begin_waiting()?;
+        time::sleep(pause).await;
+        let expires_at_ms = register.register_value().and_then(|value| value.expires_at_ms);
+        let left = expires_at_ms.map(|at| at.saturating_sub(time::wall_clock_ms()));
+        let left = left.map_or(READ_EVERY, Duration::from_millis).min(READ_EVERY);
+        let wake_at = until.min(time::now() + left);
+        let news = Box::pin(app.coordinator.watch(id, key, register.context(), wake_at)).await;
+        if news.is_none() && time::now() < wake_at {
+            // The node stops.
+            until = began;
+        }
+        pause = if news.is_some() || left.is_zero() { UNCONFIRMED_PAUSE } else { Duration::ZERO };
+        upload.add_wait(time::now().since(began));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn etags_are_read_as_clients_send_them() {
+        let of = |versions: &[u64]| Some(Tags::Of(versions.to_vec()));
+        for (list, strong, weak) in [
+            (" * ", Some(Tags::Any), Some(Tags::Any)),
+            ("\"12\"", of(&[12]), of(&[12])),
+            ("12, \"13\",", of(&[12, 13]), of(&[12, 13])),
+            ("W/\"12\"", of(&[]), of(&[12])),
+            ("\"012\", \"+12\", \"x\", \"\"", of(&[]), of(&[])),
+            ("", None, None),
+            ("*, 12", None, None),
+            (&"1,".repeat(VERSIONS_MAX + 1), None, None),
+        ] {
+            assert_eq!(tags(&IF_MATCH, list).ok(), strong, "{list}");
+            assert_eq!(tags(&IF_NONE_MATCH, list).ok(), weak, "{list}");
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Runs a command on a [register](crate::domain::register).
+//!
+//! ```text
+//! read        any node asks a majority. If their copies agree, that is the response.    round
+//! all else    goes to the key's proposer: its first home replica that responds.
+//!             That one queues the commands of a key, and proposes them together.     proposer
+//! ```
+//!
+//! Any node may propose, so a wrong choice costs time alone. A command goes to a second proposer
+//! only if the first has certainly not run it, or if it cannot take effect twice.
+
+mod proposer;
+mod round;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::Coordinator;
+use crate::domain::key::Key;
+use crate::domain::object::{Content, Object};
+use crate::domain::quorum::{Level, ReadAnswer};
+use crate::domain::refusal::Refusal;
+use crate::domain::register::command::{Action, Command, Condition, Outcome, has_expired};
+use crate::domain::register::tally::majorities;
+use crate::domain::restore::{self, Saved};
+use crate::domain::ring::NodeIndex;
+use crate::rpc::CallError;
+use crate::rpc::message::RequestHead;
+use crate::rpc::message::register::{Moment, Propose};
+use crate::runtime::time::{self, Instant};
+use crate::runtime::{event, mutant};
+use crate::service::calls;
+
+/// Time for which a proposer that was slow gets no commands.
+const SLOW_FOR: Duration = Duration::from_secs(2);
+
+/// The state of this node as a proposer.
+#[derive(Default)]
+pub(super) struct Proposing {
+    queues: proposer::Queues,
+    leads: proposer::Leads,
+    /// What each acceptor has told of itself last.
+    moments: Mutex<BTreeMap<NodeIndex, Moment>>,
+    /// Proposers that are passed over, and until when.
+    slow: Mutex<BTreeMap<NodeIndex, Instant>>,
+}
+
+/// A poisoned lock means that a task panicked, which ends the process.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Coordinator {
+    /// Runs `command` on the register `key`, by the deadline of `head`.
+    pub(crate) async fn run_command(
+        self: &Arc<Self>,
+        head: RequestHead,
+        key: &Key,
+        command: Command,
+    ) -> Outcome {
+        let is_read = command.action == Action::Read;
+        if is_read { &self.metrics.reads } else { &self.metrics.writes }.increment();
+        self.hot_keys.note(key, is_read);
+        let outcome = self.decide(head, key, command).await;
+        if matches!(outcome, Outcome::Unavailable | Outcome::Unknown) {
+            self.metrics.quorum_unmet.increment();
+        }
+        outcome
+    }
+
+    /// The votes that a command needs, for people.
+    pub(crate) fn majority(&self) -> u8 {
+        let view = self.cluster.view();
+        let needs = majorities(view.ring().record(), view.datacenter());
+        needs.iter().map(|need| need.required).max().unwrap_or(1)
+    }
+
+    async fn decide(self: &Arc<Self>, head: RequestHead, key: &Key, command: Command) -> Outcome {
+        let give_up_at = (time::now() + self.timeouts.unreachable).min(head.deadline);
+        if command.action == Action::Read {
+            match self.round(head, key, None).await {
+                Ok(won) if !has_expired(&won.state, time::wall_clock_ms()) => {
+                    return Outcome::Read(won.state);
+                }
+                Ok(_) if mutant("expiry-of-a-register-is-not-written") => {
+                    return Outcome::Read(Arc::default());
+                }
+                Err(round::Lost::NoMajority) if time::now() >= give_up_at => {
+                    return Outcome::Unavailable;
+                }
+                Ok(_) | Err(_) => event::note("register_unsettled", key.token().0, 0),
+            }
+        }
+        Box::pin(self.route(head, &Propose { key: key.clone(), command }, give_up_at)).await
+    }
+
+    /// Sends `request` to one proposer after the other. None is tried after `give_up_at`.
+    async fn route(
+        self: &Arc<Self>,
+        head: RequestHead,
+        request: &Propose,
+        give_up_at: Instant,
+    ) -> Outcome {
+        let (mut proposers, timeout) = self.proposers(&request.key);
+        let may_repeat = request.command.is_repeatable();
+        let (mut running, mut last, mut slow_at) = (FuturesUnordered::new(), None, None);
+        let (mut unmet, mut is_unknown, mut wants_more) = (None, false, true);
+        loop {
+            let is_in_time = last.is_none() || time::now() < give_up_at;
+            if wants_more
+                && is_in_time
+                && let Some(proposer) = proposers.pop()
+            {
+                running.push(self.propose_at(proposer, head, request));
+                (last, slow_at) = (Some(proposer), proposer.map(|_| time::now() + timeout));
+            }
+            let outcome = tokio::select! {
+                biased;
+                outcome = running.next() => outcome,
+                () = async { time::sleep_until(slow_at.unwrap_or(head.deadline)).await },
+                    if slow_at.is_some() =>
+                {
+                    event::note("proposer_slow", request.key.token().0, 0);
+                    let until = time::now() + SLOW_FOR;
+                    lock(&self.proposing.slow).extend(last.flatten().map(|node| (node, until)));
+                    (wants_more, slow_at) = (may_repeat && unmet.is_none(), None);
+                    continue;
+                }
+            };
+            match outcome {
+                Some(done @ (Outcome::Read(_) | Outcome::Written(_))) => return done,
+                // This may be the work of the command itself at another proposer.
+                Some(outcome @ Outcome::Unmet(_)) => unmet = Some(outcome),
+                Some(Outcome::Unknown) => is_unknown = request.command.action != Action::Read,
+                Some(Outcome::Unavailable) => {}
+                None if is_unknown && !mutant("lost-command-gets-412") => return Outcome::Unknown,
+                None => return unmet.unwrap_or(Outcome::Unavailable),
+            }
+            wants_more = running.is_empty() && unmet.is_none() && (may_repeat || !is_unknown);
+        }
+    }
+
+    /// The proposers of `key`, the first one last; `None` is this node. And the time after which
+    /// one is slow.
+    fn proposers(&self, key: &Key) -> (Vec<Option<NodeIndex>>, Duration) {
+        let (view, now) = (self.cluster.view(), time::now());
+        let homes = view.homes(view.partition_of(key));
+        let nodes = || homes.iter().map(|home| home.node);
+        let slow = lock(&self.proposing.slow);
+        let responds = |node: &NodeIndex| {
+            view.is_live(*node) && slow.get(node).is_none_or(|until| *until <= now)
+        };
+        let is_other = |node: &NodeIndex| Some(*node) != view.me() && !mutant("all-nodes-propose");
+        let mut proposers: Vec<_> =
+            nodes().take_while(is_other).filter(responds).map(Some).chain([None]).collect();
+        proposers.reverse();
+        if proposers.len() == 1 {
+            return (proposers, Duration::ZERO);
+        }
+        // It may wait for one batch, and then need both phases.
+        let links = calls::deadline(&view, nodes(), Duration::ZERO).since(now);
+        (proposers, self.timeouts.slow_ack + 3 * links)
+    }
+
+    async fn propose_at(
+        self: &Arc<Self>,
+        proposer: Option<NodeIndex>,
+        head: RequestHead,
+        request: &Propose,
+    ) -> Outcome {
+        let view = self.cluster.view();
+        let Some((node, peer)) = proposer.and_then(|node| Some((node, view.peer(node)?))) else {
+            return self.propose(head, request.clone()).await;
+        };
+        if !peer.is_usable() {
+            let deadline = calls::deadline(&view, [node], self.timeouts.slow_ack);
+            calls::connect(peer, deadline.min(head.deadline)).await;
+        }
+        match peer.call(head, request).await {
+            Ok(outcome) => outcome,
+            Err(CallError::NotSent(_)) => Outcome::Unavailable,
+            Err(CallError::Refused(refusal)) if refusal.is_temporary() => Outcome::Unavailable,
+            Err(_) => Outcome::Unknown,
+        }
+    }
+
+    /// Reads the register `key`, for a listing, a restore or an operator.
+    pub(crate) async fn read_register(
+        self: &Arc<Self>,
+        head: RequestHead,
+        key: &Key,
+    ) -> Result<Arc<Object>, Refusal> {
+        match self.decide(head, key, Command::READ).await {
+            Outcome::Read(object) => Ok(object),
+            Outcome::Written(_) | Outcome::Unmet(_) | Outcome::Unavailable | Outcome::Unknown => {
+                Err(self.no_majority())
+            }
+        }
+    }
+
+    fn no_majority(&self) -> Refusal {
+        Refusal::QuorumUnmet { required: self.majority(), received: 0, hinted: 0 }
+    }
+
+    /// The level at which a listing of `bucket` finds its keys.
+    pub(crate) fn listing_level(&self, bucket: &str, wanted: Level) -> Level {
+        if self.replica.is_linearizable(bucket) { Level::Global } else { wanted }
+    }
+
+    /// Replaces each register of a page by a read of it. Pages may hold proposals that lost.
+    pub(crate) async fn confirm_registers(
+        self: &Arc<Self>,
+        head: RequestHead,
+        entries: &mut [(Key, ReadAnswer)],
+    ) -> Result<(), Refusal> {
+        if !self.replica.has_registers() || mutant("listing-shows-unchosen-proposals") {
+            return Ok(());
+        }
+        let mut reads = Vec::new();
+        for (key, answer) in entries {
+            if self.replica.is_linearizable(key.bucket()) {
+                reads.push(async move {
+                    answer.object = Some(self.read_register(head, key).await?);
+                    Ok(())
+                });
+            }
+        }
+        calls::all(reads).await.into_iter().collect()
+    }
+
+    /// Writes the tombstones of expired `keys`, so that they can be collected.
+    pub(in crate::service) async fn expire(self: &Arc<Self>, keys: impl IntoIterator<Item = Key>) {
+        for key in keys {
+            let deadline = time::now() + self.timeouts.copies;
+            let head = RequestHead { request_id: key.token().0, deadline };
+            if self.read_register(head, &key).await.is_err() {
+                // The next search finds the others again.
+                return;
+            }
+        }
+    }
+
+    /// [`restore`](Self::restore) of a register: creates it if it has no value.
+    pub(super) async fn restore_register(
+        self: &Arc<Self>,
+        head: RequestHead,
+        key: &Key,
+        saved: &[Saved],
+        writes: bool,
+    ) -> Result<restore::Outcome, Refusal> {
+        let now_ms = time::wall_clock_ms();
+        let is_live = |saved: &&Saved| saved.expires_at_ms.is_none_or(|at_ms| now_ms < at_ms);
+        let mut live = saved.iter().filter(is_live);
+        let Some((value, expires_at_ms)) = live.clone().find_map(|saved| match &saved.content {
+            Content::Value(value) => Some((value.clone(), saved.expires_at_ms)),
+            Content::Tombstone => None,
+        }) else {
+            return Ok(restore::Outcome::Expired);
+        };
+        let wanted = (Content::Value(value.clone()), expires_at_ms);
+        if let Some(there) = self.read_register(head, key).await?.register_value() {
+            let is_same = (there.content.clone(), there.expires_at_ms) == wanted;
+            return Ok(if is_same { restore::Outcome::Unchanged } else { restore::Outcome::Kept });
+        } else if live.nth(1).is_some() {
+            return Ok(restore::Outcome::NeedsSiblings);
+        } else if !writes {
+            return Ok(restore::Outcome::Written);
+        }
+        let (condition, action) = (Condition::is(None), Action::Put(value, expires_at_ms));
+        match self.run_command(head, key, Command { condition, action }).await {
+            Outcome::Written(_) => Ok(restore::Outcome::Written),
+            Outcome::Unmet(_) => Ok(restore::Outcome::Kept),
+            Outcome::Read(_) | Outcome::Unavailable | Outcome::Unknown => Err(self.no_majority()),
+        }
+    }
+}

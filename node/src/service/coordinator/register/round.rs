@@ -1,0 +1,175 @@
+//! One round with the acceptors of a register: a read, a prepare or an accept.
+//!
+//! Only home replicas are asked. A read begins with as few as make a majority, and asks the others
+//! if one is slow or does not count.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::{Coordinator, lock};
+use crate::domain::key::Key;
+use crate::domain::object::Object;
+use crate::domain::quorum::Slots;
+use crate::domain::register::tally::{Progress, Response, Tally, is_quorum, majorities};
+use crate::domain::ring::{Home, NodeIndex};
+use crate::rpc::Peer;
+use crate::rpc::message::RequestHead;
+use crate::rpc::message::register::{Moment, Vote, Voted};
+use crate::runtime::{event, mutant, time};
+use crate::service::cluster::View;
+
+/// A round that got its majorities.
+pub(super) struct Won {
+    /// After a read, the chosen value. After a prepare, the highest proposal.
+    pub(super) state: Arc<Object>,
+    /// The fence of the ring whose majorities those were.
+    pub(super) fence: u32,
+}
+
+/// Why a round did not.
+pub(super) enum Lost {
+    /// An acceptor has promised this round. Or, in a read, no value is known to be chosen.
+    Refused(u64),
+    /// Too few replicas vote.
+    NoMajority,
+}
+
+impl Coordinator {
+    /// Sends `offer` to the home replicas of `key`. Without one, it reads them.
+    pub(super) async fn round(
+        &self,
+        head: RequestHead,
+        key: &Key,
+        offer: Option<&Arc<Object>>,
+    ) -> Result<Won, Lost> {
+        // After a pause of this process, what it sends may be deleted and collected.
+        while time::now() < head.deadline {
+            let view = self.cluster.view();
+            let fence = view.ring().record().fence();
+            let state = self.try_round(&view, head, key, offer).await?;
+            match state.filter(|_| self.cluster.view().ring().record().fence() == fence) {
+                Some(state) => return Ok(Won { state, fence }),
+                None => event::note("round_repeated", key.token().0, 0),
+            }
+        }
+        Err(Lost::NoMajority)
+    }
+
+    /// True if the home replicas of `key` that are likely to respond make the majorities.
+    pub(super) fn has_live_majority(&self, key: &Key) -> bool {
+        let view = self.cluster.view();
+        let homes = view.homes(view.partition_of(key));
+        let live = homes.iter().filter(|home| view.is_live(home.node));
+        let slots = live.filter_map(|home| view.ring().slot(home.replica)).collect();
+        is_quorum(&majorities(view.ring().record(), view.datacenter()), slots)
+    }
+
+    /// `None`: the round has to begin again.
+    async fn try_round(
+        &self,
+        view: &View,
+        head: RequestHead,
+        key: &Key,
+        offer: Option<&Arc<Object>>,
+    ) -> Result<Option<Arc<Object>>, Lost> {
+        let (record, partition) = (view.ring().record(), view.partition_of(key));
+        let majorities = majorities(record, view.datacenter());
+        let mut tally = Tally::new(&majorities);
+        let mut unasked = self.requests(view, key, offer).into_iter();
+        let ask = |(slot, request): (usize, Vote)| async move {
+            let (node, voted) = self.ask_holder(head, partition, &request).await;
+            (slot, node.zip(voted.ok()))
+        };
+        let (mut asked, mut waiting) = (Slots::default(), FuturesUnordered::new());
+        while (offer.is_some() || !is_quorum(&majorities, asked))
+            && let Some(request) = unasked.next()
+        {
+            asked.insert(request.0);
+            waiting.push(ask(request));
+        }
+        if offer.is_some() && mutant("hint-counts-as-a-vote") {
+            for home in view.homes(partition).iter().filter(|home| !view.is_live(home.node)) {
+                view.ring().slot(home.replica).map(|slot| tally.count(slot, Response::Vote));
+            }
+        }
+        let mut slow = std::pin::pin!(time::sleep(self.timeouts.slow_read));
+        let mut found: Option<Arc<Object>> = None;
+        loop {
+            let (slot, voted) = tokio::select! {
+                biased;
+                Some(response) = waiting.next() => response,
+                () = &mut slow, if unasked.len() > 0 => {
+                    waiting.extend(unasked.by_ref().map(ask));
+                    continue;
+                }
+                else => return Err(Lost::NoMajority),
+            };
+            // The old majority keeps a change of N safe. New replicas only have to store.
+            let is_filling = record.is_filling() && record.is_new(record.replicas[slot].id);
+            let voted = voted.map(|(node, voted)| self.note_moment(node, voted));
+            let counts =
+                |voted: &Voted| (voted.is_voter || is_filling) && voted.fence <= record.fence();
+            let response = match voted.filter(counts) {
+                None => Response::Absent,
+                Some(Voted { state: Err(round), .. }) => return Err(Lost::Refused(round)),
+                Some(Voted { is_current: false, .. }) => Response::Stale,
+                Some(Voted { state: Ok(state), is_voter, .. }) => {
+                    let accepted = state.register().accepted;
+                    let before = found.as_ref().map(|found| found.register().accepted);
+                    let agrees =
+                        state.register().is_settled() && before.is_none_or(|b| b == accepted);
+                    if offer.is_none() && !agrees && !mutant("read-returns-a-half-done-write") {
+                        return Err(Lost::Refused(state.register().promised.round));
+                    } else if (is_voter || offer.is_none()) && before < Some(accepted) {
+                        found = Some(state);
+                    }
+                    Response::Vote
+                }
+            };
+            match tally.count(slot, response) {
+                Progress::Won => return Ok(Some(found.unwrap_or_default())),
+                Progress::Repeat => return Ok(None),
+                Progress::Failed => return Err(Lost::NoMajority),
+                Progress::Waiting if response == Response::Absent => {
+                    waiting.extend(unasked.by_ref().map(ask));
+                }
+                Progress::Waiting => {}
+            }
+        }
+    }
+
+    /// The request for each home replica, with its slot, the most promising first. All are made
+    /// before any is sent: their moments must be older than every vote of the round.
+    fn requests(&self, view: &View, key: &Key, offer: Option<&Arc<Object>>) -> Vec<(usize, Vote)> {
+        let partition = view.partition_of(key);
+        let mut homes = view.homes(partition).to_vec();
+        homes.sort_by_key(|Home { node, .. }| {
+            let load = view.peer(*node).map(Peer::in_flight);
+            (!view.is_live(*node), view.is_far(*node), load)
+        });
+        let (own, moments) = (self.replica.moment(), lock(&self.proposing.moments));
+        let moment_of = |node: NodeIndex| match Some(node) == view.me() {
+            true => Some(own),
+            false => moments.get(&node).copied(),
+        };
+        let request = |Home { replica, .. }| {
+            let slot = view.ring().slot(replica)?;
+            let holders = view.ring().record().candidates(partition, slot);
+            let known = holders.filter_map(moment_of).collect();
+            Some((slot, Vote { replica, key: key.clone(), offer: offer.cloned(), known }))
+        };
+        homes.into_iter().filter_map(request).collect()
+    }
+
+    fn note_moment(&self, node: NodeIndex, voted: Voted) -> Voted {
+        let Moment { process, count } = voted.moment;
+        let mut moments = lock(&self.proposing.moments);
+        let known = moments.entry(node).or_insert(voted.moment);
+        if known.process != process || known.count < count {
+            *known = voted.moment;
+        }
+        voted
+    }
+}

@@ -1,0 +1,286 @@
+//! This node as an acceptor of [registers](crate::domain::register), and whether its votes count.
+//!
+//! A partition stops voting when its copy has lost data, and votes again after a
+//! recovery. A copy that does not vote still stores what it is
+//! offered, as it would in a merge.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use rand::RngCore;
+use tokio::sync::Notify;
+
+use super::commit::{Change, Origin};
+use super::partitions::Access;
+use super::requests::{AnsweredHere, in_time};
+use super::{KEY_LOCKS, Replica, lock};
+use crate::domain::key::{Key, Token};
+use crate::domain::object::Object;
+use crate::domain::refusal::Refusal;
+use crate::domain::register::{self, Proposal};
+use crate::domain::ring::ReplicaId;
+use crate::domain::ring::handover::Role;
+use crate::rpc::message::RequestHead;
+use crate::rpc::message::register::{GetStanding, Moment, Standing, Standings, Vote, Voted};
+use crate::runtime::{event, mutant, rng, time};
+use crate::storage::registers::Registers;
+use crate::storage::{Ticket, TokenRange};
+
+/// The most expired registers that wait for their tombstones. Further ones are found again later.
+const EXPIRED_MAX: usize = 1024;
+
+/// What this process knows beside the [file](Registers).
+pub(super) struct Voting {
+    process: u64,
+    marks: Mutex<Marks>,
+    /// For each lock of keys: the log's batch with the last change of a register.
+    batches: Vec<AtomicU64>,
+    expired: Mutex<BTreeSet<Key>>,
+    changed: Notify,
+}
+
+/// Counts of [moments](Moment), by partition.
+#[derive(Default)]
+struct Marks {
+    count: u64,
+    /// Rounds that began before do not count.
+    fenced: BTreeMap<u32, u64>,
+    /// The copy was replaced or rebuilt.
+    reset: BTreeMap<u32, u64>,
+}
+
+impl Voting {
+    pub(super) fn new() -> Self {
+        Self {
+            process: rng::fork("acceptor").next_u64(),
+            marks: Mutex::default(),
+            batches: (0..KEY_LOCKS).map(|_| AtomicU64::new(0)).collect(),
+            expired: Mutex::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    fn batch_of(&self, key: &Key) -> &AtomicU64 {
+        &self.batches[key.token().0 as usize % KEY_LOCKS]
+    }
+
+    /// Notes a change of a register. No proposer hears of it before it is durable.
+    pub(super) fn note_change(&self, key: &Key, ticket: &Ticket) {
+        self.batch_of(key).fetch_max(ticket.batch(), Ordering::AcqRel);
+    }
+
+    fn fence(&self, partitions: impl IntoIterator<Item = u32>, is_reset: bool) {
+        let marks = &mut *lock(&self.marks);
+        marks.count += 1;
+        for partition in partitions {
+            marks.fenced.insert(partition, marks.count);
+            marks.reset.extend(is_reset.then_some((partition, marks.count)));
+        }
+    }
+
+    fn reset_at(&self, partition: u32) -> u64 {
+        lock(&self.marks).reset.get(&partition).copied().unwrap_or(0)
+    }
+}
+
+impl Replica {
+    /// True if the keys of `bucket` are registers.
+    pub(crate) fn is_linearizable(&self, bucket: &str) -> bool {
+        self.rules.policies.linearizable().contains(bucket)
+    }
+
+    /// True if the cluster has a linearizable bucket.
+    pub(crate) fn has_registers(&self) -> bool {
+        !self.rules.policies.linearizable().is_empty()
+    }
+
+    /// Refuses an ordinary write of a register.
+    pub(super) fn check_not_register(&self, key: &Key) -> Result<(), Refusal> {
+        let reason = || format!("{key} is in a linearizable bucket: it takes no ordinary writes");
+        match self.is_linearizable(key.bucket()) {
+            true => Err(Refusal::Storage { reason: reason() }),
+            false => Ok(()),
+        }
+    }
+
+    /// The present moment of this process.
+    pub(in crate::service) fn moment(&self) -> Moment {
+        Moment { process: self.voting.process, count: lock(&self.voting.marks).count }
+    }
+
+    /// The highest round that was collected here.
+    pub(in crate::service) fn floor(&self) -> u64 {
+        if mutant("collected-ballots-are-forgotten") { 0 } else { self.engine.registers().floor }
+    }
+
+    /// True if `partition` has to recover its votes.
+    pub(in crate::service) fn lacks_votes(&self, partition: u32) -> bool {
+        self.has_registers() && !self.engine.registers().voting.contains(&partition)
+    }
+
+    /// True if `bucket` is linearizable, and the partition of `token` may lack chosen values.
+    pub(super) fn may_lack_registers(&self, bucket: &str, token: Token) -> bool {
+        self.is_linearizable(bucket) && self.lacks_votes(self.partitions.partition_of(token))
+    }
+
+    /// True if no part of `partition` is unverified.
+    pub(in crate::service) fn is_intact(&self, partition: u32) -> bool {
+        let tokens = self.partitions.with_tree(partition, |tree| tree.range().tokens());
+        tokens.is_some_and(|(first, last)| self.is_verified(TokenRange { first, last }))
+    }
+
+    /// Responds to a recovery or a handover.
+    pub(in crate::service) fn standings(&self, request: &GetStanding) -> Standings {
+        let is_known = |partition: &u32| *partition < self.partitions.count();
+        let partitions = request.replicas.iter().map(|(partition, _)| *partition);
+        if !mutant("recovery-ends-no-round") {
+            self.voting.fence(partitions.filter(is_known), false);
+        }
+        let standing = |(partition, replica): &(u32, ReplicaId)| {
+            let holding = self.partitions.holding(*Some(partition).filter(|at| is_known(at))?);
+            let is_here = matches!(holding.role, Role::Serving { .. } | Role::HandingOver(_));
+            let since =
+                Moment { process: self.voting.process, count: self.voting.reset_at(*partition) };
+            // In this order: a copy stops voting before it is verified.
+            let is_voter = self.is_intact(*partition) && !self.lacks_votes(*partition);
+            (is_here && holding.replica == *replica).then_some(Standing { is_voter, since })
+        };
+        let replicas = request.replicas.iter().map(standing).collect();
+        Standings { floor: self.engine.registers().floor, replicas }
+    }
+
+    /// Notes durably that the copies of these partitions were replaced or rebuilt, and whether each
+    /// votes now. `floor`: that of the node which they came from.
+    pub(in crate::service) async fn reset_votes(
+        &self,
+        partitions: Vec<(u32, bool)>,
+        floor: u64,
+    ) -> io::Result<()> {
+        if !self.has_registers() {
+            return Ok(());
+        }
+        self.voting.fence(partitions.iter().map(|(partition, _)| *partition), true);
+        let reset = move |saved: &mut Registers| {
+            saved.floor = saved.floor.max(floor);
+            for (partition, votes) in partitions {
+                match votes {
+                    true => saved.voting.insert(partition),
+                    false => saved.voting.remove(&partition),
+                };
+            }
+        };
+        self.engine.change_registers(reset).await?;
+        self.voting.changed.notify_one();
+        Ok(())
+    }
+
+    /// Lets `partitions` vote, unless they were reset after the recovery `began`.
+    pub(in crate::service) async fn start_voting(
+        self: &Arc<Self>,
+        mut partitions: Vec<u32>,
+        began: Moment,
+        floor: u64,
+    ) -> io::Result<()> {
+        self.engine.barrier().durable().await.map_err(io::Error::other)?;
+        // A vote under way may have read the copy before the recovery ended.
+        self.voting.fence(partitions.iter().copied(), false);
+        let replica = self.clone();
+        let start = move |saved: &mut Registers| {
+            partitions.retain(|partition| replica.voting.reset_at(*partition) <= began.count);
+            saved.floor = saved.floor.max(floor);
+            saved.voting.extend(partitions);
+        };
+        self.engine.change_registers(start).await
+    }
+
+    /// Completes when a partition may have stopped voting.
+    pub(in crate::service) async fn votes_changed(&self) {
+        self.voting.changed.notified().await;
+    }
+
+    /// Notes a register whose value has expired. It is collected once it has a tombstone.
+    pub(in crate::service) fn note_expired(&self, key: Key) {
+        let mut expired = lock(&self.voting.expired);
+        if expired.len() < EXPIRED_MAX {
+            expired.insert(key);
+        }
+    }
+
+    /// Takes the registers that were noted as expired.
+    pub(in crate::service) fn take_expired(&self) -> BTreeSet<Key> {
+        std::mem::take(&mut lock(&self.voting.expired))
+    }
+
+    /// Reads the register, or votes on `offer`. Also says whether the copy is verified.
+    async fn vote_once(
+        &self,
+        key: &Key,
+        offer: Option<&Arc<Object>>,
+    ) -> Result<(Result<Arc<Object>, u64>, bool), Refusal> {
+        let _locked = self.lock(key).await;
+        let copy = self.engine.local_copy(key).await?;
+        let is_verified = copy.is_verified();
+        let before = copy.into_unchecked();
+        let state = before.clone().unwrap_or_default();
+        let after = match offer.map(|offer| register::vote(&state, self.floor(), offer)) {
+            None | Some(Ok(None)) => return Ok((Ok(state), is_verified)),
+            Some(Err(round)) => return Ok((Err(round), is_verified)),
+            Some(Ok(Some(after))) => Arc::new(after),
+        };
+        let change = Change {
+            before: before.as_deref(),
+            after: &after,
+            origin: Origin::Write(time::now()),
+            written_since: offer.filter(|_| !is_verified).cloned(),
+        };
+        drop(self.commit(key, change)?);
+        Ok((Ok(after), is_verified))
+    }
+}
+
+impl AnsweredHere for Vote {
+    fn replica(&self) -> ReplicaId {
+        self.replica
+    }
+
+    async fn answer(&self, replica: Arc<Replica>, head: RequestHead) -> Result<Voted, Refusal> {
+        let Replica { engine, partitions, voting, .. } = &*replica;
+        let (key, offer, access) = (&self.key, self.offer.as_ref(), Access::Replica(self.replica));
+        partitions.check_access(key.token(), access)?;
+        let (mut state, is_verified) = if offer.is_some() {
+            partitions.writable(key.token()).await;
+            replica.when_there_is_room(|| replica.vote_once(key, offer)).await?
+        } else {
+            replica.vote_once(key, None).await?
+        };
+        if let Ok(state) = &mut state {
+            let batch = voting.batch_of(key).load(Ordering::Acquire);
+            if !mutant("vote-is-not-synced") {
+                in_time(head, engine.batch_synced(batch)).await?;
+            }
+            if event::ARE_READ && !engine.is_batch_synced(batch) {
+                event::note("unsynced_voted", key.token().0, batch);
+            }
+            if offer.is_some_and(|offer| offer.register().accepted != Proposal::default()) {
+                *state = Arc::default();
+            }
+        }
+        // All of this is checked last: what came after the vote must not miss it.
+        partitions.check_access(key.token(), access)?;
+        let partition = partitions.partition_of(key.token());
+        let is_voter =
+            is_verified && !replica.lacks_votes(partition) || mutant("amnesiac-replica-votes");
+        let marks = lock(&voting.marks);
+        let fenced = marks.fenced.get(&partition).copied().unwrap_or(0);
+        let is_current = |known: &Moment| known.process == voting.process && known.count >= fenced;
+        Ok(Voted {
+            moment: Moment { process: voting.process, count: marks.count },
+            fence: partitions.fence(),
+            is_voter,
+            is_current: self.known.iter().any(is_current),
+            state,
+        })
+    }
+}
