@@ -10,21 +10,23 @@ import { Conflict, NotFound } from "./errors.js";
  * @property {string | null} [expires_at]
  * @property {Item[]} [siblings]
  * @property {string} [context]
+ * @property {string} [etag]
  */
 
 /**
  * All values of a key, before a merge.
- * @typedef {{ values: unknown[], context: string, expiresAt?: Date, isLww?: boolean }} Found
+ * @typedef {{ values: unknown[], context: string, expiresAt?: Date, isLww?: boolean,
+ *   etag?: string }} Found
  */
 
 /**
  * Takes apart the response to a read of one key.
- * @param {{ status: number, body: Item, context: string, expiresAt: string, isLww: boolean }}
- *   answer
+ * @param {{ status: number, body: Item, context: string, expiresAt: string, isLww: boolean,
+ *   etag?: string }} answer
  * @returns {Found}
  */
-export function foundInAnswer({ status, body, context, expiresAt, isLww }) {
-  const item = status === 200 ? { value: body, expires_at: expiresAt } : body;
+export function foundInAnswer({ status, body, context, expiresAt, isLww, etag }) {
+  const item = status === 200 ? { value: body, expires_at: expiresAt, etag } : body;
   return { ...foundInItem(item), context, isLww };
 }
 
@@ -42,6 +44,7 @@ export function foundInItem(item) {
     values: siblings.map((sibling) => sibling.value),
     context: item.context ?? "",
     expiresAt: latest ? new Date(latest) : undefined,
+    etag: item.etag,
   };
 }
 
@@ -52,7 +55,7 @@ export function foundInItem(item) {
  * @param {import("./merges.js").Merge<unknown>} [merge]
  * @returns {import("./index.js").Entry<unknown>}
  */
-export function entry(key, { values, context, expiresAt }, merge) {
+export function entry(key, { values, context, expiresAt, etag }, merge) {
   if (values.length === 0) throw notFound(key, context);
   if (!merge && values.length > 1) {
     const count = `${key} has ${values.length} values`;
@@ -60,7 +63,7 @@ export function entry(key, { values, context, expiresAt }, merge) {
     throw new Conflict(message, { values, context });
   }
   const value = merge ? merge.read(merge.merge(values)) : values[0];
-  return { key, value, context, ...(expiresAt && { expiresAt }) };
+  return { key, value, context, ...(expiresAt && { expiresAt }), ...(etag && { etag }) };
 }
 
 /**

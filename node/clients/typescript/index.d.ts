@@ -74,6 +74,35 @@ export class Bucket {
   ): Promise<Seen>;
 
   /**
+   * Changes a value in a linearizable bucket, and returns the new one. `change` gets `undefined`
+   * for a missing key, and runs again whenever another client wrote first. It may throw to write
+   * nothing.
+   */
+  update<Value>(
+    key: string,
+    change: (value: Value | undefined) => Value | Promise<Value>,
+    merge?: undefined,
+    options?: { ttl?: number },
+  ): Promise<Value>;
+
+  /** Writes a key of a linearizable bucket if it has no value. Returns the ETag, or else null. */
+  create(key: string, value: unknown, options?: { ttl?: number }): Promise<string | null>;
+
+  /**
+   * Replaces the value with `etag` in a linearizable bucket. Returns the new ETag, or null if the
+   * key has another value or none.
+   */
+  compareAndSet(
+    key: string,
+    etag: string,
+    value: unknown,
+    options?: { ttl?: number },
+  ): Promise<string | null>;
+
+  /** Deletes the value with `etag` in a linearizable bucket. False if it has another or none. */
+  compareAndDelete(key: string, etag: string): Promise<boolean>;
+
+  /**
    * Returns the value of a key. Without `merge`, several values are a {@link Conflict}. With the
    * context of an earlier call in `after`, the value is at least as new.
    */
@@ -167,6 +196,8 @@ export interface Entry<Seen> {
   context: string;
   /** When the value expires, if it does. Merged siblings have the latest expiry. */
   expiresAt?: Date;
+  /** In a linearizable bucket: digits that rise with each write, for `compareAndSet`. */
+  etag?: string;
 }
 
 /** Any error of this client. */

@@ -3,7 +3,7 @@
 
 import { runBatch } from "./batch.js";
 import { entry, foundInAnswer, foundInItem, notFound } from "./entry.js";
-import { Refused, StarlingError } from "./errors.js";
+import { Refused, StarlingError, Unavailable } from "./errors.js";
 import { stringify } from "./json.js";
 import { Nodes, WAIT_MIN_MS, hasNoNews } from "./nodes.js";
 import { canRequest } from "./transport.js";
@@ -17,6 +17,9 @@ const TTL_MAX_S = 100 * 365 * 24 * 3600;
 
 /** Longest single request of a watch. Proxies often end a request after 60 seconds. */
 const POLL_MAX_MS = 30_000;
+
+/** First and longest bound of the random pause after a lost compare-and-set. */
+const BACKOFF_MS = [2, 200];
 
 export class Store {
   #nodes;
@@ -53,6 +56,7 @@ export class Bucket {
 
   async update(key, change, merge, { ttl } = {}) {
     const deadline = this.#deadline();
+    if (!merge) return this.#updateExactly(key, change, ttl, deadline);
     let found = await this.#read(key, deadline);
     if (found.isLww) {
       const message =
@@ -85,6 +89,19 @@ export class Bucket {
       }
     }
     return merge.read(value);
+  }
+
+  async create(key, value, { ttl } = {}) {
+    return this.#writeIf(undefined, this.#put(key, value, undefined, ttl), this.#deadline());
+  }
+
+  async compareAndSet(key, etag, value, { ttl } = {}) {
+    return this.#writeIf(checked(etag), this.#put(key, value, undefined, ttl), this.#deadline());
+  }
+
+  async compareAndDelete(key, etag) {
+    const request = { method: "DELETE", path: this.#pathOf(key) };
+    return (await this.#writeIf(checked(etag), request, this.#deadline())) !== null;
   }
 
   async get(key, merge, { after } = {}) {
@@ -157,6 +174,34 @@ export class Bucket {
     if (firstError !== undefined) throw firstError;
   }
 
+  async #updateExactly(key, change, ttl, deadline) {
+    for (let backoff = BACKOFF_MS[0]; ; backoff = Math.min(2 * backoff, BACKOFF_MS[1])) {
+      const found = await this.#read(key, deadline);
+      const value = await change(found.values[0]);
+      const expiresAt = ttl === undefined ? found.expiresAt : undefined;
+      const request = this.#put(key, value, undefined, ttl, expiresAt);
+      if ((await this.#writeIf(found.etag, request, deadline)) !== null) return value;
+      if (performance.now() + backoff >= deadline) {
+        throw new Unavailable(`other clients kept writing ${key} first`, { outcomeUnknown: false });
+      }
+      await new Promise((wake) => setTimeout(wake, Math.random() * backoff));
+    }
+  }
+
+  /**
+   * Writes if the key has `etag`, or without one no value. Returns the new ETag, which is empty
+   * after a delete, or null if it has not.
+   */
+  async #writeIf(etag, request, deadline) {
+    const condition = etag ? { "If-Match": `"${etag}"` } : { "If-None-Match": "*" };
+    try {
+      return (await this.#ask({ ...request, condition, mayRepeat: false }, deadline)).etag ?? "";
+    } catch (error) {
+      if (error instanceof Refused && error.status === 412) return null;
+      throw error;
+    }
+  }
+
   async *#items(query) {
     while (query) {
       const request = { method: "GET", path: this.#pathOf(), query, mayRepeat: true };
@@ -180,6 +225,9 @@ export class Bucket {
       return answer.body.siblings;
     } catch (error) {
       if (error instanceof Refused && error.status === 409) return 0;
+      if (error instanceof Refused && error.status === 413) {
+        error.message += "; a linearizable bucket needs no merge, so its values need not grow";
+      }
       throw error;
     }
   }
@@ -231,6 +279,13 @@ export class Bucket {
   #deadline() {
     return performance.now() + this.#timeout;
   }
+}
+
+/** Refuses what is no ETag, such as the `undefined` of an entry from another kind of bucket. */
+function checked(etag) {
+  if (typeof etag === "string" && /^[0-9]+$/.test(etag)) return etag;
+  const message = `${JSON.stringify(String(etag))} is no ETag of a linearizable bucket`;
+  throw new Refused(message, { status: 400, kind: "bad-parameter" });
 }
 
 function secondsUntil(time) {

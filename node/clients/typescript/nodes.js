@@ -114,7 +114,7 @@ export class Nodes {
     const timeoutMs = Math.min(Math.max(Math.floor(timeout * 0.9), 1), TIMEOUT_MAX_MS);
     const search = searchOf({ ...query, timeout_ms: timeoutMs });
     if (wait) search.set("wait", `${wait}ms`);
-    const headers = { ...this.#headers };
+    const headers = { ...this.#headers, ...request.condition };
     if (context) headers["Causal-Context"] = context;
     if (expiresAt) headers["Expires-At"] = expiresAt;
     const controller = new AbortController();
@@ -150,6 +150,7 @@ export class Nodes {
       context: response.header("Causal-Context") ?? "",
       expiresAt: response.header("Expires-At"),
       isLww: response.header("Conflict-Policy") === "lww",
+      etag: response.header("ETag")?.replace(/^W\/|"/g, ""),
       body: answer,
     };
   }
@@ -163,7 +164,7 @@ export function attemptTime(request, timeout, deadline) {
 /** Returns the error that a status means, or null. A key without a value is none. */
 export function errorOf(status, problem, isWrite) {
   if ([200, 300, 304].includes(status) || problem.type === "no-such-key") return null;
-  if (status < 500 && status !== 408 && status !== 429) {
+  if ((status < 500 && status !== 408 && status !== 429) || problem.type === "no-conditions") {
     return new Refused(problem.detail, { status, kind: problem.type ?? "" });
   }
   // Only a proxy leaves out the type, and it does not know the outcome.

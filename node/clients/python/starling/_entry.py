@@ -22,6 +22,8 @@ class Entry:
     """Stands for what was read. A `put` or `delete` with it replaces exactly that."""
     expires_at: datetime | None = field(default=None, compare=False)
     """When the value expires, in UTC. `None`: never. Merged siblings have the latest expiry."""
+    etag: str | None = field(default=None, compare=False)
+    """In a linearizable bucket: digits that rise with each write, for `compare_and_set`."""
 
 
 @dataclass(frozen=True)
@@ -32,11 +34,12 @@ class Found:
     context: str
     expires_at: datetime | None = None
     is_lww: bool = False
+    etag: str | None = None
 
     @staticmethod
     def of_answer(answer: Answer) -> Found:
         """Takes apart the response to a read of one key."""
-        one = {"value": answer.body, "expires_at": answer.expires_at}
+        one = {"value": answer.body, "expires_at": answer.expires_at, "etag": answer.etag}
         item = one if answer.status == 200 else answer.body
         return Found.of_item({**item, "context": answer.context}, answer.is_lww)
 
@@ -50,7 +53,7 @@ class Found:
             # These times sort as text.
             expires_at = datetime.fromisoformat(max(times).replace("Z", "+00:00"))
         values = [sibling["value"] for sibling in siblings]
-        return Found(values, item.get("context", ""), expires_at, is_lww)
+        return Found(values, item.get("context", ""), expires_at, is_lww, item.get("etag"))
 
     def entry(self, key: str, merge: Merge[Any] | None) -> Entry:
         """Returns one value. Raises `NotFound`, `Conflict`, or what `merge` raises."""
@@ -61,7 +64,7 @@ class Found:
             text = f"{count}: give a merge, or write one with their context"
             raise Conflict(text, self.values, self.context)
         value = merge.read(merge.merge(self.values)) if merge else self.values[0]
-        return Entry(key, value, self.context, self.expires_at)
+        return Entry(key, value, self.context, self.expires_at, self.etag)
 
 
 def not_found(key: str, context: str) -> NotFound:

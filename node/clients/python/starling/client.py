@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -16,7 +17,7 @@ from ._batch import Delete, Get, Put
 from ._entry import Entry as Entry
 from ._entry import Found, not_found
 from ._json import dumps
-from .errors import Refused, StarlingError
+from .errors import Refused, StarlingError, Unavailable
 from .merges import Merge
 from .nodes import WAIT_MIN_S, Answer, Nodes, Request, has_no_news
 
@@ -27,6 +28,9 @@ _TTL_MAX_S = 100 * 365 * 24 * 3600
 
 _POLL_MAX_S = 30.0
 """Longest single request of a watch. Proxies often end a request after 60 seconds."""
+
+_BACKOFF_S = (0.002, 0.2)
+"""First and longest bound of the random pause after a lost compare-and-set."""
 
 
 class Store:
@@ -91,7 +95,12 @@ class Bucket:
         self._timeout_s = timeout_s
 
     def update(
-        self, key: str, change: Callable[[T], T], merge: Merge[T], *, ttl: int | None = None
+        self,
+        key: str,
+        change: Callable[[T], T],
+        merge: Merge[T] | None = None,
+        *,
+        ttl: int | None = None,
     ) -> T:
         """Changes a value and returns the new one.
 
@@ -101,8 +110,13 @@ class Bucket:
 
         With `ttl` the key lives for so many seconds. Without, it keeps its expiry. A
         last-write-wins bucket is refused: it drops concurrent writes before they can be merged.
+
+        Without `merge`, the bucket must be linearizable. `change` then gets `None` for a missing
+        key, and runs again whenever another client wrote first. It may raise to write nothing.
         """
         deadline = self._deadline()
+        if merge is None:
+            return self._update_exactly(key, change, ttl, deadline)
         found = self._read(key, deadline)
         if found.is_lww:
             text = (
@@ -128,6 +142,25 @@ class Bucket:
                     value = merge.merge(found.values)
                     self._write(key, value, found, ttl, deadline)
         return merge.read(value)
+
+    def create(self, key: str, value: Any, *, ttl: int | None = None) -> str | None:
+        """Writes a key of a linearizable bucket if it has no value. Returns the ETag, or `None` if
+        it has one."""
+        return self._write_if(None, self._put(key, value, "", ttl, None), self._deadline())
+
+    def compare_and_set(
+        self, key: str, etag: str, value: Any, *, ttl: int | None = None
+    ) -> str | None:
+        """Replaces the value with `etag` in a linearizable bucket. Returns the new ETag, or `None`
+        if the key has another value or none."""
+        request = self._put(key, value, "", ttl, None)
+        return self._write_if(_checked(etag), request, self._deadline())
+
+    def compare_and_delete(self, key: str, etag: str) -> bool:
+        """Deletes the value with `etag` in a linearizable bucket. False if the key has another
+        value or none."""
+        request = Request("DELETE", self._path_of(key))
+        return self._write_if(_checked(etag), request, self._deadline()) is not None
 
     def get(self, key: str, merge: Merge[Any] | None = None, *, after: str = "") -> Entry:
         """Returns the value of a key. Without `merge`, several values raise `Conflict`. With the
@@ -229,6 +262,33 @@ class Bucket:
         if first_error is not None:
             raise first_error
 
+    def _update_exactly(
+        self, key: str, change: Callable[[Any], T], ttl: int | None, deadline: float
+    ) -> T:
+        backoff_s = _BACKOFF_S[0]
+        while True:
+            found = self._read(key, deadline)
+            value = change(found.values[0] if found.values else None)
+            request = self._put(key, value, "", ttl, found.expires_at if ttl is None else None)
+            if self._write_if(found.etag, request, deadline) is not None:
+                return value
+            if time.monotonic() + backoff_s >= deadline:
+                raise Unavailable(f"other clients kept writing {key} first", False)
+            time.sleep(random.SystemRandom().uniform(0, backoff_s))
+            backoff_s = min(2 * backoff_s, _BACKOFF_S[1])
+
+    def _write_if(self, etag: str | None, request: Request, deadline: float) -> str | None:
+        """Writes if the key has `etag`, or without one no value. Returns the new ETag, which is
+        empty after a delete. `None`: it has not."""
+        condition = {"If-Match": f'"{etag}"'} if etag else {"If-None-Match": "*"}
+        try:
+            answer = self._ask(replace(request, condition=condition, may_repeat=False), deadline)
+        except Refused as error:
+            if error.status != 412:
+                raise
+            return None
+        return answer.etag or ""
+
     def _items(self, query: dict[str, str]) -> Iterator[Mapping[str, Any]]:
         while True:
             page = self._ask(Request("GET", self._path_of(), query), self._deadline()).body
@@ -247,6 +307,9 @@ class Bucket:
         try:
             answer = self._ask(request, deadline)
         except Refused as error:
+            if error.status == 413:
+                advice = "a linearizable bucket needs no merge, so its values need not grow"
+                raise Refused(f"{error}; {advice}", error.status, error.kind) from error
             if error.status != 409:
                 raise
             return 0
@@ -285,6 +348,13 @@ class Bucket:
 
     def _deadline(self) -> float:
         return time.monotonic() + self._timeout_s
+
+
+def _checked(etag: str | None) -> str:
+    """Refuses what is no ETag, such as the `None` of an entry from another kind of bucket."""
+    if not (isinstance(etag, str) and etag.isascii() and etag.isdigit()):
+        raise Refused(f"{etag!r} is no ETag of a linearizable bucket", 400, "bad-parameter")
+    return etag
 
 
 def _query(**parameters: object) -> dict[str, str]:

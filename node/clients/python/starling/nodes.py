@@ -60,6 +60,8 @@ class Request:
     expires_at: str | None = None
     wait_until: float | None = None
     """Makes it a long poll that ends at this time of `time.monotonic`, at whichever node."""
+    condition: Mapping[str, str] = field(default_factory=dict)
+    """`If-Match` or `If-None-Match`."""
 
 
 @dataclass(frozen=True)
@@ -71,6 +73,7 @@ class Answer:
     body: Any
     expires_at: str | None = None
     is_lww: bool = False
+    etag: str | None = None
 
 
 class Nodes:
@@ -170,7 +173,8 @@ class _Node:
             raise failure
         context = response.getheader("Causal-Context", "")
         is_lww = response.getheader("Conflict-Policy") == "lww"
-        return Answer(status, context, answer, response.getheader("Expires-At"), is_lww)
+        etag = response.getheader("ETag", "").removeprefix("W/").strip('"') or None
+        return Answer(status, context, answer, response.getheader("Expires-At"), is_lww, etag)
 
     def rest(self) -> None:
         """Lets other nodes be asked first for a while."""
@@ -200,7 +204,7 @@ class _Node:
         wait = {"wait": f"{math.ceil(wait_s * 1000)}ms"} if wait_s else {}
         query = urlencode({**request.query, **wait, "timeout_ms": timeout_ms})
         deadline += wait_s
-        headers = dict(self._headers)
+        headers = {**self._headers, **request.condition}
         if request.context:
             headers["Causal-Context"] = request.context
         if request.expires_at:
@@ -267,7 +271,7 @@ def error_of(
     if status in (200, 300, 304) or kind == "no-such-key":
         return None
     text = problem.get("detail", "")
-    if status < 500 and status not in (408, 429):
+    if (status < 500 and status not in (408, 429)) or kind == "no-conditions":
         return Refused(text, status, kind)
     # Only a proxy leaves out the type, and it does not know the outcome.
     is_unknown = problem.get("outcome") == "unknown" or not kind

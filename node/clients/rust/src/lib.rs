@@ -21,6 +21,7 @@ mod batch;
 mod error;
 mod finite;
 mod json;
+mod linearizable;
 mod listing;
 pub mod merges;
 mod nodes;
@@ -392,6 +393,10 @@ impl Bucket {
                 Ok(written["siblings"].as_u64().unwrap_or(1))
             }
             Err(Error::Refused { status: 409, .. }) => Ok(0),
+            Err(Error::Refused { status: status @ 413, text, kind }) => {
+                let advice = "a linearizable bucket needs no merge, so its values need not grow";
+                Err(Error::Refused { text: format!("{text}; {advice}"), status, kind })
+            }
             Err(error) => Err(error),
         }
     }

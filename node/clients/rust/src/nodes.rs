@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
+use hyper::header::{AUTHORIZATION, HOST, HeaderName, HeaderValue};
 use hyper::{Method, Uri};
 use rustls::pki_types::ServerName;
 use serde::Deserialize;
@@ -53,6 +53,8 @@ pub(crate) struct Request<'a> {
     pub(crate) context: &'a str,
     /// When the value expires, as a read has returned it.
     pub(crate) expires_at: Option<String>,
+    /// `If-Match` or `If-None-Match`.
+    pub(crate) condition: Option<(HeaderName, String)>,
     pub(crate) value: Bytes,
     pub(crate) may_repeat: bool,
     pub(crate) poll: Option<Poll>,
@@ -75,6 +77,7 @@ impl<'a> Request<'a> {
             query,
             context: "",
             expires_at: None,
+            condition: None,
             value: Bytes::new(),
             may_repeat: true,
             poll: None,
@@ -89,6 +92,7 @@ pub(crate) struct Answer {
     pub(crate) expires_at: Option<String>,
     /// True if the key is in a last-write-wins bucket.
     pub(crate) is_lww: bool,
+    pub(crate) etag: Option<String>,
     pub(crate) body: Box<RawValue>,
 }
 
@@ -124,7 +128,7 @@ impl Problem {
         if matches!(status, 200 | 300 | 304) || kind == "no-such-key" {
             return Ok(());
         }
-        if status < 500 && !matches!(status, 408 | 429) {
+        if status < 500 && !matches!(status, 408 | 429) || kind == "no-conditions" {
             return Err(Error::Refused { text: detail, status, kind });
         }
         // Only a proxy leaves out the type, and it does not know the outcome.
@@ -372,6 +376,9 @@ impl Node {
         if let Some(expires_at) = &request.expires_at {
             headers.insert("expires-at", HeaderValue::from_str(expires_at)?);
         }
+        if let Some((name, tags)) = &request.condition {
+            headers.insert(name, HeaderValue::from_str(tags)?);
+        }
         *is_sent = true;
         let answer = sender.send(message, ANSWER_BYTES_MAX).await;
         *is_sent = !matches!(answer, Err(http1::Error::NotSent(..)));
@@ -381,11 +388,12 @@ impl Node {
         let context = header("causal-context").unwrap_or_default().to_owned();
         let expires_at = header("expires-at").map(str::to_owned);
         let is_lww = header("conflict-policy") == Some("lww");
+        let etag = header("etag").map(|tag| tag.trim_start_matches("W/").replace('"', ""));
         let body = answer.into_body();
         self.state().unused.push((sender, Instant::now()));
         // This fails for the page of a proxy, which is no JSON.
         let body = serde_json::from_slice(if status == 304 { b"null" } else { &body[..] })?;
-        Ok(Answer { status, context, expires_at, is_lww, body })
+        Ok(Answer { status, context, expires_at, is_lww, etag, body })
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {

@@ -21,6 +21,9 @@ pub struct RawEntry {
     pub context: String,
     /// When the last value expires, in RFC 3339. `None`: one of them never does.
     pub expires_at: Option<String>,
+    /// In a linearizable bucket: digits that rise with each write, for
+    /// [`compare_and_set`](crate::Bucket::compare_and_set).
+    pub etag: Option<String>,
 }
 
 /// One page of a listing.
@@ -39,6 +42,7 @@ pub(crate) struct Item {
     #[serde(deserialize_with = "present")]
     value: Option<Box<RawValue>>,
     expires_at: Option<String>,
+    etag: Option<String>,
     siblings: Vec<Item>,
 }
 
@@ -52,7 +56,12 @@ impl RawEntry {
             404 => Item::default(),
             _ => answer.parse()?,
         };
-        Ok(Self::of_item(Item { key: key.to_owned(), context: answer.context, ..item }))
+        Ok(Self::of_item(Item {
+            key: key.to_owned(),
+            context: answer.context,
+            etag: answer.etag,
+            ..item
+        }))
     }
 
     /// Collects the values of a key. Deleted siblings have none.
@@ -65,7 +74,7 @@ impl RawEntry {
         let expiries: Option<Vec<String>> = expiries.into_iter().collect();
         // These times sort as text.
         let expires_at = expiries.into_iter().flatten().max();
-        Self { key: item.key, values, context: item.context, expires_at }
+        Self { key: item.key, values, context: item.context, expires_at, etag: item.etag }
     }
 
     /// Parses the values, as [`Bucket::get`](crate::Bucket::get) does.
