@@ -8,6 +8,7 @@ pub(crate) mod data;
 pub(crate) mod network;
 pub(crate) mod operator;
 pub(crate) mod protocol;
+pub(crate) mod registers;
 
 use std::ops::{Deref, DerefMut};
 
@@ -21,6 +22,7 @@ pub(crate) struct Observed {
     pub(crate) data: data::Data,
     pub(crate) protocol: protocol::Protocol,
     pub(crate) operator: operator::Operator,
+    pub(crate) registers: registers::Registers,
 }
 
 impl From<Evidence> for Observed {

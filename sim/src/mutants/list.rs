@@ -20,6 +20,7 @@ pub(super) const CLASSES: &[(&str, &[Bug])] = &[
     ("HTTP", HTTP),
     ("liveness", LIVENESS),
     ("security", SECURITY),
+    ("registers", REGISTERS),
 ];
 
 /// One of each class, which one of the first 64 seeds finds.
@@ -37,6 +38,7 @@ pub(super) const EASY: &[&str] = &[
     "batch-answers-are-out-of-order",
     "flush-wakes-no-writers",
     "plain-callers-are-let-in",
+    "vote-is-not-synced",
 ];
 
 const STORAGE: &[Bug] = &[
@@ -329,4 +331,29 @@ const SECURITY: &[Bug] = &[
     ("plain-callers-are-let-in", "a caller without encryption is accepted as a member"),
     ("gossip-without-secret-is-read", "gossip is read though it was sealed without the secret"),
     ("any-certificate-will-do", "a member may use the certificate of another one"),
+];
+
+const REGISTERS: &[Bug] = &[
+    ("accept-ignores-the-promise", "an acceptor takes a proposal below its promise"),
+    ("hint-counts-as-a-vote", "a replica that is down counts as a vote, as a hint would"),
+    ("vote-is-not-synced", "an acceptor responds before its state is synced"),
+    ("amnesiac-replica-votes", "a replica votes although it has lost data"),
+    ("recovery-asks-too-few", "a replica votes again after it has copied one helper too few"),
+    ("recovery-ends-no-round", "a helper of a recovery still counts in rounds that began before"),
+    ("repaired-proposal-looks-chosen", "a read counts a copy that is below its own promise"),
+    ("listing-shows-unchosen-proposals", "a listing shows what the replicas' pages hold"),
+    ("read-returns-a-half-done-write", "a read returns the highest proposal of a majority"),
+    (
+        "retry-ignores-its-own-write",
+        "a proposer applies a command again that another one has completed",
+    ),
+    ("forgotten-write-is-repeated", "a proposer repeats a command whose fate it cannot know"),
+    ("any-command-is-sent-twice", "a write without an ETag goes to a second proposer too"),
+    ("lost-command-gets-412", "a command whose first proposer was lost may get 412"),
+    ("collected-ballots-are-forgotten", "an acceptor has no floor"),
+    ("promises-stay-for-ever", "a register that has only a promise is never collected"),
+    ("expiry-of-a-register-is-not-written", "each node hides an expired register by its own clock"),
+    ("register-counts-one-datacenter", "a register needs a majority of the local replicas alone"),
+    ("register-counts-only-the-new-majority", "while N changes, the old majority is not needed"),
+    ("all-nodes-propose", "commands are not sent to one proposer"),
 ];

@@ -31,6 +31,8 @@
 //! | 7 | a stop that `may-stop` allows fails no request | `may_stop` |
 //! | 10 | the final ring is the one that operators asked for | `ring_change` |
 //! | 13 | a token has its rights while it is valid, and no others | `access` |
+//! | 14 | the requests for a register have one order | `linearizable` |
+//! | 3, 7 | a register works with a majority, and leaves no state | `register_progress` |
 //!
 //! Each file begins with the promise, what it accuses, and what excuses it until when. Two rules
 //! hold for all:
@@ -72,6 +74,7 @@ mod handoff;
 mod knowledge;
 mod latency;
 mod ledger;
+mod linearizable;
 mod lost;
 mod may_stop;
 mod meeting;
@@ -80,6 +83,7 @@ mod patch;
 mod phantom;
 mod pruned;
 mod refusals;
+mod register_progress;
 mod renewal;
 mod resurrection;
 mod ring_change;
@@ -104,7 +108,7 @@ use story::Story;
 
 /// The name and statement of each invariant, in the order of the points: as in
 /// `sim/docs/invariants.md`.
-const PROMISES: [&str; 13] = [
+const PROMISES: [&str; 14] = [
     "lost-write: An acked write survives, unless a write that had seen it replaces it.",
     "phantom-value: Every value that is read was written to that key.",
     "convergence: After faults end, replicas become byte-equal without any client request.",
@@ -118,9 +122,10 @@ const PROMISES: [&str; 13] = [
     "durability: With sync: always, an acked write survives a power loss on all machines.",
     "bounds: Memory, queues and connections stay within their limits.",
     "access-control: A request is served only with a valid access token that has the right.",
+    "linearizability: In a linearizable bucket, a request takes effect at one moment, at most once.",
 ];
 
-/// What the store promises at `point`, from 1 to 13.
+/// What the store promises at `point`, from 1 to 14.
 pub fn promise(point: u8) -> &'static str {
     PROMISES[usize::from(point) - 1]
 }
@@ -138,7 +143,7 @@ pub(crate) fn names() -> impl Iterator<Item = &'static str> {
 /// A broken promise.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Violation {
-    /// The number of the invariant in `sim/docs/invariants.md`, from 1 to 13.
+    /// The number of the invariant in `sim/docs/invariants.md`, from 1 to 14.
     pub point: u8,
     /// The key; `None`: it concerns none.
     pub key: Option<KeyIndex>,
@@ -228,6 +233,8 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     ring_change::check_loss(evidence, &mut found);
     buckets::check(evidence, &mut found);
     access::check(evidence, &mut found);
+    linearizable::check(evidence, &mut found);
+    register_progress::check(evidence, &mut found);
     found.violations.sort_by_key(|(check, v)| (v.point, check.is_liveness));
     let mut count = [0_usize; PROMISES.len() + 1];
     found.violations.retain(|(_, v)| {

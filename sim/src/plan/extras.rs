@@ -23,8 +23,20 @@ pub(crate) struct Extras {
     pub(crate) global_clients: Vec<ClientNo>,
     /// Listings of a bucket whose `limit` is a multiple of 3 ask for the prefix `k1`.
     pub(crate) prefix_listings: bool,
+    /// Further clients use the keys of a linearizable bucket.
+    pub(crate) registers: Option<Registers>,
     /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
     pub(crate) stops: Vec<Stop>,
+}
+
+/// The clients of the linearizable bucket. The seed decides their requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Registers {
+    pub(crate) clients: u32,
+    pub(crate) keys: u32,
+    /// All clients send a request at each multiple of this, so that they race.
+    pub(crate) every_ms: u64,
 }
 
 /// An option of the ring changes that have this `at_ms`. Without such a change it does nothing.
@@ -88,6 +100,13 @@ impl Extras {
         named.try_for_each(|node| plan.check_node(node))?;
         if plan.changes_copies() && !(self.global_clients.is_empty() && self.stops.is_empty()) {
             return Err("`global_clients` and `stops` need a constant replication factor".into());
+        }
+        if let Some(Registers { clients, keys, every_ms }) = self.registers {
+            if !(1..=16).contains(&clients) || !(1..=64).contains(&keys) || every_ms == 0 {
+                return Err("`registers` needs 1 to 16 clients, 1 to 64 keys and a pause".into());
+            } else if plan.settings.requests_in_flight_max.is_some() {
+                return Err("`registers` cannot go with `requests_in_flight_max`".into());
+            }
         }
         if let Some(seconds) = self.autojoin_s {
             if !(1..=AUTOJOIN_S_MAX).contains(&seconds) {
@@ -170,6 +189,7 @@ mod tests {
         };
         for (extra, expected) in [
             (r#""access":{"expire_s":1}"#, "needs a cluster secret"),
+            (r#""registers":{"clients":0,"keys":1,"every_ms":9}"#, "needs 1 to 16 clients"),
             (r#""autojoin_s":0"#, "use 1 to 10"),
             (r#""autojoin_s":1"#, "needs a first ring change"),
             (r#""global_clients":["c9"]"#, "there is no client c9"),

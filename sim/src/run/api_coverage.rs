@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use hyper::HeaderMap;
 use serde_json::Value;
 use starling::client::Request;
 use starling::service::ring::commit::Asked;
@@ -54,6 +55,8 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("POST /v1/admin/quarantine/acknowledge", "it only silences a warning"),
     ("POST /v1/admin/repair", "replicas must converge without it"),
     ("POST /v1/cluster/stay-out", "it only sets a flag of the process"),
+    ("GET /v1/kv/{bucket}/{key} If-Match", "it only turns the response of a read into 412"),
+    ("PATCH /v1/kv/{bucket}/{key} If-None-Match", "it is checked by the same code as for a PUT"),
     ("HEAD /v1/kv/{bucket}/{key}", "the handler of GET, without the value that the checks need"),
     ("PUT /v1/kv/{bucket}/{key} Expires-At", "another way to write `ttl`"),
     ("POST /v1/batch r", SAME),
@@ -66,12 +69,12 @@ const NOT_DRAWN: &[(&str, &str)] = &[
 /// The `about` of the plans whose requests are recorded. Other tests run at the same time.
 const RECORDED: &str = "API coverage";
 
-static SENT: Mutex<Vec<Request>> = Mutex::new(Vec::new());
+static SENT: Mutex<Vec<(Request, HeaderMap)>> = Mutex::new(Vec::new());
 
 /// Records that a client of `plan` sends `request`.
-pub(super) fn record(plan: &Scenario, request: &Request) {
+pub(super) fn record(plan: &Scenario, request: &Request, headers: &HeaderMap) {
     if plan.about == RECORDED {
-        lock(&SENT).push(request.clone());
+        lock(&SENT).push((request.clone(), headers.clone()));
     }
 }
 
@@ -117,6 +120,7 @@ fn features(plan: &Scenario) -> BTreeSet<String> {
     let words = commands.split(|letter: char| !letter.is_alphabetic());
     let mut found: BTreeSet<String> = words.map(str::to_owned).collect();
     found.extend(["stops"].iter().zip(&plan.extras.stops).map(|(word, _)| (*word).to_owned()));
+    found.extend(plan.extras.registers.map(|_| "registers".to_owned()));
     let snapshots = plan.faults.iter().filter(|fault| fault.what.name() == "restored_snapshot");
     found.extend(snapshots.map(|_| "snapshot".to_owned()));
     for op in &plan.operations {
@@ -202,7 +206,7 @@ fn offered(document: &Value) -> BTreeSet<String> {
 }
 
 /// The parts of the API that `request` uses.
-fn used(document: &Value, request: &Request) -> Vec<String> {
+fn used(document: &Value, (request, headers): &(Request, HeaderMap)) -> Vec<String> {
     let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
     // The last parameter of a path may hold slashes, so the longest template counts.
     let fits = |template: &&String| {
@@ -215,6 +219,9 @@ fn used(document: &Value, request: &Request) -> Vec<String> {
     let route = format!("{} {template}", request.method);
     let mut parts =
         Vec::from_iter(request.context.iter().map(|_| format!("{route} Causal-Context")));
+    let conditions = ["If-Match", "If-None-Match"].into_iter();
+    let sent = conditions.filter(|name| headers.contains_key(*name));
+    parts.extend(sent.map(|name| format!("{route} {name}")));
     for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
         parts.extend([format!("{route} {name}"), format!("{name}={value}")]);
     }

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use hyper::HeaderMap;
 use starling::client::{Client, ClientError, Request, Response, bearer};
 use starling::domain::access::secret::Secrets;
 use starling::tls::{self, Stream, Tls, Trust};
@@ -62,12 +63,22 @@ impl Caller {
         request: Request,
         deadline: Instant,
     ) -> Result<Response, ClientError> {
+        Ok(self.send_with(request, HeaderMap::new(), deadline).await?.0)
+    }
+
+    /// [`send`](Self::send) with further `headers`. Also returns the ETag of the response.
+    pub(super) async fn send_with(
+        &mut self,
+        request: Request,
+        headers: HeaderMap,
+        deadline: Instant,
+    ) -> Result<(Response, Option<String>), ClientError> {
         #[cfg(test)]
-        super::api_coverage::record(&self.plan, &request);
+        super::api_coverage::record(&self.plan, &request, &headers);
         if let Some(header) = access_token(&self.plan).and_then(|token| bearer(&token).ok()) {
             self.client.set_authorization(header);
         }
-        self.client.send(request, deadline).await
+        self.client.send_with(request, headers, deadline).await
     }
 }
 

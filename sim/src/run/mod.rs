@@ -45,6 +45,7 @@ mod pipeline;
 mod probes;
 mod processes;
 mod recorder;
+mod registers;
 mod ring;
 mod samples;
 mod steps;

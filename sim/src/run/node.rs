@@ -30,6 +30,7 @@ use super::default_config;
 use super::encryption;
 use super::film;
 use super::nodes::{Abilities, Nodes, Question, Site, Trees};
+use super::registers;
 use super::samples;
 
 /// The name of the cluster.
@@ -72,6 +73,7 @@ pub(super) async fn prepare(site: &Site) -> Result<Config, String> {
     if extras.access.is_some() {
         config.security.access = Access::Required;
     }
+    config.linearizable_buckets.extend(extras.registers.map(|_| registers::BUCKET.to_owned()));
     if extras.autojoining(&site.plan).contains(&site.node) {
         config.autojoin_s = extras.autojoin_s.unwrap_or(0);
     }

@@ -17,7 +17,7 @@ use starling_world::{machine, rng, time};
 use tokio::sync::oneshot;
 
 use crate::machine::NodeNo;
-use crate::plan::{Plan, Scenario};
+use crate::plan::Scenario;
 
 use super::cluster::{Cluster, RPC_PORT, address};
 use super::{encryption, node};
@@ -46,7 +46,7 @@ pub(super) async fn let_in(plan: &Arc<Scenario>, cluster: &Cluster) -> Vec<Strin
     answered.await.expect("the observer's machine is never stopped")
 }
 
-async fn accepted(plan: &Plan, own: SocketAddr) -> Vec<String> {
+async fn accepted(plan: &Scenario, own: SocketAddr) -> Vec<String> {
     let mut accepted = Vec::new();
     if is_connected(plan, None).await {
         accepted.push(format!("{CALLED} accepts a caller without encryption as {CLAIMED}"));
@@ -65,8 +65,10 @@ fn called() -> SocketAddr {
 }
 
 /// True if the node takes this caller for [`CLAIMED`].
-async fn is_connected(plan: &Plan, tls: Option<Tls>) -> bool {
-    let policies = node::config(plan, CLAIMED).policies().digest();
+async fn is_connected(plan: &Scenario, tls: Option<Tls>) -> bool {
+    let linearizable = plan.extras.registers.iter().map(|_| super::registers::BUCKET.to_owned());
+    let policies = node::config(plan, CLAIMED).policies();
+    let policies = policies.with_linearizable(linearizable.collect()).digest();
     let local = LocalInfo::new(node::CLUSTER, &CLAIMED.to_string(), NodeId(1), 1);
     let local = local.with_policies(policies).with_tls(tls);
     let peers = Peers::start(&local, Vec::new(), rpc::Options::default());

@@ -12,7 +12,7 @@ use super::nodes::Abilities;
 use super::processes::Processes;
 use super::recorder::Recorder;
 use super::ring::Changes;
-use super::{Driven, buckets, budget, client, extras, film, outsiders};
+use super::{Driven, buckets, budget, client, extras, film, outsiders, registers};
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
@@ -35,6 +35,7 @@ pub(super) struct Workload {
     healed: Healed,
     rings: Vec<Ring>,
     buckets: Option<BucketProbe>,
+    registers: Option<registers::Workload>,
     /// Sentences about what an operator found wrong.
     wrong: Vec<String>,
 }
@@ -60,6 +61,7 @@ impl Workload {
             late: None,
             healed: Healed::default(),
             buckets: None,
+            registers: None,
             rings: Vec::new(),
             wrong: Vec::new(),
         }
@@ -75,6 +77,7 @@ impl run::Workload for Workload {
 
     async fn prepare(&mut self) -> Vec<String> {
         let owners = if self.abilities.hints { self.plan.owners() } else { Vec::new() };
+        self.registers = registers::Workload::prepare(&self.cluster).await;
         let homes = self.cluster.homes(&self.plan.keys()).await;
         homes.map(|homes| self.recorder.set_homes(homes, &owners)).err().into_iter().collect()
     }
@@ -84,6 +87,7 @@ impl run::Workload for Workload {
     }
 
     fn begin(&mut self, start_ns: u64) {
+        self.registers.iter_mut().for_each(|registers| registers.begin(start_ns));
         let Self { plan, cluster, recorder, abilities, .. } = self;
         extras::start(cluster, start_ns);
         self.clients = Some(client::start_all(plan, cluster, recorder, start_ns));
@@ -100,10 +104,16 @@ impl run::Workload for Workload {
         let Self { plan, cluster, recorder, abilities, changes, .. } = self;
         let clients = self.clients.take().expect("the clients have begun");
         let mut stuck = client::join_all(clients, plan).await;
+        if let Some(registers) = &mut self.registers {
+            registers.join().await;
+        }
         cluster.upgrade().await;
         stuck.extend(self.late.take());
         self.healed = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck).await;
         self.rings = changes.take().map(|changes| changes.take()).unwrap_or_default();
+        if let Some(registers) = self.registers.as_mut().filter(|_| stuck.is_empty()) {
+            stuck.extend(registers.finish().await.err());
+        }
         if stuck.is_empty() && abilities.hints {
             self.buckets = buckets::probe(plan, cluster).await;
             self.wrong = self.faults.check_snapshots().await;
@@ -114,7 +124,17 @@ impl run::Workload for Workload {
 
     fn evidence(self) -> Driven {
         let Self {
-            plan, abilities, cluster, faults, recorder, healed, rings, wrong, buckets, ..
+            plan,
+            abilities,
+            cluster,
+            faults,
+            recorder,
+            healed,
+            rings,
+            wrong,
+            buckets,
+            registers,
+            ..
         } = self;
         let evidence = Evidence {
             history: recorder.take(),
@@ -131,6 +151,7 @@ impl run::Workload for Workload {
         };
         let mut evidence = Observed::from(evidence);
         evidence.operator.buckets = buckets;
+        evidence.registers = registers.map(registers::Workload::evidence).unwrap_or_default();
         Driven {
             evidence,
             stuck: Vec::new(),

@@ -253,7 +253,7 @@ impl Health<'_> {
     }
 
     /// True if `to` has been silent for so long that `from` sends it no request.
-    pub(super) fn is_absent(self, from: NodeNo, to: NodeNo) -> bool {
+    pub(in crate::oracle) fn is_absent(self, from: NodeNo, to: NodeNo) -> bool {
         let silent_ns = match self.evidence.network.layout {
             Some(_) => SILENT_NS + self.delay_ns(from.into(), to.into()),
             None => self.evidence.rules.detection_ns,

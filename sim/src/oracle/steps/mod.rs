@@ -78,6 +78,11 @@ const SELF_CHECKS: [(&str, Check, &str); crate::events::SECOND_LOOKS.len()] = [
         "suspects a member, and has never asked another one to ping any",
     ),
     (
+        "unsynced_voted",
+        Check::safety(14, "sync-before-register-vote"),
+        "voted on a register whose state was not synced",
+    ),
+    (
         "unverified_answered",
         Check::safety(6, "unverified-copy-read"),
         "answered a read with a copy that may lack acked writes",

@@ -2,7 +2,7 @@
 //! access tokens and operators' commands. Nodes of the last release need not pass these.
 
 use super::super::access::Access;
-use super::super::extras::{Adjustment, ChangeOption, Extras, Stop};
+use super::super::extras::{Adjustment, ChangeOption, Extras, Registers, Stop};
 use super::super::{At, Fault, FaultKind, Level, NodePlan, Plan, RingChange};
 use super::size::Size;
 use super::{FAULTS_MS, Shape, dead_ends, draw_shape, draw_sized};
@@ -53,8 +53,18 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         creation_clients: draw_creation_clients(dice, plan),
         global_clients: draw_global_clients(dice, plan),
         prefix_listings: dice.stream("prefix listings", 0, 0).chance(50),
+        registers: draw_registers(dice, plan),
         stops: draw_stops(dice, plan, access),
     }
+}
+
+fn draw_registers(dice: Dice, plan: &Plan) -> Option<Registers> {
+    let mut die = dice.stream("registers", 0, 0);
+    (die.chance(60) && plan.settings.requests_in_flight_max.is_none()).then(|| Registers {
+        clients: die.within(2, 4) as u32,
+        keys: die.pick(&[1, 2, 4, 12]),
+        every_ms: die.within(150, 450),
+    })
 }
 
 /// Lets the nodes of the only change leave, and then join again by themselves.

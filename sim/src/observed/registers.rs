@@ -1,0 +1,79 @@
+//! Evidence about the linearizable bucket.
+
+use crate::machine::{ClientNo, NodeNo};
+
+/// What its clients saw. Without requests, the plan has no such bucket.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Registers {
+    /// In the order of their ends. A listing has one for each key.
+    pub(crate) requests: Vec<Request>,
+    /// The home replicas of each key. Empty: the ring changes.
+    pub(crate) homes: Vec<Vec<NodeNo>>,
+    /// The smallest majority that a key has in the run.
+    pub(crate) majority: usize,
+    /// The nodes that an operator removes or gives up, and from when on.
+    pub(crate) removed: Vec<(NodeNo, u64)>,
+    /// The timeout of each request.
+    pub(crate) timeout_ns: u64,
+    /// After healing: a key that took no write in time. The outer `None`: the run was cut short.
+    pub(crate) unhealed: Option<Option<String>>,
+    /// After all keys were deleted: one that left state. The outer `None`: no run waited for that.
+    pub(crate) uncollected: Option<Option<String>>,
+}
+
+/// A value with its ETag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Version {
+    /// No two PUTs send the same one.
+    pub(crate) value: u64,
+    pub(crate) etag: u64,
+}
+
+/// When a write applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum If {
+    Always,
+    Absent,
+    /// The key has this ETag.
+    Is(u64),
+}
+
+/// What a client wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Asked {
+    Read,
+    Put(If, u64),
+    Delete(If),
+    /// PATCH, if the key still has this version.
+    Renew(Version),
+}
+
+/// What it got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Got {
+    Value(Option<Version>),
+    /// With the new ETag, unless it was a delete.
+    Written(Option<u64>),
+    /// 412, or 404 for a PATCH.
+    Unmet,
+    /// An error that says that nothing was written. 0: there was no connection.
+    Failed(u16),
+    /// Any other error. 0: there was no response.
+    Unknown(u16),
+}
+
+/// One request for one key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Request {
+    pub(crate) client: ClientNo,
+    pub(crate) node: NodeNo,
+    pub(crate) key: usize,
+    pub(crate) asked: Asked,
+    /// The lifetime of what it writes; `None`: for ever.
+    pub(crate) ttl_ns: Option<u64>,
+    /// True for a listing or a read that waits: they need more time than other requests.
+    pub(crate) is_long: bool,
+    pub(crate) got: Got,
+    pub(crate) start_ns: u64,
+    pub(crate) end_ns: u64,
+}

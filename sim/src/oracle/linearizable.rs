@@ -1,0 +1,323 @@
+//! `linearizability`: the requests for a key of a linearizable bucket have one order.
+//!
+//! **Violation:** no order of the requests explains their responses. An ETag must rise with each
+//! write. A request that got 412 or "nothing written" has no effect, and one without a response
+//! has at most one. Expiry is a delete that may come from the value's time on, and must have come
+//! soon after.
+//!
+//! **Cases:** the requests with a response. A listing is a read of each key.
+//!
+//! **Exemptions** hold from the time at which a key's replicas may have lost a chosen value:
+//! `silent-loss` at any one of them, `majority-lost` at so many, or `too-many-orders`.
+
+use starling_harness::{Call, Check as _, Model, Outcome, linearizable};
+
+use super::story::seconds;
+use super::{Check, Ledger, Violation};
+use crate::history::{Effect, Target};
+use crate::machine::{Machine, NodeNo};
+use crate::observed::Observed;
+use crate::observed::registers::{Asked, Got, If, Request, Version};
+
+const LINEARIZABILITY: Check = Check::safety(14, "linearizability");
+const EXPIRY: Check = Check::safety(14, "register-expiry");
+
+/// How far clocks without a fault may be apart.
+const SKEW_NS: u64 = 100_000_000;
+/// The requests before the one that fits nowhere that a violation shows.
+const STORY_MAX: usize = 12;
+
+/// One key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Register {
+    value: Option<Version>,
+    /// The highest ETag so far.
+    highest: u64,
+}
+
+#[derive(Debug, PartialEq)]
+enum Op {
+    Read,
+    /// The ETag is 0 if no client has seen it.
+    Write(If, Option<Version>),
+}
+
+#[derive(Debug, PartialEq)]
+enum Response {
+    Value(Option<Version>),
+    Written,
+    Unmet,
+    /// No request gets this.
+    EtagFell,
+}
+
+impl Model for Register {
+    type Op = Op;
+    type Response = Response;
+
+    fn apply(&mut self, op: &Op) -> Response {
+        let Op::Write(condition, new) = *op else { return Response::Value(self.value) };
+        let holds = match condition {
+            If::Always => true,
+            If::Absent => self.value.is_none(),
+            If::Is(etag) => self.value.is_some_and(|value| value.etag == etag),
+        };
+        let etag = new.map_or(0, |new| new.etag);
+        if !holds {
+            return Response::Unmet;
+        } else if (1..=self.highest).contains(&etag) {
+            return Response::EtagFell;
+        }
+        *self = Self { value: new, highest: self.highest.max(etag) };
+        Response::Written
+    }
+}
+
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+    let all = &evidence.registers.requests;
+    let has_clock_fault = evidence.disturbances.iter().any(|d| d.fault.what == Effect::ClockWrong);
+    for key in 0..all.iter().map(|request| request.key + 1).max().unwrap_or(0) {
+        let mut requests: Vec<&Request> = all.iter().filter(|request| request.key == key).collect();
+        requests.sort_by_key(|request| request.start_ns);
+        let (until_ns, reason) = promise_ends(evidence, key).unwrap_or((u64::MAX, ""));
+        let is_exempt = |one: &&&Request| one.end_ns >= until_ns && response(one.got).is_some();
+        let exempt = requests.iter().filter(is_exempt).count();
+        found.count_many(LINEARIZABILITY, Some(reason), exempt as u64);
+        let calls = calls(&requests, until_ns, has_clock_fault);
+        let checked = linearizable(Register::default()).check(&calls);
+        found.count_many(LINEARIZABILITY, None, checked.cases);
+        for (reason, cases) in checked.exempt {
+            found.count_many(LINEARIZABILITY, Some(reason), cases);
+        }
+        if let Some(violation) = checked.violation {
+            let last = violation.calls.first().map_or(0, |place| calls[*place].id as usize);
+            found.report(LINEARIZABILITY, told(&requests, last, &violation.text));
+        }
+        check_expiry(&requests, has_clock_fault, found);
+    }
+}
+
+/// The time from which on `key` may have lost a chosen value, and the name of that exemption.
+fn promise_ends(evidence: &Observed, key: usize) -> Option<(u64, &'static str)> {
+    let mut losses = losses(evidence, key);
+    let silent = losses.iter().find(|loss| loss.2).map(|loss| (loss.0, "silent-loss"));
+    let mut nodes = std::collections::BTreeSet::new();
+    losses.retain(|loss| nodes.insert(loss.1));
+    let majority = losses.get(evidence.registers.majority.saturating_sub(1));
+    silent.into_iter().chain(majority.map(|loss| (loss.0, "majority-lost"))).min()
+}
+
+/// When a node that may hold `key` lost data, in order, and whether it may not know.
+pub(super) fn losses(evidence: &Observed, key: usize) -> Vec<(u64, NodeNo, bool)> {
+    let registers = &evidence.registers;
+    let injected = evidence.disturbances.iter().filter_map(|d| {
+        let (Target::Machine(Machine::Node(node)), what) = (d.fault.at, d.fault.what) else {
+            return None;
+        };
+        let at_ns = if what == Effect::Damaged { d.start_ns } else { d.end_ns };
+        matches!(what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss).then_some((
+            at_ns,
+            node,
+            what == Effect::SilentLoss,
+        ))
+    });
+    let removed = registers.removed.iter().map(|(node, at_ns)| (*at_ns, *node, false));
+    let mut losses: Vec<_> = injected.chain(removed).collect();
+    losses.retain(|loss| registers.homes.get(key).is_none_or(|homes| homes.contains(&loss.1)));
+    losses.sort_unstable();
+    losses
+}
+
+fn response(got: Got) -> Option<Response> {
+    match got {
+        Got::Value(value) => Some(Response::Value(value)),
+        Got::Written(_) => Some(Response::Written),
+        Got::Unmet => Some(Response::Unmet),
+        Got::Failed(_) | Got::Unknown(_) => None,
+    }
+}
+
+/// What `request` leaves if it takes effect. Without a response, its ETag is the first that any
+/// client has seen with its value: a later one comes from a renewal of that.
+fn written(request: &Request, requests: &[&Request]) -> Option<Version> {
+    let (value, after) = match request.asked {
+        Asked::Put(_, value) => (value, 0),
+        Asked::Renew(version) => (version.value, version.etag),
+        Asked::Read | Asked::Delete(_) => return None,
+    };
+    let seen = requests.iter().filter_map(|other| match other.got {
+        Got::Value(seen) => seen.filter(|seen| seen.value == value && seen.etag > after),
+        Got::Written(_) | Got::Unmet | Got::Failed(_) | Got::Unknown(_) => None,
+    });
+    let etag = match request.got {
+        Got::Written(etag) => etag,
+        Got::Unknown(_) => seen.map(|seen| seen.etag).min(),
+        Got::Value(_) | Got::Unmet | Got::Failed(_) => None,
+    };
+    Some(Version { value, etag: etag.unwrap_or(0) })
+}
+
+/// The history of a key. Responses from `until_ns` on count as lost. An id is a place in `requests`.
+fn calls(requests: &[&Request], until_ns: u64, has_clock_fault: bool) -> Vec<Call<Op, Response>> {
+    let mut calls = Vec::new();
+    for (id, request) in (0..).zip(requests).filter(|(_, request)| request.start_ns < until_ns) {
+        let new = written(request, requests);
+        let op = match request.asked {
+            Asked::Read => Op::Read,
+            Asked::Put(condition, _) | Asked::Delete(condition) => Op::Write(condition, new),
+            Asked::Renew(version) => Op::Write(If::Is(version.etag), new),
+        };
+        let outcome = match response(request.got).filter(|_| request.end_ns < until_ns) {
+            Some(response) => Outcome::Ok(response),
+            None if op == Op::Read || matches!(request.got, Got::Failed(_) | Got::Unmet) => {
+                continue;
+            }
+            None => Outcome::Unknown,
+        };
+        let Request { client, start_ns: from_ns, end_ns: to_ns, .. } = **request;
+        calls.push(Call { id, client, op, outcome, from_ns, to_ns });
+        if let (Some(new), Some(ttl_ns), false) = (new, request.ttl_ns, request.got == Got::Unmet) {
+            let from_ns = from_ns + if has_clock_fault { 0 } else { ttl_ns - SKEW_NS };
+            let (op, outcome) = (Op::Write(If::Is(new.etag), None), Outcome::Unknown);
+            calls.push(Call { id, client, op, outcome, from_ns, to_ns: from_ns });
+        }
+    }
+    calls.sort_by_key(|call| call.from_ns);
+    calls
+}
+
+fn check_expiry(requests: &[&Request], has_clock_fault: bool, found: &mut Ledger) {
+    for write in requests {
+        let (Some(ttl_ns), Got::Written(Some(etag))) = (write.ttl_ns, write.got) else { continue };
+        let is_late = |read: &&Request| {
+            read.start_ns > write.end_ns + ttl_ns + SKEW_NS
+                && matches!(read.got, Got::Value(Some(seen)) if seen.etag == etag)
+        };
+        if found.count(EXPIRY, has_clock_fault.then_some("clock-skew"))
+            && let Some(place) = requests.iter().position(is_late)
+        {
+            found
+                .report(EXPIRY, told(requests, place, &format!("#{place} shows an expired value")));
+        }
+    }
+}
+
+/// A violation that ends with the request at the place `last`.
+fn told(requests: &[&Request], last: usize, text: &str) -> Violation {
+    let line = |(place, request): (usize, &&Request)| {
+        let Request { client, node, asked, got, start_ns, end_ns, .. } = **request;
+        let (from, took) = (seconds(start_ns), seconds(end_ns - start_ns));
+        format!("#{place} {from} +{took} {client} -> {node}  {asked:?}  =>  {got:?}")
+    };
+    let end_ns = requests[last].end_ns;
+    let lines = requests.iter().enumerate().skip(last.saturating_sub(STORY_MAX));
+    let story = lines.take_while(|(_, request)| request.start_ns <= end_ns).map(line).collect();
+    let explanation = format!("register {}: {text}.", requests[last].key);
+    Violation { point: 14, key: None, ops: Vec::new(), explanation, story }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Disturbance;
+    use crate::machine::ClientNo;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    /// Requests that follow each other, a second apart.
+    fn evidence(steps: &[(Asked, Got)]) -> Observed {
+        let request = |(at, (asked, got)): (u64, &(Asked, Got))| Request {
+            client: ClientNo(1),
+            node: NodeNo(1),
+            key: 0,
+            asked: *asked,
+            ttl_ns: None,
+            is_long: false,
+            got: *got,
+            start_ns: at * SECOND,
+            end_ns: at * SECOND + 1,
+        };
+        let mut evidence = Observed::default();
+        evidence.registers.requests = (1..).zip(steps).map(request).collect();
+        evidence.registers.homes = vec![NodeNo::first(3).collect()];
+        evidence.registers.majority = 2;
+        evidence
+    }
+
+    fn passes(evidence: &Observed) -> bool {
+        let mut found = Ledger::default();
+        check(evidence, &mut found);
+        found.violations.is_empty()
+    }
+
+    fn put(condition: If, value: u64, etag: u64) -> (Asked, Got) {
+        (Asked::Put(condition, value), Got::Written(Some(etag)))
+    }
+
+    fn read(value: u64, etag: u64) -> (Asked, Got) {
+        (Asked::Read, Got::Value(Some(Version { value, etag })))
+    }
+
+    const MISSING: (Asked, Got) = (Asked::Read, Got::Value(None));
+
+    #[test]
+    fn only_histories_with_one_order_pass() {
+        let (first, delete) =
+            (put(If::Absent, 1, 10), (Asked::Delete(If::Always), Got::Written(None)));
+        let second = |got| (Asked::Put(If::Is(10), 2), got);
+        for (steps, expected) in [
+            (&[first, put(If::Is(10), 2, 11), read(2, 11)][..], true),
+            (&[first, put(If::Absent, 2, 11)], false),
+            (&[first, second(Got::Unknown(503)), read(1, 10), read(2, 11)], true),
+            (&[first, second(Got::Unknown(503)), read(2, 11), read(1, 10)], false),
+            (&[first, second(Got::Unknown(503)), read(2, 11), read(2, 12)], false),
+            (&[first, second(Got::Failed(503)), read(2, 11)], false),
+            (&[first, second(Got::Unmet)], false),
+            (&[first, delete, put(If::Absent, 2, 11)], true),
+            (&[first, delete, put(If::Absent, 2, 10)], false),
+        ] {
+            assert_eq!(passes(&evidence(steps)), expected, "{steps:?}");
+        }
+    }
+
+    #[test]
+    fn a_value_expires_at_its_time_and_stays_expired() {
+        let (first, shown) = (put(If::Always, 1, 10), read(1, 10));
+        for (steps, has_clock_fault, expected) in [
+            (&[first, shown, MISSING][..], false, true),
+            (&[first, MISSING], false, false),
+            (&[first, shown, shown, shown], false, false),
+            (&[first, MISSING], true, true),
+            (&[first, MISSING, shown], true, false),
+        ] {
+            let mut evidence = evidence(steps);
+            evidence.registers.requests[0].ttl_ns = Some(2 * SECOND);
+            let fault =
+                Disturbance { fault: Effect::ClockWrong.on(NodeNo(2)), start_ns: 0, end_ns: 1 };
+            evidence.disturbances.extend(has_clock_fault.then_some(fault));
+            assert_eq!(passes(&evidence), expected, "{steps:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_silent_loss_or_a_lost_majority_exempts_a_lost_write() {
+        let (known, silent) = (Effect::RolledBack, Effect::SilentLoss);
+        for (faults, expected) in [
+            (&[(known, 1, 2)][..], false),
+            (&[(known, 1, 1), (known, 1, 2)], false),
+            (&[(known, 1, 1), (known, 4, 2)], false),
+            (&[(known, 1, 1), (known, 2, 3)], false),
+            (&[(known, 1, 1), (known, 2, 2)], true),
+            (&[(silent, 1, 2)], true),
+            (&[(silent, 1, 3)], false),
+        ] {
+            let mut evidence = evidence(&[put(If::Always, 1, 10), MISSING]);
+            evidence.disturbances.extend(faults.iter().map(|(what, node, at_s)| Disturbance {
+                fault: what.on(NodeNo(*node)),
+                start_ns: 0,
+                end_ns: at_s * SECOND,
+            }));
+            assert_eq!(passes(&evidence), expected, "{faults:?}");
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The workload of the linearizable bucket: clients that race while the faults go on, and one that
+//! uses each key after healing.
+
+mod client;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use starling_world::process::MachineId;
+use starling_world::{machine, time, trace};
+use tokio::sync::oneshot;
+
+use self::client::Client;
+use super::cluster::{Cluster, add_machine};
+use super::{budget, lock};
+use crate::machine::ClientNo;
+use crate::observed::registers::{Registers, Request};
+use crate::plan::extras;
+
+/// The name of the bucket.
+pub(super) const BUCKET: &str = "cas";
+/// The tag of every other key.
+const TAG: &str = "{t}";
+/// The number of the first client's machine.
+const FIRST_MACHINE: u32 = 10;
+
+type Requests = Arc<Mutex<Vec<Request>>>;
+
+/// The clients of a run, and what they have seen.
+pub(super) struct Workload {
+    cluster: Arc<Cluster>,
+    plan: extras::Registers,
+    requests: Requests,
+    running: Vec<oneshot::Receiver<()>>,
+    seen: Registers,
+}
+
+fn name(key: usize) -> String {
+    format!("{}r{key}", if key % 2 == 1 { TAG } else { "" })
+}
+
+impl Workload {
+    /// Looks where the keys are. `None`: the plan has no such bucket.
+    pub(super) async fn prepare(cluster: &Arc<Cluster>) -> Option<Self> {
+        let (plan, all) = (cluster.plan.extras.registers?, &cluster.plan);
+        let mut workload = Self {
+            cluster: Arc::clone(cluster),
+            plan,
+            requests: Arc::default(),
+            running: Vec::new(),
+            seen: Registers::default(),
+        };
+        let homes = cluster.homes(&workload.keys()).await.ok()?;
+        let later = all.changes.iter().filter_map(|change| change.copies);
+        let later = later.map(|copies| if copies > 0 { copies } else { all.settings.replicas });
+        let fewest = later.map(|copies| copies as usize).fold(homes[0].len(), usize::min);
+        workload.seen = Registers {
+            homes: if all.changes.is_empty() { homes } else { Vec::new() },
+            majority: fewest / 2 + 1,
+            timeout_ns: all.settings.request_timeout_ms * 1_000_000,
+            ..Registers::default()
+        };
+        Some(workload)
+    }
+
+    /// All keys, and one more that is never written.
+    fn keys(&self) -> Vec<String> {
+        (0..=self.plan.keys as usize).map(|key| format!("{BUCKET}/{}", name(key))).collect()
+    }
+
+    /// Starts the clients. The plan's times count from `start_ns`.
+    pub(super) fn begin(&mut self, start_ns: u64) {
+        let all = Arc::clone(&self.cluster.plan);
+        for change in &all.changes {
+            let at_ns = start_ns + change.at_ms * 1_000_000;
+            let gone = change.remove.iter().chain(&change.lost);
+            self.seen.removed.extend(gone.map(|node| (*node, at_ns)));
+        }
+        let end_ns = start_ns + all.length.faults_ms * 1_000_000;
+        for number in 1..=self.plan.clients {
+            let (machine, client) = self.client(number);
+            self.running.push(start(machine, client.race(end_ns)));
+        }
+    }
+
+    fn client(&self, number: u32) -> (MachineId, Client) {
+        let machine = add_machine(&format!("cas client {number}"), FIRST_MACHINE + number);
+        (machine, Client::new(&self.cluster, self.plan, ClientNo(number), &self.requests))
+    }
+
+    /// Waits until the clients have ended.
+    pub(super) async fn join(&mut self) {
+        for ended in self.running.drain(..) {
+            ended.await.expect("the machines of these clients are never stopped");
+        }
+    }
+
+    /// Writes each key of the healed cluster. Some runs then delete all, wait until no node has any
+    /// state left, and write each again.
+    pub(super) async fn finish(&mut self) -> Result<(), String> {
+        let all = Arc::clone(&self.cluster.plan);
+        let collects = all.settings.has_anti_entropy() && all.seed % 4 == 1;
+        let (machine, client) = self.client(self.plan.clients + 1);
+        let unhealed = start(machine, client.write_each(collects)).await.ok().flatten();
+        let goes_on = collects && unhealed.is_none();
+        self.seen.unhealed = Some(unhealed);
+        if goes_on {
+            let within_ms = budget::converge_ms(&all) + budget::collect_ms(&all);
+            self.seen.uncollected = Some(self.left(Duration::from_millis(within_ms)).await?);
+            let (machine, client) = self.client(self.plan.clients + 2);
+            self.seen.unhealed = start(machine, client.write_each(false)).await.ok();
+        }
+        Ok(())
+    }
+
+    /// A key of which some node still has state after `within`.
+    async fn left(&self, within: Duration) -> Result<Option<String>, String> {
+        let (keys, deadline) = (self.keys(), time::now() + within);
+        loop {
+            let mut left = None;
+            for node in self.cluster.plan.node_numbers() {
+                let copies = self.cluster.copies(node, keys.clone()).await?;
+                let held = copies.iter().position(Option::is_some);
+                left = left.or(held.map(|at| format!("{} at {node}", keys[at])));
+            }
+            if left.is_none() || time::now() >= deadline {
+                trace::emit("registers_collected", left.is_none().into(), 0);
+                return Ok(left);
+            }
+            time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    pub(super) fn evidence(self) -> Registers {
+        Registers { requests: std::mem::take(&mut lock(&self.requests)), ..self.seen }
+    }
+}
+
+/// Runs `work` as the process of `machine`.
+fn start<T: Send + 'static>(
+    machine: MachineId,
+    work: impl Future<Output = T> + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (tell, told) = oneshot::channel();
+    machine::start(machine, move || async move {
+        // An error says that the run is over.
+        tell.send(work.await).ok();
+    });
+    told
+}
