@@ -147,6 +147,17 @@ const MEASUREMENTS: &[Measurement] = &[
         ],
     },
     Measurement {
+        command: "run --release --manifest-path tests/peer_bench/Cargo.toml cas",
+        figures: &[
+            plain("compare-and-set, relative to etcd", &["compare-and-set over etcd:", " = "]),
+            plain("linearizable read, relative to etcd", &["read over etcd:", " = "]),
+            seconds(
+                "longest pause of compare-and-set when a node dies",
+                &["longest pause after SIGKILL:"],
+            ),
+        ],
+    },
+    Measurement {
         command: "run --release --manifest-path tests/peer_bench/Cargo.toml size",
         figures: &[
             plain("GET, R=2: 1,000,000 keys relative to 100,000", &["GET R=2, large", " = "]),

@@ -1,5 +1,6 @@
-//! etcd over gRPC, with linearizable reads. Its two messages are encoded by hand.
+//! etcd over gRPC, with linearizable reads. Its messages are encoded by hand.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -32,7 +33,11 @@ pub async fn start(program: &Path) -> Result<Processes> {
 }
 
 /// One connection.
-pub struct Client(SendRequest<Bytes>);
+pub struct Client {
+    sender: SendRequest<Bytes>,
+    /// The revision of each key, if each write is a compare-and-set.
+    revisions: Option<HashMap<u32, u64>>,
+}
 
 /// Connects to the member at the place `at`.
 pub async fn connect(all: &[SocketAddr], at: usize) -> Result<Client> {
@@ -40,7 +45,38 @@ pub async fn connect(all: &[SocketAddr], at: usize) -> Result<Client> {
     stream.set_nodelay(true)?;
     let (sender, connection) = h2::client::handshake(stream).await?;
     tokio::task::spawn_local(connection);
-    Ok(Client(sender))
+    Ok(Client { sender, revisions: None })
+}
+
+/// [`connect`] for writes that are transactions on the key's revision.
+pub async fn connect_comparing(all: &[SocketAddr], at: usize) -> Result<Client> {
+    Ok(Client { revisions: Some(HashMap::new()), ..connect(all, at).await? })
+}
+
+/// A `TxnRequest` that does `put` if `key` has `revision`.
+fn transaction(key: &[u8], mut revision: u64, put: &[u8]) -> Vec<u8> {
+    let (mut compare, mut success, mut out) = (vec![2 << 3, 2], Vec::new(), Vec::new());
+    field(&mut compare, 3, key);
+    compare.push(6 << 3);
+    while revision >= 128 {
+        compare.push(revision as u8 | 128);
+        revision >>= 7;
+    }
+    compare.push(revision as u8);
+    field(&mut success, 2, put);
+    field(&mut out, 1, &compare);
+    field(&mut out, 2, &success);
+    out
+}
+
+/// The revision in a `TxnResponse`; `None`: the comparison failed.
+fn revision(response: &[u8]) -> Option<u64> {
+    let (header, rest) = response.get(2..)?.split_at_checked(usize::from(response[1]))?;
+    let varints = header.split_inclusive(|byte| *byte < 128);
+    let mut numbers =
+        varints.map(|bytes| bytes.iter().rfold(0, |n, b| n << 7 | u64::from(b & 127)));
+    // Tags and values of the cluster's id, the member's id and the revision.
+    numbers.nth(5).filter(|_| rest.starts_with(&[2 << 3, 1]))
 }
 
 /// Appends a protobuf field of fewer than 16,384 bytes.
@@ -61,20 +97,30 @@ impl load::Client for Client {
         if is_put {
             field(&mut message, 2, &load::value());
         }
+        let mut method = if is_put { "Put" } else { "Range" };
+        if let Some(revisions) = self.revisions.as_ref().filter(|_| is_put) {
+            let (last, put) = (revisions.get(&keys[0]).copied().unwrap_or(0), message.split_off(5));
+            message.extend(transaction(name(keys[0]).as_bytes(), last, &put));
+            method = "Txn";
+        }
         let length = (message.len() as u32 - 5).to_be_bytes();
         message[1..5].copy_from_slice(&length);
-        let method = if is_put { "Put" } else { "Range" };
         let request = http::Request::post(format!("http://localhost/etcdserverpb.KV/{method}"));
         let request = request.header("content-type", "application/grpc").header("te", "trailers");
-        std::future::poll_fn(|context| self.0.poll_ready(context)).await?;
-        let (response, mut body) = self.0.send_request(request.body(())?, false)?;
+        std::future::poll_fn(|context| self.sender.poll_ready(context)).await?;
+        let (response, mut body) = self.sender.send_request(request.body(())?, false)?;
         body.send_data(message.into(), true)?;
-        let (mut body, mut bytes) = (response.await?.into_body(), 0);
+        let (mut body, mut received) = (response.await?.into_body(), Vec::new());
         while let Some(data) = body.data().await.transpose()? {
-            bytes += data.len();
+            received.extend(&data);
             body.flow_control().release_capacity(data.len())?;
         }
         let trailers = body.trailers().await?.unwrap_or_default();
+        if let Some(revisions) = self.revisions.as_mut().filter(|_| is_put) {
+            let new = received.get(5..).and_then(revision).ok_or("etcd: a comparison failed")?;
+            revisions.insert(keys[0], new);
+        }
+        let bytes = received.len();
         let is_ok = trailers.get("grpc-status").is_some_and(|status| status == "0");
         match is_ok && (is_put || bytes > VALUE_BYTES) {
             true => Ok(()),

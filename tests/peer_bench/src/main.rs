@@ -3,12 +3,14 @@
 //! ```text
 //! peer-bench peers    with those of `etcd` and `valkey-server` that are on PATH
 //! peer-bench size     with 100,000 and with 1,000,000 keys
+//! peer-bench cas      a linearizable bucket beside etcd, and its pause when a node dies or hangs
 //! ```
 //!
 //! `STARLING` names the binary to measure. Without it, this checkout's release build is used.
 
 mod etcd;
 mod load;
+mod pause;
 mod processes;
 mod starling;
 mod valkey;
@@ -32,7 +34,8 @@ fn main() -> ExitCode {
         match std::env::args().nth(1).as_deref() {
             Some("peers") => peers(&binary()?).await,
             Some("size") => size(&binary()?).await,
-            _ => Err("usage: peer-bench peers | size".into()),
+            Some("cas") => cas(&binary()?).await,
+            _ => Err("usage: peer-bench peers | size | cas".into()),
         }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -81,6 +84,26 @@ async fn peers(binary: &Path) -> Result<()> {
         }
     } else {
         println!("skipped: valkey-server is not on PATH (conda-forge has it)");
+    }
+    Ok(())
+}
+
+async fn cas(binary: &Path) -> Result<()> {
+    if let Some(program) = processes::on_path("etcd") {
+        let (ours, etcd) = (starling::start(binary).await?, etcd::start(&program).await?);
+        let mut ours = Load::fill(ours, KEYS, starling::connect_comparing).await?;
+        let mut etcd = Load::fill(etcd, KEYS, etcd::connect_comparing).await?;
+        for (what, work) in
+            [("compare-and-set over etcd", Work::Put), ("linearizable read over etcd", Work::Get)]
+        {
+            compare(what, (&mut ours, work), (&mut etcd, work)).await?;
+        }
+    } else {
+        println!("skipped: etcd is not on PATH (Debian has it as etcd-server)");
+    }
+    for signal in ["KILL", "STOP"] {
+        let longest = pause::longest(starling::start(binary).await?, signal).await?;
+        println!("longest pause after SIG{signal}: {:.3} s", longest.as_secs_f64());
     }
     Ok(())
 }

@@ -42,6 +42,13 @@ impl Processes {
         Ok(())
     }
 
+    /// Sends a signal, such as `STOP`, to the process at the place `at`.
+    pub fn signal(&self, at: usize, signal: &str) -> Result<()> {
+        let line = format!("kill -{signal} {}", self.children[at].id());
+        let is_sent = Command::new("sh").args(["-c", &line]).status()?.success();
+        if is_sent { Ok(()) } else { Err(format!("{line} failed").into()) }
+    }
+
     /// Waits until `probe` succeeds for the process at each place.
     pub async fn ready(
         self,

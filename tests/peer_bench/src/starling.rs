@@ -1,4 +1,4 @@
-//! Starling over HTTP/1.1. A write sends the context of the last one.
+//! Starling over HTTP/1.1. A write sends the context of the last one, or its ETag.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -22,7 +22,8 @@ pub async fn start(binary: &Path) -> Result<Processes> {
             (processes.addresses[at], processes.internal[at], seeds.join(", "));
         let settings = format!(
             "cluster: bench\nnode: n{at}\ndata: n{at}\nhttp: \"{http}\"\nrpc: \"{rpc}\"\n\
-             threads: 1\nfounders: [n0, n1, n2]\nseeds: [{seeds}]\n"
+             threads: 1\nfounders: [n0, n1, n2]\nseeds: [{seeds}]\n\
+             buckets: {{cas: {{conflicts: linearizable}}}}\n"
         );
         std::fs::write(processes.folder().join(format!("n{at}.yml")), settings)?;
         processes.spawn(binary, &format!("serve --config n{at}.yml"))?;
@@ -30,6 +31,8 @@ pub async fn start(binary: &Path) -> Result<Processes> {
     let probe = async |all: &[SocketAddr], at| {
         let mut client = connect(all, at).await?;
         client.out.extend(b"GET /v1/buckets?r=all HTTP/1.1\r\nhost: localhost\r\n\r\n");
+        client.exchange().await?;
+        client.out.extend(b"GET /v1/kv/cas?limit=1 HTTP/1.1\r\nhost: localhost\r\n\r\n");
         client.exchange().await.map(drop)
     };
     processes.ready(probe).await
@@ -47,6 +50,8 @@ pub fn command(binary: &Path, node: SocketAddr, arguments: &[&str]) -> Result<St
 /// One connection.
 pub struct Client {
     stream: BufReader<TcpStream>,
+    /// True: it uses the linearizable bucket, and each write is a compare-and-set.
+    compares: bool,
     contexts: HashMap<u32, String>,
     out: Vec<u8>,
     line: String,
@@ -59,7 +64,12 @@ pub async fn connect(all: &[SocketAddr], at: usize) -> Result<Client> {
     stream.set_nodelay(true)?;
     let (contexts, out, line, body) = Default::default();
     let stream = BufReader::with_capacity(64 << 10, stream);
-    Ok(Client { stream, contexts, out, line, body })
+    Ok(Client { stream, compares: false, contexts, out, line, body })
+}
+
+/// [`connect`] for the linearizable bucket.
+pub async fn connect_comparing(all: &[SocketAddr], at: usize) -> Result<Client> {
+    Ok(Client { compares: true, ..connect(all, at).await? })
 }
 
 impl Client {
@@ -75,6 +85,7 @@ impl Client {
                 Some(("HTTP/1.1", status)) => is_ok = status.starts_with("200"),
                 Some(("content-length:", number)) => length = number.parse()?,
                 Some(("causal-context:", token)) => token.clone_into(&mut context),
+                Some(("etag:", etag)) => etag.clone_into(&mut context),
                 Some(_) => {}
                 None => break,
             }
@@ -93,13 +104,15 @@ impl load::Client for Client {
     async fn request(&mut self, work: Work, keys: &[u32]) -> Result<()> {
         const HEAD: &str = "HTTP/1.1\r\nhost: localhost\r\n";
         let (key, out) = (name(keys[0]), &mut self.out);
+        let (bucket, header) =
+            if self.compares { ("cas", "if-match") } else { ("bench", "causal-context") };
         match work {
-            Work::Get => write!(out, "GET /v1/kv/bench/{key}?r=2 {HEAD}\r\n")?,
+            Work::Get => write!(out, "GET /v1/kv/{bucket}/{key}?r=2 {HEAD}\r\n")?,
             Work::GetOne => write!(out, "GET /v1/kv/bench/{key}?r=1 {HEAD}\r\n")?,
             Work::Put => {
-                write!(out, "PUT /v1/kv/bench/{key}?w=2 {HEAD}")?;
+                write!(out, "PUT /v1/kv/{bucket}/{key}?w=2 {HEAD}")?;
                 if let Some(context) = self.contexts.get(&keys[0]) {
-                    write!(out, "causal-context: {context}\r\n")?;
+                    write!(out, "{header}: {context}\r\n")?;
                 }
                 write!(out, "content-length: {}\r\n\r\n", VALUE_BYTES)?;
                 out.extend(load::value());
@@ -117,7 +130,7 @@ impl load::Client for Client {
             }
         }
         let context = self.exchange().await?;
-        if matches!(work, Work::Put) {
+        if matches!(work, Work::Put) || self.compares {
             self.contexts.insert(keys[0], context);
         } else if self.body.len() < keys.len() * VALUE_BYTES {
             return Err("starling: a value is missing".into());
