@@ -65,7 +65,8 @@ pub(super) async fn answer(
     // With one replica, an export must work on the last surviving node.
     if !matches!(parameters.level, Level::One | Level::Count(1)) {
         let confirmed = app.coordinator.confirm_registers(head, &mut page.entries).await;
-        confirmed.map_err(|refusal| problem_of(ScanError::Refused(refusal)))?;
+        let cut = confirmed.map_err(|refusal| problem_of(ScanError::Refused(refusal)))?;
+        page.next = cut.map(|last| Cursor::at(ALL_BUCKETS, &last)).or(page.next);
     }
     let now_ms = time::wall_clock_ms();
     let lines = page

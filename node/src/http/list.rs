@@ -24,6 +24,7 @@ use super::query::{self, Keys, PAGE_MAX, PageWanted, page_token};
 use super::{App, kv};
 use crate::domain::access::rights::Right;
 use crate::domain::key::Key;
+use crate::domain::listing::bucket::Cursor;
 use crate::domain::listing::Listing;
 use crate::domain::quorum::{Level, ReadAnswer};
 use crate::domain::refusal::Refusal;
@@ -63,19 +64,20 @@ pub(super) async fn answer(
     let _under_way = app.begin_request()?;
     let head = RequestHead { request_id: id, deadline: time::now() + parameters.timeout };
     let mut items = Items { limit, keys_only, count: 0, json: String::new() };
-    let level = app.coordinator.listing_level(&bucket, parameters.level);
     let next = match keys {
         Keys::Prefixed(listing) => {
-            let next = list_tag(app, head, listing, level, &mut items).await;
+            let next = list_tag(app, head, listing, parameters.level, &mut items).await;
             next.map(|next| next.map(|key| key.name().to_owned()))
         }
         Keys::All(from) => {
             let listed = async {
                 let (start, sizes) = ((&*bucket, &*filter, from), (limit, PAGE_BYTES));
-                let mut page = app.coordinator.list_prefix(head, start, sizes, level).await?;
-                app.coordinator.confirm_registers(head, &mut page.entries).await?;
+                let (finding, level) = app.coordinator.finding(&bucket, head, parameters.level);
+                let mut page = app.coordinator.list_prefix(finding, start, sizes, level).await?;
+                let cut = app.coordinator.confirm_registers(head, &mut page.entries).await?;
                 items.add(app, &page.entries);
-                Ok(page.next.map(|next| next.to_text(&bucket)))
+                let next = cut.map(|last| Cursor::at(&bucket, &last)).or(page.next);
+                Ok(next.map(|next| next.to_text(&bucket)))
             };
             listed.await
         }
@@ -98,9 +100,13 @@ async fn list_tag(
     for _ in 0..ROUNDS {
         listing.entries = items.limit.saturating_sub(items.count).min(PAGE_MAX) as u32;
         listing.bytes = PAGE_BYTES.saturating_sub(items.json.len()) as u32;
-        let mut merged = app.coordinator.list(head, &listing, level).await?;
-        app.coordinator.confirm_registers(head, &mut merged.entries).await?;
+        let (finding, level) = app.coordinator.finding(listing.prefix.bucket(), head, level);
+        let mut merged = app.coordinator.list(finding, &listing, level).await?;
+        let cut = app.coordinator.confirm_registers(head, &mut merged.entries).await?;
         items.add(app, &merged.entries);
+        if cut.is_some() {
+            return Ok(cut);
+        }
         let goes_on = items.count > 0 || !mutant("listing-ends-at-deleted-keys");
         next = merged.through.filter(|_| goes_on);
         match &next {

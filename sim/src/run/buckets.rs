@@ -101,7 +101,10 @@ async fn count(client: &mut Caller) -> Option<BTreeMap<String, (u64, u64, bool)>
 async fn sizes(client: &mut Caller, buckets: &BTreeSet<String>) -> Option<BTreeMap<String, u64>> {
     let mut sizes = BTreeMap::new();
     for bucket in buckets {
-        for item in items(client, &bucket_target(bucket, &[("limit", "1000")])).await? {
+        // Registers take two round trips between datacenters, which a plan's timeout may not allow.
+        let longer = (bucket == super::registers::BUCKET).then_some(("timeout_ms", "2000"));
+        let query: Vec<_> = [("limit", "1000")].into_iter().chain(longer).collect();
+        for item in items(client, &bucket_target(bucket, &query)).await? {
             let item: Item = serde_json::from_str(item.get()).ok()?;
             let values = item.siblings.iter().chain([&item]).filter_map(|one| one.value.as_ref());
             let bytes = item.key.len() + values.map(|value| value.get().len()).sum::<usize>();

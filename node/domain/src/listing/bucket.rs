@@ -84,6 +84,13 @@ impl Cursor {
         }
     }
 
+    /// The cursor behind `key`, in a listing of `bucket` that includes it.
+    #[doc(hidden)]
+    pub fn at(bucket: &str, key: &Key) -> Self {
+        let name = if bucket == ALL_BUCKETS { key.raw() } else { key.name().as_bytes() };
+        Self { token: key.token(), name: String::from_utf8_lossy(name).into() }
+    }
+
     /// Formats the cursor for a client that lists `bucket`.
     pub fn to_text(&self, bucket: &str) -> String {
         format!("{bucket}/{}/{}", self.token, self.name)
@@ -152,7 +159,7 @@ impl BucketListing {
     fn cursor_behind(&self, key: &Key) -> Option<Cursor> {
         let token = key.token();
         if self.lists(key) {
-            return Some(Cursor { token, name: String::from_utf8_lossy(self.name_of(key)).into() });
+            return Some(Cursor::at(&self.bucket, key));
         }
         if key.bucket() < self.bucket.as_str() {
             return Some(Cursor::before(token));

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{self, FuturesUnordered};
 
 use super::Coordinator;
 use crate::domain::key::Key;
@@ -37,6 +37,9 @@ use crate::service::calls;
 
 /// Time for which a proposer that was slow gets no commands.
 const SLOW_FOR: Duration = Duration::from_secs(2);
+
+/// The registers that one listing reads at once.
+const READS_MAX: usize = 64;
 
 /// The state of this node as a proposer.
 #[derive(Default)]
@@ -206,30 +209,47 @@ impl Coordinator {
         Refusal::QuorumUnmet { required: self.majority(), received: 0, hinted: 0 }
     }
 
-    /// The level at which a listing of `bucket` finds its keys.
-    pub(crate) fn listing_level(&self, bucket: &str, wanted: Level) -> Level {
-        if self.replica.is_linearizable(bucket) { Level::Global } else { wanted }
+    /// The head and the level with which a listing of `bucket` finds its keys. Registers need the
+    /// other half of the time for their reads.
+    pub(crate) fn finding(
+        &self,
+        bucket: &str,
+        head: RequestHead,
+        level: Level,
+    ) -> (RequestHead, Level) {
+        if !self.replica.is_linearizable(bucket) {
+            return (head, level);
+        }
+        let deadline = time::now() + head.deadline.since(time::now()) / 2;
+        (RequestHead { deadline, ..head }, Level::Global)
     }
 
     /// Replaces each register of a page by a read of it. Pages may hold proposals that lost.
+    ///
+    /// The page is cut before a register that cannot be read. Then this returns its last key.
     pub(crate) async fn confirm_registers(
         self: &Arc<Self>,
         head: RequestHead,
-        entries: &mut [(Key, ReadAnswer)],
-    ) -> Result<(), Refusal> {
+        entries: &mut Vec<(Key, ReadAnswer)>,
+    ) -> Result<Option<Key>, Refusal> {
         if !self.replica.has_registers() || mutant("listing-shows-unchosen-proposals") {
-            return Ok(());
+            return Ok(None);
         }
-        let mut reads = Vec::new();
-        for (key, answer) in entries {
-            if self.replica.is_linearizable(key.bucket()) {
-                reads.push(async move {
-                    answer.object = Some(self.read_register(head, key).await?);
-                    Ok(())
-                });
+        let places = (0..).zip(entries.iter().map(|(key, _)| key));
+        let registers = places.filter(|(_, key)| self.replica.is_linearizable(key.bucket()));
+        let registers: Vec<(usize, Key)> = registers.map(|(at, key)| (at, key.clone())).collect();
+        let read = |(at, key): (usize, Key)| async move { (at, self.read_register(head, &key).await) };
+        let mut reads = stream::iter(registers).map(read).buffered(READS_MAX);
+        while let Some((at, read)) = reads.next().await {
+            match read {
+                Ok(object) => entries[at].1.object = Some(object),
+                Err(refusal) => {
+                    entries.truncate(at);
+                    return entries.last().map(|(key, _)| Some(key.clone())).ok_or(refusal);
+                }
             }
         }
-        calls::all(reads).await.into_iter().collect()
+        Ok(None)
     }
 
     /// Writes the tombstones of expired `keys`, so that they can be collected.
