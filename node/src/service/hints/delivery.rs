@@ -292,7 +292,10 @@ impl Delivery {
         let request = DeliverHint { key: key.clone(), object: object.clone() };
         let digest = object.digest();
         let bytes = key.size_bytes() + object.size_bytes();
-        let calls: Vec<_> = homes.iter().filter_map(|home| home.call(head, &request)).collect();
+        // Two old hints must not end each other: both would be dropped.
+        let sloppy = route != Route::Others || mutant("old-hint-ends-as-a-hint");
+        let calls: Vec<_> =
+            homes.iter().filter_map(|home| home.call(head, &request, sloppy)).collect();
         let here = homes.iter().any(|home| matches!(home, Home::Here));
         let here = here.then(|| (self.replica().clone(), object));
         super::note_key(&key);
@@ -375,8 +378,9 @@ fn has_room(options: &Options, in_flight_bytes: usize) -> bool {
 type Delivered = BoxFuture<'static, Result<(), DeliveryError>>;
 
 impl Home {
-    /// Sends the object to it; `None`: it is this node.
-    fn call(&self, head: RequestHead, request: &DeliverHint) -> Option<Delivered> {
+    /// Sends the object to it; `None`: it is this node. `sloppy`: another datacenter may keep
+    /// hints in place of its replicas.
+    fn call(&self, head: RequestHead, request: &DeliverHint, sloppy: bool) -> Option<Delivered> {
         match self {
             Home::Here => None,
             Home::Peer { name, peer } => {
@@ -393,11 +397,10 @@ impl Home {
             Home::Far { peer, replicas, .. } => {
                 let DeliverHint { key, object } = request.clone();
                 let all = *replicas;
-                let request = StoreFar { key, object, forwarded: None, sloppy: true, acks: all };
+                let request = StoreFar { key, object, forwarded: None, sloppy, acks: all };
                 let call = peer.as_ref().map(|peer| peer.call(head, &request));
                 Some(Box::pin(async move {
                     let stored = call.ok_or(DeliveryError::Unreachable)?.await?;
-                    // The node over there keeps hints for replicas that are away.
                     let is_safe = stored.len() >= usize::from(all);
                     if is_safe { Ok(()) } else { Err(DeliveryError::Incomplete) }
                 }))
