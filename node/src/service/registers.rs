@@ -137,6 +137,8 @@ impl Recovery {
             return;
         }
         let count = due.len() as u64;
+        let helpers = due.iter().map(|at| found.get(at).map_or(0, |(copied, _)| copied.len()));
+        event::note("helpers_counted", helpers.min().unwrap_or(0).into(), 0);
         match replica.start_voting(due, began, floor).await {
             Ok(()) => event::note("votes_recovered", count, 0),
             Err(error) => tracing::warn!(%error, "cannot write the file registers: trying again"),

@@ -165,7 +165,10 @@ const HINTS: &[Bug] = &[
     ),
     ("undelivered-hint-is-dropped", "a hint is dropped though its owner refused it"),
     ("grown-hint-is-dropped", "a hint is dropped though it grew while it was delivered"),
-    ("old-hint-ends-as-a-hint", "an old hint is dropped once another datacenter keeps it as a hint"),
+    (
+        "old-hint-ends-as-a-hint",
+        "an old hint is dropped once another datacenter keeps it as a hint",
+    ),
     ("one-ack-ends-a-hint", "a hint for several nodes is dropped once the first one has it"),
     ("restart-forgets-hints", "a restart drops all hints"),
     ("restart-brings-hints-back", "a restart brings delivered hints back"),

@@ -1,5 +1,6 @@
 //! Evidence about the steps of nodes, beyond those in [`Step`](crate::history::Step).
 
+use super::registers::RegisterStep;
 use crate::history::KeyIndex;
 use crate::machine::NodeNo;
 
@@ -90,6 +91,8 @@ pub(crate) enum Noted {
     ReadOverdue(u64),
     /// A request heard that a replica of the partition is elsewhere.
     Missed { question: u64, partition: u64 },
+    /// It took part in the protocol of linearizable buckets.
+    Register(RegisterStep),
 }
 
 /// One finding of the harness after healing.

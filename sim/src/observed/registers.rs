@@ -9,8 +9,8 @@ pub(crate) struct Registers {
     pub(crate) requests: Vec<Request>,
     /// The home replicas of each key. Empty: the ring changes.
     pub(crate) homes: Vec<Vec<NodeNo>>,
-    /// The smallest majority that a key has in the run.
-    pub(crate) majority: usize,
+    /// The fewest replicas that a key has in the run.
+    pub(crate) replicas: usize,
     /// The nodes that an operator removes or gives up, and from when on.
     pub(crate) removed: Vec<(NodeNo, u64)>,
     /// The timeout of each request.
@@ -19,6 +19,36 @@ pub(crate) struct Registers {
     pub(crate) unhealed: Option<Option<String>>,
     /// After all keys were deleted: one that left state. The outer `None`: no run waited for that.
     pub(crate) uncollected: Option<Option<String>>,
+}
+
+impl Registers {
+    /// The smallest majority that a key has in the run.
+    pub(crate) const fn majority(&self) -> usize {
+        self.replicas / 2 + 1
+    }
+}
+
+/// What a node did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RegisterStep {
+    /// It started on a directory that is new or older.
+    VotesLost,
+    /// Some of its partitions vote from now on.
+    VotingBegins,
+    /// It ended a recovery. Each partition has copied so many replicas at least.
+    Recovered { helpers: u64 },
+    /// It responded to a replica that recovers.
+    Helped { partition: u64 },
+    /// It began a round, as a proposer or a reader.
+    RoundBegun { request: u64 },
+    /// It gave a vote that counts.
+    Voted { partition: u64, request: u64 },
+    /// It stored a proposal, and had no higher promise.
+    Held { proposal: u64 },
+    /// It took a proposal for chosen.
+    Chosen { proposal: u64 },
+    /// A buggify point made it propose in place of the key's proposer.
+    Rival,
 }
 
 /// A value with its ETag.

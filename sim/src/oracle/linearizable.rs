@@ -103,7 +103,7 @@ fn promise_ends(evidence: &Observed, key: usize) -> Option<(u64, &'static str)> 
     let silent = losses.iter().find(|loss| loss.2).map(|loss| (loss.0, "silent-loss"));
     let mut nodes = std::collections::BTreeSet::new();
     losses.retain(|loss| nodes.insert(loss.1));
-    let majority = losses.get(evidence.registers.majority.saturating_sub(1));
+    let majority = losses.get(evidence.registers.majority() - 1);
     silent.into_iter().chain(majority.map(|loss| (loss.0, "majority-lost"))).min()
 }
 
@@ -240,7 +240,7 @@ mod tests {
         let mut evidence = Observed::default();
         evidence.registers.requests = (1..).zip(steps).map(request).collect();
         evidence.registers.homes = vec![NodeNo::first(3).collect()];
-        evidence.registers.majority = 2;
+        evidence.registers.replicas = 3;
         evidence
     }
 

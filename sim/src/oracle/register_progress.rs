@@ -11,7 +11,8 @@ use super::story::seconds;
 use super::{Check, Ledger, Violation};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::observed::registers::{Got, Request};
+use crate::observed::protocol::{Note, Noted};
+use crate::observed::registers::{Got, RegisterStep, Request};
 
 const PROGRESS: Check = Check::liveness(7, "register-progress");
 const HEALED: Check = Check::liveness(7, "register-healed");
@@ -35,6 +36,9 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         }
     };
     let faults = Faults::new(evidence);
+    let is_rival = |note: &&Note| note.what == Noted::Register(RegisterStep::Rival);
+    let rivals: Vec<u64> =
+        evidence.protocol.notes.iter().filter(is_rival).map(|n| n.at_ns).collect();
     for request in registers.requests.iter().filter(|request| !request.is_long) {
         let Request { key, node, asked, got, start_ns, .. } = *request;
         let problem = matches!(got, Got::Failed(1..) | Got::Unknown(1..)).then(|| {
@@ -43,7 +47,10 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
                 "register {key}: {asked:?} at {node} at {at} got {got:?}, with a healthy majority."
             )
         });
-        report(PROGRESS, must_succeed(evidence, &faults, request).err(), problem);
+        let first = rivals.partition_point(|at_ns| at_ns + registers.timeout_ns < start_ns);
+        let has_rival = rivals.get(first).is_some_and(|at_ns| *at_ns <= request.end_ns);
+        let exemption = must_succeed(evidence, &faults, request).err();
+        report(PROGRESS, exemption.or(has_rival.then_some("rival-proposer")), problem);
     }
     if let Some(key) = &registers.unhealed {
         let problem = key.as_ref().map(|key| format!("after healing, {key} cannot be replaced."));

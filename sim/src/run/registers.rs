@@ -56,7 +56,7 @@ impl Workload {
         let fewest = later.map(|copies| copies as usize).fold(homes[0].len(), usize::min);
         workload.seen = Registers {
             homes: if all.changes.is_empty() { homes } else { Vec::new() },
-            majority: fewest / 2 + 1,
+            replicas: fewest,
             timeout_ns: all.settings.request_timeout_ms * 1_000_000,
             ..Registers::default()
         };

@@ -97,6 +97,13 @@ impl Ballot {
     }
 }
 
+impl Proposal {
+    /// A number that stands for it in events.
+    pub const fn word(self) -> u64 {
+        self.ballot.id.wrapping_add(self.number.rotate_left(32))
+    }
+}
+
 impl Register {
     /// Upper bound for the length of the encoding, in bytes.
     pub(crate) const BYTES_MAX: usize = 47 + 18 * WRITERS_MAX;

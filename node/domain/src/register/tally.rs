@@ -74,6 +74,11 @@ impl<'a> Tally<'a> {
         Self { majorities, voted: Slots::default(), stale: Slots::default(), possible }
     }
 
+    /// The replicas that have voted.
+    pub const fn voted(&self) -> Slots {
+        self.voted
+    }
+
     /// Counts the response of the replica in `slot`.
     pub fn count(&mut self, slot: usize, response: Response) -> Progress {
         match response {

@@ -32,7 +32,7 @@ use crate::rpc::CallError;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{Moment, Propose};
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant};
+use crate::runtime::{event, mutant, rare};
 use crate::service::calls;
 
 /// Time for which a proposer that was slow gets no commands.
@@ -157,7 +157,8 @@ impl Coordinator {
         let responds = |node: &NodeIndex| {
             view.is_live(*node) && slow.get(node).is_none_or(|until| *until <= now)
         };
-        let is_other = |node: &NodeIndex| Some(*node) != view.me() && !mutant("all-nodes-propose");
+        let is_rival = rare::path("rare_rival_proposer") || mutant("all-nodes-propose");
+        let is_other = |node: &NodeIndex| Some(*node) != view.me() && !is_rival;
         let mut proposers: Vec<_> =
             nodes().take_while(is_other).filter(responds).map(Some).chain([None]).collect();
         proposers.reverse();
@@ -238,7 +239,8 @@ impl Coordinator {
         let places = (0..).zip(entries.iter().map(|(key, _)| key));
         let registers = places.filter(|(_, key)| self.replica.is_linearizable(key.bucket()));
         let registers: Vec<(usize, Key)> = registers.map(|(at, key)| (at, key.clone())).collect();
-        let read = |(at, key): (usize, Key)| async move { (at, self.read_register(head, &key).await) };
+        let read =
+            |(at, key): (usize, Key)| async move { (at, self.read_register(head, &key).await) };
         let mut reads = stream::iter(registers).map(read).buffered(READS_MAX);
         while let Some((at, read)) = reads.next().await {
             match read {

@@ -54,7 +54,7 @@ impl Replica {
         let tree = self.partitions.change(key, before, after, recent_at, access)?;
         let ticket = self.engine.write(Write { key, object: after, urgency, written_since })?;
         if after.is_register() {
-            self.voting.note_change(key, &ticket);
+            self.voting.note_change(key, after.register(), &ticket);
         }
         tree.apply();
         self.partitions.watches().wake(key);

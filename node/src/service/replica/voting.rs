@@ -1,8 +1,7 @@
 //! This node as an acceptor of [registers](crate::domain::register), and whether its votes count.
 //!
-//! A partition stops voting when its copy has lost data, and votes again after a
-//! recovery. A copy that does not vote still stores what it is
-//! offered, as it would in a merge.
+//! A partition stops voting when its copy has lost data, and votes again after a recovery. A copy
+//! that does not vote still stores what it is offered, as it would in a merge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,12 +18,12 @@ use super::{KEY_LOCKS, Replica, lock};
 use crate::domain::key::{Key, Token};
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
-use crate::domain::register::{self, Proposal};
+use crate::domain::register::{self, Proposal, Register};
 use crate::domain::ring::ReplicaId;
 use crate::domain::ring::handover::Role;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{GetStanding, Moment, Standing, Standings, Vote, Voted};
-use crate::runtime::{event, mutant, rng, time};
+use crate::runtime::{event, mutant, rare, rng, time};
 use crate::storage::registers::Registers;
 use crate::storage::{Ticket, TokenRange};
 
@@ -67,7 +66,10 @@ impl Voting {
     }
 
     /// Notes a change of a register. No proposer hears of it before it is durable.
-    pub(super) fn note_change(&self, key: &Key, ticket: &Ticket) {
+    pub(super) fn note_change(&self, key: &Key, after: &Register, ticket: &Ticket) {
+        if event::ARE_READ && after.promised == after.accepted.ballot {
+            event::note("proposal_held", key.token().0, after.accepted.word());
+        }
         self.batch_of(key).fetch_max(ticket.batch(), Ordering::AcqRel);
     }
 
@@ -135,6 +137,9 @@ impl Replica {
     pub(in crate::service) fn standings(&self, request: &GetStanding) -> Standings {
         let is_known = |partition: &u32| *partition < self.partitions.count();
         let partitions = request.replicas.iter().map(|(partition, _)| *partition);
+        for partition in partitions.clone().filter(|_| event::ARE_READ) {
+            event::note("standing_given", partition.into(), 0);
+        }
         if !mutant("recovery-ends-no-round") {
             self.voting.fence(partitions.filter(is_known), false);
         }
@@ -162,6 +167,9 @@ impl Replica {
             return Ok(());
         }
         self.voting.fence(partitions.iter().map(|(partition, _)| *partition), true);
+        if partitions.iter().any(|(_, votes)| *votes) {
+            event::note("voting_begins", 0, 0);
+        }
         let reset = move |saved: &mut Registers| {
             saved.floor = saved.floor.max(floor);
             for (partition, votes) in partitions {
@@ -186,6 +194,7 @@ impl Replica {
         self.engine.barrier().durable().await.map_err(io::Error::other)?;
         // A vote under way may have read the copy before the recovery ended.
         self.voting.fence(partitions.iter().copied(), false);
+        event::note("voting_begins", 0, 0);
         let replica = self.clone();
         let start = move |saved: &mut Registers| {
             partitions.retain(|partition| replica.voting.reset_at(*partition) <= began.count);
@@ -248,6 +257,7 @@ impl AnsweredHere for Vote {
     async fn answer(&self, replica: Arc<Replica>, head: RequestHead) -> Result<Voted, Refusal> {
         let Replica { engine, partitions, voting, .. } = &*replica;
         let (key, offer, access) = (&self.key, self.offer.as_ref(), Access::Replica(self.replica));
+        rare::pause("rare_late_vote").await;
         partitions.check_access(key.token(), access)?;
         let (mut state, is_verified) = if offer.is_some() {
             partitions.writable(key.token()).await;
@@ -275,11 +285,15 @@ impl AnsweredHere for Vote {
         let marks = lock(&voting.marks);
         let fenced = marks.fenced.get(&partition).copied().unwrap_or(0);
         let is_current = |known: &Moment| known.process == voting.process && known.count >= fenced;
+        let is_current = self.known.iter().any(is_current);
+        if event::ARE_READ && is_voter && is_current {
+            event::note("register_voted", partition.into(), head.request_id);
+        }
         Ok(Voted {
             moment: Moment { process: voting.process, count: marks.count },
             fence: partitions.fence(),
             is_voter,
-            is_current: self.known.iter().any(is_current),
+            is_current,
             state,
         })
     }

@@ -14,6 +14,7 @@
 //! | `hints` | drops a hint only if all of it is where it should be |
 //! | `copies` | counts a copy only after it was compared, and no older folder |
 //! | `repairs` | repairs the copies that a read finds behind |
+//! | `registers` | decides by a majority, and votes only with all its earlier votes |
 //! | `ring` | gives away only what was copied, decides by a majority, finds what moves |
 //! | `members` | notices its own pauses, hears goodbyes, and does not take a live member for down |
 //!
@@ -30,6 +31,7 @@ mod log;
 mod members;
 mod objects;
 mod placement;
+mod registers;
 mod repairs;
 mod ring;
 mod tombstones;
@@ -68,6 +70,11 @@ const SELF_CHECKS: [(&str, Check, &str); crate::events::SECOND_LOOKS.len()] = [
         "collected a key with a value that nobody had deleted",
     ),
     (
+        "minority_decided",
+        Check::safety(14, "register-majorities"),
+        "won a round without a majority of each replication factor",
+    ),
+    (
         "old_value_sent",
         Check::safety(4, "unverified-value-sent"),
         "sent a value of an unverified copy that another copy lacks, and may have deleted",
@@ -76,6 +83,11 @@ const SELF_CHECKS: [(&str, Check, &str); crate::events::SECOND_LOOKS.len()] = [
         "unhelped_suspicion",
         Check::safety(8, "indirect-ping"),
         "suspects a member, and has never asked another one to ping any",
+    ),
+    (
+        "unsettled_counted",
+        Check::safety(14, "only-votes-are-read"),
+        "counted a copy in a read, though its proposal is below its promise",
     ),
     (
         "unsynced_voted",
@@ -117,6 +129,7 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
     hints::check(evidence, found);
     ring::check(evidence, found);
     members::check(evidence, found);
+    registers::check(evidence, found);
     repairs::check(evidence, found);
     tombstones::check(evidence, found);
 }

@@ -9,6 +9,7 @@ use crate::history::{Held, KeyIndex};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted, Probe, Protocol};
+use crate::observed::registers::RegisterStep;
 use crate::plan::Scenario;
 
 /// The kinds of events that [`read`] needs.
@@ -22,6 +23,8 @@ pub(super) const KINDS: &[&str] = &[
     "damage_found",
     "disk_sync",
     "disk_sync_dir",
+    "folder_unverified",
+    "helpers_counted",
     "hint_delivered",
     "hint_key",
     "hint_logged",
@@ -36,20 +39,27 @@ pub(super) const KINDS: &[&str] = &[
     "log_stalled",
     "minted_under",
     "process_start",
+    "proposal_chosen",
+    "proposal_held",
     "range_compared",
+    "rare_rival_proposer",
     "read_overdue",
+    "register_voted",
     "replica_given",
     "replica_held",
     "replica_left",
     "replica_moved",
     "root_given",
     "root_wanted",
+    "round_begun",
     "segment_rolled",
     "sibling_held",
     "sibling_hinted",
+    "standing_given",
     "tombstone_collected",
     "tombstone_confirmed",
     "trees_probed",
+    "voting_begins",
     "write_minted",
 ];
 
@@ -179,6 +189,15 @@ impl Reader {
             "tombstone_collected" => {
                 Noted::TombstoneCollected { key: *self.words.keys.get(&a)?, digest: b }
             }
+            "folder_unverified" => Noted::Register(RegisterStep::VotesLost),
+            "voting_begins" => Noted::Register(RegisterStep::VotingBegins),
+            "helpers_counted" => Noted::Register(RegisterStep::Recovered { helpers: a }),
+            "standing_given" => Noted::Register(RegisterStep::Helped { partition: a }),
+            "round_begun" => Noted::Register(RegisterStep::RoundBegun { request: b }),
+            "register_voted" => Noted::Register(RegisterStep::Voted { partition: a, request: b }),
+            "proposal_held" => Noted::Register(RegisterStep::Held { proposal: b }),
+            "proposal_chosen" => Noted::Register(RegisterStep::Chosen { proposal: b }),
+            "rare_rival_proposer" => Noted::Register(RegisterStep::Rival),
             "read_overdue" => Noted::ReadOverdue(a),
             "root_given" => Noted::HandOverBegun(a),
             "replica_given" => Noted::HandedOver(a),

@@ -11,8 +11,9 @@ use futures_util::stream::FuturesUnordered;
 use super::{Coordinator, lock};
 use crate::domain::key::Key;
 use crate::domain::object::Object;
-use crate::domain::quorum::Slots;
+use crate::domain::quorum::{Level, Slots};
 use crate::domain::register::tally::{Progress, Response, Tally, is_quorum, majorities};
+use crate::domain::register::{Proposal, Register};
 use crate::domain::ring::{Home, NodeIndex};
 use crate::rpc::Peer;
 use crate::rpc::message::RequestHead;
@@ -77,6 +78,9 @@ impl Coordinator {
         let (record, partition) = (view.ring().record(), view.partition_of(key));
         let majorities = majorities(record, view.datacenter());
         let mut tally = Tally::new(&majorities);
+        if event::ARE_READ {
+            event::note("round_begun", key.token().0, head.request_id);
+        }
         let mut unasked = self.requests(view, key, offer).into_iter();
         let ask = |(slot, request): (usize, Vote)| async move {
             let (node, voted) = self.ask_holder(head, partition, &request).await;
@@ -116,20 +120,29 @@ impl Coordinator {
                 Some(Voted { state: Err(round), .. }) => return Err(Lost::Refused(round)),
                 Some(Voted { is_current: false, .. }) => Response::Stale,
                 Some(Voted { state: Ok(state), is_voter, .. }) => {
-                    let accepted = state.register().accepted;
+                    let Register { accepted, promised, .. } = *state.register();
                     let before = found.as_ref().map(|found| found.register().accepted);
                     let agrees =
                         state.register().is_settled() && before.is_none_or(|b| b == accepted);
                     if offer.is_none() && !agrees && !mutant("read-returns-a-half-done-write") {
-                        return Err(Lost::Refused(state.register().promised.round));
+                        return Err(Lost::Refused(promised.round));
                     } else if (is_voter || offer.is_none()) && before < Some(accepted) {
                         found = Some(state);
+                    }
+                    if offer.is_none() && promised != accepted.ballot && agrees {
+                        event::note("unsettled_counted", key.token().0, 0);
                     }
                     Response::Vote
                 }
             };
             match tally.count(slot, response) {
-                Progress::Won => return Ok(Some(found.unwrap_or_default())),
+                Progress::Won => {
+                    let state = found.unwrap_or_default();
+                    if event::ARE_READ {
+                        note_win(view, key, offer.unwrap_or(&state), tally.voted());
+                    }
+                    return Ok(Some(state));
+                }
                 Progress::Repeat => return Ok(None),
                 Progress::Failed => return Err(Lost::NoMajority),
                 Progress::Waiting if response == Response::Absent => {
@@ -171,5 +184,16 @@ impl Coordinator {
             *known = voted.moment;
         }
         voted
+    }
+}
+
+/// Tells the simulator that `voted` have decided for `state`. A promise has no proposal.
+fn note_win(view: &View, key: &Key, state: &Object, voted: Slots) {
+    let proposal = state.register().accepted;
+    if proposal != Proposal::default() {
+        event::note("proposal_chosen", key.token().0, proposal.word());
+    }
+    if !is_quorum(&view.ring().record().write_needs(Level::Global, view.datacenter()), voted) {
+        event::note("minority_decided", key.token().0, 0);
     }
 }
