@@ -351,7 +351,6 @@ const REGISTERS: &[Bug] = &[
         "retry-ignores-its-own-write",
         "a proposer applies a command again that another one has completed",
     ),
-    ("forgotten-write-is-repeated", "a proposer repeats a command whose fate it cannot know"),
     ("any-command-is-sent-twice", "a write without an ETag goes to a second proposer too"),
     ("lost-command-gets-412", "a command whose first proposer was lost may get 412"),
     ("collected-ballots-are-forgotten", "an acceptor has no floor"),

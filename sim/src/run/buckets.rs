@@ -23,6 +23,9 @@ const PERCENT: u64 = 25;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Attempts for one page.
 const ATTEMPTS: usize = 3;
+/// A listing of registers may take several round trips between datacenters. With a shorter request
+/// timeout, their bucket is left out.
+const REGISTERS_TIMEOUT_MS: u64 = 2_000;
 
 #[derive(Deserialize)]
 struct Page {
@@ -54,10 +57,12 @@ pub(super) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<Buc
     let prefix = (bucket.to_owned(), name.chars().take(length).collect());
     let buckets = keys.iter().filter_map(|key| Some(key.split_once('/')?.0.to_owned())).collect();
     let limit = die.within(1, 20).to_string();
+    let is_hurried = plan.settings.request_timeout_ms < REGISTERS_TIMEOUT_MS;
+    let unlisted = is_hurried.then_some(super::registers::BUCKET);
     let (tell, told) = oneshot::channel();
     machine::start(cluster.observer(), move || async move {
         // An error says that the run is over.
-        tell.send(ask_all(&mut client, buckets, prefix, &limit).await).ok();
+        tell.send(ask_all(&mut client, buckets, prefix, &limit, unlisted).await).ok();
     });
     Some(told.await.ok()?.unwrap_or_default())
 }
@@ -67,11 +72,14 @@ async fn ask_all(
     mut buckets: BTreeSet<String>,
     (bucket, prefix): (String, String),
     limit: &str,
+    unlisted: Option<&str>,
 ) -> Option<BucketProbe> {
     // Faults write to buckets of their own.
     buckets.extend(count(client).await?.into_keys());
+    buckets.retain(|bucket| Some(&**bucket) != unlisted);
     let before = sizes(client, &buckets).await?;
-    let counted = count(client).await?;
+    let mut counted = count(client).await?;
+    counted.retain(|bucket, _| Some(&**bucket) != unlisted);
     let query = [("prefix", &*prefix), ("keys_only", "true"), ("limit", limit)];
     let mut listed = Vec::new();
     for item in items(client, &bucket_target(&bucket, &query)).await? {
@@ -101,10 +109,7 @@ async fn count(client: &mut Caller) -> Option<BTreeMap<String, (u64, u64, bool)>
 async fn sizes(client: &mut Caller, buckets: &BTreeSet<String>) -> Option<BTreeMap<String, u64>> {
     let mut sizes = BTreeMap::new();
     for bucket in buckets {
-        // Registers take two round trips between datacenters, which a plan's timeout may not allow.
-        let longer = (bucket == super::registers::BUCKET).then_some(("timeout_ms", "2000"));
-        let query: Vec<_> = [("limit", "1000")].into_iter().chain(longer).collect();
-        for item in items(client, &bucket_target(bucket, &query)).await? {
+        for item in items(client, &bucket_target(bucket, &[("limit", "1000")])).await? {
             let item: Item = serde_json::from_str(item.get()).ok()?;
             let values = item.siblings.iter().chain([&item]).filter_map(|one| one.value.as_ref());
             let bytes = item.key.len() + values.map(|value| value.get().len()).sum::<usize>();

@@ -29,6 +29,7 @@ const PARTITION: Number = Count("partition");
 /// The events whose numbers have a meaning that is worth a word, sorted.
 const MEANINGS: &[(&str, Number, Number)] = &[
     ("actor_retired", Nothing, Count("losses")),
+    ("ballot_refused", KEY, Count("refusals")),
     ("collection_begun", Count("goes_on"), Count("keys")),
     ("compaction_done", Count("from_level"), Count("bytes")),
     ("compaction_failed", Count("from_level"), Count("to_level")),

@@ -401,7 +401,8 @@ impl Home {
                 let call = peer.as_ref().map(|peer| peer.call(head, &request));
                 Some(Box::pin(async move {
                     let stored = call.ok_or(DeliveryError::Unreachable)?.await?;
-                    let is_safe = stored.len() >= usize::from(all);
+                    let copies = stored.iter().filter(|stored| sloppy || !stored.is_hint);
+                    let is_safe = copies.count() >= usize::from(all);
                     if is_safe { Ok(()) } else { Err(DeliveryError::Incomplete) }
                 }))
             }

@@ -19,7 +19,7 @@ use crate::domain::register::command::{self, Attempt, Command, Fate, Outcome};
 use crate::domain::register::{Ballot, Proposal};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::Propose;
-use crate::runtime::{event, mutant, task, time};
+use crate::runtime::{event, task, time};
 
 /// The most commands that wait for one key.
 const QUEUE_MAX: usize = 4096;
@@ -197,12 +197,12 @@ fn prepare_offer(
             event::note("own_write_found", key.token().0, 0);
             return (Arc::new(base.proposed(proposal)), attempt.outcomes.clone());
         }
-        Fate::Forgotten if !mutant("forgotten-write-is-repeated") => {
+        Fate::Forgotten => {
             event::note("own_write_forgotten", key.token().0, 0);
             batch.give_up(|_, may_have_written| may_have_written);
             batch.attempts.clear();
         }
-        Fate::Forgotten | Fate::Lost => {}
+        Fate::Lost => {}
     }
     let commands = batch.commands.iter().map(|waiting| Some(&waiting.as_ref()?.command));
     let (offer, attempt) = command::apply(base, proposal, commands, time::wall_clock_ms());
@@ -213,4 +213,32 @@ fn prepare_offer(
         return (base.clone(), attempt.outcomes);
     }
     (Arc::new(offer), attempt.outcomes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::register::command::{Action, Condition};
+
+    #[test]
+    fn a_write_is_never_proposed_twice_however_many_others_build_on_it() {
+        let key = Key::new("cas", "k").unwrap();
+        let put =
+            Command { condition: Condition::default(), action: Action::Put("1".into(), None) };
+        let proposal = |round| Proposal { ballot: Ballot { round, id: round }, number: 0 };
+        for (others, is_known) in [(0, true), (3, true), (4, false)] {
+            let (respond, mut response) = oneshot::channel();
+            let head = RequestHead { request_id: 1, deadline: time::now() };
+            let commands = vec![Some(Waiting { head, command: put.clone(), respond })];
+            let mut batch = Batch { commands, attempts: Vec::new(), round: 0 };
+            let (mut base, first) = prepare_offer(&key, &Arc::default(), proposal(1), &mut batch);
+            for round in 2..2 + others {
+                base = command::apply(&base, proposal(round), [Some(&put)].into_iter(), 0).0.into();
+            }
+            let (offer, outcomes) = prepare_offer(&key, &base, proposal(9), &mut batch);
+            assert_eq!(offer.version(), base.version());
+            assert_eq!(outcomes, if is_known { first } else { vec![None] });
+            assert_eq!(response.try_recv().ok(), (!is_known).then_some(Outcome::Unknown));
+        }
+    }
 }
