@@ -75,9 +75,10 @@ fn missing_key_has_its_own_exit_code() {
 
 #[test]
 fn wait_without_news_has_its_own_exit_code() {
-    let (stdout, stderr, exit) = parts(output_of_get(&at(false), &answer(304, "", Some("t"))));
+    let (stdout, stderr, exit) =
+        parts(output_of_get(&at(false), &answer(304, "", Some("t")), None));
     assert_eq!((&*stdout, &*stderr, exit), ("", "nothing new came for b/k/1", Exit::NothingNew));
-    let (stdout, ..) = parts(output_of_get(&at(true), &answer(304, "", Some("t"))));
+    let (stdout, ..) = parts(output_of_get(&at(true), &answer(304, "", Some("t")), None));
     assert_eq!(stdout, "{\"status\":304,\"context\":\"t\"}\n");
 }
 
