@@ -278,7 +278,7 @@ fn buckets_are_checked() {
     4 errors in the configuration:
       buckets.a/b: is no name of a bucket; allowed: 1 to 128 bytes without a slash or control characters
       buckets.s.conflict: no such field; did you mean conflicts?
-      buckets.t.conflicts: found "both"; allowed: siblings or lww
+      buckets.t.conflicts: found "both"; allowed: siblings, lww or linearizable
       buckets.u: found "lww"; allowed: conflicts
     "#);
 }

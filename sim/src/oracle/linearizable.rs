@@ -157,7 +157,7 @@ fn written(request: &Request, requests: &[&Request]) -> Option<Version> {
     Some(Version { value, etag: etag.unwrap_or(0) })
 }
 
-/// The history of a key. Responses from `until_ns` on count as lost. An id is a place in `requests`.
+/// The history of a key. Responses from `until_ns` on count as lost. Ids are places in `requests`.
 fn calls(requests: &[&Request], until_ns: u64, has_clock_fault: bool) -> Vec<Call<Op, Response>> {
     let mut calls = Vec::new();
     for (id, request) in (0..).zip(requests).filter(|(_, request)| request.start_ns < until_ns) {

@@ -1,7 +1,7 @@
 //! Keys of linearizable buckets: ETags, conditions, and the status of each outcome.
 //!
-//! The ETag of a value is its version. A `Causal-Context` is a condition here: the key must still be
-//! as it was read. `r`, `w` and `sloppy` have no effect, and `after` matters only with `wait`.
+//! The ETag of a value is its version. A `Causal-Context` is a condition here: the key must still
+//! be as it was read. `r`, `w` and `sloppy` have no effect, and `after` matters only with `wait`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -118,7 +118,8 @@ fn conditional_requests_are_refused_with_an_alternative() {
             );
             let answer = say(&cluster, &put).await;
             assert_eq!(status(&answer), 501, "{answer}");
-            assert!(answer.contains("send the Causal-Context of that read"), "{answer}");
+            assert!(answer.contains("send the Causal-Context of your read"), "{answer}");
+            assert!(answer.contains("conflicts: linearizable"), "{answer}");
         }
         assert_eq!(cluster.send(0, Request::get(KEY)).await.status, 404, "nothing was written");
         cluster.stop().await;
