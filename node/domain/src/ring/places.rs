@@ -4,7 +4,7 @@
 //! after the other. Here each of them gets its slot in the new table. A node that keeps a partition
 //! keeps its replica, so that little data moves.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::record::{DatacenterId, Table};
 use super::{Member, NodeIndex, PartitionId, RingRecord, assign, shares};
@@ -109,11 +109,16 @@ pub(super) fn place(record: &RingRecord, members: &[Member]) -> Option<Table> {
             // New nodes take the other places. Two nodes may hold one replica, and only one of them
             // can keep it. The place that this leaves goes to a node that may hold that replica, or
             // to one that holds none.
-            let mut new = wanted.iter().chain(owners.iter().filter(|node| !wanted.contains(node)));
+            let new = wanted.iter().chain(owners.iter().filter(|node| !wanted.contains(node)));
+            let mut free: VecDeque<_> = new.filter(|node| !may_hold(node)).copied().collect();
+            let old = |held: &[NodeIndex]| held.iter().find(|node| owners.contains(node)).copied();
+            // A replica that can stay leaves the last free nodes to those that cannot.
+            let mut homeless = candidates.iter().filter(|held| old(held).is_none()).count();
             for ((slot, held), kept) in group.slots.iter().zip(&candidates).zip(kept) {
-                let old = || held.iter().find(|node| owners.contains(node)).copied();
-                let mut next = || new.by_ref().find(|node| !may_hold(node)).copied();
-                row[*slot] = kept.or_else(&mut next).or_else(old)?;
+                let old = old(held);
+                homeless -= usize::from(old.is_none());
+                let next = || (free.len() > homeless).then(|| free.pop_front()).flatten();
+                row[*slot] = kept.or_else(next).or(old)?;
             }
         }
     }

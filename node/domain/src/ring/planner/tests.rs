@@ -314,3 +314,18 @@ fn a_node_without_partitions_can_be_removed_or_given_up() {
         8
     );
 }
+
+#[test]
+fn a_new_node_can_always_take_the_place_of_a_dead_one() {
+    for (nodes, copies) in [(3, 3), (4, 3), (4, 4), (5, 4), (5, 5)] {
+        let zoned = |(at, member)| Member { zone: format!("z{}", at % 3), ..member };
+        let all: Vec<_> = members(nodes + 2).into_iter().enumerate().map(zoned).collect();
+        let join = |at: usize| Changes { join: vec![all[at].clone()], ..Changes::default() };
+        let open = plan(&found(&all[..nodes], 64, copies).unwrap(), &join(nodes)).unwrap();
+        for dead in &all[..nodes] {
+            let remove = vec![dead.name.clone()];
+            let changes = Changes { remove, fewer_zones: true, ..join(nodes + 1) };
+            assert_eq!(plan(&open, &changes).err(), None, "{nodes} {copies} {}", dead.name);
+        }
+    }
+}
