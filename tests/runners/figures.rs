@@ -155,6 +155,7 @@ const MEASUREMENTS: &[Measurement] = &[
                 "longest pause of compare-and-set when a node dies",
                 &["longest pause after SIGKILL:"],
             ),
+            seconds("the same when a node hangs", &["longest pause after SIGSTOP:"]),
         ],
     },
     Measurement {

@@ -27,8 +27,10 @@ pub async fn start(program: &Path) -> Result<Processes> {
         );
         processes.spawn(program, &line)?;
     }
-    let probe =
-        async |all: &[SocketAddr], at| connect(all, at).await?.request(Work::Put, &[0]).await;
+    // No load has this key, so the first comparison of each of theirs finds none.
+    let probe = async |all: &[SocketAddr], at| {
+        connect(all, at).await?.request(Work::Put, &[u32::MAX]).await
+    };
     processes.ready(probe).await
 }
 
