@@ -1,5 +1,5 @@
 //! Decides how much of its time compaction works. It works all the time until this node's clients
-//! wait longer than usual; then less. When level 0 is full it works all the time again.
+//! wait longer than usual; then less. When level 0 is full, writes make it work all the time again.
 //!
 //! Every write waits for a sync, and compaction loads the same disk. So the time of a sync tells
 //! whether clients wait. While it is normal, the share of time grows by a little with each step;
@@ -41,6 +41,8 @@ pub(super) struct Pace {
     syncs: u64,
     /// Number of reads at the last step.
     reads: u64,
+    /// True if clients only read during the last step.
+    only_reads: bool,
     /// Smoothed time of a sync in seconds; `None` before the first.
     smoothed: Option<f64>,
 }
@@ -52,6 +54,7 @@ impl Pace {
             latency_watch: LatencyWatch::new(NOISE),
             syncs: 0,
             reads: 0,
+            only_reads: false,
             smoothed: None,
         }
     }
@@ -76,17 +79,17 @@ impl Pace {
 
     /// Like [`record_sync`](Self::record_sync). `reads` is the number of reads so far.
     pub(super) fn record(&mut self, now: Instant, (last_sync, syncs): (Duration, u64), reads: u64) {
-        let only_reads = syncs == self.syncs && reads - self.reads >= BUSY_READS;
+        self.only_reads = syncs == self.syncs && reads - self.reads >= BUSY_READS;
         self.reads = reads;
         self.record_sync(now, last_sync, syncs);
-        if only_reads {
+        if self.only_reads {
             self.share = self.share.min(SHARE_BESIDE_READS);
         }
     }
 
     /// Returns the pause after a step that took `worked`, with `level0` tables in level 0.
     pub(super) fn pause(&self, worked: Duration, level0: usize) -> Duration {
-        if level0 >= LEVEL0_FULL {
+        if level0 >= LEVEL0_FULL && !self.only_reads {
             // Without room for a flush, clients would wait even longer.
             return Duration::ZERO;
         }
@@ -145,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn busy_readers_get_most_of_the_time_unless_level_0_is_full() {
+    fn busy_readers_get_most_of_the_time_until_a_write_comes() {
         let (mut pace, worked) = (Pace::new(), Duration::from_millis(4));
         let mut step = |syncs, reads| {
             pace.record(Instant::default(), (Duration::ZERO, syncs), reads);
@@ -153,6 +156,7 @@ mod tests {
         };
         assert_eq!(step(1, 1_000), (0, 0), "writers read too");
         assert_eq!(step(1, 1_003), (0, 0));
-        assert_eq!(step(1, 2_000), (16, 0));
+        assert_eq!(step(1, 2_000), (16, 16));
+        assert_eq!(step(2, 3_000), (14, 0));
     }
 }
