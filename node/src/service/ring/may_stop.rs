@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join;
 
 use super::RingKeeper;
+use super::condition::Condition;
 use crate::domain::quorum::{Level, Need, Slots};
 use crate::domain::ring::{DatacenterId, PartitionId, Ring};
 use crate::runtime::mutant;
@@ -47,17 +48,8 @@ impl RingKeeper {
         let names: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
         let (all, mut conditions) = join(self.all_moves(), self.conditions(names)).await;
         for (other, moves) in all.into_iter().filter(|(other, _)| other != name) {
-            let condition = conditions.remove(&other);
-            let unverified = moves.filter(|_| condition.is_some()).map(|moves| moves.unverified);
-            let condition = condition.unwrap_or_default();
-            let why = match (unverified, condition.why_no_writes()) {
-                (None, _) => "is unavailable".to_owned(),
-                _ if condition.is_stopping => "is stopping".to_owned(),
-                (_, Some(_)) if mutant("may-stop-ignores-full-disks") => continue,
-                (_, Some(reason)) => format!("takes no writes: {reason}"),
-                (Some(0), None) => continue,
-                (Some(count), None) => format!("still compares {count} partitions with others"),
-            };
+            let unverified = moves.map(|moves| moves.unverified);
+            let Some(why) = why_missing(unverified, conditions.remove(&other)) else { continue };
             let counts = !mutant("may-stop-ignores-down-nodes");
             missing.extend(view.ring().index_of(&other).filter(|_| counts));
             reasons.push(format!("{other} {why}"));
@@ -87,5 +79,39 @@ impl RingKeeper {
              that requests need"
         ));
         Some(reasons)
+    }
+}
+
+/// Why a node does not count as a replica, by its two reports. `None`: it counts.
+fn why_missing(unverified: Option<u32>, condition: Option<Condition>) -> Option<String> {
+    let Some((unverified, condition)) = unverified.zip(condition) else {
+        return Some("is unavailable".to_owned());
+    };
+    match (unverified, condition.why_no_writes()) {
+        _ if condition.is_stopping => Some("is stopping".to_owned()),
+        (_, Some(_)) if mutant("may-stop-ignores-full-disks") => None,
+        (_, Some(reason)) => Some(format!("takes no writes: {reason}")),
+        (0, None) => None,
+        (count, None) => Some(format!("still compares {count} partitions with others")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_counts_only_with_both_reports_and_room_on_its_disk() {
+        let with = |free_bytes| Some(Condition { free_bytes, ..Condition::default() });
+        for (unverified, condition, expected) in [
+            (Some(0), with(Some(1 << 20)), None),
+            (Some(0), with(None), None),
+            (Some(0), with(Some((1 << 20) - 1)), Some("takes no writes: its disk is full")),
+            (Some(0), None, Some("is unavailable")),
+            (None, with(None), Some("is unavailable")),
+            (Some(2), with(None), Some("still compares 2 partitions with others")),
+        ] {
+            assert_eq!(why_missing(unverified, condition).as_deref(), expected);
+        }
     }
 }
