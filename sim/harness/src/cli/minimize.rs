@@ -302,7 +302,10 @@ fn about(small: &Small<impl Plan>) -> String {
     let sentence = found.split_once(". ").map_or(found, |(sentence, _rest)| sentence);
     let faults = faults_in_words(plan);
     let after = if faults.is_empty() { "no fault".to_owned() } else { faults.join("; ") };
-    format!("It failed: {}. It took: {after}.", sentence.trim_end_matches('.'))
+    match sentence.trim_end_matches('.') {
+        "" => format!("It took: {after}."),
+        sentence => format!("It failed: {sentence}. It took: {after}."),
+    }
 }
 
 /// What two failures must have in common to be the same: the verdict, and the check of the first
