@@ -140,7 +140,7 @@ impl Recovery {
         let helpers = due.iter().map(|at| found.get(at).map_or(0, |(copied, _)| copied.len()));
         event::note("helpers_counted", helpers.min().unwrap_or(0).into(), 0);
         match replica.start_voting(due, began, floor).await {
-            Ok(()) => event::note("votes_recovered", count, 0),
+            Ok(()) => event::note("votes_recovered", count, self.due().len() as u64),
             Err(error) => tracing::warn!(%error, "cannot write the file registers: trying again"),
         }
     }

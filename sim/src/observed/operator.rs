@@ -43,6 +43,8 @@ pub(crate) struct Operator {
 pub(crate) struct BucketProbe {
     /// False: a request failed, and the rest is empty.
     pub(crate) is_complete: bool,
+    /// True if the plan has a linearizable bucket, and that was left out.
+    pub(crate) lacks_registers: bool,
     /// The size of each key, by `bucket/name`, in a listing before the count.
     pub(crate) before: BTreeMap<String, u64>,
     /// The keys and bytes of each bucket that was counted, and whether that is exact.

@@ -37,6 +37,8 @@ pub(crate) enum RegisterStep {
     VotingBegins,
     /// It ended a recovery. Each partition has copied so many replicas at least.
     Recovered { helpers: u64 },
+    /// It has stored the end of a recovery. So many of its partitions still do not vote.
+    VotesStored { missing: u64 },
     /// It responded to a replica that recovers.
     Helped { partition: u64 },
     /// It began a round, as a proposer or a reader.

@@ -3,6 +3,7 @@
 //!
 //! A case is a run that asked. Values expire meanwhile, so both must lie between the listing before
 //! and the one after. A listing shows equal siblings once, so the bytes have only a lower bound.
+//! A linearizable bucket that the run left out is an exempt case of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +16,9 @@ const BUCKET_COUNT: Check = Check::safety(6, "bucket-count");
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(probe) = &evidence.operator.buckets else { return };
     found.count(BUCKET_COUNT, None);
+    if probe.lacks_registers {
+        found.count(BUCKET_COUNT, Some("short-timeout"));
+    }
     let failed = "a healed cluster failed three requests in a row to list or count its buckets.";
     let failed = (!probe.is_complete).then(|| failed.to_owned());
     if let Some(explanation) = failed.or_else(|| wrong_count(probe)).or_else(|| wrong_prefix(probe))

@@ -8,7 +8,9 @@
 //! **Cases:** the requests with a response. A listing is a read of each key.
 //!
 //! **Exemptions** hold from the time at which a key's replicas may have lost a chosen value:
-//! `silent-loss` at any one of them, `majority-lost` at so many, or `too-many-orders`.
+//! `silent-loss` at any one of them, `majority-lost` at so many at once, or `too-many-orders`.
+
+use std::collections::BTreeSet;
 
 use starling_harness::{Call, Check as _, Model, Outcome, linearizable};
 
@@ -17,7 +19,8 @@ use super::{Check, Ledger, Violation};
 use crate::history::{Effect, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
-use crate::observed::registers::{Asked, Got, If, Request, Version};
+use crate::observed::protocol::Noted;
+use crate::observed::registers::{Asked, Got, If, RegisterStep, Request, Version};
 
 const LINEARIZABILITY: Check = Check::safety(14, "linearizability");
 const EXPIRY: Check = Check::safety(14, "register-expiry");
@@ -99,32 +102,56 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
 
 /// The time from which on `key` may have lost a chosen value, and the name of that exemption.
 fn promise_ends(evidence: &Observed, key: usize) -> Option<(u64, &'static str)> {
-    let mut losses = losses(evidence, key);
-    let silent = losses.iter().find(|loss| loss.2).map(|loss| (loss.0, "silent-loss"));
-    let mut nodes = std::collections::BTreeSet::new();
-    losses.retain(|loss| nodes.insert(loss.1));
-    let majority = losses.get(evidence.registers.majority() - 1);
-    silent.into_iter().chain(majority.map(|loss| (loss.0, "majority-lost"))).min()
+    let losses = losses(evidence, key);
+    let silent = losses.iter().find(|loss| loss.is_silent).map(|loss| (loss.at_ns, "silent-loss"));
+    let majority = losses.iter().map(|loss| loss.at_ns).find(|at_ns| {
+        let open = losses.iter().filter(|loss| (loss.at_ns..=loss.until_ns).contains(at_ns));
+        open.map(|loss| loss.node).collect::<BTreeSet<_>>().len() >= evidence.registers.majority()
+    });
+    silent.into_iter().chain(majority.map(|at_ns| (at_ns, "majority-lost"))).min()
 }
 
-/// When a node that may hold `key` lost data, in order, and whether it may not know.
-pub(super) fn losses(evidence: &Observed, key: usize) -> Vec<(u64, NodeNo, bool)> {
+/// A node has lost data.
+pub(super) struct Loss {
+    pub(super) at_ns: u64,
+    /// When it has certainly recovered.
+    until_ns: u64,
+    node: NodeNo,
+    /// True if the node may not know.
+    is_silent: bool,
+}
+
+/// When `node` had all votes again, after it noticed that its directory was replaced at `at_ns`.
+fn recovered_ns(evidence: &Observed, node: NodeNo, at_ns: u64) -> Option<u64> {
+    let notes = evidence.protocol.notes.iter();
+    let mut later = notes.filter(|note| note.node == node && note.at_ns >= at_ns);
+    later.find(|note| note.what == Noted::Register(RegisterStep::VotesLost))?;
+    let stored = Noted::Register(RegisterStep::VotesStored { missing: 0 });
+    later.find(|note| note.what == stored).map(|note| note.at_ns)
+}
+
+/// The losses of the nodes that may hold `key`, in order.
+pub(super) fn losses(evidence: &Observed, key: usize) -> Vec<Loss> {
     let registers = &evidence.registers;
-    let injected = evidence.disturbances.iter().filter_map(|d| {
-        let (Target::Machine(Machine::Node(node)), what) = (d.fault.at, d.fault.what) else {
-            return None;
-        };
-        let at_ns = if what == Effect::Damaged { d.start_ns } else { d.end_ns };
-        matches!(what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss).then_some((
-            at_ns,
-            node,
-            what == Effect::SilentLoss,
-        ))
-    });
-    let removed = registers.removed.iter().map(|(node, at_ns)| (*at_ns, *node, false));
+    let injected =
+        evidence.disturbances.iter().filter_map(|d| {
+            let (Target::Machine(Machine::Node(node)), what) = (d.fault.at, d.fault.what) else {
+                return None;
+            };
+            let at_ns = if what == Effect::Damaged { d.start_ns } else { d.end_ns };
+            // Damage may stay unnoticed, and a replica may move to another node before it recovers.
+            let may_end = what == Effect::RolledBack && !registers.homes.is_empty();
+            let until_ns = may_end.then(|| recovered_ns(evidence, node, at_ns)).flatten();
+            let (until_ns, is_silent) = (until_ns.unwrap_or(u64::MAX), what == Effect::SilentLoss);
+            matches!(what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss)
+                .then_some(Loss { at_ns, until_ns, node, is_silent })
+        });
+    let removed = registers.removed.iter();
+    let removed =
+        removed.map(|&(node, at_ns)| Loss { at_ns, until_ns: u64::MAX, node, is_silent: false });
     let mut losses: Vec<_> = injected.chain(removed).collect();
-    losses.retain(|loss| registers.homes.get(key).is_none_or(|homes| homes.contains(&loss.1)));
-    losses.sort_unstable();
+    losses.retain(|loss| registers.homes.get(key).is_none_or(|homes| homes.contains(&loss.node)));
+    losses.sort_by_key(|loss| loss.at_ns);
     losses
 }
 
@@ -221,6 +248,7 @@ mod tests {
     use super::*;
     use crate::history::Disturbance;
     use crate::machine::ClientNo;
+    use crate::observed::protocol::Note;
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -318,6 +346,31 @@ mod tests {
                 end_ns: at_s * SECOND,
             }));
             assert_eq!(passes(&evidence), expected, "{faults:?}");
+        }
+    }
+
+    #[test]
+    fn a_replica_that_has_recovered_is_no_part_of_a_lost_majority() {
+        let (lost, stored) =
+            (RegisterStep::VotesLost, |missing| RegisterStep::VotesStored { missing });
+        for (first, steps, expected) in [
+            (Effect::RolledBack, [(lost, SECOND), (stored(0), 2 * SECOND - 1)], false),
+            (Effect::RolledBack, [(lost, SECOND), (stored(0), 2 * SECOND)], true),
+            (Effect::RolledBack, [(lost, SECOND), (stored(1), SECOND)], true),
+            (Effect::RolledBack, [(lost, SECOND - 1), (stored(0), SECOND)], true),
+            (Effect::Damaged, [(lost, SECOND), (stored(0), SECOND)], true),
+        ] {
+            let mut evidence = evidence(&[put(If::Always, 1, 10), MISSING]);
+            let loss = |what: Effect, node, at_ns| Disturbance {
+                fault: what.on(NodeNo(node)),
+                start_ns: at_ns,
+                end_ns: at_ns,
+            };
+            evidence.disturbances =
+                vec![loss(first, 1, SECOND), loss(Effect::RolledBack, 2, 2 * SECOND)];
+            let note = |(step, at_ns)| Note { at_ns, node: NodeNo(1), what: Noted::Register(step) };
+            evidence.protocol.notes = steps.map(note).into();
+            assert_eq!(passes(&evidence), expected, "{first:?} {steps:?}");
         }
     }
 }

@@ -90,7 +90,7 @@ fn must_succeed(
     let starts_calmly = |one: &NodeNo| homes.iter().all(|other| first.call(*one, *other).is_ok());
     if healthy.len() <= homes.len() / 2 {
         Err("replica-fault")
-    } else if losses(evidence, key).first().is_some_and(|loss| loss.0 <= end_ns) {
+    } else if losses(evidence, key).first().is_some_and(|loss| loss.at_ns <= end_ns) {
         Err("unverified")
     } else if start_ns < ready_ns + START_NS + link_ns
         || !(others.is_empty() || homes.iter().all(starts_calmly))
@@ -100,5 +100,83 @@ fn must_succeed(
         Err("short-timeout")
     } else {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::{Disturbance, Effect};
+    use crate::machine::ClientNo;
+    use crate::observed::registers::Asked;
+
+    const MS: u64 = 1_000_000;
+
+    /// The verdict on a read at n1 that fails from 20,000 to 20,050 ms. Links take no time.
+    fn verdict(change: impl FnOnce(&mut Observed)) -> &'static str {
+        let (mut evidence, mut found) = (Observed::default(), Ledger::default());
+        evidence.rules.detection_ns = 2_000 * MS;
+        evidence.registers.homes = vec![NodeNo::first(3).collect()];
+        evidence.registers.timeout_ns = 1_000 * MS;
+        evidence.registers.requests = vec![Request {
+            client: ClientNo(1),
+            node: NodeNo(1),
+            key: 0,
+            asked: Asked::Read,
+            ttl_ns: None,
+            is_long: false,
+            got: Got::Failed(503),
+            start_ns: 20_000 * MS,
+            end_ns: 20_050 * MS,
+        }];
+        change(&mut evidence);
+        check(&evidence, &mut found);
+        let exemption = found.cases.keys().find_map(|(_, exemption)| *exemption);
+        assert_eq!(found.violations.is_empty(), exemption.is_some());
+        exemption.unwrap_or("violation")
+    }
+
+    fn fault(what: Effect, node: u32, from_ms: u64, to_ms: u64) -> Disturbance {
+        Disturbance { fault: what.on(NodeNo(node)), start_ns: from_ms * MS, end_ns: to_ms * MS }
+    }
+
+    #[test]
+    fn a_fault_exempts_only_while_it_keeps_a_majority_from_voting() {
+        let isolated = |node, from_ms| fault(Effect::Isolated, node, from_ms, 30_000);
+        let restored = |node, at_ms| fault(Effect::RolledBack, node, 0, at_ms);
+        for (faults, expected) in [
+            (vec![], "violation"),
+            (vec![isolated(3, 18_000)], "violation"),
+            (vec![isolated(3, 18_001)], "replica-fault"),
+            (vec![isolated(2, 10_000), isolated(3, 10_000)], "replica-fault"),
+            (vec![isolated(3, 3_000)], "new-cluster"),
+            (vec![isolated(3, 3_001)], "violation"),
+            (vec![restored(2, 20_050)], "unverified"),
+            (vec![restored(2, 20_051)], "violation"),
+            (vec![restored(4, 10_000)], "violation"),
+        ] {
+            assert_eq!(verdict(|run| run.disturbances = faults.clone()), expected, "{faults:?}");
+        }
+    }
+
+    #[test]
+    fn each_other_exemption_has_its_edge() {
+        for (at_ms, expected) in [
+            (18_999, "violation"),
+            (19_000, "rival-proposer"),
+            (20_050, "rival-proposer"),
+            (20_051, "violation"),
+        ] {
+            let what = Noted::Register(RegisterStep::Rival);
+            let note = Note { at_ns: at_ms * MS, node: NodeNo(2), what };
+            assert_eq!(verdict(|run| run.protocol.notes.push(note)), expected);
+        }
+        for (at_ms, expected) in [(2_999, "new-cluster"), (3_000, "violation")] {
+            assert_eq!(verdict(|run| run.registers.requests[0].start_ns = at_ms * MS), expected);
+        }
+        for (timeout_ms, expected) in [(199, "short-timeout"), (200, "violation")] {
+            assert_eq!(verdict(|run| run.registers.timeout_ns = timeout_ms * MS), expected);
+        }
+        assert_eq!(verdict(|run| run.registers.homes.clear()), "ring-change");
     }
 }

@@ -57,14 +57,19 @@ pub(super) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<Buc
     let prefix = (bucket.to_owned(), name.chars().take(length).collect());
     let buckets = keys.iter().filter_map(|key| Some(key.split_once('/')?.0.to_owned())).collect();
     let limit = die.within(1, 20).to_string();
-    let is_hurried = plan.settings.request_timeout_ms < REGISTERS_TIMEOUT_MS;
-    let unlisted = is_hurried.then_some(super::registers::BUCKET);
+    let unlisted = unlisted(plan);
     let (tell, told) = oneshot::channel();
     machine::start(cluster.observer(), move || async move {
         // An error says that the run is over.
         tell.send(ask_all(&mut client, buckets, prefix, &limit, unlisted).await).ok();
     });
     Some(told.await.ok()?.unwrap_or_default())
+}
+
+/// The bucket that the probe leaves out.
+fn unlisted(plan: &Scenario) -> Option<&'static str> {
+    let is_hurried = plan.settings.request_timeout_ms < REGISTERS_TIMEOUT_MS;
+    (is_hurried && plan.extras.registers.is_some()).then_some(super::registers::BUCKET)
 }
 
 async fn ask_all(
@@ -88,6 +93,7 @@ async fn ask_all(
     let prefixed = (format!("{bucket}/{prefix}"), listed);
     Some(BucketProbe {
         is_complete: true,
+        lacks_registers: unlisted.is_some(),
         before,
         counted,
         prefixed,
@@ -140,4 +146,19 @@ async fn page(client: &mut Caller, target: &str) -> Option<Page> {
         time::sleep(Duration::from_secs(1)).await;
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_short_timeout_leaves_the_registers_out() {
+        let mut plan =
+            (1..).map(Scenario::draw).find(|plan| plan.extras.registers.is_some()).unwrap();
+        for (timeout_ms, is_left_out) in [(1_999, true), (2_000, false)] {
+            plan.settings.request_timeout_ms = timeout_ms;
+            assert_eq!(unlisted(&plan).is_some(), is_left_out, "{timeout_ms} ms");
+        }
+    }
 }

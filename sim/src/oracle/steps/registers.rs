@@ -53,7 +53,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
                     require(found, ENDS_ROUNDS, is_later, note, words);
                 }
             }
-            RegisterStep::Rival => {}
+            RegisterStep::VotesStored { .. } | RegisterStep::Rival => {}
         }
     }
 }

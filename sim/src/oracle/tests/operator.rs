@@ -4,8 +4,8 @@ use super::notation::{MS, during, node, parse};
 use crate::history::{Effect, Ring, RingTaken};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::observed::operator::{MayStop, Placement, Probe, Purpose, Token};
-use crate::oracle::judge_observed;
+use crate::observed::operator::{BucketProbe, MayStop, Placement, Probe, Purpose, Token};
+use crate::oracle::{Check, judge_observed};
 use crate::plan::access::Access;
 
 /// What the check `name` makes of its only case: "ok", "violation", or the exemption.
@@ -135,5 +135,19 @@ fn the_final_ring_is_what_operators_asked_for() {
     for wrong in [ring(2, 8, 1), ring(1, 9, 1), ring(1, 8, 2)] {
         evidence.operator.final_ring = wrong;
         assert_eq!(verdict(&evidence, "ring-change"), "violation");
+    }
+}
+
+#[test]
+fn a_linearizable_bucket_that_was_not_counted_is_an_exempt_case() {
+    for lacks_registers in [false, true] {
+        let mut evidence = Observed::default();
+        evidence.operator.buckets = Some(BucketProbe { lacks_registers, ..Default::default() });
+        let (found, _) = judge_observed(&evidence).unwrap();
+        let is_exempt = |(check, reason): &(Check, _)| {
+            check.name == "bucket-count" && *reason == Some("short-timeout")
+        };
+        assert_eq!(found.cases.keys().any(is_exempt), lacks_registers);
+        assert!(found.violations.iter().any(|(check, _)| check.name == "bucket-count"));
     }
 }

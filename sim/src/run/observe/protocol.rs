@@ -59,6 +59,7 @@ pub(super) const KINDS: &[&str] = &[
     "tombstone_collected",
     "tombstone_confirmed",
     "trees_probed",
+    "votes_recovered",
     "voting_begins",
     "write_minted",
 ];
@@ -192,6 +193,7 @@ impl Reader {
             "folder_unverified" => Noted::Register(RegisterStep::VotesLost),
             "voting_begins" => Noted::Register(RegisterStep::VotingBegins),
             "helpers_counted" => Noted::Register(RegisterStep::Recovered { helpers: a }),
+            "votes_recovered" => Noted::Register(RegisterStep::VotesStored { missing: b }),
             "standing_given" => Noted::Register(RegisterStep::Helped { partition: a }),
             "round_begun" => Noted::Register(RegisterStep::RoundBegun { request: b }),
             "register_voted" => Noted::Register(RegisterStep::Voted { partition: a, request: b }),
