@@ -105,7 +105,8 @@ impl RingKeeper {
     /// Takes a newer ring. Does nothing if this node has it, or a later one.
     ///
     /// # Errors
-    /// The disk's error. The node goes on with the ring that it has.
+    /// The disk's error. The node goes on with the ring that it has. If the new one has removed it,
+    /// it serves no replica.
     pub async fn adopt(&self, record: RingRecord) -> io::Result<()> {
         let mut acceptor = self.acceptor.lock().await;
         if record.number <= self.cluster.view().ring().number() {
@@ -132,7 +133,14 @@ impl RingKeeper {
             holding.learn(wanted(&ring, me, partition));
             is_doubtful
         };
+        let partitions = self.replica.partitions();
         if is_gone {
+            // Its copies are stale, so reads must not see them while it waits for the disk.
+            if !mutant("removed-node-keeps-its-data") && !mutant("removal-waits-for-the-disk") {
+                for partition in 0..ring.partitions() {
+                    partitions.change_holding(partition, |holding, _| holding.void());
+                }
+            }
             // Old hints could bring deleted keys back. Other nodes refuse them until this node has
             // the ring.
             let dropped = engine.drop_hints().await.map_err(io::Error::other)?;
@@ -142,7 +150,6 @@ impl RingKeeper {
                  give it data again, use `starling cluster commit --join`"
             );
         }
-        let partitions = self.replica.partitions();
         let mut holdings = partitions.holdings();
         for (partition, holding) in (0..).zip(&mut holdings) {
             if learn(partition, holding) {
