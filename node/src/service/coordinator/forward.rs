@@ -4,7 +4,7 @@
 //! taken it. Two coordinators would mint two dots for one write, and the later one could bring the
 //! value back after it was replaced. Home replicas come first, in the order of the preference list:
 //! if the same node usually coordinates a key, the key's causal context stays short. If none can be
-//! reached a fallback coordinates: this node if it is one, else the first that takes the write.
+//! reached a fallback coordinates: this node first if it is one, then any that takes the write.
 //! While no node takes it, all are asked again for
 //! [`Timeouts::unreachable`](super::Timeouts::unreachable), since a node that has just started has
 //! no connections yet.
@@ -126,15 +126,23 @@ impl Coordinator {
                 if event::ARE_READ && view.is_owner() && !is_local {
                     event::note("remote_fallback_asked", key.token().0, 0);
                 }
+                let mut own_refusal = None;
                 if view.is_owner() && is_local && self.own_replica(key.token()).is_none() {
-                    return self.write_hint(head, key, &intent, wanted, None, times).await;
+                    match self.write_hint(head, key, &intent, wanted, None, times).await {
+                        Err(refusal @ (Refusal::Storage { .. } | Refusal::NoRoom { .. }))
+                            if !mutant("full-fallback-asks-no-other") =>
+                        {
+                            own_refusal = Some(refusal);
+                        }
+                        outcome => return outcome,
+                    }
                 }
                 match self.attempt(head, &fallbacks, &to_fallback, times).await {
                     Attempt::Answered(outcome) => return outcome,
                     Attempt::Lost => {
                         return self.finish_lost_write(head, &to_home, wanted, times).await;
                     }
-                    Attempt::NotTaken => {}
+                    Attempt::NotTaken => own_refusal.map_or(Ok(()), Err)?,
                 }
             }
             let pause = self.timeouts.retry_pause;
