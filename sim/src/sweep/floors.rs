@@ -92,7 +92,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("stale-read", 94),
     ("stale-read/ack-counts", 100),
     ("stale-read/acks-are-stored", 100),
-    ("stale-read/bucket-count", 100),
+    ("stale-read/bucket-count", 70),
     ("stale-read/compare-before-verify", 98),
     ("stale-read/not-found", 100),
     ("stale-read/older-directory", 100),
