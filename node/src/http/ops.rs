@@ -30,7 +30,7 @@ pub async fn ready(State(app): State<Arc<App>>) -> Result<&'static str, Problem>
     }
     let view = app.coordinator.cluster().view();
     let serves = |node| Some(node) == view.me() || app.gossip.live(view.name(node)).is_some();
-    if !view.owners().into_iter().any(serves) {
+    if !view.ring().record().holders().into_iter().any(serves) {
         return Err(Problem::not_ready("it holds no data, and hears no node that does"));
     }
     if !app.anti_entropy.is_ready() {

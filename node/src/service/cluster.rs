@@ -218,7 +218,7 @@ impl Owners for Cluster {
         if event::ARE_READ && owner == self.name() {
             event::note("own_hint_found", 0, 0);
         }
-        other.is_some_and(|node| view.owners().contains(&node))
+        other.is_some_and(|node| view.ring().record().holders().contains(&node))
     }
 
     fn live_peer(&self, owner: &str) -> Option<Peer> {

@@ -259,6 +259,11 @@ const RINGS: &[Bug] = &[
         "advice-is-to-wait-for-the-dead",
         "a refusal says to wait for data that a dead node must move",
     ),
+    (
+        "advice-is-to-wait-for-a-full-disk",
+        "a refusal only says to wait for data that a full disk cannot take",
+    ),
+    ("empty-node-is-overlooked", "a storage node without a partition is asked for nothing"),
     ("plan-hides-lost-partitions", "the plan of `--lost` says that no partition is lost"),
     ("full-disk-blocks-the-ring", "a node with a full disk cannot give its replicas away"),
     ("former-member-never-joins-again", "`autojoin_s` does nothing for a name that has left"),

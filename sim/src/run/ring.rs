@@ -338,6 +338,10 @@ async fn attempt(
     if is_autojoin(plan, change) {
         return Err("a node with autojoin_s has not joined".to_owned());
     }
+    let has_full_disk = plan.lasting_faults().is_some_and(|faulty| change.leave == faulty);
+    if has_full_disk && !change.join.is_empty() {
+        heed_refusal(&mut client, &change.leave).await?;
+    }
     let mut wish = if is_made { json!({"fewer_zones": true}) } else { wish(change, &options) };
     if !advised.is_empty() && wish["replace"].is_null() {
         wish["remove"] = advised.into();
@@ -374,8 +378,20 @@ async fn advice(client: &mut Caller, copies: u64) -> Result<Vec<String>, String>
     }
 }
 
-/// True if `node` is a storage node. `progress` lists only those that have a partition, so for
-/// others a dry run tells.
+/// Asks whether `nodes` can leave without a new node. If the refusal only says to wait, that is the
+/// error.
+async fn heed_refusal(client: &mut Caller, nodes: &[NodeNo]) -> Result<(), String> {
+    let alone = json!({"leave": nodes, "fewer_zones": true});
+    match ask(client, post("/v1/cluster/plan", &alone)).await {
+        Err(why) if why.contains("add --join") => trace::emit("ring_advice_followed", 0, 0),
+        Err(why) if why.contains("still moves") => return Err(why),
+        Ok(_) | Err(_) => {}
+    }
+    Ok(())
+}
+
+/// True if `node` is a storage node. Earlier releases list only those in `progress` that have a
+/// partition, so for others a dry run tells.
 async fn is_owner(client: &mut Caller, progress: &Value, node: NodeNo) -> Result<bool, String> {
     let mut rows = progress["nodes"].as_array().into_iter().flatten();
     if let Some(row) = rows.find(|row| row["name"] == node.to_string()) {

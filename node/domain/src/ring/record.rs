@@ -220,6 +220,19 @@ impl RingRecord {
         holds.map(|(node, _)| NodeIndex(node as u16)).collect()
     }
 
+    /// The members that may have data or hints, ascending: the holders, and the nodes that are too
+    /// small for a partition. Those are fallbacks, and one that leaves votes until the ring closes.
+    #[doc(hidden)]
+    pub fn storage_nodes(&self) -> Vec<NodeIndex> {
+        let mut stores: Vec<bool> = self.members.iter().map(|member| member.vnodes > 0).collect();
+        let is_out = |node| self.is_closed() || self.removed.iter().any(|gone| gone.node == node);
+        let voters = self.voters.iter().map(|voter| voter.node).filter(|node| !is_out(*node));
+        for node in self.tables.iter().flatten().copied().chain(voters) {
+            stores[usize::from(node.0)] = true;
+        }
+        (0..).zip(stores).filter(|(_, stores)| *stores).map(|(node, _)| NodeIndex(node)).collect()
+    }
+
     /// Hash of the whole record.
     pub fn digest(&self) -> u64 {
         murmur3(&self.to_bytes()).0

@@ -232,9 +232,10 @@ impl View {
         &self.ring.member(node).name
     }
 
-    /// The members that hold data, or may hold some while replicas move.
+    /// The storage nodes: the members that may have data or hints. Some may have no partition.
     pub fn owners(&self) -> Vec<NodeIndex> {
-        self.ring.record().holders()
+        let record = self.ring.record();
+        if mutant("empty-node-is-overlooked") { record.holders() } else { record.storage_nodes() }
     }
 
     /// True if gossip says that the member is down, has stopped or is unreachable: requests do not

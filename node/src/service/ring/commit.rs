@@ -3,7 +3,7 @@
 //! Any node may be asked. It plans from the ring that it has, and asks the voters. If a later ring
 //! is there already, the operator gets to see that and plans again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub use starling_api::change::Asked;
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::membership::{Health, MemberInfo, View};
 use crate::domain::ring::planner::{self, Changes, Copies, Reason, Share};
-use crate::domain::ring::record::Voter;
+use crate::domain::ring::record::{TABLES_MAX, Voter};
 use crate::domain::ring::vote::{Answer, Ballot, Election, Question};
 use crate::domain::ring::{Member, NodeIndex, RingNumber, RingRecord};
 use crate::rpc::message::ring::{AskVote, GetMoves, Moves};
@@ -169,15 +169,14 @@ impl RingKeeper {
     /// both are gone.
     fn check_removal(&self, removed: &[String], refused: &mut Vec<String>) {
         let view = self.view();
-        let holders = view.owners();
-        for node in storage_nodes(&view) {
+        for node in view.owners() {
             let name = view.name(node);
             let is_removed = removed.iter().any(|removed| removed == name);
             if is_removed && (view.peer(node).is_none() || view.is_up_or_suspect(node)) {
                 refused.push(format!(
                     "{name} is up: use --leave. --remove is for machines that never come back"
                 ));
-            } else if !is_removed && !view.is_live(node) && holders.contains(&node) {
+            } else if !is_removed && !view.is_live(node) {
                 refused.push(format!(
                     "{name} is unavailable, and may have writes that only it and {} have: start it",
                     removed.join(", ")
@@ -404,7 +403,7 @@ impl RingKeeper {
         Some(planner::next_step(present, voters.collect::<Option<_>>()?))
     }
 
-    /// What moves at each node that holds data, by name. `None`: it does not answer.
+    /// What moves at each storage node, by name. `None`: it does not answer.
     pub async fn all_moves(&self) -> Vec<(String, Option<Moves>)> {
         let view = &self.view();
         let ask = |node| async move {
@@ -426,19 +425,16 @@ impl RingKeeper {
     }
 }
 
-/// The nodes that hold data or should. With few partitions, some of them may have none.
-fn storage_nodes(view: &crate::service::cluster::View) -> BTreeSet<NodeIndex> {
-    let owners = view.ring().record().owners().filter_map(|name| view.ring().index_of(name));
-    owners.chain(view.owners()).collect()
-}
-
 /// The text of `reason`. It advises nothing that needs a node which is away.
 fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) -> String {
     let is_gone = |name: &&str| asked.remove.iter().chain(&asked.lost).any(|gone| gone == name);
-    let away = storage_nodes(view).into_iter().filter(|node| !view.is_live(*node));
+    let away = view.owners().into_iter().filter(|node| !view.is_live(*node));
     let away: Vec<&str> = away.map(|node| view.name(node)).filter(|name| !is_gone(name)).collect();
     let has_gone = !(asked.remove.is_empty() && asked.lost.is_empty());
     let is_moving = *reason == Reason::Moving;
+    let present = view.ring().record();
+    let has_room = present.resize.is_none() && present.tables.len() < TABLES_MAX;
+    let lacks_a_node = is_moving && has_room && !asked.leave.is_empty() && asked.copies.is_none();
     if let (Reason::TooFewOwners { owners, copies }, true) = (reason, has_gone) {
         format!(
             "{owners} nodes would be left for {copies} copies: start {} more, on any machine, and \
@@ -453,6 +449,11 @@ fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) 
     } else if is_moving && has_gone && asked.copies.is_none() {
         "data of earlier changes still moves, and no node is free to take over: start a new node \
          and add --join, and leave other changes for later"
+            .to_owned()
+    } else if lacks_a_node && !mutant("advice-is-to-wait-for-a-full-disk") {
+        "data of earlier changes still moves, and no node is free to take over: wait until \
+         `starling cluster watch` ends. If a full disk holds it up, make room, or start a new node \
+         and add --join"
             .to_owned()
     } else {
         reason.to_string()

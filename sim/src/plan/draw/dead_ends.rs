@@ -57,3 +57,19 @@ fn open_joins(dice: Dice, plan: &mut Plan, mut removal: RingChange) -> NodeNo {
     plan.changes.push(removal);
     node
 }
+
+/// Adds a node for one with a full disk that leaves while an earlier change is open. In a small
+/// cluster, each other node may hold a replica of some partition already. The refusal then advises
+/// to start a new node and add `--join`.
+pub(super) fn add_successor(plan: &mut Plan) {
+    let is_small = plan.owners().len() as u32 <= 2 * plan.settings.replicas;
+    let is_stuck = is_small && plan.lasting_faults().is_some();
+    if let [_, .., last] = &mut plan.changes[..]
+        && is_stuck
+        && !last.leave.is_empty()
+        && last.join.is_empty()
+    {
+        plan.nodes.push(SPARE);
+        last.join.push(NodeNo(plan.nodes.len() as u32));
+    }
+}

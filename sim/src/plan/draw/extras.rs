@@ -34,6 +34,7 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
     let mut change_options = draw_replacements(dice, plan);
     if matches!(shape, Shape::Mixed | Shape::OwnerAway | Shape::Torn) {
         change_options.extend(add_adjustment(dice, plan));
+        dead_ends::add_successor(plan);
     }
     let mut die = dice.stream("autojoin", 0, 0);
     // A node that has left would join again after a restart.

@@ -297,6 +297,23 @@ fn node_without_a_partition_stops_voting_when_it_leaves() {
 }
 
 #[test]
+fn a_node_without_a_partition_is_a_storage_node_until_it_is_out() {
+    let record = found(&members(6), 4, 1).unwrap();
+    let empty = (0..6).map(NodeIndex).find(|node| !record.holders().contains(node)).unwrap();
+    let names = vec![record.members[usize::from(empty.0)].name.clone()];
+    assert_eq!(record.storage_nodes().len(), 6);
+
+    let leaving = plan(&record, &Changes { leave: names.clone(), ..Changes::default() }).unwrap();
+    assert!(leaving.storage_nodes().contains(&empty), "it may still have hints");
+    let mut voters = leaving.voters.clone();
+    voters.retain(|voter| voter.node != empty);
+    assert!(!next_step(&leaving, voters).storage_nodes().contains(&empty));
+
+    let lost = plan(&record, &Changes { lost: names, ..Changes::default() }).unwrap();
+    assert!(!lost.storage_nodes().contains(&empty));
+}
+
+#[test]
 fn a_node_without_partitions_can_be_removed_or_given_up() {
     let record = found(&members(6), 4, 1).unwrap();
     let empty = (0..6).find(|at| !record.holders().contains(&NodeIndex(*at))).unwrap();
