@@ -120,6 +120,7 @@ const MEANINGS: &[(&str, Number, Number)] = &[
     ("torn_tail_cut", Nothing, Count("bytes")),
     ("tree_built", PARTITION, Nothing),
     ("vector_pruned", KEY, Hash("actor")),
+    ("votes_recovered", Count("partitions"), Count("missing")),
     ("write_forwarded", KEY, Index("to")),
     ("writes_paused", PARTITION, Nothing),
 ];
