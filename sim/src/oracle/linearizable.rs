@@ -8,7 +8,9 @@
 //! **Cases:** the requests with a response. A listing is a read of each key.
 //!
 //! **Exemptions** hold from the time at which a key's replicas may have lost a chosen value:
-//! `silent-loss` at any one of them, `majority-lost` at so many at once, or `too-many-orders`.
+//! `silent-loss` at any one of them, `majority-lost` at so many at once. They end with
+//! the first acked PUT after the last loss, unless a clock had a fault. `too-many-orders` is a
+//! limit of the checker.
 
 use std::collections::BTreeSet;
 
@@ -83,21 +85,71 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         let mut requests: Vec<&Request> = all.iter().filter(|request| request.key == key).collect();
         requests.sort_by_key(|request| request.start_ns);
         let (until_ns, reason) = promise_ends(evidence, key).unwrap_or((u64::MAX, ""));
-        let is_exempt = |one: &&&Request| one.end_ns >= until_ns && response(one.got).is_some();
-        let exempt = requests.iter().filter(is_exempt).count();
+        let renewal = renewal(evidence, key, &requests).filter(|_| until_ns < u64::MAX);
+        let renewal = renewal.filter(|_| !has_clock_fault);
+        let renewed_ns = renewal.map_or(u64::MAX, |place| requests[place].end_ns);
+        let is_exempt = |one: &&&Request| {
+            one.end_ns >= until_ns && one.start_ns <= renewed_ns && response(one.got).is_some()
+        };
+        let exempt = requests.iter().filter(is_exempt).count() - usize::from(renewal.is_some());
         found.count_many(LINEARIZABILITY, Some(reason), exempt as u64);
-        let calls = calls(&requests, until_ns, has_clock_fault);
-        let checked = linearizable(Register::default()).check(&calls);
-        found.count_many(LINEARIZABILITY, None, checked.cases);
-        for (reason, cases) in checked.exempt {
-            found.count_many(LINEARIZABILITY, Some(reason), cases);
-        }
-        if let Some(violation) = checked.violation {
-            let last = violation.calls.first().map_or(0, |place| calls[*place].id as usize);
-            found.report(LINEARIZABILITY, told(&requests, last, &violation.text));
+        let calls = |until_ns| calls(&requests, until_ns, has_clock_fault);
+        check_calls(&calls(until_ns), &requests, found);
+        if let Some(place) = renewal {
+            check_calls(&calls_from(calls(u64::MAX), place, &requests), &requests, found);
         }
         check_expiry(&requests, has_clock_fault, found);
     }
+}
+
+fn check_calls(calls: &[Call<Op, Response>], requests: &[&Request], found: &mut Ledger) {
+    let checked = linearizable(Register::default()).check(calls);
+    found.count_many(LINEARIZABILITY, None, checked.cases);
+    for (reason, cases) in checked.exempt {
+        found.count_many(LINEARIZABILITY, Some(reason), cases);
+    }
+    if let Some(violation) = checked.violation {
+        let last = violation.calls.first().map_or(0, |place| calls[*place].id as usize);
+        found.report(LINEARIZABILITY, told(requests, last, &violation.text));
+    }
+}
+
+/// The place of the first acked PUT that began after the last loss of `key`.
+fn renewal(evidence: &Observed, key: usize, requests: &[&Request]) -> Option<usize> {
+    let last_ns = losses(evidence, key).last()?.at_ns;
+    requests.iter().position(|request| {
+        matches!((request.asked, request.got), (Asked::Put(..), Got::Written(Some(_))))
+            && request.start_ns > last_ns.saturating_add(SKEW_NS)
+    })
+}
+
+/// The history that begins with the PUT at `place`, whatever it replaced. Writes beside it and
+/// earlier ones without a response may follow it.
+fn calls_from(
+    all: Vec<Call<Op, Response>>,
+    place: usize,
+    requests: &[&Request],
+) -> Vec<Call<Op, Response>> {
+    let Request { start_ns, end_ns, .. } = *requests[place];
+    let keep = |mut call: Call<Op, Response>| {
+        let request = requests[call.id as usize];
+        if request.start_ns > end_ns {
+            return Some(call);
+        }
+        let Op::Write(condition, new) = &mut call.op else { return None };
+        if call.id as usize == place {
+            if new.is_some() {
+                *condition = If::Always;
+            }
+            return Some(call);
+        }
+        let is_over = request.end_ns < start_ns && response(request.got).is_some();
+        if is_over || request.got == Got::Unmet {
+            return None;
+        }
+        Some(Call { outcome: Outcome::Unknown, ..call })
+    };
+    all.into_iter().filter_map(keep).collect()
 }
 
 /// The time from which on `key` may have lost a chosen value, and the name of that exemption.
@@ -346,6 +398,30 @@ mod tests {
                 end_ns: at_s * SECOND,
             }));
             assert_eq!(passes(&evidence), expected, "{faults:?}");
+        }
+    }
+
+    #[test]
+    fn a_key_is_checked_again_from_the_first_put_after_a_loss() {
+        let (first, again) = (put(If::Always, 1, 10), put(If::Absent, 2, 11));
+        let unknown = (Asked::Put(If::Always, 3), Got::Unknown(503));
+        for (steps, last_s, has_clock_fault, expected) in [
+            (&[first, MISSING, again, read(2, 11)][..], 2, false, true),
+            (&[first, MISSING, again, MISSING], 2, false, false),
+            (&[first, MISSING, again, read(1, 10)], 2, false, false),
+            (&[first, unknown, again, read(3, 12)], 2, false, true),
+            (&[first, MISSING, again, MISSING], 3, false, true),
+            (&[first, MISSING, again, MISSING], 2, true, true),
+        ] {
+            let mut evidence = evidence(steps);
+            let fault = |what: Effect, at_s| Disturbance {
+                fault: what.on(NodeNo(1)),
+                start_ns: 0,
+                end_ns: at_s * SECOND,
+            };
+            evidence.disturbances = [2, last_s].map(|at_s| fault(Effect::SilentLoss, at_s)).into();
+            evidence.disturbances.extend(has_clock_fault.then(|| fault(Effect::ClockWrong, 1)));
+            assert_eq!(passes(&evidence), expected, "{steps:?} {last_s} {has_clock_fault}");
         }
     }
 

@@ -69,7 +69,8 @@ pub(super) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<Buc
 /// The bucket that the probe leaves out.
 fn unlisted(plan: &Scenario) -> Option<&'static str> {
     let is_hurried = plan.settings.request_timeout_ms < REGISTERS_TIMEOUT_MS;
-    (is_hurried && plan.extras.registers.is_some()).then_some(super::registers::BUCKET)
+    let is_far = plan.links.across_datacenters.is_some();
+    (is_hurried && is_far && plan.extras.registers.is_some()).then_some(super::registers::BUCKET)
 }
 
 async fn ask_all(
