@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Attempts for one page.
 const ATTEMPTS: usize = 3;
 /// A listing of registers may take several round trips between datacenters. With a shorter request
-/// timeout, their bucket is left out.
+/// timeout there, their bucket is left out.
 const REGISTERS_TIMEOUT_MS: u64 = 2_000;
 
 #[derive(Deserialize)]
@@ -154,12 +154,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_short_timeout_leaves_the_registers_out() {
+    fn only_a_short_timeout_across_datacenters_leaves_the_registers_out() {
         let mut plan =
             (1..).map(Scenario::draw).find(|plan| plan.extras.registers.is_some()).unwrap();
-        for (timeout_ms, is_left_out) in [(1_999, true), (2_000, false)] {
+        for (timeout_ms, is_far, is_left_out) in
+            [(1_999, true, true), (2_000, true, false), (1_999, false, false)]
+        {
             plan.settings.request_timeout_ms = timeout_ms;
-            assert_eq!(unlisted(&plan).is_some(), is_left_out, "{timeout_ms} ms");
+            plan.links.across_datacenters = is_far.then_some(plan.links.within_zone);
+            assert_eq!(unlisted(&plan).is_some(), is_left_out, "{timeout_ms} ms, {is_far}");
         }
     }
 }
