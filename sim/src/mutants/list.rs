@@ -263,6 +263,7 @@ const RINGS: &[Bug] = &[
         "advice-is-to-wait-for-a-full-disk",
         "a refusal only says to wait for data that a full disk cannot take",
     ),
+    ("older-image-closes-the-ring", "replicas on an older disk image count as received"),
     ("empty-node-is-overlooked", "a storage node without a partition is asked for nothing"),
     ("plan-hides-lost-partitions", "the plan of `--lost` says that no partition is lost"),
     ("full-disk-blocks-the-ring", "a node with a full disk cannot give its replicas away"),

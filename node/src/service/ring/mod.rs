@@ -402,7 +402,9 @@ impl RingKeeper {
                 || unverified.iter().any(|unverified| unverified.overlaps(&range))
         };
         for (partition, holding) in (0..).zip(self.replica.partitions().holdings()) {
-            match holding.role {
+            let is_stray = unwanted::is_stray(&view, partition, holding)
+                && !mutant("older-image-closes-the-ring");
+            match if is_stray { Role::Released } else { holding.role } {
                 Role::Free => {}
                 // Others have its data. With a full disk this node cannot remove it.
                 Role::Released if is_stalled && is_leaving => {}
