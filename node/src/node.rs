@@ -505,6 +505,7 @@ fn start_background(
         max: period,
     };
     let generation = Generation::start(engine.clone(), gossip.clone(), raise_every);
+    ring.raise_on_hand_over(generation.clone());
     let tombstones = Arc::new(TombstoneCollection::start(
         replica.clone(),
         cluster.clone(),

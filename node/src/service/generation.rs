@@ -9,6 +9,7 @@
 //!
 //! - when another home replica asks whether a key may be [collected](crate::domain::tombstones):
 //!   after that, a copy that still has the key must not be trusted;
+//! - when it has handed a replica over: a copy from before would serve it again;
 //! - once a period, if anything was written: a copy from before lacks acked writes, and is
 //!   recognized as long as one other member knows the later generation.
 //!

@@ -264,6 +264,7 @@ const RINGS: &[Bug] = &[
         "a refusal only says to wait for data that a full disk cannot take",
     ),
     ("older-image-closes-the-ring", "replicas on an older disk image count as received"),
+    ("hand-over-keeps-the-generation", "a disk image from before a hand-over is not recognized"),
     ("empty-node-is-overlooked", "a storage node without a partition is asked for nothing"),
     ("plan-hides-lost-partitions", "the plan of `--lost` says that no partition is lost"),
     ("full-disk-blocks-the-ring", "a node with a full disk cannot give its replicas away"),

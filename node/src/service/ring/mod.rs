@@ -36,14 +36,15 @@ mod unwanted;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
 
 use super::anti_entropy::AntiEntropy;
 use super::cluster::{Cluster, View};
+use super::generation::Generation;
 use super::gossip::Gossip;
 use super::replica::Replica;
 use crate::domain::refusal::Refusal;
@@ -76,6 +77,9 @@ pub struct RingKeeper {
     /// False once this process must not join by itself. Held while it asks to join.
     may_join: Mutex<bool>,
     is_stopping: AtomicBool,
+    /// Woken when a new ring shows that this node serves replicas which it cannot hold.
+    has_strays: tokio::sync::Notify,
+    generation: OnceLock<Arc<Generation>>,
 }
 
 impl RingKeeper {
@@ -99,7 +103,14 @@ impl RingKeeper {
             given_up: tokio::sync::Notify::new(),
             may_join: Mutex::new(true),
             is_stopping: AtomicBool::new(false),
+            has_strays: tokio::sync::Notify::new(),
+            generation: OnceLock::new(),
         }
+    }
+
+    /// Has `generation` rise after each hand-over, so that a disk image from before is recognized.
+    pub(crate) fn raise_on_hand_over(&self, generation: Arc<Generation>) {
+        self.generation.get_or_init(|| generation);
     }
 
     /// Takes a newer ring. Does nothing if this node has it, or a later one.
@@ -168,6 +179,10 @@ impl RingKeeper {
         let state = if is_closed { "closed" } else { "data moves" };
         tracing::info!(%number, state, "took a new ring");
         self.cluster.set_ring(ring);
+        let (view, mut holdings) = (self.view(), (0..).zip(partitions.holdings()));
+        if holdings.any(|(partition, holding)| unwanted::is_stray(&view, partition, holding)) {
+            self.has_strays.notify_one();
+        }
         self.gossip.tell_health();
         self.gossip.set_ring(number);
         Ok(())
@@ -359,6 +374,12 @@ impl RingKeeper {
                 partitions.change_holding(want.partition, |holding, _| holding.resume(token));
             }
             return Err(cannot_write(error));
+        }
+        if let Some(generation) = self.generation.get()
+            && verdicts.contains(&Verdict::Given)
+            && !mutant("hand-over-keeps-the-generation")
+        {
+            generation.request_raise();
         }
         for (want, verdict) in wants.iter().zip(&verdicts) {
             if *verdict == Verdict::Given {

@@ -92,7 +92,7 @@ impl Mover {
             {
                 tracing::warn!(%error, "cannot write the ring file: trying again");
             }
-            time::sleep(LOOK_EVERY * 4).await;
+            time::timeout(LOOK_EVERY * 4, keeper.has_strays.notified()).await.ok();
         }
     }
 }
