@@ -85,17 +85,18 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         let mut requests: Vec<&Request> = all.iter().filter(|request| request.key == key).collect();
         requests.sort_by_key(|request| request.start_ns);
         let (until_ns, reason) = promise_ends(evidence, key).unwrap_or((u64::MAX, ""));
-        let renewal = renewal(evidence, key, &requests).filter(|_| until_ns < u64::MAX);
-        let renewal = renewal.filter(|_| !has_clock_fault);
-        let renewed_ns = renewal.map_or(u64::MAX, |place| requests[place].end_ns);
+        let restart =
+            first_put_after_loss(evidence, key, &requests).filter(|_| until_ns < u64::MAX);
+        let restart = restart.filter(|_| !has_clock_fault);
+        let restart_ns = restart.map_or(u64::MAX, |place| requests[place].end_ns);
         let is_exempt = |one: &&&Request| {
-            one.end_ns >= until_ns && one.start_ns <= renewed_ns && response(one.got).is_some()
+            one.end_ns >= until_ns && one.start_ns <= restart_ns && response(one.got).is_some()
         };
-        let exempt = requests.iter().filter(is_exempt).count() - usize::from(renewal.is_some());
+        let exempt = requests.iter().filter(is_exempt).count() - usize::from(restart.is_some());
         found.count_many(LINEARIZABILITY, Some(reason), exempt as u64);
         let calls = |until_ns| calls(&requests, until_ns, has_clock_fault);
         check_calls(&calls(until_ns), &requests, found);
-        if let Some(place) = renewal {
+        if let Some(place) = restart {
             check_calls(&calls_from(calls(u64::MAX), place, &requests), &requests, found);
         }
         check_expiry(&requests, has_clock_fault, found);
@@ -115,7 +116,7 @@ fn check_calls(calls: &[Call<Op, Response>], requests: &[&Request], found: &mut 
 }
 
 /// The place of the first acked PUT that began after the last loss of `key`.
-fn renewal(evidence: &Observed, key: usize, requests: &[&Request]) -> Option<usize> {
+fn first_put_after_loss(evidence: &Observed, key: usize, requests: &[&Request]) -> Option<usize> {
     let last_ns = losses(evidence, key).last()?.at_ns;
     requests.iter().position(|request| {
         matches!((request.asked, request.got), (Asked::Put(..), Got::Written(Some(_))))
