@@ -73,3 +73,23 @@ pub(super) fn add_successor(plan: &mut Plan) {
         last.join.push(NodeNo(plan.nodes.len() as u32));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_cluster_of_at_most_twice_the_replicas_gets_a_successor() {
+        for (owners, expected) in [(4, vec![NodeNo(5)]), (5, Vec::new())] {
+            let mut plan = crate::plan::draw(0);
+            plan.nodes = vec![NodePlan { spare: false, ..SPARE }; owners];
+            plan.settings.replicas = 2;
+            let leave = RingChange { leave: vec![NodeNo(1)], ..RingChange::default() };
+            plan.changes = vec![RingChange::default(), leave];
+            let what = FaultKind::DiskFull { node: NodeNo(1), room_bytes: 0 };
+            plan.faults = vec![Fault { id: 0, at: At::Ms(0), for_ms: FAULTS_MS, what }];
+            add_successor(&mut plan);
+            assert_eq!(plan.changes[1].join, expected);
+        }
+    }
+}
