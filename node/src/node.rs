@@ -213,7 +213,8 @@ impl Node {
         let ring = Ring::new(record);
         unverify_foreign(&engine, &ring, &holdings).await?;
         load_watermarks(&config, &engine, &ring).await?;
-        let warnings = generation::follow_warnings(engine.clone(), gossip.clone(), local.clone());
+        let started_ms = engine.hint_now_ms();
+        local.heed_warnings_above(0);
         let replica = start_replica(&config, &engine, &ring, &holdings).await?;
         engine.hold_reserve().await;
         if let Err(error) = engine.change_watermarks(|_| {}).await {
@@ -254,6 +255,9 @@ impl Node {
         );
         let rpc = RpcServer::start(rpc_listener, &local, service, &config);
         let drain = Duration::from_millis(config.timeouts.drain_ms);
+        let keeper = background.ring.clone();
+        let warnings =
+            generation::follow_warnings(keeper, gossip.clone(), local.clone(), started_ms);
         let remember = move |seen| local.remember(seen);
         let roster =
             roster::follow_and_tell(config.data.clone(), cluster, gossip.clone(), remember);
@@ -504,8 +508,8 @@ fn start_background(
         min: TombstoneCollection::search_every(quiet) * ring_size_factor,
         max: period,
     };
-    let generation = Generation::start(engine.clone(), gossip.clone(), raise_every);
-    ring.raise_on_hand_over(generation.clone());
+    let generation =
+        Generation::start_with(engine.clone(), gossip.clone(), raise_every, Some(ring.clone()));
     let tombstones = Arc::new(TombstoneCollection::start(
         replica.clone(),
         cluster.clone(),

@@ -170,6 +170,12 @@ impl Gossip {
         self.inner.lock().machine.raise_generation(generation);
     }
 
+    /// Sends this node's record to some members now, without waiting for the next round.
+    pub(crate) async fn announce(&self) {
+        let effects = self.inner.call(|machine, _, out| machine.announce(out));
+        self.inner.carry_out(effects).await;
+    }
+
     /// Waits until all members called `names` were heard of. Returns what they tell about
     /// themselves.
     pub async fn heard(&self, names: &[String]) -> Vec<MemberInfo> {

@@ -381,13 +381,23 @@ impl Machine {
         if !self.is_member() {
             return;
         }
+        let absent = self.members.values().filter(|entry| entry.health != Health::Up).count();
+        if event::ARE_READ && absent > 0 {
+            event::note("goodbye_to_absent", 0, absent as u64);
+        }
+        self.announce(out);
+    }
+
+    /// Sends the own record to some members at once, which pass it on.
+    #[doc(hidden)]
+    pub fn announce(&mut self, out: &mut Effects) {
+        if !self.is_member() {
+            return;
+        }
         // Begin after the own hash, so that members that stop together tell different ones.
         let after = self.members.range(self.own_hash..);
         let all = after.chain(self.members.range(..self.own_hash)).map(|(_, entry)| entry);
         let (up, others): (Vec<_>, Vec<_>) = all.partition(|entry| entry.health == Health::Up);
-        if event::ARE_READ && !others.is_empty() {
-            event::note("goodbye_to_absent", 0, others.len() as u64);
-        }
         // After a pause, members that this one takes for stopped may be back.
         let told = up.into_iter().chain(others).take(GOODBYES_MAX);
         let addresses: Vec<SocketAddr> = told.map(|entry| entry.record.info.gossip).collect();

@@ -14,6 +14,7 @@
 //! | `following` | gets newer rings from the members that have them |
 //! | `autojoin` | a new node that asks for data by itself |
 //! | `condition` | what nodes tell of their disks, and whether they are about to stop |
+//! | `outdated` | what an older copy of the folder must stop serving |
 //! | [`commit`] | plans and commits changes, and closes the ring when all has moved |
 //! | [`transfer`] | the worker that moves replicas |
 //! | `fencing` | the part of it that waits until all nodes know of a removal |
@@ -29,6 +30,7 @@ pub(crate) mod condition;
 mod fencing;
 mod following;
 mod may_stop;
+mod outdated;
 mod removing;
 pub mod transfer;
 mod unwanted;
@@ -42,6 +44,7 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
+use self::outdated::Outdated;
 use super::anti_entropy::AntiEntropy;
 use super::cluster::{Cluster, View};
 use super::generation::Generation;
@@ -77,8 +80,6 @@ pub struct RingKeeper {
     /// False once this process must not join by itself. Held while it asks to join.
     may_join: Mutex<bool>,
     is_stopping: AtomicBool,
-    /// Woken when a new ring shows that this node serves replicas which it cannot hold.
-    has_strays: tokio::sync::Notify,
     generation: OnceLock<Arc<Generation>>,
 }
 
@@ -103,7 +104,6 @@ impl RingKeeper {
             given_up: tokio::sync::Notify::new(),
             may_join: Mutex::new(true),
             is_stopping: AtomicBool::new(false),
-            has_strays: tokio::sync::Notify::new(),
             generation: OnceLock::new(),
         }
     }
@@ -111,6 +111,15 @@ impl RingKeeper {
     /// Has `generation` rise after each hand-over, so that a disk image from before is recognized.
     pub(crate) fn raise_on_hand_over(&self, generation: Arc<Generation>) {
         self.generation.get_or_init(|| generation);
+    }
+
+    /// Has disk images from before now recognized as older copies.
+    fn outdate_images(&self) {
+        if let Some(generation) = self.generation.get()
+            && !mutant("hand-over-keeps-the-generation")
+        {
+            generation.raise_at_once();
+        }
     }
 
     /// Takes a newer ring. Does nothing if this node has it, or a later one.
@@ -168,10 +177,17 @@ impl RingKeeper {
                 engine.unverify(range, true).await.map_err(io::Error::other)?;
             }
         }
+        let outdated = Outdated::find(engine, (&ring, me), (0..).zip(holdings.clone())).await?;
+        for (partition, holding) in (0..).zip(&mut holdings) {
+            outdated.apply(partition, holding);
+        }
         self.write(ring.record(), &Acceptor::default(), holdings).await?;
         *acceptor = Acceptor::default();
         for partition in 0..ring.partitions() {
-            partitions.change_holding(partition, |holding, _| learn(partition, holding));
+            partitions.change_holding(partition, |holding, _| {
+                learn(partition, holding);
+                outdated.apply(partition, holding);
+            });
         }
         partitions.set_ring(&ring);
         let (number, is_closed) = (ring.number(), ring.record().is_closed());
@@ -179,10 +195,6 @@ impl RingKeeper {
         let state = if is_closed { "closed" } else { "data moves" };
         tracing::info!(%number, state, "took a new ring");
         self.cluster.set_ring(ring);
-        let (view, mut holdings) = (self.view(), (0..).zip(partitions.holdings()));
-        if holdings.any(|(partition, holding)| unwanted::is_stray(&view, partition, holding)) {
-            self.has_strays.notify_one();
-        }
         self.gossip.tell_health();
         self.gossip.set_ring(number);
         Ok(())
@@ -232,7 +244,16 @@ impl RingKeeper {
         partitions: &[u32],
         change: impl Fn(u32, &mut Holding),
     ) -> io::Result<()> {
-        let acceptor = self.acceptor.lock().await;
+        self.change_locked(&*self.acceptor.lock().await, partitions, change).await
+    }
+
+    /// [`change`](Self::change) for a caller that holds the lock.
+    async fn change_locked(
+        &self,
+        acceptor: &Acceptor,
+        partitions: &[u32],
+        change: impl Fn(u32, &mut Holding),
+    ) -> io::Result<()> {
         let own = self.replica.partitions();
         let mut changed = BTreeMap::new();
         for partition in partitions {
@@ -246,7 +267,7 @@ impl RingKeeper {
         if changed.is_empty() {
             return Ok(());
         }
-        self.save(&acceptor, &changed).await?;
+        self.save(acceptor, &changed).await?;
         for partition in changed.keys() {
             own.change_holding(*partition, |holding, _| change(*partition, holding));
         }
@@ -375,11 +396,8 @@ impl RingKeeper {
             }
             return Err(cannot_write(error));
         }
-        if let Some(generation) = self.generation.get()
-            && verdicts.contains(&Verdict::Given)
-            && !mutant("hand-over-keeps-the-generation")
-        {
-            generation.request_raise();
+        if verdicts.contains(&Verdict::Given) {
+            self.outdate_images();
         }
         for (want, verdict) in wants.iter().zip(&verdicts) {
             if *verdict == Verdict::Given {
@@ -396,7 +414,20 @@ impl RingKeeper {
         if partitions.iter().any(|partition| *partition >= count) {
             return Err(self.replica.partitions().not_holder());
         }
-        self.change(partitions, |_, holding| holding.release(token)).await.map_err(cannot_write)
+        self.end_hand_over(partitions, token).await.map_err(cannot_write)
+    }
+
+    /// [`release`](Self::release) of partitions that exist.
+    async fn end_hand_over(&self, partitions: &[u32], token: u64) -> io::Result<()> {
+        let own = self.replica.partitions();
+        // A receiver that cannot write its ring file tells it again and again.
+        let is_news =
+            partitions.iter().any(|p| matches!(own.holding(*p).role, Role::HandingOver(_)));
+        self.change(partitions, |_, holding| holding.release(token)).await?;
+        if is_news && !mutant("older-image-resumes-a-hand-over") {
+            self.outdate_images();
+        }
+        Ok(())
     }
 
     /// What moves at this node.
@@ -423,9 +454,7 @@ impl RingKeeper {
                 || unverified.iter().any(|unverified| unverified.overlaps(&range))
         };
         for (partition, holding) in (0..).zip(self.replica.partitions().holdings()) {
-            let is_stray = unwanted::is_stray(&view, partition, holding)
-                && !mutant("older-image-closes-the-ring");
-            match if is_stray { Role::Released } else { holding.role } {
+            match holding.role {
                 Role::Free => {}
                 // Others have its data. With a full disk this node cannot remove it.
                 Role::Released if is_stalled && is_leaving => {}

@@ -467,7 +467,10 @@ impl Mover {
         let request = Taken { token, partitions: partitions.to_vec() };
         if self.call(before, &request).await.is_ok() {
             // If this is not written, the node is told once more.
-            let noted = self.keeper.change(partitions, |_, holding| holding.noted(token)).await;
+            let noted = self
+                .keeper
+                .change_unless_outdated(partitions, |holding| holding.noted(token))
+                .await;
             if let Err(error) = noted {
                 tracing::debug!(%error, "cannot write the ring file: trying again");
             }
@@ -485,9 +488,7 @@ impl Mover {
         event::note("receiver_asked", u64::from(partition), outcome as u64);
         let changed = match outcome {
             Outcome::Open => return,
-            Outcome::Taken => {
-                keeper.change(&[partition], |_, holding| holding.release(to.token)).await
-            }
+            Outcome::Taken => keeper.end_hand_over(&[partition], to.token).await,
             Outcome::Declined => {
                 if folder != to.folder {
                     // It has lost its disk, and may have acked writes before.
@@ -496,7 +497,9 @@ impl Mover {
                         return;
                     }
                 }
-                keeper.change(&[partition], |_, holding| holding.resume(to.token)).await
+                keeper
+                    .change_unless_outdated(&[partition], |holding| holding.resume(to.token))
+                    .await
             }
         };
         match changed {

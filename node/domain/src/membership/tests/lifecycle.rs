@@ -112,6 +112,21 @@ fn goodbye_right_after_a_change_is_understood() {
 }
 
 #[test]
+fn an_announced_generation_outlives_a_crash_before_the_next_round() {
+    let mut net = Net::settled(3, 4);
+    net.call(1, |machine, _, out| {
+        machine.raise_generation(9);
+        machine.announce(out);
+    });
+    net.crash(1);
+    net.run_ms(20);
+    for slot in [0, 2] {
+        let view = net.nodes[slot].machine.view("node-0001", net.now()).unwrap();
+        assert_eq!((view.info.generation, view.health), (9, Health::Up));
+    }
+}
+
+#[test]
 fn new_address_reaches_all_members() {
     let mut net = Net::settled(10, 5);
     net.move_to(4, address(400));
