@@ -31,7 +31,7 @@ impl Outdated {
         holdings: impl IntoIterator<Item = (u32, Holding)>,
     ) -> io::Result<Self> {
         let mut found = Self::default();
-        if mutant("removed-node-keeps-its-data") {
+        if mutant("removed-node-keeps-its-data") || mutant("former-holder-verifies-its-copy") {
             return Ok(found);
         }
         for (partition, holding) in holdings {
