@@ -10,6 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import interface
+import recovery
 from cluster import NODES, Cluster, Response, run, until_empty
 
 
@@ -40,16 +41,41 @@ def check_data(cluster: Cluster) -> None:
             assert new.body == old.body, (key, old, new)
         if old.status == 300:
             assert keeps(json.loads(old.body), json.loads(new.body)), (key, old, new)
-        if "expires-at" in old.headers:
-            assert new.headers["expires-at"] == old.headers["expires-at"], (key, old, new)
+        for name in old.headers.keys() & {"expires-at", "etag"}:
+            assert new.headers[name] == old.headers[name], (key, old, new)
     assert "expires-at" in cluster.send("GET", "/v1/kv/shop/expiring").headers
 
-    # A context of the release replaces what it saw, and nothing else.
+
+def check_contexts(cluster: Cluster) -> None:
+    """A context of the release replaces what it saw, and nothing else."""
+    reads = json.loads((cluster.folder / "reads.json").read_text())
     cluster.put("shop/k0", "4")
     for key, status in [("shop/siblings", 200), ("sessions/a", 200), ("shop/k0", 300)]:
         cluster.put(key, "3", reads[key]["headers"]["causal-context"])
         new = cluster.send("GET", f"/v1/kv/{key}?r=all")
         assert new.status == status and (status == 300 or new.body == "3"), (key, new)
+
+
+def check_registers(cluster: Cluster) -> None:
+    """An ETag of the release is a condition that holds once, and later ETags are higher."""
+    reads = json.loads((cluster.folder / "reads.json").read_text())
+    etag = reads["cas/replaced"]["headers"]["etag"]
+    first, second = (cluster.send("PUT", "/v1/kv/cas/replaced", "4", etag=etag) for _ in range(2))
+    assert (first.status, second.status) == (200, 412), (first, second)
+    assert int(first.headers["etag"].strip('"')) > int(etag.strip('"')), (etag, first)
+
+
+def check_backup(cluster: Cluster) -> None:
+    """The backup has what the cluster has, and brings back a key of each bucket policy."""
+    backup = str(cluster.folder / "backup")
+    run(cluster.program, "backup", backup, "--verify")
+    keys = ["shop/k2", "shop/twins", "shop/renewed", "sessions/b", "cas/created", "cas/renewed"]
+    before = [contents(cluster, key) for key in keys]
+    for key in keys:
+        assert cluster.send("DELETE", f"/v1/kv/{key}?w=all").status < 300, key
+    cluster.command("restore", backup)
+    assert [contents(cluster, key) for key in keys] == before
+    cluster.command("restore", backup, "--verify")
 
 
 def check_hints(cluster: Cluster) -> None:
@@ -129,15 +155,27 @@ def main() -> None:
         for data in [*NODES, "n1/snapshots/released"]:
             run(program, "fsck", "--data", folder / data)
         with closing(Cluster(program, folder, arguments.ports)) as cluster:
-            cluster.start(*NODES)
+            has_recovery = (folder / "backup").exists()
+            cluster.start("n1", "n2")
+            if has_recovery:
+                # Replicas that had forgotten their votes would wait for the third.
+                cluster.until_status("/v1/kv/cas/replaced", 200)
+            cluster.start("n3")
             cluster.wait_until_ready()
             check_hints(cluster)
             if (folder / "shop.ndjson").exists():
                 check_export(cluster, (folder / "shop.ndjson").read_text(encoding="utf-8"))
             check_data(cluster)
+            if has_recovery:
+                check_backup(cluster)
+                check_registers(cluster)
+                recovery.check_quarantine(cluster)
+            check_contexts(cluster)
             if cluster.has_tokens:
                 check_tokens(cluster)
             check_interface(cluster, set((release / "interface.txt").read_text().splitlines()))
+            if has_recovery:
+                recovery.check_watermarks(cluster)
 
 
 if __name__ == "__main__":

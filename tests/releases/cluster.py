@@ -58,6 +58,8 @@ class Cluster:
         self.folder = folder
         self.ports = dict(zip(NODES, ports))
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        # Variables for the nodes that start from now on.
+        self.settings: dict[str, str] = {}
         self.has_tokens = (folder / "token").exists()
         self.tls = ssl.create_default_context(cafile=folder / "ca.pem") if self.has_tokens else None
 
@@ -68,7 +70,7 @@ class Cluster:
                 # The pipe stops the node if this script is killed.
                 self.processes[node] = subprocess.Popen(
                     [self.program, "serve", "--stop-with-stdin", "--config", config],
-                    env=ENVIRONMENT,
+                    env=ENVIRONMENT | self.settings,
                     cwd=self.folder,
                     stdin=subprocess.PIPE,
                     stderr=log,
@@ -84,6 +86,27 @@ class Cluster:
             return [self.send("GET", path, node=node).status for path in paths] == [200, 404]
         except ConnectionError:
             return False
+
+    def until_status(self, path: str, status: int, node: str = "n1") -> None:
+        """Waits until a GET has this status."""
+
+        def other() -> list[str]:
+            assert self.processes[node].poll() is None, (self.folder / f"{node}.log").read_text()
+            try:
+                response = self.send("GET", path, node=node)
+            except ConnectionError as error:
+                return [str(error)]
+            return [] if response.status == status else [str(response)]
+
+        until_empty(f"{path} is not {status}", other)
+
+    def until_metric(self, sample: str, *nodes: str) -> None:
+        """Waits until each of `nodes` has this line among its metrics."""
+
+        def lacks(node: str) -> bool:
+            return sample not in self.send("GET", "/metrics", node=node).body.splitlines()
+
+        until_empty(f"without {sample}", lambda: list(filter(lacks, nodes)))
 
     def stop(self, node: str) -> None:
         self.processes[node].terminate()
@@ -102,11 +125,13 @@ class Cluster:
         body: str = "",
         *,
         context: str = "",
+        etag: str = "",
         node: str = "n1",
         token: str = "token",
     ) -> Response:
-        """Sends a request. `token` is the name of a file."""
+        """Sends a request. `token` is the name of a file, and `etag` is for `If-Match`."""
         headers = {"Causal-Context": context} if context else {}
+        headers |= {"If-Match": etag} if etag else {}
         address = f"127.0.0.1:{self.ports[node]}"
         connection = http.client.HTTPConnection(address, timeout=TIMEOUT_S)
         if self.has_tokens:

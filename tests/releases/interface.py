@@ -15,6 +15,10 @@ BATCH = """{"ops": [{"put": {"bucket": "probe", "key": "batch-ID", "value": 1}},
     {"get": {"bucket": "probe", "key": "{ID}one"}}, {"get": {"bucket": "probe", "key": "{ID}two"}},
     {"get": {"bucket": "probe", "key": "none"}}]}"""
 
+CONDITIONS = """{"ops": [{"get": {"bucket": "cas", "key": "{ID}one"}},
+    {"put": {"bucket": "cas", "key": "batch-ID", "value": 1, "if_none_match": "*"}},
+    {"delete": {"bucket": "cas", "key": "none", "if_match": "*"}}]}"""
+
 # Requests besides the GET routes without parameters. Each round has keys with a new ID.
 REQUESTS = [
     ("PUT", "/v1/kv/probe/%7BID%7Done?ttl=9000", "1"),
@@ -31,6 +35,11 @@ REQUESTS = [
     ("GET", "/v1/cluster/where/probe/none", ""),
     ("GET", "/v1/cluster/copies/probe/%7BID%7Dtwo", ""),
     ("POST", "/v1/admin/repair", ""),
+    ("PUT", "/v1/kv/cas/%7BID%7Done?ttl=9000", "1"),
+    ("GET", "/v1/kv/cas/%7BID%7Done", ""),
+    ("PATCH", "/v1/kv/cas/%7BID%7Done?ttl=9999", ""),
+    ("GET", "/v1/kv/cas?prefix=%7BID%7D", ""),
+    ("POST", "/v1/batch?r=quorum", CONDITIONS),
 ]
 
 TRANSPORT_HEADERS = {"connection", "content-length", "date", "transfer-encoding"}

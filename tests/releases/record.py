@@ -13,6 +13,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 import interface
+import recovery
 from cluster import NODES, Cluster, run
 
 # Sizes so small that a few keys make log segments, tables and compactions.
@@ -20,7 +21,6 @@ SETTINGS = """threads: 1
 ring: { partitions: 8 }
 timeouts: { request_ms: 60000 }
 limits: { lww_skew_ms: 31536000000 }
-buckets: { sessions: { conflicts: lww } }
 storage: { memtable_bytes: 4096, segment_bytes: 4096, table_bytes: 4096, block_bytes: 256 }
 """
 
@@ -28,6 +28,7 @@ storage: { memtable_bytes: 4096, segment_bytes: 4096, table_bytes: 4096, block_b
 TRANSIENT = re.compile(
     r"\.(findings|suspected_by)\[]|hot-keys field \.keys\[]|metric starling_memory_bytes"
     r"|\.(waits_for|error|drain_s|doing|all|done|of|p99_ms)[. ]"
+    r"|export field \.items\[]\.(value[. ]|expires_at|siblings)"
 )
 
 TTL_S = 99 * 365 * 86_400
@@ -48,6 +49,11 @@ for name, *states in [
 """
 
 
+def has_recovery(program: Path) -> bool:
+    """True from 8b81fa9f on: linearizable buckets, renewals, watermarks, quarantine and backups."""
+    return "quarantine" in interface.commands(program)
+
+
 def write_configs(program: Path, folder: Path, port: int) -> list[int]:
     """Writes configurations and credentials. Returns the HTTP ports, then the rpc ports."""
     ports = list(range(port, port + 6))
@@ -56,11 +62,13 @@ def write_configs(program: Path, folder: Path, port: int) -> list[int]:
     if "token" in interface.commands(program):
         security = "secret_file: secret\nsecurity: { access: required, tls: required }"
         write_credentials(program, folder)
+    cas = ", cas: { conflicts: linearizable }" if has_recovery(program) else ""
     for node, http, rpc in zip(NODES, ports, ports[3:]):
         (folder / f"{node}.yml").write_text(
             f"cluster: released\nnode: {node}\ndata: {node}\n"
             f"http: 127.0.0.1:{http}\nrpc: 127.0.0.1:{rpc}\n"
             f"founders: [n1, n2, n3]\nseeds: [{seeds}]\n{SETTINGS}{security}\n"
+            f"buckets: {{ sessions: {{ conflicts: lww }}{cas} }}\n"
         )
     (folder / "ports.json").write_text(json.dumps(ports))
     return ports
@@ -93,17 +101,38 @@ def write_values(cluster: Cluster) -> list[str]:
     cluster.put("shop/siblings?w=all", "2")
     cluster.put("sessions/a?w=all", "2")
     cluster.put("shop/replaced?w=all", "2", contexts["shop/replaced"])
+    newer = write_registers_and_renewals(cluster) if has_recovery(cluster.program) else []
     cluster.command("snapshot", "--name", "released")
     # From here on n3 misses writes, so the others keep hints and tombstones.
     cluster.stop("n3")
     deleted = cluster.send("DELETE", "/v1/kv/shop/deleted", context=contexts["shop/deleted"])
     assert deleted.status < 300, deleted
     cluster.put("shop/hinted", "1")
-    return [*values, "shop/expiring", "shop/hinted"]
+    if newer:
+        # Only a majority has accepted this one.
+        cluster.put("cas/replaced", "3")
+    return [*values, *newer, "shop/expiring", "shop/hinted"]
+
+
+def write_registers_and_renewals(cluster: Cluster) -> list[str]:
+    """Writes the values of linearizable buckets and of format level 1, and returns the keys."""
+    keys = ["cas/created", "cas/replaced", "cas/deleted", "cas/renewed", "shop/renewed"]
+    for key in keys:
+        cluster.put(f"{key}?w=all&ttl=600" if key.endswith("renewed") else key, "1")
+    cluster.put("cas/replaced", "2")
+    # A restore gives these new contexts, so other keys check the contexts of the release.
+    for key, value in [("shop/twins", "1"), ("shop/twins", "2"), ("sessions/b", "1")]:
+        cluster.put(f"{key}?w=all", value)
+    assert cluster.send("DELETE", "/v1/kv/cas/deleted").status < 300
+    for bucket in ["cas", "shop"]:
+        assert cluster.send("PATCH", f"/v1/kv/{bucket}/renewed?w=all&ttl={TTL_S}").status < 300
+    return [*keys, "shop/twins", "sessions/b"]
 
 
 def record_cluster(cluster: Cluster, source: Path, out: Path) -> set[str]:
     """Fills the cluster and records its contents. Returns its HTTP interface."""
+    if has_recovery(cluster.program):
+        recovery.record_watermarks_and_quarantine(cluster)
     cluster.start(*NODES)
     cluster.wait_until_ready()
     paths = interface.plain_routes(set(interface.documented(cluster)))
@@ -116,15 +145,25 @@ def record_cluster(cluster: Cluster, source: Path, out: Path) -> set[str]:
         run(sys.executable, "-c", WRITE_MERGES, client, cluster.url, *credentials)
         (out / "merges.ndjson").write_text(cluster.command("export", "merges"))
         (cluster.folder / "shop.ndjson").write_text(cluster.command("export", "shop"))
-    return lines | interface.of_http(cluster, paths)
+    lines |= interface.of_http(cluster, paths)
+    if has_recovery(cluster.program):
+        cluster.command("backup", str(cluster.folder / "backup"))
+        recovery.record_restored_directory(cluster)
+    return lines
 
 
 def record_plans(simulator: Path, out: Path) -> None:
-    """Keeps the three shortest of 100 plans that have several faults."""
+    """Keeps the three shortest of 100 plans that have several faults, and short ones with
+    the fields that those lack."""
     plans = {seed: run(simulator, "plan", str(seed)) for seed in range(100)}
     seeds = [seed for seed, plan in plans.items() if len(json.loads(plan)["faults"]) >= 5]
     (out / "plans").mkdir(exist_ok=True)
-    for seed in sorted(seeds, key=lambda seed: len(plans[seed]))[:3]:
+    kept = sorted(seeds, key=lambda seed: len(plans[seed]))[:3]
+    fields = {seed: set(json.loads(plan)) for seed, plan in plans.items()}
+    for seed in sorted(plans, key=lambda seed: -len(fields[seed])):
+        if len(plans[seed]) < 30_000 and fields[seed].difference(*map(fields.get, kept)):
+            kept.append(seed)
+    for seed in kept:
         (out / "plans" / f"{seed}.json").write_text(plans[seed])
 
 

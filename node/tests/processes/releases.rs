@@ -10,11 +10,15 @@ use starling::runtime::task;
 
 use super::{Processes, ports, soon, until};
 
+#[path = "../../../tests/releases/8b81fa9f/client.rs"]
+mod client_8b81fa9f;
 #[path = "../../../tests/releases/c791a8d/client.rs"]
 mod client_c791a8d;
 #[expect(deprecated, reason = "it uses the names of its release")]
 #[path = "../../../tests/releases/4ed1480/embed.rs"]
 mod embed_4ed1480;
+#[path = "../../../tests/releases/8b81fa9f/embed.rs"]
+mod embed_8b81fa9f;
 #[path = "../../../tests/releases/c791a8d/embed.rs"]
 mod embed_c791a8d;
 
@@ -85,16 +89,34 @@ fn programs_of_c791a8d_embed_a_node_and_use_each_client() {
     task::block_on(2, embed_c791a8d::run(folder.path(), addresses, clients)).unwrap().unwrap();
 }
 
+#[test]
+fn programs_of_8b81fa9f_embed_a_node_and_use_each_client() {
+    let folder = tempfile::tempdir().unwrap();
+    let addresses = [ports::free(), ports::free()];
+    let url = format!("http://{}", addresses[0]);
+    let clients = async {
+        until_verified(addresses[0]).await;
+        let for_scripts = url.clone();
+        task::run_blocking(move || run_scripts("8b81fa9f", &for_scripts)).await.unwrap();
+        client_8b81fa9f::run(&url).await.unwrap();
+    };
+    task::block_on(2, embed_8b81fa9f::run(folder.path(), addresses, clients)).unwrap().unwrap();
+}
+
 /// Gives each client a bucket with the values that the release's merges stored.
 fn import_merges_and_run_scripts(url: &str) {
     for bucket in ["python", "typescript", "rust"] {
         let lines = std::fs::File::open(released("c791a8d/merges.ndjson")).unwrap();
         run(Command::new(STARLING).args(["import", bucket, "--node", url]).stdin(lines));
     }
+    run_scripts("c791a8d", url);
+}
+
+fn run_scripts(release: &str, url: &str) {
     let mut python = Command::new("python3");
     python.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python"));
-    run(python.arg(released("c791a8d/client.py")).arg(url));
-    run(Command::new("node").arg(released("c791a8d/client.mjs")).arg(url));
+    run(python.arg(released(release).join("client.py")).arg(url));
+    run(Command::new("node").arg(released(release).join("client.mjs")).arg(url));
 }
 
 #[test]

@@ -4,6 +4,8 @@
 #![expect(clippy::print_stdout, reason = "the output of guests is tested")]
 
 mod common;
+#[path = "../../../tests/releases/8b81fa9f/guest.rs"]
+mod release_8b81fa9f;
 
 use std::collections::HashMap;
 use std::io::{self, Write as _};

@@ -4,6 +4,9 @@
 #![cfg(madsim)]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "../../../tests/releases/8b81fa9f/harness.rs"]
+mod release_8b81fa9f;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;

@@ -13,12 +13,13 @@ use syn::{Attribute, Fields, ImplItem, Item, TraitItem, Type, UseTree};
 use super::shape::{self, has_attribute, is_public, text};
 
 /// The library crates with their root files. An earlier release may lack some.
-const CRATES: [(&str, &str); 12] = [
+const CRATES: [(&str, &str); 13] = [
     ("starling", "node/src/lib.rs"),
     ("starling_api", "node/api/src/lib.rs"),
     ("starling_client", "node/clients/rust/src/lib.rs"),
     ("starling_cryptography", "node/cryptography/src/lib.rs"),
     ("starling_domain", "node/domain/src/lib.rs"),
+    ("starling_guest", "sim/guest/src/lib.rs"),
     ("starling_harness", "sim/harness/src/lib.rs"),
     ("starling_http1", "node/http1/src/lib.rs"),
     ("starling_rpc", "node/rpc/src/lib.rs"),
@@ -241,6 +242,8 @@ impl Index {
         let folder = folder.join(item.ident.to_string());
         let items = match item.content {
             Some((_, items)) => items,
+            // A module with a `#[path]` is a private backend for one platform.
+            None if !is_public(&item.vis) && has_attribute(&item.attrs, "path") => Vec::new(),
             None if folder.join("mod.rs").exists() => parse(&folder.join("mod.rs")),
             None => parse(&folder.with_extension("rs")),
         };
