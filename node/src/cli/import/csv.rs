@@ -11,10 +11,37 @@ use super::input::{BOM, Input, is_line_break, text_of};
 /// Highest number of cells in a row: the width of a spreadsheet.
 const CELLS_MAX: usize = 16_384;
 
+/// How a file is split.
+#[derive(Clone, Copy)]
+pub(super) struct Dialect {
+    pub(super) separator: u8,
+    /// `None`: as [`Quoting::Standard`], and the user has not said so.
+    pub(super) quoting: Option<Quoting>,
+}
+
+/// A value of `--quoting`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Quoting {
+    Standard,
+    None,
+}
+
+/// How a cell was written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Plain,
+    /// Without quotes, and with a space before its text.
+    Spaced,
+    Quoted,
+}
+
 /// A row that is not empty.
 pub(super) struct Row {
     /// Its first line.
     pub(super) line: usize,
+    pub(super) last_line: usize,
+    /// One for each cell.
+    pub(super) forms: Vec<Form>,
     /// Its cells, or what is wrong with it. Whitespace around a cell counts only within quotes.
     pub(super) cells: Result<Vec<String>, String>,
 }
@@ -23,23 +50,34 @@ pub(super) struct Row {
 ///
 /// # Errors
 /// The rest of the input cannot be read.
-pub(super) fn next_row(input: &mut Input<'_>, separator: u8) -> io::Result<Option<Row>> {
+pub(super) fn next_row(input: &mut Input<'_>, dialect: Dialect) -> io::Result<Option<Row>> {
     loop {
         input.skip(is_line_break)?;
         if input.peek()?.is_none() {
             return Ok(None);
         }
         let line = input.line();
-        let cells = RowReader { input, separator, line, bytes: 0 }.cells()?;
+        let mut forms = Vec::new();
+        let cells = RowReader { input, dialect, line, bytes: 0 }.cells(&mut forms)?;
         if !cells.as_ref().is_ok_and(|cells| cells.iter().all(|cell| cell.trim().is_empty())) {
-            return Ok(Some(Row { line, cells }));
+            return Ok(Some(Row { line, last_line: input.line(), forms, cells }));
+        }
+    }
+}
+
+impl Dialect {
+    /// Ends a message about quotes. Many programs write TSV without quoting.
+    fn hint(self) -> &'static str {
+        match (self.separator, self.quoting) {
+            (b'\t', None) => ". If quotes are plain text in this file, add --quoting none",
+            _ => "",
         }
     }
 }
 
 struct RowReader<'a, 'b> {
     input: &'a mut Input<'b>,
-    separator: u8,
+    dialect: Dialect,
     /// First line of the row.
     line: usize,
     /// Bytes in its cells so far.
@@ -48,51 +86,59 @@ struct RowReader<'a, 'b> {
 
 impl RowReader<'_, '_> {
     /// Reads the whole row, also if a cell is wrong.
-    fn cells(&mut self) -> io::Result<Result<Vec<String>, String>> {
+    fn cells(&mut self, forms: &mut Vec<Form>) -> io::Result<Result<Vec<String>, String>> {
         let mut cells = Vec::new();
         let mut problem = None;
         loop {
             match self.cell()? {
-                Ok(cell) if cells.len() < CELLS_MAX => cells.push(cell),
+                Ok((cell, form)) if cells.len() < CELLS_MAX => {
+                    cells.push(cell);
+                    forms.push(form);
+                }
                 Ok(_) => problem = problem.or(Some(format!("has more than {CELLS_MAX} cells"))),
                 Err(wrong) => problem = problem.or(Some(wrong)),
             }
-            if self.input.next_if(|byte| byte == self.separator)?.is_none() {
+            if self.input.next_if(|byte| byte == self.dialect.separator)?.is_none() {
                 return Ok(problem.map_or(Ok(cells), Err));
             }
         }
     }
 
-    fn cell(&mut self) -> io::Result<Result<String, String>> {
-        let separator = self.separator;
+    fn cell(&mut self) -> io::Result<Result<(String, Form), String>> {
+        let Dialect { separator, quoting } = self.dialect;
+        let is_quote = |byte| byte == b'"' && quoting != Some(Quoting::None);
         let is_in_cell = |byte| byte != separator && !is_line_break(byte);
         let is_blank = |bytes: &[u8]| without_bom(bytes).trim_ascii().is_empty();
         let before = self.read_while(|byte| is_in_cell(byte) && byte != b'"')?;
-        if !is_blank(&before) || self.input.next_if(|byte| byte == b'"')?.is_none() {
+        if !is_blank(&before) || self.input.next_if(is_quote)?.is_none() {
             let cell = [before, self.read_while(is_in_cell)?].concat();
             let text = text_of(without_bom(&cell));
-            return Ok(text.map(|text| text.trim().to_owned()).map_err(str::to_owned));
+            let form = if cell.starts_with(b" ") { Form::Spaced } else { Form::Plain };
+            return Ok(text.map(|text| (text.trim().to_owned(), form)).map_err(str::to_owned));
         }
         let mut cell = Vec::new();
         loop {
             cell.append(&mut self.read_while(|byte| byte != b'"')?);
             if self.input.next()?.is_none() {
                 let problem = "opens a quote that is never closed, so no later line is imported";
-                return Ok(Err(problem.to_owned()));
+                return Ok(Err(format!("{problem}{}", self.dialect.hint())));
             }
             let Some(quote) = self.input.next_if(|byte| byte == b'"')? else { break };
             self.count()?;
             cell.push(quote);
         }
         if is_blank(&self.read_while(is_in_cell)?) {
-            return Ok(text_of(&cell).map(str::to_owned).map_err(str::to_owned));
+            return Ok(text_of(&cell)
+                .map(|text| (text.to_owned(), Form::Quoted))
+                .map_err(str::to_owned));
         }
-        Ok(Err(match self.input.line() {
+        let problem = match self.input.line() {
             line if line == self.line => {
                 "has text after a closing quote: write a quote within quotes as \"\"".to_owned()
             }
             line => format!("opens a quote that is not closed, and takes all up to line {line}"),
-        }))
+        };
+        Ok(Err(problem + self.dialect.hint()))
     }
 
     fn read_while(&mut self, is_wanted: impl Fn(u8) -> bool) -> io::Result<Vec<u8>> {

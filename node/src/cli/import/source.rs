@@ -6,11 +6,11 @@ use std::io::{self, Read};
 use clap::builder::NonEmptyStringValueParser;
 use encoding_rs::Encoding;
 
-use super::csv::{Row, next_row};
+use super::csv::{Quoting, Row, next_row};
 use super::entry::{Entry, Place, listed};
 use super::input::Input;
 use super::json::{Records, is_json};
-use super::table::Table;
+use super::table::{Reading, Table};
 use crate::runtime::time;
 
 /// Unknown fields that get a warning.
@@ -28,6 +28,10 @@ pub(super) struct Options {
     /// Separator of CSV: one character, or tab [default: detected]
     #[arg(long, value_name = "CHAR", requires = "key", value_parser = separator)]
     pub(super) separator: Option<u8>,
+    /// Quotes in CSV: standard (they enclose cells) or none (they are text) [default: standard,
+    /// and a quoted cell that looks like several rows is refused]
+    #[arg(long, value_name = "MODE", requires = "key", hide_possible_values = true)]
+    pub(super) quoting: Option<Quoting>,
     /// Encoding of a file that is neither UTF-8 nor UTF-16, such as windows-1252 or shift_jis
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub(super) encoding: Option<&'static Encoding>,
@@ -58,7 +62,7 @@ pub(super) enum Source<'a> {
     /// JSON objects, and the field that has their keys.
     Objects(Records<'a>, &'a str),
     /// CSV.
-    Rows(Input<'a>, Table),
+    Rows(Input<'a>, Box<Table>),
 }
 
 impl<'a> Source<'a> {
@@ -76,13 +80,14 @@ impl<'a> Source<'a> {
             }
             return Ok(Self::Export(Records::new(input), BTreeSet::new()));
         };
-        let format = options.format.or(options.separator.map(|_| Format::Csv));
+        let is_for_csv = options.separator.is_some() || options.quoting.is_some();
+        let format = options.format.or(is_for_csv.then_some(Format::Csv));
         let objects = |input| Ok(Self::Objects(Records::new(input), key));
         if format.map_or_else(|| is_json(&head), |format| format == Format::Json) {
             return objects(input);
         }
-        match Table::find(&head, key, options.separator) {
-            Ok(table) => Ok(Self::Rows(input, table)),
+        match Table::find(&head, key, options.separator, options.quoting) {
+            Ok(table) => Ok(Self::Rows(input, Box::new(table))),
             // JSON whose first line is damaged.
             Err(_) if format.is_none() && head.split(|&b| b == b'\n').any(begins_object) => {
                 objects(input)
@@ -110,7 +115,7 @@ impl<'a> Source<'a> {
                 records.next()?.map(|r| Found::of(r.place, Entry::of_object(&r, field)))
             }
             Self::Rows(input, table) => {
-                next_row(input, table.separator)?.map(|row| Found::of_row(row, table))
+                next_row(input, table.dialect)?.map(|row| Found::of_row(&row, table)).transpose()?
             }
         })
     }
@@ -124,20 +129,17 @@ impl Found {
         }
     }
 
-    fn of_row(Row { line, cells }: Row, table: &Table) -> Self {
-        let place = Place::line(line);
-        if line < table.header_line {
-            let warning = format!("{place} is skipped: the header is line {}", table.header_line);
-            return Self { warning: Some(warning), ..Self::default() };
-        }
-        let cells = match cells {
-            Ok(cells) => cells,
-            Err(problem) => return Self::of(place, Err(problem)),
-        };
-        let Some(entry) = table.entry(line, &cells).transpose() else { return Self::default() };
-        let warning = (entry.is_ok() && table.is_total(&cells))
-            .then(|| format!("{place} looks like a row of totals, and is taken as a record"));
-        Self { warning, ..Self::of(place, entry) }
+    fn of_row(row: &Row, table: &mut Table) -> io::Result<Self> {
+        let place = Place::line(row.line);
+        let at_place = |text: String| format!("{place} {text}");
+        Ok(match table.read(row) {
+            Reading::Record(entry, doubt) => {
+                Self { warning: doubt.map(at_place), ..Self::of(place, Ok(entry)) }
+            }
+            Reading::Skipped(why) => Self { warning: why.map(at_place), ..Self::default() },
+            Reading::Bad(problem) => Self::of(place, Err(problem)),
+            Reading::End(problem) => return Err(io::Error::other(at_place(problem))),
+        })
     }
 }
 

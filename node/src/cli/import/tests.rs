@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 
+use super::csv::Quoting;
 use super::entry::{Place, RECORD_BYTES_MAX};
 use super::*;
 
@@ -191,7 +192,7 @@ fn every_layout_of_a_table_gives_the_same_values() {
         }
     }
     let one = "{\"key\":\"a\",\"value\":{\"column 1\":\"0\",\"ID\":\"a\"}}\n";
-    assert_eq!(records(",ID\n0,a,\n\u{feff},ID\n0,a,\n"), one.repeat(2));
+    assert!(records(",ID\n0,a,\n\u{feff},ID\n0,a,\n").ends_with(&one.repeat(2)));
     assert_eq!(read_with(":ID\n0:a", &Options { separator: Some(b':'), ..by_id() }), one);
     assert!(records("sep=:\n:ID\n0:a").ends_with(one));
 }
@@ -211,6 +212,197 @@ fn every_bad_row_is_named() {
     {"key":"Total","value":{"id":"Total","n":"9"}}
     line 10 opens a quote that is never closed, so no later line is imported
     "#);
+}
+
+/// What each file gives, with the values alone in place of export lines.
+fn tables(files: &[&str], options: &Options) -> String {
+    let short = |line: &str| match line.split_once(",\"value\":") {
+        Some((key, value)) => format!("{} {}\n", &key[7..], &value[..value.len() - 1]),
+        None => format!("{line}\n"),
+    };
+    let read = |file: &&str| read_with(file, options).lines().map(short).collect::<String>();
+    files.iter().map(read).collect::<Vec<_>>().join("--\n")
+}
+
+#[test]
+fn later_header_is_followed_or_ends_the_import() {
+    let files = [
+        "id,name\n1,Mira\nname,id\nTomas,2\nid,name\n3,Bo\n",
+        "id\tname\na\tMira\n\u{feff}\"Name\"\t\"ID\"\nTomas\tb\n",
+        "id,name\n1,Mira\nid,age,name\n2,30,Tomas\n3,40,Bo\n4,50,Al\n",
+        "id,2030,2031\na,1,2\n2031,id\n3,b\n",
+        "id,name\n1,Mira\ncity,id\nOslo,2\n",
+        "id,name\n1,Mira\nuid,name\n2,Tomas\n",
+        "id,name,age\na,Mira,1\nname,id,city\nTomas,b,Oslo\n",
+        "id,name\na,Mira\nid;name;age\nb;Ruiz, Tomas;3\n",
+        "id,name\na,Mira\ncity,id\n",
+        "id,name\n1,Mira\nnr,vorname\n",
+    ];
+    insta::assert_snapshot!(tables(&files, &by_id()), @r#"
+    "1" {"id":"1","name":"Mira"}
+    warning: line 3 is a new header: the rows below it have "name", "id"
+    "2" {"name":"Tomas","id":"2"}
+    warning: line 5 is a new header: the rows below it have "id", "name"
+    "3" {"id":"3","name":"Bo"}
+    --
+    "a" {"id":"a","name":"Mira"}
+    warning: line 3 is a new header: the rows below it have "Name", "ID"
+    "b" {"Name":"Tomas","ID":"b"}
+    --
+    "1" {"id":"1","name":"Mira"}
+    warning: line 3 is a new header: the rows below it have "id", "age", "name"
+    "2" {"id":"2","age":"30","name":"Tomas"}
+    "3" {"id":"3","age":"40","name":"Bo"}
+    "4" {"id":"4","age":"50","name":"Al"}
+    --
+    "a" {"id":"a","2030":"1","2031":"2"}
+    warning: line 3 is a new header: the rows below it have "2031", "id"
+    "b" {"2031":"3","id":"b"}
+    --
+    "1" {"id":"1","name":"Mira"}
+    stopped: line 3 looks like the header of another table than line 1: import that part as a file of its own
+    --
+    "1" {"id":"1","name":"Mira"}
+    stopped: line 3 looks like the header of another table than line 1: import that part as a file of its own
+    --
+    "a" {"id":"a","name":"Mira","age":"1"}
+    stopped: line 3 looks like the header of another table than line 1: import that part as a file of its own
+    --
+    "a" {"id":"a","name":"Mira"}
+    stopped: line 3 looks like the header of another table than line 1: import that part as a file of its own
+    --
+    "a" {"id":"a","name":"Mira"}
+    warning: line 3 may be a header, since it has the name of a column, and is taken as a record
+    "city" {"id":"city","name":"id"}
+    --
+    "1" {"id":"1","name":"Mira"}
+    warning: line 3 may be a header or a note, since the keys above it are numbers, and is taken as a record
+    "nr" {"id":"nr","name":"vorname"}
+    "#);
+}
+
+#[test]
+fn cell_that_lacks_its_quotes_is_named() {
+    let files = [
+        "id,price,note\n1,12,50,\n2,7,25,\n3,8,\n",
+        "id,price,note\n1,$1,200.50,\n",
+        "id,name,note\n1,Holm, Mira,\n",
+        "id,price,note,\n1,12,a\n2,7,25,\n3,8,b\n",
+        "id;name;note\n1;a;b;\n2;c;d;\n",
+        "id,n,m\n1,12,50,\n2,7,,\n",
+    ];
+    insta::assert_snapshot!(tables(&files, &by_id()), @r#"
+    line 2 has 4 cells, and the header names 3: if "12,50" is one cell, put it in quotes. If not, end the header and each row with the same separators
+    line 3 has 4 cells, and the header names 3: if "7,25" is one cell, put it in quotes. If not, end the header and each row with the same separators
+    "3" {"id":"3","price":"8","note":""}
+    --
+    line 2 has 4 cells, and the header names 3: if "$1,200.50" is one cell, put it in quotes. If not, end the header and each row with the same separators
+    --
+    line 2 has 4 cells, and the header names 3: if "Holm, Mira" is one cell, put it in quotes. If not, end the header and each row with the same separators
+    --
+    "1" {"id":"1","price":"12","note":"a"}
+    line 3 has 4 cells, and the header names 3: if "7,25" is one cell, put it in quotes. If not, end the header and each row with the same separators
+    "3" {"id":"3","price":"8","note":"b"}
+    --
+    warning: line 2 ends with an extra separator, as it would if a cell lacked its quotes, and is taken as a record
+    "1" {"id":"1","name":"a","note":"b"}
+    "2" {"id":"2","name":"c","note":"d"}
+    --
+    warning: line 2 ends with an extra separator, as it would if a cell lacked its quotes, and is taken as a record
+    "1" {"id":"1","n":"12","m":"50"}
+    "2" {"id":"2","n":"7","m":""}
+    "#);
+}
+
+#[test]
+fn stray_quotes_swallow_no_rows_silently() {
+    let tsv = "id\tsize\na\t\"big\nb\tsmall\nc\t12\"\nd\t1\n";
+    let files = [
+        tsv,
+        "id,size,n\r\n1,\"big,1\r\n\r\n2,small,2\r\n3,12\",3\r\n",
+        "id,size,n\n1,\"big,1\n2,small,12\"\n",
+        "id,size\n1,\"\n2,\"\n",
+        "id;size\na;\"big\nb;small\nc;12\"\n",
+        "id\n\"a\nb\"\n",
+        "id\t\"size\n1\t12\"\n2\tx\n",
+        "id,size\na,\"big\nb,12\"\n",
+        "id\tsize\na\t\"big\" one\n",
+    ];
+    insta::assert_snapshot!(tables(&files, &by_id()), @r#"
+    line 2 opens a quote that takes the lines up to 4, which look like rows. If quotes are plain text in this file, add --quoting none. If it is one cell, add --quoting standard
+    "d" {"id":"d","size":"1"}
+    --
+    line 2 opens a quote that takes the lines up to 5, which look like rows. If quotes are plain text in this file, add --quoting none. If it is one cell, add --quoting standard
+    --
+    line 2 opens a quote that takes the lines up to 3, which look like rows. If quotes are plain text in this file, add --quoting none. If it is one cell, add --quoting standard
+    --
+    line 2 opens a quote that takes the lines up to 3, which look like rows. If quotes are plain text in this file, add --quoting none. If it is one cell, add --quoting standard
+    --
+    line 2 opens a quote that takes the lines up to 4, which look like rows. If quotes are plain text in this file, add --quoting none. If it is one cell, add --quoting standard
+    --
+    line 2 opens a quote that takes the lines up to 3, which look like rows. If quotes are plain text in this file, add --quoting none. If it is one cell, add --quoting standard
+    --
+    stopped: line 1 opens a quote that takes the lines up to 2, which look like rows. If quotes are plain text in this file, add --quoting none. If it is one cell, add --quoting standard
+    --
+    warning: line 2 opens a quote that takes the lines up to 3 as one cell. If they are rows, add --quoting none
+    "a" {"id":"a","size":"big\nb,12"}
+    --
+    line 2 has text after a closing quote: write a quote within quotes as "". If quotes are plain text in this file, add --quoting none
+    "#);
+    let with = |quoting| tables(&[tsv], &Options { quoting: Some(quoting), ..by_id() });
+    insta::assert_snapshot!(with(Quoting::None) + &with(Quoting::Standard), @r#"
+    "a" {"id":"a","size":"\"big"}
+    "b" {"id":"b","size":"small"}
+    "c" {"id":"c","size":"12\""}
+    "d" {"id":"d","size":"1"}
+    "a" {"id":"a","size":"big\nb\tsmall\nc\t12"}
+    "d" {"id":"d","size":"1"}
+    "#);
+}
+
+#[test]
+fn rows_that_are_no_records_are_named() {
+    let files = ["|id|n|\n|:--|--:|\n|1|2|\n", "id,n\n1,2\n1.2E+15,3\nSource: the 2030 census,\n"];
+    insta::assert_snapshot!(tables(&files, &by_id()), @r#"
+    warning: line 2 is skipped: it underlines the header
+    "1" {"id":"1","n":"2"}
+    --
+    "1" {"id":"1","n":"2"}
+    warning: line 3 has the key "1.2E+15", which a spreadsheet may have rounded, and is taken as a record
+    "1.2E+15" {"id":"1.2E+15","n":"3"}
+    warning: line 4 may be a header or a note, since the keys above it are numbers, and is taken as a record
+    "Source: the 2030 census" {"id":"Source: the 2030 census","n":""}
+    "#);
+}
+
+#[test]
+fn sound_files_that_resemble_damaged_ones_are_read_whole() {
+    for (file, keys, warnings) in [
+        ("id,address\n1,\"1 Main St\nSpringfield, IL\"\n2,\"Main St\nOslo,NO\"\n", "1 2", 0),
+        ("id,address\na,\"Main St\nSpringfield, IL\"\n", "a", 0),
+        ("id\tcode\tn\n1\t\"if x:\n\ty\"\t2\n", "1", 0),
+        ("id\tcode\n1\t\"if x:\n\ty\"\n2\t\"a\nb\"\n", "1 2", 0),
+        ("id,\"price\n(EUR, net)\"\n1,2\n", "1", 0),
+        ("note,id\n\"milk, eggs\ntea\",1\n\"Hi,\nthanks\",2\n", "1 2", 0),
+        ("id,lang\n1,en\n2,id\n", "1 2", 0),
+        ("id,1,2\na,1,2\n3,2,1\n", "a 3", 0),
+        ("id,n,m,\n1,12,50,\n", "1", 0),
+        ("id,n,m\n1,12,50\nA7,3,x\n", "1 A7", 0),
+        ("id,name\nen,English\nid,Indonesian\nit,Italian\n", "en id it", 1),
+        ("id\nDE\nID\n", "DE ID", 1),
+        ("id,yes,no\nen,yes,no\nde,ja,nein\n", "en de", 1),
+        ("id,age,name\n1,30,Mira,\n2,40,Bo,\n", "1 2", 1),
+        ("id,n,day\n1,30,2030-01-01,\n", "1", 1),
+        ("id,zip,street\n1,12345,7 Main St,\n", "1", 1),
+        ("id,x,n,m\n1,0.5,12,50,\n", "1", 1),
+        ("id, n, m\n1, 12, 50,\n", "1", 1),
+    ] {
+        let read = tables(&[file], &by_id());
+        let (warned, rest): (Vec<_>, Vec<_>) = read.lines().partition(|l| l.starts_with("warning"));
+        let found: Vec<_> =
+            rest.iter().map(|line| line.split('"').nth(1).unwrap_or(line)).collect();
+        assert_eq!((&*found.join(" "), warned.len()), (keys, warnings), "{file}\n{read}");
+    }
 }
 
 #[test]
