@@ -96,16 +96,19 @@ fn parse(
         .map_err(|errors| Failure::usage(format!("{}: {errors}", path.display())))?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let paths = [
-        ("STARLING_DATA", &mut config.data),
-        ("STARLING_SECRET_FILE", &mut config.secret_file),
-        ("STARLING_SECURITY__CERTIFICATE", &mut config.security.certificate),
-        ("STARLING_SECURITY__KEY", &mut config.security.key),
+        ("data", &mut config.data),
+        ("secret_file", &mut config.secret_file),
+        ("security.certificate", &mut config.security.certificate),
+        ("security.key", &mut config.security.key),
     ];
-    for (variable, path) in paths {
-        let is_of_file = env.get(variable).is_none_or(String::is_empty);
-        if is_of_file && !path.as_os_str().is_empty() {
-            *path = folder.join(&path);
-        }
+    for (setting, typed) in paths.into_iter().filter(|(_, typed)| !typed.as_os_str().is_empty()) {
+        let variable = format!("STARLING_{}", setting.replace('.', "__").to_uppercase());
+        let (folder, place) = match env.get(&variable).is_none_or(String::is_empty) {
+            true => (folder, format!("{}: {setting}", path.display())),
+            false => (Path::new(""), variable),
+        };
+        *typed = super::paths::resolve(folder, typed)
+            .map_err(|problem| Failure::usage(format!("{place}: {problem}")))?;
     }
     Ok((config, gossip_secret))
 }

@@ -126,7 +126,7 @@ impl Credentials {
 
 /// The secret file that the environment names.
 pub(super) fn secret_file() -> Option<PathBuf> {
-    variable(SECRET_FILE).map(PathBuf::from)
+    variable(SECRET_FILE).map(super::paths::of_variable)
 }
 
 /// True if the environment says which nodes to trust.
@@ -146,7 +146,7 @@ fn trust_in_authority(host: &str) -> Result<Trust, Failure> {
              {SECRET_FILE}, or the file that `starling secret --authority` prints in {AUTHORITY}"
         )));
     };
-    let path = Path::new(&path);
+    let path = &super::paths::of_variable(path);
     let wrong = |error: String| Failure::usage(format!("{}: {error}", secrets::redacted(path)));
     let certificates = CertificateDer::pem_file_iter(path).map_err(|e| wrong(e.to_string()))?;
     let certificates: Result<Vec<_>, _> = certificates.collect();

@@ -30,6 +30,7 @@ mod keys;
 mod list;
 mod node_file;
 mod node_url;
+mod paths;
 mod progress;
 mod quarantine;
 mod repair;
@@ -181,7 +182,7 @@ enum Command {
 
 /// Runs the command that the process's arguments name.
 pub fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match paths::parse_arguments::<Cli>() {
         Ok(cli) => cli,
         Err(refused) => return ExitCode::from(refuse(&refused) as u8),
     };

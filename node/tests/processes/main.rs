@@ -27,6 +27,7 @@ mod linearizable;
 mod load;
 mod manual;
 mod page;
+mod paths;
 mod ports;
 mod prometheus;
 mod recovery;
