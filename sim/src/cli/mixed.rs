@@ -6,7 +6,7 @@
 //! ```text
 //! Cargo.toml      starling-mixed: depends on starling-sim and on both nodes
 //! main.rs         sim/mixed/main.rs
-//! before/node     the earlier node, renamed to starling-before
+//! before/node     the earlier node, renamed to starling-before, and its crates as version 0.0.0
 //! ```
 
 use std::fs;
@@ -86,6 +86,8 @@ fn renamed(manifest: &str) -> String {
         end.map_or("", |end| &part[end..])
     });
     let manifest: String = without_programs.collect();
+    // That package is not exported, and only tests need it.
+    let manifest = manifest.replace("starling-tests = { path = \"../tests\" }\n", "");
     manifest.replacen("name = \"starling-node\"", "name = \"starling-before\"\nautobins = false", 1)
 }
 
@@ -93,8 +95,7 @@ fn renamed(manifest: &str) -> String {
 /// world and runtime.
 fn workspace_of_both(earlier: &str, root: &str) -> String {
     let (_, rest) = earlier.split_once("[workspace.package]").unwrap_or(("", earlier));
-    let is_ours = |line: &&str| !(line.starts_with("starling") && line.contains("path ="));
-    let rest: Vec<&str> = rest.lines().filter(is_ours).collect();
+    let rest: Vec<String> = rest.lines().filter_map(line_of_both).collect();
     let ours = format!(
         "[workspace.dependencies]\n\
          starling-client = {{ path = \"{root}/node/clients/rust\" }}\n\
@@ -122,6 +123,20 @@ fn workspace_of_both(earlier: &str, root: &str) -> String {
     )
 }
 
+/// Adapts a line of the earlier workspace's manifest. `None`: today's crate takes its place.
+fn line_of_both(line: &str) -> Option<String> {
+    // A lock file cannot hold two local packages of one name and version.
+    if line.starts_with("version =") {
+        return Some("version = \"0.0.0\"".to_owned());
+    }
+    let own = line.split_once(" = { path = \"").filter(|_| line.starts_with("starling"));
+    let Some((name, rest)) = own else { return Some(line.to_owned()) };
+    let path = rest.split('"').next()?;
+    let is_earlier =
+        path.starts_with("node/") && !matches!(name, "starling-client" | "starling-runtime");
+    is_earlier.then(|| format!("{name} = {{ path = \"before/{path}\" }}"))
+}
+
 fn build(root: &Path, folder: &Path) -> Result<PathBuf, CommandError> {
     let target = root.join("target/sim");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
@@ -140,6 +155,18 @@ fn build(root: &Path, folder: &Path) -> Result<PathBuf, CommandError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn earlier_node_has_its_own_crates_and_todays_runtime() {
+        let both = workspace_of_both(include_str!("../../../Cargo.toml"), "/today");
+        let paths = |name: &str| {
+            let start = format!("starling-{name} = {{ path = ");
+            both.lines().filter_map(|line| line.strip_prefix(&start)).collect::<Vec<_>>()
+        };
+        assert_eq!(paths("storage"), ["\"before/node/storage\" }"]);
+        assert_eq!(paths("runtime"), ["\"/today/node/runtime\" }"]);
+        assert!(both.contains("[workspace.package]\nversion = \"0.0.0\""), "{both}");
+    }
 
     #[test]
     fn earlier_node_is_a_library_with_another_name() {
