@@ -110,6 +110,9 @@ const INCARNATION_MAX: u64 = 1 << 62;
 /// How far ahead of the own clock an incarnation may be: 100 years. Clocks can be wrong by decades.
 /// A forged incarnation within this limit does no harm: its member raises its own above it.
 const AHEAD_MS_MAX: u64 = 100 * 365 * 86_400_000;
+/// Intervals for which the ring of a process counts that is not known as a member. A process that
+/// is starting sends once an interval.
+const RECENT_RING_INTERVALS: u32 = 3;
 /// Number of own pauses that are remembered at most.
 const RECENT_PAUSES_MAX: u32 = 8;
 
@@ -121,6 +124,8 @@ pub struct Machine {
     own_name: OwnName,
     /// Number of the ring that this node has.
     ring: RingNumber,
+    /// The newest ring that the sender of a recent datagram has, member or not, and when it came.
+    recent_ring: Option<(RingNumber, Instant)>,
     /// Hash of the cluster's name.
     cluster: u64,
     seal: Seal,
@@ -175,6 +180,7 @@ impl Machine {
             own: Record { info: own, version, started_ms: incarnation },
             own_name: OwnName::default(),
             ring: RingNumber::default(),
+            recent_ring: None,
             cluster: hash_of(&options.cluster),
             seal: Seal::new(&options.keys),
             other_seal: None,
@@ -282,6 +288,20 @@ impl Machine {
             (ring > RingNumber::default()).then(|| (ring, entry.record.info.name.clone()))
         };
         self.members.values().filter_map(known).max()
+    }
+
+    /// The members that were heard to have the ring `number`.
+    #[doc(hidden)]
+    pub fn having_ring(&self, number: RingNumber) -> Vec<Arc<str>> {
+        let having = self.members.values().filter(|entry| entry.ring == Some(number.word()));
+        having.map(|entry| entry.record.info.name.clone()).collect()
+    }
+
+    /// The newest ring of any process that was heard lately. One that is starting counts too.
+    #[doc(hidden)]
+    pub fn recent_ring(&self, now: Instant) -> RingNumber {
+        let is_recent = |at: Instant| now <= at + self.options.interval * RECENT_RING_INTERVALS;
+        self.recent_ring.filter(|(_, at)| is_recent(*at)).map(|(ring, _)| ring).unwrap_or_default()
     }
 
     /// True if the member called `name` itself told this one that it has no ring yet.

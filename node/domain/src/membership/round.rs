@@ -221,6 +221,10 @@ impl Machine {
         if header.sender == self.own_hash {
             return header.announced && self.receive_own_version(header.version, None, now, out);
         }
+        let ring = crate::ring::RingNumber::of_word(header.ring);
+        if ring >= self.recent_ring(now) {
+            self.recent_ring = Some((ring, now));
+        }
         if !header.announced {
             return false;
         }
