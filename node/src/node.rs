@@ -34,9 +34,10 @@ use crate::config::{self, Config};
 use crate::domain::access::secret::Secret;
 use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{self, JoinState, Machine, MemberInfo, Rule};
-use crate::domain::ring::Ring;
+use crate::domain::recovery::Evidence;
 use crate::domain::ring::handover::Holding;
 use crate::domain::ring::vote::Acceptor;
+use crate::domain::ring::{Ring, RingNumber};
 use crate::domain::tombstones::{FOLLOW_UP_MAX, quiet};
 use crate::http::dispatch::Dispatcher;
 use crate::http::server::{ClientTls, Limits, Server};
@@ -45,18 +46,19 @@ use crate::http::{App, Background, router};
 use crate::rpc::identity::LocalInfo;
 use crate::rpc::{self, Peer, Peers};
 use crate::runtime::net::{self, TcpListener, UdpSocket};
-use crate::runtime::{event, mutant, rng, task, time};
+use crate::runtime::{mutant, rng, task, time};
 use crate::service::anti_entropy::{self, AntiEntropy};
 use crate::service::cluster::{Cluster, View};
 use crate::service::coordinator::{Coordinator, Timeouts};
 use crate::service::founding::{self, FoundingError};
-use crate::service::generation::{self, Generation, RaiseEvery};
+use crate::service::generation::{Generation, RaiseEvery};
 use crate::service::gossip::Gossip;
 use crate::service::governor::{Governor, Rates};
 use crate::service::hints::{self, Handoff};
 use crate::service::metrics::Metrics;
 use crate::service::overview::Observer;
 use crate::service::peer_service::PeerService;
+use crate::service::recovery::{Recovery, Stage};
 use crate::service::registers::Registers;
 use crate::service::replica::partitions::Partitions;
 use crate::service::replica::{Replica, WriteRules};
@@ -141,7 +143,7 @@ pub struct Node {
     http: Server,
     rpc: RpcServer,
     peers: Peers,
-    /// Saves addresses and generations of members, and acts on what they have saved of this node.
+    /// Saves addresses and generations of members, and runs the recovery of the data folder.
     roster: task::JoinHandle<()>,
     drain: Duration,
 }
@@ -186,7 +188,8 @@ impl Node {
         })?;
         let recorded_ring = founding::recorded_ring(&config).await?;
         let rpc_listener = listen("rpc", &config.rpc).await?;
-        let gossip = start_gossip(&config, &engine, &rpc_listener, secrets.clone()).await?;
+        let known = recorded_ring.as_ref().map(|state| state.record.number);
+        let gossip = start_gossip(&config, &engine, &rpc_listener, secrets.clone(), known).await?;
         let metrics = Arc::new(Metrics::default());
         let tls = secrets.encryption(&config)?;
         let local = local_info(&config, &engine, &gossip).with_tls(tls.clone());
@@ -213,7 +216,6 @@ impl Node {
         let ring = Ring::new(record);
         unverify_foreign(&engine, &ring, &holdings).await?;
         load_watermarks(&config, &engine, &ring).await?;
-        let started_ms = engine.hint_now_ms();
         local.heed_warnings_above(0);
         let replica = start_replica(&config, &engine, &ring, &holdings).await?;
         engine.hold_reserve().await;
@@ -255,13 +257,12 @@ impl Node {
         );
         let rpc = RpcServer::start(rpc_listener, &local, service, &config);
         let drain = Duration::from_millis(config.timeouts.drain_ms);
-        let keeper = background.ring.clone();
-        let warnings =
-            generation::follow_warnings(keeper, gossip.clone(), local.clone(), started_ms);
+        let serving = Stage::Serving(background.ring.clone(), local.clone());
+        let recovery = Recovery::new(&engine, &gossip, serving).follow();
         let remember = move |seen| local.remember(seen);
         let roster =
             roster::follow_and_tell(config.data.clone(), cluster, gossip.clone(), remember);
-        let roster = task::spawn(future::join(roster, warnings).map(drop));
+        let roster = task::spawn(future::join(roster, recovery).map(drop));
         let app =
             Arc::new(App::new(config, coordinator, replica, gossip, background, metrics, secrets));
         drop(seed_check);
@@ -335,6 +336,7 @@ async fn start_gossip(
     engine: &Engine,
     listener: &TcpListener,
     secrets: CurrentSecrets,
+    ring: Option<RingNumber>,
 ) -> Result<Gossip, StartError> {
     let no_address =
         |source| StartError::Listen { what: "gossip", address: config.rpc.clone(), source };
@@ -342,6 +344,10 @@ async fn start_gossip(
     let socket = UdpSocket::bind(bound).await.map_err(no_address)?;
     let own = own_info(config, engine, bound).await.map_err(no_address)?;
     let mut machine = Machine::new(own, time::wall_clock_ms(), gossip_options(config), time::now());
+    // From the first datagram on: a node on an empty folder must not take the cluster for new.
+    if let Some(ring) = ring.filter(|_| !mutant("starting-node-hides-its-ring")) {
+        machine.set_ring(ring, time::now());
+    }
     for member in roster::load(&config.data).await? {
         machine.remember(member);
     }
@@ -393,32 +399,22 @@ fn gossip_options(config: &Config) -> membership::Options {
     }
 }
 
-/// Waits until this process is the member of its name. If its data folder is an older copy, gives
-/// it a new id first: under the old id the node would mint dots that exist already.
+/// Waits until this process is the member of its name, and has acted on all evidence so far that
+/// its data folder is old.
 async fn join(config: &Config, engine: &Engine, gossip: &Gossip) -> Result<(), StartError> {
+    let recovery = Recovery::new(engine, gossip, Stage::Starting);
     loop {
+        recovery.run_steps().await.map_err(|error| match error.downcast() {
+            Ok(renewal) => StartError::Renew(renewal),
+            Err(other) => storage::ReadError::Disk { reason: other.to_string().into() }.into(),
+        })?;
         match gossip.joined().await {
             JoinState::Member => return Ok(()),
             JoinState::NameTaken { gossip } => {
                 return Err(StartError::NameTaken { name: config.node.clone(), other: gossip });
             }
             JoinState::Outdated { generation } => {
-                // Before the new id, which would hide that the data is old.
-                if !mutant("older-folder-is-trusted") {
-                    engine.unverify_all().await?;
-                }
-                let dropped = engine.retire_hints(u64::MAX).await;
-                let dropped = dropped.map_err(|error| storage::ReadError::Disk {
-                    reason: error.to_string().into(),
-                })?;
-                event::note("old_hints_dropped", 0, dropped);
-                let renewed = engine.renew_identity().await?;
-                event::note("identity_renewed", 0, renewed.generation);
-                tracing::warn!(
-                    known = generation, id = %renewed.node,
-                    "the data folder is an older copy of one that others know: it gets a new id"
-                );
-                gossip.renew(renewed.node, renewed.generation);
+                engine.note_evidence(Evidence::Generation(generation));
             }
             JoinState::Joining => {}
         }

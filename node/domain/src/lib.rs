@@ -152,6 +152,7 @@
 //! | verified | of a copy: it holds every write that it acked, or was exchanged since |
 //! | written since | written while the copy was unverified, so it is safe |
 //! | incomplete | of a copy: it may lack writes, since it is unverified or is not filled yet |
+//! | old directory | a data folder that has missed a part of the history: a snapshot or an image |
 //! | reconcile | to decide which older values an unverified copy keeps |
 //!
 //! Damage, a restored folder and a new disk make a copy unverified. Exchanges with the other home
@@ -217,6 +218,8 @@ pub mod mint;
 pub mod object;
 pub mod policy;
 pub mod quorum;
+#[doc(hidden)]
+pub mod recovery;
 pub mod refusal;
 #[doc(hidden)]
 pub mod register;

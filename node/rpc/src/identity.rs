@@ -163,7 +163,8 @@ impl LocalInfo {
     /// this process.
     #[doc(hidden)]
     pub fn heed_warnings_above(&self, generation: u64) {
-        lock(&self.met).heeded = Some(generation);
+        let heeded = &mut lock(&self.met).heeded;
+        *heeded = Some(generation).max(*heeded);
     }
 
     /// Waits until a handshake has failed for that. Returns the generation that it showed.

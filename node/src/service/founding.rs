@@ -18,8 +18,11 @@ use std::time::Duration;
 use super::calls::{self, Distance};
 use super::gossip::Gossip;
 use super::ring::first_holdings;
+use super::ring::outdated::Outdated;
 use crate::config::{self, Config};
 use crate::domain::membership::MemberInfo;
+use crate::domain::recovery::Evidence;
+use crate::domain::ring::handover::Role;
 use crate::domain::ring::vote::Acceptor;
 use crate::domain::ring::{Member, Ring, RingError, RingNumber, RingRecord};
 use crate::rpc::Peers;
@@ -126,12 +129,18 @@ pub async fn find_ring(
 ) -> Result<RingState, FoundingError> {
     let folder = engine.identity().node;
     let (record, before) = match recorded {
-        Some(state) if state.folder == folder => return Ok(state),
+        Some(state) if state.folder == folder => {
+            return review(config, engine, state).await.map_err(FoundingError::Write);
+        }
         // The folder is an older copy. Others may have a later ring, and hold what it held.
         Some(RingState { record, holdings, .. }) => {
             (newer_ring(gossip, peers, record.number).await.unwrap_or(record), holdings)
         }
-        None => (first_ring(config, gossip, peers).await?, Vec::new()),
+        None => {
+            engine.note_evidence(Evidence::NoRing);
+            engine.save_directory().await.map_err(FoundingError::Write)?;
+            (first_ring(config, gossip, peers).await?, Vec::new())
+        }
     };
     let ring = Ring::new(record);
     let before = (engine.stats().keys > 0).then_some(&before[..]);
@@ -139,10 +148,33 @@ pub async fn find_ring(
     let acceptor = Acceptor::default();
     let state = RingState { folder, record: ring.record().clone(), acceptor, holdings };
     ring_file::save(&config.data, &state).await.map_err(FoundingError::Write)?;
+    for (partition, holding) in (0..).zip(&state.holdings).filter(|_| event::ARE_READ) {
+        if holding.role == Role::Released {
+            event::note("replica_outdated", partition, 0);
+        }
+    }
     if ring.number().era > 0 {
         event::note("started_in_later_era", ring.number().word(), 0);
     }
     event::note("ring_adopted", ring.number().word(), ring.digest());
+    Ok(state)
+}
+
+/// Gives up the replicas of `state` that the folder may no longer serve.
+async fn review(
+    config: &Config,
+    engine: &Engine,
+    mut state: RingState,
+) -> std::io::Result<RingState> {
+    let ring = Ring::new(state.record.clone());
+    let holdings = (0..).zip(state.holdings.iter().copied());
+    let place = (&ring, ring.index_of(&config.node));
+    let outdated = Outdated::find(engine, place, holdings, false).await?;
+    if !outdated.is_empty() {
+        (0..).zip(&mut state.holdings).for_each(|(at, holding)| outdated.apply(at, holding));
+        ring_file::save(&config.data, &state).await?;
+        outdated.note_released();
+    }
     Ok(state)
 }
 
@@ -180,14 +212,22 @@ async fn first_ring(
     }
 }
 
-/// Gets a ring later than `known` from the member that has the newest one. `None`: no member was
-/// heard that has one.
+/// Gets a ring later than `known` from a member that has the newest one, and waits for one that is
+/// still starting. `None`: no process was heard that has such a ring.
 async fn newer_ring(gossip: &Gossip, peers: &Peers, known: RingNumber) -> Option<RingRecord> {
+    let mut turn = 0;
     loop {
-        let (number, name) = gossip.newest_ring()?;
+        let (number, mut names) = gossip.ring_sources();
         if number <= known {
             return None;
         }
+        if names.is_empty() {
+            time::sleep(LOOK_EVERY).await;
+            continue;
+        }
+        // Any of them may be down by now.
+        turn += 1;
+        let name = names.swap_remove(turn % names.len());
         let address = gossip.member(&name).map(|view| view.info.rpc).unwrap_or_default();
         let peer = peers.connect(&name, &address);
         peer.set_address(&address);

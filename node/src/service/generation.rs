@@ -19,7 +19,6 @@
 
 pub use super::deprecated::in_generation::*;
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -28,82 +27,15 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
 use super::gossip::Gossip;
+use super::recovery::{Recovery, Stage};
 use super::ring::RingKeeper;
 use super::worker::{Status, Tasks, Worker};
-use crate::rpc::identity::LocalInfo;
 use crate::runtime::{event, mutant, time};
 use crate::storage::Engine;
-
-/// Pause after a failure of the disk.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// What a raise for a collection adds. Each start adds 1, so an older copy that is restarted many
 /// times before it meets another node still stays behind.
 pub(super) const LEAP: u64 = 1 << 12;
-
-/// Acts on handshakes which show that this process began on an older copy of its folder, at
-/// `started_ms` by the clock of hints. Gossip cannot tell that when no running member has heard of
-/// the later generation. Never returns.
-pub(crate) async fn follow_warnings(
-    keeper: Arc<RingKeeper>,
-    gossip: Gossip,
-    local: LocalInfo,
-    started_ms: u64,
-) {
-    loop {
-        let known = local.outdated().await;
-        tracing::warn!(known, "the data folder is an older copy: comparing it with the others");
-        while let Err(error) = distrust(&keeper, started_ms, known).await {
-            tracing::warn!(%error, "cannot mark the data folder as older: trying again");
-            time::sleep(RETRY_AFTER).await;
-        }
-        gossip.raise_generation(keeper.replica().engine().identity().generation);
-        local.heed_warnings_above(known);
-    }
-}
-
-/// Stops trusting what the folder held at `started_ms`, by the clock of hints. Its generation rises
-/// above `known` last, since that hides its age.
-async fn distrust(keeper: &RingKeeper, started_ms: u64, known: u64) -> io::Result<()> {
-    let engine = keeper.replica().engine();
-    engine.unverify_all().await.map_err(io::Error::other)?;
-    event::note("old_hints_dropped", 0, engine.retire_hints(started_ms).await?);
-    keeper.give_up_outdated().await?;
-    let generation = engine.raise_generation(known).await.map_err(io::Error::other)?;
-    event::note("other_process_outdone", known, generation);
-    Ok(())
-}
-
-/// Waits for other processes that may have acked writes under this node's name. For each one, marks
-/// all data of this node as unverified, so that no quorum read misses those writes, and has
-/// `keeper` ask for replicas that the other may have handed over. Then raises the generation above
-/// the other's, whose folder counts as the older copy from then on. Returns when the engine is
-/// closed.
-async fn follow_rivals(engine: Engine, gossip: Gossip, keeper: Option<Arc<RingKeeper>>) {
-    loop {
-        let other = gossip.rival_generation().await;
-        if engine.unverify_all().await.is_err() {
-            return;
-        }
-        let outdo = async {
-            if let Some(keeper) = &keeper {
-                engine.note_older_copy();
-                keeper.give_up_outdated().await?;
-            }
-            engine.raise_generation(other).await.map_err(io::Error::other)
-        };
-        match outdo.await {
-            Ok(generation) => {
-                event::note("other_process_outdone", other, generation);
-                gossip.raise_generation(generation);
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot raise the folder's generation: trying again");
-                time::sleep(RETRY_AFTER).await;
-            }
-        }
-    }
-}
 
 /// Time between two raises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +66,7 @@ impl Generation {
         Self::start_with(engine, gossip, raise_every, None)
     }
 
-    /// [`start`](Self::start) for a node whose ring `keeper` keeps.
+    /// [`start`](Self::start) for a node whose ring `keeper` keeps. That node follows rivals itself.
     pub(crate) fn start_with(
         engine: Engine,
         gossip: Gossip,
@@ -150,12 +82,14 @@ impl Generation {
             hurry: Notify::new(),
             tasks: Tasks::default(),
         });
-        if let Some(keeper) = &keeper {
-            keeper.raise_on_hand_over(generation.clone());
-        }
         generation.tasks.spawn(generation.clone().run());
-        let rivals = follow_rivals(generation.engine.clone(), generation.gossip.clone(), keeper);
-        generation.tasks.spawn(rivals);
+        match keeper {
+            Some(keeper) => keeper.raise_on_hand_over(generation.clone()),
+            None => {
+                let recovery = Recovery::new(&generation.engine, &generation.gossip, Stage::Member);
+                generation.tasks.spawn(recovery.follow());
+            }
+        }
         generation
     }
 

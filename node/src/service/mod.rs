@@ -28,6 +28,7 @@
 //! | times of the last exchanges | [`anti_entropy`] |
 //! | rounds that collect tombstones; running time | [`tombstones`] |
 //! | the generation of the data folder, while the node runs | [`generation`] |
+//! | whether the data folder is old, and the steps of its recovery | `recovery` |
 //! | bytes that background work may move | [`governor`] |
 //! | counters | [`metrics`] |
 //! | keys with the most requests | [`hot_keys`] |
@@ -55,6 +56,7 @@ pub mod hot_keys;
 pub mod metrics;
 pub mod overview;
 pub mod peer_service;
+pub(crate) mod recovery;
 pub(crate) mod registers;
 pub mod replica;
 pub mod ring;

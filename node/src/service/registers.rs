@@ -24,6 +24,7 @@ use super::cluster::View;
 use super::coordinator::Coordinator;
 use super::worker::{Progress, Status, Tasks, Worker, absent_members};
 use crate::domain::quorum::Slots;
+use crate::domain::recovery::Duty;
 use crate::domain::register::tally::{is_recovered, majorities};
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, RingNumber};
 use crate::rpc::message::register::{GetStanding, Standings};
@@ -113,7 +114,8 @@ impl Recovery {
             let mut live = others(*partition);
             live.retain(|home| view.is_live(home.node));
             let slots = live.iter().filter_map(|home| slot_of(home.replica)).collect();
-            let may_recover = replica.is_intact(*partition) && suffice(*partition, slots, slots);
+            let is_intact = replica.state_of(*partition).may(Duty::Serve);
+            let may_recover = is_intact && suffice(*partition, slots, slots);
             for home in live.iter().filter(|_| may_recover) {
                 helpers.entry(home.node).or_default().push((*partition, home.replica));
             }

@@ -2,7 +2,6 @@
 
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::{fmt, io};
 
@@ -19,6 +18,7 @@ use super::local_copy::LocalCopy;
 use super::log::append::{Device, Disk};
 use super::opening::{self, Files, Opened};
 use super::quarantine::Quarantine;
+use super::recovery::Recovery;
 use super::registers::Registers;
 use super::shared::{Shared, Write};
 use super::snapshot::{Page, Snapshot};
@@ -33,8 +33,9 @@ use super::watermarks::Watermarks;
 use super::{Options, compaction, reserve};
 use starling_domain::key::Key;
 use starling_domain::object::Object;
+use starling_domain::recovery::Evidence;
 use starling_runtime::fs::{self, FileLock};
-use starling_runtime::{event, task};
+use starling_runtime::task;
 
 /// The file that an open engine holds locked.
 pub(super) const LOCK: &str = "lock";
@@ -54,7 +55,7 @@ pub struct Engine {
     pub(super) quarantine: Arc<Quarantine>,
     pub(super) watermarks: Arc<StdMutex<Watermarks>>,
     pub(super) registers: Arc<StdMutex<Registers>>,
-    pub(super) is_older_copy: Arc<AtomicBool>,
+    pub(super) recovery: Arc<Recovery>,
     cache: Arc<BlockCache>,
     identity: Arc<StdMutex<Identity>>,
     /// `None` once the engine has ended: then another process may have the folder.
@@ -111,16 +112,18 @@ impl Engine {
         let opened = opening::open(device, dir, (id, is_restored), options, &files).await?;
         let Opened { shared, log, store, cache, lost } = opened;
 
-        let engine = Self::start(shared, cache, store.quarantine.clone(), identity_file);
+        let recovery = Recovery::load(dir, shared.hints.now_ms()).await?;
+        let engine = Self::start(shared, cache, store.quarantine.clone(), recovery, identity_file);
         engine.spawn_tasks(LogWriter::new(log), store, lock);
         if let Some((before, damage)) = &lost {
             salvage(&engine.shared, before, damage).await;
         }
         if is_restored {
             if options.unverified_at_birth {
-                let dropped = engine.retire_hints(u64::MAX).await;
-                let ended = OpenError::disk("write", dir);
-                event::note("old_hints_dropped", 1, dropped.map_err(ended)?);
+                engine.note_evidence(Evidence::Snapshot);
+                engine.save_directory().await.map_err(OpenError::disk("write", dir))?;
+                // Programs that use the engine alone run no recovery.
+                engine.retire_hints(u64::MAX).await.map_err(OpenError::disk("write", dir))?;
             }
             // Only now: until here a crash must leave a folder that is known to be restored.
             if let Some(file) = engine.identity_file.lock().await.as_mut() {
@@ -134,6 +137,7 @@ impl Engine {
         shared: Arc<Shared>,
         cache: Arc<BlockCache>,
         quarantine: Arc<Quarantine>,
+        recovery: Recovery,
         identity_file: IdentityFile,
     ) -> Self {
         Self {
@@ -141,7 +145,7 @@ impl Engine {
             quarantine,
             watermarks: Arc::default(),
             registers: Arc::default(),
-            is_older_copy: Arc::default(),
+            recovery: Arc::new(recovery),
             cache,
             identity: Arc::new(StdMutex::new(identity_file.identity())),
             identity_file: Arc::new(Mutex::new(Some(identity_file))),
@@ -558,6 +562,15 @@ impl Engine {
     /// tokens.
     pub fn unverified_ranges(&self) -> Vec<TokenRange> {
         self.shared.tree.view().unverified_ranges.ranges().to_vec()
+    }
+
+    /// True if no part of `range` is unverified.
+    #[doc(hidden)]
+    pub fn is_verified(&self, range: TokenRange) -> bool {
+        let view = self.shared.tree.view();
+        let ranges = view.unverified_ranges.ranges();
+        let at = ranges.partition_point(|unverified| unverified.last < range.first);
+        ranges.get(at).is_none_or(|unverified| !unverified.overlaps(&range))
     }
 
     /// Waits until all that was written after the damage of a file is

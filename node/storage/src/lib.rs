@@ -66,11 +66,11 @@ pub mod identity;
 mod local_copy;
 pub mod log;
 mod manifest;
-mod older_copy;
 mod opening;
 #[doc(hidden)]
 pub mod quarantine;
 mod reclaim;
+mod recovery;
 mod refusals;
 #[doc(hidden)]
 pub mod registers;

@@ -215,3 +215,46 @@ fn snapshot_from_before_a_ring_change_reaches_the_present_replicas() {
     })
     .unwrap();
 }
+
+#[test]
+fn restart_during_the_hand_off_of_a_snapshot_loses_no_key() {
+    for policy in ["siblings", "lww", "linearizable"] {
+        task::block_on(1, async {
+            let buckets = format!("buckets: {{b: {{conflicts: {policy}}}}}");
+            let settings = format!("ring: {{partitions: 16}}\nreplication: {{n: 1}}\n{buckets}");
+            let mut processes = Processes::start_each(&[&settings]).await;
+            processes.each_key(Method::PUT, 0..100).await;
+            let mut client = Client::new(processes.http[0]);
+            for key in 0..200 {
+                let put = Request::put(format!("/v1/kv/large/{key}"), format!("\"{key:0>9000}\""));
+                assert_eq!(client.send(put, soon()).await.unwrap().status, 200);
+            }
+            let before = processes.snapshot_of(0);
+            processes.kill_all();
+            processes.put_back(0, None);
+            processes.boot(0);
+            processes.add("").await;
+            processes.command_at(0, "cluster commit --join n1", Stdio::null());
+
+            // So slow that the node is killed with most partitions left.
+            let config = std::fs::read_to_string(&processes.configs[0]).unwrap();
+            let slow = format!("{config}\nanti_entropy: {{bytes_per_s: 65536}}");
+            processes.kill(0);
+            processes.put_back(0, Some(&before));
+            std::fs::write(&processes.configs[0], slow).unwrap();
+            processes.boot(0);
+            processes.until_printed(1, "status", "n0 hands data of an old directory").await;
+            processes.kill(0);
+            std::fs::write(&processes.configs[0], config).unwrap();
+            processes.boot(0);
+
+            processes.ready().await;
+            processes.until_printed(1, "status", "All is well").await;
+            assert_eq!(processes.each_key(Method::GET, 0..100).await, 100, "{policy}");
+            let state = processes.directory(0).join("recovery");
+            let has_ended = async || (!state.exists()).then_some(()).ok_or_else(String::new);
+            until("the recovery has ended", has_ended).await;
+        })
+        .unwrap();
+    }
+}

@@ -25,18 +25,19 @@
 //! - A holder hands a replica on only after the node before it knows that it was taken. So the
 //!   question always finds a node that knows the answer.
 //! - A node whose folder is an older copy asks all nodes that may hold its replicas now. It serves
-//!   again only if none does.
+//!   again only if none does. It asks the receiver last, since the replica may move there meanwhile.
 //! - A receiver that lost its disk cannot know. Then the holder before it serves again, and its
 //!   copy counts as unverified until it was compared with the other replicas.
 //!
-//! The model in the tests runs this between seven nodes with lost and late messages, crashes and
-//! wiped disks. Each rule was taken out there, and each time a read missed an acked write, or a
-//! replica had two holders or none.
+//! The model in the tests runs this between seven nodes with lost and late messages, crashes,
+//! wiped disks and snapshots. Each rule was taken out there, and each time a read missed an acked
+//! write, a last copy was removed, or a replica had two holders or none.
 
 use super::NodeIndex;
 use super::record::ReplicaId;
 use crate::causality::NodeId;
 use crate::codec::{DecodeError, Decoder, Encode};
+use crate::recovery::Placement;
 use starling_runtime::mutant;
 
 /// What a node holds of one partition.
@@ -116,6 +117,34 @@ impl Holding {
     /// The holder of `replica`, from the beginning.
     pub fn serving(replica: ReplicaId) -> Self {
         Self { replica, role: Role::Serving { from: None } }
+    }
+
+    /// What a node holds whose directory does not say so. `before`: what it held when the directory
+    /// was copied. It is the holder if no other node can be. If another may be, that one is asked.
+    #[doc(hidden)]
+    pub fn restored(
+        before: Option<Self>,
+        has_data: bool,
+        wanted: Option<ReplicaId>,
+        placement: impl Fn(ReplicaId) -> Placement,
+    ) -> Self {
+        if let Some(replica) = wanted.filter(|replica| placement(*replica) == Placement::Here) {
+            return Self::serving(replica);
+        }
+        let may_hold = |held: &Self| {
+            matches!(held.role, Role::Serving { .. } | Role::HandingOver(_) | Role::Recovering)
+                && placement(held.replica) == Placement::Moving
+        };
+        if let Some(held) = before.filter(may_hold) {
+            return Self { role: Role::Recovering, ..held };
+        }
+        let mut holding = Self::FREE;
+        if has_data {
+            holding.leave();
+        } else {
+            holding.learn(wanted);
+        }
+        holding
     }
 
     /// True if the node answers requests for `replica`.

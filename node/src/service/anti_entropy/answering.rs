@@ -19,7 +19,7 @@ use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::rpc::message::{Exchanged, RequestHead};
-use crate::runtime::time;
+use crate::runtime::{event, mutant, time};
 use crate::service::governor::Governor;
 use crate::service::metrics::Metrics;
 use crate::service::replica::Replica;
@@ -118,7 +118,8 @@ impl Answering {
     }
 
     /// Merges the objects in `put`, and reads the keys in `get`. The answer holds these, and every
-    /// merged object that is more than what the asker sent.
+    /// merged object that is more than what the asker sent. If `get` is just the first key of
+    /// `put`, the asker is about to remove its copy, and the answer waits for a sync.
     async fn objects(
         &self,
         head: RequestHead,
@@ -138,12 +139,22 @@ impl Answering {
         if put.iter().any(|(key, _)| is_unverified(key)) {
             *lock(&self.filled_at) = time::now();
         }
+        let is_read_back = matches!((put.first(), get), (Some((key, _)), [only]) if key == only);
         for (key, object) in put {
             steps.add(key.size_bytes() + object.size_bytes()).await;
             let merged = self.replica.merge_exchanged(&key, object.clone()).await?;
             if merged != object && bytes < OBJECTS_BYTES && !is_unverified(&key) {
                 bytes += key.size_bytes() + merged.size_bytes();
                 objects.push((key, merged));
+            }
+        }
+        if is_read_back {
+            let written = engine.barrier();
+            if !mutant("hand-off-is-not-synced") {
+                engine.batch_synced(written.batch()).await?;
+            }
+            if event::ARE_READ && !engine.is_batch_synced(written.batch()) {
+                event::note("unsynced_hand_off_acked", u64::from(partition), 0);
             }
         }
         let mut looked_at = 0;

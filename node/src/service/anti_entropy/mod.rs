@@ -307,7 +307,11 @@ impl AntiEntropy {
     /// True while a comparison that an operator asked for is not done, or a copy may be incomplete.
     pub fn is_busy(&self) -> bool {
         let now = time::now();
-        self.shared.schedule().is_busy(|node| scheduler::is_expected(&self.shared, node, now))
+        self.shared.replica.old_partitions() > 0
+            || self
+                .shared
+                .schedule()
+                .is_busy(|node| scheduler::is_expected(&self.shared, node, now))
     }
 
     /// The home partitions that are unverified.

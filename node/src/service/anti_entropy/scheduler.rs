@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 
 use super::{Shared, lock, session};
 use crate::domain::anti_entropy::partition_tree::{PartitionTree, Progress};
-use crate::domain::ring::{NodeIndex, PartitionId};
+use crate::domain::ring::NodeIndex;
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{event, mutant, task};
 use crate::service::replica::Replica;
@@ -166,7 +166,7 @@ impl Scheduler {
             if event::ARE_READ && !is_scheduled {
                 event::note("retired_copy_stays_unverified", u64::from(*partition), 0);
             }
-            is_scheduled && may_hold(shared, *partition)
+            is_scheduled
         });
         let again = std::mem::replace(&mut self.damages, damages) != damages;
         shared.schedule().mark_unverified(now, &unverified, again);
@@ -225,16 +225,6 @@ impl Scheduler {
             }
         }
     }
-}
-
-/// False if this node holds `partition` by an older copy of its folder, and the ring has given that
-/// replica to another node since. The two are never compared, so this copy is never verified.
-fn may_hold(shared: &Shared, partition: u32) -> bool {
-    let view = shared.cluster.view();
-    let replica = shared.replica.partitions().holding(partition).replica;
-    let candidates = view.ring().candidates(PartitionId(partition), replica);
-    view.me().is_some_and(|me| candidates.contains(&me))
-        || mutant("former-holder-verifies-its-copy")
 }
 
 /// True for a member that may be up, whether or not it can be reached: it may hold writes that no

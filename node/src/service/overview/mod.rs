@@ -242,7 +242,7 @@ impl Observer {
     }
 
     fn quarantined(&self) -> Quarantined {
-        Quarantined::of(self.ring.replica().engine())
+        Quarantined::of(self.ring.replica())
     }
 
     /// The cluster as it is now, or was a moment ago.

@@ -1,10 +1,10 @@
-//! The part of a node's report that counts its quarantine, and the findings about it.
+//! The part of a node's report that counts the data it has set aside, and the findings about it.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Finding, Report};
+use crate::service::replica::Replica;
 use crate::service::ring::condition::Condition;
-use crate::storage::Engine;
 
 /// What no operator has acknowledged at one node. Earlier releases send none of it.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -12,6 +12,8 @@ use crate::storage::Engine;
 pub(super) struct Quarantined {
     quarantined_tables: u64,
     quarantined_values: u64,
+    /// Partitions of an old directory that it has not handed off yet.
+    old_partitions: u64,
 }
 
 /// A report as it crosses the wire: one JSON object with the fields of all parts.
@@ -26,9 +28,13 @@ pub(super) struct FullReport {
 }
 
 impl Quarantined {
-    pub(super) fn of(engine: &Engine) -> Self {
-        let kept = engine.quarantined();
-        Self { quarantined_tables: kept.tables, quarantined_values: kept.values + kept.overflow }
+    pub(super) fn of(replica: &Replica) -> Self {
+        let kept = replica.engine().quarantined();
+        Self {
+            quarantined_tables: kept.tables,
+            quarantined_values: kept.values + kept.overflow,
+            old_partitions: replica.old_partitions(),
+        }
     }
 
     /// The findings about the node called `name`.
@@ -52,6 +58,15 @@ impl Quarantined {
                 ),
             })
         };
-        kinds.into_iter().filter_map(finding).collect()
+        let hands_off = (self.old_partitions > 0).then(|| Finding {
+            what: format!("{name} hands data of an old directory to its present replicas"),
+            since: None,
+            todo: format!(
+                "{} partitions are left, and reads may miss their keys until then. It ends by \
+                 itself, also after a restart: keep that directory.",
+                self.old_partitions
+            ),
+        });
+        hands_off.into_iter().chain(kinds.into_iter().filter_map(finding)).collect()
     }
 }

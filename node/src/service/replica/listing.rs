@@ -11,6 +11,7 @@ use crate::domain::listing::bucket::{ALL_BUCKETS, BucketListing, BucketPage};
 use crate::domain::listing::census::Usage;
 use crate::domain::listing::{Listing, Page};
 use crate::domain::object::Object;
+use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::runtime::mutant;
 use crate::storage::TokenRange;
@@ -57,7 +58,7 @@ impl Replica {
         page.entries.truncate(entries_max);
         // Asked last: what a scan leaves out for damage is unverified by then.
         let counts = !self.is_unverified(token) || mutant("unverified-copy-is-listed");
-        Ok((counts && !self.may_lack_registers(listing.prefix.bucket(), token)).then_some(page))
+        Ok(self.may_list(listing.prefix.bucket(), token, counts).then_some(page))
     }
 
     /// The keys of a bucket in one partition that `listing` asks for; `None`: the copy is
@@ -76,7 +77,7 @@ impl Replica {
         let page = self.read_ranges(listing, ranges.unwrap_or_else(|| vec![(first, last)])).await?;
         // Asked last: what a scan leaves out for damage is unverified by then.
         let is_verified = self.is_verified(TokenRange { first, last });
-        Ok((is_verified && !self.may_lack_registers(&listing.bucket, last)).then_some(page))
+        Ok(self.may_list(&listing.bucket, last, is_verified).then_some(page))
     }
 
     /// Reads the page of `listing` from those ranges of tokens that may have its keys.
@@ -115,11 +116,11 @@ impl Replica {
     pub(super) fn census(&self, token: Token) -> Option<Vec<Usage>> {
         let look = |tree: &PartitionTree| Some((tree.range().tokens(), tree.census()?.usage()?));
         let ((first, last), usage) = self.partitions.with_tree_of(&self.engine, token, look)?;
-        self.is_verified(TokenRange { first, last }).then_some(usage)
+        self.may(Duty::Serve, token, self.is_verified(TokenRange { first, last })).then_some(usage)
     }
 
     pub(super) fn is_verified(&self, range: TokenRange) -> bool {
-        !self.engine.unverified_ranges().iter().any(|unverified| unverified.overlaps(&range))
+        self.engine.is_verified(range)
     }
 }
 

@@ -9,6 +9,7 @@ use super::Replica;
 use super::partitions::Access;
 use crate::domain::key::{Key, Token};
 use crate::domain::listing::bucket::BucketPage;
+use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::ReplicaId;
 use crate::rpc::message::extension::GetCensus;
@@ -41,6 +42,10 @@ impl Replica {
         let access = Access::Replica(asked);
         self.partitions.check_access(key.token(), access)?;
         let copy = self.read(key).await?;
+        let copy = match self.may(Duty::Serve, key.token(), copy.is_verified()) {
+            true => copy,
+            false => LocalCopy::Unverified(copy.into_unchecked()),
+        };
         self.partitions.check_access(key.token(), access)?;
         Ok(copy)
     }

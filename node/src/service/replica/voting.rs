@@ -15,8 +15,9 @@ use super::commit::{Change, Origin};
 use super::partitions::Access;
 use super::requests::{AnsweredHere, in_time};
 use super::{KEY_LOCKS, Replica, lock};
-use crate::domain::key::{Key, Token};
+use crate::domain::key::Key;
 use crate::domain::object::Object;
+use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::domain::register::{self, Proposal, Register};
 use crate::domain::ring::ReplicaId;
@@ -24,8 +25,8 @@ use crate::domain::ring::handover::Role;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{GetStanding, Moment, Standing, Standings, Vote, Voted};
 use crate::runtime::{event, mutant, rare, rng, time};
+use crate::storage::Ticket;
 use crate::storage::registers::Registers;
-use crate::storage::{Ticket, TokenRange};
 
 /// The most expired registers that wait for their tombstones. Further ones are found again later.
 const EXPIRED_MAX: usize = 1024;
@@ -122,17 +123,6 @@ impl Replica {
         self.has_registers() && !self.engine.registers().voting.contains(&partition)
     }
 
-    /// True if `bucket` is linearizable, and the partition of `token` may lack chosen values.
-    pub(super) fn may_lack_registers(&self, bucket: &str, token: Token) -> bool {
-        self.is_linearizable(bucket) && self.lacks_votes(self.partitions.partition_of(token))
-    }
-
-    /// True if no part of `partition` is unverified.
-    pub(in crate::service) fn is_intact(&self, partition: u32) -> bool {
-        let tokens = self.partitions.with_tree(partition, |tree| tree.range().tokens());
-        tokens.is_some_and(|(first, last)| self.is_verified(TokenRange { first, last }))
-    }
-
     /// Responds to a recovery or a handover.
     pub(in crate::service) fn standings(&self, request: &GetStanding) -> Standings {
         let is_known = |partition: &u32| *partition < self.partitions.count();
@@ -148,8 +138,7 @@ impl Replica {
             let is_here = matches!(holding.role, Role::Serving { .. } | Role::HandingOver(_));
             let since =
                 Moment { process: self.voting.process, count: self.voting.reset_at(*partition) };
-            // In this order: a copy stops voting before it is verified.
-            let is_voter = self.is_intact(*partition) && !self.lacks_votes(*partition);
+            let is_voter = self.state_of(*partition).may(Duty::Vote);
             (is_here && holding.replica == *replica).then_some(Standing { is_voter, since })
         };
         let replicas = request.replicas.iter().map(standing).collect();
@@ -281,7 +270,7 @@ impl AnsweredHere for Vote {
         partitions.check_access(key.token(), access)?;
         let partition = partitions.partition_of(key.token());
         let is_voter =
-            is_verified && !replica.lacks_votes(partition) || mutant("amnesiac-replica-votes");
+            replica.may(Duty::Vote, key.token(), is_verified) || mutant("amnesiac-replica-votes");
         let marks = lock(&voting.marks);
         let fenced = marks.fenced.get(&partition).copied().unwrap_or(0);
         let is_current = |known: &Moment| known.process == voting.process && known.count >= fenced;

@@ -30,7 +30,7 @@ pub(crate) mod condition;
 mod fencing;
 mod following;
 mod may_stop;
-mod outdated;
+pub(super) mod outdated;
 mod removing;
 pub mod transfer;
 mod unwanted;
@@ -50,6 +50,7 @@ use super::cluster::{Cluster, View};
 use super::generation::Generation;
 use super::gossip::Gossip;
 use super::replica::Replica;
+use crate::domain::recovery::{Duty, Placement};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::{Holding, Receiver, Role, Verdict};
 use crate::domain::ring::vote::{self, Acceptor};
@@ -80,6 +81,8 @@ pub struct RingKeeper {
     /// False once this process must not join by itself. Held while it asks to join.
     may_join: Mutex<bool>,
     is_stopping: AtomicBool,
+    /// See [`confirm_ring`](Self::confirm_ring).
+    is_ring_confirmed: AtomicBool,
     generation: OnceLock<Arc<Generation>>,
 }
 
@@ -104,6 +107,7 @@ impl RingKeeper {
             given_up: tokio::sync::Notify::new(),
             may_join: Mutex::new(true),
             is_stopping: AtomicBool::new(false),
+            is_ring_confirmed: AtomicBool::new(false),
             generation: OnceLock::new(),
         }
     }
@@ -177,7 +181,9 @@ impl RingKeeper {
                 engine.unverify(range, true).await.map_err(io::Error::other)?;
             }
         }
-        let outdated = Outdated::find(engine, (&ring, me), (0..).zip(holdings.clone())).await?;
+        let claimed = (0..).zip(holdings.clone());
+        let outdated =
+            Outdated::find(engine, (&ring, me), claimed, self.may_ring_be_late()).await?;
         for (partition, holding) in (0..).zip(&mut holdings) {
             outdated.apply(partition, holding);
         }
@@ -189,6 +195,7 @@ impl RingKeeper {
                 outdated.apply(partition, holding);
             });
         }
+        outdated.note_released();
         partitions.set_ring(&ring);
         let (number, is_closed) = (ring.number(), ring.record().is_closed());
         event::note("ring_adopted", number.word(), ring.digest());
@@ -347,7 +354,6 @@ impl RingKeeper {
         let TakeOver { folder, token, pause_writes, wants, .. } = request;
         let by = Receiver { node, folder, token };
         partitions.check_damage(self.replica.engine());
-        let unverified = self.replica.engine().unverified_ranges();
         let mut verdicts = Vec::with_capacity(wants.len());
         for want in &wants {
             let candidates = match want.partition < ring.partitions() {
@@ -367,12 +373,11 @@ impl RingKeeper {
                 verdicts.push(Verdict::NotHolder);
                 continue;
             }
-            let range = range_of(ring, want.partition);
-            let is_verified = !unverified.iter().any(|unverified| unverified.overlaps(&range));
+            let may_go = self.replica.state_of(want.partition).may(Duty::HandOver);
             let verdict = partitions.change_holding(want.partition, |holding, tree| {
                 let root = tree.map(crate::domain::anti_entropy::tree::Tree::root);
                 let is_same = root
-                    .filter(|_| is_verified)
+                    .filter(|_| may_go)
                     .map(|root| root == want.root || mutant("replica-is-given-uncopied"));
                 let verdict = holding.give(want.replica, by, is_same);
                 if let (Verdict::Given, Some(root)) = (verdict, root) {
@@ -445,14 +450,9 @@ impl RingKeeper {
         let ring = view.ring();
         let is_leaving = self.is_leaving();
         let is_stalled = stats.stalled.is_some() || stats.tables_stalled.is_some();
-        let unverified = engine.unverified_ranges();
         let must_fill = ring.record().is_filling() && !self.anti_entropy.is_filled(ring.number());
-        let is_unverified = |partition: u32| {
-            let range = range_of(ring, partition);
-            must_fill
-                || self.replica.lacks_votes(partition)
-                || unverified.iter().any(|unverified| unverified.overlaps(&range))
-        };
+        let is_unverified =
+            |partition: u32| must_fill || !self.replica.state_of(partition).may(Duty::Vote);
         for (partition, holding) in (0..).zip(self.replica.partitions().holdings()) {
             match holding.role {
                 Role::Free => {}
@@ -501,31 +501,11 @@ pub fn first_holdings(
     me: Option<NodeIndex>,
     before: Option<&[Holding]>,
 ) -> Vec<Holding> {
-    let recovering = |partition: u32| {
-        let held = *before?.get(partition as usize)?;
-        let is_held =
-            matches!(held.role, Role::Serving { .. } | Role::HandingOver(_) | Role::Recovering);
-        let candidates = ring.candidates(PartitionId(partition), held.replica);
-        let is_mine = is_held && candidates.contains(&me?);
-        is_mine.then_some(Holding { role: Role::Recovering, ..held })
-    };
     let holding = |partition: u32| {
-        let wanted = wanted(ring, me, partition);
-        if let Some(replica) = wanted
-            && ring.candidates(PartitionId(partition), replica).len() == 1
-        {
-            return Holding::serving(replica);
-        }
-        if let Some(recovering) = recovering(partition) {
-            return recovering;
-        }
-        let mut holding = Holding::FREE;
-        if before.is_none() {
-            holding.learn(wanted);
-        } else {
-            holding.role = Role::Released;
-        }
-        holding
+        let held = before.and_then(|before| before.get(partition as usize)).copied();
+        let placement =
+            |replica| Placement::among(&ring.candidates(PartitionId(partition), replica), me);
+        Holding::restored(held, before.is_some(), wanted(ring, me, partition), placement)
     };
     (0..ring.partitions()).map(holding).collect()
 }

@@ -1,83 +1,110 @@
-//! Finds what an older copy of the data folder wrongly believes it holds.
+//! Compares the replicas that the data directory claims with the ring.
 //!
-//! A disk image, a restored folder or an empty one may serve replicas that have moved since. Two
-//! things reveal that: a ring that has such a replica only at other nodes, and a later
-//! [generation](crate::service::generation) of the folder. The node gives up the replicas that the
-//! ring has elsewhere. For each one that may be here or elsewhere, it asks the other nodes.
+//! An old directory may claim replicas that have moved since. A ring that shows this is
+//! [evidence](crate::service::recovery). [`ReplicaState::reviewed`] says what the node then holds.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::Ordering;
 
 use super::{RingKeeper, range_of};
+use crate::domain::recovery::{DirectoryState, Evidence, Placement, ReplicaState};
 use crate::domain::ring::handover::{Holding, Role};
-use crate::domain::ring::{NodeIndex, PartitionId, Ring};
-use crate::runtime::mutant;
+use crate::domain::ring::{NodeIndex, Ring};
+use crate::runtime::{event, mutant};
 use crate::storage::Engine;
 
-/// Partitions whose replicas this node must stop serving.
+/// The replicas that this node must stop serving, by partition.
 #[derive(Default)]
-pub(super) struct Outdated {
-    /// The ring has them only at other nodes.
-    moved: BTreeSet<u32>,
-    /// Another node may have taken them over.
-    uncertain: BTreeSet<u32>,
-}
+pub(in crate::service) struct Outdated(BTreeMap<u32, (ReplicaState, Placement)>);
 
 impl Outdated {
-    /// Finds them among the `holdings` of node `me`, and marks their data as unverified.
-    pub(super) async fn find(
+    /// Finds them among the `holdings` of node `me`. Any evidence is durable when this returns.
+    ///
+    /// `may_be_late`: the ring may be from before the recovery began, so that what moves in it may
+    /// have moved already.
+    pub(in crate::service) async fn find(
         engine: &Engine,
         (ring, me): (&Ring, Option<NodeIndex>),
         holdings: impl IntoIterator<Item = (u32, Holding)>,
+        may_be_late: bool,
     ) -> io::Result<Self> {
         let mut found = Self::default();
         if mutant("removed-node-keeps-its-data") || mutant("former-holder-verifies-its-copy") {
             return Ok(found);
         }
-        for (partition, holding) in holdings {
-            let Some(replica) = holding.served().filter(|replica| ring.slot(*replica).is_some())
-            else {
-                continue;
-            };
-            let candidates = ring.candidates(PartitionId(partition), replica);
-            if me.is_none_or(|me| !candidates.contains(&me)) {
-                found.moved.insert(partition);
-            } else if candidates.len() > 1 && !mutant("older-image-closes-the-ring") {
-                found.uncertain.insert(partition);
+        let place = |(partition, holding)| {
+            (partition, holding, Placement::of(ring, me, partition, holding))
+        };
+        let mut placed: Vec<_> = holdings.into_iter().map(place).collect();
+        placed.retain(|(_, _, placement)| match mutant("older-image-closes-the-ring") {
+            true => *placement == Placement::Elsewhere,
+            false => *placement != Placement::Here,
+        });
+        if placed.iter().any(|(_, _, placement)| *placement == Placement::Elsewhere || may_be_late)
+        {
+            engine.note_evidence(Evidence::MovedReplica);
+        }
+        let directory = engine.directory();
+        for (partition, holding, placement) in placed {
+            let is_verified = engine.is_verified(range_of(ring, partition));
+            let state = ReplicaState::new(directory, holding, is_verified);
+            if state.reviewed(placement) != holding {
+                found.0.insert(partition, (state, placement));
             }
         }
-        if found.moved.is_empty() {
-            let unverified = engine.unverified_ranges();
-            found.uncertain.retain(|partition| {
-                let range = range_of(ring, *partition);
-                engine.is_older_copy() && unverified.iter().any(|other| other.overlaps(&range))
-            });
-            return Ok(found);
-        }
-        engine.note_older_copy();
-        for partition in found.moved.union(&found.uncertain) {
-            engine.unverify(range_of(ring, *partition), false).await.map_err(io::Error::other)?;
+        if !found.0.is_empty() {
+            engine.save_directory().await?;
         }
         Ok(found)
     }
 
+    /// True if there are none.
+    pub(in crate::service) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Stops serving `partition`, if it is one of them.
-    pub(super) fn apply(&self, partition: u32, holding: &mut Holding) {
-        if self.moved.contains(&partition) {
-            holding.void();
-        } else if self.uncertain.contains(&partition)
-            && holding.role == (Role::Serving { from: None })
-        {
-            holding.role = Role::Recovering;
+    pub(in crate::service) fn apply(&self, partition: u32, holding: &mut Holding) {
+        if let Some((mut state, placement)) = self.0.get(&partition).copied() {
+            state.holding = *holding;
+            *holding = state.reviewed(placement);
+        }
+    }
+
+    /// Tells the simulator of those that were given up, once that is durable.
+    pub(in crate::service) fn note_released(&self) {
+        for (partition, (state, placement)) in self.0.iter().filter(|_| event::ARE_READ) {
+            if state.reviewed(*placement).role == Role::Released {
+                event::note("replica_outdated", u64::from(*partition), 0);
+            }
         }
     }
 }
 
 impl RingKeeper {
     /// Stops serving what is outdated under the present ring. Each new ring does that by itself.
-    pub(crate) async fn give_up_outdated(&self) -> io::Result<()> {
+    pub(crate) async fn review_all(&self) -> io::Result<()> {
         let all: Vec<u32> = (0..self.replica.partitions().count()).collect();
         self.change_unless_outdated(&all, |_| {}).await
+    }
+
+    /// True once this process has heard from another member that has its ring, and from none that
+    /// has a later one. Until then, a recovering directory may be alone with an old ring.
+    pub(crate) fn confirm_ring(&self) -> bool {
+        let view = self.view();
+        let is_alone = view.owners().into_iter().all(|node| Some(node) == view.me());
+        let newest = self.gossip.newest_ring().map(|(number, _)| number);
+        if newest.map_or(is_alone, |newest| newest == view.ring().number()) {
+            self.is_ring_confirmed.store(true, Ordering::Release);
+        }
+        self.is_ring_confirmed.load(Ordering::Acquire)
+    }
+
+    /// True if a new ring may be from before the recovery of this directory began.
+    pub(super) fn may_ring_be_late(&self) -> bool {
+        self.replica.engine().directory() != DirectoryState::Current
+            && !self.is_ring_confirmed.load(Ordering::Acquire)
     }
 
     /// [`change`](Self::change) that ends no hand-over with serving an outdated replica. The other
@@ -97,12 +124,14 @@ impl RingKeeper {
             }
             changed.push((*partition, holding));
         }
-        let found =
-            Outdated::find(self.replica.engine(), (view.ring(), view.me()), changed).await?;
+        let place = (view.ring(), view.me());
+        let found = Outdated::find(self.replica.engine(), place, changed, false).await?;
         let apply = |partition, holding: &mut Holding| {
             change(holding);
             found.apply(partition, holding);
         };
-        self.change_locked(&acceptor, partitions, apply).await
+        self.change_locked(&acceptor, partitions, apply).await?;
+        found.note_released();
+        Ok(())
     }
 }

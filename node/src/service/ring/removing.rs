@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::transfer::{BATCH, Mover};
 use super::{cannot_write, range_of, wanted};
 use crate::domain::key::Key;
+use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::Role;
 use crate::runtime::event;
@@ -106,12 +107,11 @@ impl Mover {
         for partition in partitions {
             event::note("partition_removal", u64::from(*partition), 0);
             let range = range_of(view.ring(), *partition);
-            // A copy that was handed over is verified. Of any other, no node has confirmed that it
-            // has the data.
-            let is_unverified = engine.unverified_ranges().iter().any(|lost| lost.overlaps(&range));
+            let may_discard = replica.state_of(*partition).may(Duty::Discard);
             engine.unverify(range, false).await?;
-            if engine.is_older_copy() && is_unverified {
+            if !may_discard {
                 self.hand_off(*partition, deadline).await?;
+                event::note("partition_handed_off", u64::from(*partition), 0);
             }
             loop {
                 let turn = self.governor.turn().await;

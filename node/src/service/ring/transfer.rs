@@ -192,7 +192,8 @@ impl Mover {
             let replica = partitions.holding(*partition).replica;
             let refused = not_holders.nodes.get(partition);
             let mut others = ring.candidates(PartitionId(*partition), replica).into_iter();
-            let other = others.find(|node| {
+            // The first candidate comes last: the replica may move there meanwhile.
+            let other = others.rfind(|node| {
                 Some(*node) != view.me() && refused.is_none_or(|refused| !refused.contains(node))
             });
             match other {

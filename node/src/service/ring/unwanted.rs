@@ -15,11 +15,6 @@ impl Mover {
     /// Gives up what no ring wants any more. Never returns.
     pub(super) async fn give_up_unwanted(self: Arc<Self>) {
         let keeper = &self.keeper;
-        // An earlier version may have saved a ring beside replicas that it has elsewhere.
-        while let Err(error) = keeper.give_up_outdated().await {
-            tracing::warn!(%error, "cannot give up replicas: trying again");
-            time::sleep(LOOK_EVERY * 4).await;
-        }
         let mut unwanted_since: Option<Instant> = None;
         loop {
             let view = keeper.view();

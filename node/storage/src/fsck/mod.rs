@@ -314,8 +314,8 @@ fn unlisted(dir: &Path, files: &Files, state: &State, report: &mut Report) {
 
 /// Notes temporary files that a crash left.
 fn note_temporary_files(entries: &[DirEntry], report: &mut Report) {
-    let temporary =
-        |name: &str| [identity::TEMP, identity::MARKER_TEMP, ring_file::TEMP].contains(&name);
+    let names = [identity::TEMP, identity::MARKER_TEMP, ring_file::TEMP, crate::recovery::TEMP];
+    let temporary = |name: &str| names.contains(&name);
     for entry in entries {
         if !entry.is_dir && temporary(&entry.name) {
             report.notes.push(format!("a crash left {}; it does not count", entry.name));

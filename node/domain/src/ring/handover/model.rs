@@ -1,6 +1,6 @@
 //! A random model: seven nodes move the three replicas of one partition while clients write and
 //! read. Messages are late, lost, doubled and out of order. Processes crash, and one disk at a time
-//! is wiped.
+//! is wiped or [restored](restores).
 //!
 //! Judged: a quorum read knows every write that was acked before it began; after healing each
 //! replica has one holder, the one that the ring names.
@@ -13,6 +13,10 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::*;
+use crate::recovery::Duty;
+
+#[path = "model_restores.rs"]
+mod restores;
 
 const NODES: usize = 7;
 const REPLICAS: usize = 3;
@@ -46,9 +50,21 @@ enum Mutant {
     ResumesVerified,
     /// A node without a disk believes the first one that says "not me".
     OneNoIsEnough,
+    /// The marker of a snapshot is removed before the state of the directory is synced.
+    EvidenceUnsynced,
+    /// A restart after the steps of a recovery forgets that the directory is old.
+    RestartEndsRecovery,
+    /// A recovery ends before the data of moved replicas was handed off.
+    RecoveryEndsEarly,
+    /// A restored node serves a moving replica without asking the other candidates.
+    RestoredServesAtOnce,
+    /// It asks the receiver first, which may get the replica from a node that is asked later.
+    AsksReceiverFirst,
+    /// The holders ack a hand-off before they have synced it.
+    HandOffUnsynced,
 }
 
-const MUTANTS: [Mutant; 12] = [
+const MUTANTS: [Mutant; 18] = [
     Mutant::GivesBlindly,
     Mutant::ReceivingAcks,
     Mutant::ReleasedReads,
@@ -61,6 +77,12 @@ const MUTANTS: [Mutant; 12] = [
     Mutant::CopyUnsynced,
     Mutant::ResumesVerified,
     Mutant::OneNoIsEnough,
+    Mutant::EvidenceUnsynced,
+    Mutant::RestartEndsRecovery,
+    Mutant::RecoveryEndsEarly,
+    Mutant::RestoredServesAtOnce,
+    Mutant::AsksReceiverFirst,
+    Mutant::HandOffUnsynced,
 ];
 
 type Writes = BTreeSet<u32>;
@@ -77,9 +99,12 @@ struct Node {
     folder: u64,
     /// Nodes that said, under this ring, that they do not hold the replica.
     not_holders: BTreeSet<usize>,
-    /// What a crash leaves: ring, holding, writes, and whether the copy is unverified.
-    disk: (usize, Holding, Writes, bool),
+    disk: Disk,
+    recovery: restores::Recovery,
 }
+
+/// What a crash leaves: ring, holding, writes, and whether the copy is unverified.
+type Disk = (usize, Holding, Writes, bool);
 
 #[derive(Clone, Debug)]
 enum Message {
@@ -91,6 +116,22 @@ enum Message {
     Noted { token: u64, to: usize },
     WasTaken { to: Receiver, from: usize },
     Outcome { token: u64, folder: u64, asked: Receiver, outcome: Outcome, to: usize },
+}
+
+impl Message {
+    /// The node that it goes to; `None`: a coordinator.
+    fn to(&self) -> Option<usize> {
+        match self {
+            Self::Ask { to, .. }
+            | Self::TakeOver { to, .. }
+            | Self::Verdict { to, .. }
+            | Self::Taken { to, .. }
+            | Self::Noted { to, .. }
+            | Self::Outcome { to, .. } => Some(*to),
+            Self::WasTaken { to, .. } => Some(usize::from(to.node.0)),
+            Self::Reply { .. } => None,
+        }
+    }
 }
 
 struct Operation {
@@ -106,6 +147,8 @@ struct Operation {
 struct Model {
     rng: ChaCha8Rng,
     mutant: Mutant,
+    /// Disks are restored, not wiped.
+    restores: bool,
     rings: Vec<Places>,
     nodes: Vec<Node>,
     coordinators: [usize; 3],
@@ -114,6 +157,9 @@ struct Model {
     acked: Writes,
     cut: Option<usize>,
     tokens: u64,
+    snapshots: [Option<Disk>; NODES],
+    /// The write that only the snapshot had, if the last replaced disk was one.
+    last_copy: Option<u32>,
 }
 
 fn index(node: usize) -> NodeIndex {
@@ -133,6 +179,7 @@ impl Node {
     fn crash(&mut self) {
         (self.ring, self.holding, self.writes, self.unverified) = self.disk.clone();
         self.not_holders.clear();
+        self.recovery.crash();
     }
 }
 
@@ -147,11 +194,22 @@ impl Model {
             let disk = (0, holding, Writes::new(), false);
             let (writes, not_holders) = (Writes::new(), BTreeSet::new());
             let folder = node as u64 + 1;
-            Node { ring: 0, holding, writes, unverified: false, folder, not_holders, disk }
+            let recovery = restores::Recovery::default();
+            Node {
+                ring: 0,
+                holding,
+                writes,
+                unverified: false,
+                folder,
+                not_holders,
+                disk,
+                recovery,
+            }
         };
         Self {
             rng: ChaCha8Rng::seed_from_u64(seed),
             mutant,
+            restores: seed % 2 == 1,
             rings: vec![first],
             nodes: (0..NODES).map(node).collect(),
             coordinators: [0; 3],
@@ -160,6 +218,8 @@ impl Model {
             acked: Writes::new(),
             cut: None,
             tokens: 0,
+            snapshots: Default::default(),
+            last_copy: None,
         }
     }
 
@@ -170,13 +230,14 @@ impl Model {
     }
 
     fn learn(&mut self, node: usize, ring: usize) {
-        if self.nodes[node].ring >= ring {
+        if self.nodes[node].ring >= ring || self.nodes[node].recovery.is_starting() {
             return;
         }
         self.nodes[node].ring = ring;
         self.nodes[node].not_holders.clear();
         let wanted = self.wanted(node);
         self.nodes[node].holding.learn(wanted);
+        self.review(node);
         self.nodes[node].save_holding();
     }
 
@@ -200,6 +261,9 @@ impl Model {
     }
 
     fn handle(&mut self, message: Message) -> Result<(), String> {
+        if message.to().is_some_and(|to| self.nodes[to].recovery.is_starting()) {
+            return Ok(());
+        }
         match message {
             Message::Ask { op, replica, to } => self.ask(op, replica, to),
             Message::Reply { op, replica, from, writes } => {
@@ -228,7 +292,7 @@ impl Model {
                 let node = &mut self.nodes[to];
                 let current = node.ring;
                 let is_same = self.mutant == Mutant::GivesBlindly || copy == node.writes;
-                let is_same = (!node.unverified).then_some(is_same);
+                let is_same = node.state().may(Duty::HandOver).then_some(is_same);
                 if self.mutant == Mutant::HandsOnAtOnce
                     && let Role::Serving { from } = &mut node.holding.role
                 {
@@ -346,9 +410,15 @@ impl Model {
     /// What a node does by itself.
     fn step(&mut self, at: usize) {
         let reachable = |node: usize, cut: Option<usize>| cut != Some(node) && cut != Some(at);
-        match self.nodes[at].holding.role {
-            // No folder is copied here.
-            Role::Free | Role::Recovering => {}
+        if self.nodes[at].recovery.is_starting() {
+            return self.start(at);
+        }
+        self.end_recovery(at);
+        let role = self.nodes[at].holding.role;
+        match role {
+            Role::Free => {}
+            Role::Recovering => self.ask_candidate(at),
+            Role::Released if !self.hand_off(at) => {}
             Role::Released => {
                 let wanted = self.wanted(at);
                 let node = &mut self.nodes[at];
@@ -375,7 +445,8 @@ impl Model {
                     return;
                 }
                 // The exchange: the copy becomes what the holder has.
-                if self.nodes[to].holding.serves(replica) {
+                if self.nodes[to].holding.serves(replica) && !self.nodes[to].recovery.is_starting()
+                {
                     self.nodes[at].writes = self.nodes[to].writes.clone();
                 }
                 if self.mutant != Mutant::CopyUnsynced {
@@ -409,7 +480,8 @@ impl Model {
     fn verify(&mut self, at: usize) {
         let is_other = |node: &usize| {
             let holding = self.nodes[*node].holding;
-            let is_serving = matches!(holding.role, Role::Serving { .. });
+            let is_serving =
+                holding.served().is_some() && !self.nodes[*node].recovery.is_starting();
             is_serving && holding.replica != self.nodes[at].holding.replica
         };
         let others: Vec<usize> = (0..NODES).filter(is_other).collect();
@@ -444,7 +516,9 @@ impl Model {
 
     fn is_closed(&self) -> bool {
         let newest = self.rings.len() - 1;
-        let is_still = |node: &Node| node.ring == newest && !node.holding.is_moving();
+        let is_still = |node: &Node| {
+            node.ring == newest && !node.holding.is_moving() && !node.recovery.is_starting()
+        };
         self.nodes.iter().all(is_still)
     }
 
@@ -452,16 +526,7 @@ impl Model {
         let at = self.rng.random_range(0..self.wire.len());
         let is_doubled = self.rng.random_bool(0.04);
         let message = if is_doubled { self.wire[at].clone() } else { self.wire.swap_remove(at) };
-        let to = match &message {
-            Message::Ask { to, .. }
-            | Message::TakeOver { to, .. }
-            | Message::Verdict { to, .. }
-            | Message::Taken { to, .. }
-            | Message::Noted { to, .. }
-            | Message::Outcome { to, .. } => Some(*to),
-            Message::WasTaken { to, .. } => Some(usize::from(to.node.0)),
-            Message::Reply { .. } => None,
-        };
+        let to = message.to();
         if self.rng.random_bool(0.05) || (to.is_some() && to == self.cut) {
             return Ok(());
         }
@@ -474,7 +539,8 @@ impl Model {
                 0..60 if !self.wire.is_empty() => self.deliver()?,
                 0..72 => self.begin(),
                 72..88 => {
-                    let node = self.rng.random_range(0..NODES);
+                    let starting = (0..NODES).find(|node| self.nodes[*node].recovery.is_starting());
+                    let node = starting.unwrap_or_else(|| self.rng.random_range(0..NODES));
                     self.step(node);
                 }
                 88..91 if self.rings.len() < 9 => self.commit(),
@@ -488,7 +554,9 @@ impl Model {
                 95..97 => {
                     let node = self.rng.random_range(0..NODES);
                     self.nodes[node].crash();
+                    self.snapshots[node].get_or_insert_with(|| self.nodes[node].disk.clone());
                 }
+                97 if self.restores => self.restore(),
                 97 => self.wipe(),
                 98 => self.cut = Some(self.rng.random_range(0..NODES)),
                 _ => self.cut = None,
@@ -497,8 +565,8 @@ impl Model {
         Ok(())
     }
 
-    /// Replaces the disk of one node, if every copy that counts is verified.
-    fn wipe(&mut self) {
+    /// True if every copy that counts is verified.
+    fn is_whole(&self) -> bool {
         let is_whole = |node: &Node| match node.holding.role {
             Role::Serving { .. } => !node.unverified,
             Role::Free | Role::Released | Role::Recovering => true,
@@ -506,7 +574,13 @@ impl Model {
         };
         let serving = |node: &&Node| matches!(node.holding.role, Role::Serving { .. });
         let holders = self.nodes.iter().filter(serving).count();
-        if !self.nodes.iter().all(is_whole) || holders < REPLICAS {
+        let is_starting = self.nodes.iter().any(|node| node.recovery.is_starting());
+        self.nodes.iter().all(is_whole) && holders >= REPLICAS && !is_starting
+    }
+
+    /// Replaces the disk of one node, if every copy that counts is verified.
+    fn wipe(&mut self) {
+        if !self.is_whole() {
             return;
         }
         // To replace a disk takes longer than any request lasts.
@@ -529,6 +603,7 @@ impl Model {
             folder,
             not_holders: BTreeSet::new(),
             disk: node.disk.clone(),
+            recovery: restores::Recovery::default(),
         };
         let wanted = self.wanted(at);
         self.nodes[at].holding.learn(wanted);
@@ -555,7 +630,7 @@ impl Model {
                 return Err(format!("replica {replica} of {candidates:?} is held by {holders:?}"));
             }
         }
-        Ok(())
+        self.check_last_copy()
     }
 }
 

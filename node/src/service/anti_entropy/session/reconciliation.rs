@@ -28,6 +28,13 @@ struct Witness {
     collected: Watermark,
 }
 
+/// When the other side responds to objects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ack {
+    Merged,
+    Synced,
+}
+
 /// Gives the home replicas of `partition` what they lack of `entries`, which this node holds though
 /// it is no home replica. What they have deleted goes to the quarantine.
 pub(in super::super) async fn hand_off(
@@ -47,7 +54,9 @@ pub(in super::super) async fn hand_off(
         dropped.extend(drops_a_value(own, &keep).then(|| (key.clone(), own.clone())));
         to_send.extend((!send.is_empty()).then(|| (key.clone(), Arc::new(send))));
     }
-    try_join_all(sessions.iter().map(|session| session.send(partition, to_send.clone()))).await?;
+    // This node removes its copy next.
+    let sent = sessions.iter().map(|session| session.send(partition, to_send.clone(), Ack::Synced));
+    try_join_all(sent).await?;
     shared.replica.engine().quarantine(dropped).await.map_err(SessionError::Quarantine)
 }
 
@@ -85,7 +94,10 @@ impl Session {
             }
         }
         drop(one_at_a_time);
-        if was_written { Err(SessionError::Written) } else { self.send(partition, to_send).await }
+        if was_written {
+            return Err(SessionError::Written);
+        }
+        self.send(partition, to_send, Ack::Merged).await
     }
 
     fn is_copying(&self) -> bool {
@@ -166,6 +178,7 @@ impl Session {
         &self,
         partition: u32,
         mut to_send: Vec<(Key, Arc<Object>)>,
+        ack: Ack,
     ) -> Result<(), SessionError> {
         while !to_send.is_empty() {
             let mut put = Vec::new();
@@ -176,7 +189,10 @@ impl Session {
                 bytes += key.size_bytes() + object.size_bytes();
                 put.push((key, object));
             }
-            self.ask(Ask::Objects { partition, put, get: Vec::new() }).await?;
+            // A request that reads its first key back is answered after a sync.
+            let read_back = put.first().filter(|_| ack == Ack::Synced);
+            let get = read_back.map(|(key, _)| key.clone()).into_iter().collect();
+            self.ask(Ask::Objects { partition, put, get }).await?;
         }
         Ok(())
     }
