@@ -263,6 +263,15 @@ const RINGS: &[Bug] = &[
         "advice-is-to-wait-for-a-full-disk",
         "a refusal only says to wait for data that a full disk cannot take",
     ),
+    (
+        "restart-forgets-the-recovery",
+        "after a restart, an old folder removes data that is nowhere else",
+    ),
+    ("hand-off-is-not-synced", "the data of an old folder is acked before it is synced"),
+    (
+        "starting-node-hides-its-ring",
+        "a node on an empty folder takes a restarting cluster for new",
+    ),
     ("older-image-closes-the-ring", "an older disk image serves moving replicas without asking"),
     ("older-image-resumes-a-hand-over", "a disk image from during a hand-over serves the replica"),
     ("hand-over-keeps-the-generation", "a disk image from before a hand-over is not recognized"),

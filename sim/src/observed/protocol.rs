@@ -87,6 +87,12 @@ pub(crate) enum Noted {
     HandOverBegun(u64),
     /// It tells the receiver so.
     HandedOver(u64),
+    /// It found that its old directory has data of this partition, whose replica is elsewhere.
+    Outdated(u64),
+    /// It offered that data to the present replicas, or quarantined it.
+    HandedOff(u64),
+    /// It removed the data of this partition.
+    Removed(u64),
     /// A read of a key with this token got its replies after its deadline.
     ReadOverdue(u64),
     /// A request heard that a replica of the partition is elsewhere.

@@ -15,6 +15,7 @@ mod founding;
 mod odd;
 mod other;
 pub(super) mod races;
+mod recovery;
 mod renewals;
 mod restore;
 mod ring;

@@ -94,6 +94,14 @@ impl Moment {
         Moment("ring_voted"),
     ];
 
+    /// The steps of a node that recovers from an old directory.
+    pub(crate) const OF_RECOVERIES: [Moment; 4] = [
+        Moment("folder_unverified"),
+        Moment("recovery_step"),
+        Moment("replica_outdated"),
+        Moment("partition_handed_off"),
+    ];
+
     /// All events that a node notes.
     pub fn noted() -> Vec<Moment> {
         events::NODE.iter().map(|name| Moment(name)).collect()

@@ -13,6 +13,7 @@
 //! | `tombstones` | collects only what all home replicas hold |
 //! | `hints` | drops a hint only if all of it is where it should be |
 //! | `copies` | counts a copy only after it was compared, and no older folder |
+//! | `recovery` | hands the data of an old folder off before it removes it |
 //! | `repairs` | repairs the copies that a read finds behind |
 //! | `registers` | decides by a majority, and votes only with all its earlier votes |
 //! | `ring` | gives away only what was copied, decides by a majority, finds what moves |
@@ -31,6 +32,7 @@ mod log;
 mod members;
 mod objects;
 mod placement;
+mod recovery;
 mod registers;
 mod repairs;
 mod ring;
@@ -90,6 +92,11 @@ const SELF_CHECKS: [(&str, Check, &str); crate::events::SECOND_LOOKS.len()] = [
         "counted a copy in a read, though its proposal is below its promise",
     ),
     (
+        "unsynced_hand_off_acked",
+        Check::safety(1, "sync-before-hand-off-ack"),
+        "acked data that its sender removes next, and has not synced it",
+    ),
+    (
         "unsynced_voted",
         Check::safety(14, "sync-before-register-vote"),
         "voted on a register whose state was not synced",
@@ -117,6 +124,7 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
     for notes in of_nodes.values() {
         hint_log::check(evidence, notes, found);
         objects::check_actors(notes, found);
+        recovery::check(evidence, notes, found);
         for process in notes.split(|note| note.what == Noted::Started) {
             log::check_files(process, found);
             copies::check_kept_writes(process, found);

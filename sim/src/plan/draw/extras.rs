@@ -5,7 +5,7 @@ use super::super::access::Access;
 use super::super::extras::{Adjustment, ChangeOption, Extras, Registers, Stop};
 use super::super::{At, Fault, FaultKind, Level, NodePlan, Plan, RingChange};
 use super::size::Size;
-use super::{FAULTS_MS, Shape, dead_ends, draw_shape, draw_sized};
+use super::{FAULTS_MS, Shape, dead_ends, draw_shape, draw_sized, recovery};
 use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 
@@ -31,6 +31,7 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         }
     }
     dead_ends::draw(dice, plan);
+    recovery::interrupt(dice, plan);
     let mut change_options = draw_replacements(dice, plan);
     if matches!(shape, Shape::Mixed | Shape::OwnerAway | Shape::Torn) {
         change_options.extend(add_adjustment(dice, plan));
