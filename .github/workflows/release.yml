@@ -8,7 +8,13 @@ on:
 permissions: {}
 
 jobs:
+  verify:
+    uses: ./.github/workflows/verify.yml # zizmor: ignore[self-repository]
+    permissions:
+      contents: read
+
   build:
+    needs: verify
     strategy:
       matrix:
         include:
@@ -38,6 +44,7 @@ jobs:
           path: out
 
   images:
+    needs: verify
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:

@@ -3,9 +3,12 @@
 //! CI runs it, and developers do before a commit. Each step is a cargo command. A failing step
 //! prints its command and its output. `cargo verify NAME …` runs only these steps, and `cargo
 //! verify --list` lists all steps.
+//!
+//! A test that lacks a program prints `SKIPPED: ` and what to install. Each step lists these, and
+//! with `CI=true` it fails.
 #![expect(clippy::print_stdout, reason = "a command-line program")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -203,13 +206,28 @@ fn run(step: &Step, at: usize, of: usize) -> Result<u64, String> {
     }
     let (output, success) = capture(&mut cargo, &head)?;
     let seconds = started.elapsed().as_secs();
-    let verdict = if success { judge(step, &output) } else { Err(output) };
+    let skipped = skips(&output);
+    let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
+    let verdict = match success {
+        true if is_ci && !skipped.is_empty() => Err("with CI=true, no test may skip".to_owned()),
+        true => judge(step, &output),
+        false => Err(output),
+    };
     match &verdict {
         Ok(0) => println!("ok ({seconds} s)"),
         Ok(tests) => println!("ok, {tests} tests ({seconds} s)"),
         Err(_) => println!("FAILED ({seconds} s)"),
     }
+    for why in skipped {
+        println!("    skipped: {why}");
+    }
     verdict
+}
+
+/// The reasons for which tests skipped, each once. Tests run at the same time, so one may begin in
+/// the middle of a line.
+fn skips(output: &str) -> BTreeSet<String> {
+    output.lines().filter_map(|line| Some(line.split_once("SKIPPED: ")?.1.to_owned())).collect()
 }
 
 /// Runs a command and returns its output. On a terminal, shows its latest line meanwhile. Kills a
@@ -390,6 +408,13 @@ mod tests {
         assert!(is_work(&before, &check(&BEFORE.replace("00:10:00", "00:10:04"))));
         assert!(is_work(&before, &check(&BEFORE.replace("12 11", "13 11"))), "the next program");
         assert!(is_work(&before, &check("10 1 00:00:05")), "cargo waits for a lock");
+    }
+
+    #[test]
+    fn each_reason_to_skip_is_listed_once() {
+        let output =
+            "test a ... ok\nSKIPPED: no nginx\ntest b ... SKIPPED: no npm\nSKIPPED: no nginx\n";
+        assert_eq!(Vec::from_iter(skips(output)), ["no nginx", "no npm"]);
     }
 
     #[test]

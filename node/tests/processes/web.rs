@@ -22,7 +22,8 @@ fn find(name: &str) -> Option<PathBuf> {
     if found.is_none() {
         // Not `eprintln!`: the test harness would hide what that prints.
         let mut stderr = std::io::stderr();
-        writeln!(stderr, "SKIPPED: {name} is not installed.").unwrap();
+        let package = if name == "certutil" { "libnss3-tools" } else { name };
+        writeln!(stderr, "SKIPPED: no {name}. Install the package {package}.").unwrap();
     }
     found
 }
