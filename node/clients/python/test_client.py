@@ -1,4 +1,4 @@
-"""Tests against the node at `NODE_URL`, which has a last-write-wins bucket `lww`."""
+"""Tests against the node at `NODE_URL`, which has the buckets `lww` and `cas` (linearizable)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,19 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
-from starling import Entry, Get, NotFound, Put, Refused, Store, Unavailable, merges
+from starling import (
+    Delete,
+    Entry,
+    Get,
+    Locked,
+    LockLost,
+    NotFound,
+    Put,
+    Refused,
+    Store,
+    Unavailable,
+    merges,
+)
 
 URL = os.environ["NODE_URL"]
 
@@ -150,6 +162,64 @@ class ClientTest(unittest.TestCase):
             with self.assertRaises(ValueError) as refused:
                 Store([url], token=token).bucket(self.name).get("k")
             self.assertNotIn("hunter2", repr(refused.exception))
+
+    def test_misplaced_arguments_raise_and_write_nothing(self) -> None:
+        keys: Any = self.bucket
+        store: Any = self.store
+        context = keys.put("k", 1)
+        for call in [
+            lambda: keys.put("k", 2, 30),
+            lambda: keys.put("k", 2, expires_at=0),
+            lambda: keys.put("k", 2, ttl=timedelta(seconds=30)),
+            lambda: keys.put(None, 2),
+            lambda: keys.get("k", context),
+            lambda: keys.watch("k", context),
+            lambda: next(keys.follow("k", context)),
+            lambda: next(keys.list("", max)),
+            lambda: next(keys.list(merges.counter)),
+            lambda: keys.update("k", merges.counter, abs),
+            lambda: keys.update("k", abs, 0),
+            lambda: keys.prolong("k", context, 30),
+            lambda: keys.delete("k", 0),
+            lambda: keys.lock("k", wait=None),
+            lambda: store.batch([Delete(self.name, "k"), Put(self.name, "k", 2, 30)]),
+            lambda: store.batch([Get(self.name, "k", context)]),
+            lambda: Store([URL], timeout=None),
+        ]:
+            self.assertRaises(TypeError, call)
+        self.assertEqual(keys.get("k"), Entry("k", 1, context))
+
+    def test_refusals_name_their_cause(self) -> None:
+        for ttl in [60.0, "60"]:
+            self.bucket.put("k", 1, "*", ttl=ttl)
+            self.assertIsNotNone(self.bucket.get("k").expires_at)
+        for ttl, cause in [(1.5, "fraction"), ("", "not a number"), (-1, "at least 1")]:
+            self.assertRaisesRegex(Refused, cause, self.bucket.put, "k", 1, ttl=ttl)
+        keys = self.store.bucket("cas")
+        for etag, cause in [(None, "is None"), ("", "no ETag"), ("*", "no ETag"), (7, "not int")]:
+            self.assertRaisesRegex(Refused, cause, keys.compare_and_set, self.name, etag, 1)
+            self.assertRaisesRegex(Refused, cause, keys.compare_and_prolong, self.name, etag, 1)
+            self.assertRaisesRegex(Refused, cause, keys.compare_and_delete, self.name, etag)
+
+    def test_lock_excludes_and_reports_its_loss(self) -> None:
+        locks = self.store.bucket("cas")
+        self.assertRaisesRegex(Refused, "linearizable", self.bucket.lock, "k")
+        with self.assertRaisesRegex(LockLost, "deleted"), locks.lock(self.name, ttl=4) as lock:
+            self.assertRaises(Locked, locks.lock, self.name, wait=0)
+            self.assertRaises(Locked, locks.lock, self.name, wait=0.2)
+            child = multiprocessing.get_context("fork").Process(target=lock.release)
+            child.start()
+            child.join()
+            self.assertEqual(set(locks.get(self.name).value), {"lock", "owner"})
+            locks.put(self.name, "another")
+            self.assertTrue(lock.lost.wait(60))
+        self.assertRaisesRegex(Refused, "never expires", locks.lock, self.name)
+
+    def test_follow_goes_on_after_a_conflict(self) -> None:
+        self.bucket.put("k", 1)
+        self.bucket.put("k", 2)
+        states = self.bucket.follow("k", on_error=lambda e: self.bucket.put("k", 3, e.context))
+        self.assertEqual(next(states).value, 3)
 
     def test_truncated_response_is_no_value(self) -> None:
         def respond(server: socket.socket) -> None:

@@ -5,6 +5,7 @@
 // that may pass. A write does so only if it surely had no effect. One that has a result is not sent
 // again.
 
+import * as check from "./arguments.js";
 import { entry, foundInItem } from "./entry.js";
 import { Refused, StarlingError, Unavailable } from "./errors.js";
 import { stringify } from "./json.js";
@@ -19,6 +20,12 @@ const OPERATIONS_MAX = 1000;
 /** Most bytes of operations that a node accepts in one request. */
 const BYTES_MAX = 8 * 1024 * 1024 - '{"ops":[]}'.length;
 
+/** The options of each kind of operation. */
+const OPTIONS = { get: ["merge", "after"], put: ["context", "ttl"], delete: ["context"] };
+
+/** The conditions that a node knows for each. They are passed on as they are. */
+const CONDITIONS = { get: [], put: ["if_match", "if_none_match"], delete: ["if_match"] };
+
 /** An operation with its latest outcome. */
 class Task {
   /**
@@ -27,7 +34,13 @@ class Task {
    */
   constructor(operation, outcome) {
     this.outcome = outcome;
-    this.text = encode(operation);
+    this.text = "";
+    try {
+      this.text = encode(operation);
+    } catch (error) {
+      if (!(error instanceof Refused)) throw error;
+      this.outcome = error;
+    }
     this.bytes = new TextEncoder().encode(this.text).length;
     this.read = "get" in operation ? operation.get : undefined;
   }
@@ -61,10 +74,13 @@ class Task {
  * @param {number} timeout
  */
 export async function runBatch(nodes, operations, query, timeout) {
+  if (typeof operations === "string" || !(Symbol.iterator in Object(operations))) {
+    throw check.wrongType("operations", operations, "an array or another iterable");
+  }
   const message = "this operation was not sent, since the store is unavailable";
   const notSent = new Unavailable(message, { outcomeUnknown: false });
   const tasks = Array.from(operations, (operation) => new Task(operation, notSent));
-  const waiting = [...tasks];
+  const waiting = tasks.filter((task) => task.mayRetry());
   while (waiting.length > 0) {
     const part = takePart(waiting);
     await send(nodes, part, query, timeout);
@@ -143,12 +159,22 @@ function encode(operation) {
   if (kinds !== "get" && kinds !== "put" && kinds !== "delete") {
     throw new TypeError("an operation of a batch has one field: get, put or delete");
   }
-  // The node refuses fields that it does not know, so a misspelled `ttl` is not dropped.
-  const { value, ...fields } = Reflect.get(operation, kinds);
-  delete fields.merge;
-  fields.context ||= undefined;
-  fields.after ||= undefined;
-  const head = stringify(fields).slice(0, -1);
+  const { bucket, key, ...rest } = Object(Reflect.get(operation, kinds));
+  /** @type {Record<string, unknown>} */
+  const fields = { bucket: check.name(bucket, "bucket"), key: check.name(key, "key") };
   // On its own, so that `undefined` is refused as in a single `put`.
-  return `{"${kinds}":${head}${kinds === "put" ? `,"value":${stringify(value)}` : ""}}}`;
+  const value = kinds === "put" ? `,"value":${stringify(rest.value)}` : "";
+  if (kinds === "put") {
+    delete rest.value;
+    rest.ttl ??= undefined;
+  }
+  for (const name of CONDITIONS[kinds].filter((name) => name in rest)) {
+    // JSON would drop `undefined`, and the write would have no condition.
+    if (typeof rest[name] !== "string") throw check.wrongType(name, rest[name], "a string");
+    fields[name] = rest[name];
+    delete rest[name];
+  }
+  const call = `${kinds}(bucket, key${kinds === "put" ? ", value" : ""}`;
+  Object.assign(fields, check.options(call, [rest], OPTIONS[kinds]), { merge: undefined });
+  return `{"${kinds}":${stringify(fields).slice(0, -1)}${value}}}`;
 }

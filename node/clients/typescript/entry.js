@@ -16,18 +16,18 @@ import { Conflict, NotFound } from "./errors.js";
 /**
  * All values of a key, before a merge.
  * @typedef {{ values: unknown[], context: string, expiresAt?: Date, isLww?: boolean,
- *   etag?: string }} Found
+ *   isLinearizable?: boolean, etag?: string }} Found
  */
 
 /**
  * Takes apart the response to a read of one key.
  * @param {{ status: number, body: Item, context: string, expiresAt: string, isLww: boolean,
- *   etag?: string }} answer
+ *   isLinearizable: boolean, etag?: string }} answer
  * @returns {Found}
  */
-export function foundInAnswer({ status, body, context, expiresAt, isLww, etag }) {
+export function foundInAnswer({ status, body, context, expiresAt, isLww, isLinearizable, etag }) {
   const item = status === 200 ? { value: body, expires_at: expiresAt, etag } : body;
-  return { ...foundInItem(item), context, isLww };
+  return { ...foundInItem(item), context, isLww, isLinearizable };
 }
 
 /**

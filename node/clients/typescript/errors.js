@@ -10,5 +10,7 @@ export class StarlingError extends Error {
 
 export class NotFound extends StarlingError {}
 export class Conflict extends StarlingError {}
+export class Locked extends StarlingError {}
+export class LockLost extends StarlingError {}
 export class Refused extends StarlingError {}
 export class Unavailable extends StarlingError {}

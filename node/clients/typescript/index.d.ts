@@ -19,7 +19,7 @@ export class Store {
    *
    * Returns one result for each: an entry for a `get`, a context for a `put` or `delete`, or the
    * error that the single call would throw. Check them all: it throws only for a value that is no
-   * JSON, and then nothing was sent.
+   * JSON or a wrong field, and then nothing was sent.
    */
   batch<Each extends Operation>(
     operations: Iterable<Each>,
@@ -52,7 +52,10 @@ export interface StoreOptions {
   timeout?: number;
 }
 
-/** The keys of one bucket. Each call may fail with a {@link StarlingError}. */
+/**
+ * The keys of one bucket. Each call may fail with a {@link StarlingError}. An argument in the wrong
+ * place, or an unknown option, is a `TypeError`.
+ */
 export class Bucket {
   private constructor();
 
@@ -99,8 +102,22 @@ export class Bucket {
     options?: { ttl?: number },
   ): Promise<string | null>;
 
+  /**
+   * Lets the value with `etag` in a linearizable bucket expire `ttl` seconds from now. Returns the
+   * new ETag, or null if the key has another value or none.
+   */
+  compareAndProlong(key: string, etag: string, ttl: number): Promise<string | null>;
+
   /** Deletes the value with `etag` in a linearizable bucket. False if it has another or none. */
   compareAndDelete(key: string, etag: string): Promise<boolean>;
+
+  /**
+   * Acquires a lock in a linearizable bucket. It renews itself until it is released.
+   *
+   * It waits, also through outages. When `wait` is over it throws {@link Locked} or
+   * {@link Unavailable}.
+   */
+  lock(key: string, options?: LockOptions): Promise<Lock>;
 
   /**
    * Returns the value of a key. Without `merge`, several values are a {@link Conflict}. With the
@@ -119,6 +136,21 @@ export class Bucket {
   watch<Seen>(key: string, merge: Merge<Seen>, options?: WatchOptions): Promise<Entry<Seen> | null>;
 
   /**
+   * Yields the state of a key now and after each change, forever: an entry, or null if it has no
+   * value. It outlasts outages. {@link Refused} ends it.
+   */
+  follow(
+    key: string,
+    merge?: undefined,
+    options?: FollowOptions,
+  ): AsyncGenerator<Entry<any> | null, never>;
+  follow<Seen>(
+    key: string,
+    merge: Merge<Seen>,
+    options?: FollowOptions,
+  ): AsyncGenerator<Entry<Seen> | null, never>;
+
+  /**
    * Writes any JSON. It replaces what was read with `context`, or everything if that is `*`.
    * Without one it stands beside other values. Returns a context for the next write.
    *
@@ -134,7 +166,8 @@ export class Bucket {
    * Lets a value expire `ttl` seconds from now, without sending it. Returns a context.
    *
    * Throws {@link NotFound} if it is gone. It is {@link Refused} with status 409 if the key has
-   * siblings, or another value than the one that was read with `context`.
+   * siblings, or another value than the one that was read with `context`. Without a context it
+   * prolongs whatever is there, so renew a lease with `compareAndProlong`.
    */
   prolong(key: string, ttl: number, options?: { context?: string }): Promise<string>;
 
@@ -174,6 +207,47 @@ export interface WatchOptions {
   wait?: number;
   /** Ends the wait: `watch` throws its reason. */
   signal?: AbortSignal;
+}
+
+export interface FollowOptions {
+  /** The context of what you have seen. With it, the first state is that after the next change. */
+  after?: string;
+  /**
+   * Gets each {@link Unavailable}. It also gets a {@link Conflict} or an error of the merge, which
+   * is thrown without it.
+   */
+  onError?: (error: unknown) => unknown;
+  /** Ends it: `follow` throws its reason. */
+  signal?: AbortSignal;
+}
+
+export interface LockOptions {
+  /** Seconds after which the lock is free if this process dies. It is 30 if not set. */
+  ttl?: number;
+  /** Longest wait, in milliseconds. It is `Infinity` if not set. */
+  wait?: number;
+  /** Is stored with the lock, for people who read the key. */
+  owner?: string;
+  /** Ends the wait: `lock` throws its reason. It does not release a lock. */
+  signal?: AbortSignal;
+}
+
+/** A lock that this process has acquired. Its timers keep Node running until it is released. */
+export class Lock {
+  private constructor();
+  /** The fencing token. It is above that of every earlier holder, and never changes. */
+  readonly token: bigint;
+  /** Aborts with {@link LockLost} when the lock is lost, before another client can acquire it. */
+  readonly signal: AbortSignal;
+  /** True until it is lost or released. It reads the clock, so it is right just after a pause. */
+  readonly held: boolean;
+  /** Throws {@link LockLost} unless the lock is held. */
+  check(): void;
+  /**
+   * Releases the lock. True if it was held until now. If the store is unavailable, the lease is
+   * left to expire.
+   */
+  release(): Promise<boolean>;
 }
 
 /**
@@ -227,6 +301,12 @@ export class Refused extends StarlingError {
   /** What is wrong in one word, such as `no-right`. */
   kind: string;
 }
+
+/** Another client held the lock until the time to wait was over. */
+export class Locked extends StarlingError {}
+
+/** The lock is no longer held. Another client may have it. */
+export class LockLost extends StarlingError {}
 
 /** Too few nodes answered in time. */
 export class Unavailable extends StarlingError {

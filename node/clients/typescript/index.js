@@ -1,19 +1,21 @@
 // A store, its buckets, and the call that changes a value safely. The types in index.d.ts say how
 // to use them.
 
+import * as check from "./arguments.js";
 import { runBatch } from "./batch.js";
 import { entry, foundInAnswer, foundInItem, notFound } from "./entry.js";
 import { Refused, StarlingError, Unavailable } from "./errors.js";
 import { stringify } from "./json.js";
+import { acquire } from "./lock.js";
 import { Nodes, WAIT_MIN_MS, hasNoNews } from "./nodes.js";
 import { canRequest } from "./transport.js";
 
 export * from "./errors.js";
 export * as merges from "./merges.js";
 export { JsonNumber } from "./json.js";
+export { Lock } from "./lock.js";
 
-/** Longest TTL that a node accepts. */
-const TTL_MAX_S = 100 * 365 * 24 * 3600;
+const QUORUM = ["r", "w", "sloppy"];
 
 /** Longest single request of a watch. Proxies often end a request after 60 seconds. */
 const POLL_MAX_MS = 30_000;
@@ -25,17 +27,21 @@ export class Store {
   #nodes;
   #timeout;
 
-  constructor(nodes, { token, timeout = 10_000 } = {}) {
+  constructor(nodes, ...rest) {
+    const names = ["token", "timeout"];
+    const { token, timeout = 10_000 } = check.options("new Store(nodes", rest, names);
     this.#nodes = new Nodes(nodes, token);
     this.#timeout = timeout;
   }
 
-  bucket(name, { r, w, sloppy } = {}) {
-    return new Bucket(this.#nodes, name, this.#timeout, { r, w, sloppy });
+  bucket(name, ...rest) {
+    const quorum = check.options("bucket(name", rest, QUORUM);
+    return new Bucket(this.#nodes, check.name(name, "bucket"), this.#timeout, quorum);
   }
 
-  async batch(operations, { r, w, sloppy } = {}) {
-    return runBatch(this.#nodes, operations, { r, w, sloppy }, this.#timeout);
+  async batch(operations, ...rest) {
+    const quorum = check.options("batch(operations", rest, QUORUM);
+    return runBatch(this.#nodes, operations, quorum, this.#timeout);
   }
 }
 
@@ -54,7 +60,10 @@ export class Bucket {
     this.#ofWrites = { w, sloppy };
   }
 
-  async update(key, change, merge, { ttl } = {}) {
+  async update(key, change, merge, ...rest) {
+    check.callback(change, "change");
+    check.merge(merge);
+    const { ttl } = check.options("update(key, change, merge", rest, ["ttl"]);
     const deadline = this.#deadline();
     if (!merge) return this.#updateExactly(key, change, ttl, deadline);
     let found = await this.#read(key, deadline);
@@ -91,42 +100,98 @@ export class Bucket {
     return merge.read(value);
   }
 
-  async create(key, value, { ttl } = {}) {
+  async create(key, value, ...rest) {
+    const { ttl } = check.options("create(key, value", rest, ["ttl"]);
     return this.#writeIf(undefined, this.#put(key, value, undefined, ttl), this.#deadline());
   }
 
-  async compareAndSet(key, etag, value, { ttl } = {}) {
-    return this.#writeIf(checked(etag), this.#put(key, value, undefined, ttl), this.#deadline());
+  async compareAndSet(key, etag, value, ...rest) {
+    check.etag(etag);
+    const { ttl } = check.options("compareAndSet(key, etag, value", rest, ["ttl"]);
+    return this.#writeIf(etag, this.#put(key, value, undefined, ttl), this.#deadline());
   }
 
-  async compareAndDelete(key, etag) {
-    const request = { method: "DELETE", path: this.#pathOf(key) };
-    return (await this.#writeIf(checked(etag), request, this.#deadline())) !== null;
+  async compareAndProlong(key, etag, ttl, ...rest) {
+    check.options("compareAndProlong(key, etag, ttl", rest, []);
+    return this.#prolongIf(key, check.etag(etag), check.ttl(ttl), this.#deadline());
   }
 
-  async get(key, merge, { after } = {}) {
+  async compareAndDelete(key, etag, ...rest) {
+    check.options("compareAndDelete(key, etag", rest, []);
+    return this.#deleteIf(key, check.etag(etag), this.#deadline());
+  }
+
+  async lock(key, ...rest) {
+    const options = check.options("lock(key", rest, ["ttl", "wait", "owner", "signal"]);
+    const requests = {
+      name: check.name(key, "key"),
+      timeout: this.#timeout,
+      create: (value, ttl, deadline) =>
+        this.#writeIf(undefined, this.#put(key, value, undefined, ttl), deadline),
+      prolong: (etag, ttl, deadline) => this.#prolongIf(key, etag, ttl, deadline),
+      remove: (etag, deadline) => this.#deleteIf(key, etag, deadline),
+      read: (deadline) => this.#read(key, deadline),
+      poll: (after, end, timeout) => this.#poll(key, after, end, timeout, options.signal),
+    };
+    return acquire(requests, options);
+  }
+
+  async get(key, merge, ...rest) {
+    check.merge(merge);
+    const { after } = check.options("get(key, merge", rest, ["after"]);
     if (!this.#canRequest(key)) return this.#inBatch("get", key, { merge, after });
     return entry(key, await this.#read(key, this.#deadline(), after), merge);
   }
 
-  async watch(key, merge, { after, wait = 30_000, signal } = {}) {
-    if (!(typeof wait === "number" && wait >= 0)) {
-      throw new RangeError(`wait is ${wait}: give a number of milliseconds, at least 0`);
-    }
+  async watch(key, merge, ...rest) {
+    check.merge(merge);
+    const names = ["after", "wait", "signal"];
+    const { after, wait = 30_000, signal } = check.options("watch(key, merge", rest, names);
     const end = performance.now() + wait;
-    // No longer than the timeout of a write, which the node must allow anyway.
-    const poll = Math.min(this.#timeout * 0.9, POLL_MAX_MS);
     for (;;) {
-      const waitUntil = Math.min(end, performance.now() + poll);
-      const request = { ...this.#get(key, after), waitUntil, signal };
-      const answer = await this.#ask(request, waitUntil + this.#timeout);
-      if (!hasNoNews(request, answer.status)) return entry(key, foundInAnswer(answer), merge);
+      const found = await this.#poll(key, after, end, this.#timeout, signal);
+      if (found) return entry(key, found, merge);
       // Also after a response that came a moment early.
       if (performance.now() + WAIT_MIN_MS >= end) return null;
     }
   }
 
-  async put(key, value, { context, ttl, expiresAt } = {}) {
+  async *follow(key, merge, ...rest) {
+    check.merge(merge);
+    const options = check.options("follow(key, merge", rest, ["after", "onError", "signal"]);
+    const { onError, signal } = options;
+    let { after } = options;
+    let hasBegun = Boolean(after);
+    for (;;) {
+      let found;
+      try {
+        found = await (hasBegun
+          ? this.#poll(key, after, Infinity, this.#timeout, signal)
+          : this.#read(key, this.#deadline(), after, signal));
+      } catch (error) {
+        if (!(error instanceof Unavailable)) throw error;
+        // It comes after the whole timeout, so this does not spin.
+        await onError?.(error);
+      }
+      if (!found) continue;
+      hasBegun = true;
+      // The context of a tombstone cannot be covered once that is collected.
+      after = found.values.length > 0 ? found.context : undefined;
+      let state;
+      try {
+        state = found.values.length > 0 ? entry(key, found, merge) : null;
+      } catch (error) {
+        if (!onError) throw error;
+        await onError(error);
+        continue;
+      }
+      yield state;
+    }
+  }
+
+  async put(key, value, ...rest) {
+    const names = ["context", "ttl", "expiresAt"];
+    const { context, ttl, expiresAt } = check.options("put(key, value", rest, names);
     if (!this.#canRequest(key)) {
       const seconds = expiresAt ? secondsUntil(expiresAt) : ttl;
       return this.#inBatch("put", key, { value, context, ttl: seconds });
@@ -135,15 +200,19 @@ export class Bucket {
     return (await this.#ask(request, this.#deadline())).context;
   }
 
-  async prolong(key, ttl, { context } = {}) {
-    const query = { ...this.#ofWrites, ttl };
-    const request = { method: "PATCH", path: this.#pathOf(key), query, context, mayRepeat: true };
+  async prolong(key, ttl, ...rest) {
+    const query = { ...this.#ofWrites, ttl: check.ttl(ttl) };
+    const { context } = check.options("prolong(key, ttl", rest, ["context"]);
+    // Without a context, a second request could reach a value that was written after the first.
+    const mayRepeat = !["", "*"].includes(context?.trim() ?? "");
+    const request = { method: "PATCH", path: this.#pathOf(key), query, context, mayRepeat };
     const answer = await this.#ask(request, this.#deadline());
     if (answer.status === 404) throw notFound(key, answer.context);
     return answer.context;
   }
 
-  async delete(key, { context } = {}) {
+  async delete(key, ...rest) {
+    const { context } = check.options("delete(key", rest, ["context"]);
     if (!this.#canRequest(key)) {
       await this.#inBatch("delete", key, { context });
       return;
@@ -152,7 +221,12 @@ export class Bucket {
     await this.#ask({ ...request, mayRepeat: false }, this.#deadline());
   }
 
-  async *list(prefix, merge, { onError, reverse, startAfter, pageSize } = {}) {
+  async *list(prefix, merge, ...rest) {
+    check.name(prefix ?? "", "prefix");
+    check.merge(merge);
+    const names = ["onError", "reverse", "startAfter", "pageSize"];
+    const options = check.options("list(prefix, merge", rest, names);
+    const { onError, reverse, startAfter, pageSize } = options;
     if (startAfter && !prefix) {
       const message = "a listing can start after a key only with a prefix";
       throw new Refused(message, { status: 400, kind: "bad-parameter" });
@@ -202,6 +276,27 @@ export class Bucket {
     }
   }
 
+  async #prolongIf(key, etag, ttl, deadline) {
+    const request = { method: "PATCH", path: this.#pathOf(key), query: { ttl } };
+    // A key without a value gets 404, which has no ETag.
+    return (await this.#writeIf(etag, request, deadline)) || null;
+  }
+
+  async #deleteIf(key, etag, deadline) {
+    const request = { method: "DELETE", path: this.#pathOf(key) };
+    return (await this.#writeIf(etag, request, deadline)) !== null;
+  }
+
+  /** Makes one long poll, which ends by `end`. Returns null if there is no news. */
+  async #poll(key, after, end, timeout, signal) {
+    // No longer than the timeout of a write, which the node must allow anyway.
+    const waitUntil = Math.min(end, performance.now() + Math.min(this.#timeout * 0.9, POLL_MAX_MS));
+    const request = { ...this.#get(key, after), waitUntil, signal };
+    const deadline = Math.max(waitUntil, performance.now() + WAIT_MIN_MS) + timeout;
+    const answer = await this.#ask(request, deadline);
+    return hasNoNews(request, answer.status) ? null : foundInAnswer(answer);
+  }
+
   async *#items(query) {
     while (query) {
       const request = { method: "GET", path: this.#pathOf(), query, mayRepeat: true };
@@ -212,14 +307,16 @@ export class Bucket {
   }
 
   /** Returns the values of a key, their context and their expiry. */
-  async #read(key, deadline, after) {
-    return foundInAnswer(await this.#ask(this.#get(key, after), deadline));
+  async #read(key, deadline, after, signal) {
+    return foundInAnswer(await this.#ask({ ...this.#get(key, after), signal }, deadline));
   }
 
   /** Returns how many siblings the key has now, or 0 if it had too many for one more. */
   async #write(key, value, found, ttl, deadline) {
     const expiresAt = ttl === undefined ? found.expiresAt : undefined;
     const request = this.#put(key, value, found.context, ttl, expiresAt);
+    // The condition "no value" can hold twice, with a delete in between.
+    if (found.isLinearizable && found.values.length === 0) request.mayRepeat = false;
     try {
       const answer = await this.#ask(request, deadline);
       return answer.body.siblings;
@@ -281,18 +378,12 @@ export class Bucket {
   }
 }
 
-/** Refuses what is no ETag, such as the `undefined` of an entry from another kind of bucket. */
-function checked(etag) {
-  if (typeof etag === "string" && /^[0-9]+$/.test(etag)) return etag;
-  const message = `${JSON.stringify(String(etag))} is no ETag of a linearizable bucket`;
-  throw new Refused(message, { status: 400, kind: "bad-parameter" });
-}
-
 function secondsUntil(time) {
-  return Math.min(Math.max(Math.round((time.getTime() - Date.now()) / 1000), 1), TTL_MAX_S);
+  return Math.min(Math.max(Math.round((time.getTime() - Date.now()) / 1000), 1), check.TTL_MAX_S);
 }
 
-function pathOf(names) {
+function pathOf(given) {
+  const names = given.map((name) => check.name(name, "key"));
   if (names.includes("")) {
     const message = "the name of a bucket or key cannot be empty";
     throw new Refused(message, { status: 400, kind: "bad-key" });

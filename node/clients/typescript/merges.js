@@ -4,6 +4,7 @@
 // Names of entries come from applications. So they are looked up in a `Map`, where `constructor` is
 // a name like any other.
 
+import { callback } from "./arguments.js";
 import { JsonNumber, parse, stringify } from "./json.js";
 
 /** Entries of counters that this process remembers as its own. */
@@ -158,6 +159,7 @@ export const cart = {
 };
 
 export function custom(merge) {
+  callback(merge, "the argument of merges.custom");
   return {
     merge: (values) => (values.length > 1 ? merge(values) : (values[0] ?? null)),
     read: (value) => value,

@@ -4,6 +4,7 @@
 // others are asked first. Some writes must not be repeated. They go to another node only if the
 // last one has surely written nothing.
 
+import { wrongType } from "./arguments.js";
 import { Refused, Unavailable } from "./errors.js";
 import { parse } from "./json.js";
 import { exchange } from "./transport.js";
@@ -32,6 +33,7 @@ export class Nodes {
   #headers;
 
   constructor(urls, token) {
+    if (!Array.isArray(urls)) throw wrongType("nodes", urls, "an array of addresses");
     if (urls.length === 0) {
       throw new TypeError("a store needs the address of a node, such as http://10.0.0.1:8001");
     }
@@ -46,7 +48,7 @@ export class Nodes {
     this.#headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
     // In random order, so that clients spread over the nodes.
     const nodes = urls.map((url) => ({
-      url: new URL(url).origin,
+      url: originOf(url),
       restsUntil: 0,
       at: Math.random(),
     }));
@@ -130,7 +132,7 @@ export class Nodes {
       answer = response.status === 304 ? null : parse(response.text);
     } catch (error) {
       signal?.throwIfAborted();
-      const outcomeUnknown = isWrite && !NOT_CONNECTED.test(error.cause?.code ?? error.code);
+      const outcomeUnknown = isWrite && !wasNotSent(error.cause ?? error);
       const message = `${node.url}: ${error.cause?.message || error.message}`;
       throw new Unavailable(message, { outcomeUnknown });
     } finally {
@@ -150,6 +152,7 @@ export class Nodes {
       context: response.header("Causal-Context") ?? "",
       expiresAt: response.header("Expires-At"),
       isLww: response.header("Conflict-Policy") === "lww",
+      isLinearizable: response.header("Conflict-Policy") === "linearizable",
       etag: response.header("ETag")?.replace(/^W\/|"/g, ""),
       body: answer,
     };
@@ -175,6 +178,16 @@ export function errorOf(status, problem, isWrite) {
 /** True if a long poll has ended without what it waits for. */
 export function hasNoNews(request, status) {
   return status === (request.query?.after ? 304 : 404);
+}
+
+/** True if no connection came about. One that is open can fail with `EHOSTUNREACH` too. */
+function wasNotSent({ code, syscall }) {
+  return NOT_CONNECTED.test(code) && syscall !== "read" && syscall !== "write";
+}
+
+function originOf(url) {
+  if (/^\s*https?:/i.test(url) && URL.canParse?.(url) !== false) return new URL(url).origin;
+  throw new TypeError(`"${url}" is no address of a node: write it as http://10.0.0.1:8001`);
 }
 
 /** Returns the parameters that are set. */

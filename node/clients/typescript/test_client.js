@@ -1,7 +1,8 @@
 // @ts-check
-// Tests against the node at `NODE_URL`, which has a last-write-wins bucket `lww`.
+// Tests against the node at `NODE_URL`, which has the buckets `lww` and `cas` (linearizable).
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { inspect } from "node:util";
@@ -148,6 +149,89 @@ test("the context of a missing key deletes nothing later", async () => {
   await bucket.put("gone", 2);
   await bucket.delete("gone", { context });
   assert.equal((await bucket.get("gone")).value, 2);
+});
+
+test("misplaced and unknown arguments throw, and nothing is written", async () => {
+  const [keys, cas, any] = [Object(bucket), Object(store.bucket("cas")), Object(store)];
+  const context = await keys.put("args", 1);
+  const etag = await cas.create(name, 1);
+  const put = { bucket: "cas", key: name, value: 2 };
+  for (const call of [
+    () => cas.create(`${name}2`, 1, 30),
+    () => cas.create(`${name}2`, 1, { TTL: 30 }),
+    () => cas.create(`${name}2`, 1, { ttl: null }),
+    () => cas.create(undefined, 1),
+    () => cas.compareAndSet(name, etag, 2, 30),
+    () => cas.compareAndProlong(name, etag, { ttl: 30 }),
+    () => cas.compareAndDelete(name, etag, { ttl: 30 }),
+    () => cas.put(name, 2, { etag }),
+    () => cas.prolong(name, 30, etag),
+    () => cas.delete(name, { ifMatch: undefined }),
+    () => cas.update(name, increment, { ttl: 30 }),
+    () => cas.update(name, increment, 0),
+    () => cas.lock(name, 30),
+    () => keys.put("args", 2, context),
+    () => keys.put("args", 2, { context }, 30),
+    () => keys.put("args", 2, new Date()),
+    () => keys.put("args", 2, { expiresAt: 0 }),
+    () => keys.put({ key: "args" }, 2),
+    () => keys.delete("args", context),
+    () => keys.update("args", merges.counter, increment),
+    () => keys.get("args", { after: context }),
+    () => keys.watch("args", undefined, { context }),
+    () => keys.follow("args", undefined, context).next(),
+    () => keys.list({ prefix: "a" }).next(),
+    () => keys.list("a", undefined, { limit: 1 }).next(),
+    () => any.batch({ put }),
+    () => any.batch([{ put }], "all"),
+    () => any.batch([{ put }, { put: { ...put, etag } }]),
+    () => any.batch([{ put: { ...put, if_match: undefined } }]),
+    () => any.batch([{ put: { ...put, if_none_match: null } }]),
+    () => any.batch([{ put: { ...put, merge: merges.counter } }]),
+    () => any.bucket("b", { quorum: "all" }),
+    () => any.bucket(),
+    () => Reflect.construct(Store, [[url], "hunter2"]),
+    () => Reflect.construct(Store, [url]),
+    () => new Store(["localhost:8001"]),
+  ]) {
+    const isClear = (/** @type {Error} */ error) =>
+      error instanceof TypeError && !/hunter2|is not a function/.test(error.message);
+    await assert.rejects(async () => call(), isClear, String(call));
+  }
+  for (const none of [undefined, null, "", "*", Number(etag)]) {
+    await assert.rejects(cas.compareAndSet(name, none, 2), { kind: "bad-parameter" });
+    await assert.rejects(cas.compareAndProlong(name, none, 30), { kind: "bad-parameter" });
+    await assert.rejects(cas.compareAndDelete(name, none), { kind: "bad-parameter" });
+  }
+  assert.equal((await keys.get("args")).context, context);
+  assert.equal((await cas.get(name)).etag, etag);
+  await assert.rejects(cas.get(`${name}2`), NotFound);
+  const [stale] = await any.batch([{ put: { ...put, if_match: "1", ttl: null, context: null } }]);
+  assert.equal(stale.status, 412);
+  await keys.put(7, 1, { ttl: "60", context: null });
+  assert((await keys.get("7", null)).expiresAt);
+});
+
+test("a write is not repeated when an open connection finds no route", async (t) => {
+  const cause = Object.assign(new Error("no route"), { code: "EHOSTUNREACH", syscall: "read" });
+  const fetch = t.mock.method(globalThis, "fetch", () => Promise.reject(new Error("", { cause })));
+  const put = new Store([url, url], { timeout: 500 }).bucket(name).put("k", 1);
+  await assert.rejects(put, { outcomeUnknown: true });
+  assert.equal(fetch.mock.callCount(), 1);
+});
+
+test("a lock excludes others and reports its loss", async () => {
+  const [locks, key] = [store.bucket("cas"), `${name}/lock`];
+  await assert.rejects(bucket.lock(key), { kind: "no-conditions" });
+  const lock = await locks.lock(key, { ttl: 4 });
+  await assert.rejects(locks.lock(key, { wait: 0 }), { name: "Locked" });
+  await assert.rejects(locks.lock(key, { wait: 200 }), { name: "Locked" });
+  const signal = AbortSignal.timeout(100);
+  await assert.rejects(locks.lock(key, { signal }), { name: "TimeoutError" });
+  await Promise.all([once(lock.signal, "abort"), locks.put(key, "another")]);
+  assert.throws(() => lock.check(), { name: "LockLost", message: /deleted or replaced/ });
+  assert.equal(await lock.release(), false);
+  await assert.rejects(locks.lock(key), { kind: "not-a-lock" });
 });
 
 test("a token is in no error", async () => {

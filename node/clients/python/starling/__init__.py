@@ -12,8 +12,9 @@ from . import merges
 from ._batch import Delete, Get, Put
 from ._entry import Entry
 from ._json import JsonNumber
+from ._lock import Lock
 from .client import Bucket, Store
-from .errors import Conflict, NotFound, Refused, StarlingError, Unavailable
+from .errors import Conflict, Locked, LockLost, NotFound, Refused, StarlingError, Unavailable
 
 __all__ = [
     "Bucket",
@@ -22,6 +23,9 @@ __all__ = [
     "Entry",
     "Get",
     "JsonNumber",
+    "Lock",
+    "LockLost",
+    "Locked",
     "NotFound",
     "Put",
     "Refused",

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Union
 
+from . import _arguments
 from ._entry import Entry, Found
 from ._json import dumps
 from .errors import Refused, StarlingError, Unavailable
@@ -65,10 +66,14 @@ class _Task:
     def __init__(self, operation: Operation) -> None:
         self.operation = operation
         self.is_write = not isinstance(operation, Get)
-        self.text = _encode(operation)
+        self.text = b""
         self.outcome: Mapping[str, Any] | StarlingError = Unavailable(
             "this operation was not sent, since the store is unavailable", False
         )
+        try:
+            self.text = _encode(operation)
+        except Refused as error:
+            self.outcome = error
 
     def may_retry(self) -> bool:
         return isinstance(self.outcome, Unavailable) and not self.outcome.outcome_unknown
@@ -94,7 +99,7 @@ def run(
 ) -> list[Result]:
     """Runs a batch. See `Store.batch`."""
     tasks = [_Task(operation) for operation in operations]
-    waiting = deque(tasks)
+    waiting = deque(task for task in tasks if task.may_retry())
     while waiting:
         part = _take_part(waiting)
         _send(nodes, part, query, timeout_s)
@@ -150,15 +155,20 @@ def _items(body: Any, count: int) -> list[Any]:
 
 
 def _encode(operation: Operation) -> bytes:
+    if not isinstance(operation, (Get, Put, Delete)):
+        raise TypeError(f"a batch takes Get, Put and Delete, not {type(operation).__name__}")
+    _arguments.name("bucket", operation.bucket)
+    _arguments.name("key", operation.key)
     fields: dict[str, Any]
     if isinstance(operation, Get):
+        _arguments.merge(operation.merge)
+        _arguments.context("after", operation.after)
         kind, fields = "get", {"after": operation.after or None}
-    elif isinstance(operation, Put):
-        kind, fields = "put", {"context": operation.context or None, "ttl": operation.ttl}
-    elif isinstance(operation, Delete):
-        kind, fields = "delete", {"context": operation.context or None}
     else:
-        raise TypeError(f"a batch takes Get, Put and Delete, not {type(operation).__name__}")
+        _arguments.context("context", operation.context)
+        kind, fields = "delete", {"context": operation.context or None}
+        if isinstance(operation, Put):
+            kind, fields["ttl"] = "put", _arguments.optional_ttl(operation.ttl)
     fields = {name: field for name, field in fields.items() if field is not None}
     if isinstance(operation, Put):
         fields["value"] = operation.value

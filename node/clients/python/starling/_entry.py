@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
@@ -35,13 +35,15 @@ class Found:
     expires_at: datetime | None = None
     is_lww: bool = False
     etag: str | None = None
+    is_linearizable: bool = False
 
     @staticmethod
     def of_answer(answer: Answer) -> Found:
         """Takes apart the response to a read of one key."""
         one = {"value": answer.body, "expires_at": answer.expires_at, "etag": answer.etag}
         item = one if answer.status == 200 else answer.body
-        return Found.of_item({**item, "context": answer.context}, answer.is_lww)
+        found = Found.of_item({**item, "context": answer.context}, answer.is_lww)
+        return replace(found, is_linearizable=answer.is_linearizable)
 
     @staticmethod
     def of_item(item: Mapping[str, Any], is_lww: bool = False) -> Found:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 import ssl
 import time
@@ -12,19 +13,17 @@ from datetime import datetime, timezone
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-from . import _batch
+from . import _arguments, _batch, _lock
 from ._batch import Delete, Get, Put
 from ._entry import Entry as Entry
 from ._entry import Found, not_found
 from ._json import dumps
+from ._lock import Lock
 from .errors import Refused, StarlingError, Unavailable
 from .merges import Merge
 from .nodes import WAIT_MIN_S, Answer, Nodes, Request, has_no_news
 
 T = TypeVar("T")
-
-_TTL_MAX_S = 100 * 365 * 24 * 3600
-"""Longest TTL that a node accepts."""
 
 _POLL_MAX_S = 30.0
 """Longest single request of a watch. Proxies often end a request after 60 seconds."""
@@ -47,6 +46,8 @@ class Store:
         """`nodes` are addresses such as `https://10.0.0.1:8001`, and `token` is an access token.
         `authority` is the cluster's file `ca.pem`. Without it, nodes need a certificate that this
         machine trusts. `timeout` is the time for each call, in seconds."""
+        _arguments.text("token", token)
+        _arguments.timeout(timeout)
         tls = ssl.create_default_context(cafile=authority)
         self._nodes = Nodes([nodes] if isinstance(nodes, str) else nodes, token, tls)
         self._timeout_s = timeout
@@ -64,6 +65,7 @@ class Store:
         `r` and `w` say how many replicas must respond to its reads and writes: a number, or a level
         such as `"one"` or `"all"`. With `sloppy=False`, fallback nodes do not count.
         """
+        _arguments.name("bucket", name)
         return Bucket(self._nodes, name, self._timeout_s, _query(r=r, w=w, sloppy=sloppy))
 
     def batch(
@@ -78,7 +80,7 @@ class Store:
 
         Returns one result for each: an `Entry` for a `Get`, a context for a `Put` or `Delete`, or
         the error that the single call would raise. Check them all: it raises only for a value that
-        is no JSON, and then nothing was sent.
+        is no JSON or an argument of a wrong type, and then nothing was sent.
         """
         return _batch.run(self._nodes, operations, _query(r=r, w=w, sloppy=sloppy), self._timeout_s)
 
@@ -114,6 +116,9 @@ class Bucket:
         Without `merge`, the bucket must be linearizable. `change` then gets `None` for a missing
         key, and runs again whenever another client wrote first. It may raise to write nothing.
         """
+        _arguments.function("change", change)
+        _arguments.merge(merge)
+        ttl = _arguments.optional_ttl(ttl)
         deadline = self._deadline()
         if merge is None:
             return self._update_exactly(key, change, ttl, deadline)
@@ -154,17 +159,33 @@ class Bucket:
         """Replaces the value with `etag` in a linearizable bucket. Returns the new ETag, or `None`
         if the key has another value or none."""
         request = self._put(key, value, "", ttl, None)
-        return self._write_if(_checked(etag), request, self._deadline())
+        return self._write_if(_arguments.etag(etag), request, self._deadline())
+
+    def compare_and_prolong(self, key: str, etag: str, ttl: int) -> str | None:
+        """Lets the value with `etag` in a linearizable bucket expire `ttl` seconds from now.
+        Returns the new ETag, or `None` if the key has another value or none."""
+        return self._prolong_if(key, _arguments.etag(etag), _arguments.ttl(ttl), self._deadline())
 
     def compare_and_delete(self, key: str, etag: str) -> bool:
         """Deletes the value with `etag` in a linearizable bucket. False if the key has another
         value or none."""
-        request = Request("DELETE", self._path_of(key))
-        return self._write_if(_checked(etag), request, self._deadline()) is not None
+        return self._delete_if(key, _arguments.etag(etag), self._deadline())
+
+    def lock(self, key: str, *, ttl: int = 30, wait: float = math.inf, owner: str = "") -> Lock:
+        """Acquires a lock in a linearizable bucket. A thread renews it until it is released.
+
+        It waits for `wait` seconds, also through outages, and then raises `Locked` or
+        `Unavailable`. If this process dies, the lock is free after at most `ttl` seconds. `owner`
+        is stored with it, for people who read the key.
+        """
+        _arguments.wait(wait)
+        _arguments.text("owner", owner)
+        return _lock.acquire(self, key, ttl, wait, owner or "")
 
     def get(self, key: str, merge: Merge[Any] | None = None, *, after: str = "") -> Entry:
         """Returns the value of a key. Without `merge`, several values raise `Conflict`. With the
         context of an earlier call in `after`, the value is at least as new."""
+        _arguments.merge(merge)
         return self._read(key, self._deadline(), after).entry(key, merge)
 
     def watch(
@@ -176,19 +197,57 @@ class Bucket:
         Without `after` it waits until the key has a value. Returns `None` if nothing happens for
         `wait` seconds, which may be `math.inf`.
         """
-        if not wait >= 0:
-            raise ValueError(f"wait is {wait}: give a number of seconds, at least 0")
+        _arguments.merge(merge)
+        _arguments.wait(wait)
         end = time.monotonic() + wait
         while True:
-            # No longer than the timeout of a write, which the node must allow anyway.
-            until = min(end, time.monotonic() + min(self._timeout_s * 0.9, _POLL_MAX_S))
-            request = replace(self._get(key, after), wait_until=until)
-            answer = self._ask(request, until + self._timeout_s)
-            if not has_no_news(request, answer.status):
-                return Found.of_answer(answer).entry(key, merge)
+            if found := self._poll(key, after, end, self._timeout_s):
+                return found.entry(key, merge)
             # Also after a response that came a moment early.
             if time.monotonic() + WAIT_MIN_S >= end:
                 return None
+
+    def follow(
+        self,
+        key: str,
+        merge: Merge[Any] | None = None,
+        *,
+        after: str = "",
+        on_error: Callable[[Exception], object] | None = None,
+    ) -> Iterator[Entry | None]:
+        """Yields the state of a key now and after each change, forever: an entry, or `None` if it
+        has no value. With the context `after`, it begins with the next change.
+
+        It outlasts outages, and reports each `Unavailable` to `on_error`. That also gets a
+        `Conflict` or an error of `merge`, which is raised without it. `Refused` is always raised.
+        """
+        _arguments.merge(merge)
+        if on_error is not None:
+            _arguments.function("on_error", on_error)
+        has_begun = bool(after)
+        while True:
+            try:
+                if has_begun:
+                    found = self._poll(key, after, math.inf, self._timeout_s)
+                else:
+                    found = self._read(key, self._deadline(), after)
+            except Unavailable as error:
+                # It comes after the whole timeout, so this does not spin.
+                if on_error:
+                    on_error(error)
+                continue
+            if found is None:
+                continue
+            # The context of a tombstone cannot be covered once that is collected.
+            has_begun, after = True, found.context if found.values else ""
+            try:
+                entry = found.entry(key, merge) if found.values else None
+            except Exception as error:
+                if not on_error:
+                    raise
+                on_error(error)
+            else:
+                yield entry
 
     def put(
         self,
@@ -211,16 +270,22 @@ class Bucket:
         """Lets a value expire `ttl` seconds from now, without sending it. Returns a context.
 
         Raises `NotFound` if it is gone. It is `Refused` with status 409 if the key has siblings, or
-        another value than the one that was read with `context`.
+        another value than the one that was read with `context`. Without a context it prolongs
+        whatever is there, so renew a lease with `compare_and_prolong`.
         """
-        query = {**self._parameters("w", "sloppy"), "ttl": str(ttl)}
-        answer = self._ask(Request("PATCH", self._path_of(key), query, context), self._deadline())
+        _arguments.context("context", context)
+        query = {**self._parameters("w", "sloppy"), "ttl": str(_arguments.ttl(ttl))}
+        # Without a context, a second request could reach a value that was written after the first.
+        names_value = bool(context) and context.strip() not in ("", "*")
+        request = Request("PATCH", self._path_of(key), query, context, may_repeat=names_value)
+        answer = self._ask(request, self._deadline())
         if answer.status == 404:
             raise not_found(key, answer.context)
         return answer.context
 
     def delete(self, key: str, context: str = "") -> None:
         """Deletes what was read with `context`, or without one what is there."""
+        _arguments.context("context", context)
         query = self._parameters("w", "sloppy")
         request = Request("DELETE", self._path_of(key), query, context, may_repeat=False)
         self._ask(request, self._deadline())
@@ -244,6 +309,11 @@ class Bucket:
         is no merge. The listing goes on, and `on_error` gets the key and its error. Without
         `on_error`, the first error is raised after the last key.
         """
+        _arguments.text("prefix", prefix)
+        _arguments.merge(merge)
+        _arguments.text("start_after", start_after)
+        if on_error is not None:
+            _arguments.function("on_error", on_error)
         first_error = None
         query = _query(prefix=prefix, start=start_after, reverse=reverse or None, limit=page_size)
         if start_after and not prefix:
@@ -289,6 +359,22 @@ class Bucket:
             return None
         return answer.etag or ""
 
+    def _prolong_if(self, key: str, etag: str, ttl: int, deadline: float) -> str | None:
+        request = Request("PATCH", self._path_of(key), {"ttl": str(ttl)})
+        # A key without a value gets 404, which has no ETag.
+        return self._write_if(etag, request, deadline) or None
+
+    def _delete_if(self, key: str, etag: str, deadline: float) -> bool:
+        return self._write_if(etag, Request("DELETE", self._path_of(key)), deadline) is not None
+
+    def _poll(self, key: str, after: str, end: float, timeout_s: float) -> Found | None:
+        """Makes one long poll, which ends by `end`. `None`: there is no news."""
+        # No longer than the timeout of a write, which the node must allow anyway.
+        until = min(end, time.monotonic() + min(self._timeout_s * 0.9, _POLL_MAX_S))
+        request = replace(self._get(key, after), wait_until=until)
+        answer = self._ask(request, max(until, time.monotonic() + WAIT_MIN_S) + timeout_s)
+        return None if has_no_news(request, answer.status) else Found.of_answer(answer)
+
     def _items(self, query: dict[str, str]) -> Iterator[Mapping[str, Any]]:
         while True:
             page = self._ask(Request("GET", self._path_of(), query), self._deadline()).body
@@ -304,6 +390,9 @@ class Bucket:
         """Returns how many siblings the key has now, or 0 if it had too many for one more."""
         expires_at = found.expires_at if ttl is None else None
         request = self._put(key, value, found.context, ttl, expires_at)
+        if found.is_linearizable and not found.values:
+            # The condition "no value" can hold twice, with a delete in between.
+            request = replace(request, may_repeat=False)
         try:
             answer = self._ask(request, deadline)
         except Refused as error:
@@ -317,19 +406,22 @@ class Bucket:
         return siblings
 
     def _get(self, key: str, after: str) -> Request:
+        _arguments.context("after", after)
         query = {**self._parameters("r", "sloppy"), **_query(after=after)}
         return Request("GET", self._path_of(key), query)
 
     def _put(
         self, key: str, value: Any, context: str, ttl: int | None, expires_at: datetime | None
     ) -> Request:
+        _arguments.context("context", context)
+        _arguments.time("expires_at", expires_at)
         header = None
         if expires_at:
             # Older nodes ignore `Expires-At` and use the TTL.
-            ttl = min(max(round(expires_at.timestamp() - time.time()), 1), _TTL_MAX_S)
+            ttl = min(max(round(expires_at.timestamp() - time.time()), 1), _arguments.TTL_MAX_S)
             in_utc = expires_at.astimezone(timezone.utc).isoformat(timespec="milliseconds")
             header = in_utc.replace("+00:00", "Z")
-        query = {**self._parameters("w", "sloppy"), **_query(ttl=ttl)}
+        query = {**self._parameters("w", "sloppy"), **_query(ttl=_arguments.optional_ttl(ttl))}
         body = dumps(value).encode()
         return Request("PUT", self._path_of(key), query, context, body, expires_at=header)
 
@@ -341,6 +433,8 @@ class Bucket:
 
     def _path_of(self, *key: str) -> str:
         """Returns the path of the bucket, or of a key in it."""
+        for name in key:
+            _arguments.name("key", name)
         names = [self._name, *key]
         if "" in names:
             raise Refused("the name of a bucket or key cannot be empty", 400, "bad-key")
@@ -350,17 +444,13 @@ class Bucket:
         return time.monotonic() + self._timeout_s
 
 
-def _checked(etag: str | None) -> str:
-    """Refuses what is no ETag, such as the `None` of an entry from another kind of bucket."""
-    if not (isinstance(etag, str) and etag.isascii() and etag.isdigit()):
-        raise Refused(f"{etag!r} is no ETag of a linearizable bucket", 400, "bad-parameter")
-    return etag
-
-
 def _query(**parameters: object) -> dict[str, str]:
     """Returns the parameters that are set, as text."""
     given = {name: value for name, value in parameters.items() if value not in (None, "")}
-    return {
-        name: str(value).lower() if isinstance(value, bool) else str(value)
-        for name, value in given.items()
-    }
+    return {name: _text(value) for name, value in given.items()}
+
+
+def _text(value: object) -> str:
+    if isinstance(value, float) and value.is_integer():
+        return str(int(value))
+    return str(value).lower() if isinstance(value, bool) else str(value)

@@ -57,5 +57,13 @@ class Unavailable(StarlingError):
         """True if a write may have taken effect, or may still do so. False: it never will."""
 
 
+class Locked(StarlingError):
+    """Another client held the lock until the time to wait was over."""
+
+
+class LockLost(StarlingError):
+    """The lock is no longer held. Another client may have it."""
+
+
 def _restore(kind: type[StarlingError], *args: Any) -> StarlingError:
     return kind.__new__(kind, *args)

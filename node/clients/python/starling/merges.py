@@ -28,6 +28,7 @@ from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Any, Generic, TypeVar
 
+from . import _arguments
 from ._json import JsonNumber, dumps, loads
 from ._process import PerProcess
 
@@ -246,4 +247,5 @@ cart: Merge[dict[str, int]] = _Cart()
 def custom(function: Callable[[Sequence[Any]], Any]) -> Merge[Any]:
     """Makes a merge of a function from concurrent values to one. The application sees what is
     stored, and `None` if there is no value."""
+    _arguments.function("the argument of merges.custom", function)
     return _Custom(function)

@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
+from ._arguments import wrong_type
 from ._json import loads
 from ._process import PerProcess
 from .errors import Refused, Unavailable
@@ -74,6 +75,7 @@ class Answer:
     expires_at: str | None = None
     is_lww: bool = False
     etag: str | None = None
+    is_linearizable: bool = False
 
 
 class Nodes:
@@ -131,6 +133,8 @@ class _Node:
     """One node, with its unused connections."""
 
     def __init__(self, url: str, headers: Mapping[str, str], tls: ssl.SSLContext) -> None:
+        if not isinstance(url, str):
+            raise wrong_type("the address of a node", url, "a str")
         if "starling_access_" in url:
             raise ValueError("an address holds an access token: pass it as `token`")
         parts = urlsplit(url)
@@ -172,9 +176,11 @@ class _Node:
         if failure:
             raise failure
         context = response.getheader("Causal-Context", "")
-        is_lww = response.getheader("Conflict-Policy") == "lww"
+        policy, expires_at = response.getheader("Conflict-Policy"), response.getheader("Expires-At")
         etag = response.getheader("ETag", "").removeprefix("W/").strip('"') or None
-        return Answer(status, context, answer, response.getheader("Expires-At"), is_lww, etag)
+        return Answer(
+            status, context, answer, expires_at, policy == "lww", etag, policy == "linearizable"
+        )
 
     def rest(self) -> None:
         """Lets other nodes be asked first for a while."""

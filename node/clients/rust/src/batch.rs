@@ -13,7 +13,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::nodes::{Answer, Nodes, Problem, Request};
-use crate::{Error, Quorum, RawEntry, Store, json};
+use crate::{Error, Quorum, RawEntry, Store, arguments, json};
 
 /// Most operations that a node accepts in one request.
 const OPERATIONS_MAX: usize = 1000;
@@ -34,7 +34,7 @@ pub struct Operation {
 #[derive(Clone, Debug)]
 enum Kind {
     Get,
-    Put { value: String, ttl_s: Option<u64> },
+    Put { value: String, ttl: Option<Duration> },
     Delete,
 }
 
@@ -66,7 +66,8 @@ impl Store {
         quorum: Quorum,
     ) -> Vec<Result<Outcome, Error>> {
         let mut tasks: Vec<Task<'_>> = operations.iter().map(Task::new).collect();
-        let mut waiting: VecDeque<&mut Task<'_>> = tasks.iter_mut().collect();
+        let mut waiting: VecDeque<&mut Task<'_>> =
+            tasks.iter_mut().filter(|task| task.may_retry()).collect();
         while !waiting.is_empty() {
             let mut part = take_part(&mut waiting);
             send(&self.nodes, &mut part, quorum).await;
@@ -103,12 +104,12 @@ impl Operation {
         value: &impl Serialize,
         context: &str,
     ) -> Result<Self, Error> {
-        Ok(Self::new(bucket, key, context, Kind::Put { value: json::encode(value)?, ttl_s: None }))
+        Ok(Self::new(bucket, key, context, Kind::Put { value: json::encode(value)?, ttl: None }))
     }
 
     /// A write of JSON text. See [`Bucket::put_raw`](crate::Bucket::put_raw).
     pub fn put_raw(bucket: &str, key: &str, value: &RawValue, context: &str) -> Self {
-        Self::new(bucket, key, context, Kind::Put { value: value.get().to_owned(), ttl_s: None })
+        Self::new(bucket, key, context, Kind::Put { value: value.get().to_owned(), ttl: None })
     }
 
     /// A delete. See [`Bucket::delete`](crate::Bucket::delete).
@@ -119,8 +120,8 @@ impl Operation {
     /// Lets the value of a put expire after `time`, in whole seconds. Others stay as they are.
     #[must_use]
     pub fn expiring_after(mut self, time: Duration) -> Self {
-        if let Kind::Put { ttl_s, .. } = &mut self.kind {
-            *ttl_s = Some(time.as_secs());
+        if let Kind::Put { ttl, .. } = &mut self.kind {
+            *ttl = Some(time);
         }
         self
     }
@@ -129,7 +130,7 @@ impl Operation {
         Self { bucket: bucket.to_owned(), key: key.to_owned(), context: context.to_owned(), kind }
     }
 
-    fn encode(&self) -> String {
+    fn encode(&self) -> Result<String, Error> {
         let (kind, context_name) = match self.kind {
             Kind::Get => ("get", "after"),
             Kind::Put { .. } => ("put", "context"),
@@ -138,22 +139,26 @@ impl Operation {
         let quoted = |text: &str| Value::from(text).to_string();
         let mut fields =
             format!(r#""bucket":{},"key":{}"#, quoted(&self.bucket), quoted(&self.key));
-        if !self.context.is_empty() {
+        if !arguments::context(&self.context)?.is_empty() {
             fields += &format!(r#","{context_name}":{}"#, quoted(&self.context));
         }
-        if let Kind::Put { value, ttl_s } = &self.kind {
+        if let Kind::Put { value, ttl } = &self.kind {
+            let ttl_s = ttl.map(arguments::ttl).transpose()?;
             fields.extend(ttl_s.map(|ttl| format!(r#","ttl":{ttl}"#)));
             fields += &format!(r#","value":{value}"#);
         }
-        format!(r#"{{"{kind}":{{{fields}}}}}"#)
+        Ok(format!(r#"{{"{kind}":{{{fields}}}}}"#))
     }
 }
 
 impl<'a> Task<'a> {
     fn new(operation: &'a Operation) -> Self {
         let reason = "this operation was not sent, since the store is unavailable".to_owned();
-        let result = Err(Error::Unavailable { reason, outcome_unknown: false });
-        Self { operation, text: operation.encode(), result }
+        let (text, error) = match operation.encode() {
+            Ok(text) => (text, Error::Unavailable { reason, outcome_unknown: false }),
+            Err(refused) => (String::new(), refused),
+        };
+        Self { operation, text, result: Err(error) }
     }
 
     fn is_write(&self) -> bool {

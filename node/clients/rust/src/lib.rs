@@ -17,12 +17,15 @@
 //!
 //! It runs on tokio. [`Bucket::update`] says how to change a value safely.
 
+mod arguments;
 mod batch;
 mod error;
 mod finite;
+mod follow;
 mod json;
 mod linearizable;
 mod listing;
+mod lock;
 pub mod merges;
 mod nodes;
 mod quorum;
@@ -46,7 +49,9 @@ use tokio::time::Instant;
 
 pub use batch::{Operation, Outcome};
 pub use error::Error;
+pub use follow::Follow;
 pub use listing::Listing;
+pub use lock::{Lock, LockOptions};
 use merges::Merge;
 use nodes::{Nodes, Poll, Request, WAIT_MIN};
 use quorum::parameter;
@@ -206,17 +211,18 @@ impl Bucket {
     ) -> Result<M::Seen, Error> {
         let deadline = self.nodes.deadline();
         let path = self.path_of(key)?;
-        let answer = self.nodes.ask(&self.request_to_read(&path, ""), deadline).await?;
+        let answer = self.nodes.ask(&self.request_to_read(&path, "")?, deadline).await?;
         if answer.is_lww {
             let text = "update cannot merge in a last-write-wins bucket, which drops concurrent \
                         writes: use put, or a bucket that keeps siblings";
             return Err(refused("lww-bucket", text));
         }
+        let is_linearizable = answer.is_linearizable;
         let mut found = RawEntry::of_read(key, answer)?;
         let old = found.decode()?.stored(merge)?;
         let wanted = change(merge.read(&old));
         let mut value = merge.write(old, wanted);
-        let mut siblings = self.write(&found, &value, deadline).await?;
+        let mut siblings = self.write(&found, &value, is_linearizable, deadline).await?;
         while siblings == 0 {
             // The key had too many siblings for one more. The next write replaces them.
             let expires_at = found.expires_at;
@@ -225,7 +231,7 @@ impl Bucket {
                 found.expires_at = expires_at;
             }
             value = merge.merge(vec![found.decode()?.stored(merge)?, value]);
-            siblings = self.write(&found, &value, deadline).await?;
+            siblings = self.write(&found, &value, is_linearizable, deadline).await?;
         }
         if siblings > 1
             && let Ok(found) = self.read(key, "", deadline).await
@@ -234,7 +240,7 @@ impl Bucket {
         {
             // Others wrote at the same time. If this fails, the next update merges.
             value = merged;
-            let _merged_later = self.write(&found, &value, deadline).await;
+            let _merged_later = self.write(&found, &value, is_linearizable, deadline).await;
         }
         Ok(merge.read(&value))
     }
@@ -282,17 +288,11 @@ impl Bucket {
         after: &str,
         wait: Duration,
     ) -> Result<Option<RawEntry>, Error> {
-        let (path, began) = (self.path_of(key)?, Instant::now());
-        let no_news = if after.is_empty() { 404 } else { 304 };
-        // No longer than the timeout of a write, which the node must allow anyway.
-        let longest = (self.nodes.timeout / 10 * 9).min(POLL_MAX);
+        let began = Instant::now();
         loop {
-            let until = Instant::now() + wait.saturating_sub(began.elapsed()).min(longest);
-            let poll = Some(Poll { until, no_news });
-            let request = Request { poll, ..self.request_to_read(&path, after) };
-            let answer = self.nodes.ask(&request, until + self.nodes.timeout).await?;
-            if answer.status != no_news {
-                return RawEntry::of_read(key, answer).map(Some);
+            let left = wait.saturating_sub(began.elapsed());
+            if let Some(found) = self.poll(key, after, left, self.nodes.timeout).await? {
+                return Ok(Some(found));
             }
             // Also after a response that came a moment early.
             if began.elapsed() + WAIT_MIN >= wait {
@@ -330,7 +330,8 @@ impl Bucket {
     }
 
     /// Lets a value expire `time` from now, in whole seconds, without sending it. Returns a
-    /// context.
+    /// context. With an empty `context` it prolongs whatever is there, so renew a lease with
+    /// [`compare_and_prolong`](Self::compare_and_prolong).
     ///
     /// # Errors
     /// [`Error::NotFound`]: it is gone. [`Error::Refused`] with status 409: the key has siblings,
@@ -338,8 +339,11 @@ impl Bucket {
     /// [`Error::Unavailable`].
     pub async fn prolong(&self, key: &str, time: Duration, context: &str) -> Result<String, Error> {
         let path = self.path_of(key)?;
-        let query = self.quorum.of_writes() + &parameter("ttl", Some(time.as_secs()));
-        let request = Request { method: Method::PATCH, context, ..Request::get(&path, query) };
+        let query = self.quorum.of_writes() + &parameter("ttl", Some(arguments::ttl(time)?));
+        // Without a context, a second request could reach a value that was written after the first.
+        let may_repeat = !matches!(context.trim(), "" | "*");
+        let request =
+            Request { method: Method::PATCH, context, may_repeat, ..Request::get(&path, query) };
         let answer = self.nodes.ask(&request, self.nodes.deadline()).await?;
         if answer.status == 404 {
             return Err(Error::NotFound { key: key.to_owned() });
@@ -367,12 +371,35 @@ impl Bucket {
 
     async fn read(&self, key: &str, after: &str, deadline: Instant) -> Result<RawEntry, Error> {
         let path = self.path_of(key)?;
-        RawEntry::of_read(key, self.nodes.ask(&self.request_to_read(&path, after), deadline).await?)
+        RawEntry::of_read(
+            key,
+            self.nodes.ask(&self.request_to_read(&path, after)?, deadline).await?,
+        )
     }
 
-    fn request_to_read<'a>(&self, path: &'a str, after: &str) -> Request<'a> {
+    /// Makes one long poll of at most `wait`, with `timeout` on top. `None`: there is no news.
+    async fn poll(
+        &self,
+        key: &str,
+        after: &str,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<Option<RawEntry>, Error> {
+        let path = self.path_of(key)?;
+        let no_news = if after.is_empty() { 404 } else { 304 };
+        // No longer than the timeout of a write, which the node must allow anyway.
+        let wait = wait.min(self.nodes.timeout / 10 * 9).min(POLL_MAX);
+        let poll = Some(Poll { until: Instant::now() + wait, no_news });
+        let request = Request { poll, ..self.request_to_read(&path, after)? };
+        let answer =
+            self.nodes.ask(&request, Instant::now() + wait.max(WAIT_MIN) + timeout).await?;
+        (answer.status != no_news).then(|| RawEntry::of_read(key, answer)).transpose()
+    }
+
+    fn request_to_read<'a>(&self, path: &'a str, after: &str) -> Result<Request<'a>, Error> {
+        let after = arguments::context(after)?;
         let after = parameter("after", (!after.is_empty()).then(|| escaped(after)));
-        Request::get(path, self.quorum.of_reads() + &after)
+        Ok(Request::get(path, self.quorum.of_reads() + &after))
     }
 
     /// Replaces what was `found`. Returns how many siblings the key has now, or 0 if it had too
@@ -381,12 +408,15 @@ impl Bucket {
         &self,
         found: &RawEntry,
         value: &impl Serialize,
+        is_linearizable: bool,
         deadline: Instant,
     ) -> Result<u64, Error> {
         let path = self.path_of(&found.key)?;
         let kept = || Some(Expiry::At(found.expires_at.as_ref()?.parse().ok()?));
-        let put = self.request_to_put(&path, json::encode(value)?, self.expiry.or_else(kept));
-        let request = Request { context: &found.context, may_repeat: true, ..put };
+        let put = self.request_to_put(&path, json::encode(value)?, self.expiry.or_else(kept))?;
+        // The condition "no value" can hold twice, with a delete in between.
+        let may_repeat = !(is_linearizable && found.values.is_empty());
+        let request = Request { context: &found.context, may_repeat, ..put };
         match self.nodes.ask(&request, deadline).await {
             Ok(answer) => {
                 let written: Value = answer.parse().unwrap_or_default();
@@ -403,19 +433,30 @@ impl Bucket {
 
     async fn put_text(&self, key: &str, value: String, context: &str) -> Result<String, Error> {
         let path = self.path_of(key)?;
-        let request = Request { context, ..self.request_to_put(&path, value, self.expiry) };
+        let request = Request { context, ..self.request_to_put(&path, value, self.expiry)? };
         Ok(self.nodes.ask(&request, self.nodes.deadline()).await?.context)
     }
 
-    fn request_to_put<'a>(&self, path: &'a str, value: String, end: Option<Expiry>) -> Request<'a> {
+    fn request_to_put<'a>(
+        &self,
+        path: &'a str,
+        value: String,
+        end: Option<Expiry>,
+    ) -> Result<Request<'a>, Error> {
         let (ttl_s, expires_at) = match end {
             None => (None, None),
-            Some(Expiry::After(time)) => (Some(time.as_secs()), None),
+            Some(Expiry::After(time)) => (Some(arguments::ttl(time)?), None),
             // Older nodes ignore `Expires-At` and use the TTL.
             Some(Expiry::At(time)) => (Some(seconds_until(time)), Some(format!("{time:.3}"))),
         };
         let get = Request::get(path, self.quorum.of_writes() + &parameter("ttl", ttl_s));
-        Request { method: Method::PUT, value: value.into(), expires_at, may_repeat: false, ..get }
+        Ok(Request {
+            method: Method::PUT,
+            value: value.into(),
+            expires_at,
+            may_repeat: false,
+            ..get
+        })
     }
 
     fn path(&self) -> Result<String, Error> {

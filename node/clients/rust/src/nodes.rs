@@ -92,6 +92,7 @@ pub(crate) struct Answer {
     pub(crate) expires_at: Option<String>,
     /// True if the key is in a last-write-wins bucket.
     pub(crate) is_lww: bool,
+    pub(crate) is_linearizable: bool,
     pub(crate) etag: Option<String>,
     pub(crate) body: Box<RawValue>,
 }
@@ -203,7 +204,8 @@ impl Nodes {
         // So that clients spread over the nodes.
         let first = getrandom::u32().unwrap_or_default() as usize % nodes.len();
         nodes.rotate_left(first);
-        Ok(Self { nodes, timeout })
+        // `Duration::MAX` would overflow the deadline of a call.
+        Ok(Self { nodes, timeout: timeout.min(Duration::from_secs(crate::TTL_MAX_S)) })
     }
 
     /// Returns the end of a call that begins now.
@@ -217,6 +219,7 @@ impl Nodes {
         request: &Request<'_>,
         deadline: Instant,
     ) -> Result<Answer, Error> {
+        crate::arguments::context(request.context)?;
         let mut last = "no time was left".to_owned();
         let mut is_unknown = false;
         let mut turns = self.in_turn(deadline);
@@ -388,12 +391,13 @@ impl Node {
         let context = header("causal-context").unwrap_or_default().to_owned();
         let expires_at = header("expires-at").map(str::to_owned);
         let is_lww = header("conflict-policy") == Some("lww");
+        let is_linearizable = header("conflict-policy") == Some("linearizable");
         let etag = header("etag").map(|tag| tag.trim_start_matches("W/").replace('"', ""));
         let body = answer.into_body();
         self.state().unused.push((sender, Instant::now()));
         // This fails for the page of a proxy, which is no JSON.
         let body = serde_json::from_slice(if status == 304 { b"null" } else { &body[..] })?;
-        Ok(Answer { status, context, expires_at, is_lww, etag, body })
+        Ok(Answer { status, context, expires_at, is_lww, is_linearizable, etag, body })
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {
