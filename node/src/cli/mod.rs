@@ -28,6 +28,7 @@ mod import;
 mod init;
 mod keys;
 mod list;
+mod lock;
 mod node_file;
 mod node_url;
 mod progress;
@@ -128,6 +129,8 @@ enum Command {
     Delete(keys::DeleteArgs),
     /// Set a new TTL on a value, without resending the value
     Prolong(keys::ProlongArgs),
+    /// Run a command while holding a lock in a linearizable bucket
+    Lock(lock::Args),
     /// List the keys of a bucket, or those with a prefix, with their values
     List(list::Args),
     /// List the buckets, with the number and size of their keys
@@ -177,6 +180,9 @@ enum Command {
     /// Run the bare server that `bench --bare` compares with
     #[command(hide = true)]
     BenchBare(bench::BareArgs),
+    /// Run a process that `lock` starts
+    #[command(hide = true, subcommand)]
+    Guard(lock::Stage),
 }
 
 /// Runs the command that the process's arguments name.
@@ -194,6 +200,11 @@ pub fn main() -> ExitCode {
         Command::Put(args) => keys::put(&args),
         Command::Delete(args) => keys::delete(&args),
         Command::Prolong(args) => keys::prolong(&args),
+        Command::Lock(args) => match lock::run(&args) {
+            Ok(code) => return ExitCode::from(code),
+            Err(failure) => Err(failure),
+        },
+        Command::Guard(stage) => return ExitCode::from(lock::run_stage(&stage)),
         Command::List(args) => list::run(&args),
         Command::Buckets(args) => buckets::run(&args),
         Command::Export(args) => export::run(&args),

@@ -1,0 +1,148 @@
+//! `starling lock BUCKET KEY -- COMMAND`: runs a command while it holds a lock.
+//!
+//! ```text
+//! starling lock      acquires and renews the lease, and receives signals
+//!   └ guard          ends the command and its descendants when its orders stop coming
+//!       └ COMMAND    in the process group of `starling lock`, so it can use the terminal
+//! ```
+//!
+//! Either of the first two ends the command if the other is killed or paused. The lock is released
+//! only when no descendant is left.
+
+use std::cell::Cell;
+use std::ffi::OsString;
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+use super::node_url::NodeUrl;
+use super::{Exit, Failure, block_on, note};
+use crate::http::query;
+use crate::runtime::time;
+
+mod guard;
+mod lease;
+mod signals;
+mod tree;
+
+use guard::{Guard, Order};
+pub(super) use guard::{Stage, run as run_stage};
+use lease::{Held, Lease};
+use signals::Signals;
+
+/// Exit code after the lock was lost: `EX_TEMPFAIL` of sysexits.h.
+const LOST: u8 = 75;
+
+/// Time between two looks at the clock, the signals and the child processes.
+const TICK: Duration = Duration::from_millis(10);
+
+/// Arguments of `starling lock`.
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// Name of a linearizable bucket
+    bucket: String,
+    /// Name of the lock's key
+    key: String,
+    /// The command and its arguments. It gets the fencing token in FENCING_TOKEN
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+    /// Nodes of the cluster, separated by commas. With several, the lock outlasts the loss of one
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    #[arg(default_value = "http://127.0.0.1:8001")]
+    node: Vec<NodeUrl>,
+    /// Seconds after which the lock is free if this process dies
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=lease::TTL_MAX_S))]
+    ttl: u32,
+    /// Wait at most this long for the lock, such as 30s, or 0 [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = parse_wait)]
+    wait: Option<Duration>,
+    /// Text that is stored with the lock, for people who read the key
+    #[arg(long, value_name = "TEXT")]
+    owner: Option<String>,
+}
+
+fn parse_wait(text: &str) -> Result<Duration, &'static str> {
+    let zero = matches!(text, "0" | "0s" | "0ms").then_some(Duration::ZERO);
+    zero.or_else(|| query::wait(text)).ok_or("use a time such as 30s or 500ms, or 0")
+}
+
+/// Returns the exit code of the command, or [`LOST`].
+pub(super) fn run(args: &Args) -> Result<u8, Failure> {
+    block_on(async {
+        let lease = Lease::new(args);
+        let on_wait = || {
+            if io::stderr().is_terminal() {
+                note(&format!("waiting for the lock {}", lease.name()));
+            }
+        };
+        let Some(held) = lease.acquire(args.wait.unwrap_or(Duration::MAX), on_wait).await? else {
+            let message = format!("another client holds the lock {}", lease.name());
+            return Err(Failure { exit: Exit::NothingNew, message });
+        };
+        let code = run_command(args, &lease, &held).await;
+        if let Err(failure) = lease.release(&held).await
+            && !matches!(code, Ok(LOST))
+        {
+            note(&format!("starling: the lock is left to expire: {}", failure.message));
+        }
+        code.map_err(|error| Failure::unavailable(format!("cannot start the command: {error}")))
+    })
+}
+
+/// Runs the command, and renews the lease until no process of the command is left.
+async fn run_command(args: &Args, lease: &Lease<'_>, held: &Held) -> io::Result<u8> {
+    let mut signals = Signals::catch()?;
+    // SIGKILL then comes an eighth of the TTL before the lease expires.
+    let grace = lease.ttl() / 8;
+    let mut guard = Guard::start(&args.command, held.token, held.lost_at.get(), grace)?;
+    // The guard acts on the last time that it was told, so only that time counts.
+    let told = Cell::new(held.lost_at.get());
+    let cause = tokio::select! {
+        biased;
+        ended = supervise(&mut guard, &mut signals, held, &told) => match ended {
+            Ok(code) => return Ok(code),
+            Err(cause) => cause,
+        },
+        cause = lease.keep(held) => cause,
+    };
+    guard.stop(now().min(told.get()) + grace).await;
+    note(&format!("starling: lost the lock {}, and ended the command: {cause}", lease.name()));
+    Ok(LOST)
+}
+
+/// Passes signals and renewals on to the guard. Returns the exit code of the command, or why the
+/// command must end.
+async fn supervise(
+    guard: &mut Guard,
+    signals: &mut Signals,
+    held: &Held,
+    told: &Cell<Duration>,
+) -> Result<u8, String> {
+    let is_gone = |error| format!("the guard of the command has failed: {error}");
+    loop {
+        let (code, lost_at) = (guard.exit_code().map_err(is_gone)?, held.lost_at.get());
+        if lost_at != told.get() {
+            guard.send(Order::RunUntil(lost_at)).map_err(is_gone)?;
+        }
+        // After the order: if that came too late, the guard may have ended the command.
+        if now() >= told.get() {
+            return Err(held.cause());
+        } else if let Some(code) = code {
+            return Ok(code);
+        }
+        told.set(lost_at);
+        for signal in signals.take() {
+            guard.send(Order::Signal(signal)).map_err(is_gone)?;
+        }
+        time::sleep(TICK).await;
+    }
+}
+
+/// Reads a monotonic clock that all processes share. On Linux it also runs during a suspend.
+fn now() -> Duration {
+    #[cfg(target_os = "linux")]
+    let clock = rustix::time::ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    let clock = rustix::time::ClockId::Monotonic;
+    Duration::try_from(rustix::time::clock_gettime(clock)).unwrap_or_default()
+}
