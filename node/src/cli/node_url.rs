@@ -126,8 +126,19 @@ pub(super) async fn ask_with(
     let deadline = time::now() + timeout;
     let address = addresses::choose(&node.at.to_string(), deadline).await?;
     let credentials = node.credentials(address, deadline).await?;
+    let is_write = !request.method.is_safe();
     let answer = credentials.client(address).send_with(request, headers, deadline).await;
-    answer.map_err(|error| no_response(&error))
+    answer.map_err(|error| match error {
+        ClientError::Broken { .. } | ClientError::Deadline { sent: true, .. } if is_write => {
+            let hint = "it may have taken effect: check that before you run the command again";
+            Failure::unavailable(format!("{error}\n  {hint}"))
+        }
+        ClientError::Broken { .. }
+        | ClientError::Deadline { .. }
+        | ClientError::Invalid { .. }
+        | ClientError::Connect { .. }
+        | ClientError::TooLarge { .. } => no_response(&error),
+    })
 }
 
 /// Makes a failure of a request that got no response.
