@@ -18,10 +18,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::encryption::new_secret;
 use super::{BUSY_MACHINE, Processes, free_row, ports, serve, until};
 
+mod actors;
 mod generated;
 mod limits;
+mod lock_command;
+mod locks;
 mod mock;
+mod outages;
 mod packages;
+mod proxy;
 mod rust;
 mod values;
 

@@ -26,7 +26,7 @@ async fn start() -> Processes {
     processes
 }
 
-async fn all_vote(node: SocketAddr) {
+pub(crate) async fn all_vote(node: SocketAddr) {
     until("all partitions vote", async || {
         let work = send(node, "GET /v1/cluster/work", "", "").await.1.to_string();
         if work.contains("all partitions vote") { Ok(()) } else { Err(work) }

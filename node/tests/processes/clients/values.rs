@@ -24,7 +24,7 @@ struct Fixture {
 impl Fixture {
     fn run(test: impl AsyncFnOnce(Self)) {
         task::block_on(1, async {
-            let settings = "replication: {n: 1}\nbuckets: {lww: {conflicts: lww}}";
+            let settings = "replication: {n: 1}\nbuckets: {lww: {conflicts: lww}, cas: {conflicts: linearizable}}";
             let node = Processes::start_each(&[settings]).await;
             let options = Options { timeout: Duration::from_secs(90), ..Options::default() };
             let store = Store::new(&[format!("http://{}", node.http[0])], options).unwrap();

@@ -15,6 +15,12 @@ const { etag, expiresAt } = await keys.get("node");
 assert.equal(etag, second);
 assert.equal(await keys.compareAndSet("node", first, 3), null);
 
+const lease = await keys.create("node lease", 1, { ttl: 30 });
+const renewed = await keys.compareAndProlong("node lease", lease, 999);
+assert.equal(await keys.compareAndProlong("node lease", lease, 999), null);
+assert.equal(await keys.compareAndDelete("node lease", renewed), true);
+assert.equal(await keys.compareAndProlong("node lease", renewed, 999), null);
+
 const adding = Array.from({ length: 8 }, () => keys.update("node", (count) => count + 1));
 assert.deepEqual((await Promise.all(adding)).sort(), [1, 2, 3, 4, 5, 6, 7, 8]);
 const last = await keys.get("node");

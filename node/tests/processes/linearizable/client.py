@@ -48,8 +48,16 @@ keys.put("stock/milk", 5)
 assert sorted(left for left in race(sell_one) if left is not None) == [0, 1, 2, 3, 4]
 assert sorted(race(lambda _: recipes.next_number("invoices"))) == list(range(1, 9))
 (token,) = filter(None, race(lambda owner: recipes.acquire("job", owner)))
-renewed = recipes.renew("job", "me", token)
+renewed = recipes.renew("job", token)
 assert int(renewed) > int(token)
-assert recipes.renew("job", "me", token) is None
+assert recipes.renew("job", token) is None
 assert recipes.release("job", renewed)
-assert int(recipes.acquire("job", "next")) > int(renewed)
+assert recipes.renew("job", renewed) is None
+successor = recipes.acquire("job", "next")
+assert int(successor) > int(renewed)
+assert recipes.renew("job", renewed) is None
+assert keys.get("lease/job").etag == successor
+
+tokens = []
+race(lambda _: recipes.run_alone("report", tokens.append))
+assert len(tokens) == 8 and tokens == sorted(set(tokens))

@@ -1,0 +1,121 @@
+//! What `starling lock` does with its command: input, exit codes, signals and descendants.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+use starling::runtime::task;
+
+use super::actors::{cluster, send_signal, store, urls};
+
+/// `starling lock`, whose command is a shell script.
+struct Run {
+    child: Child,
+    stdout: BufReader<ChildStdout>,
+}
+
+impl Run {
+    fn start(urls: &str, arguments: &str, script: &str) -> Self {
+        Self::start_after("", urls, arguments, script)
+    }
+
+    /// `setup` runs in the shell that then becomes `starling lock`.
+    fn start_after(setup: &str, urls: &str, arguments: &str, script: &str) -> Self {
+        let line = format!("{setup}\nexec \"$0\" lock {arguments} --node {urls} -- sh -c \"$1\"");
+        let mut command = Command::new("sh");
+        command.args(["-c", &line, env!("CARGO_BIN_EXE_starling"), script]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        Self { stdout: BufReader::new(child.stdout.take().unwrap()), child }
+    }
+
+    fn line(&mut self) -> String {
+        let mut line = String::new();
+        self.stdout.read_line(&mut line).unwrap();
+        line.trim().to_owned()
+    }
+
+    /// Returns the exit code and the rest of the output. The output ends only when all descendants
+    /// have ended, since each has it open.
+    fn end(mut self) -> (Option<i32>, String) {
+        let mut text = String::new();
+        self.stdout.read_to_string(&mut text).unwrap();
+        let done = self.child.wait_with_output().unwrap();
+        (done.status.code(), text + &String::from_utf8_lossy(&done.stderr))
+    }
+}
+
+#[test]
+fn command_gets_input_token_and_signals_and_gives_its_exit_code() {
+    task::block_on(1, async {
+        let node = cluster(1).await;
+        let (urls, locks) = (urls(&node), store(&urls(&node), 60).bucket("cas"));
+        let script = "echo $FENCING_TOKEN; read code; exit $code";
+        let mut run = Run::start(&urls, "cas k --owner ada --ttl 600", script);
+        let (token, held) = (run.line(), locks.get_raw("k").await.unwrap());
+        assert_eq!(Some(token), held.etag);
+        assert!(held.values[0].get().contains(r#""owner":"ada""#));
+        for (arguments, code, says) in [
+            ("cas k --wait 0", 4, "another client holds the lock cas/k"),
+            ("cas k --wait 200ms", 4, "another client holds"),
+            ("lww k", 64, "the bucket lww is not linearizable"),
+            ("cas k --ttl 0", 64, "--ttl"),
+        ] {
+            let (found, text) = Run::start(&urls, arguments, "echo ran").end();
+            assert!(
+                found == Some(code) && text.contains(says) && !text.contains("ran\n"),
+                "{text}"
+            );
+        }
+        run.child.stdin.take().unwrap().write_all(b"7\n").unwrap();
+        assert_eq!(run.end(), (Some(7), String::new()));
+        assert!(locks.get_raw("k").await.unwrap().values.is_empty());
+
+        let mut missing = Command::new(env!("CARGO_BIN_EXE_starling"));
+        missing.args(["lock", "cas", "k", "--node", &urls, "--", "/no/such/program"]);
+        assert_eq!(missing.output().unwrap().status.code(), Some(127));
+
+        let script = "trap 'echo usr1' USR1; echo ready; while :; do sleep 0.05; done";
+        let mut run = Run::start_after("trap '' HUP", &urls, "cas k --wait 0", script);
+        assert_eq!(run.line(), "ready");
+        if cfg!(target_os = "linux") {
+            send_signal("HUP", run.child.id());
+        }
+        send_signal("USR1", run.child.id());
+        assert_eq!(run.line(), "usr1");
+        send_signal("TERM", run.child.id());
+        assert_eq!(run.end().0, Some(128 + 15));
+        assert!(locks.get_raw("k").await.unwrap().values.is_empty());
+    })
+    .unwrap();
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn no_descendant_outlives_the_lock() {
+    /// Leaves an orphan in a session of its own, which ignores SIGTERM and prints the guard's id.
+    const SCRIPT: &str = "trap '' TERM; (setsid sh -c \"echo $PPID; sleep 60; echo survived\" &)
+                          read line";
+    task::block_on(1, async {
+        let node = cluster(1).await;
+        let (urls, locks) = (urls(&node), store(&urls(&node), 60).bucket("cas"));
+        for (end, code, says) in [
+            ("exit", Some(0), ""),
+            ("delete", Some(75), "its key was deleted or replaced"),
+            ("kill", None, ""),
+            ("kill-guard", Some(75), "the guard of the command has failed"),
+        ] {
+            let mut run = Run::start(&urls, &format!("cas {end} --ttl 4"), SCRIPT);
+            let (guard, mut stdin) = (run.line(), run.child.stdin.take().unwrap());
+            match end {
+                "exit" => stdin.write_all(b"\n").unwrap(),
+                "delete" => locks.delete(end, "").await.unwrap(),
+                "kill" => run.child.kill().unwrap(),
+                _ => send_signal("KILL", guard),
+            }
+            let (found, text) = run.end();
+            assert!(found == code && text.contains(says), "{end}: {found:?} {text}");
+            assert!(!text.contains("survived"), "{end}");
+        }
+    })
+    .unwrap();
+}

@@ -1,0 +1,96 @@
+//! A proxy in front of a real node. It loses responses to writes that the node has applied.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+/// Each key that goes through the proxy begins so, which finds it in a path and in a batch.
+pub(super) const PREFIX: &str = "key-";
+
+#[derive(Clone)]
+pub(super) struct Proxy {
+    pub(super) url: String,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    writes: BTreeMap<String, Writes>,
+    is_cut: bool,
+}
+
+/// The writes of one key.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Writes {
+    pub(super) sent: usize,
+    /// Those with status 200. The first, third and so on lose their response.
+    pub(super) applied: usize,
+}
+
+impl Proxy {
+    pub(super) fn start(node: SocketAddr) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let proxy = Self { url, state: Arc::default() };
+        let shared = proxy.clone();
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let shared = shared.clone();
+                thread::spawn(move || shared.serve(client, node));
+            }
+        });
+        proxy
+    }
+
+    pub(super) fn writes(&self, key: &str) -> Writes {
+        self.state.lock().unwrap().writes.get(key).copied().unwrap_or_default()
+    }
+
+    /// From now on, requests go nowhere and get no response.
+    pub(super) fn cut(&self) {
+        self.state.lock().unwrap().is_cut = true;
+    }
+
+    fn serve(&self, client: TcpStream, node: SocketAddr) -> io::Result<()> {
+        let (mut client, mut node) =
+            (BufReader::new(client), BufReader::new(TcpStream::connect(node)?));
+        loop {
+            let request = message(&mut client)?;
+            if self.state.lock().unwrap().is_cut {
+                continue;
+            }
+            node.get_mut().write_all(request.as_bytes())?;
+            let response = message(&mut node)?;
+            if !request.starts_with("GET ") && self.loses(&request, &response) {
+                return Ok(());
+            }
+            client.get_mut().write_all(response.as_bytes())?;
+        }
+    }
+
+    fn loses(&self, write: &str, response: &str) -> bool {
+        let key = write[write.find(PREFIX).unwrap()..].split(['?', ' ', '"']).next().unwrap();
+        let mut state = self.state.lock().unwrap();
+        let writes = state.writes.entry(key.to_owned()).or_default();
+        let is_applied = response.starts_with("HTTP/1.1 200");
+        writes.sent += 1;
+        writes.applied += usize::from(is_applied);
+        is_applied && writes.applied % 2 == 1
+    }
+}
+
+/// Reads a request or a response.
+fn message(stream: &mut BufReader<TcpStream>) -> io::Result<String> {
+    let mut text = String::new();
+    while !text.ends_with("\r\n\r\n") {
+        if stream.read_line(&mut text)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    let length = |line: &str| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok();
+    let length = text.lines().find_map(length).unwrap_or(0);
+    stream.take(length).read_to_string(&mut text)?;
+    Ok(text)
+}
