@@ -14,6 +14,8 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
+
 use super::node_url::NodeUrl;
 use super::{Exit, Failure, block_on, note};
 use crate::http::query;
@@ -39,8 +41,10 @@ const TICK: Duration = Duration::from_millis(10);
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// Name of a linearizable bucket
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     bucket: String,
     /// Name of the lock's key
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     key: String,
     /// The command and its arguments. It gets the fencing token in FENCING_TOKEN
     #[arg(last = true, required = true)]

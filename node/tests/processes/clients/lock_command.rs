@@ -59,6 +59,7 @@ fn command_gets_input_token_and_signals_and_gives_its_exit_code() {
             ("cas k --wait 200ms", 4, "another client holds"),
             ("lww k", 64, "the bucket lww is not linearizable"),
             ("cas k --ttl 0", 64, "--ttl"),
+            ("cas ''", 64, "<KEY>"),
         ] {
             let (found, text) = Run::start(&urls, arguments, "echo ran").end();
             assert!(

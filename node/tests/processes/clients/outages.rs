@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use starling::runtime::task;
+use starling_client::merges::Counter;
 
 use super::actors::{Actor, Log, cluster, languages, store, urls};
 use super::proxy::{PREFIX, Proxy};
@@ -14,8 +15,10 @@ type Outcome = (&'static str, usize);
 
 const ONCE: Outcome = ("unknown", 1);
 const NO_CONDITIONS: Outcome = ("refused", 1);
-/// The second write makes an equal sibling, or renews the same value.
+/// The second write renews the same value.
 const REPEATED: Outcome = ("done", 2);
+/// The second write makes an equal sibling. A third merges the two, and is repeated too.
+const MERGED: Outcome = ("done", 4);
 /// The second write names a version, which the first has replaced.
 const REPEATED_IN_VAIN: Outcome = ("unknown", 2);
 
@@ -30,8 +33,8 @@ const CALLS: [(&str, [Outcome; 3]); 16] = [
     ("prolong", [ONCE; 3]),
     ("prolong_all", [ONCE; 3]),
     ("prolong_context", [REPEATED, REPEATED, REPEATED_IN_VAIN]),
-    ("merge", [REPEATED, ("refused", 0), REPEATED_IN_VAIN]),
-    ("merge_new", [REPEATED, ("refused", 0), ONCE]),
+    ("merge", [MERGED, ("refused", 0), REPEATED_IN_VAIN]),
+    ("merge_new", [MERGED, ("refused", 0), ONCE]),
     ("create", [NO_CONDITIONS, NO_CONDITIONS, ONCE]),
     ("update", [NO_CONDITIONS, NO_CONDITIONS, ONCE]),
     ("set_if", [NO_CONDITIONS, NO_CONDITIONS, ONCE]),
@@ -65,9 +68,11 @@ fn only_harmless_writes_are_repeated_after_a_lost_response() {
         let text = log.text();
         for (key, (outcome, count)) in expected {
             let said = text.split(&format!("{key} ")).nth(1).unwrap().lines().next().unwrap();
-            // After a repeat, `update` merges the two siblings with one more write.
-            let merges = usize::from(key.contains("siblings-merge"));
-            assert_eq!((said, proxy.writes(&key).sent), (outcome, count + merges), "{key}");
+            assert_eq!((said, proxy.writes(&key).sent), (outcome, count), "{key}");
+            if (outcome, count) == MERGED {
+                let entry = direct.bucket("siblings").get(&key).await.unwrap();
+                assert_eq!(entry.merged(&Counter).unwrap(), 1, "{key}");
+            }
         }
 
         for bucket in BUCKETS {
