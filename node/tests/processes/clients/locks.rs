@@ -164,7 +164,13 @@ fn rust_client_renews_by_etag_and_names_the_cause_of_a_refusal() {
         assert!(keys.compare_and_delete("k", &second).await.unwrap());
         assert_eq!(keys.compare_and_prolong("k", &second, minute).await.unwrap(), None);
 
-        let lock = keys.lock("k", options.ttl(Duration::from_secs(TTL_S))).await.unwrap().unwrap();
+        // In a task, since the futures must be `Send`.
+        let (locks, options) = (keys.clone(), options.ttl(Duration::from_secs(TTL_S)));
+        let acquired = task::spawn(async move {
+            assert!(locks.follow("k").next().await.unwrap().values.is_empty());
+            locks.lock("k", options).await
+        });
+        let lock = acquired.await.unwrap().unwrap().unwrap();
         keys.delete("k", "").await.unwrap();
         assert_eq!(lock.lost().await, "its key was deleted or replaced");
         assert!(!lock.release().await);
