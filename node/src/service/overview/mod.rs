@@ -12,6 +12,7 @@
 //! and without a page nothing is asked. A node that does not answer in time is shown as such.
 
 mod findings;
+mod majorities;
 mod quarantine;
 mod report;
 mod traffic;
@@ -309,6 +310,11 @@ impl Observer {
         let quorums = self.quorums(view, &nodes);
         let state = State { nodes, ring, quorums };
         let mut findings = findings::findings(&state);
+        if self.ring.replica().has_registers() {
+            // Only a lost quorum of all buckets is worse.
+            let at = usize::from(state.quorums.short > 0);
+            findings.splice(at..at, majorities::finding(view.ring(), &state.nodes));
+        }
         for (node, quarantined) in state.nodes.iter().zip(quarantined) {
             findings.extend(quarantined.findings(&node.name));
         }

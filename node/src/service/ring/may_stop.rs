@@ -10,6 +10,7 @@ use futures_util::future::join;
 use super::RingKeeper;
 use super::condition::Condition;
 use crate::domain::quorum::{Level, Need, Slots};
+use crate::domain::register::tally::majorities;
 use crate::domain::ring::{DatacenterId, PartitionId, Ring};
 use crate::runtime::mutant;
 
@@ -24,14 +25,18 @@ impl RingKeeper {
         self.reasons(name, needs).await
     }
 
-    /// The same for reads and writes of these levels, in the datacenter of that node.
+    /// The same for reads and writes of these levels, in the datacenter of that node, and for
+    /// the majorities of linearizable buckets.
     pub(crate) async fn reasons_to_stay_for(
         &self,
         name: &str,
         (r, w): (Level, Level),
     ) -> Option<Vec<String>> {
+        let has_registers = self.replica.has_registers() && !mutant("may-stop-ignores-majorities");
         let needs = |ring: &Ring, at| {
-            [ring.record().read_needs(r, Some(at)), ring.record().write_needs(w, Some(at))].concat()
+            let (record, at) = (ring.record(), Some(at));
+            let majorities = if has_registers { majorities(record, at) } else { Vec::new() };
+            [record.read_needs(r, at), record.write_needs(w, at), majorities].concat()
         };
         self.reasons(name, needs).await
     }
