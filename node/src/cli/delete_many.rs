@@ -1,12 +1,15 @@
 //! `starling delete BUCKET --prefix` and `--all`: lists keys, and deletes each page in a batch.
 //!
-//! Each delete has the context of the listing. So it can be repeated, and a value that is written
-//! after its key was listed is not replaced.
+//! Each delete has the context of the listing. So a value that is written after its key was listed
+//! stays, and its key does not count as deleted. Only where the last write wins is the delete a later
+//! write that replaces it.
 
 use std::time::Duration;
 
 use axum::http::Method;
-use serde_json::json;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use starling_api::data::{Item, Results};
 
 use super::credentials::given_token;
@@ -14,6 +17,7 @@ use super::export::{PATIENCE, PAUSE};
 use super::list::{Pages, TIMEOUT, unexpected};
 use super::node_url::{NodeUrl, ask, failure};
 use super::progress::Progress;
+use super::status::counted;
 use super::{Exit, Failure, note, print};
 use crate::client::Request;
 use crate::domain::access::rights::Right;
@@ -23,6 +27,9 @@ use crate::runtime::time;
 
 /// The most bytes of keys and contexts in one batch. JSON may make them six times as long.
 const BATCH_BYTES: usize = 1 << 20;
+
+/// The most reads in one batch. Its response has room for as many keys of the largest size.
+const READS_MAX: usize = 3;
 
 /// Time between two lines of progress if stderr is no terminal.
 const LOG_EVERY: Duration = Duration::from_secs(10);
@@ -40,22 +47,51 @@ pub(super) struct Deletion<'a> {
     pub(super) json: bool,
 }
 
+/// The listed keys so far.
+#[derive(Default)]
+struct Count {
+    deleted: usize,
+    /// Those that have a newer value.
+    kept: usize,
+}
+
+/// The result of one operation.
+#[derive(Deserialize)]
+struct Done {
+    status: u16,
+    #[serde(default)]
+    detail: String,
+    /// A number after a write, and a list after a read.
+    siblings: Option<Box<RawValue>>,
+}
+
 impl Deletion<'_> {
     pub(super) async fn run(&self) -> Result<Exit, Failure> {
         self.check_rights()?;
-        let mut count = 0;
+        let mut count = Count::default();
         self.delete_all(&mut count).await.map_err(|mut failed| {
+            let count = count.deleted;
             if count > 0 && !self.dry_run && !failed.message.is_empty() {
                 failed.message +=
                     &format!("\n  {count} keys were deleted; run it again for the rest");
             }
             failed
         })?;
+        let Count { deleted: count, kept } = count;
         let done = if self.dry_run { "would delete" } else { "deleted" };
         let keys = if count == 1 { "key" } else { "keys" };
         match self.json {
-            true => print(&format!("{}\n", json!({"keys": count, "dry_run": self.dry_run})))?,
+            true => {
+                let mut summary = json!({"keys": count, "dry_run": self.dry_run});
+                if kept > 0 {
+                    summary["kept"] = kept.into();
+                }
+                print(&format!("{summary}\n"))?;
+            }
             false => note(&format!("{done} {count} {keys} of {}", self.name())),
+        }
+        if kept > 0 && !self.json {
+            note(&format!("kept {} that clients wrote meanwhile", counted(kept as u64, "key")));
         }
         Ok(Exit::Ok)
     }
@@ -80,7 +116,7 @@ impl Deletion<'_> {
         }
     }
 
-    async fn delete_all(&self, count: &mut usize) -> Result<(), Failure> {
+    async fn delete_all(&self, count: &mut Count) -> Result<(), Failure> {
         let prefix = Some(self.prefix).filter(|prefix| !prefix.is_empty());
         // The default R may be one, and a single replica may lack a key.
         let parameters = [("prefix", prefix), ("keys_only", Some("true")), ("r", Some("quorum"))];
@@ -97,17 +133,20 @@ impl Deletion<'_> {
             let items: Vec<Item> =
                 items.collect::<Result<_, _>>().map_err(|error| unexpected(self.node, &error))?;
             for batch in batches(&items) {
+                let mut kept = 0;
                 if !self.dry_run {
-                    retry(|| self.delete(batch)).await?;
+                    let contested = retry(|| self.delete(batch)).await?;
+                    kept = retry(|| self.count_values(&contested)).await?;
                 } else if !self.json {
                     let lines = batch.iter().map(|item| format!("{}\n", Printable(&item.key)));
                     Progress::aside(|| print(&lines.collect::<String>()))?;
                 }
-                *count += batch.len();
+                (count.deleted, count.kept) =
+                    (count.deleted + batch.len() - kept, count.kept + kept);
             }
             let Some(next) = page.next else { return Ok(()) };
             start = Some(next);
-            let so_far = format!("{count} keys so far");
+            let so_far = format!("{} keys so far", count.deleted);
             progress.show(&so_far);
             if !progress.is_shown() && time::now().since(logged_at) >= LOG_EVERY {
                 logged_at = time::now();
@@ -116,29 +155,59 @@ impl Deletion<'_> {
         }
     }
 
-    async fn delete(&self, items: &[Item]) -> Result<(), Failure> {
+    /// Returns the keys that may still have a value: another write, or an earlier attempt of this
+    /// one, came after the listing.
+    async fn delete<'i>(&self, items: &'i [Item]) -> Result<Vec<&'i Item>, Failure> {
         let delete = |Item { key, context, .. }: &Item| json!({"delete": {"bucket": self.bucket, "key": key, "context": context}});
-        let body = json!({"ops": items.iter().map(delete).collect::<Vec<_>>()}).to_string().into();
-        let target = format!("/v1/batch?{}", self.query);
-        let response =
-            ask(self.node, Request { body, ..Request::new(Method::POST, target) }, TIMEOUT).await?;
+        let results = self.batch(items.iter().map(delete).collect(), &self.query).await?;
+        let mut contested = Vec::new();
+        for (result, item) in results.into_iter().zip(items) {
+            match (result.status, result.siblings.as_deref().map(RawValue::get)) {
+                (200, None | Some("0" | "1")) => {}
+                (200 | 412, _) => contested.push(item),
+                _ => return Err(self.refused(item, &result)),
+            }
+        }
+        Ok(contested)
+    }
+
+    /// Counts those of `items` that have a value.
+    async fn count_values(&self, items: &[&Item]) -> Result<usize, Failure> {
+        let mut count = 0;
+        // The response holds their values.
+        for items in items.chunks(READS_MAX) {
+            let get = |item: &&Item| json!({"get": {"bucket": self.bucket, "key": item.key}});
+            let results = self.batch(items.iter().map(get).collect(), "r=quorum").await?;
+            for (result, item) in results.iter().zip(items) {
+                match result.status {
+                    200 | 300 => count += 1,
+                    404 => {}
+                    _ => return Err(self.refused(item, result)),
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    async fn batch(&self, ops: Vec<Value>, query: &str) -> Result<Vec<Done>, Failure> {
+        let (sent, body) = (ops.len(), json!({"ops": ops}).to_string().into());
+        let request = Request { body, ..Request::new(Method::POST, format!("/v1/batch?{query}")) };
+        let response = ask(self.node, request, TIMEOUT).await?;
         if response.status != 200 {
             return Err(failure(&format!("cannot delete {}", self.name()), &response));
         }
-        let Results { results }: Results =
+        let Results { results } =
             serde_json::from_slice(&response.body).map_err(|e| unexpected(self.node, &e))?;
-        // 412: a key of a linearizable bucket has changed since the listing, and so stays.
-        let failed =
-            results.into_iter().zip(items).find(|(one, _)| !matches!(one.status, 200 | 412));
-        let Some((result, item)) = failed else { return Ok(()) };
+        if results.len() != sent {
+            return Err(Failure::unavailable("unexpected response: results are missing"));
+        }
+        Ok(results)
+    }
+
+    fn refused(&self, item: &Item, result: &Done) -> Failure {
         let (bucket, key) = (Printable(self.bucket), Printable(&item.key));
-        let message =
-            format!("cannot delete {bucket}/{key}: {}", result.detail.unwrap_or_default());
-        Err(if result.status < 500 {
-            Failure::usage(message)
-        } else {
-            Failure::unavailable(message)
-        })
+        let message = format!("cannot delete {bucket}/{key}: {}", Printable(&result.detail));
+        if result.status < 500 { Failure::usage(message) } else { Failure::unavailable(message) }
     }
 }
 
