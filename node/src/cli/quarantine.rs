@@ -1,6 +1,6 @@
 //! `starling quarantine`: shows, exports and acknowledges what a node has set aside.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -82,6 +82,8 @@ async fn export(directory: &Path, bucket: Option<&str>) -> Result<Exit, Failure>
     let folder = if inner.is_dir() { &inner } else { directory };
     let unreadable = |error| Failure::usage(format!("cannot read {}: {error}", folder.display()));
     let mut buckets: BTreeMap<String, u64> = BTreeMap::new();
+    // A key that was quarantined several times has several lines.
+    let mut keys = BTreeSet::new();
     let mut exit = Exit::Ok;
     for file in fs::read_dir(folder).await.map_err(unreadable)? {
         let entries = read_values(folder, &file.name).await.unwrap_or_else(|error| {
@@ -91,7 +93,8 @@ async fn export(directory: &Path, bucket: Option<&str>) -> Result<Exit, Failure>
         });
         for (key, object) in entries {
             let Some(line) = line(&key, &object) else { continue };
-            *buckets.entry(key.bucket().to_owned()).or_default() += 1;
+            *buckets.entry(key.bucket().to_owned()).or_default() +=
+                u64::from(keys.insert(key.clone()));
             if bucket == Some(key.bucket()) {
                 print(&line)?;
             }
@@ -122,6 +125,11 @@ fn line(key: &Key, object: &Object) -> Option<String> {
         Some(format!(r#"{{"value":{value}{}}}"#, expiry.unwrap_or_default()))
     };
     let siblings: Vec<String> = object.siblings().iter().filter_map(sibling).collect();
-    let line = format!("{{\"key\":{},\"siblings\":[{}]}}\n", json!(key.name()), siblings.join(","));
+    let etag = match object.is_register() {
+        true => format!(r#""etag":"{}","#, object.version()),
+        false => String::new(),
+    };
+    let (name, values) = (json!(key.name()), siblings.join(","));
+    let line = format!("{{\"key\":{name},{etag}\"siblings\":[{values}]}}\n");
     (!siblings.is_empty()).then_some(line)
 }
