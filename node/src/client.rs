@@ -346,6 +346,18 @@ impl Client {
         headers: HeaderMap,
         deadline: Instant,
     ) -> Result<(Response, Option<String>), ClientError> {
+        let (response, etag) = self.send_for(request, headers, header::ETAG, deadline).await?;
+        Ok((response, etag.map(|etag| etag.trim_matches('"').to_owned())))
+    }
+
+    /// [`send_with`](Self::send_with) that returns the header `wanted` of the answer.
+    pub(crate) async fn send_for(
+        &mut self,
+        request: Request,
+        headers: HeaderMap,
+        wanted: header::HeaderName,
+        deadline: Instant,
+    ) -> Result<(Response, Option<String>), ClientError> {
         let request = request.into_http(&self.host);
         let mut request =
             request.map_err(|(what, source)| ClientError::Invalid { what, source })?;
@@ -364,9 +376,8 @@ impl Client {
                 Ok(answer) => {
                     connection.stale_at = time::now() + IDLE_MAX;
                     self.connection = Some(connection);
-                    let etag = header_text(answer.headers(), header::ETAG);
-                    let etag = etag.map(|etag| etag.trim_matches('"').to_owned());
-                    return Ok((Response::of(answer), etag));
+                    let wanted = header_text(answer.headers(), wanted);
+                    return Ok((Response::of(answer), wanted));
                 }
                 Err(http1::Error::NotSent(unsent, _)) if reused => request = *unsent,
                 Err(http1::Error::NotSent(_, error)) => return Err(self.unsent(&error)),

@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 use starling_domain::key::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
 
-use crate::{admin, change, cluster, data, overview};
+use crate::{admin, bulk, change, cluster, data, overview};
 
 /// Returns every schema by its name.
 pub fn all() -> Map<String, Value> {
@@ -15,7 +15,7 @@ pub fn all() -> Map<String, Value> {
         ("Batch", request::<data::Batch>()),
         ("Changes", request::<change::Asked>()),
         ("Commit", request::<change::Commit>()),
-        ("Import", response::<data::Import>()),
+        ("Import", response::<bulk::Import>()),
         ("Written", response::<data::Written>()),
         ("Sibling", response::<data::Sibling>()),
         ("Siblings", response::<data::Siblings>()),
@@ -23,8 +23,8 @@ pub fn all() -> Map<String, Value> {
         ("Buckets", response::<data::Buckets>()),
         ("Problem", response::<data::Problem>()),
         ("Results", response::<data::Results>()),
-        ("Export", response::<data::Export>()),
-        ("Imported", response::<data::Imported>()),
+        ("Export", response::<bulk::Export>()),
+        ("Imported", response::<bulk::Imported>()),
         ("Cluster", response::<cluster::Cluster>()),
         ("Ring", response::<cluster::Ring>()),
         ("Place", response::<cluster::Place>()),

@@ -37,6 +37,8 @@ mod calls;
 #[doc(hidden)]
 pub mod extension;
 #[doc(hidden)]
+pub mod floor;
+#[doc(hidden)]
 pub mod register;
 mod report;
 pub mod ring;

@@ -17,6 +17,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{Exit, Failure, note};
@@ -44,7 +45,16 @@ pub(super) struct Args {
 }
 
 /// A page of an export, whose lines are passed on as they are.
-type Page<'a> = starling_api::data::Export<&'a RawValue>;
+#[derive(Deserialize)]
+struct Page<'a> {
+    cluster: ClusterIdentity,
+    /// It must be there: its absence does not end a range.
+    #[serde(deserialize_with = "Option::deserialize")]
+    next: Option<String>,
+    etag_floor: Option<String>,
+    #[serde(borrow)]
+    items: Vec<&'a RawValue>,
+}
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let dir = &args.dir;
@@ -137,6 +147,7 @@ fn copy_range(
     jobs: &Jobs,
 ) -> Result<(), Failure> {
     let Range { files, mut next } = lock(manifest).ranges[range].clone();
+    let mut etag_floor = 0;
     for index in files.len().. {
         let mut file = Writer::create(&args.dir, DataFile::name(range, index))?;
         loop {
@@ -145,6 +156,9 @@ fn copy_range(
             let body = nodes.send(&Request::get(target))?;
             let page: Page<'_> = nodes::parse(&body)?;
             nodes.check(&page.cluster)?;
+            let floor = page.etag_floor.map_or(Ok(0), |digits| digits.parse());
+            let unexpected = |_| Failure::unavailable("unexpected response of a node: etag_floor");
+            etag_floor = floor.map_err(unexpected)?.max(etag_floor);
             for line in page.items {
                 file.add_line(line.get())?;
                 jobs.count(line.get().as_bytes())?;
@@ -156,6 +170,7 @@ fn copy_range(
         }
         let file = file.finish()?;
         let mut manifest = lock(manifest);
+        manifest.etag_floor = manifest.etag_floor.max(etag_floor);
         manifest.add(range, file, next.clone());
         manifest.save(&args.dir)?;
         if next.is_none() {

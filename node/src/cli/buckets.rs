@@ -45,7 +45,10 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     } else {
         print(&table(&buckets))?;
         if buckets.iter().any(|bucket| !bucket.exact) {
-            note("~ marks an estimate, which may count expired keys: raise --timeout-ms");
+            note(
+                "~ marks an estimate. It may count expired keys, or miss keys of a linearizable bucket",
+            );
+            note("raise --timeout-ms, and see whether starling status finds a fault");
         }
     }
     Ok(Exit::Ok)

@@ -9,6 +9,7 @@
 mod backup;
 mod bench;
 mod buckets;
+mod bulk;
 mod cluster;
 mod compact;
 mod completions;

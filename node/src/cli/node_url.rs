@@ -130,6 +130,20 @@ pub(super) async fn ask_with(
     answer.map_err(|error| no_response(&error))
 }
 
+/// [`ask`] that also returns the header `wanted` of the answer.
+pub(super) async fn ask_for(
+    node: &NodeUrl,
+    request: Request,
+    wanted: hyper::header::HeaderName,
+    timeout: Duration,
+) -> Result<(Response, Option<String>), Failure> {
+    let deadline = time::now() + timeout;
+    let address = addresses::choose(&node.at.to_string(), deadline).await?;
+    let mut client = node.credentials(address, deadline).await?.client(address);
+    let answer = client.send_for(request, HeaderMap::new(), wanted, deadline).await;
+    answer.map_err(|error| no_response(&error))
+}
+
 /// Makes a failure of a request that got no response.
 fn no_response(error: &ClientError) -> Failure {
     let hint = match speaks_no_tls(error) {

@@ -1,7 +1,8 @@
 //! `starling restore`: writes the keys of a backup that have no value in the cluster.
 //!
 //! It verifies the whole backup first. Then it [imports](crate::http::import) several files in
-//! parallel, in batches. A job holds one batch in memory.
+//! parallel, in batches. A job holds one batch in memory. Before the first key, it raises the
+//! cluster's ETags above all that the backup's cluster had given out.
 //!
 //! It keeps no checkpoint, which would skip keys if the cluster had lost them meanwhile. A second
 //! run finds what is there, and writes the rest.
@@ -11,22 +12,17 @@ mod report;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Mutex;
-use std::time::Instant;
-
-use hyper::Method;
-use serde::Deserialize;
-use starling_api::data::Imported;
 
 use super::backup::files::DataFile;
 use super::backup::jobs::Jobs;
 use super::backup::manifest::Manifest;
 use super::backup::nodes::{self, Nodes, Options};
 use super::backup::{Defects, lock, not_whole, with_advice};
+use super::bulk::{Line, Sender};
 use super::{Exit, Failure, note};
-use crate::client::Request;
 use crate::domain::key::{Key, Printable};
 use crate::http::batch::OPERATIONS_MAX;
-use crate::http::export_line::Item;
+use crate::http::export_line::Head;
 use crate::http::import::PATH;
 use report::{Mode, Report};
 
@@ -63,16 +59,10 @@ pub(super) struct Args {
     w: String,
 }
 
-/// A line of a data file.
-struct Line {
-    key: Key,
-    text: Vec<u8>,
-}
-
 /// A restore in progress.
 struct Restore<'a> {
     args: &'a Args,
-    nodes: Nodes<'a>,
+    sender: Sender<'a>,
     report: Mutex<Report>,
     /// The buckets of `--bucket` in which no key has matched yet.
     unmatched: Mutex<BTreeSet<&'a str>>,
@@ -93,13 +83,19 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     files.retain(|file| !defects.files.contains_key(&file.name));
     note(&format!("backup: {}", manifest.summary()));
 
+    let nodes = Nodes::new(&args.options);
     let restore = Restore {
         args,
-        nodes: Nodes::new(&args.options),
+        sender: Sender::new(&nodes, args.target()),
         report: Mutex::new(Report::new(args.mode())),
         unmatched: Mutex::new(args.bucket.iter().map(String::as_str).collect()),
     };
-    restore.nodes.identify(&restore.request(&[]))?;
+    nodes.identify(&restore.sender.probe())?;
+    if let (Mode::Write, floor @ 1..) = (args.mode(), manifest.etag_floor) {
+        let raised = restore.sender.raise_etags(floor);
+        raised
+            .map_err(|failure| with_advice(failure, "no key was written: run the command again"))?;
+    }
     restore.files(&files)?;
     let exit = lock(&restore.report).finish();
     defects.refuse(&args.dir)?;
@@ -114,6 +110,11 @@ impl Args {
             (false, true) => Mode::DryRun,
             (false, false) => Mode::Write,
         }
+    }
+
+    fn target(&self) -> String {
+        let Self { options: Options { r, .. }, w, .. } = self;
+        format!("{PATH}?r={r}&w={w}&dry_run={}", self.mode() != Mode::Write)
     }
 
     fn selects(&self, key: &Key) -> bool {
@@ -158,54 +159,25 @@ impl Restore<'_> {
             }
             lock(&self.unmatched).remove(key.bucket());
             if batch.len() == OPERATIONS_MAX || bytes + text.len() > BATCH_BYTES {
-                self.import(std::mem::take(&mut batch))?;
+                self.import(&std::mem::take(&mut batch))?;
                 bytes = 0;
             }
             bytes += text.len();
             batch.push(Line { key, text: text.to_vec() });
             Ok(())
         })?;
-        self.import(batch)
+        self.import(&batch)
     }
 
-    /// Imports a batch. Retries the keys whose replicas are unavailable.
-    fn import(&self, mut batch: Vec<Line>) -> Result<(), Failure> {
-        let mut advanced_at = Instant::now();
-        while !batch.is_empty() {
-            let body = self.nodes.send(&self.request(&batch))?;
-            let Imported::<serde_json::Value> { cluster, results } = nodes::parse(&body)?;
-            self.nodes.check(&cluster)?;
-            if results.len() != batch.len() {
-                return Err(Failure::unavailable("unexpected response: results are missing"));
+    fn import(&self, batch: &[Line]) -> Result<(), Failure> {
+        // The floor of the manifest covers the ETags of all lines.
+        self.sender.write((batch, 0), |at, result| match result {
+            Ok(outcome) => lock(&self.report).add(&batch[at].key, outcome),
+            Err(refused) => {
+                lock(&self.report).refuse(&batch[at].key, &refused.detail);
+                Ok(())
             }
-            let mut unavailable = None;
-            for (line, result) in std::mem::take(&mut batch).into_iter().zip(&results) {
-                let detail = result["detail"].as_str().unwrap_or("unexpected response");
-                match (result["status"].as_u64(), Deserialize::deserialize(&result["outcome"])) {
-                    (Some(200), Ok(outcome)) => lock(&self.report).add(&line.key, outcome)?,
-                    (Some(400..500), _) => lock(&self.report).refuse(&line.key, detail),
-                    _ => {
-                        unavailable.get_or_insert_with(|| {
-                            Failure::unavailable(format!("cannot restore {}: {detail}", line.key))
-                        });
-                        batch.push(line);
-                    }
-                }
-            }
-            match unavailable.filter(|_| batch.len() == results.len()) {
-                Some(failure) => self.nodes.pause(advanced_at, failure)?,
-                None => advanced_at = Instant::now(),
-            }
-        }
-        Ok(())
-    }
-
-    fn request(&self, batch: &[Line]) -> Request {
-        let Args { options: Options { r, .. }, w, .. } = self.args;
-        let target = format!("{PATH}?r={r}&w={w}&dry_run={}", self.args.mode() != Mode::Write);
-        let items = batch.iter().map(|line| &*line.text).collect::<Vec<_>>().join(&b',');
-        let body = [br#"{"items":["#, &*items, b"]}"].concat();
-        Request { body: body.into(), ..Request::new(Method::POST, target) }
+        })
     }
 
     /// Fails if a filter matched no key, since it is probably misspelled.
@@ -222,6 +194,5 @@ impl Restore<'_> {
 }
 
 fn key_of(line: &[u8]) -> Option<Key> {
-    let item: Item<'_> = serde_json::from_slice(line).ok()?;
-    Key::new(item.bucket.as_str()?, &item.key).ok()
+    serde_json::from_slice::<Head<'_>>(line).ok()?.key()
 }

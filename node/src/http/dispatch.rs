@@ -169,7 +169,7 @@ async fn dispatch(
         // A batch reserves the memory of its answer itself.
         let request = Request::from_parts(request, upload);
         return Box::pin(batch::answer(app, id, &caller, request)).await;
-    } else if path == import::PATH {
+    } else if path == import::PATH || path == import::CLIENT_PATH {
         let request = Request::from_parts(request, upload);
         return Box::pin(import::answer(app, id, &caller, request)).await;
     } else if path == buckets::PATH {

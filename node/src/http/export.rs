@@ -3,6 +3,9 @@
 //! The ring is cut into [`RANGES`] equal token ranges, which a client can list in parallel. A page
 //! has about [`PAGE_BYTES`] of one partition, as [lines](super::export_line). It may be empty
 //! although more follow.
+//!
+//! If the cluster has a linearizable bucket, a page needs a majority of replicas that vote, unless
+//! `r` is one. Its `etag_floor` is then at least every ETag that its part of the ring ever had.
 
 use axum::http::Method;
 use axum::http::header::CONTENT_TYPE;
@@ -18,11 +21,12 @@ use super::query::{self, Operation};
 use super::{App, export_line};
 use crate::domain::key::Token;
 use crate::domain::listing::bucket::{ALL_BUCKETS, Cursor};
+use crate::domain::object::Object;
 use crate::domain::quorum::Level;
 use crate::domain::ring::{PartitionId, token_range};
 use crate::rpc::message::RequestHead;
 use crate::runtime::time;
-use crate::service::coordinator::ScanError;
+use crate::service::coordinator::{Registers, ScanError, Scanned};
 
 /// Path of the route.
 pub(crate) const PATH: &str = "/v1/export";
@@ -60,10 +64,12 @@ pub(super) async fn answer(
     let (from, last) = bounds(range, start)?;
     let _under_way = app.begin_request()?;
     let head = RequestHead { request_id: id, deadline: time::now() + parameters.timeout };
-    let page = app.coordinator.scan(head, from, last, PAGE_BYTES, parameters.level).await;
-    let mut page = page.map_err(problem_of)?;
     // With one replica, an export must work on the last surviving node.
-    if !matches!(parameters.level, Level::One | Level::Count(1)) {
+    let is_alone = matches!(parameters.level, Level::One | Level::Count(1));
+    let level = (parameters.level, if is_alone { Registers::Found } else { Registers::All });
+    let scanned = app.coordinator.scan(head, from, last, PAGE_BYTES, level).await;
+    let Scanned { mut page, etag_floor } = scanned.map_err(problem_of)?;
+    if !is_alone {
         let confirmed = app.coordinator.confirm_registers(head, &mut page.entries).await;
         let cut = confirmed.map_err(|refusal| problem_of(ScanError::Refused(refusal)))?;
         page.next = cut.map(|last| Cursor::at(ALL_BUCKETS, &last)).or(page.next);
@@ -76,7 +82,11 @@ pub(super) async fn answer(
     let items = lines.collect::<Vec<_>>().join(",");
     let next = json!(page.next.map(|next| query::page_token(&next.to_text(ALL_BUCKETS))));
     let cluster = json!(identity(app));
-    let body = format!("{{\"cluster\":{cluster},\"next\":{next},\"items\":[{items}]}}\n");
+    let objects = page.entries.iter().filter_map(|(_, answer)| answer.object.as_deref());
+    let floor = objects.map(Object::version).fold(etag_floor, u64::max);
+    let floor = app.replica.has_registers().then(|| format!(r#""etag_floor":"{floor}","#));
+    let floor = floor.unwrap_or_default();
+    let body = format!("{{\"cluster\":{cluster},\"next\":{next},{floor}\"items\":[{items}]}}\n");
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
 }
 

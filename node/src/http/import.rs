@@ -1,8 +1,11 @@
-//! `POST /v1/admin/import`: [restores](crate::domain::restore) the items of an export, for
-//! `starling restore`.
+//! `POST /v1/import` and `POST /v1/admin/import`: write the items of an export whose keys have no
+//! value, for `starling import` and `starling restore`. [`crate::domain::restore`] has the rules.
 //!
-//! As in a batch, each item has its own result. The route needs the right admin, since it takes
-//! keys with more siblings than a client may write: replicas that were partitioned can hold those.
+//! As in a batch, each item has its own result. The second route needs the right admin. It keeps the
+//! write times, and takes keys with more siblings than a client may write: replicas that were
+//! partitioned can hold those.
+//!
+//! Before the first write, the cluster's ETags are raised above those that the request names.
 
 use std::time::Duration;
 
@@ -15,57 +18,69 @@ use rand::RngCore;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use starling_api::data::Imported;
 
 use super::access::Caller;
 use super::batch::OPERATIONS_MAX;
 use super::cluster::as_json;
-use super::export::{identity, split_query};
-use super::export_line::Item;
+use super::export::{identity, problem_of, split_query};
+use super::export_line::{COORDINATORS_MAX, Item, Version, length};
 use super::problem::Problem;
 use super::upload::Upload;
 use super::{App, expires_at, kv, query};
-use crate::config::{OBJECT_BYTES_MAX, REPLICAS_MAX};
+use crate::config::OBJECT_BYTES_MAX;
 use crate::domain::access::rights::Right;
 use crate::domain::causality::NodeId;
 use crate::domain::key::Key;
 use crate::domain::object::Content;
 use crate::domain::quorum::Level;
-use crate::domain::restore::Saved;
+use crate::domain::restore::{Saved, Source};
 use crate::rpc::message::RequestHead;
 use crate::runtime::{rng, time};
+use crate::service::coordinator::ScanError;
 
-/// Path of the route.
+/// Path of the route for backups.
 pub(crate) const PATH: &str = "/v1/admin/import";
-/// Its query parameters.
+/// Path of the route for clients.
+pub(crate) const CLIENT_PATH: &str = "/v1/import";
+/// Their query parameters.
 pub(super) const QUERY: &str = "dry_run, r, w, timeout_ms";
-/// Coordinators that can each fill a key to its limits during a partition.
-const COORDINATORS_MAX: usize = REPLICAS_MAX as usize + 1;
 /// Largest body: the size of the largest object that replication carries.
 const BODY_BYTES_MAX: usize = COORDINATORS_MAX * OBJECT_BYTES_MAX;
 /// Items in flight for one request. They share the fsyncs of the commit logs.
 const CONCURRENT_MAX: usize = 64;
+/// The highest ETag of a client: about as far as a wrong clock can take them.
+const CLIENT_ETAG_MAX: u64 = (1 << 52) + (1 << 40);
+/// The highest ETag of a backup. Those above it stay exact as JSON numbers.
+const BACKUP_ETAG_MAX: u64 = (1 << 53) - (1 << 48);
 
 #[derive(Deserialize)]
 struct Body<'a> {
     #[serde(borrow)]
-    items: Vec<&'a RawValue>,
+    items: &'a RawValue,
+    etag_floor: Option<String>,
 }
 
 /// What the items of one request share.
 struct Import<'a> {
     app: &'a App,
     caller: &'a Caller,
+    source: Source,
     request_id: u64,
     /// Time for each item.
     timeout: Duration,
-    /// No item begins later.
-    begin_until: time::Instant,
     /// R, and W unless it is a dry run.
     levels: (Level, Option<Level>),
 }
 
-/// Restores the items of a request.
+/// An item that the client may write.
+struct Checked {
+    key: Key,
+    saved: Vec<Saved>,
+    /// The ETag that it had, if its bucket is linearizable here. Otherwise 0.
+    etag: u64,
+}
+
+/// Writes the items of a request.
 ///
 /// # Errors
 /// 400, 405, 408, 413, 503: nothing was written.
@@ -77,13 +92,9 @@ pub(super) async fn answer(
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     if parts.method != Method::POST {
-        return Ok(Problem::wrong_method(&parts.method, PATH).allowing("POST"));
+        return Ok(Problem::wrong_method(&parts.method, parts.uri.path()).allowing("POST"));
     }
-    let too_large = |_| {
-        let limits = format!("{OPERATIONS_MAX} items and {BODY_BYTES_MAX} bytes");
-        Problem::batch_too_large(format!("an import takes at most {limits}: send several"))
-    };
-    let body = body.receive(app, BODY_BYTES_MAX, too_large).await?;
+    let body = body.receive(app, BODY_BYTES_MAX, |_| too_large()).await?;
     let ([dry_run], rest) = split_query(parts.uri.query(), QUERY, ["dry_run"])?;
     let is_dry_run = dry_run.map_or(Ok(false), str::parse).map_err(|_| {
         Problem::bad_request("bad-parameter", "dry_run is not allowed so: use true or false")
@@ -91,78 +102,166 @@ pub(super) async fn answer(
     let replicas = app.coordinator.cluster().view().copies();
     let (read, write) = query::batch(Some(&rest), &app.config, replicas)?;
     let _under_way = app.begin_request()?;
-    let Body { items } = serde_json::from_slice(&body.bytes)
-        .map_err(|error| invalid(format!("the body is not {{\"items\":[…]}}: {error}")))?;
-    if items.len() > OPERATIONS_MAX {
-        return Err(too_large(0));
-    }
     let import = Import {
         app,
         caller,
+        source: if parts.uri.path() == PATH { Source::Backup } else { Source::Lines },
         request_id,
         timeout: read.timeout,
-        begin_until: time::now() + read.timeout,
         levels: (read.level, (!is_dry_run).then_some(write.level)),
     };
-    let mut writers = rng::fork(&format!("import-{request_id}"));
-    let mut results = Vec::with_capacity(items.len());
-    let mut waiting = items.into_iter();
-    let mut running = FuturesOrdered::new();
-    loop {
-        while running.len() < CONCURRENT_MAX
-            && let Some(item) = waiting.next()
-        {
-            running.push_back(import.restore(item, NodeId(writers.next_u64())));
-        }
-        let Some(result) = running.next().await else { break };
-        results.push(result.unwrap_or_else(|problem| problem.body()));
-    }
-    Ok(as_json(&Imported { cluster: identity(app), results }).into_response())
+    let (items, etag_floor) = import.items(&body.bytes)?;
+    let etags_rise = is_dry_run || import.raise_etags(&items, etag_floor).await?;
+    let results = import.write_all(items).await;
+    let body = json!({"cluster": identity(app), "etags_rise": etags_rise, "results": results});
+    Ok(as_json(&body).into_response())
 }
 
 impl Import<'_> {
-    async fn restore(&self, item: &RawValue, writer: NodeId) -> Result<Value, Problem> {
-        let (key, saved) = self.parse(item)?;
-        if time::now() >= self.begin_until {
+    /// Returns the items of `body`, and its `etag_floor` or 0.
+    fn items<'b>(&self, body: &'b [u8]) -> Result<(Vec<&'b RawValue>, u64), Problem> {
+        let unreadable = |error| invalid(format!("the body is not {{\"items\":[…]}}: {error}"));
+        let Body { items, etag_floor } = serde_json::from_slice(body).map_err(unreadable)?;
+        if length(items.get()).map_err(unreadable)? > OPERATIONS_MAX {
+            return Err(too_large());
+        }
+        let floor = match etag_floor {
+            None => 0,
+            Some(_) if self.source == Source::Lines => {
+                return Err(invalid(format!("only {PATH} takes etag_floor")));
+            }
+            Some(digits) => digits.parse().map_err(|_| invalid("etag_floor is not an ETag"))?,
+        };
+        Ok((serde_json::from_str(items.get()).map_err(unreadable)?, self.check_etag(floor)?))
+    }
+
+    /// Makes new ETags higher than `floor` and those of `items`. False: older nodes prevent that.
+    async fn raise_etags(&self, items: &[&RawValue], floor: u64) -> Result<bool, Problem> {
+        if !self.app.replica.has_registers() {
+            return Ok(true);
+        }
+        let etags = items.iter().filter_map(|item| Some(self.check(item).ok()?.etag));
+        match etags.fold(floor, u64::max) {
+            0 => Ok(true),
+            highest => {
+                let raised = self.app.coordinator.raise_etags(self.head(), highest).await;
+                raised.map_err(|refusal| problem_of(ScanError::Refused(refusal)))
+            }
+        }
+    }
+
+    /// Returns the result of each item.
+    async fn write_all(&self, items: Vec<&RawValue>) -> Vec<Value> {
+        let begin_until = time::now() + self.timeout;
+        let mut writers = rng::fork(&format!("import-{}", self.request_id));
+        let mut results = Vec::with_capacity(items.len());
+        let mut waiting = items.into_iter();
+        let mut running = FuturesOrdered::new();
+        loop {
+            while running.len() < CONCURRENT_MAX
+                && let Some(item) = waiting.next()
+            {
+                running.push_back(self.write(item, NodeId(writers.next_u64()), begin_until));
+            }
+            let Some(result) = running.next().await else { return results };
+            results.push(result.unwrap_or_else(|problem| problem.body()));
+        }
+    }
+
+    async fn write(
+        &self,
+        item: &RawValue,
+        writer: NodeId,
+        begin_until: time::Instant,
+    ) -> Result<Value, Problem> {
+        let Checked { key, saved, .. } = self.check(item)?;
+        if time::now() >= begin_until {
             return Err(Problem::overloaded(Duration::from_secs(1)));
         }
-        let head =
-            RequestHead { request_id: self.request_id, deadline: time::now() + self.timeout };
-        let outcome = self.app.coordinator.restore(head, &key, &saved, writer, self.levels).await;
-        let outcome = outcome.map_err(|refusal| Problem::from_refusal(&refusal, &key))?;
-        Ok(json!({"status": 200, "outcome": outcome}))
+        let saved = (&*saved, self.source);
+        let done =
+            self.app.coordinator.restore(self.head(), &key, saved, writer, self.levels).await;
+        Ok(match done.map_err(|refusal| Problem::from_refusal(&refusal, &key))? {
+            (outcome, None) => json!({"status": 200, "outcome": outcome}),
+            (outcome, Some(etag)) => {
+                json!({"status": 200, "outcome": outcome, "etag": etag.to_string()})
+            }
+        })
+    }
+
+    fn head(&self) -> RequestHead {
+        RequestHead { request_id: self.request_id, deadline: time::now() + self.timeout }
     }
 
     /// Reads an item, and checks it against the client's rights and the node's limits.
-    fn parse(&self, item: &RawValue) -> Result<(Key, Vec<Saved>), Problem> {
-        let item: Item<'_> = serde_json::from_str(item.get())
-            .map_err(|error| invalid(format!("the item is no line of an export: {error}")))?;
-        let key = query::named(item.bucket.as_str().unwrap_or_default(), &item.key)?;
+    fn check(&self, item: &RawValue) -> Result<Checked, Problem> {
+        let coordinators = if self.source == Source::Backup { COORDINATORS_MAX } else { 1 };
+        let most = self.app.config.limits.siblings * coordinators;
+        let item = Item::parse(item.get(), most)
+            .map_err(|error| invalid(format!("the item cannot be imported: {error}")))?;
+        let key = query::named(item.bucket.as_deref().unwrap_or_default(), &item.key)?;
         self.caller.may(Right::Read, &key)?;
         self.caller.may(Right::Write, &key)?;
-        let most = self.app.config.limits.siblings * COORDINATORS_MAX;
         if !(1..=most).contains(&item.versions().count()) {
             return Err(invalid(format!("an item needs a value, or 1 to {most} siblings")));
         }
-        if item.versions().chain([&item]).any(|version| version.ttl.is_some()) {
-            return Err(invalid("a restore takes no ttl: give the time in expires_at"));
-        }
-        let time = |text: &str| match expires_at::parse(text) {
-            Ok(u64::MAX) => Err(invalid("a time is too far in the future")),
-            parsed => parsed.map_err(|why| invalid(format!("a time cannot be read: {why}"))),
-        };
+        let shared = self.expiry(&item.own)?;
         let saved = item.versions().map(|version| {
             let content =
                 version.json().map(|json| kv::content_of(self.app, &key, json.as_bytes()));
+            let written_at = version.written_at().filter(|_| self.source == Source::Backup);
             Ok(Saved {
                 content: content.transpose()?.unwrap_or(Content::Tombstone),
-                written_at_ms: version.written_at.as_str().map_or(Ok(0), time)?,
-                expires_at_ms: version.expires_at.as_deref().map(time).transpose()?,
+                written_at_ms: written_at.as_deref().map_or(Ok(0), time_of)?,
+                expires_at_ms: self.expiry(version)?.or(shared),
             })
         });
-        let saved = saved.collect::<Result<_, Problem>>()?;
-        Ok((key, saved))
+        let saved: Vec<Saved> = saved.collect::<Result<_, Problem>>()?;
+        let bytes: usize = saved.iter().map(|one| one.content.size_bytes()).sum();
+        let limit = self.app.replica.rules().object_bytes_max;
+        if self.source == Source::Lines && saved.len() > 1 && bytes > limit {
+            return Err(invalid(format!(
+                "its siblings have {bytes} bytes; allowed: at most {limit}"
+            )));
+        }
+        let etag = item.etag.filter(|_| self.app.replica.is_linearizable(key.bucket()));
+        Ok(Checked { etag: self.check_etag(etag.unwrap_or(0))?, key, saved })
     }
+
+    /// As in a PUT, `expires_at` wins over `ttl`.
+    fn expiry(&self, version: &Version<'_>) -> Result<Option<u64>, Problem> {
+        let ttl = match version.ttl {
+            None => None,
+            Some(_) if self.source == Source::Backup => {
+                return Err(invalid("a restore takes no ttl: give the time in expires_at"));
+            }
+            Some(ttl) => {
+                let seconds = ttl.get().parse().map_err(|_| invalid("ttl is not a number"))?;
+                Some(query::ttl_of_json(seconds)?)
+            }
+        };
+        Ok(version.expires_at.as_deref().map(time_of).transpose()?.or(kv::expiry(ttl)))
+    }
+
+    fn check_etag(&self, etag: u64) -> Result<u64, Problem> {
+        let most = if self.source == Source::Backup { BACKUP_ETAG_MAX } else { CLIENT_ETAG_MAX };
+        match etag <= most {
+            true => Ok(etag),
+            false => Err(invalid(format!("the ETag {etag} is too high; allowed: at most {most}"))),
+        }
+    }
+}
+
+fn time_of(text: &str) -> Result<u64, Problem> {
+    match expires_at::parse(text) {
+        Ok(u64::MAX) => Err(invalid("a time is too far in the future")),
+        parsed => parsed.map_err(|why| invalid(format!("a time cannot be read: {why}"))),
+    }
+}
+
+fn too_large() -> Problem {
+    let limits = format!("{OPERATIONS_MAX} items and {BODY_BYTES_MAX} bytes");
+    Problem::batch_too_large(format!("an import takes at most {limits}: send several"))
 }
 
 fn invalid(detail: impl std::fmt::Display) -> Problem {

@@ -20,7 +20,7 @@
 //! list           /v1/kv/{bucket}          many keys, page by page
 //! batch          /v1/batch                many keys
 //! export         /v1/export               all buckets, for a backup
-//! import         /v1/admin/import         the keys of a backup
+//! import         /v1/…/import             the keys of a backup or a file
 //! cluster        /v1/cluster…             what the node knows of the cluster
 //! overview       /v1/cluster/overview     what all nodes tell about themselves
 //! copies         /v1/cluster/copies/…     each replica's own copy of a key

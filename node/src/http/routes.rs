@@ -173,6 +173,18 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         method: "post",
+        path: import::CLIENT_PATH,
+        summary: "Write the keys that have no value, under any bucket policy",
+        needs: Needs::Keys,
+        query: import::QUERY,
+        body: Some("Import"),
+        contexts: false,
+        answers: &[(200, "one result for each item", Shape::Json("Imported"))],
+        problems: &[408, 413, 503],
+        handler: None,
+    },
+    Route {
+        method: "post",
         path: import::PATH,
         summary: "Restore the exported keys that have no value",
         needs: Needs::Admin,

@@ -230,6 +230,10 @@ impl Handler for PeerService {
                     let marks = super::anti_entropy::watermarks::reply(&replica, partitions);
                     return Handled::Now(Ok(Reply::Report(marks)));
                 }
+                if let Some(floor) = crate::rpc::message::floor::requested(request_id) {
+                    let raise = async move { replica.raise_floor(floor).await };
+                    return later(raise, |()| Reply::Report(Vec::new()));
+                }
                 let observer = self.observer.clone();
                 later(async move { Ok(observer.encoded_report().await) }, Reply::Report)
             }

@@ -48,6 +48,7 @@ use crate::storage::{Engine, LocalCopy, ReserveError, Ticket};
 
 mod collected;
 mod commit;
+mod floor;
 mod listing;
 mod merging;
 mod minting;

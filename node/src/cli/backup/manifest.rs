@@ -7,12 +7,14 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::files::{DataFile, create, hex, write_failed};
 use super::not_whole;
 use crate::cli::Failure;
+use crate::domain::quorum::Level;
 use crate::http::date::rfc3339;
 use crate::http::export::{ClusterIdentity, RANGES};
 use crate::runtime::time;
@@ -21,8 +23,11 @@ use crate::runtime::time;
 pub(super) const NAME: &str = "manifest.json";
 /// File name of the next manifest while it is written.
 pub(super) const TEMPORARY: &str = "manifest.json.tmp";
-/// Version of the backup format.
-const FORMAT: u32 = 1;
+/// The newest version of the backup format. A manifest has the lowest one that holds its fields, so
+/// that earlier releases restore it, or refuse it with the true reason.
+const FORMAT: u32 = 2;
+/// The most entries of a list other than that of the files. Each takes more memory than text.
+const ENTRIES_MAX: usize = 1 << 16;
 /// Largest manifest. It lists more than 50 TB.
 const BYTES_MAX: u64 = 256 << 20;
 
@@ -45,7 +50,21 @@ pub(in crate::cli) struct Manifest {
     pub(super) started_at: String,
     /// `None`: the backup is incomplete.
     finished_at: Option<String>,
+    /// At least every ETag that the cluster had given out. 0: it had none. Format 2.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(in crate::cli) etag_floor: u64,
     pub(super) ranges: [Range; RANGES],
+}
+
+/// The lengths of a manifest's lists. Reading them takes no memory.
+#[derive(Deserialize)]
+struct Lengths {
+    cluster: ClusterLengths,
+}
+
+#[derive(Deserialize)]
+struct ClusterLengths {
+    members: Vec<IgnoredAny>,
 }
 
 /// The files of one token range, in the order of their keys.
@@ -66,7 +85,14 @@ impl Range {
 impl Manifest {
     pub(super) fn new(cluster: ClusterIdentity, r: String) -> Self {
         let started_at = rfc3339(time::wall_clock_ms());
-        Self { cluster, r, started_at, finished_at: None, ranges: Default::default() }
+        Self {
+            cluster,
+            r,
+            started_at,
+            finished_at: None,
+            etag_floor: 0,
+            ranges: Default::default(),
+        }
     }
 
     /// Reads and checks the manifest in `dir`.
@@ -83,14 +109,20 @@ impl Manifest {
     fn parse(text: &[u8]) -> Result<Self, String> {
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let damaged = |error| format!("is damaged: {error}");
-        let Sealed::<serde::de::IgnoredAny> { format, .. } =
+        let Sealed::<IgnoredAny> { format, .. } = serde_json::from_slice(text).map_err(damaged)?;
+        if !(1..=FORMAT).contains(&format) {
+            return Err(format!(
+                "has format {format}, and this release reads formats 1 to {FORMAT}"
+            ));
+        }
+        let Sealed::<Lengths> { backup: lengths, .. } =
             serde_json::from_slice(text).map_err(damaged)?;
-        if format != FORMAT {
-            return Err(format!("has format {format}, and this release reads format {FORMAT}"));
+        if lengths.cluster.members.len() > ENTRIES_MAX {
+            return Err(format!("is damaged: it has a list of more than {ENTRIES_MAX} entries"));
         }
         let Sealed::<Self> { sha256, backup, .. } =
             serde_json::from_slice(text).map_err(damaged)?;
-        if backup.checksum().map_err(damaged)? != sha256 {
+        if backup.checksum().map_err(damaged)? != sha256 || backup.format() != format {
             return Err("is damaged: its checksum does not match".to_owned());
         }
         // No name may lead out of the directory.
@@ -116,8 +148,12 @@ impl Manifest {
     }
 
     fn text(&self) -> serde_json::Result<String> {
-        let sealed = Sealed { format: FORMAT, sha256: self.checksum()?, backup: self };
+        let sealed = Sealed { format: self.format(), sha256: self.checksum()?, backup: self };
         Ok(serde_json::to_string_pretty(&sealed)? + "\n")
+    }
+
+    fn format(&self) -> u32 {
+        if self.etag_floor == 0 { 1 } else { FORMAT }
     }
 
     fn checksum(&self) -> serde_json::Result<String> {
@@ -152,9 +188,17 @@ impl Manifest {
             Some(finished_at) => format!("between {started_at} and {finished_at}"),
             None => format!("since {started_at}"),
         };
-        let summary = format!("{keys} keys, {megabytes:.1} MB, read from cluster {name} {time}");
+        let mut summary =
+            format!("{keys} keys, {megabytes:.1} MB, read from cluster {name} {time}");
+        if matches!(Level::parse(&self.r), Some(Level::One | Level::Count(1))) {
+            summary += "; each key is from one replica, which may lack acknowledged writes";
+        }
         crate::domain::key::Printable(&summary).to_string()
     }
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 #[cfg(test)]
@@ -165,6 +209,7 @@ mod tests {
         let cluster = serde_json::from_str(r#"{"name":"c","members":["1"]}"#).unwrap();
         let mut manifest = Manifest::new(cluster, "quorum".to_owned());
         let file = DataFile { name: file_name.to_owned(), keys: 1, bytes: 9, sha256: "a".into() };
+        manifest.etag_floor = 7;
         manifest.add(0, file, Some("page".to_owned()));
         manifest.text().unwrap()
     }
@@ -184,6 +229,13 @@ mod tests {
     fn manifest_saved_by_a_windows_editor_is_read() {
         let text = format!("\u{feff}{}", manifest(&DataFile::name(0, 0)).replace('\n', "\r\n"));
         assert_eq!(Manifest::parse(text.as_bytes()).unwrap().files().count(), 1);
+    }
+
+    #[test]
+    fn long_list_is_refused_before_it_is_built() {
+        let members = format!(r#""members": [{}"#, r#""","#.repeat(ENTRIES_MAX));
+        let text = manifest(&DataFile::name(0, 0)).replace(r#""members": ["#, &members);
+        assert!(Manifest::parse(text.as_bytes()).unwrap_err().contains("more than 65536 entries"));
     }
 
     #[test]

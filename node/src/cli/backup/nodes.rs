@@ -1,18 +1,22 @@
-//! The requests of a backup or restore: spread over the given nodes, with failover and retries.
+//! The requests of a backup, restore or import: spread over the given nodes, with failover and
+//! retries.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hyper::Method;
+use hyper::header::HeaderName;
 use serde::Deserialize;
+use starling_api::data::Problem;
 
 use super::lock;
 use crate::cli::export::{PATIENCE, PAUSE};
-use crate::cli::node_url::{NodeUrl, ask, failure};
+use crate::cli::node_url::{NodeUrl, ask, ask_for, failure};
 use crate::cli::{Exit, Failure, block_on};
-use crate::client::{Request, Response};
-use crate::domain::key::Printable;
+use crate::client::{Request, Response, kv_target};
+use crate::domain::key::{Key, Printable};
 use crate::domain::quorum::Level;
 use crate::http::export::{ClusterIdentity, RANGES, UPGRADE_NEEDED};
 
@@ -44,6 +48,13 @@ pub(in crate::cli) struct Options {
     retry_for: u64,
 }
 
+impl Options {
+    /// The defaults, for a command that takes one node and no such flags.
+    pub(in crate::cli) fn of(node: NodeUrl) -> Self {
+        Self { node: vec![node], r: "quorum".to_owned(), jobs: 1, retry_for: PATIENCE.as_secs() }
+    }
+}
+
 /// Checks the value of `--r` or `--w`.
 pub(in crate::cli) fn level(text: &str) -> Result<String, &'static str> {
     let allowed = "allowed: one, quorum, all, each, global or a number";
@@ -58,6 +69,8 @@ pub(in crate::cli) struct Nodes<'a> {
     failed_at: Mutex<Vec<Option<Instant>>>,
     /// The cluster that responded first.
     cluster: OnceLock<ClusterIdentity>,
+    /// True if a node that has never responded may be starting. Otherwise its address is wrong.
+    waits_for_start: bool,
 }
 
 /// Why one node gave no result.
@@ -66,12 +79,28 @@ enum Failed {
     Transient(Failure),
     /// The operator has to act.
     Lasting(Failure),
+    /// Its release lacks the route.
+    NoRoute,
+}
+
+/// Whether a command can do without a route that some nodes lack.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    /// No: it waits for the other nodes.
+    Needed,
+    Optional,
 }
 
 impl<'a> Nodes<'a> {
     pub(in crate::cli) fn new(options: &'a Options) -> Self {
         let failed_at = Mutex::new(vec![None; options.node.len()]);
-        Self { options, turn: AtomicUsize::new(0), failed_at, cluster: OnceLock::new() }
+        let (turn, cluster) = (AtomicUsize::new(0), OnceLock::new());
+        Self { options, turn, failed_at, cluster, waits_for_start: false }
+    }
+
+    /// Also retries while no node has responded yet.
+    pub(in crate::cli) fn waiting_for_start(self) -> Self {
+        Self { waits_for_start: true, ..self }
     }
 
     /// Sends `request`, which must change nothing, to each node that is up. Checks that all are of
@@ -103,14 +132,59 @@ impl<'a> Nodes<'a> {
 
     /// Sends `request` to one node after the other, and returns the first successful body.
     pub(in crate::cli) fn send(&self, request: &Request) -> Result<Bytes, Failure> {
+        self.each(Route::Needed, |node| self.send_to(node, request))?.ok_or_else(|| self.too_old())
+    }
+
+    /// The failure of a backup or restore whose nodes lack its route.
+    fn too_old(&self) -> Failure {
+        let nodes: Vec<String> = self.options.node.iter().map(NodeUrl::to_string).collect();
+        Failure::unavailable(format!(
+            "{} runs a release without backup and restore: upgrade it, or use the commands \
+             snapshot, export and import",
+            nodes.join(", ")
+        ))
+    }
+
+    /// Like [`send`](Self::send). `None`: the nodes that respond run a release without this route.
+    pub(in crate::cli) fn send_if_known(
+        &self,
+        request: &Request,
+    ) -> Result<Option<Bytes>, Failure> {
+        self.each(Route::Optional, |node| self.send_to(node, request))
+    }
+
+    /// The policy that a read of `key` names. `None`: it keeps siblings, or the release names none.
+    pub(in crate::cli) fn policy_of(&self, key: &Key) -> Result<Option<String>, Failure> {
+        let request =
+            Request::new(Method::HEAD, kv_target(key.bucket(), key.name(), &[("r", "one")]));
+        let name = HeaderName::from_static("conflict-policy");
+        let policy = self.each(Route::Needed, |node| {
+            match block_on(ask_for(node, request.clone(), name.clone(), TIMEOUT))
+                .map_err(by_exit)?
+            {
+                (Response { status: 200 | 300 | 404, .. }, policy) | (_, policy @ Some(_)) => {
+                    Ok(policy)
+                }
+                (response, None) => Err(by_exit(failure(&format!("cannot read {key}"), &response))),
+            }
+        });
+        Ok(policy?.flatten())
+    }
+
+    /// Runs `attempt` at one node after the other, until it succeeds.
+    fn each<T>(
+        &self,
+        route: Route,
+        attempt: impl Fn(&NodeUrl) -> Result<T, Failed>,
+    ) -> Result<Option<T>, Failure> {
         let since = Instant::now();
         loop {
             let mut lasting = None;
-            let mut may_recover = false;
+            let (mut may_recover, mut lacks_route) = (false, false);
             let mut messages = Vec::new();
             for at in self.order() {
-                match self.send_to(&self.options.node[at], request) {
-                    Ok(body) => return Ok(body),
+                match attempt(&self.options.node[at]) {
+                    Ok(result) => return Ok(Some(result)),
                     Err(Failed::Transient(failure)) => {
                         may_recover = true;
                         messages.push(failure.message);
@@ -119,12 +193,17 @@ impl<'a> Nodes<'a> {
                         lasting = Some(failure.exit);
                         messages.push(failure.message);
                     }
+                    Err(Failed::NoRoute) => {
+                        lacks_route = true;
+                        continue;
+                    }
                 }
                 lock(&self.failed_at)[at] = Some(Instant::now());
             }
             let message = messages.join("\n");
             match lasting.filter(|_| !may_recover) {
                 Some(exit) => return Err(Failure { exit, message }),
+                None if lacks_route && !(may_recover && route == Route::Needed) => return Ok(None),
                 None => self.pause(since, Failure::unavailable(message))?,
             }
         }
@@ -149,28 +228,30 @@ impl<'a> Nodes<'a> {
     }
 
     fn send_to(&self, node: &NodeUrl, request: &Request) -> Result<Bytes, Failed> {
-        let by_exit = |failure: Failure| match failure.exit == Exit::Unavailable {
-            true => Failed::Transient(failure),
-            false => Failed::Lasting(failure),
-        };
         let response = match block_on(ask(node, request.clone(), TIMEOUT)) {
-            Ok(response) if response.status == 200 => return Ok(response.body),
+            Ok(response) if (200..300).contains(&response.status) => return Ok(response.body),
             // The advice to try again in a second is dropped: this command does that.
             Ok(response) => Response { retry_after: None, ..response },
             // No node has responded yet, so the address is probably wrong.
-            Err(failure) if self.cluster.get().is_none() => return Err(Failed::Lasting(failure)),
+            Err(failure) if self.cluster.get().is_none() && !self.waits_for_start => {
+                return Err(Failed::Lasting(failure));
+            }
             Err(failure) => return Err(by_exit(failure)),
         };
-        let problem: serde_json::Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        let problem: Problem = serde_json::from_slice(&response.body).unwrap_or_default();
         let failure = failure(&format!("request to {node} failed"), &response);
-        Err(match problem["type"].as_str() {
-            Some("no-such-route") => Failed::Lasting(Failure::unavailable(format!(
-                "{node} runs a release without backup and restore: upgrade it, or use the \
-                 commands snapshot, export and import"
-            ))),
-            Some(UPGRADE_NEEDED) => Failed::Lasting(failure),
-            Some(_) | None => by_exit(failure),
+        Err(match &*problem.kind {
+            "no-such-route" => Failed::NoRoute,
+            UPGRADE_NEEDED => Failed::Lasting(failure),
+            _ => by_exit(failure),
         })
+    }
+}
+
+fn by_exit(failure: Failure) -> Failed {
+    match failure.exit == Exit::Unavailable {
+        true => Failed::Transient(failure),
+        false => Failed::Lasting(failure),
     }
 }
 

@@ -2,11 +2,12 @@
 //!
 //! Errors are the rest of a sentence that begins with the record's place: "line 7 needs a key".
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::value::RawValue;
 
+use super::fields::{Fields, OTHERS_MAX, fields_of};
 use super::input::text_of;
 use super::json::{Record, compact};
 use crate::config::PAIR_BYTES_MAX;
@@ -14,16 +15,17 @@ use crate::domain::key::{KEY_BYTES_MAX, Printable};
 use crate::http::batch::BATCH_BYTES;
 use crate::http::date::{duration, rfc3339};
 use crate::http::expires_at;
-use crate::http::export_line::Item;
+use crate::http::export_line::{Item, SIBLINGS_MAX, Version};
 use crate::http::query::TTL_MAX_S;
 
 /// Longest record. A key with all its siblings is shorter.
 pub(super) const RECORD_BYTES_MAX: usize = BATCH_BYTES;
 /// Fields of export lines and of their siblings.
-const EXPORT_FIELDS: [&str; 10] = [
+const EXPORT_FIELDS: [&str; 11] = [
     "bucket",
     "context",
     "deleted",
+    "etag",
     "expires_at",
     "key",
     "siblings",
@@ -47,6 +49,8 @@ pub(super) struct Entry {
     pub(super) place: Place,
     pub(super) key: String,
     pub(super) values: Vec<Value>,
+    /// The ETag that it had in a linearizable bucket. It gets a higher one.
+    pub(super) etag: Option<u64>,
 }
 
 /// One value of a key.
@@ -67,9 +71,6 @@ pub(super) enum Expiry {
     After(u64),
 }
 
-/// The fields of a JSON object.
-type Fields<'a> = BTreeMap<String, &'a RawValue>;
-
 impl Place {
     pub(super) fn line(line: usize) -> Self {
         Self { line, item: None }
@@ -86,7 +87,7 @@ impl fmt::Display for Place {
 impl Entry {
     /// Reads a line of an export. Also returns the names of its fields that mean nothing.
     pub(super) fn of_export(record: &Record, now_ms: u64) -> Result<(Self, Vec<String>), String> {
-        let (text, fields) = object_of(record)?;
+        let (text, fields) = object_of(record, &EXPORT_FIELDS)?;
         if !["value", "value_text", "siblings"].iter().any(|name| fields.contains_key(*name))
             || !fields.contains_key("key")
         {
@@ -101,7 +102,7 @@ impl Entry {
         }
         // The indentation of a pretty-printed record is no part of its value.
         let text = if text.contains(['\n', '\r']) { &compact(text) } else { text };
-        let item: Item<'_> = serde_json::from_str(text)
+        let item = Item::parse(text, SIBLINGS_MAX)
             .map_err(|error| format!("is not {{\"key\":…,\"value\":…}}: {}", cause(&error)))?;
         if item.key.is_empty() || item.versions().next().is_none() {
             return Err("needs a key, and a value or siblings".to_owned());
@@ -113,15 +114,22 @@ impl Entry {
             return Err("expires in more than 100 years: leave expires_at out".to_owned());
         }
         let siblings = fields.get("siblings").map(|siblings| serde_json::from_str(siblings.get()));
-        let siblings: Vec<Fields<'_>> = siblings.and_then(Result::ok).unwrap_or_default();
-        let names = fields.keys().chain(siblings.iter().flat_map(Fields::keys));
-        let unknown = names.filter(|name| !EXPORT_FIELDS.contains(&name.as_str())).cloned();
-        Ok((Self { place: record.place, key: item.key, values }.checked()?, unknown.collect()))
+        let siblings: Vec<&RawValue> = siblings.and_then(Result::ok).unwrap_or_default();
+        let of_siblings = siblings.iter().filter_map(|one| fields_of(one.get(), &[]).ok());
+        let names = fields.into_keys().chain(of_siblings.flat_map(Fields::into_keys));
+        let mut seen = BTreeSet::new();
+        let is_new =
+            |name: &String| !EXPORT_FIELDS.contains(&name.as_str()) && seen.insert(name.clone());
+        let unknown = names.filter(is_new).take(OTHERS_MAX).collect();
+        Ok((
+            Self { place: record.place, key: item.key, values, etag: item.etag }.checked()?,
+            unknown,
+        ))
     }
 
     /// Reads an object that is the value as a whole, and has its key in `field`.
     pub(super) fn of_object(record: &Record, field: &str) -> Result<Self, String> {
-        let (text, fields) = object_of(record)?;
+        let (text, fields) = object_of(record, &[field])?;
         let Some(key) = fields.get(field).map(|key| key.get()) else {
             return Err(format!("has no field {}, but {}", shown(field), listed(fields.keys())));
         };
@@ -138,22 +146,28 @@ impl Entry {
 
     /// Makes the entry of a record that is stored as `json`.
     pub(super) fn of_record(place: Place, key: String, json: String) -> Result<Self, String> {
-        Self { place, key, values: vec![Value { json, expiry: None }] }.checked()
+        Self { place, key, values: vec![Value { json, expiry: None }], etag: None }.checked()
     }
 
     /// Formats the entry as a line of an export.
     pub(super) fn to_line(&self) -> String {
+        format!("{{{}}}\n", self.fields())
+    }
+
+    /// The fields of its [line](Self::to_line), without the braces.
+    pub(super) fn fields(&self) -> String {
         let fields = |Value { json, expiry }: &Value| match expiry {
             None => format!(r#""value":{json}"#),
             Some(Expiry::At(ms)) => format!(r#""value":{json},"expires_at":"{}""#, rfc3339(*ms)),
             Some(Expiry::After(seconds)) => format!(r#""value":{json},"ttl":{seconds}"#),
         };
         let key = serde_json::Value::from(&*self.key);
+        let etag = self.etag.map(|etag| format!(r#""etag":"{etag}","#)).unwrap_or_default();
         if let [value] = &self.values[..] {
-            return format!("{{\"key\":{key},{}}}\n", fields(value));
+            return format!(r#""key":{key},{etag}{}"#, fields(value));
         }
         let siblings: Vec<_> = self.values.iter().map(|v| format!("{{{}}}", fields(v))).collect();
-        format!("{{\"key\":{key},\"siblings\":[{}]}}\n", siblings.join(","))
+        format!(r#""key":{key},{etag}"siblings":[{}]"#, siblings.join(","))
     }
 
     /// Checks the limits that hold in every cluster.
@@ -172,7 +186,7 @@ impl Entry {
 /// Returns all values of a line, or of what a batch has read, that are not deleted. The expiry of a
 /// line holds for its siblings that have none.
 pub(super) fn values_in(item: &Item<'_>) -> Result<Vec<Value>, String> {
-    let shared = expiry_of(item)?;
+    let shared = expiry_of(&item.own)?;
     let values = item.versions().filter_map(|one| Some((one.json()?, one)));
     let values = values.map(|(json, one)| {
         let json = json.trim_ascii().replace(['\n', '\r'], " ");
@@ -203,7 +217,7 @@ fn cut(text: &str) -> String {
 }
 
 /// As in a PUT, `expires_at` wins over `ttl`.
-fn expiry_of(item: &Item<'_>) -> Result<Option<Expiry>, String> {
+fn expiry_of(item: &Version<'_>) -> Result<Option<Expiry>, String> {
     if let Some(text) = &item.expires_at {
         let at =
             expires_at::parse(text).map_err(|why| format!("expires at {}: {why}", cut(text)))?;
@@ -221,8 +235,8 @@ fn expiry_of(item: &Item<'_>) -> Result<Option<Expiry>, String> {
     }
 }
 
-/// Checks that a record is a JSON object. Returns its text and its fields.
-fn object_of(record: &Record) -> Result<(&str, Fields<'_>), String> {
+/// Checks that a record is a JSON object. Returns its text, its `wanted` fields, and some others.
+fn object_of<'a>(record: &'a Record, wanted: &[&str]) -> Result<(&'a str, Fields<'a>), String> {
     if record.bytes.len() > RECORD_BYTES_MAX {
         return Err(format!("is longer than {RECORD_BYTES_MAX} bytes"));
     }
@@ -230,7 +244,7 @@ fn object_of(record: &Record) -> Result<(&str, Fields<'_>), String> {
     if !text.starts_with('{') {
         return Err(format!("is not a JSON object: {}", cut(text)));
     }
-    let fields = serde_json::from_str(text).map_err(|error| {
+    let fields = fields_of(text, wanted).map_err(|error| {
         if error.is_eof() {
             return "is not JSON: it ends before its closing quote or brace".to_owned();
         }

@@ -5,46 +5,26 @@ use proptest::prelude::*;
 use super::entry::{Place, RECORD_BYTES_MAX};
 use super::*;
 
-fn values(texts: &[&str]) -> Vec<Value> {
-    let value = |text: &&str| Value { json: (*text).to_owned(), expiry: None };
-    texts.iter().map(value).collect()
-}
-
-#[test]
-fn only_what_is_missing_is_written() {
-    for (wanted, there, expected) in [
-        (&["1", "2"][..], &[][..], Step::Write(values(&["1", "2"]))),
-        (&["1", "2"], &["1"], Step::Write(values(&["2"]))),
-        (&["1", "2"], &["2", "1"], Step::Nothing),
-        (&["1"], &["1", "2"], Step::Nothing),
-        (&["1"], &["3"], Step::Keep),
-        (&["1", "2"], &["2", "3"], Step::Keep),
-    ] {
-        assert_eq!(step(&values(wanted), &values(there), 10), expected, "{wanted:?} {there:?}");
-    }
-    let expired = Value { expiry: Some(Expiry::At(10)), ..values(&["1"]).remove(0) };
-    assert_eq!(step(std::slice::from_ref(&expired), &[], 10), Step::Nothing);
-    assert_eq!(step(std::slice::from_ref(&expired), &[], 9), Step::Write(vec![expired]));
-}
-
 #[test]
 fn repeated_key_waits_for_the_write_before_it() {
-    let entry = |(key, value): (&str, &str)| {
-        Entry::of_record(Place::line(1), key.to_owned(), value.to_owned()).unwrap()
-    };
-    let entries = [("a", "1"), ("b", "1"), ("c", "1"), ("a", "2"), ("b", "2"), ("c", "2")];
-    let found = [Ok(Vec::new()), Ok(values(&["1"])), Err(503)].into_iter().cycle();
-    let [write, nothing, wait] = [Step::Write(values(&["1"])), Step::Nothing, Step::Wait].map(Ok);
-    let expected = [write, nothing, Err(503), wait, Ok(Step::Keep), Ok(Step::Wait)];
-    assert_eq!(steps(&entries.map(entry), found, 0), expected);
+    let entry =
+        |key: &str| Entry::of_record(Place::line(1), key.to_owned(), "1".to_owned()).unwrap();
+    let keys = |entries: &[Entry]| entries.iter().map(|entry| &*entry.key).collect::<String>();
+    let mut entries = Vec::from(["a", "b", "a", "b", "a", "c"].map(entry));
+    let round = next_round(&mut entries, &["b".to_owned()].into());
+    assert_eq!((&*keys(&round), &*keys(&entries)), ("abbc", "aa"));
 }
 
 #[test]
-fn batches_stay_within_both_limits() {
-    let sizes = |operations: &[String]| batches(operations).map(<[_]>::len).collect::<Vec<_>>();
-    assert_eq!(sizes(&vec![String::new(); OPERATIONS_MAX + 1]), [OPERATIONS_MAX, 1]);
-    assert_eq!(sizes(&vec!["x".repeat(BATCH_BYTES / 3); 3]), [2, 1]);
-    assert!(sizes(&[]).is_empty());
+fn line_with_many_small_parts_is_refused_or_read_in_part() {
+    let siblings = format!(r#"{{"key":"a","siblings":[{}{{}}]}}"#, "{},".repeat(999_999));
+    assert!(export(siblings).contains("it has 1000000 siblings, and at most"));
+    let misspelled = export(r#"{"key":"a","siblings":[{"value":1},{"val":2}]}"#);
+    assert!(misspelled.contains("line 1 ") && misspelled.contains("a sibling has no value"));
+    let fields: String = (0..999).map(|at| format!(r#""f{at}":0,"#)).collect();
+    let line = "{\"key\":\"a\",\"etag\":\"7\",\"value\":1}\n";
+    assert!(export(line.replace('{', &format!("{{{fields}"))).ends_with(line));
+    assert!(records(format!(r#"{{{fields}"id":7}}"#)).starts_with(r#"{"key":"7","#));
 }
 
 /// Returns the export lines and the messages that a file gives.
@@ -263,17 +243,4 @@ proptest! {
             prop_assert!(serde_json::from_str::<serde_json::Value>(line).is_ok(), "{}", line);
         }
     }
-}
-
-#[test]
-fn results_of_a_batch_are_told_apart() {
-    let result = |text: &str| RawValue::from_string(text.to_owned()).unwrap();
-    let written = result(r#"{"status":200,"context":"c","acks":{"required":2},"siblings":1}"#);
-    assert_eq!(refusal_of(&written), None);
-    let read = result(r#"{"status":300,"siblings":[{"value":1},{"deleted":true}],"context":"c"}"#);
-    assert_eq!(values_of(&read), Ok(values(&["1"])));
-    let absent = result(r#"{"status":404,"type":"no-such-key"}"#);
-    assert_eq!(values_of(&absent), Ok(Vec::new()));
-    let unmet = result(r#"{"status":503,"type":"quorum-unmet"}"#);
-    assert_eq!(values_of(&unmet).unwrap_err().status, 503);
 }

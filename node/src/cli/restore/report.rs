@@ -41,7 +41,10 @@ impl Report {
             Outcome::Expired => self.expired += 1,
             Outcome::Kept => self.kept += 1,
             Outcome::NeedsSiblings => {
-                self.refuse(key, "it has siblings, and this cluster's bucket is last-write-wins");
+                self.refuse(
+                    key,
+                    "it has siblings, and this cluster's bucket keeps one value of a key",
+                );
             }
         }
         let word = match (self.mode, outcome) {

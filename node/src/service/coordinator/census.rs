@@ -4,22 +4,26 @@
 //! agree about a bucket and none of its values can have expired, that is the count. Otherwise the
 //! bucket is listed in that partition. When half of the request's time is used, the highest census
 //! stands in for such a listing, and the bucket is marked as an estimate.
+//!
+//! A linearizable bucket is counted at a majority of replicas that vote. If that fails within half
+//! of the time, it is shown as an estimate, even without keys.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
+use futures_util::future::join;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::Semaphore;
 
 use super::buckets::WINDOW_MAX;
-use super::{Coordinator, ScanError};
+use super::{Coordinator, Registers, ScanError};
 use crate::domain::access::rights::{Right, Rights};
 use crate::domain::formats::FormatLevel;
-use crate::domain::key::Token;
-use crate::domain::listing::bucket::{BucketListing, Cursor, MergedPage};
+use crate::domain::key::{Key, Token};
+use crate::domain::listing::bucket::{BucketListing, Cursor};
 use crate::domain::listing::census::{Usage, visible_bytes};
-use crate::domain::quorum::Level;
-use crate::domain::ring::PartitionId;
+use crate::domain::quorum::{Level, ReadAnswer};
+use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::extension::GetCensus;
 use crate::runtime::mutant;
@@ -50,12 +54,17 @@ pub(crate) struct Totals {
     pub(crate) is_estimate: bool,
 }
 
+/// What each replica says of a partition; `None`: only a scan can tell.
+type Censuses = [(NodeIndex, Option<Vec<Usage>>)];
+
 /// One count.
 struct Count<'a> {
-    coordinator: &'a Coordinator,
+    coordinator: &'a Arc<Coordinator>,
     head: RequestHead,
     level: Level,
     scope: &'a Scope<'a>,
+    /// The linearizable buckets of the scope.
+    registers: Vec<String>,
     /// From then on, nothing is listed for which there is an estimate.
     hurry_at: Instant,
     found: Mutex<BTreeMap<String, Totals>>,
@@ -66,7 +75,7 @@ struct Count<'a> {
 impl Coordinator {
     /// Returns the totals of the buckets in `scope`, by name.
     pub(crate) async fn count_buckets(
-        &self,
+        self: &Arc<Self>,
         head: RequestHead,
         scope: &Scope<'_>,
         level: Level,
@@ -81,7 +90,10 @@ impl Coordinator {
         self.confirm_ring(head, None, level).await.map_err(ScanError::Refused)?;
         let hurry_at = time::now() + head.deadline.since(time::now()) / 2;
         let (found, listings) = (Mutex::default(), Semaphore::new(WINDOW_MAX));
-        let count = Count { coordinator: self, head, level, scope, hurry_at, found, listings };
+        let mut registers = self.linearizable_buckets();
+        registers.retain(|bucket| scope.wants(bucket));
+        let count =
+            Count { coordinator: self, head, level, scope, registers, hurry_at, found, listings };
         let ranges =
             (0..view.ring().partitions()).map(|at| view.ring().token_range(PartitionId(at)));
         let partitions =
@@ -92,91 +104,153 @@ impl Coordinator {
 }
 
 impl Count<'_> {
-    async fn partition(&self, (first, last): (Token, Token)) -> Result<(), ScanError> {
+    async fn partition(&self, range: (Token, Token)) -> Result<(), ScanError> {
+        let (censuses, uncounted) = join(self.objects(range), self.registers(range)).await;
+        let censuses = censuses?;
+        for bucket in uncounted {
+            let usages = censuses.iter().flat_map(|(_, census)| census.iter().flatten());
+            let usages = usages.filter(|usage| *usage.bucket == *bucket && self.sees_all(bucket));
+            let (keys, bytes) =
+                usages.map(|usage| (usage.keys, usage.bytes)).max().unwrap_or((0, 0));
+            self.add(bucket, Totals { keys, bytes, is_estimate: true });
+        }
+        Ok(())
+    }
+
+    /// Counts the buckets of a partition that are not linearizable. Returns what its replicas said.
+    async fn objects(&self, (first, last): (Token, Token)) -> Result<Box<Censuses>, ScanError> {
         let Self { coordinator, head, level, scope, .. } = *self;
         let request = |replica| GetCensus { replica, token: last };
         let ask = || coordinator.pages(head, last, level, request, |_, census| Some(census));
-        let replies = coordinator.repeat_if_resized(ask).await.map_err(ScanError::Refused)?;
-        let replicas = replies.len();
-        let mut buckets: BTreeMap<Box<str>, Vec<Usage>> = BTreeMap::new();
-        for (_, census) in replies {
-            let Some(census) = census else {
-                let _place = self.listings.acquire().await;
-                return self.scan(first, last).await;
+        let censuses = coordinator.repeat_if_resized(ask).await.map_err(ScanError::Refused)?;
+        let Some(buckets) = by_bucket(&censuses) else {
+            let _place = self.listings.acquire().await;
+            return self.scan(first, last).await.map(|()| censuses.into());
+        };
+        for (bucket, usages) in buckets {
+            if !scope.wants(bucket) || self.is_linearizable(bucket) {
+                continue;
+            }
+            let totals = totals(&usages, censuses.len());
+            let suffices = || {
+                let may_stand = !totals.is_estimate || time::now() >= self.hurry_at;
+                totals.keys == 0 || self.sees_all(bucket) && may_stand
             };
-            for usage in census.into_iter().filter(|usage| scope.wants(&usage.bucket)) {
-                buckets.entry(usage.bucket.clone()).or_default().push(usage);
-            }
-        }
-        let now_ms = time::wall_clock_ms();
-        for (bucket, usages) in &buckets {
-            let Some(most) = usages.iter().max_by_key(|usage| usage.keys) else { continue };
-            let agree = usages.len() == replicas && usages.iter().all(|u| u.digest == most.digest);
-            let may_have_expired = most.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms)
-                && !mutant("expired-keys-are-counted");
-            let is_exact = agree && !may_have_expired;
-            // The census of a bucket also counts the keys that a prefix of a token excludes.
-            let sees_all = scope.rights.cover(Right::Read, bucket, "");
-            let suffices =
-                || most.keys == 0 || sees_all && (is_exact || time::now() >= self.hurry_at);
             let _place = if suffices() { None } else { Some(self.listings.acquire().await) };
-            if suffices() {
-                self.add(
-                    bucket,
-                    Totals { keys: most.keys, bytes: most.bytes, is_estimate: !is_exact },
-                );
-            } else {
-                self.list(bucket, first, last).await?;
+            if !suffices() {
+                self.add(bucket, self.list(bucket, (first, last), (head, level)).await?);
+            } else if totals.keys > 0 {
+                self.add(bucket, totals);
             }
         }
-        Ok(())
+        Ok(censuses.into())
+    }
+
+    /// Counts the linearizable buckets of a partition. Returns those for which that has failed.
+    async fn registers(&self, (first, last): (Token, Token)) -> Vec<&str> {
+        let mut uncounted: Vec<&str> = self.registers.iter().map(String::as_str).collect();
+        if uncounted.is_empty() {
+            return uncounted;
+        }
+        let (coordinator, head) =
+            (self.coordinator, RequestHead { deadline: self.hurry_at, ..self.head });
+        let ask =
+            |replica| coordinator.reply_of_voter(head, last, GetCensus { replica, token: last });
+        let ask =
+            || coordinator.gather(head, last, &[Level::Global], ask, |_, census| Some(census));
+        let Ok(censuses) = coordinator.repeat_if_resized(ask).await else { return uncounted };
+        let buckets = by_bucket(&censuses);
+        for bucket in std::mem::take(&mut uncounted) {
+            let usages = buckets.as_ref().map(|all| all.get(bucket).map_or(&[][..], Vec::as_slice));
+            let counted = match usages.map(|usages| totals(usages, censuses.len())) {
+                Some(Totals { keys: 0, .. }) => continue,
+                Some(totals) if !totals.is_estimate && self.sees_all(bucket) => Ok(totals),
+                Some(_) | None => {
+                    let _place = time::timeout_at(head.deadline, self.listings.acquire()).await;
+                    self.list(bucket, (first, last), (head, Level::Global)).await
+                }
+            };
+            match counted {
+                Ok(totals) => self.add(bucket, totals),
+                Err(_) => uncounted.push(bucket),
+            }
+        }
+        uncounted
     }
 
     /// Counts one bucket of a partition by listing it.
-    async fn list(&self, bucket: &str, first: Token, last: Token) -> Result<(), ScanError> {
-        let mut next = Some(Cursor::before(first));
+    async fn list(
+        &self,
+        bucket: &str,
+        (first, last): (Token, Token),
+        (head, level): (RequestHead, Level),
+    ) -> Result<Totals, ScanError> {
+        let (mut next, mut totals) = (Some(Cursor::before(first)), Totals::default());
         while let Some(from) = next {
-            let bucket = bucket.to_owned();
-            let listing =
-                BucketListing { bucket, from, last, entries: u32::MAX, bytes: PAGE_BYTES };
-            let page = self.coordinator.list_partition(self.head, &listing, self.level).await;
-            next = self.add_page(page.map_err(ScanError::Refused)?)?;
+            let listing = BucketListing {
+                bucket: bucket.to_owned(),
+                from,
+                last,
+                entries: u32::MAX,
+                bytes: PAGE_BYTES,
+            };
+            let page = self.coordinator.list_partition(head, &listing, level).await;
+            let mut page = page.map_err(ScanError::Refused)?;
+            let cut = self.coordinator.confirm_registers(head, &mut page.entries).await;
+            let cut = cut.map_err(ScanError::Refused)?;
+            for (_, bytes) in self.visible(&page.entries, head)? {
+                (totals.keys, totals.bytes) = (totals.keys + 1, totals.bytes + bytes);
+            }
+            next = cut.map(|key| Cursor::at(bucket, &key)).or(page.next);
         }
-        Ok(())
+        Ok(totals)
     }
 
-    /// Counts all buckets of a partition by listing them.
+    /// Counts all buckets of a partition that are not linearizable by listing them.
     async fn scan(&self, first: Token, last: Token) -> Result<(), ScanError> {
         let mut next = Some(Cursor::before(first));
         while let Some(from) = next {
-            let page =
-                self.coordinator.scan(self.head, from, last, PAGE_BYTES as usize, self.level);
-            next = self.add_page(page.await?)?;
+            let (bytes, level) = (PAGE_BYTES as usize, (self.level, Registers::Found));
+            let page = self.coordinator.scan(self.head, from, last, bytes, level).await?.page;
+            for (key, bytes) in self.visible(&page.entries, self.head)? {
+                if !self.is_linearizable(key.bucket()) {
+                    self.add(key.bucket(), Totals { keys: 1, bytes, is_estimate: false });
+                }
+            }
+            next = page.next;
         }
         Ok(())
     }
 
-    /// Counts the keys of `page`. Returns where the next one begins.
-    fn add_page(&self, page: MergedPage) -> Result<Option<Cursor>, ScanError> {
-        if time::now() >= self.head.deadline {
-            return Err(ScanError::Refused(self.coordinator.unmet(self.head.deadline, 1, 0, 0)));
+    /// The keys of a page that count, with their bytes. Fails after the deadline of `head`.
+    fn visible<'k>(
+        &self,
+        entries: &'k [(Key, ReadAnswer)],
+        head: RequestHead,
+    ) -> Result<Vec<(&'k Key, u64)>, ScanError> {
+        if time::now() >= head.deadline {
+            return Err(ScanError::Refused(self.coordinator.unmet(head.deadline, 1, 0, 0)));
         }
-        let now_ms = time::wall_clock_ms();
-        for (key, answer) in &page.entries {
-            let bytes = answer.object.as_ref().map_or(0, |o| visible_bytes(key, o, now_ms));
-            let (bucket, scope) = (key.bucket(), self.scope);
-            if bytes > 0
-                && bucket > scope.after
-                && scope.rights.cover(Right::Read, bucket, key.name())
-            {
-                self.add(bucket, Totals { keys: 1, bytes, is_estimate: false });
-            }
-        }
-        Ok(page.next)
+        let (now_ms, scope) = (time::wall_clock_ms(), self.scope);
+        let counted = entries.iter().filter_map(|(key, answer)| {
+            let bytes = visible_bytes(key, answer.object.as_ref()?, now_ms);
+            let may_read = scope.rights.cover(Right::Read, key.bucket(), key.name());
+            (bytes > 0 && key.bucket() > scope.after && may_read).then_some((key, bytes))
+        });
+        Ok(counted.collect())
+    }
+
+    /// False if the census of `bucket` also counts keys that a prefix of the token excludes.
+    fn sees_all(&self, bucket: &str) -> bool {
+        self.scope.rights.cover(Right::Read, bucket, "")
+    }
+
+    fn is_linearizable(&self, bucket: &str) -> bool {
+        self.registers.binary_search_by(|name| name.as_str().cmp(bucket)).is_ok()
     }
 
     fn add(&self, bucket: &str, part: Totals) {
-        if part.keys == 0 {
+        if part.keys == 0 && !part.is_estimate {
             return;
         }
         let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
@@ -194,4 +268,24 @@ impl Scope<'_> {
     fn wants(&self, bucket: &str) -> bool {
         bucket > self.after && self.rights.read_any_of(bucket)
     }
+}
+
+/// What the replicas hold of each bucket; `None`: one of them has no census.
+fn by_bucket(censuses: &Censuses) -> Option<BTreeMap<&str, Vec<&Usage>>> {
+    let mut buckets: BTreeMap<&str, Vec<&Usage>> = BTreeMap::new();
+    for (_, census) in censuses {
+        for usage in census.as_ref()? {
+            buckets.entry(&usage.bucket).or_default().push(usage);
+        }
+    }
+    Some(buckets)
+}
+
+/// The highest census of a bucket. It is exact if all `replicas` agree and nothing has expired.
+fn totals(usages: &[&Usage], replicas: usize) -> Totals {
+    let Some(most) = usages.iter().max_by_key(|usage| usage.keys) else { return Totals::default() };
+    let agree = usages.len() == replicas && usages.iter().all(|usage| usage.digest == most.digest);
+    let may_have_expired = most.expires_at_ms.is_some_and(|at_ms| at_ms <= time::wall_clock_ms())
+        && !mutant("expired-keys-are-counted");
+    Totals { keys: most.keys, bytes: most.bytes, is_estimate: !agree || may_have_expired }
 }

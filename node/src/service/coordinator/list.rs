@@ -8,16 +8,17 @@
 //! afterwards, for [`REPAIRS_MAX`] keys of a page at the most: anti-entropy repairs the others.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 
 use super::Coordinator;
 use super::read::Source;
 use crate::domain::key::{Key, Token};
 use crate::domain::listing::bucket::{ALL_BUCKETS, BucketListing, BucketPage, Cursor, MergedPage};
 use crate::domain::listing::{self, Listing, Merged};
-use crate::domain::quorum::{Level, ReadAnswer, ReadTally, TallyState};
+use crate::domain::quorum::{Level, Need, ReadAnswer, ReadTally, TallyState};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::message::{List, ListBucket, RequestHead};
@@ -39,6 +40,23 @@ pub(crate) enum ScanError {
     /// Too few replicas are left without this node: upgrade it.
     #[error("node {0} runs a release that cannot list all buckets: upgrade it first")]
     EarlierRelease(String),
+}
+
+/// What a page of all buckets must hold of the linearizable ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Registers {
+    /// Every key with a chosen value. That takes a majority of replicas that vote.
+    All,
+    /// What the replicas of its read level have.
+    Found,
+}
+
+/// A page of all buckets.
+pub(crate) struct Scanned {
+    pub(crate) page: MergedPage,
+    /// At least every ETag that the page's replicas know of its part of the ring, also of keys that
+    /// are deleted or collected. 0: there is none.
+    pub(crate) etag_floor: u64,
 }
 
 impl Coordinator {
@@ -97,15 +115,37 @@ impl Coordinator {
         from: Cursor,
         end: Token,
         bytes: usize,
-        level: Level,
-    ) -> Result<MergedPage, ScanError> {
+        (level, registers): (Level, Registers),
+    ) -> Result<Scanned, ScanError> {
         self.metrics.listings.increment();
         let view = self.cluster.view();
         let last = view.ring().token_range(view.ring().partition_of(from.token)).1.min(end);
         let bucket = ALL_BUCKETS.to_owned();
         let listing =
             BucketListing { bucket, from, last, entries: SCAN_ENTRIES, bytes: bytes as u32 };
-        let request = |replica| ListBucket { replica, listing: listing.clone() };
+        let has_registers = self.replica.has_registers();
+        let needs_voters = has_registers && registers == Registers::All;
+        let etag_floor = AtomicU64::new(0);
+        let ask = |replica| {
+            let (request, etag_floor) =
+                (ListBucket { replica, listing: listing.clone() }, &etag_floor);
+            async move {
+                let (node, page) = match needs_voters {
+                    true => self.reply_of_voter(head, last, request).await,
+                    false => self.reply_of(head, last, request).await,
+                };
+                let Some((from, found)) = node.zip(page.as_ref()).filter(|_| has_registers) else {
+                    return (node, page);
+                };
+                // Asked last: the floor covers what was collected before the page was read.
+                let Some(floor) = self.floor_of(head, from).await else { return (node, None) };
+                let objects = found.entries.iter().map(|(_, object)| object);
+                let floors = objects.filter(|object| object.is_register()).map(|one| one.floor());
+                etag_floor.fetch_max(floors.fold(floor, u64::max), Ordering::Relaxed);
+                (node, page)
+            }
+        };
+        let levels = [level, if needs_voters { Level::Global } else { level }];
         let earlier = OnceLock::new();
         let accept = |node, page: BucketPage| {
             let page = page.unmark();
@@ -114,7 +154,7 @@ impl Coordinator {
             }
             page
         };
-        let pages = self.repeat_if_resized(|| self.pages(head, last, level, request, accept)).await;
+        let pages = self.repeat_if_resized(|| self.gather(head, last, &levels, ask, accept)).await;
         let pages = pages.map_err(|refusal| {
             earlier.into_inner().map_or(ScanError::Refused(refusal), ScanError::EarlierRelease)
         })?;
@@ -122,10 +162,8 @@ impl Coordinator {
         let MergedPage { entries, next } =
             listing.merge_by(|key| policies.of(key.bucket()), &pages);
         self.repair_some(head, &entries);
-        Ok(MergedPage {
-            entries,
-            next: next.or_else(|| Cursor::behind(last).filter(|_| last < end)),
-        })
+        let next = next.or_else(|| Cursor::behind(last).filter(|_| last < end));
+        Ok(Scanned { page: MergedPage { entries, next }, etag_floor: etag_floor.into_inner() })
     }
 
     /// Repairs stale replicas of the first [`REPAIRS_MAX`] keys that need it.
@@ -151,8 +189,23 @@ impl Coordinator {
         request: impl Fn(ReplicaId) -> C,
         accept: impl Fn(NodeIndex, C::Reply) -> Option<C::Reply>,
     ) -> Result<Vec<(NodeIndex, C::Reply)>, Refusal> {
+        let ask = |replica| self.reply_of(head, token, request(replica));
+        self.gather(head, token, &[level], ask, accept).await
+    }
+
+    /// Like [`pages`](Self::pages), for all of `levels`. `ask` gets the page of one replica, and says
+    /// which node it asked.
+    pub(super) async fn gather<R, F: Future<Output = (Option<NodeIndex>, Option<R>)>>(
+        &self,
+        head: RequestHead,
+        token: Token,
+        levels: &[Level],
+        ask: impl Fn(ReplicaId) -> F,
+        accept: impl Fn(NodeIndex, R) -> Option<R>,
+    ) -> Result<Vec<(NodeIndex, R)>, Refusal> {
         let view = self.cluster.view();
-        let needs = view.ring().record().read_needs(level, view.datacenter());
+        let needs_of = |level: &Level| view.ring().record().read_needs(*level, view.datacenter());
+        let needs = joined(levels.iter().flat_map(needs_of));
         // It counts the pages, which are gathered beside it.
         let mut tally = ReadTally::new(needs);
         let partition = view.ring().partition_of(token);
@@ -164,7 +217,10 @@ impl Coordinator {
         if let (Some(replica), Some(slot), Some(node)) = (held, slot, view.me()) {
             sources.push(Source { slot, home: Home { node, replica }, is_fallback: false });
         }
-        let accept = |node, page: Option<C::Reply>| accept(node, page?);
+        let accept = |node, page: Option<R>| accept(node, page?);
+        let page_of = |Source { slot, home, .. }| {
+            ask(home.replica).map(move |(node, page)| (slot, node.unwrap_or(home.node), page))
+        };
         let mut pages = Vec::new();
         let mut waiting = FuturesUnordered::new();
         let mut ask_more_at = time::now() + self.timeouts.slow_read;
@@ -172,7 +228,7 @@ impl Coordinator {
             while let Some(at) = sources.iter().rposition(|source| tally.wants(source.slot)) {
                 let source = sources.remove(at);
                 tally.ask(source.slot);
-                waiting.push(self.page_of(source, head, token, request(source.home.replica)));
+                waiting.push(page_of(source));
             }
             match tally.state() {
                 TallyState::Met => break,
@@ -197,8 +253,7 @@ impl Coordinator {
                     if let Some(at) = sources.iter().rposition(|source| tally.lacks(source.slot)) {
                         let source = sources.remove(at);
                         tally.ask(source.slot);
-                        let request = request(source.home.replica);
-                        waiting.push(self.page_of(source, head, token, request));
+                        waiting.push(page_of(source));
                     }
                 }
             }
@@ -214,23 +269,32 @@ impl Coordinator {
         Ok(pages)
     }
 
-    /// Asks one home replica for its page. Returns its slot, the node that answered, and the page.
-    /// `None`: it has none that counts.
-    async fn page_of<C: AnsweredHere + Sync>(
+    /// Asks one home replica for its page. Returns the node that was asked, and the page. `None`: it
+    /// has none that counts.
+    pub(super) async fn reply_of<C: AnsweredHere + Sync>(
         &self,
-        source: Source,
         head: RequestHead,
         token: Token,
         request: C,
-    ) -> (usize, NodeIndex, Option<C::Reply>) {
-        let Source { slot, home, .. } = source;
+    ) -> (Option<NodeIndex>, Option<C::Reply>) {
         let partition = self.cluster.view().ring().partition_of(token);
         let (node, page) = self.ask_holder(head, partition, &request).await;
-        let node = node.unwrap_or(home.node);
         if let Err(error) = &page {
             let request_id = head.request_id;
-            tracing::debug!(request_id, node = node.0, %error, "no page that counts");
+            tracing::debug!(request_id, ?node, %error, "no page that counts");
         }
-        (slot, node, page.ok())
+        (node, page.ok())
     }
+}
+
+/// Of several needs for the same replicas, keeps the highest.
+fn joined(all: impl Iterator<Item = Need>) -> Vec<Need> {
+    let mut needs: Vec<Need> = Vec::new();
+    for need in all {
+        match needs.iter_mut().find(|other| other.of == need.of) {
+            Some(same) => same.required = same.required.max(need.required),
+            None => needs.push(need),
+        }
+    }
+    needs
 }

@@ -39,6 +39,7 @@ mod confirm;
 mod copies;
 mod far;
 mod few;
+mod floor;
 mod forward;
 mod inspect;
 mod list;
@@ -48,6 +49,7 @@ mod renew;
 mod restore;
 mod sending;
 mod timeline;
+mod voters;
 mod watch;
 mod write;
 
@@ -76,7 +78,7 @@ use crate::runtime::{event, rng};
 pub use after::After;
 pub(crate) use census::{Scope, Totals};
 pub use inspect::Copy;
-pub(crate) use list::ScanError;
+pub(crate) use list::{Registers, ScanError, Scanned};
 pub use write::Wanted;
 
 /// How long a coordinator waits.
@@ -150,6 +152,7 @@ pub struct Coordinator {
     write_ids: AtomicU64,
     recent: Mutex<RecentWrites>,
     proposing: register::Proposing,
+    restoring: restore::Turns,
     /// When each node last answered that its copy is unverified, in nanoseconds of the monotonic
     /// clock; 0: never. A node's place is the low bits of its index, so two may share one.
     unverified_ns: [AtomicU64; UNVERIFIED_PLACES],
@@ -175,6 +178,7 @@ impl Coordinator {
             write_ids: AtomicU64::new(rng::fork("write ids").next_u64()),
             recent: Mutex::default(),
             proposing: register::Proposing::default(),
+            restoring: restore::Turns::default(),
             unverified_ns: std::array::from_fn(|_| AtomicU64::new(0)),
         }
     }

@@ -21,12 +21,11 @@ use futures_util::stream::{self, FuturesUnordered};
 
 use super::Coordinator;
 use crate::domain::key::Key;
-use crate::domain::object::{Content, Object};
+use crate::domain::object::Object;
 use crate::domain::quorum::{Level, ReadAnswer};
 use crate::domain::refusal::Refusal;
-use crate::domain::register::command::{Action, Command, Condition, Outcome, has_expired};
+use crate::domain::register::command::{Action, Command, Outcome, has_expired};
 use crate::domain::register::tally::majorities;
-use crate::domain::restore::{self, Saved};
 use crate::domain::ring::NodeIndex;
 use crate::rpc::CallError;
 use crate::rpc::message::RequestHead;
@@ -206,7 +205,7 @@ impl Coordinator {
         }
     }
 
-    fn no_majority(&self) -> Refusal {
+    pub(super) fn no_majority(&self) -> Refusal {
         Refusal::QuorumUnmet { required: self.majority(), received: 0, hinted: 0 }
     }
 
@@ -263,40 +262,6 @@ impl Coordinator {
                 // The next search finds the others again.
                 return;
             }
-        }
-    }
-
-    /// [`restore`](Self::restore) of a register: creates it if it has no value.
-    pub(super) async fn restore_register(
-        self: &Arc<Self>,
-        head: RequestHead,
-        key: &Key,
-        saved: &[Saved],
-        writes: bool,
-    ) -> Result<restore::Outcome, Refusal> {
-        let now_ms = time::wall_clock_ms();
-        let is_live = |saved: &&Saved| saved.expires_at_ms.is_none_or(|at_ms| now_ms < at_ms);
-        let mut live = saved.iter().filter(is_live);
-        let Some((value, expires_at_ms)) = live.clone().find_map(|saved| match &saved.content {
-            Content::Value(value) => Some((value.clone(), saved.expires_at_ms)),
-            Content::Tombstone => None,
-        }) else {
-            return Ok(restore::Outcome::Expired);
-        };
-        let wanted = (Content::Value(value.clone()), expires_at_ms);
-        if let Some(there) = self.read_register(head, key).await?.register_value() {
-            let is_same = (there.content.clone(), there.expires_at_ms) == wanted;
-            return Ok(if is_same { restore::Outcome::Unchanged } else { restore::Outcome::Kept });
-        } else if live.nth(1).is_some() {
-            return Ok(restore::Outcome::NeedsSiblings);
-        } else if !writes {
-            return Ok(restore::Outcome::Written);
-        }
-        let (condition, action) = (Condition::is(None), Action::Put(value, expires_at_ms));
-        match self.run_command(head, key, Command { condition, action }).await {
-            Outcome::Written(_) => Ok(restore::Outcome::Written),
-            Outcome::Unmet(_) => Ok(restore::Outcome::Kept),
-            Outcome::Read(_) | Outcome::Unavailable | Outcome::Unknown => Err(self.no_majority()),
         }
     }
 }

@@ -1,10 +1,13 @@
-//! Restores one key from a backup: reads it, [decides](crate::domain::restore), and replicates.
+//! Writes one key of a backup or an import: reads it, [decides](crate::domain::restore), and
+//! replicates.
 //!
 //! Any node coordinates this itself, since the new dots belong to an actor that is used once.
 //! Replicas see an ordinary copy of a write, so they may run an earlier release. Only home replicas
-//! count, in the read and in the write.
+//! count, in the read and in the write. A register is created under the condition that it has no
+//! value.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Coordinator;
 use super::timeline::Timeline;
@@ -14,13 +17,32 @@ use crate::domain::key::Key;
 use crate::domain::policy::Policy;
 use crate::domain::quorum::Level;
 use crate::domain::refusal::Refusal;
-use crate::domain::restore::{self, Outcome, Saved};
+use crate::domain::register::command::{self, Action, Command, Condition};
+use crate::domain::restore::{self, Outcome, Saved, Source};
 use crate::rpc::message::RequestHead;
-use crate::runtime::time;
+use crate::runtime::{mutant, time};
+
+/// Lets one write of a key run at a time, in the order of arrival. Concurrent ones would all find
+/// the key empty, and leave more siblings than its limits allow.
+#[derive(Default)]
+pub(super) struct Turns(Mutex<BTreeMap<Key, Queue>>);
+
+#[derive(Default)]
+struct Queue {
+    turn: Arc<tokio::sync::Mutex<()>>,
+    length: usize,
+}
+
+/// A place in the queue of a key. The last one to leave removes the queue.
+struct Place<'a> {
+    turns: &'a Turns,
+    key: &'a Key,
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
 
 impl Coordinator {
     /// Writes `saved` under `key` if that has no value. `writer` must be a new random id. Without a
-    /// write level, it only reports the outcome.
+    /// write level, it only reports the outcome. Also returns the ETag of a register that it created.
     ///
     /// # Errors
     /// [`Refusal`]; the outcome is unknown, and the call can be repeated.
@@ -28,13 +50,27 @@ impl Coordinator {
         self: &Arc<Self>,
         head: RequestHead,
         key: &Key,
-        saved: &[Saved],
+        saved: (&[Saved], Source),
         writer: NodeId,
         (r, w): (Level, Option<Level>),
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<(Outcome, Option<u64>), Refusal> {
         if self.replica.is_linearizable(key.bucket()) {
             return self.restore_register(head, key, saved, w.is_some()).await;
         }
+        let place = self.restoring.join(key);
+        let turn = time::timeout_at(head.deadline, place.turn.lock()).await;
+        let _turn = turn.map_err(|time::Elapsed| self.unmet(head.deadline, 1, 0, 0))?;
+        Ok((self.restore_object(head, key, saved, writer, (r, w)).await?, None))
+    }
+
+    async fn restore_object(
+        self: &Arc<Self>,
+        head: RequestHead,
+        key: &Key,
+        saved: (&[Saved], Source),
+        writer: NodeId,
+        (r, w): (Level, Option<Level>),
+    ) -> Result<Outcome, Refusal> {
         let strict = |level| Wanted { level, sloppy: false, datacenter: None };
         let policies = &self.replica.rules().policies;
         let policy = policies.of(key.bucket());
@@ -63,8 +99,60 @@ impl Coordinator {
         Ok(outcome)
     }
 
+    async fn restore_register(
+        self: &Arc<Self>,
+        head: RequestHead,
+        key: &Key,
+        saved: (&[Saved], Source),
+        writes: bool,
+    ) -> Result<(Outcome, Option<u64>), Refusal> {
+        let current = self.read_register(head, key).await?;
+        let action = match restore::plan_register(saved, &current, time::wall_clock_ms()) {
+            Ok(_) if !writes => return Ok((Outcome::Written, None)),
+            Ok((value, expires_at_ms)) => Action::Put(value, expires_at_ms),
+            Err(outcome) => return Ok((outcome, None)),
+        };
+        let is_blind = mutant("import-writes-without-a-condition");
+        let condition = if is_blind { Condition::default() } else { Condition::is(None) };
+        match self.run_command(head, key, Command { condition, action }).await {
+            command::Outcome::Written(etag) => Ok((Outcome::Written, etag)),
+            command::Outcome::Unmet(_) => {
+                // The faster write may be an earlier attempt of this one.
+                let current = self.read_register(head, key).await?;
+                let again = restore::plan_register(saved, &current, time::wall_clock_ms());
+                Ok((again.err().unwrap_or(Outcome::Kept), None))
+            }
+            command::Outcome::Read(_)
+            | command::Outcome::Unavailable
+            | command::Outcome::Unknown => Err(self.no_majority()),
+        }
+    }
+
     fn are_homes_live(&self, key: &Key) -> bool {
         let view = self.cluster.view();
         view.homes_here(key).iter().all(|home| view.is_live(home.node))
+    }
+}
+
+impl Turns {
+    fn join<'a>(&'a self, key: &'a Key) -> Place<'a> {
+        let mut queues = self.queues();
+        let queue = queues.entry(key.clone()).or_default();
+        queue.length += 1;
+        Place { turns: self, key, turn: queue.turn.clone() }
+    }
+
+    fn queues(&self) -> MutexGuard<'_, BTreeMap<Key, Queue>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        let mut queues = self.turns.queues();
+        match queues.get_mut(self.key) {
+            Some(queue) if queue.length > 1 => queue.length -= 1,
+            Some(_) | None => drop(queues.remove(self.key)),
+        }
     }
 }

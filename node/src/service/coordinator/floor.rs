@@ -1,0 +1,113 @@
+//! Carries ETags over from one cluster to another, so that fencing tokens keep rising.
+//!
+//! A register's version is at least the round of the ballot that wrote it, and a node refuses rounds
+//! up to its *floor*. So once a majority of each partition has a floor, all new ETags are above it:
+//! those of restored keys, of keys that were deleted before, and of new ones. Handover and recovery
+//! pass the floor on.
+
+use std::collections::BTreeSet;
+
+use futures_util::StreamExt;
+
+use super::Coordinator;
+use crate::domain::quorum::Slots;
+use crate::domain::refusal::Refusal;
+use crate::domain::register::tally::{is_quorum, majorities};
+use crate::domain::restore;
+use crate::domain::ring::{NodeIndex, PartitionId};
+use crate::rpc::message::register::GetStanding;
+use crate::rpc::message::{GetReport, RequestHead, floor};
+use crate::runtime::{mutant, time};
+use crate::service::calls;
+use crate::service::cluster::View;
+
+/// What a node did with the request to raise its floor.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Raise {
+    Durable,
+    /// Its release does not know the request.
+    Unknown,
+    Failed,
+}
+
+impl Coordinator {
+    /// Makes all ETags from now on higher than `etag`. False: too many nodes run a release that
+    /// cannot do that.
+    ///
+    /// # Errors
+    /// [`Refusal::QuorumUnmet`]; the call can be repeated.
+    pub(crate) async fn raise_etags(&self, head: RequestHead, etag: u64) -> Result<bool, Refusal> {
+        let (view, floor) = (self.cluster.view(), restore::etag_floor(etag, time::wall_clock_ms()));
+        if mutant("import-forgets-etags") {
+            return Ok(true);
+        }
+        let nodes = view.owners().into_iter().filter(|node| !view.is_down(*node));
+        let head = floor::head(floor, head.deadline);
+        let mut asked =
+            calls::fan_out(nodes.map(|node| self.raise_at(&view, node, head, floor)).collect());
+        let (mut raised, mut responded) = (BTreeSet::new(), BTreeSet::new());
+        let mut slow_at = time::now() + self.timeouts.slow_ack;
+        loop {
+            match time::timeout_at(slow_at, asked.next()).await {
+                Ok(Some((node, raise))) => {
+                    raised.extend((raise == Raise::Durable).then_some(node));
+                    responded.extend((raise != Raise::Failed).then_some(node));
+                }
+                Ok(None) => break,
+                Err(time::Elapsed) if are_majorities(&view, &raised) => break,
+                Err(time::Elapsed) => slow_at = time::now() + self.timeouts.slow_ack,
+            }
+        }
+        // A replica may have moved to a node that was not asked.
+        let is_same_ring = self.cluster.view().ring().number() == view.ring().number();
+        if !is_same_ring || !are_majorities(&view, &responded) {
+            return Err(self.no_majority());
+        }
+        Ok(are_majorities(&view, &raised))
+    }
+
+    async fn raise_at(
+        &self,
+        view: &View,
+        node: NodeIndex,
+        head: RequestHead,
+        floor: u64,
+    ) -> (NodeIndex, Raise) {
+        let raise = match view.peer(node) {
+            Some(peer) => match calls::call(peer, head, &GetReport).await {
+                Ok(Some(_)) => Raise::Durable,
+                Ok(None) => Raise::Unknown,
+                Err(_) => Raise::Failed,
+            },
+            None => match time::timeout_at(head.deadline, self.replica.raise_floor(floor)).await {
+                Ok(Ok(())) => Raise::Durable,
+                Ok(Err(_)) | Err(time::Elapsed) => Raise::Failed,
+            },
+        };
+        (node, raise)
+    }
+
+    /// The floor of `node`, which covers the ETags of all that it has collected; `None`: it does not
+    /// respond.
+    pub(super) async fn floor_of(&self, head: RequestHead, node: NodeIndex) -> Option<u64> {
+        if mutant("export-forgets-collected-etags") {
+            return Some(0);
+        }
+        let view = self.cluster.view();
+        let Some(peer) = view.peer(node) else { return Some(self.replica.floor()) };
+        let standings = calls::call(peer, head, &GetStanding { replicas: Vec::new() }).await;
+        standings.ok().map(|standings| standings.floor)
+    }
+}
+
+/// True if `nodes` hold the majorities of each partition. A replica that is moving counts only if
+/// every node that may hold it is among them.
+fn are_majorities(view: &View, nodes: &BTreeSet<NodeIndex>) -> bool {
+    let record = view.ring().record();
+    let majorities = majorities(record, view.datacenter());
+    (0..record.partitions).map(PartitionId).all(|partition| {
+        let is_held =
+            |slot: &usize| record.candidates(partition, *slot).all(|n| nodes.contains(&n));
+        is_quorum(&majorities, (0..record.replicas.len()).filter(is_held).collect::<Slots>())
+    })
+}

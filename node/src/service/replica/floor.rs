@@ -1,0 +1,20 @@
+//! Raises the floor of this node's registers for a restore or an import.
+
+use super::Replica;
+use crate::domain::refusal::Refusal;
+
+impl Replica {
+    /// Refuses all ballots up to the round `floor` from now on, also after a restart.
+    ///
+    /// # Errors
+    /// [`Refusal::Storage`]; the floor is as before.
+    pub(in crate::service) async fn raise_floor(&self, floor: u64) -> Result<(), Refusal> {
+        if self.engine.registers().floor >= floor {
+            return Ok(());
+        }
+        let raised =
+            self.engine.change_registers(move |saved| saved.floor = saved.floor.max(floor));
+        let reason = |error| format!("cannot write the file registers: {error}");
+        raised.await.map_err(|error| Refusal::Storage { reason: reason(error) })
+    }
+}
