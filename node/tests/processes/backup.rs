@@ -13,23 +13,23 @@ const LWW: &str = "buckets: {sessions: {conflicts: lww}}\n";
 const ALONE: &str = "replication: {n: 1}\n";
 
 /// Runs commands in a directory of its own.
-struct Operator {
+pub(super) struct Operator {
     home: tempfile::TempDir,
     variables: Vec<(&'static str, String)>,
 }
 
 impl Operator {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { home: tempfile::tempdir().unwrap(), variables: Vec::new() }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.home.path().join(name)
     }
 
     /// Runs `line`, checks its exit code and that stderr has `message`, and returns stdout.
     #[track_caller]
-    fn run(&self, line: &str, code: i32, message: &str) -> String {
+    pub(super) fn run(&self, line: &str, code: i32, message: &str) -> String {
         let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
         command.current_dir(&self.home).args(line.split(' ')).envs(self.variables.clone());
         let output = command.output().unwrap();
@@ -41,31 +41,35 @@ impl Operator {
 }
 
 /// Returns the `--node` argument that names all nodes.
-fn nodes(cluster: &Processes) -> String {
+pub(super) fn nodes(cluster: &Processes) -> String {
     let urls: Vec<String> = cluster.http.iter().map(|at| format!("http://{at}")).collect();
     format!("--node {}", urls.join(","))
 }
 
-async fn send(cluster: &Processes, request: Request) -> client::Response {
+pub(super) async fn send(cluster: &Processes, request: Request) -> client::Response {
     cluster.credentials.client(cluster.http[0]).send(request, soon()).await.unwrap()
 }
 
-async fn write(cluster: &Processes, request: Request) -> client::Response {
+pub(super) async fn write(cluster: &Processes, request: Request) -> client::Response {
     let response = send(cluster, request).await;
     assert_eq!(response.status, 200, "{response:?}");
     response
 }
 
-fn put(key: &str, value: &str) -> Request {
+pub(super) fn put(key: &str, value: &str) -> Request {
     Request::put(format!("/v1/kv/{key}"), value.to_owned())
 }
 
-fn delete(key: &str) -> Request {
+pub(super) fn delete(key: &str) -> Request {
     Request::delete(format!("/v1/kv/{key}"))
 }
 
 /// Writes `value` under each of `keys`, which are `bucket/name`.
-async fn fill(cluster: &Processes, keys: impl Iterator<Item = String>, value: &str) -> Vec<String> {
+pub(super) async fn fill(
+    cluster: &Processes,
+    keys: impl Iterator<Item = String>,
+    value: &str,
+) -> Vec<String> {
     let keys: Vec<String> = keys.collect();
     let names = keys.iter().map(|key| key.split_once('/').unwrap());
     let ops =
@@ -76,7 +80,7 @@ async fn fill(cluster: &Processes, keys: impl Iterator<Item = String>, value: &s
 }
 
 /// Returns all that a client sees of a key, but for its context.
-async fn read(cluster: &Processes, key: &str) -> String {
+pub(super) async fn read(cluster: &Processes, key: &str) -> String {
     let response = send(cluster, Request::get(format!("/v1/kv/{key}"))).await;
     let body = String::from_utf8(response.body.to_vec()).unwrap();
     match response.status {
@@ -281,12 +285,15 @@ fn secured_cluster_needs_the_rights_for_all_that_is_copied() {
         write(&cluster, delete("cart/a")).await;
         fs::write(operator.path("ca.pem"), operator.run("secret --authority secret", 0, ""))
             .unwrap();
+        fs::write(operator.path("lines"), r#"{"key":"a","value":1}"#).unwrap();
         for (rights, command, code, message) in [
             ("--read cart --admin", "backup c", 64, "all of *"),
             ("--read *", "backup c", 0, "0 keys"),
             ("--read * --write *", "restore b", 64, "admin"),
             ("--read * --write other --admin", "restore b", 64, "1 refused"),
             ("--read cart --write cart --admin", "restore b", 0, "1 keys written"),
+            ("--read new", "import new lines", 64, r#"line 1: the access token "t" may not write"#),
+            ("--read new --write new", "import new lines", 0, "1 keys written"),
         ] {
             let token = operator.run(&format!("token --name t --secret secret {rights}"), 0, "");
             operator.variables =

@@ -16,6 +16,7 @@ use starling::runtime::{task, time};
 mod access;
 mod backup;
 mod buckets;
+mod bulk;
 mod clients;
 mod datacenters;
 mod debug;
