@@ -357,6 +357,14 @@ const REGISTERS: &[Bug] = &[
     ("recovery-ends-no-round", "a helper of a recovery still counts in rounds that began before"),
     ("repaired-proposal-looks-chosen", "a read counts a copy that is below its own promise"),
     ("listing-shows-unchosen-proposals", "a listing shows what the replicas' pages hold"),
+    ("export-counts-replicas-without-votes", "an export counts a replica that may lack registers"),
+    (
+        "export-forgets-collected-etags",
+        "the floor of an export covers only the registers that it finds",
+    ),
+    ("import-writes-without-a-condition", "an import reads a register, and then writes it anyway"),
+    ("import-forgets-etags", "an import does not raise the ETags above those of its lines"),
+    ("may-stop-ignores-majorities", "may-stop looks only at the default quorums"),
     ("read-returns-a-half-done-write", "a read returns the highest proposal of a majority"),
     (
         "retry-ignores-its-own-write",

@@ -19,6 +19,19 @@ pub(crate) struct Registers {
     pub(crate) unhealed: Option<Option<String>>,
     /// After all keys were deleted: one that left state. The outer `None`: no run waited for that.
     pub(crate) uncollected: Option<Option<String>>,
+    /// What exports and imports said about ETags.
+    pub(crate) floors: Vec<Floor>,
+    /// True if imports put ETags ahead of the clocks.
+    pub(crate) has_etags_ahead: bool,
+}
+
+/// What one export or import said about ETags.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Floor {
+    /// No ETag that `key` had before `start_ns` is higher.
+    Exported { key: usize, etag: u64, start_ns: u64, end_ns: u64 },
+    /// All writes that begin from `end_ns` on get higher ETags, and so did the import's own write.
+    Imported { key: usize, etag: u64, written: Option<u64>, end_ns: u64 },
 }
 
 impl Registers {

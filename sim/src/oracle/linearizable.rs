@@ -9,8 +9,8 @@
 //!
 //! **Exemptions** hold from the time at which a key's replicas may have lost a chosen value:
 //! `silent-loss` at any one of them, `majority-lost` at so many at once. They end with
-//! the first acked PUT after the last loss, unless a clock had a fault. `too-many-orders` is a
-//! limit of the checker.
+//! the first acked PUT after the last loss, unless a clock had a fault or imports put ETags ahead of
+//! the clocks. `too-many-orders` is a limit of the checker.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         let (until_ns, reason) = promise_ends(evidence, key).unwrap_or((u64::MAX, ""));
         let restart =
             first_put_after_loss(evidence, key, &requests).filter(|_| until_ns < u64::MAX);
-        let restart = restart.filter(|_| !has_clock_fault);
+        let restart = restart.filter(|_| !has_clock_fault && !evidence.registers.has_etags_ahead);
         let restart_ns = restart.map_or(u64::MAX, |place| requests[place].end_ns);
         let is_exempt = |one: &&&Request| {
             one.end_ns >= until_ns && one.start_ns <= restart_ns && response(one.got).is_some()
@@ -154,7 +154,7 @@ fn calls_from(
 }
 
 /// The time from which on `key` may have lost a chosen value, and the name of that exemption.
-fn promise_ends(evidence: &Observed, key: usize) -> Option<(u64, &'static str)> {
+pub(super) fn promise_ends(evidence: &Observed, key: usize) -> Option<(u64, &'static str)> {
     let losses = losses(evidence, key);
     let silent = losses.iter().find(|loss| loss.is_silent).map(|loss| (loss.at_ns, "silent-loss"));
     let majority = losses.iter().map(|loss| loss.at_ns).find(|at_ns| {

@@ -1,6 +1,7 @@
 //! `availability/may-stop`: after a yes, the stop fails no request with the default quorums.
 //! `availability/may-stop-refusal`: while all is well, a node that quorums can spare gets a yes.
 //! `availability/may-stop-full-disk`: a replica whose log is stalled does not count for a yes.
+//! `availability/may-stop-majority`: no yes if a register needs every one of its replicas.
 //!
 //! A node that was down when the operator asked is no exemption for the first check, and neither is
 //! one that had just come back: `may-stop` is there to find those.
@@ -16,6 +17,7 @@ use crate::observed::operator::MayStop;
 const MAY_STOP: Check = Check::liveness(7, "may-stop");
 const REFUSAL: Check = Check::liveness(7, "may-stop-refusal");
 const FULL_DISK: Check = Check::liveness(7, "may-stop-full-disk");
+const MAJORITY: Check = Check::liveness(7, "may-stop-majority");
 
 /// How long after a fault nodes may still reconnect and verify their data.
 const RECOVERY_NS: u64 = 10_000_000_000;
@@ -26,6 +28,7 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
     let all = &evidence.operator.may_stops;
     for stop in all {
         check_full_disk(evidence, stop, found);
+        check_majority(evidence, stop, found);
         if found.count(REFUSAL, reason_to_refuse(evidence, stop)) && stop.back_ns.is_none() {
             let explanation = format!(
                 "at {}, {} said that {} may not stop, although all nodes were well and the default \
@@ -98,10 +101,30 @@ fn check_full_disk(evidence: &Observed, stop: &MayStop, found: &mut Ledger) {
     }
 }
 
+/// Checks `stop` if it would leave a register without its majority.
+fn check_majority(evidence: &Observed, stop: &MayStop, found: &mut Ledger) {
+    let is_needed = |homes: &Vec<NodeNo>| homes.contains(&stop.node) && homes.len() <= 2;
+    if !evidence.registers.homes.iter().any(is_needed) {
+        return;
+    }
+    found.count(MAJORITY, None);
+    if stop.back_ns.is_some() {
+        let explanation = format!(
+            "at {}, {} said that {} may stop, although a register needs it for its majority.",
+            seconds(stop.end_ns),
+            stop.asked,
+            stop.node
+        );
+        let (ops, story) = Default::default();
+        found.report(MAJORITY, Violation { point: 7, key: None, ops, explanation, story });
+    }
+}
+
 /// Why the response to `stop` may be no.
 fn reason_to_refuse(evidence: &Observed, stop: &MayStop) -> Option<&'static str> {
     let from_ns = stop.start_ns.saturating_sub(RECOVERY_NS);
-    if evidence.operator.default_need >= evidence.operator.replicas {
+    let registers_need_all = (1..=2).contains(&evidence.registers.replicas);
+    if evidence.operator.default_need >= evidence.operator.replicas || registers_need_all {
         Some("no-spare-replica")
     } else if faults(evidence, from_ns, stop.end_ns - 1).next().is_some() {
         Some("other-fault")

@@ -69,6 +69,7 @@ mod clocks;
 mod convergence;
 mod copies;
 mod detection;
+mod etag_floor;
 mod expiry;
 mod handoff;
 mod knowledge;
@@ -234,6 +235,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     buckets::check(evidence, &mut found);
     access::check(evidence, &mut found);
     linearizable::check(evidence, &mut found);
+    etag_floor::check(evidence, &mut found);
     register_progress::check(evidence, &mut found);
     found.violations.sort_by_key(|(check, v)| (v.point, check.is_liveness));
     let mut count = [0_usize; PROMISES.len() + 1];

@@ -37,6 +37,19 @@ pub(crate) struct Registers {
     pub(crate) keys: u32,
     /// All clients send a request at each multiple of this, so that they race.
     pub(crate) every_ms: u64,
+    /// One more client exports and imports the keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bulk: Option<Bulk>,
+}
+
+/// The client that exports and imports registers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Bulk {
+    /// Its lines have ETags of the past.
+    Past,
+    /// Some have ETags that are ahead of all clocks.
+    Ahead,
 }
 
 /// An option of the ring changes that have this `at_ms`. Without such a change it does nothing.
@@ -101,7 +114,7 @@ impl Extras {
         if plan.changes_copies() && !(self.global_clients.is_empty() && self.stops.is_empty()) {
             return Err("`global_clients` and `stops` need a constant replication factor".into());
         }
-        if let Some(Registers { clients, keys, every_ms }) = self.registers {
+        if let Some(Registers { clients, keys, every_ms, .. }) = self.registers {
             if !(1..=16).contains(&clients) || !(1..=64).contains(&keys) || every_ms == 0 {
                 return Err("`registers` needs 1 to 16 clients, 1 to 64 keys and a pause".into());
             } else if plan.settings.requests_in_flight_max.is_some() {

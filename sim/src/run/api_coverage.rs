@@ -26,7 +26,7 @@ use crate::plan::{Action, Level, Scenario};
 
 const REPORT: &str = "a report for operators: it changes nothing, and no invariant is about it";
 const SAME: &str = "it is parsed and used by the same code as for one key";
-const BACKUP: &str = "only backups use it, and the command line is not simulated";
+const BACKUP: &str = "only backup and restore use it, and the command line is not simulated";
 
 /// What no seed sends, and why. A route stands for its parameters too.
 const NOT_DRAWN: &[(&str, &str)] = &[
@@ -49,7 +49,8 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("GET /v1/cluster/where/{bucket}/{key}", REPORT),
     ("GET /v1/cluster/work", REPORT),
     ("GET /v1/buckets timeout_ms", "the count runs with the default, and may become an estimate"),
-    ("GET /v1/export", BACKUP),
+    ("GET /v1/export range", BACKUP),
+    ("GET /v1/export timeout_ms", SAME),
     ("POST /v1/admin/compact", "nodes begin the same work by themselves"),
     ("POST /v1/admin/import", BACKUP),
     ("POST /v1/admin/quarantine/acknowledge", "it only silences a warning"),
@@ -62,6 +63,10 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("POST /v1/batch r", SAME),
     ("POST /v1/batch w", SAME),
     ("POST /v1/batch sloppy", SAME),
+    ("POST /v1/import dry_run", "it only leaves out the write"),
+    ("POST /v1/import r", SAME),
+    ("POST /v1/import w", SAME),
+    ("POST /v1/import timeout_ms", SAME),
     ("r=local", "another name of `quorum`"),
     ("w=local", "another name of `quorum`"),
 ];
@@ -121,6 +126,7 @@ fn features(plan: &Scenario) -> BTreeSet<String> {
     let mut found: BTreeSet<String> = words.map(str::to_owned).collect();
     found.extend(["stops"].iter().zip(&plan.extras.stops).map(|(word, _)| (*word).to_owned()));
     found.extend(plan.extras.registers.map(|_| "registers".to_owned()));
+    found.extend(plan.extras.registers.and_then(|one| one.bulk).map(|_| "bulk".to_owned()));
     let snapshots = plan.faults.iter().filter(|fault| fault.what.name() == "restored_snapshot");
     found.extend(snapshots.map(|_| "snapshot".to_owned()));
     for op in &plan.operations {

@@ -14,7 +14,7 @@ use self::client::Client;
 use super::cluster::{Cluster, add_machine};
 use super::{budget, lock};
 use crate::machine::ClientNo;
-use crate::observed::registers::{Registers, Request};
+use crate::observed::registers::{Floor, Registers, Request};
 use crate::plan::extras;
 
 /// The name of the bucket.
@@ -32,6 +32,7 @@ pub(super) struct Workload {
     plan: extras::Registers,
     requests: Requests,
     running: Vec<oneshot::Receiver<()>>,
+    transferring: Option<oneshot::Receiver<Vec<Floor>>>,
     seen: Registers,
 }
 
@@ -48,6 +49,7 @@ impl Workload {
             plan,
             requests: Arc::default(),
             running: Vec::new(),
+            transferring: None,
             seen: Registers::default(),
         };
         let homes = cluster.homes(&workload.keys()).await.ok()?;
@@ -58,6 +60,7 @@ impl Workload {
             homes: if all.changes.is_empty() { homes } else { Vec::new() },
             replicas: fewest,
             timeout_ns: all.settings.request_timeout_ms * 1_000_000,
+            has_etags_ahead: plan.bulk == Some(extras::Bulk::Ahead),
             ..Registers::default()
         };
         Some(workload)
@@ -81,6 +84,10 @@ impl Workload {
             let (machine, client) = self.client(number);
             self.running.push(start(machine, client.race(end_ns)));
         }
+        if self.plan.bulk.is_some() {
+            let (machine, client) = self.client(self.plan.clients + 3);
+            self.transferring = Some(start(machine, client.transfer(end_ns)));
+        }
     }
 
     fn client(&self, number: u32) -> (MachineId, Client) {
@@ -92,6 +99,9 @@ impl Workload {
     pub(super) async fn join(&mut self) {
         for ended in self.running.drain(..) {
             ended.await.expect("the machines of these clients are never stopped");
+        }
+        if let Some(ended) = self.transferring.take() {
+            self.seen.floors = ended.await.expect("its machine is never stopped");
         }
     }
 
@@ -107,6 +117,12 @@ impl Workload {
         if goes_on {
             let within_ms = budget::converge_ms(&all) + budget::collect_ms(&all);
             self.seen.uncollected = Some(self.left(Duration::from_millis(within_ms)).await?);
+            if self.plan.bulk.is_some() {
+                let (machine, client) = self.client(self.plan.clients + 4);
+                self.seen
+                    .floors
+                    .extend(start(machine, client.export_each()).await.unwrap_or_default());
+            }
             let (machine, client) = self.client(self.plan.clients + 2);
             self.seen.unhealed = start(machine, client.write_each(false)).await.ok();
         }

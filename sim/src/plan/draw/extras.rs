@@ -60,11 +60,13 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
 }
 
 fn draw_registers(dice: Dice, plan: &Plan) -> Option<Registers> {
+    use super::super::extras::Bulk::{Ahead, Past};
     let mut die = dice.stream("registers", 0, 0);
     (die.chance(60) && plan.settings.requests_in_flight_max.is_none()).then(|| Registers {
         clients: die.within(2, 4) as u32,
         keys: die.pick(&[1, 2, 4, 12]),
         every_ms: die.within(150, 450),
+        bulk: dice.stream("bulk", 0, 0).pick(&[None, None, None, Some(Past), Some(Ahead)]),
     })
 }
 

@@ -1,5 +1,7 @@
 //! One client of the linearizable bucket. It never repeats a request.
 
+mod bulk;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

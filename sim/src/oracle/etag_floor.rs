@@ -1,0 +1,65 @@
+//! `linearizability/etag-floor`: ETags keep rising from an export to an import.
+//!
+//! **Violation:** the floor of an export is below an ETag that its key had before, deleted or not. Or
+//! a write of any key gets an ETag that is not above one that was imported before.
+//!
+//! **Cases:** each export, each import, and each acked write after an import.
+//!
+//! **Exemptions:** those of `linearizability`, to the end of the run.
+
+use super::linearizable::promise_ends;
+use super::story::seconds;
+use super::{Check, Ledger, Violation};
+use crate::observed::Observed;
+use crate::observed::registers::{Floor, Got, Request};
+
+const ETAG_FLOOR: Check = Check::safety(14, "etag-floor");
+
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+    let (requests, floors) = (&evidence.registers.requests, &evidence.registers.floors);
+    let mut judge = |key: usize, at_ns: u64, problem: Option<String>| {
+        let ended = promise_ends(evidence, key).filter(|(until_ns, _)| *until_ns <= at_ns);
+        if let (true, Some(problem)) = (found.count(ETAG_FLOOR, ended.map(|(_, why)| why)), problem)
+        {
+            let explanation = format!("register {key}, at {}: {problem}.", seconds(at_ns));
+            let (ops, story) = Default::default();
+            found.report(ETAG_FLOOR, Violation { point: 14, key: None, ops, explanation, story });
+        }
+    };
+    let too_low = |written: u64, imported: u64| {
+        (written <= imported)
+            .then(|| format!("a write got the ETag {written}, after {imported} was imported"))
+    };
+    let mut imports = Vec::new();
+    for floor in floors {
+        match *floor {
+            Floor::Exported { key, etag, start_ns, end_ns } => {
+                let before = requests.iter().filter(|one| one.key == key && one.end_ns < start_ns);
+                let higher = before.filter_map(etag_of).max().filter(|highest| *highest > etag);
+                let problem =
+                    |had| format!("an export has the floor {etag}, and the key had {had}");
+                judge(key, end_ns, higher.map(problem));
+            }
+            Floor::Imported { key, etag, written, end_ns } => {
+                imports.push((end_ns, etag));
+                judge(key, end_ns, written.and_then(|written| too_low(written, etag)));
+            }
+        }
+    }
+    for request in requests {
+        let before = imports.iter().filter(|(end_ns, _)| *end_ns < request.start_ns);
+        if let (Got::Written(Some(written)), Some(etag)) =
+            (request.got, before.map(|(_, etag)| *etag).max())
+        {
+            judge(request.key, request.end_ns, too_low(written, etag));
+        }
+    }
+}
+
+fn etag_of(request: &Request) -> Option<u64> {
+    match request.got {
+        Got::Value(seen) => seen.map(|seen| seen.etag),
+        Got::Written(etag) => etag,
+        Got::Unmet | Got::Failed(_) | Got::Unknown(_) => None,
+    }
+}
