@@ -22,7 +22,6 @@ use super::bulk::{Line, Sender};
 use super::{Exit, Failure, note};
 use crate::domain::key::{Key, Printable};
 use crate::http::batch::OPERATIONS_MAX;
-use crate::http::export_line::Head;
 use crate::http::import::PATH;
 use report::{Mode, Report};
 
@@ -194,5 +193,11 @@ impl Restore<'_> {
 }
 
 fn key_of(line: &[u8]) -> Option<Key> {
-    serde_json::from_slice::<Head<'_>>(line).ok()?.key()
+    #[derive(serde::Deserialize)]
+    struct Names {
+        bucket: String,
+        key: String,
+    }
+    let Names { bucket, key } = serde_json::from_slice(line).ok()?;
+    Key::new(&bucket, &key).ok()
 }

@@ -27,10 +27,8 @@ use crate::config::REPLICAS_MAX;
 use crate::domain::key::Key;
 use crate::domain::object::{Object, Sibling};
 
-/// The most siblings of a key in any cluster: `limits.siblings` is at most 10,000.
-pub(crate) const SIBLINGS_MAX: usize = 10_000 * COORDINATORS_MAX;
 /// Coordinators that can each fill a key to its limits during a partition.
-pub(super) const COORDINATORS_MAX: usize = REPLICAS_MAX as usize + 1;
+pub(crate) const COORDINATORS_MAX: usize = REPLICAS_MAX as usize + 1;
 
 /// A line.
 #[derive(Debug)]
@@ -65,7 +63,7 @@ pub(crate) struct Version<'a> {
 
 /// The fields of a line that a sibling lacks.
 #[derive(Deserialize)]
-pub(crate) struct Head<'a> {
+struct Head<'a> {
     #[serde(borrow)]
     bucket: Option<&'a RawValue>,
     #[serde(default)]
@@ -74,13 +72,6 @@ pub(crate) struct Head<'a> {
     etag: Option<&'a RawValue>,
     #[serde(borrow)]
     siblings: Option<&'a RawValue>,
-}
-
-impl Head<'_> {
-    /// Returns the key of a line that names its bucket.
-    pub(crate) fn key(&self) -> Option<Key> {
-        Key::new(&string(self.bucket)?, &self.key).ok()
-    }
 }
 
 impl<'a> Item<'a> {

@@ -15,11 +15,13 @@ use crate::domain::key::{KEY_BYTES_MAX, Printable};
 use crate::http::batch::BATCH_BYTES;
 use crate::http::date::{duration, rfc3339};
 use crate::http::expires_at;
-use crate::http::export_line::{Item, SIBLINGS_MAX, Version};
+use crate::http::export_line::{COORDINATORS_MAX, Item, Version};
 use crate::http::query::TTL_MAX_S;
 
 /// Longest record. A key with all its siblings is shorter.
 pub(super) const RECORD_BYTES_MAX: usize = BATCH_BYTES;
+/// The most siblings of a key in any cluster: `limits.siblings` is at most 10,000.
+pub(super) const SIBLINGS_MAX: usize = 10_000 * COORDINATORS_MAX;
 /// Fields of export lines and of their siblings.
 const EXPORT_FIELDS: [&str; 11] = [
     "bucket",

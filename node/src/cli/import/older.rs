@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use starling_api::data::Results;
 
-use super::entry::{Entry, Expiry, Value, values_in};
+use super::entry::{Entry, Expiry, SIBLINGS_MAX, Value, values_in};
 use crate::cli::backup::nodes::{self, Nodes};
 use crate::cli::bulk::{Line, Refused, Sender};
 use crate::cli::node_url::{NodeUrl, ask, failure};
@@ -23,7 +23,7 @@ use crate::client::Request;
 use crate::domain::key::{Key, Printable};
 use crate::domain::restore::Outcome;
 use crate::http::batch::{BATCH_BYTES, OPERATIONS_MAX, PATH};
-use crate::http::export_line::{Item, SIBLINGS_MAX};
+use crate::http::export_line::Item;
 use crate::http::import;
 use crate::runtime::time;
 
