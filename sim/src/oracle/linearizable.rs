@@ -268,10 +268,11 @@ fn calls(requests: &[&Request], until_ns: u64, has_clock_fault: bool) -> Vec<Cal
 
 fn check_expiry(requests: &[&Request], has_clock_fault: bool, found: &mut Ledger) {
     for write in requests {
-        let (Some(ttl_ns), Got::Written(Some(etag))) = (write.ttl_ns, write.got) else { continue };
+        let (Some(ttl_ns), Got::Written(Some(_))) = (write.ttl_ns, write.got) else { continue };
+        // After a majority has lost its data, another value may get the same ETag.
+        let version = written(write, requests);
         let is_late = |read: &&Request| {
-            read.start_ns > write.end_ns + ttl_ns + SKEW_NS
-                && matches!(read.got, Got::Value(Some(seen)) if seen.etag == etag)
+            read.start_ns > write.end_ns + ttl_ns + SKEW_NS && read.got == Got::Value(version)
         };
         if found.count(EXPIRY, has_clock_fault.then_some("clock-skew"))
             && let Some(place) = requests.iter().position(is_late)
