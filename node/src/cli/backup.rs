@@ -10,6 +10,7 @@ pub(super) mod files;
 pub(super) mod jobs;
 pub(super) mod manifest;
 pub(super) mod nodes;
+pub(super) mod policies;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -79,7 +80,11 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     Jobs::run(args.options.jobs, "ranges copied", &open, copy).map_err(|failure| {
         with_advice(failure, "the backup is incomplete: run the command again to resume it")
     })?;
-    note(&format!("backup is complete: {}", lock(&manifest).summary()));
+    let manifest = lock(&manifest);
+    if manifest.policies.is_none() {
+        note("warning: the node runs an earlier release, so the backup holds no bucket policies");
+    }
+    note(&format!("backup is complete: {}", manifest.summary()));
     Ok(Exit::Ok)
 }
 
@@ -170,6 +175,8 @@ fn copy_range(
         }
         let file = file.finish()?;
         let mut manifest = lock(manifest);
+        // Asked after each file, since a bucket may be created while the backup runs.
+        manifest.add_policies(policies::fetch(nodes)?);
         manifest.etag_floor = manifest.etag_floor.max(etag_floor);
         manifest.add(range, file, next.clone());
         manifest.save(&args.dir)?;

@@ -1,12 +1,13 @@
 //! `starling restore`: writes the keys of a backup that have no value in the cluster.
 //!
 //! It verifies the whole backup first. Then it [imports](crate::http::import) several files in
-//! parallel, in batches. A job holds one batch in memory. Before the first key, it raises the
-//! cluster's ETags above all that the backup's cluster had given out.
+//! parallel, in batches. A job holds one batch in memory. Before the first key, it creates the
+//! bucket [`policies`], and raises the ETags above all that the backup's cluster had given out.
 //!
 //! It keeps no checkpoint, which would skip keys if the cluster had lost them meanwhile. A second
 //! run finds what is there, and writes the rest.
 
+mod policies;
 mod report;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use super::backup::files::DataFile;
 use super::backup::jobs::Jobs;
 use super::backup::manifest::Manifest;
 use super::backup::nodes::{self, Nodes, Options};
+use super::backup::policies::Policy;
 use super::backup::{Defects, lock, not_whole, with_advice};
 use super::bulk::{Line, Sender};
 use super::{Exit, Failure, note};
@@ -48,6 +50,9 @@ pub(super) struct Args {
     /// Restore the intact files of an incomplete or damaged backup. The exit code is still 1
     #[arg(long)]
     partial: bool,
+    /// Create no bucket policies, and write the keys under those that the cluster has
+    #[arg(long)]
+    ignore_policies: bool,
     /// Skip the files before this one. A restore that failed prints its name
     #[arg(long, value_name = "FILE")]
     start: Option<String>,
@@ -90,7 +95,15 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         unmatched: Mutex::new(args.bucket.iter().map(String::as_str).collect()),
     };
     nodes.identify(&restore.sender.probe())?;
-    if let (Mode::Write, floor @ 1..) = (args.mode(), manifest.etag_floor) {
+    let saved = manifest.policies.as_deref().filter(|_| !args.ignore_policies);
+    let missing = saved.map_or(Ok(0), |saved| policies::restore(args, &nodes, (saved, &files)))?;
+    if manifest.policies.is_none() {
+        note("the backup holds no bucket policies: its keys get those that the cluster has");
+    }
+    let is_linearizable =
+        |one: &Policy| one.conflicts == "linearizable" && args.selects_bucket(&one.bucket);
+    let needs_floor = saved.is_none_or(|saved| saved.iter().any(is_linearizable));
+    if let (Mode::Write, true, floor @ 1..) = (args.mode(), needs_floor, manifest.etag_floor) {
         let raised = restore.sender.raise_etags(floor);
         raised
             .map_err(|failure| with_advice(failure, "no key was written: run the command again"))?;
@@ -99,6 +112,10 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let exit = lock(&restore.report).finish();
     defects.refuse(&args.dir)?;
     restore.check_filters()?;
+    if args.verify && missing > 0 {
+        note(&format!("buckets that lack their policy: {missing}"));
+        return Ok(if exit == Exit::Usage { exit } else { Exit::NotFound });
+    }
     Ok(exit)
 }
 
@@ -116,8 +133,12 @@ impl Args {
         format!("{PATH}?r={r}&w={w}&dry_run={}", self.mode() != Mode::Write)
     }
 
+    fn selects_bucket(&self, name: &str) -> bool {
+        self.bucket.is_empty() || self.bucket.iter().any(|bucket| bucket == name)
+    }
+
     fn selects(&self, key: &Key) -> bool {
-        (self.bucket.is_empty() || self.bucket.iter().any(|bucket| bucket == key.bucket()))
+        self.selects_bucket(key.bucket())
             && self.prefix.as_ref().is_none_or(|prefix| key.name().starts_with(prefix))
     }
 }

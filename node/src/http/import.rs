@@ -137,9 +137,8 @@ impl Import<'_> {
 
     /// Makes new ETags higher than `floor` and those of `items`. False: older nodes prevent that.
     async fn raise_etags(&self, items: &[&RawValue], floor: u64) -> Result<bool, Problem> {
-        if !self.app.replica.has_registers() {
-            return Ok(true);
-        }
+        // The floor holds also if this node has not heard of a new linearizable bucket yet.
+        let items = if self.app.replica.has_registers() { items } else { &[] };
         let etags = items.iter().filter_map(|item| Some(self.check(item).ok()?.etag));
         match etags.fold(floor, u64::max) {
             0 => Ok(true),

@@ -234,7 +234,7 @@ fn damaged_backup_and_refused_keys_are_reported() {
         let operator = Operator::new();
         operator.run(&format!("backup b {}", nodes(&old)), 0, "102 keys");
         operator.run(&format!("backup . {}", nodes(&old)), 64, "holds other files");
-        let restore = format!("restore b {}", nodes(&new));
+        let restore = format!("restore b --ignore-policies {}", nodes(&new));
         for name in ["15-000000.ndjson", "manifest.json"] {
             let path = operator.path("b").join(name);
             let whole = fs::read_to_string(&path).unwrap();

@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::files::{DataFile, create, hex, write_failed};
 use super::not_whole;
+use super::policies::Policy;
 use crate::cli::Failure;
 use crate::domain::quorum::Level;
 use crate::http::date::rfc3339;
@@ -53,6 +54,9 @@ pub(in crate::cli) struct Manifest {
     /// At least every ETag that the cluster had given out. 0: it had none. Format 2.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(in crate::cli) etag_floor: u64,
+    /// The buckets with an explicit policy, by name. `None`: they are unknown. Format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) policies: Option<Vec<Policy>>,
     pub(super) ranges: [Range; RANGES],
 }
 
@@ -60,6 +64,7 @@ pub(in crate::cli) struct Manifest {
 #[derive(Deserialize)]
 struct Lengths {
     cluster: ClusterLengths,
+    policies: Option<Vec<IgnoredAny>>,
 }
 
 #[derive(Deserialize)]
@@ -91,6 +96,7 @@ impl Manifest {
             started_at,
             finished_at: None,
             etag_floor: 0,
+            policies: None,
             ranges: Default::default(),
         }
     }
@@ -117,7 +123,9 @@ impl Manifest {
         }
         let Sealed::<Lengths> { backup: lengths, .. } =
             serde_json::from_slice(text).map_err(damaged)?;
-        if lengths.cluster.members.len() > ENTRIES_MAX {
+        if lengths.cluster.members.len().max(lengths.policies.map_or(0, |all| all.len()))
+            > ENTRIES_MAX
+        {
             return Err(format!("is damaged: it has a list of more than {ENTRIES_MAX} entries"));
         }
         let Sealed::<Self> { sha256, backup, .. } =
@@ -153,7 +161,7 @@ impl Manifest {
     }
 
     fn format(&self) -> u32 {
-        if self.etag_floor == 0 { 1 } else { FORMAT }
+        if self.etag_floor == 0 && self.policies.is_none() { 1 } else { FORMAT }
     }
 
     fn checksum(&self) -> serde_json::Result<String> {
@@ -165,6 +173,15 @@ impl Manifest {
         self.ranges[range].files.push(file);
         self.ranges[range].next = next;
         self.finished_at = self.is_complete().then(|| rfc3339(time::wall_clock_ms()));
+    }
+
+    /// Adds what one node has said. Another one may have known a newer bucket.
+    pub(super) fn add_policies(&mut self, policies: Option<Vec<Policy>>) {
+        let Some(mut policies) = policies else { return };
+        policies.extend(self.policies.take().into_iter().flatten());
+        policies.sort_by(|one, other| one.bucket.cmp(&other.bucket));
+        policies.dedup_by(|older, newer| older.bucket == newer.bucket);
+        self.policies = Some(policies);
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -210,6 +227,7 @@ mod tests {
         let mut manifest = Manifest::new(cluster, "quorum".to_owned());
         let file = DataFile { name: file_name.to_owned(), keys: 1, bytes: 9, sha256: "a".into() };
         manifest.etag_floor = 7;
+        manifest.add_policies(Some(vec![Policy { bucket: "b".into(), conflicts: "lww".into() }]));
         manifest.add(0, file, Some("page".to_owned()));
         manifest.text().unwrap()
     }
