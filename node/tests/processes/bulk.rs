@@ -227,6 +227,47 @@ fn etags_keep_rising_in_a_new_cluster() {
 }
 
 #[test]
+fn restore_creates_policies_first_and_refuses_other_ones() {
+    task::block_on(1, async {
+        let (old, operator) = (start(1, ALONE).await, Operator::new());
+        // This bucket is in no config.
+        write(&old, Request::put("/v1/buckets/locks", r#"{"conflicts":"linearizable"}"#)).await;
+        fill(&old, ["plain/a", "last/a", "locks/a"].map(String::from).into_iter(), "v").await;
+        operator.run(&format!("backup b {}", nodes(&old)), 0, "3 keys");
+
+        let settings = format!("{ALONE}buckets: {{plain: {{conflicts: lww}}}}\n");
+        let other = Processes::start_each(&[&settings]).await;
+        write(&other, put("locks/b", "1")).await;
+        let restore = format!("restore b {}", nodes(&other));
+        operator.run(&restore, 64, "plain has the policy siblings in the backup, and lww in");
+        operator.run(
+            &restore,
+            64,
+            "linearizable in the backup, and siblings in the cluster, where",
+        );
+        assert_eq!(read(&other, "last/a").await, "absent");
+        operator.run(
+            &format!("{restore} --bucket last"),
+            0,
+            "created bucket last with the policy lww",
+        );
+        operator.run(&format!("{restore} --ignore-policies"), 0, "2 keys written");
+
+        let new = Processes::start_each(&[ALONE]).await;
+        let restore = format!("restore b {}", nodes(&new));
+        let plan = operator.run(&format!("{restore} --dry-run"), 0, "3 keys to write");
+        assert!(plan.starts_with("create\tcas\tlinearizable\ncreate\tlast\tlww\n"), "{plan}");
+        operator.run(&format!("{restore} --verify"), 1, "buckets that lack their policy: 3");
+        operator.run(&restore, 0, "3 keys written");
+        operator.run(&format!("{restore} --verify"), 0, "3 unchanged");
+        let policies = async |cluster| send(cluster, Request::get("/v1/policies")).await.body;
+        assert_eq!(policies(&new).await, policies(&old).await);
+        assert!(next_etag(&new, "locks/a").await > 0);
+    })
+    .unwrap();
+}
+
+#[test]
 fn deletion_counts_no_key_that_was_written_after_its_listing() {
     task::block_on(2, async {
         let (cluster, operator) = (start(1, ALONE).await, Operator::new());
