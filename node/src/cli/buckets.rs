@@ -45,9 +45,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     } else {
         print(&table(&buckets))?;
         if buckets.iter().any(|bucket| !bucket.exact) {
-            note(
-                "~ marks an estimate. It may count expired keys, or miss keys of a linearizable bucket",
-            );
+            note("~ marks an estimate. It may count expired keys, or miss linearizable ones");
             note("raise --timeout-ms, and see whether starling status finds a fault");
         }
     }

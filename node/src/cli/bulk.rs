@@ -1,7 +1,7 @@
 //! Sends lines to an [import route](crate::http::import), for `starling import` and `restore`.
 //!
-//! The node decides for each key whether to write it, and never replaces a value. So a line is simply
-//! sent again while its replicas are unavailable.
+//! The node decides for each key whether to write it, and never replaces a value. So a line is
+//! simply sent again while its replicas are unavailable.
 
 use std::sync::Once;
 use std::time::Instant;
@@ -115,8 +115,9 @@ impl<'a> Sender<'a> {
     pub(super) fn warn_of_lost_etag(&self, etag: u64) {
         if etag / 1_000 > time::wall_clock_ms() {
             let warning = format!(
-                "warning: the ETag {etag} is ahead of the clock, and nodes of an earlier release give \
-                 out lower ones. If they are fencing tokens, upgrade all nodes and run the command again"
+                "warning: the ETag {etag} is ahead of the clock, and nodes of an earlier release \
+                 give out lower ones. If they are fencing tokens, upgrade all nodes and run the \
+                 command again"
             );
             self.warned.call_once(|| Progress::aside(|| note(&warning)));
         }

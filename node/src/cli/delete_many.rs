@@ -1,8 +1,8 @@
 //! `starling delete BUCKET --prefix` and `--all`: lists keys, and deletes each page in a batch.
 //!
 //! Each delete has the context of the listing. So a value that is written after its key was listed
-//! stays, and its key does not count as deleted. Only where the last write wins is the delete a later
-//! write that replaces it.
+//! stays, and its key does not count as deleted. Only where the last write wins is the delete a
+//! later write that replaces it.
 
 use std::time::Duration;
 

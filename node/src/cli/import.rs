@@ -1,8 +1,8 @@
 //! `starling import`: writes the keys of an export, or the records of a JSON or CSV file.
 //!
 //! It takes the [path of a restore](super::bulk): the node writes the values that are missing, and
-//! replaces none. So it can be repeated, and an import that failed goes on when it is started again.
-//! [`crate::domain::restore`] has the rules.
+//! replaces none. So it can be repeated, and an import that failed goes on when it is started
+//! again. [`crate::domain::restore`] has the rules.
 //!
 //! Records take effect in the order of the input, so a repeated key keeps its first value. A bad
 //! record is named and skipped. Memory holds one chunk of records.

@@ -1,8 +1,8 @@
 //! `POST /v1/import` and `POST /v1/admin/import`: write the items of an export whose keys have no
 //! value, for `starling import` and `starling restore`. [`crate::domain::restore`] has the rules.
 //!
-//! As in a batch, each item has its own result. The second route needs the right admin. It keeps the
-//! write times, and takes keys with more siblings than a client may write: replicas that were
+//! As in a batch, each item has its own result. The second route needs the right admin. It keeps
+//! the write times, and takes keys with more siblings than a client may write: replicas that were
 //! partitioned can hold those.
 //!
 //! Before the first write, the cluster's ETags are raised above those that the request names.

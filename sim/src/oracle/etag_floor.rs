@@ -1,7 +1,7 @@
 //! `linearizability/etag-floor`: ETags keep rising from an export to an import.
 //!
-//! **Violation:** the floor of an export is below an ETag that its key had before, deleted or not. Or
-//! a write of any key gets an ETag that is not above one that was imported before.
+//! **Violation:** the floor of an export is below an ETag that its key had before, deleted or not.
+//! Or a write of any key gets an ETag that is not above one that was imported before.
 //!
 //! **Cases:** each export, each import, and each acked write after an import.
 //!

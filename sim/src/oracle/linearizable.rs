@@ -9,8 +9,8 @@
 //!
 //! **Exemptions** hold from the time at which a key's replicas may have lost a chosen value:
 //! `silent-loss` at any one of them, `majority-lost` at so many at once. They end with
-//! the first acked PUT after the last loss, unless a clock had a fault or imports put ETags ahead of
-//! the clocks. `too-many-orders` is a limit of the checker.
+//! the first acked PUT after the last loss, unless a clock had a fault or imports put ETags ahead
+//! of the clocks. `too-many-orders` is a limit of the checker.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,9 @@
-//! Imports through a node whose release has no import route: reads the keys in one batch, and writes
-//! what is missing in the next.
+//! Imports through a node whose release has no import route: reads the keys in one batch, and
+//! writes what is missing in the next.
 //!
-//! In a linearizable bucket each write has a condition. Beside a concurrent write, a value becomes a
-//! sibling. Where the last write wins, values go to the route of restores. If the release or the token
-//! does not allow that, they may replace a concurrent write, and the command warns of that.
+//! In a linearizable bucket each write has a condition. Beside a concurrent write, a value becomes
+//! a sibling. Where the last write wins, values go to the route of restores. If the release or the
+//! token does not allow that, they may replace a concurrent write, and the command warns of that.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -69,8 +69,8 @@ impl<'a> Older<'a> {
             let bucket = if policy.is_some() { "this" } else { "an" };
             Progress::aside(|| {
                 note(&format!(
-                    "warning: {node} runs an earlier release: in {bucket} lww bucket, the import may \
-                     replace a value that a client writes at the same moment"
+                    "warning: {node} runs an earlier release: in {bucket} lww bucket, the import \
+                     may replace a value that a client writes at the same moment"
                 ));
             });
         }

@@ -94,7 +94,8 @@ fn create(nodes: &Nodes<'_>, bucket: &str, conflicts: &str) -> Result<(), Failur
     })
 }
 
-/// True if a listing shows a key. The creation of a policy also looks at what the token cannot list.
+/// True if a listing shows a key. The creation of a policy also looks at what the token cannot
+/// list.
 fn has_keys(nodes: &Nodes<'_>, bucket: &str) -> Result<bool, Failure> {
     let mut start: Option<String> = None;
     loop {

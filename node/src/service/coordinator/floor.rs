@@ -1,9 +1,9 @@
 //! Carries ETags over from one cluster to another, so that fencing tokens keep rising.
 //!
-//! A register's version is at least the round of the ballot that wrote it, and a node refuses rounds
-//! up to its *floor*. So once a majority of each partition has a floor, all new ETags are above it:
-//! those of restored keys, of keys that were deleted before, and of new ones. Handover and recovery
-//! pass the floor on.
+//! A register's version is at least the round of the ballot that wrote it, and a node refuses
+//! rounds up to its *floor*. So once a majority of each partition has a floor, all new ETags are
+//! above it: those of restored keys, of keys that were deleted before, and of new ones. Handover
+//! and recovery pass the floor on.
 
 use std::collections::BTreeSet;
 
@@ -87,8 +87,8 @@ impl Coordinator {
         (node, raise)
     }
 
-    /// The floor of `node`, which covers the ETags of all that it has collected; `None`: it does not
-    /// respond.
+    /// The floor of `node`, which covers the ETags of all that it has collected; `None`: it does
+    /// not respond.
     pub(super) async fn floor_of(&self, head: RequestHead, node: NodeIndex) -> Option<u64> {
         if mutant("export-forgets-collected-etags") {
             return Some(0);

@@ -193,8 +193,8 @@ impl Coordinator {
         self.gather(head, token, &[level], ask, accept).await
     }
 
-    /// Like [`pages`](Self::pages), for all of `levels`. `ask` gets the page of one replica, and says
-    /// which node it asked.
+    /// Like [`pages`](Self::pages), for all of `levels`. `ask` gets the page of one replica, and
+    /// says which node it asked.
     pub(super) async fn gather<R, F: Future<Output = (Option<NodeIndex>, Option<R>)>>(
         &self,
         head: RequestHead,
@@ -269,8 +269,8 @@ impl Coordinator {
         Ok(pages)
     }
 
-    /// Asks one home replica for its page. Returns the node that was asked, and the page. `None`: it
-    /// has none that counts.
+    /// Asks one home replica for its page. Returns the node that was asked, and the page. `None`:
+    /// it has none that counts.
     pub(super) async fn reply_of<C: AnsweredHere + Sync>(
         &self,
         head: RequestHead,

@@ -42,7 +42,8 @@ struct Place<'a> {
 
 impl Coordinator {
     /// Writes `saved` under `key` if that has no value. `writer` must be a new random id. Without a
-    /// write level, it only reports the outcome. Also returns the ETag of a register that it created.
+    /// write level, it only reports the outcome. Also returns the ETag of a register that it
+    /// created.
     ///
     /// # Errors
     /// [`Refusal`]; the outcome is unknown, and the call can be repeated.

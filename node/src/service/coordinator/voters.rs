@@ -1,9 +1,9 @@
 //! Asks a replica about all buckets at once, and counts its reply only if it votes.
 //!
-//! A copy that lost data is verified with the replicas that are up, and may still lack chosen values
-//! of registers until it has recovered its votes. It refuses to list a linearizable bucket until
-//! then. A request about all buckets names none, so such a listing is sent along as a probe. This
-//! works with every release that has registers.
+//! A copy that lost data is verified with the replicas that are up, and may still lack chosen
+//! values of registers until it has recovered its votes. It refuses to list a linearizable bucket
+//! until then. A request about all buckets names none, so such a listing is sent along as a probe.
+//! This works with every release that has registers.
 
 use super::Coordinator;
 use crate::domain::key::Token;
@@ -14,8 +14,8 @@ use crate::runtime::mutant;
 use crate::service::replica::requests::AnsweredHere;
 
 impl Coordinator {
-    /// Like [`reply_of`](Self::reply_of), but a reply counts only if its node voted in the partition
-    /// of `token` before and after it.
+    /// Like [`reply_of`](Self::reply_of), but a reply counts only if its node voted in the
+    /// partition of `token` before and after it.
     pub(super) async fn reply_of_voter<C: AnsweredHere + Sync>(
         &self,
         head: RequestHead,

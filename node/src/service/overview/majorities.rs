@@ -46,8 +46,8 @@ pub(super) fn finding(ring: &Ring, nodes: &[Node]) -> Option<Finding> {
             .filter_map(|n| n.since)
             .max(),
         todo: format!(
-            "Start the nodes that are down. Until then their requests fail in {up_to}{possible} of {} \
-             partitions, and so does a backup.",
+            "Start the nodes that are down. Until then their requests fail in {up_to}{possible} of \
+             {} partitions, and so does a backup.",
             ring.partitions()
         ),
     })
