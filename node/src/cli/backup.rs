@@ -10,6 +10,7 @@ pub(super) mod files;
 pub(super) mod jobs;
 pub(super) mod manifest;
 pub(super) mod nodes;
+pub(super) mod policies;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -17,6 +18,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{Exit, Failure, note};
@@ -44,7 +46,16 @@ pub(super) struct Args {
 }
 
 /// A page of an export, whose lines are passed on as they are.
-type Page<'a> = starling_api::data::Export<&'a RawValue>;
+#[derive(Deserialize)]
+struct Page<'a> {
+    cluster: ClusterIdentity,
+    /// It must be there: its absence does not end a range.
+    #[serde(deserialize_with = "Option::deserialize")]
+    next: Option<String>,
+    etag_floor: Option<String>,
+    #[serde(borrow)]
+    items: Vec<&'a RawValue>,
+}
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let dir = &args.dir;
@@ -69,7 +80,11 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     Jobs::run(args.options.jobs, "ranges copied", &open, copy).map_err(|failure| {
         with_advice(failure, "the backup is incomplete: run the command again to resume it")
     })?;
-    note(&format!("backup is complete: {}", lock(&manifest).summary()));
+    let manifest = lock(&manifest);
+    if manifest.policies.is_none() {
+        note("warning: the node runs an earlier release, so the backup holds no bucket policies");
+    }
+    note(&format!("backup is complete: {}", manifest.summary()));
     Ok(Exit::Ok)
 }
 
@@ -137,6 +152,7 @@ fn copy_range(
     jobs: &Jobs,
 ) -> Result<(), Failure> {
     let Range { files, mut next } = lock(manifest).ranges[range].clone();
+    let mut etag_floor = 0;
     for index in files.len().. {
         let mut file = Writer::create(&args.dir, DataFile::name(range, index))?;
         loop {
@@ -145,6 +161,9 @@ fn copy_range(
             let body = nodes.send(&Request::get(target))?;
             let page: Page<'_> = nodes::parse(&body)?;
             nodes.check(&page.cluster)?;
+            let floor = page.etag_floor.map_or(Ok(0), |digits| digits.parse());
+            let unexpected = |_| Failure::unavailable("unexpected response of a node: etag_floor");
+            etag_floor = floor.map_err(unexpected)?.max(etag_floor);
             for line in page.items {
                 file.add_line(line.get())?;
                 jobs.count(line.get().as_bytes())?;
@@ -156,6 +175,9 @@ fn copy_range(
         }
         let file = file.finish()?;
         let mut manifest = lock(manifest);
+        // Asked after each file, since a bucket may be created while the backup runs.
+        manifest.add_policies(policies::fetch(nodes)?);
+        manifest.etag_floor = manifest.etag_floor.max(etag_floor);
         manifest.add(range, file, next.clone());
         manifest.save(&args.dir)?;
         if next.is_none() {

@@ -49,6 +49,7 @@ use crate::storage::{Engine, LocalCopy, ReserveError, Ticket};
 mod collected;
 mod commit;
 mod duties;
+mod floor;
 mod listing;
 mod merging;
 mod minting;

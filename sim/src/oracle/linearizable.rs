@@ -9,8 +9,8 @@
 //!
 //! **Exemptions** hold from the time at which a key's replicas may have lost a chosen value:
 //! `silent-loss` at any one of them, `majority-lost` at so many at once. They end with
-//! the first acked PUT after the last loss, unless a clock had a fault. `too-many-orders` is a
-//! limit of the checker.
+//! the first acked PUT after the last loss, unless a clock had a fault or imports put ETags ahead
+//! of the clocks. `too-many-orders` is a limit of the checker.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         let (until_ns, reason) = promise_ends(evidence, key).unwrap_or((u64::MAX, ""));
         let restart =
             first_put_after_loss(evidence, key, &requests).filter(|_| until_ns < u64::MAX);
-        let restart = restart.filter(|_| !has_clock_fault);
+        let restart = restart.filter(|_| !has_clock_fault && !evidence.registers.has_etags_ahead);
         let restart_ns = restart.map_or(u64::MAX, |place| requests[place].end_ns);
         let is_exempt = |one: &&&Request| {
             one.end_ns >= until_ns && one.start_ns <= restart_ns && response(one.got).is_some()
@@ -154,7 +154,7 @@ fn calls_from(
 }
 
 /// The time from which on `key` may have lost a chosen value, and the name of that exemption.
-fn promise_ends(evidence: &Observed, key: usize) -> Option<(u64, &'static str)> {
+pub(super) fn promise_ends(evidence: &Observed, key: usize) -> Option<(u64, &'static str)> {
     let losses = losses(evidence, key);
     let silent = losses.iter().find(|loss| loss.is_silent).map(|loss| (loss.at_ns, "silent-loss"));
     let majority = losses.iter().map(|loss| loss.at_ns).find(|at_ns| {
@@ -268,10 +268,11 @@ fn calls(requests: &[&Request], until_ns: u64, has_clock_fault: bool) -> Vec<Cal
 
 fn check_expiry(requests: &[&Request], has_clock_fault: bool, found: &mut Ledger) {
     for write in requests {
-        let (Some(ttl_ns), Got::Written(Some(etag))) = (write.ttl_ns, write.got) else { continue };
+        let (Some(ttl_ns), Got::Written(Some(_))) = (write.ttl_ns, write.got) else { continue };
+        // After a majority has lost its data, another value may get the same ETag.
+        let version = written(write, requests);
         let is_late = |read: &&Request| {
-            read.start_ns > write.end_ns + ttl_ns + SKEW_NS
-                && matches!(read.got, Got::Value(Some(seen)) if seen.etag == etag)
+            read.start_ns > write.end_ns + ttl_ns + SKEW_NS && read.got == Got::Value(version)
         };
         if found.count(EXPIRY, has_clock_fault.then_some("clock-skew"))
             && let Some(place) = requests.iter().position(is_late)
