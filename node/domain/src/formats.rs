@@ -39,9 +39,12 @@ impl FormatLevel {
     /// Peers may send the requests of `rpc::message::extension`.
     #[doc(hidden)]
     pub const EXTENSIONS: Self = Self(2);
+    /// Bucket policies are cluster state, and commands for registers carry their sender's clock.
+    #[doc(hidden)]
+    pub const POLICIES: Self = Self(3);
     /// The level of this program.
     #[doc(hidden)]
-    pub const CURRENT: Self = Self::EXTENSIONS;
+    pub const CURRENT: Self = Self::POLICIES;
 
     /// Returns a process nonce that announces this level.
     #[doc(hidden)]
