@@ -20,6 +20,7 @@ use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRe
 use super::lock;
 use super::message::{self, Body, Reply, Request};
 use super::outbox::{self, Outbox};
+use super::reconnect::PING;
 use super::server::{Handled, Inner, count};
 use crate::tls::{Accepted, Stream, Tls};
 use starling_domain::codec::DecodeError;
@@ -219,6 +220,9 @@ impl Connection {
         let counters = &self.server.counters;
         let ((number, fence), head, request) = message::decode_request(payload, now)?;
         if let Body::Request(Request::Ping(_)) = request {
+            if number == PING && head.request_id > 0 {
+                self.server.handler.note_clock(&self.peer, head.request_id);
+            }
             return Ok(self.reply(number, &Ok(Reply::Pong)));
         }
         count(&counters.requests);

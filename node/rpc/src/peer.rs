@@ -94,6 +94,19 @@ impl Peer {
         lock(&self.shared.channel).rtt
     }
 
+    /// The last round-trip time, which at most doubles from ping to ping. So a pause of either
+    /// process hardly changes it. `None`: no ping was answered yet.
+    #[doc(hidden)]
+    pub fn steady_rtt(&self) -> Option<Duration> {
+        lock(&self.shared.channel).steady_rtt
+    }
+
+    /// The number of replies so far, also to calls that no longer wait.
+    #[doc(hidden)]
+    pub fn replies(&self) -> u64 {
+        lock(&self.shared.channel).counters.replies
+    }
+
     /// True if the peer knows [`Watch`](super::message::Watch). Nodes of the first release do not,
     /// and close the connection when it comes.
     pub fn can_watch(&self) -> bool {
@@ -259,6 +272,7 @@ pub(super) struct Channel {
     pub(super) next_tick: Instant,
     pub(super) last_error: Option<Arc<str>>,
     pub(super) rtt: Option<Duration>,
+    pub(super) steady_rtt: Option<Duration>,
     pub(super) info: Option<PeerInfo>,
     pub(super) counters: PeerCounters,
 }
@@ -290,6 +304,7 @@ impl Shared {
             next_tick: since,
             last_error: None,
             rtt: None,
+            steady_rtt: None,
             info: None,
             counters: PeerCounters::default(),
         };

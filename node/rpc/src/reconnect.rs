@@ -265,6 +265,8 @@ impl Shared {
         signs.next_ping = (sent + self.options.ping_interval).max(now);
         let sample = now.since(sent);
         channel.rtt = Some(channel.rtt.map_or(sample, |rtt| (rtt * 7 + sample) / 8));
+        let most = channel.steady_rtt.map_or(sample, |rtt| 2 * rtt + Duration::from_millis(1));
+        channel.steady_rtt = Some(sample.min(most));
         if channel.state == PeerState::Silent {
             self.enter(channel, PeerState::Usable, now);
         }
@@ -331,7 +333,9 @@ impl Shared {
             (signs.ping_sent, signs.heard_before_ping) = (Some(now), signs.last_heard);
             let frames = &mut channel.outbox.frames;
             let max = self.options.payload_bytes_max;
-            message::encode_request(PING, (0, 0), dead_after, &Ping, max, frames)?;
+            // The place of the request id carries the wall clock. Earlier releases send 0.
+            let id = time::wall_clock_ms();
+            message::encode_request(PING, (id, 0), dead_after, &Ping, max, frames)?;
             self.has_frames.notify_one();
             return Ok(now + (silent_after - ping_interval));
         };

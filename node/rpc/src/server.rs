@@ -61,6 +61,10 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
+    /// Notes the wall clock of `from`, in Unix milliseconds. It comes with each ping.
+    #[doc(hidden)]
+    fn note_clock(&self, _from: &PeerInfo, _wall_ms: u64) {}
+
     /// True if the cluster has a member of this name. Other callers are refused.
     fn is_member(&self, name: &str) -> bool {
         !name.is_empty()

@@ -15,7 +15,7 @@
 //! | order of the writes of one key; the actor that mints dots | [`replica`] |
 //! | what this node holds of each partition; hash trees | [`replica::partitions`] |
 //! | which partitions vote in linearizable buckets | [`replica`] |
-//! | commands that wait for a register; ballots that go on | [`coordinator`] |
+//! | commands that wait for a register; ballots that go on; clocks of peers | [`coordinator`] |
 //! | connections to peers | [`rpc`](crate::rpc) |
 //! | members, heartbeats, suspicions | [`gossip`] |
 //! | the ring and the health of its members, as requests see them | [`cluster`] |

@@ -23,7 +23,7 @@ use crate::domain::object::Content;
 use crate::domain::refusal::Refusal;
 use crate::rpc::identity::{PeerInfo, Sighting};
 use crate::rpc::message::extension::{Extension, GetCensus};
-use crate::rpc::message::register::{GetStanding, Propose, Vote};
+use crate::rpc::message::register::{GetStanding, Propose, Vote, Voted};
 use crate::rpc::message::{
     Fetched, FoundWrite, KeepHint, Ping, Reply, Request, RequestHead, WriteReply, WriteRequest,
     watermarks,
@@ -110,16 +110,25 @@ impl Handler for PeerService {
                 now_or_later(async move { request.answer(replica, head).await }, GetCensus::respond)
             }
             Extension::Vote(request) => {
-                now_or_later(async move { request.answer(replica, head).await }, Vote::respond)
+                let coordinator = self.coordinator.clone();
+                let respond = move |voted| {
+                    Vote::respond(Voted { clock: Some(coordinator.voter_clock()), ..voted })
+                };
+                now_or_later(async move { request.answer(replica, head).await }, respond)
             }
             Extension::Propose(request) => {
                 let coordinator = self.coordinator.clone();
-                later(async move { Ok(coordinator.propose(head, request).await) }, Propose::respond)
+                let outcome = async move { Ok(coordinator.propose_for_peer(head, request).await) };
+                later(outcome, Propose::respond)
             }
             Extension::GetStanding(request) => {
                 Handled::Now(Ok(GetStanding::respond(&replica.standings(&request))))
             }
         })
+    }
+
+    fn note_clock(&self, from: &PeerInfo, wall_ms: u64) {
+        self.coordinator.note_clock(&from.name, wall_ms);
     }
 
     fn is_member(&self, name: &str) -> bool {

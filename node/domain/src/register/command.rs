@@ -109,6 +109,18 @@ impl Condition {
     }
 }
 
+impl Action {
+    /// Moves the expiry of what it writes to `at_ms`, if that is later.
+    pub fn postpone_expiry(&mut self, at_ms: u64) {
+        match self {
+            Self::Put(_, Some(expiry_ms)) | Self::Renew(expiry_ms) => {
+                *expiry_ms = at_ms.max(*expiry_ms);
+            }
+            Self::Put(_, None) | Self::Read | Self::Delete => {}
+        }
+    }
+}
+
 impl Command {
     /// A read.
     pub const READ: Self =

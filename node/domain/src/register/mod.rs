@@ -27,6 +27,7 @@
 //!
 //! [settled]: Register::is_settled
 
+pub mod clocks;
 pub mod command;
 #[cfg(test)]
 mod model;

@@ -21,6 +21,7 @@ const GET_CENSUS: u8 = FIRST_TAG;
 pub(super) const VOTE: u8 = FIRST_TAG + 1;
 pub(super) const PROPOSE: u8 = FIRST_TAG + 2;
 pub(super) const GET_STANDING: u8 = FIRST_TAG + 3;
+pub(super) const PROPOSE_WITH_CLOCK: u8 = FIRST_TAG + 16;
 
 /// One of these requests, as it arrives.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,6 +42,7 @@ impl Extension {
             }
             VOTE => Vote::decode(from).map(Self::Vote),
             PROPOSE => Propose::decode(from).map(Self::Propose),
+            PROPOSE_WITH_CLOCK => Propose::decode_with_clock(from).map(Self::Propose),
             GET_STANDING => GetStanding::decode(from).map(Self::GetStanding),
             _ => Err(DecodeError::Invalid("request tag")),
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::BufMut;
 
 use super::calls::decode_replica;
-use super::extension::{GET_STANDING, PROPOSE, VOTE};
+use super::extension::{GET_STANDING, PROPOSE, PROPOSE_WITH_CLOCK, VOTE};
 use super::{Call, Reply};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
 use starling_domain::formats::FormatLevel;
@@ -50,6 +50,18 @@ pub struct Voted {
     pub is_current: bool,
     /// The register, which is left out after a proposal. Or the round that a ballot must exceed.
     pub state: Result<Arc<Object>, u64>,
+    /// `None`: the vote is this node's own, or the holder's release does not tell. It comes last,
+    /// where such a release does not look.
+    pub clock: Option<VoterClock>,
+}
+
+/// The time at a replica that has voted, in Unix milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VoterClock {
+    /// Its own wall clock.
+    pub wall_ms: u64,
+    /// The latest clock that it knows. A proxy hears of no others than those of voters.
+    pub latest_ms: u64,
 }
 
 /// Asks the proposer of a register to run a command. If it is lost, the outcome is unknown.
@@ -59,6 +71,17 @@ pub struct Propose {
     pub key: Key,
     /// The command.
     pub command: Command,
+    /// `None`: the sender or the receiver is below [`FormatLevel::POLICIES`].
+    pub clock: Option<SenderClock>,
+}
+
+/// What a proposer must know of the time at the node that took a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SenderClock {
+    /// A value whose expiry is not after this Unix millisecond has expired.
+    pub latest_ms: u64,
+    /// The TTL from which the command's expiry was computed; `None`: it has none, or a fixed one.
+    pub ttl_ms: Option<u64>,
 }
 
 /// Asks whether replicas vote. No round that began before counts them afterwards. It is sent for a
@@ -154,6 +177,10 @@ impl Vote {
             Ok(state) => state.encode(&mut out),
             Err(round) => out.put_varint(round),
         }
+        if let Some(VoterClock { wall_ms, latest_ms }) = voted.clock {
+            out.put_varint(wall_ms);
+            out.put_varint(latest_ms);
+        }
         Reply::Report(out)
     }
 }
@@ -174,7 +201,14 @@ impl Call for Vote {
             let (moment, fence) = (Moment::decode(from)?, from.varint_u32("fence")?);
             let (is_voter, is_current) = (flag(from)?, flag(from)?);
             let state = if flag(from)? { Ok(object(from)?) } else { Err(from.varint("round")?) };
-            Ok(Voted { moment, fence, is_voter, is_current, state })
+            let clock = match from.remaining() {
+                0 => None,
+                _ => Some(VoterClock {
+                    wall_ms: from.varint("clock")?,
+                    latest_ms: from.varint("clock")?,
+                }),
+            };
+            Ok(Voted { moment, fence, is_voter, is_current, state, clock })
         })
     }
 
@@ -199,7 +233,12 @@ impl Propose {
             3 => Action::Renew(from.varint("expiry")?),
             _ => return Err(DecodeError::Invalid("action")),
         };
-        Ok(Self { key, command: Command { condition, action } })
+        Ok(Self { key, command: Command { condition, action }, clock: None })
+    }
+
+    pub(super) fn decode_with_clock(from: &mut Decoder<'_>) -> Decoded<Self> {
+        let clock = SenderClock { latest_ms: from.varint("clock")?, ttl_ms: number(from)? };
+        Ok(Self { clock: Some(clock), ..Self::decode(from)? })
     }
 
     /// Encodes the response.
@@ -230,7 +269,14 @@ impl Call for Propose {
 
     fn encode(&self, out: &mut Vec<u8>) {
         let Command { condition, action } = &self.command;
-        out.put_u8(PROPOSE);
+        match self.clock {
+            None => out.put_u8(PROPOSE),
+            Some(SenderClock { latest_ms, ttl_ms }) => {
+                out.put_u8(PROPOSE_WITH_CLOCK);
+                out.put_varint(latest_ms);
+                put_number(ttl_ms, out);
+            }
+        }
         self.key.encode(out);
         for tags in [&condition.matches, &condition.none_match] {
             match tags {
@@ -268,7 +314,7 @@ impl Call for Propose {
     }
 
     fn level(&self) -> FormatLevel {
-        FormatLevel::EXTENSIONS
+        if self.clock.is_some() { FormatLevel::POLICIES } else { FormatLevel::EXTENSIONS }
     }
 }
 
@@ -343,7 +389,9 @@ mod tests {
             let offer = state.clone().ok();
             let vote = Vote { replica, key: key.clone(), offer, known: vec![moment] };
             assert_eq!(arrived(&vote), Extension::Vote(vote));
-            let voted = Voted { moment, fence: 3, is_voter: true, is_current: false, state };
+            let clock =
+                state.is_ok().then_some(VoterClock { wall_ms: 1 << 40, latest_ms: 1 << 41 });
+            let voted = Voted { moment, fence: 3, is_voter: true, is_current: false, state, clock };
             assert_eq!(Vote::reply(Vote::respond(voted.clone())), Some(voted));
         }
         for (version, action, outcome) in [
@@ -354,7 +402,8 @@ mod tests {
             (None, Action::Renew(5), Outcome::Unknown),
         ] {
             let command = Command { condition: Condition::is(version), action };
-            let propose = Propose { key: key.clone(), command };
+            let clock = version.map(|_| SenderClock { latest_ms: 1 << 40, ttl_ms: Some(9) });
+            let propose = Propose { key: key.clone(), command, clock };
             assert_eq!(arrived(&propose), Extension::Propose(propose));
             assert_eq!(Propose::reply(Propose::respond(outcome.clone())), Some(outcome));
         }

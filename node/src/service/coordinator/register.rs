@@ -2,13 +2,15 @@
 //!
 //! ```text
 //! read        any node asks a majority. If their copies agree, that is the response.    round
-//! all else    goes to the key's proposer: its first home replica that responds.
+//! all else    goes to the key's proposer: its first home replica that responds.       forward
 //!             That one queues the commands of a key, and proposes them together.     proposer
 //! ```
 //!
 //! Any node may propose, so a wrong choice costs time alone. A command goes to a second proposer
 //! only if the first has certainly not run it, or if it cannot take effect twice.
 
+mod expiry;
+mod forward;
 mod proposer;
 mod round;
 
@@ -24,16 +26,15 @@ use crate::domain::key::Key;
 use crate::domain::object::{Content, Object};
 use crate::domain::quorum::{Level, ReadAnswer};
 use crate::domain::refusal::Refusal;
+use crate::domain::register::clocks::Clocks;
 use crate::domain::register::command::{Action, Command, Condition, Outcome, has_expired};
 use crate::domain::register::tally::majorities;
 use crate::domain::restore::{self, Saved};
 use crate::domain::ring::NodeIndex;
-use crate::rpc::CallError;
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::register::{Moment, Propose};
+use crate::rpc::message::register::{Moment, Propose, SenderClock};
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{event, mutant, rare};
-use crate::service::calls;
 
 /// Time for which a proposer that was slow gets no commands.
 const SLOW_FOR: Duration = Duration::from_secs(2);
@@ -50,6 +51,9 @@ pub(super) struct Proposing {
     moments: Mutex<BTreeMap<NodeIndex, Moment>>,
     /// Proposers that are passed over, and until when.
     slow: Mutex<BTreeMap<NodeIndex, Instant>>,
+    /// When each node was last pinged because a command waits for it.
+    pinged: Mutex<BTreeMap<NodeIndex, Instant>>,
+    clocks: Mutex<Clocks>,
 }
 
 /// A poisoned lock means that a task panicked, which ends the process.
@@ -65,10 +69,22 @@ impl Coordinator {
         key: &Key,
         command: Command,
     ) -> Outcome {
+        self.run_with_ttl(head, key, command, None).await
+    }
+
+    /// Runs a command whose expiry is `ttl` from now by this node's clock. If that clock is behind
+    /// the others, the proposer corrects the expiry.
+    pub(crate) async fn run_with_ttl(
+        self: &Arc<Self>,
+        head: RequestHead,
+        key: &Key,
+        command: Command,
+        ttl: Option<Duration>,
+    ) -> Outcome {
         let is_read = command.action == Action::Read;
         if is_read { &self.metrics.reads } else { &self.metrics.writes }.increment();
         self.hot_keys.note(key, is_read);
-        let outcome = self.decide(head, key, command).await;
+        let outcome = self.decide(head, key, command, ttl).await;
         if matches!(outcome, Outcome::Unavailable | Outcome::Unknown) {
             self.metrics.quorum_unmet.increment();
         }
@@ -82,11 +98,20 @@ impl Coordinator {
         needs.iter().map(|need| need.required).max().unwrap_or(1)
     }
 
-    async fn decide(self: &Arc<Self>, head: RequestHead, key: &Key, command: Command) -> Outcome {
+    async fn decide(
+        self: &Arc<Self>,
+        head: RequestHead,
+        key: &Key,
+        command: Command,
+        ttl: Option<Duration>,
+    ) -> Outcome {
         let give_up_at = (time::now() + self.timeouts.unreachable).min(head.deadline);
+        let mut voters_ms = 0;
         if command.action == Action::Read {
-            match self.round(head, key, None).await {
-                Ok(won) if !has_expired(&won.state, time::wall_clock_ms()) => {
+            let read = self.round(head, key, None).await;
+            voters_ms = read.as_ref().map_or(0, |won| won.latest_ms);
+            match read {
+                Ok(won) if !has_expired(&won.state, won.latest_ms) => {
                     return Outcome::Read(won.state);
                 }
                 Ok(_) if mutant("expiry-of-a-register-is-not-written") => {
@@ -98,7 +123,10 @@ impl Coordinator {
                 Ok(_) | Err(_) => event::note("register_unsettled", key.token().0, 0),
             }
         }
-        Box::pin(self.route(head, &Propose { key: key.clone(), command }, give_up_at)).await
+        let latest_ms = self.latest_clock_ms().max(voters_ms);
+        let ttl_ms = ttl.map(|ttl| ttl.as_millis() as u64);
+        let clock = Some(SenderClock { latest_ms, ttl_ms });
+        Box::pin(self.route(head, &Propose { key: key.clone(), command, clock }, give_up_at)).await
     }
 
     /// Sends `request` to one proposer after the other. None is tried after `give_up_at`.
@@ -118,7 +146,7 @@ impl Coordinator {
                 && is_in_time
                 && let Some(proposer) = proposers.pop()
             {
-                running.push(self.propose_at(proposer, head, request));
+                running.push(self.propose_at(proposer, (head, timeout), request));
                 (last, slow_at) = (Some(proposer), proposer.map(|_| time::now() + timeout));
             }
             let outcome = tokio::select! {
@@ -152,7 +180,7 @@ impl Coordinator {
     fn proposers(&self, key: &Key) -> (Vec<Option<NodeIndex>>, Duration) {
         let (view, now) = (self.cluster.view(), time::now());
         let homes = view.homes(view.partition_of(key));
-        let nodes = || homes.iter().map(|home| home.node);
+        let nodes = homes.iter().map(|home| home.node);
         let slow = lock(&self.proposing.slow);
         let responds = |node: &NodeIndex| {
             view.is_live(*node) && slow.get(node).is_none_or(|until| *until <= now)
@@ -160,36 +188,12 @@ impl Coordinator {
         let is_rival = rare::path("rare_rival_proposer") || mutant("all-nodes-propose");
         let is_other = |node: &NodeIndex| Some(*node) != view.me() && !is_rival;
         let mut proposers: Vec<_> =
-            nodes().take_while(is_other).filter(responds).map(Some).chain([None]).collect();
+            nodes.take_while(is_other).filter(responds).map(Some).chain([None]).collect();
         proposers.reverse();
         if proposers.len() == 1 {
             return (proposers, Duration::ZERO);
         }
-        // It may wait for one batch, and then need both phases.
-        let links = calls::deadline(&view, nodes(), Duration::ZERO).since(now);
-        (proposers, self.timeouts.slow_ack + 3 * links)
-    }
-
-    async fn propose_at(
-        self: &Arc<Self>,
-        proposer: Option<NodeIndex>,
-        head: RequestHead,
-        request: &Propose,
-    ) -> Outcome {
-        let view = self.cluster.view();
-        let Some((node, peer)) = proposer.and_then(|node| Some((node, view.peer(node)?))) else {
-            return self.propose(head, request.clone()).await;
-        };
-        if !peer.is_usable() {
-            let deadline = calls::deadline(&view, [node], self.timeouts.slow_ack);
-            calls::connect(peer, deadline.min(head.deadline)).await;
-        }
-        match peer.call(head, request).await {
-            Ok(outcome) => outcome,
-            Err(CallError::NotSent(_)) => Outcome::Unavailable,
-            Err(CallError::Refused(refusal)) if refusal.is_temporary() => Outcome::Unavailable,
-            Err(_) => Outcome::Unknown,
-        }
+        (proposers, self.proposer_timeout(&view, key))
     }
 
     /// Reads the register `key`, for a listing, a restore or an operator.
@@ -198,7 +202,7 @@ impl Coordinator {
         head: RequestHead,
         key: &Key,
     ) -> Result<Arc<Object>, Refusal> {
-        match self.decide(head, key, Command::READ).await {
+        match self.decide(head, key, Command::READ, None).await {
             Outcome::Read(object) => Ok(object),
             Outcome::Written(_) | Outcome::Unmet(_) | Outcome::Unavailable | Outcome::Unknown => {
                 Err(self.no_majority())

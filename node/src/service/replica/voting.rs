@@ -295,6 +295,7 @@ impl AnsweredHere for Vote {
             is_voter,
             is_current,
             state,
+            clock: None,
         })
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::super::forward::ID_STEP;
+use super::expiry::expires;
 use super::round::{Lost, Won};
 use super::{Coordinator, lock};
 use crate::domain::key::Key;
@@ -18,8 +19,8 @@ use crate::domain::object::Object;
 use crate::domain::register::command::{self, Attempt, Command, Fate, Outcome};
 use crate::domain::register::{Ballot, Proposal};
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::register::Propose;
-use crate::runtime::{event, task, time};
+use crate::rpc::message::register::{Propose, SenderClock};
+use crate::runtime::{event, mutant, task, time};
 
 /// The most commands that wait for one key.
 const QUEUE_MAX: usize = 4096;
@@ -38,6 +39,7 @@ pub(super) type Leads = Mutex<BTreeMap<Proposal, u32>>;
 pub(super) struct Waiting {
     head: RequestHead,
     command: Command,
+    clock: Option<SenderClock>,
     respond: oneshot::Sender<Outcome>,
 }
 
@@ -52,6 +54,23 @@ struct Batch {
 }
 
 impl Batch {
+    fn clocks(&self) -> impl Iterator<Item = SenderClock> {
+        self.commands.iter().flatten().filter_map(|waiting| waiting.clock)
+    }
+
+    fn has_ttl(&self) -> bool {
+        self.clocks().any(|clock| clock.ttl_ms.is_some())
+    }
+
+    /// Lets each TTL count from `from_ms` at the earliest.
+    fn count_ttls(&mut self, from_ms: u64) {
+        for Waiting { command, clock, .. } in self.commands.iter_mut().flatten() {
+            if let Some(ttl_ms) = clock.and_then(|clock| clock.ttl_ms) {
+                command.action.postpone_expiry(from_ms.saturating_add(ttl_ms));
+            }
+        }
+    }
+
     /// Fails the commands that `is_over` selects. It is told whether a command may have written.
     fn give_up(&mut self, is_over: impl Fn(&Waiting, bool) -> bool) {
         for (place, command) in self.commands.iter_mut().enumerate() {
@@ -67,13 +86,13 @@ impl Batch {
 
 impl Coordinator {
     /// Runs a command with this node as the proposer.
-    pub(in crate::service) async fn propose(
+    pub(super) async fn propose(
         self: &Arc<Self>,
         head: RequestHead,
-        Propose { key, command }: Propose,
+        Propose { key, command, clock }: Propose,
     ) -> Outcome {
         let (respond, response) = oneshot::channel();
-        let waiting = Waiting { head, command, respond };
+        let waiting = Waiting { head, command, clock, respond };
         {
             let mut queues = lock(&self.proposing.queues);
             match queues.get_mut(&key) {
@@ -144,7 +163,9 @@ impl Coordinator {
     ) -> Result<(), Lost> {
         let own = self.replica.read(key).await.ok().and_then(|copy| copy.into_unchecked());
         let own = own.unwrap_or_default();
-        let (base, proposal) = if self.take_lead(key, &own) {
+        // The votes of a prepare bring the clocks.
+        let lacks_clocks = (expires(&own) || batch.has_ttl()) && !self.knows_clocks(key);
+        let (base, proposal) = if self.take_lead(key, &own) && !lacks_clocks {
             let last = own.register().accepted;
             (own, Proposal { number: last.number + 1, ..last })
         } else {
@@ -154,7 +175,12 @@ impl Coordinator {
             let promise = Arc::new(Object::promise(ballot));
             (self.round(head, key, Some(&promise)).await?.state, Proposal { ballot, number: 0 })
         };
-        let (offer, outcomes) = prepare_offer(key, &base, proposal, batch);
+        if batch.has_ttl() && !mutant("ttl-counts-from-a-slow-clock") {
+            batch.count_ttls(self.median_clock_ms());
+        }
+        let senders_ms = batch.clocks().map(|clock| clock.latest_ms);
+        let now_ms = senders_ms.fold(self.latest_clock_ms(), u64::max);
+        let (offer, outcomes) = prepare_offer(key, &base, proposal, batch, now_ms);
         let Won { fence, .. } = self.round(head, key, Some(&offer)).await?;
         let mut leads = lock(&self.proposing.leads);
         leads.insert(offer.register().accepted, fence);
@@ -191,6 +217,7 @@ fn prepare_offer(
     base: &Arc<Object>,
     proposal: Proposal,
     batch: &mut Batch,
+    now_ms: u64,
 ) -> (Arc<Object>, Vec<Option<Outcome>>) {
     match command::fate(base, &batch.attempts) {
         Fate::Applied(attempt) => {
@@ -205,7 +232,7 @@ fn prepare_offer(
         Fate::Lost => {}
     }
     let commands = batch.commands.iter().map(|waiting| Some(&waiting.as_ref()?.command));
-    let (offer, attempt) = command::apply(base, proposal, commands, time::wall_clock_ms());
+    let (offer, attempt) = command::apply(base, proposal, commands, now_ms);
     if attempt.writer.is_some() {
         batch.attempts.push(attempt.clone());
     } else if proposal.number > 0 {
@@ -229,13 +256,14 @@ mod tests {
         for (others, is_known) in [(0, true), (3, true), (4, false)] {
             let (respond, mut response) = oneshot::channel();
             let head = RequestHead { request_id: 1, deadline: time::now() };
-            let commands = vec![Some(Waiting { head, command: put.clone(), respond })];
+            let commands = vec![Some(Waiting { head, command: put.clone(), clock: None, respond })];
             let mut batch = Batch { commands, attempts: Vec::new(), round: 0 };
-            let (mut base, first) = prepare_offer(&key, &Arc::default(), proposal(1), &mut batch);
+            let (mut base, first) =
+                prepare_offer(&key, &Arc::default(), proposal(1), &mut batch, 0);
             for round in 2..2 + others {
                 base = command::apply(&base, proposal(round), [Some(&put)].into_iter(), 0).0.into();
             }
-            let (offer, outcomes) = prepare_offer(&key, &base, proposal(9), &mut batch);
+            let (offer, outcomes) = prepare_offer(&key, &base, proposal(9), &mut batch, 0);
             assert_eq!(offer.version(), base.version());
             assert_eq!(outcomes, if is_known { first } else { vec![None] });
             assert_eq!(response.try_recv().ok(), (!is_known).then_some(Outcome::Unknown));

@@ -27,6 +27,8 @@ pub(super) struct Won {
     pub(super) state: Arc<Object>,
     /// The fence of the ring whose majorities those were.
     pub(super) fence: u32,
+    /// The latest clock that this node or a voter knows, in Unix milliseconds.
+    pub(super) latest_ms: u64,
 }
 
 /// Why a round did not.
@@ -49,9 +51,9 @@ impl Coordinator {
         while time::now() < head.deadline {
             let view = self.cluster.view();
             let fence = view.ring().record().fence();
-            let state = self.try_round(&view, head, key, offer).await?;
-            match state.filter(|_| self.cluster.view().ring().record().fence() == fence) {
-                Some(state) => return Ok(Won { state, fence }),
+            let won = self.try_round(&view, head, key, offer).await?;
+            match won.filter(|_| self.cluster.view().ring().record().fence() == fence) {
+                Some(won) => return Ok(won),
                 None => event::note("round_repeated", key.token().0, 0),
             }
         }
@@ -61,10 +63,7 @@ impl Coordinator {
     /// True if the home replicas of `key` that are likely to respond make the majorities.
     pub(super) fn has_live_majority(&self, key: &Key) -> bool {
         let view = self.cluster.view();
-        let homes = view.homes(view.partition_of(key));
-        let live = homes.iter().filter(|home| view.is_live(home.node));
-        let slots = live.filter_map(|home| view.ring().slot(home.replica)).collect();
-        is_quorum(&majorities(view.ring().record(), view.datacenter()), slots)
+        is_majority(&view, key, |node| view.is_live(node))
     }
 
     /// `None`: the round has to begin again.
@@ -74,7 +73,7 @@ impl Coordinator {
         head: RequestHead,
         key: &Key,
         offer: Option<&Arc<Object>>,
-    ) -> Result<Option<Arc<Object>>, Lost> {
+    ) -> Result<Option<Won>, Lost> {
         let (record, partition) = (view.ring().record(), view.partition_of(key));
         let majorities = majorities(record, view.datacenter());
         let mut tally = Tally::new(&majorities);
@@ -100,6 +99,7 @@ impl Coordinator {
         }
         let mut slow = std::pin::pin!(time::sleep(self.timeouts.slow_read));
         let mut found: Option<Arc<Object>> = None;
+        let mut latest_ms = 0;
         loop {
             let (slot, voted) = tokio::select! {
                 biased;
@@ -112,6 +112,14 @@ impl Coordinator {
             };
             // The old majority keeps a change of N safe. New replicas only have to store.
             let is_filling = record.is_filling() && record.is_new(record.replicas[slot].id);
+            if let Some((node, Voted { clock: Some(clock), .. })) = voted {
+                self.note_clock(self.cluster.view().name(node), clock.wall_ms);
+                if !mutant("expiry-goes-by-the-own-clock")
+                    && !mutant("expiry-of-a-register-is-not-written")
+                {
+                    latest_ms = clock.latest_ms.max(latest_ms);
+                }
+            }
             let voted = voted.map(|(node, voted)| self.note_moment(node, voted));
             let counts =
                 |voted: &Voted| (voted.is_voter || is_filling) && voted.fence <= record.fence();
@@ -141,7 +149,8 @@ impl Coordinator {
                     if event::ARE_READ {
                         note_win(view, key, offer.unwrap_or(&state), tally.voted());
                     }
-                    return Ok(Some(state));
+                    let latest_ms = self.latest_clock_ms().max(latest_ms);
+                    return Ok(Some(Won { state, fence: record.fence(), latest_ms }));
                 }
                 Progress::Repeat => return Ok(None),
                 Progress::Failed => return Err(Lost::NoMajority),
@@ -185,6 +194,14 @@ impl Coordinator {
         }
         voted
     }
+}
+
+/// True if the home replicas of `key` whose node `counts` make the majorities.
+pub(super) fn is_majority(view: &View, key: &Key, counts: impl Fn(NodeIndex) -> bool) -> bool {
+    let homes = view.homes(view.partition_of(key));
+    let counted = homes.iter().filter(|home| counts(home.node));
+    let slots = counted.filter_map(|home| view.ring().slot(home.replica)).collect();
+    is_quorum(&majorities(view.ring().record(), view.datacenter()), slots)
 }
 
 /// Tells the simulator that `voted` have decided for `state`. A promise has no proposal.
