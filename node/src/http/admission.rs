@@ -4,13 +4,21 @@
 //! A request that waits for a write is not under way: it costs a connection and little memory, but
 //! no work. Such requests have a limit of their own, half of all connections. So however many
 //! clients wait, others can connect, and their requests are not refused for it.
+//!
+//! One write may wake all of them at once. So a request that waits is admitted once, and its reads
+//! then queue for [`WAITING_READS_MAX`] places of their own. None of them is refused.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
+
 use super::App;
 use super::problem::Problem;
 use crate::runtime::mutant;
+
+/// The reads of waiting requests that run at once. Peers take many more.
+pub(super) const WAITING_READS_MAX: usize = 256;
 
 impl App {
     /// Counts a request as under way until the result is dropped. Handlers call it when the body
@@ -32,11 +40,11 @@ impl App {
     ///
     /// # Errors
     /// 503: half of `limits.connections` wait.
-    pub(super) fn begin_waiting(&self) -> Result<RequestUnderWay<'_>, Problem> {
+    pub(super) fn begin_waiting(&self) -> Result<Waiting<'_>, Problem> {
         let before = self.waiting.fetch_add(1, Ordering::Relaxed);
         let request = RequestUnderWay { in_flight: &self.waiting };
         if before < self.config.limits.connections.div_ceil(2) {
-            Ok(request)
+            Ok(Waiting { _counted: request, reads: &self.waiting_reads })
         } else {
             Err(self.overloaded())
         }
@@ -51,6 +59,22 @@ impl App {
     /// Number of requests for keys that are under way.
     pub fn in_flight(&self) -> usize {
         self.in_flight.load(Ordering::Relaxed)
+    }
+}
+
+/// A request that counts as waiting until this is dropped.
+pub(super) struct Waiting<'a> {
+    _counted: RequestUnderWay<'a>,
+    reads: &'a Semaphore,
+}
+
+impl Waiting<'_> {
+    /// Runs `read` when its turn has come. Its deadline must be set already: the reads before it
+    /// then end by that time too.
+    pub(super) async fn in_turn<T>(&self, read: impl Future<Output = T>) -> T {
+        // The semaphore is never closed.
+        let _place = self.reads.acquire().await;
+        read.await
     }
 }
 

@@ -154,6 +154,7 @@ pub struct App {
     ready: AtomicBool,
     in_flight: AtomicUsize,
     waiting: AtomicUsize,
+    waiting_reads: tokio::sync::Semaphore,
     request_ids: AtomicU64,
 }
 
@@ -209,6 +210,7 @@ impl App {
             ready: AtomicBool::new(false),
             in_flight: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
+            waiting_reads: tokio::sync::Semaphore::new(admission::WAITING_READS_MAX),
             request_ids: AtomicU64::new(first_id),
         }
     }

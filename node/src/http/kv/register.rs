@@ -185,7 +185,12 @@ pub(super) async fn get(
         (None, Some(tags)) => tags.name(version),
         (None, None) => version.is_none(),
     };
-    let register = wait(app, (id, parameters), key, is_known, upload).await?;
+    let register = if parameters.wait.is_some() {
+        wait(app, (id, parameters), key, is_known, upload).await?
+    } else {
+        let _under_way = app.begin_request()?;
+        read(app, head(id, parameters), key).await?
+    };
     let version = version_of(&register);
     if version.is_some() && matches.is_some_and(|tags| !tags.name(version)) {
         return Err(Problem::precondition_failed(key, version));
@@ -207,18 +212,17 @@ async fn wait(
 ) -> Result<Arc<Object>, Problem> {
     let mut until = time::now() + parameters.wait.unwrap_or_default();
     let mut pause = Duration::ZERO;
+    let waiting = app.begin_waiting()?;
     loop {
-        let under_way = app.begin_request()?;
-        let register = read(app, head(id, parameters), key).await?;
-        drop(under_way);
+        let head = head(id, parameters);
+        let register = waiting.in_turn(read(app, head, key)).await?;
         let began = time::now();
         if began >= until || !is_known(version_of(&register)) {
             return Ok(register);
         }
-        let _waiting = app.begin_waiting()?;
         time::sleep(pause).await;
         let expires_at_ms = register.register_value().and_then(|value| value.expires_at_ms);
-        let left = expires_at_ms.map(|at| at.saturating_sub(time::wall_clock_ms()));
+        let left = expires_at_ms.map(|at| at.saturating_sub(app.coordinator.latest_clock_ms()));
         let left = left.map_or(READ_EVERY, Duration::from_millis).min(READ_EVERY);
         let wake_at = until.min(time::now() + left);
         let news = Box::pin(app.coordinator.watch(id, key, register.context(), wake_at)).await;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 
+use super::super::admission::Waiting;
 use super::super::problem::Problem;
 use super::super::query::Parameters;
 use super::super::upload::Upload;
@@ -33,6 +34,7 @@ struct Watch<'a> {
     key: &'a Key,
     parameters: &'a Parameters,
     until: Instant,
+    waiting: Waiting<'a>,
 }
 
 /// Answers a GET that waits for at most `wait`.
@@ -46,10 +48,13 @@ pub(super) async fn answer(
     (parameters, wait): (&Parameters, Duration),
     upload: &mut Upload<'_>,
 ) -> Result<Response, Problem> {
-    let watch = Watch { app, id, key, parameters, until: time::now() + wait };
-    let object = match &parameters.after {
+    let after = parameters.after.as_deref();
+    let seen = after.map(|token| Seen::from_token("after", token, key)).transpose()?;
+    let (until, waiting) = (time::now() + wait, app.begin_waiting()?);
+    let watch = Watch { app, id, key, parameters, until, waiting };
+    let object = match after.zip(seen) {
         None => watch.creation(upload).await?,
-        Some(token) => match watch.change(&Seen::from_token("after", token, key)?, upload).await? {
+        Some((token, seen)) => match watch.change(&seen, upload).await? {
             Some(object) => object,
             None => return Ok(unchanged(token)),
         },
@@ -82,7 +87,7 @@ impl Watch<'_> {
         seen: &Seen,
         upload: &mut Upload<'_>,
     ) -> Result<Option<Arc<Object>>, Problem> {
-        let (waiting, began) = (self.app.begin_waiting()?, time::now());
+        let began = time::now();
         let written = self.app.coordinator.watch(self.id, self.key, &seen.context, self.until);
         let woken = tokio::select! {
             biased;
@@ -90,7 +95,6 @@ impl Watch<'_> {
             object = Box::pin(self.silent_change(seen)) => Ok(object),
         };
         upload.add_wait(time::now().since(began));
-        drop(waiting);
         match woken {
             Ok(object) => Ok(Some(object)),
             Err(Some(news)) => self.read(seen, Some(news)).await.map(Some),
@@ -131,14 +135,14 @@ impl Watch<'_> {
 
     async fn read(&self, seen: &Seen, news: Option<Arc<Object>>) -> Result<Arc<Object>, Problem> {
         let Self { app, id, key, parameters, .. } = *self;
-        let _under_way = app.begin_request()?;
         // Only a client's token must be covered. That fails if its writes are collected and a node
         // is away.
         let must_cover = parameters.after.is_some() || mutant("wait-covers-its-own-read");
         let seen = if must_cover { seen.context.clone() } else { CausalContext::new() };
         let (after, wanted) = (After { seen, news }, parameters.wanted());
         let read = Box::pin(app.coordinator.read_after(head(id, parameters), key, wanted, &after));
-        Ok(read.await.map_err(|error| refused(app, &error, key, wanted.level))?.unwrap_or_default())
+        let read = self.waiting.in_turn(read).await;
+        Ok(read.map_err(|error| refused(app, &error, key, wanted.level))?.unwrap_or_default())
     }
 }
 
