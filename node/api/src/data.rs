@@ -230,7 +230,7 @@ pub struct Imported<R = Outcome> {
     pub results: Vec<R>,
 }
 
-/// Several operations in one request.
+/// Several operations in one request. It cannot hold a `patch`.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Batch {

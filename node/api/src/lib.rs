@@ -19,6 +19,7 @@ macro_rules! bodies {
 }
 
 pub mod admin;
+mod batch;
 pub mod change;
 pub mod cluster;
 pub mod data;

@@ -6,13 +6,13 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 use starling_domain::key::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
 
-use crate::{admin, change, cluster, data, overview};
+use crate::{admin, batch, change, cluster, data, overview};
 
 /// Returns every schema by its name.
 pub fn all() -> Map<String, Value> {
     let all = [
         ("Value", json!({"description": "any JSON document"})),
-        ("Batch", request::<data::Batch>()),
+        ("Batch", request::<batch::Batch>()),
         ("Changes", request::<change::Asked>()),
         ("Commit", request::<change::Commit>()),
         ("Import", response::<data::Import>()),

@@ -73,9 +73,10 @@ pub enum TokenError {
          use the Causal-Context that it returns"
     )]
     UnknownVersion(u8),
-    /// Cut or changed.
+    /// Cut or changed, or some other text.
     #[error(
-        "causal context is damaged: read the key again and use the Causal-Context that it returns"
+        "causal context is damaged, or is none: read the key again and use the Causal-Context \
+         that it returns"
     )]
     Damaged,
     /// Valid, but of another key.
@@ -139,16 +140,16 @@ pub fn decode(token: &str, key: &Key) -> Result<(CausalContext, u64), TokenError
         return Err(TokenError::TooLong(token.len()));
     }
     let bytes = URL_SAFE_NO_PAD.decode(token).map_err(|_| TokenError::NotBase64Url)?;
-    // Checked before the checksum, which may differ in other versions.
-    let version = match bytes.first() {
-        Some(&known @ (VERSION | STAMPED | SHORT)) => known,
-        Some(&other) => return Err(TokenError::UnknownVersion(other)),
-        None => return Err(TokenError::Damaged),
-    };
+    // The checksum comes first: any other text would pass for a token of an unknown version.
     let (body, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(TokenError::Damaged)?;
     if crc32fast::hash(body) != u32::from_be_bytes(*checksum) {
         return Err(TokenError::Damaged);
     }
+    let version = match body.first() {
+        Some(&known @ (VERSION | STAMPED | SHORT)) => known,
+        Some(&other) => return Err(TokenError::UnknownVersion(other)),
+        None => return Err(TokenError::Damaged),
+    };
     let (fingerprint, context) = body[1..].split_first_chunk().ok_or(TokenError::Damaged)?;
     if u32::from_be_bytes(*fingerprint) != key.fingerprint()
         && !mutant("context-of-another-key-is-taken")
@@ -169,6 +170,13 @@ pub fn decode(token: &str, key: &Key) -> Result<(CausalContext, u64), TokenError
         return Err(TokenError::Damaged);
     }
     Ok((context, newest_ms))
+}
+
+/// True if `text` is the token of some key.
+#[doc(hidden)]
+pub fn is_token(text: &str) -> bool {
+    let is_of = |key: Key| matches!(decode(text, &key), Ok(_) | Err(TokenError::OtherKey));
+    Key::new("any", "any").is_ok_and(is_of)
 }
 
 #[cfg(test)]
@@ -283,7 +291,7 @@ mod tests {
             refused("", "k"),
             refused("AQ", "k"),
             refused(&token[..8], "k"),
-            refused("_w", "k"),
+            refused(&encode_as(255, &CausalContext::new(), 0, &key("k")), "k"),
             refused(&token, "other"),
         ];
         let text: Vec<String> = rows.iter().map(ToString::to_string).collect();
@@ -292,11 +300,11 @@ mod tests {
           read the key again and use the Causal-Context that it returns
         causal context is not base64url:
           read the key again and use the Causal-Context that it returns, as it is
-        causal context is damaged:
+        causal context is damaged, or is none:
           read the key again and use the Causal-Context that it returns
-        causal context is damaged:
+        causal context is damaged, or is none:
           read the key again and use the Causal-Context that it returns
-        causal context is damaged:
+        causal context is damaged, or is none:
           read the key again and use the Causal-Context that it returns
         causal context is of version 255, which this node does not know:
           read the key again and use the Causal-Context that it returns

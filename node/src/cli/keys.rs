@@ -22,8 +22,10 @@ use super::list::printable;
 use super::node_url::{NodeUrl, ask_with, failure};
 use super::{Exit, Failure, block_on, note, print_bytes};
 use crate::client::{Request, Response, kv_target};
-use crate::domain::key::Printable;
-use crate::domain::shell;
+use crate::domain::causality::CausalContext;
+use crate::domain::key::{Key, Printable};
+use crate::domain::{context_token, shell};
+use crate::http::kv::condition;
 use crate::http::query;
 
 mod prolong;
@@ -158,7 +160,10 @@ impl ConditionArgs {
 }
 
 fn parse_etag(text: &str) -> Result<u64, String> {
-    text.trim_matches('"').parse().map_err(|_| "use the number that get or put printed".to_owned())
+    condition::version(text).map_err(|_| match context_token::is_token(text) {
+        true => "this is a causal context, not an ETag: pass it as --context".to_owned(),
+        false => "use the number that get or put printed as etag".to_owned(),
+    })
 }
 
 impl WriteArgs {
@@ -191,6 +196,13 @@ impl KeyArgs {
         let timeout =
             self.request.timeout_ms.map_or(TIMEOUT, |ms| Duration::from_millis(ms) + EXTRA_TIME);
         block_on(ask_with(&self.request.node, request, headers, wait + timeout))
+    }
+
+    /// The context that replaces no value. Unlike a missing one, it also holds in a linearizable
+    /// bucket. `None`: the node will refuse the key.
+    fn empty_context(&self) -> Option<String> {
+        let key = Key::new(&self.bucket, &self.key).ok()?;
+        Some(context_token::encode(&CausalContext::new(), 0, &key))
     }
 
     fn name(&self) -> String {
@@ -338,11 +350,19 @@ fn siblings_text(at: &KeyArgs, siblings: &[Sibling], context: &str) -> String {
 pub(super) fn put(args: &PutArgs) -> Result<Exit, Failure> {
     let value = value_of(&args.value)?;
     let own = [("w", args.write.w.clone()), ("ttl", args.ttl.map(|ttl| ttl.to_string()))];
-    let replaces = (!args.beside).then(|| args.write.replaces());
+    let beside = args.beside && args.write.condition.if_match.is_none();
+    let replaces = if beside { args.at.empty_context() } else { Some(args.write.replaces()) };
     let request = Request::put(args.at.target(&own), value).with_context(replaces);
     let mut headers = args.write.condition.headers();
     headers.extend(args.if_absent.then_some((IF_NONE_MATCH, HeaderValue::from_static("*"))));
     let (answer, _) = args.at.send(request, headers, Duration::ZERO)?;
+    if beside && answer.status == 412 {
+        let name = args.at.name();
+        return Err(failure(
+            &format!("cannot add a sibling to the linearizable key {name}"),
+            &answer,
+        ));
+    }
     output_of_write(&args.at, "write", "stored", &answer)?.print()
 }
 

@@ -9,6 +9,8 @@
 
 pub use super::deprecated::in_batch::*;
 
+mod operations;
+
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, StatusCode};
@@ -16,13 +18,12 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use hyper::Request;
-use serde::Deserialize;
-use serde_json::value::RawValue;
 
+use self::operations::{Delete, Get, Operation, Patch, Put};
 use super::App;
 use super::access::Caller;
 use super::body_memory::Reservation;
-use super::kv::{self, Answer, Change, Replaces, register};
+use super::kv::{self, Answer, Change, Replaces, condition};
 use super::problem::Problem;
 use super::query::{self, Parameters};
 use super::upload::Upload;
@@ -41,54 +42,6 @@ pub const OPERATIONS_MAX: usize = starling_api::data::OPERATIONS_MAX;
 pub const BATCH_BYTES: usize = 8 << 20;
 /// Highest number of a batch's operations that run at a time.
 pub const CONCURRENT_MAX: usize = 32;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Batch<'a> {
-    #[serde(borrow)]
-    ops: Vec<Operation<'a>>,
-}
-
-/// One operation. Names and tokens are owned, since JSON may hold them escaped.
-#[derive(Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Operation<'a> {
-    Get(Get),
-    #[serde(borrow)]
-    Put(Put<'a>),
-    Delete(Delete),
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Get {
-    bucket: String,
-    key: String,
-    after: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Put<'a> {
-    bucket: String,
-    key: String,
-    #[serde(borrow)]
-    value: &'a RawValue,
-    context: Option<String>,
-    if_match: Option<String>,
-    if_none_match: Option<String>,
-    /// In seconds.
-    ttl: Option<f64>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Delete {
-    bucket: String,
-    key: String,
-    context: Option<String>,
-    if_match: Option<String>,
-}
 
 /// Parameters and state that all operations of a batch share.
 struct BatchContext<'a> {
@@ -115,21 +68,12 @@ pub(super) async fn answer(
     if parts.method != Method::POST {
         return Ok(Problem::wrong_method(&parts.method, PATH).allowing("POST"));
     }
+    condition::check_headers(&parts.headers, &[], "each operation has fields of its own")?;
     let replicas = app.coordinator.cluster().view().copies();
     let (read, write) = query::batch(parts.uri.query(), &app.config, replicas)?;
     let body = body.receive(app, BATCH_BYTES, too_large).await?;
     let _under_way = app.begin_request()?;
-    let Batch { ops } = serde_json::from_slice(&body.bytes).map_err(|error| {
-        let detail =
-            format!("the batch is not of the form {{\"ops\":[{{\"get\":{{…}}}}, …]}}: {error}");
-        Problem::bad_request("invalid-batch", detail)
-    })?;
-    if ops.len() > OPERATIONS_MAX {
-        return Err(Problem::batch_too_large(format!(
-            "the batch has {} operations, at most {OPERATIONS_MAX} are accepted: send several",
-            ops.len()
-        )));
-    }
+    let ops = operations::parse(&body.bytes)?;
     app.metrics.batches.increment();
     app.metrics.batch_operations.add(ops.len() as u64);
     let head = RequestHead { request_id: id, deadline: time::now() + read.timeout };
@@ -171,6 +115,7 @@ async fn perform(batch: &BatchContext<'_>, operation: Operation<'_>) -> String {
     let result = match operation {
         Operation::Get(get) => read(batch, &get).await,
         Operation::Put(put) => write(batch, &put).await,
+        Operation::Patch(patch) => Box::pin(renew(batch, &patch)).await,
         Operation::Delete(delete) => remove(batch, &delete).await,
     };
     let result = match result {
@@ -201,22 +146,47 @@ async fn read(batch: &BatchContext<'_>, get: &Get) -> Result<Answer, Problem> {
 
 async fn write(batch: &BatchContext<'_>, put: &Put<'_>) -> Result<Answer, Problem> {
     let key = allowed(batch, Right::Write, &put.bucket, &put.key)?;
-    let condition = register::condition(put.if_match.as_deref(), put.if_none_match.as_deref())?;
-    let replaces = Replaces::from_token(put.context.as_deref(), &key)?.under(condition)?;
+    let nulls = [("context", put.context == Some(None)), ("ttl", put.ttl == Some(None))];
+    // There, the write would replace any value, or make a lease that never ends.
+    if let Some((field, _)) = nulls.iter().find(|(_, is_null)| *is_null)
+        && batch.app.replica.is_linearizable(key.bucket())
+    {
+        let detail = format!("{field} is null: give it a value, or leave the field out");
+        return Err(Problem::bad_request("bad-parameter", detail));
+    }
+    let condition = condition::of_fields(put.if_match.as_deref(), put.if_none_match.as_deref())?;
+    let context = put.context.as_ref().and_then(Option::as_deref);
+    let replaces = Replaces::from_token("context", context, &key)?.under(condition)?;
     let content = kv::content_of(batch.app, &key, put.value.get().as_bytes())?;
-    let ttl = put.ttl.map(query::ttl_of_json).transpose()?;
-    let change = Change { replaces, content, expires_at_ms: kv::expiry(ttl) };
+    let ttl = put.ttl.flatten().map(query::ttl_of_json).transpose()?;
+    let change = Change { replaces, content, expires_at_ms: kv::expiry(ttl), ttl };
     check_deadline(batch, batch.write.required)
         .map_err(|late| Problem::nothing_written(&late, &key))?;
     kv::write(batch.app, batch.head, &key, change, batch.write.wanted()).await
 }
 
+async fn renew(batch: &BatchContext<'_>, patch: &Patch) -> Result<Answer, Problem> {
+    let key = allowed(batch, Right::Write, &patch.bucket, &patch.key)?;
+    let condition =
+        condition::of_fields(patch.if_match.as_deref(), patch.if_none_match.as_deref())?;
+    let replaces =
+        Replaces::from_token("context", patch.context.as_deref(), &key)?.under(condition)?.or_all();
+    let ttl = patch.ttl.map(query::ttl_of_json).transpose()?.ok_or_else(|| {
+        Problem::bad_request("bad-parameter", "patch needs a ttl: the seconds from now on")
+    })?;
+    check_deadline(batch, batch.write.required)
+        .map_err(|late| Problem::nothing_written(&late, &key))?;
+    kv::renew(batch.app, batch.head, &key, (replaces, ttl), batch.write.wanted()).await
+}
+
 async fn remove(batch: &BatchContext<'_>, delete: &Delete) -> Result<Answer, Problem> {
     let key = allowed(batch, Right::Write, &delete.bucket, &delete.key)?;
-    let condition = register::condition(delete.if_match.as_deref(), None)?;
-    let replaces =
-        Replaces::from_token(delete.context.as_deref(), &key)?.under(condition)?.or_all();
-    let change = Change { replaces, content: Content::Tombstone, expires_at_ms: None };
+    let condition =
+        condition::of_fields(delete.if_match.as_deref(), delete.if_none_match.as_deref())?;
+    let replaces = Replaces::from_token("context", delete.context.as_deref(), &key)?
+        .under(condition)?
+        .or_all();
+    let change = Change { replaces, content: Content::Tombstone, expires_at_ms: None, ttl: None };
     check_deadline(batch, batch.write.required)
         .map_err(|late| Problem::nothing_written(&late, &key))?;
     kv::write(batch.app, batch.head, &key, change, batch.write.wanted()).await

@@ -11,19 +11,22 @@
 //! | a PUT without one | tombstones only; the new value becomes a sibling of the old ones |
 //!
 //! `prolong` changes the lifetime of a value without sending it. `register` has the keys of
-//! linearizable buckets.
+//! linearizable buckets, and `condition` reads their conditions.
 
+pub(crate) mod condition;
 mod prolong;
 pub(super) mod register;
 mod watch;
+
+pub(super) use prolong::renew;
 
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use hyper::Request;
@@ -59,6 +62,8 @@ pub(super) struct Change {
     pub(super) content: Content,
     /// Unix milliseconds from which on reads do not show the value.
     pub(super) expires_at_ms: Option<u64>,
+    /// The TTL that this expiry comes from. `None`: there is none, or the client named the time.
+    pub(super) ttl: Option<Duration>,
 }
 
 /// Values that a write replaces.
@@ -90,9 +95,17 @@ impl Seen {
 
     /// Reads a token that belongs to `key`. `field`: where the client sent it.
     fn from_token(field: &str, token: &str, key: &Key) -> Result<Self, Problem> {
-        let decoded = context_token::decode(token, key);
-        let (context, newest_ms) = decoded
-            .map_err(|error| Problem::bad_request("bad-context", format!("{field}: {error}")))?;
+        let (context, newest_ms) = context_token::decode(token, key).map_err(|error| {
+            let why = match token {
+                "" => "it is empty: use the Causal-Context that a read returns".to_owned(),
+                _ if condition::version(token.trim_start_matches("W/")).is_ok() => format!(
+                    "{token} looks like an ETag, not a causal context: an ETag goes into If-Match \
+                     or If-None-Match"
+                ),
+                _ => error.to_string(),
+            };
+            Problem::bad_request("bad-context", format!("{field}: {why}"))
+        })?;
         Ok(Self { context, newest_ms })
     }
 }
@@ -106,16 +119,16 @@ pub(super) fn after(token: &str, key: &Key) -> Result<After, Problem> {
 }
 
 impl Replaces {
-    /// Reads the token that came with a write of `key`, if there was one.
+    /// Reads the token that came with a write of `key` in `field`, if there was one.
     ///
     /// # Errors
     /// 400: the token is damaged, or belongs to another key.
-    pub(super) fn from_token(token: Option<&str>, key: &Key) -> Result<Self, Problem> {
+    pub(super) fn from_token(field: &str, token: Option<&str>, key: &Key) -> Result<Self, Problem> {
         let Some(token) = token else { return Ok(Self::Tombstones) };
         if token == ALL {
             return Ok(Self::All);
         }
-        Seen::from_token("Causal-Context", token, key).map(Self::Seen)
+        Seen::from_token(field, token, key).map(Self::Seen)
     }
 
     /// Makes a DELETE without a token replace all values. A tombstone beside them would hide
@@ -205,7 +218,7 @@ async fn get(
 ) -> Result<Response, Problem> {
     let parameters = parameters(app, request.uri(), Operation::Get)?;
     if app.replica.is_linearizable(key.bucket()) {
-        let asked = (&parameters, register::condition_of(request.headers())?);
+        let asked = (&parameters, condition::of_headers(request.headers())?);
         return Box::pin(register::get(app, id, key, asked, request.body_mut())).await;
     } else if let Some(wait) = parameters.wait {
         return Box::pin(watch::answer(app, id, key, (&parameters, wait), request.body_mut()))
@@ -249,14 +262,15 @@ async fn put(
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let parameters = parameters(app, &parts.uri, Operation::Put)?;
-    let replaces = replaces(&parts.headers, key)?;
+    let replaces = replaces(app, &Method::PUT, &parts.headers, key)?;
     let limit = app.config.limits.pair_bytes;
     let value = body.receive(app, limit, Problem::pair_too_large).await?;
     let _under_way = app.begin_request()?;
     let head = head(id, &parameters);
     let content = content_of(app, key, &value.bytes)?;
-    let expires_at_ms = super::expires_at::requested(&parts.headers)?.or(expiry(parameters.ttl));
-    let change = Change { replaces, content, expires_at_ms };
+    let named_ms = super::expires_at::requested(&parts.headers)?;
+    let ttl = parameters.ttl.filter(|_| named_ms.is_none());
+    let change = Change { replaces, content, expires_at_ms: named_ms.or(expiry(ttl)), ttl };
     Ok(write(app, head, key, change, parameters.wanted()).await?.into_response())
 }
 
@@ -277,8 +291,12 @@ pub(super) fn content_of(app: &App, key: &Key, value: &[u8]) -> Result<Content, 
 
 /// Returns the Unix milliseconds at which a value with this time to live expires, if written now.
 pub(super) fn expiry(ttl: Option<Duration>) -> Option<u64> {
-    let unit = if ttl.is_some() && mutant("ttl-counts-milliseconds") { 1_000 } else { 1 };
-    ttl.map(|ttl| time::wall_clock_ms().saturating_add(ttl.as_millis() as u64 / unit))
+    ttl.map(end_of)
+}
+
+fn end_of(ttl: Duration) -> u64 {
+    let unit = if mutant("ttl-counts-milliseconds") { 1_000 } else { 1 };
+    time::wall_clock_ms().saturating_add(ttl.as_millis() as u64 / unit)
 }
 
 /// Writes a tombstone.
@@ -291,8 +309,8 @@ async fn delete(
 ) -> Result<Response, Problem> {
     let parameters = parameters(app, uri, Operation::Delete)?;
     let _under_way = app.begin_request()?;
-    let replaces = replaces(headers, key)?.or_all();
-    let change = Change { replaces, content: Content::Tombstone, expires_at_ms: None };
+    let replaces = replaces(app, &Method::DELETE, headers, key)?.or_all();
+    let change = Change { replaces, content: Content::Tombstone, expires_at_ms: None, ttl: None };
     Ok(write(app, head(id, &parameters), key, change, parameters.wanted()).await?.into_response())
 }
 
@@ -307,16 +325,16 @@ pub(super) async fn write(
     change: Change,
     wanted: Wanted,
 ) -> Result<Answer, Problem> {
-    let Change { replaces, content, expires_at_ms } = change;
+    let Change { replaces, content, expires_at_ms, ttl } = change;
     if app.replica.is_linearizable(key.bucket()) {
         let action = match content {
             Content::Value(value) => Action::Put(value, expires_at_ms),
             Content::Tombstone => Action::Delete,
         };
-        return Box::pin(register::write(app, head, key, replaces, action)).await;
+        return Box::pin(register::write(app, head, key, replaces, (action, ttl))).await;
     }
     let Seen { context: seen, newest_ms } = match replaces {
-        Replaces::If(_) => return Err(Problem::conditional(&IF_MATCH)),
+        Replaces::If(condition) => return Err(unsupported(&condition)),
         Replaces::Tombstones => Seen::default(),
         // The client saw nothing to delete. A tombstone would conflict with a value that came
         // since, or win over it in an lww bucket.
@@ -330,6 +348,11 @@ pub(super) async fn write(
     let written = app.coordinator.write(head, key, intent, wanted).await;
     let reply = written.map_err(|error| refused(app, &error, key, wanted.level))?;
     Ok(acked(key, reply))
+}
+
+/// The refusal of a condition in a bucket that is not linearizable.
+fn unsupported(condition: &Condition) -> Problem {
+    Problem::conditional(&if condition.matches.is_some() { IF_MATCH } else { IF_NONE_MATCH })
 }
 
 /// The reply to a write that changes nothing, and so needs no acks.
@@ -432,10 +455,28 @@ async fn read_before_write(
     Ok(object)
 }
 
-fn replaces(headers: &HeaderMap, key: &Key) -> Result<Replaces, Problem> {
+/// Reads what a write with `method` replaces.
+fn replaces(
+    app: &App,
+    method: &Method,
+    headers: &HeaderMap,
+    key: &Key,
+) -> Result<Replaces, Problem> {
+    static TAKEN: [HeaderName; 4] = [IF_MATCH, IF_NONE_MATCH, CAUSAL_CONTEXT, EXPIRES_AT];
+    // A DELETE leaves nothing that could outlive `Expires-At`.
+    let taken = if method == Method::PATCH { &TAKEN[..3] } else { &TAKEN };
+    condition::check_headers(headers, taken, "PATCH takes the lifetime from ?ttl=")?;
+    let condition = condition::of_headers(headers)?;
+    if condition.is_none()
+        && headers.contains_key(ETAG)
+        && app.replica.is_linearizable(key.bucket())
+    {
+        let detail = "the header ETag is no condition: send its value as If-Match";
+        return Err(Problem::bad_request("bad-parameter", detail));
+    }
     // Bytes that are not text become a text that no token has. The decoder then reports the error.
     let token = headers.get(CAUSAL_CONTEXT).map(|token| token.to_str().unwrap_or("\u{fffd}"));
-    Replaces::from_token(token, key)?.under(register::condition_of(headers)?)
+    Replaces::from_token("Causal-Context", token, key)?.under(condition)
 }
 
 fn check_json(value: &[u8]) -> Result<(), Problem> {

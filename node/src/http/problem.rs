@@ -19,6 +19,9 @@ use crate::domain::refusal::Refusal;
 use crate::runtime::mutant;
 use crate::storage::{CheckpointError, ReadError};
 
+/// The longest `detail` of a 400, in bytes before escaping. It has room for the longest key.
+const DETAIL_BYTES_MAX: usize = 1_600;
+
 /// An error that a client gets.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Problem {
@@ -52,7 +55,7 @@ impl Problem {
 
     /// 400: a key, parameter or header is wrong.
     pub fn bad_request(kind: &'static str, detail: impl Display) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, kind, detail)
+        Self::new(StatusCode::BAD_REQUEST, kind, shortened(detail.to_string()))
     }
 
     /// 400: a request of HTTP/1.1 needs exactly one `Host`.
@@ -109,9 +112,9 @@ impl Problem {
     /// 501: the request has a condition, such as `If-Match`.
     pub fn conditional(header: &HeaderName) -> Self {
         let detail = format!(
-            "{header} works only for a key in a bucket with `conflicts: linearizable`: elsewhere, \
-             send the Causal-Context of your read to replace exactly what you read; writers who \
-             did not see each other both win, and the next read shows both values"
+            "{header} works only for a key in a bucket with `conflicts: linearizable`, and in a \
+             batch only as a field of an operation: elsewhere, send the Causal-Context of your \
+             read to replace what you read; that does not keep other writers out"
         );
         Self::new(StatusCode::NOT_IMPLEMENTED, "no-conditions", detail)
     }
@@ -369,6 +372,17 @@ impl Problem {
         }
         body
     }
+}
+
+/// Leaves out the middle of a `detail` that quotes a long input. Its ends say what is wrong.
+fn shortened(detail: String) -> String {
+    if detail.len() <= DETAIL_BYTES_MAX {
+        return detail;
+    }
+    let boundary = |near: usize| (0..=near).rfind(|at| detail.is_char_boundary(*at)).unwrap_or(0);
+    let (head, tail) =
+        (boundary(DETAIL_BYTES_MAX / 2), boundary(detail.len() - DETAIL_BYTES_MAX / 2));
+    format!("{}…{}", &detail[..head], &detail[tail..])
 }
 
 impl IntoResponse for Problem {

@@ -127,20 +127,30 @@ pub fn parse(
             }
             ("timeout_ms", _) => {
                 let ms = number().filter(|ms| (1..=timeout_max_ms).contains(ms));
-                let ms = ms.ok_or_else(|| wrong(&format!("use 1 to {timeout_max_ms}")))?;
+                let ms = ms.ok_or_else(|| wrong(&one_to(timeout_max_ms, value)))?;
                 parameters.timeout = Duration::from_millis(ms);
             }
-            ("after", Operation::Get) => parameters.after = Some(value.to_owned()),
+            ("after", Operation::Get) => {
+                if parameters.after.replace(value.to_owned()).is_some_and(|other| other != value) {
+                    return Err(wrong("the query has another after before it"));
+                }
+            }
             ("wait", Operation::Get) => {
                 let wait = wait(value).filter(|wait| wait.as_millis() <= timeout_max_ms.into());
-                let most = format!("use 1ms to {timeout_max_ms}ms, or seconds such as 30s");
+                let most = match value.parse::<f64>() {
+                    Ok(number) if number > 0.0 => "add a unit, as in 30s or 500ms".to_owned(),
+                    _ => format!("use 1ms to {timeout_max_ms}ms, or seconds such as 30s"),
+                };
                 parameters.wait = Some(wait.ok_or_else(|| wrong(&most))?);
             }
             ("ttl", Operation::Put) => {
-                let seconds = number();
+                let seconds = value.parse::<f64>().ok().filter(|seconds| seconds.is_finite());
                 let seconds =
-                    seconds.ok_or_else(|| wrong("use a number of seconds, at least 1"))?;
-                parameters.ttl = Some(ttl(seconds)?);
+                    seconds.ok_or_else(|| wrong("use a number of seconds without a unit"))?;
+                let ttl = checked_ttl(seconds).map_err(|why| wrong(&why))?;
+                if parameters.ttl.replace(ttl).is_some_and(|earlier| earlier != ttl) {
+                    return Err(wrong("the query has another ttl before it"));
+                }
             }
             _ => {
                 let detail =
@@ -156,6 +166,15 @@ pub fn parse(
     Ok(parameters)
 }
 
+/// What to use in place of `value`, which is no whole number from 1 to `most`.
+fn one_to(most: u64, value: &str) -> String {
+    let is_whole = value.trim_start_matches('-').bytes().all(|byte| byte.is_ascii_digit());
+    format!(
+        "use 1 to {most}{}",
+        if is_whole { "" } else { ", in digits without a point or a unit" }
+    )
+}
+
 /// Reads a time such as `30s` or `500ms`. None: it is no such time, or zero.
 pub fn wait(text: &str) -> Option<Duration> {
     super::date::duration(text)
@@ -166,7 +185,12 @@ pub fn wait(text: &str) -> Option<Duration> {
 /// # Errors
 /// See [`ttl`].
 pub fn ttl_of_json(seconds: f64) -> Result<Duration, Problem> {
-    ttl(if seconds.fract() == 0.0 { seconds as u64 } else { 0 })
+    checked_ttl(seconds).map_err(|why| {
+        // `Display` would write 1e300 with all its zeros.
+        let shown = format!("{seconds:?}");
+        let detail = format!("ttl={} is not allowed: {why}", shown.trim_end_matches(".0"));
+        Problem::bad_request("bad-parameter", detail)
+    })
 }
 
 /// Checks a time to live.
@@ -174,11 +198,23 @@ pub fn ttl_of_json(seconds: f64) -> Result<Duration, Problem> {
 /// # Errors
 /// 400: zero, or more than a hundred years.
 pub fn ttl(seconds: u64) -> Result<Duration, Problem> {
-    if !(1..=TTL_MAX_S).contains(&seconds) {
-        let detail = format!("ttl={seconds} is not allowed: use a number of seconds, at least 1");
-        return Err(Problem::bad_request("bad-parameter", detail));
+    ttl_of_json(seconds as f64)
+}
+
+/// The error says what to use instead.
+fn checked_ttl(seconds: f64) -> Result<Duration, String> {
+    if seconds < 1.0 {
+        Err("use a number of seconds, at least 1".to_owned())
+    } else if seconds > TTL_MAX_S as f64 {
+        Err(format!(
+            "use at most {TTL_MAX_S}, which is 100 years: a ttl counts seconds from now, and is \
+             no timestamp"
+        ))
+    } else if seconds.fract() != 0.0 {
+        Err("use a whole number of seconds".to_owned())
+    } else {
+        Ok(Duration::from_secs(seconds as u64))
     }
-    Ok(Duration::from_secs(seconds))
 }
 
 /// Reads the parameters of a batch: first for its reads, then for its writes.
@@ -261,7 +297,7 @@ fn decoded(text: &str) -> Option<String> {
 /// Reads `?limit=`, from 1 to [`PAGE_MAX`].
 pub(super) fn page_limit(value: &str) -> Result<usize, Problem> {
     value.parse().ok().filter(|limit| (1..=PAGE_MAX).contains(limit)).ok_or_else(|| {
-        let detail = format!("limit={value} is not allowed: use 1 to {PAGE_MAX}");
+        let detail = format!("limit={value} is not allowed: {}", one_to(PAGE_MAX as u64, value));
         Problem::bad_request("bad-parameter", detail)
     })
 }

@@ -18,7 +18,7 @@ use super::{Processes, soon, until};
 const SETTINGS: &str = "ring: {partitions: 64}\nbuckets: {cas: {conflicts: linearizable}}\n";
 
 /// Starts three nodes, and waits until each votes.
-async fn start() -> Processes {
+pub(super) async fn start() -> Processes {
     let processes = Processes::start_with(SETTINGS).await;
     for node in &processes.http {
         all_vote(*node).await;
@@ -26,7 +26,7 @@ async fn start() -> Processes {
     processes
 }
 
-async fn all_vote(node: SocketAddr) {
+pub(super) async fn all_vote(node: SocketAddr) {
     until("all partitions vote", async || {
         let work = send(node, "GET /v1/cluster/work", "", "").await.1.to_string();
         if work.contains("all partitions vote") { Ok(()) } else { Err(work) }
@@ -34,22 +34,26 @@ async fn all_vote(node: SocketAddr) {
     .await;
 }
 
-/// Sends `line`, such as `GET /path`, with at most one `header`. Returns status, body and ETag.
-async fn send(node: SocketAddr, line: &str, header: &str, body: &str) -> (u16, Value, String) {
+/// Sends `line`, such as `GET /path`, with the lines of `header`. Returns status, body and ETag.
+pub(super) async fn send(
+    node: SocketAddr,
+    line: &str,
+    header: &str,
+    body: &str,
+) -> (u16, Value, String) {
     let (method, target) = line.split_once(' ').unwrap();
     let method: Method = method.parse().unwrap();
     let request = Request { body: body.to_owned().into(), ..Request::new(method, target) };
-    let header = header.split_once(": ").map(|(name, value)| {
+    let header = header.lines().filter_map(|line| line.split_once(": ")).map(|(name, value)| {
         (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap())
     });
     let mut client = Client::new(node);
-    let (got, etag) =
-        client.send_with(request, header.into_iter().collect(), soon()).await.unwrap();
+    let (got, etag) = client.send_with(request, header.collect(), soon()).await.unwrap();
     (got.status, serde_json::from_slice(&got.body).unwrap_or_default(), etag.unwrap_or_default())
 }
 
 /// Runs a command against `node`. Returns its exit code and all output.
-fn starling(node: SocketAddr, line: &str) -> (i32, String) {
+pub(super) fn starling(node: SocketAddr, line: &str) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
     outcome(command.args(line.split(' ')).args(["--node", &node.to_string()]).output().unwrap())
 }

@@ -23,6 +23,7 @@ mod deploy;
 mod embedded;
 mod encryption;
 mod export;
+mod leases;
 mod linearizable;
 mod load;
 mod manual;

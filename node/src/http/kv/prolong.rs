@@ -10,16 +10,19 @@
 //! context, it means whatever is there.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::response::Response;
-use hyper::Request;
+use hyper::{Method, Request};
 
 use super::super::App;
 use super::super::problem::Problem;
 use super::super::query::Operation;
 use super::super::upload::Upload;
-use super::{Change, Replaces, Seen, expiry, head, parameters, read_before_write, replaces};
-use super::{acked, refused, register, token_of, write};
+use super::{
+    Answer, Change, Replaces, Seen, end_of, head, parameters, read_before_write, replaces,
+};
+use super::{acked, refused, register, token_of, unsupported, write};
 use crate::domain::causality::CausalContext;
 use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::key::Key;
@@ -29,7 +32,7 @@ use crate::domain::object::{Content, Object};
 use crate::domain::register::command::Action;
 use crate::rpc::message::{RequestHead, WriteReply};
 use crate::runtime::{event, mutant, time};
-use crate::service::coordinator::After;
+use crate::service::coordinator::{After, Wanted};
 
 /// Answers a PATCH.
 ///
@@ -43,11 +46,11 @@ pub(super) async fn answer(
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let parameters = parameters(app, &parts.uri, Operation::Put)?;
-    let Some(expires_at_ms) = expiry(parameters.ttl) else {
+    let Some(ttl) = parameters.ttl else {
         let detail = "say for how many seconds from now on the value is to live, such as ?ttl=60";
         return Err(Problem::bad_request("bad-parameter", detail));
     };
-    let replaces = replaces(&parts.headers, key)?.or_all();
+    let replaces = replaces(app, &Method::PATCH, &parts.headers, key)?.or_all();
     let too_long = |_| {
         let detail = "PATCH changes only the lifetime of a value and takes no body: write a new \
                       value with PUT";
@@ -59,14 +62,29 @@ pub(super) async fn answer(
     }
     let _under_way = app.begin_request()?;
     let head = head(id, &parameters);
+    Ok(renew(app, head, key, (replaces, ttl), parameters.wanted()).await?.into_response())
+}
+
+/// Lets the value that `replaces` names expire `ttl` from now.
+///
+/// # Errors
+/// 404, 409, 412, 501, 503, 504.
+pub(in crate::http) async fn renew(
+    app: &App,
+    head: RequestHead,
+    key: &Key,
+    (replaces, ttl): (Replaces, Duration),
+    wanted: Wanted,
+) -> Result<Answer, Problem> {
+    let expires_at_ms = end_of(ttl);
     if app.replica.is_linearizable(key.bucket()) {
-        let renewed = register::write(app, head, key, replaces, Action::Renew(expires_at_ms));
-        return Ok(renewed.await?.into_response());
+        let action = Action::Renew(expires_at_ms);
+        return register::write(app, head, key, replaces, (action, Some(ttl))).await;
     }
-    let wanted = parameters.wanted();
     let seen = match &replaces {
         Replaces::Seen(seen) => Some(&seen.context),
-        Replaces::All | Replaces::Tombstones | Replaces::If(_) => None,
+        Replaces::All | Replaces::Tombstones => None,
+        Replaces::If(condition) => return Err(unsupported(condition)),
     };
     let mut object = read_current(app, head, key, seen, wanted.sloppy).await?;
     let now_ms = time::wall_clock_ms();
@@ -80,16 +98,18 @@ pub(super) async fn answer(
             replaces: Replaces::Seen(Seen::of(app, key, &object)),
             content: Content::Value(value.clone()),
             expires_at_ms: Some(expires_at_ms),
+            ttl: Some(ttl),
         };
-        return Ok(write(app, head, key, change, wanted).await?.into_response());
+        return write(app, head, key, change, wanted).await;
     }
     if !mutant("keep-alive-changes-nothing") {
-        Arc::make_mut(&mut object).renew(Renewal { expires_at_ms, now_ms, tiebreak: id as u16 });
+        let tiebreak = head.request_id as u16;
+        Arc::make_mut(&mut object).renew(Renewal { expires_at_ms, now_ms, tiebreak });
     }
     let reply = app.coordinator.renew(head, key, object, wanted).await;
     let reply = reply.map_err(|error| refused(app, &error, key, wanted.level))?;
     // Other siblings are expired or equal to the value: the client has nothing to resolve.
-    Ok(acked(key, WriteReply { siblings: 1, ..reply }).into_response())
+    Ok(acked(key, WriteReply { siblings: 1, ..reply }))
 }
 
 /// Reads the object to renew. Stale replicas may hold a predecessor of the value that the client

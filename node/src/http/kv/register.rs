@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::HeaderValue;
+use axum::http::header::ETAG;
 use axum::response::Response;
 
 use super::super::App;
@@ -19,7 +19,7 @@ use crate::domain::causality::{CausalContext, Dot};
 use crate::domain::context_token;
 use crate::domain::key::Key;
 use crate::domain::object::{Content, Object, register};
-use crate::domain::register::command::{Action, Command, Condition, Outcome, Tags, VERSIONS_MAX};
+use crate::domain::register::command::{Action, Command, Condition, Outcome};
 use crate::rpc::message::RequestHead;
 use crate::runtime::time;
 
@@ -27,48 +27,6 @@ use crate::runtime::time;
 const READ_EVERY: Duration = Duration::from_secs(5);
 /// The pause after a replica had news that a read did not confirm.
 const UNCONFIRMED_PAUSE: Duration = Duration::from_millis(100);
-
-/// Reads the conditions of a request; `None`: it has none.
-///
-/// # Errors
-/// 400: a list is empty or too long.
-pub(in crate::http) fn condition(
-    if_match: Option<&str>,
-    if_none_match: Option<&str>,
-) -> Result<Option<Condition>, Problem> {
-    let matches = if_match.map(|list| tags(&IF_MATCH, list)).transpose()?;
-    let none_match = if_none_match.map(|list| tags(&IF_NONE_MATCH, list)).transpose()?;
-    Ok(Some(Condition { matches, none_match }).filter(|found| *found != Condition::default()))
-}
-
-/// [`condition`], from the headers of a request.
-pub(super) fn condition_of(headers: &HeaderMap) -> Result<Option<Condition>, Problem> {
-    let list = |name: HeaderName| {
-        let lines =
-            headers.get_all(name).iter().map(|line| line.to_str().unwrap_or("?").to_owned());
-        lines.reduce(|list, line| format!("{list},{line}"))
-    };
-    condition(list(IF_MATCH).as_deref(), list(IF_NONE_MATCH).as_deref())
-}
-
-/// Reads a list of ETags, with or without their quotes. One that no node has made names no value.
-fn tags(header: &HeaderName, list: &str) -> Result<Tags, Problem> {
-    if list.trim() == "*" {
-        return Ok(Tags::Any);
-    }
-    let tags: Vec<&str> = list.split(',').map(str::trim).filter(|tag| !tag.is_empty()).collect();
-    if !(1..=VERSIONS_MAX).contains(&tags.len()) || tags.contains(&"*") {
-        let detail = format!("{header} needs * alone, or 1 to {VERSIONS_MAX} ETags of this key");
-        return Err(Problem::bad_request("bad-parameter", detail));
-    }
-    let version = |tag: &str| {
-        // RFC 9110 compares weakly for this header alone.
-        let tag = tag.strip_prefix("W/").filter(|_| header == IF_NONE_MATCH).unwrap_or(tag);
-        let digits = tag.trim_matches('"');
-        digits.parse().ok().filter(|version: &u64| version.to_string() == digits)
-    };
-    Ok(Tags::Of(tags.into_iter().filter_map(version).collect()))
-}
 
 impl Seen {
     /// The version that the client has read; `None`: no value.
@@ -136,7 +94,7 @@ pub(in crate::http) async fn read(
     }
 }
 
-/// Runs a write.
+/// Runs a write, with the TTL that its expiry comes from.
 ///
 /// # Errors
 /// 404 for a renewal, 412, 503.
@@ -145,10 +103,10 @@ pub(super) async fn write(
     head: RequestHead,
     key: &Key,
     replaces: Replaces,
-    action: Action,
+    (action, ttl): (Action, Option<Duration>),
 ) -> Result<Answer, Problem> {
     let (condition, is_renewal) = (replaces.into_condition(), matches!(action, Action::Renew(_)));
-    let outcome = app.coordinator.run_command(head, key, Command { condition, action }).await;
+    let outcome = app.coordinator.run_with_ttl(head, key, Command { condition, action }, ttl).await;
     let majority = app.coordinator.majority();
     match outcome {
         Outcome::Written(version) => {
@@ -180,6 +138,10 @@ pub(super) async fn get(
     let Condition { matches, none_match } = condition.unwrap_or_default();
     let after = parameters.after.as_deref().map(|token| Seen::from_token("after", token, key));
     let after = after.transpose()?.filter(|_| parameters.wait.is_some());
+    if after.is_some() && none_match.is_some() {
+        let detail = "after and If-None-Match both say what to wait for: send one of them";
+        return Err(Problem::bad_request("bad-parameter", detail));
+    }
     let is_known = |version: Option<u64>| match (&after, &none_match) {
         (Some(seen), _) => seen.version() == version,
         (None, Some(tags)) => tags.name(version),
@@ -232,28 +194,5 @@ async fn wait(
         }
         pause = if news.is_some() || left.is_zero() { UNCONFIRMED_PAUSE } else { Duration::ZERO };
         upload.add_wait(time::now().since(began));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn etags_are_read_as_clients_send_them() {
-        let of = |versions: &[u64]| Some(Tags::Of(versions.to_vec()));
-        for (list, strong, weak) in [
-            (" * ", Some(Tags::Any), Some(Tags::Any)),
-            ("\"12\"", of(&[12]), of(&[12])),
-            ("12, \"13\",", of(&[12, 13]), of(&[12, 13])),
-            ("W/\"12\"", of(&[]), of(&[12])),
-            ("\"012\", \"+12\", \"x\", \"\"", of(&[]), of(&[])),
-            ("", None, None),
-            ("*, 12", None, None),
-            (&"1,".repeat(VERSIONS_MAX + 1), None, None),
-        ] {
-            assert_eq!(tags(&IF_MATCH, list).ok(), strong, "{list}");
-            assert_eq!(tags(&IF_NONE_MATCH, list).ok(), weak, "{list}");
-        }
     }
 }
