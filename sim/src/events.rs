@@ -76,6 +76,8 @@ pub const NODE: &[&str] = &[
     "own_write_found",
     "partition_removal",
     "partition_removed",
+    "proposer_given_up",
+    "proposer_passed_over",
     "proposer_slow",
     "range_unverified",
     "range_verified",

@@ -367,6 +367,15 @@ const REGISTERS: &[Bug] = &[
     ("collected-ballots-are-forgotten", "an acceptor has no floor"),
     ("promises-stay-for-ever", "a register that has only a promise is never collected"),
     ("expiry-of-a-register-is-not-written", "each node hides an expired register by its own clock"),
+    (
+        "expiry-goes-by-the-own-clock",
+        "a register expires only by the clock of a node that handles it",
+    ),
+    (
+        "ttl-counts-from-a-slow-clock",
+        "a register's TTL counts from the clock of the node that took it",
+    ),
+    ("hung-proposer-is-awaited", "a command waits for a silent proposer until the connection ends"),
     ("register-counts-one-datacenter", "a register needs a majority of the local replicas alone"),
     ("register-counts-only-the-new-majority", "while N changes, the old majority is not needed"),
     ("all-nodes-propose", "commands are not sent to one proposer"),

@@ -2,8 +2,8 @@
 //!
 //! **Violation:** no order of the requests explains their responses. An ETag must rise with each
 //! write. A request that got 412 or "nothing written" has no effect, and one without a response
-//! has at most one. Expiry is a delete that may come from the value's time on, and must have come
-//! soon after.
+//! has at most one. Expiry is a delete that may come from the value's time on.
+//! [`register_expiry`](super::register_expiry) checks that it has come soon after.
 //!
 //! **Cases:** the requests with a response. A listing is a read of each key.
 //!
@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 use starling_harness::{Call, Check as _, Model, Outcome, linearizable};
 
+use super::register_expiry::Lifetimes;
 use super::story::seconds;
 use super::{Check, Ledger, Violation};
 use crate::history::{Effect, Target};
@@ -25,10 +26,9 @@ use crate::observed::protocol::Noted;
 use crate::observed::registers::{Asked, Got, If, RegisterStep, Request, Version};
 
 const LINEARIZABILITY: Check = Check::safety(14, "linearizability");
-const EXPIRY: Check = Check::safety(14, "register-expiry");
 
 /// How far clocks without a fault may be apart.
-const SKEW_NS: u64 = 100_000_000;
+pub(super) const SKEW_NS: u64 = 100_000_000;
 /// The requests before the one that fits nowhere that a violation shows.
 const STORY_MAX: usize = 12;
 
@@ -80,26 +80,26 @@ impl Model for Register {
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let all = &evidence.registers.requests;
-    let has_clock_fault = evidence.disturbances.iter().any(|d| d.fault.what == Effect::ClockWrong);
+    let lifetimes = Lifetimes::new(evidence);
     for key in 0..all.iter().map(|request| request.key + 1).max().unwrap_or(0) {
         let mut requests: Vec<&Request> = all.iter().filter(|request| request.key == key).collect();
         requests.sort_by_key(|request| request.start_ns);
         let (until_ns, reason) = promise_ends(evidence, key).unwrap_or((u64::MAX, ""));
         let restart =
             first_put_after_loss(evidence, key, &requests).filter(|_| until_ns < u64::MAX);
-        let restart = restart.filter(|_| !has_clock_fault);
+        let restart = restart.filter(|_| !lifetimes.has_clock_fault());
         let restart_ns = restart.map_or(u64::MAX, |place| requests[place].end_ns);
         let is_exempt = |one: &&&Request| {
             one.end_ns >= until_ns && one.start_ns <= restart_ns && response(one.got).is_some()
         };
         let exempt = requests.iter().filter(is_exempt).count() - usize::from(restart.is_some());
         found.count_many(LINEARIZABILITY, Some(reason), exempt as u64);
-        let calls = |until_ns| calls(&requests, until_ns, has_clock_fault);
+        let calls = |until_ns| calls(&requests, until_ns, &lifetimes);
         check_calls(&calls(until_ns), &requests, found);
         if let Some(place) = restart {
             check_calls(&calls_from(calls(u64::MAX), place, &requests), &requests, found);
         }
-        check_expiry(&requests, has_clock_fault, found);
+        lifetimes.check(&requests, until_ns, found);
     }
 }
 
@@ -238,7 +238,11 @@ fn written(request: &Request, requests: &[&Request]) -> Option<Version> {
 }
 
 /// The history of a key. Responses from `until_ns` on count as lost. Ids are places in `requests`.
-fn calls(requests: &[&Request], until_ns: u64, has_clock_fault: bool) -> Vec<Call<Op, Response>> {
+fn calls(
+    requests: &[&Request],
+    until_ns: u64,
+    lifetimes: &Lifetimes<'_>,
+) -> Vec<Call<Op, Response>> {
     let mut calls = Vec::new();
     for (id, request) in (0..).zip(requests).filter(|(_, request)| request.start_ns < until_ns) {
         let new = written(request, requests);
@@ -257,7 +261,7 @@ fn calls(requests: &[&Request], until_ns: u64, has_clock_fault: bool) -> Vec<Cal
         let Request { client, start_ns: from_ns, end_ns: to_ns, .. } = **request;
         calls.push(Call { id, client, op, outcome, from_ns, to_ns });
         if let (Some(new), Some(ttl_ns), false) = (new, request.ttl_ns, request.got == Got::Unmet) {
-            let from_ns = from_ns + if has_clock_fault { 0 } else { ttl_ns - SKEW_NS };
+            let from_ns = lifetimes.earliest_end_ns(request, ttl_ns);
             let (op, outcome) = (Op::Write(If::Is(new.etag), None), Outcome::Unknown);
             calls.push(Call { id, client, op, outcome, from_ns, to_ns: from_ns });
         }
@@ -266,24 +270,8 @@ fn calls(requests: &[&Request], until_ns: u64, has_clock_fault: bool) -> Vec<Cal
     calls
 }
 
-fn check_expiry(requests: &[&Request], has_clock_fault: bool, found: &mut Ledger) {
-    for write in requests {
-        let (Some(ttl_ns), Got::Written(Some(etag))) = (write.ttl_ns, write.got) else { continue };
-        let is_late = |read: &&Request| {
-            read.start_ns > write.end_ns + ttl_ns + SKEW_NS
-                && matches!(read.got, Got::Value(Some(seen)) if seen.etag == etag)
-        };
-        if found.count(EXPIRY, has_clock_fault.then_some("clock-skew"))
-            && let Some(place) = requests.iter().position(is_late)
-        {
-            found
-                .report(EXPIRY, told(requests, place, &format!("#{place} shows an expired value")));
-        }
-    }
-}
-
 /// A violation that ends with the request at the place `last`.
-fn told(requests: &[&Request], last: usize, text: &str) -> Violation {
+pub(super) fn told(requests: &[&Request], last: usize, text: &str) -> Violation {
     let line = |(place, request): (usize, &&Request)| {
         let Request { client, node, asked, got, start_ns, end_ns, .. } = **request;
         let (from, took) = (seconds(start_ns), seconds(end_ns - start_ns));

@@ -83,6 +83,7 @@ mod patch;
 mod phantom;
 mod pruned;
 mod refusals;
+mod register_expiry;
 mod register_progress;
 mod renewal;
 mod resurrection;

@@ -2,6 +2,8 @@
 //!
 //! - `register-progress`: a request gets no error while its node and a majority of the key's
 //!   replicas are healthy, and the others have been silent for 2 s. That holds for hot keys too.
+//! - `register-failover`: when one replica hangs or is cut off, a request at another node has its
+//!   response half a second later, beside the time that it needs anyway.
 //! - `register-healed`: after healing, each key can be read and replaced.
 //! - `registers-collected`: deletes and failed writes leave no state.
 
@@ -9,18 +11,22 @@ use super::availability::health::Faults;
 use super::linearizable::losses;
 use super::story::seconds;
 use super::{Check, Ledger, Violation};
-use crate::machine::NodeNo;
+use crate::history::{Effect, Target};
+use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::observed::registers::{Got, RegisterStep, Request};
 
 const PROGRESS: Check = Check::liveness(7, "register-progress");
+const FAILOVER: Check = Check::liveness(7, "register-failover");
 const HEALED: Check = Check::liveness(7, "register-healed");
 const COLLECTED: Check = Check::liveness(3, "registers-collected");
 
 /// The time of a request beside its links, and the time that a new cluster needs before it votes.
 const SERVICE_NS: u64 = 200_000_000;
 const START_NS: u64 = 3_000_000_000;
+/// The time in which a node gives up on a silent proposer.
+const FAILOVER_NS: u64 = 500_000_000;
 /// Link crossings of a request that reads, is forwarded, waits for one batch and runs both phases.
 const CROSSINGS: u64 = 24;
 
@@ -49,8 +55,19 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         });
         let first = rivals.partition_point(|at_ns| at_ns + registers.timeout_ns < start_ns);
         let has_rival = rivals.get(first).is_some_and(|at_ns| *at_ns <= request.end_ns);
-        let exemption = must_succeed(evidence, &faults, request).err();
-        report(PROGRESS, exemption.or(has_rival.then_some("rival-proposer")), problem);
+        let rival = has_rival.then_some("rival-proposer");
+        report(PROGRESS, must_succeed(evidence, &faults, request, None).err().or(rival), problem);
+        if let Some((hung, since_ns)) = hung_replica(evidence, &faults, request) {
+            let service_ns = must_succeed(evidence, &faults, request, Some(hung));
+            let due_ns = since_ns + FAILOVER_NS + service_ns.unwrap_or(0);
+            let problem = (request.end_ns > due_ns).then(|| {
+                let (at, end) = (seconds(start_ns), seconds(request.end_ns));
+                format!(
+                    "register {key}: {asked:?} at {node} at {at} waited for {hung} until {end}."
+                )
+            });
+            report(FAILOVER, service_ns.err().or(rival), problem);
+        }
     }
     if let Some(key) = &registers.unhealed {
         let problem = key.as_ref().map(|key| format!("after healing, {key} cannot be replaced."));
@@ -61,11 +78,32 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     }
 }
 
+/// Another replica that is silent from some time of `request` to its end, and that time.
+fn hung_replica(
+    evidence: &Observed,
+    faults: &Faults<'_>,
+    request: &Request,
+) -> Option<(NodeNo, u64)> {
+    let Request { key, node, start_ns, end_ns, .. } = *request;
+    let homes = evidence.registers.homes.get(key)?;
+    evidence.disturbances.iter().find_map(|d| {
+        let Target::Machine(Machine::Node(hung)) = d.fault.at else { return None };
+        let since_ns = d.start_ns.max(start_ns);
+        let is_hung = matches!(d.fault.what, Effect::Paused | Effect::Isolated)
+            && homes.contains(&hung)
+            && (since_ns..=d.end_ns).contains(&end_ns)
+            && faults.between(since_ns, end_ns).is_cut_off(node, hung);
+        is_hung.then_some((hung, since_ns))
+    })
+}
+
+/// The time that `request` needs, if it must succeed without the replica `hung`.
 fn must_succeed(
     evidence: &Observed,
     faults: &Faults<'_>,
     request: &Request,
-) -> Result<(), &'static str> {
+    hung: Option<NodeNo>,
+) -> Result<u64, &'static str> {
     let Request { key, node, start_ns, end_ns, .. } = *request;
     let homes = evidence.registers.homes.get(key).ok_or("ring-change")?;
     let health = faults.between(start_ns, end_ns);
@@ -79,7 +117,7 @@ fn must_succeed(
             health.call(*from, *to)?;
             delay_ns = health.delay_ns((*from).into(), (*to).into()).max(delay_ns);
         }
-        if !others.iter().all(|to| health.is_absent(*from, *to)) {
+        if !others.iter().all(|to| Some(*to) == hung || health.is_absent(*from, *to)) {
             return Err("replica-fault");
         }
     }
@@ -99,14 +137,14 @@ fn must_succeed(
     } else if SERVICE_NS + link_ns > evidence.registers.timeout_ns {
         Err("short-timeout")
     } else {
-        Ok(())
+        Ok(SERVICE_NS + link_ns)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Disturbance, Effect};
+    use crate::history::Disturbance;
     use crate::machine::ClientNo;
     use crate::observed::registers::Asked;
 
@@ -131,7 +169,8 @@ mod tests {
         }];
         change(&mut evidence);
         check(&evidence, &mut found);
-        let exemption = found.cases.keys().find_map(|(_, exemption)| *exemption);
+        let cases = found.cases.keys().filter(|(check, _)| *check == PROGRESS);
+        let exemption = cases.filter_map(|(_, exemption)| *exemption).next();
         assert_eq!(found.violations.is_empty(), exemption.is_some());
         exemption.unwrap_or("violation")
     }
@@ -156,6 +195,23 @@ mod tests {
             (vec![restored(4, 10_000)], "violation"),
         ] {
             assert_eq!(verdict(|run| run.disturbances = faults.clone()), expected, "{faults:?}");
+        }
+    }
+
+    #[test]
+    fn a_request_waits_half_a_second_for_a_replica_that_hangs() {
+        for (end_ms, second_hangs, is_late) in
+            [(20_710, false, false), (20_711, false, true), (20_711, true, false)]
+        {
+            let (mut evidence, mut found) = (Observed::default(), Ledger::default());
+            verdict(|run| evidence = run.clone());
+            evidence.registers.requests[0].end_ns = end_ms * MS;
+            evidence.disturbances.push(fault(Effect::Paused, 3, 20_010, 30_000));
+            evidence
+                .disturbances
+                .extend(second_hangs.then(|| fault(Effect::Paused, 2, 20_010, 30_000)));
+            check(&evidence, &mut found);
+            assert_eq!(found.violations.iter().any(|(check, _)| *check == FAILOVER), is_late);
         }
     }
 

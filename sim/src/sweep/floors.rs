@@ -28,6 +28,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("availability/may-stop-refusal", 0),
     ("availability/patch-refusal", 93),
     ("availability/refusal-status", 100),
+    ("availability/register-failover", 0),
     ("availability/register-healed", 100),
     ("availability/register-progress", 15),
     ("availability/valid-request", 100),
