@@ -77,6 +77,8 @@ pub const NODE: &[&str] = &[
     "partition_handed_off",
     "partition_removal",
     "partition_removed",
+    "proposer_given_up",
+    "proposer_passed_over",
     "proposer_slow",
     "range_unverified",
     "range_verified",
