@@ -34,6 +34,7 @@ use crate::config::{self, Config};
 use crate::domain::access::secret::Secret;
 use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{self, JoinState, Machine, MemberInfo, Rule};
+use crate::domain::policy::Policies;
 use crate::domain::ring::Ring;
 use crate::domain::ring::handover::Holding;
 use crate::domain::ring::vote::Acceptor;
@@ -57,6 +58,7 @@ use crate::service::hints::{self, Handoff};
 use crate::service::metrics::Metrics;
 use crate::service::overview::Observer;
 use crate::service::peer_service::PeerService;
+use crate::service::policies::{self, PolicyWorker};
 use crate::service::registers::Registers;
 use crate::service::replica::partitions::Partitions;
 use crate::service::replica::{Replica, WriteRules};
@@ -181,15 +183,17 @@ impl Node {
         config: Config,
         secrets: CurrentSecrets,
     ) -> Result<Self, StartError> {
-        engine.load_registers(&config.linearizable_buckets).await.map_err(|source| {
-            StartError::Storage { path: config.data.display().to_string(), source }
-        })?;
         let recorded_ring = founding::recorded_ring(&config).await?;
+        let policies = policies::Start::find(&config, &engine, recorded_ring.is_some()).await;
+        let policies = policies.map_err(|source| StartError::Storage {
+            path: config.data.display().to_string(),
+            source,
+        })?;
         let rpc_listener = listen("rpc", &config.rpc).await?;
         let gossip = start_gossip(&config, &engine, &rpc_listener, secrets.clone()).await?;
         let metrics = Arc::new(Metrics::default());
         let tls = secrets.encryption(&config)?;
-        let local = local_info(&config, &engine, &gossip).with_tls(tls.clone());
+        let local = policies.introduce(local_info(&config, &engine, &gossip)).with_tls(tls.clone());
         let seed_check = SeedCheck::start(gossip.clone(), &config, local);
         let dispatcher = CurrentDispatcher::starting(seed_check.progress());
         let http_listener = listen("http", &config.http).await?;
@@ -205,17 +209,18 @@ impl Node {
         );
 
         join(&config, &engine, &gossip).await?;
-        let local = local_info(&config, &engine, &gossip).with_tls(tls);
+        let local = policies.introduce(local_info(&config, &engine, &gossip)).with_tls(tls);
         roster::recall(&config.data, &local).await?;
         let peers = Peers::start(&local, Vec::new(), peer_options(&config));
         let RingState { record, acceptor, holdings, .. } =
             founding::find_ring(&config, &engine, &gossip, &peers, recorded_ring).await?;
-        let ring = Ring::new(record);
+        let ring = Ring::new(record).with_catalog(founding::recorded_catalog(&config).await?);
         unverify_foreign(&engine, &ring, &holdings).await?;
         load_watermarks(&config, &engine, &ring).await?;
         let started_ms = engine.hint_now_ms();
         local.heed_warnings_above(0);
-        let replica = start_replica(&config, &engine, &ring, &holdings).await?;
+        let replica = start_replica(&config, &engine, &ring, &holdings, policies.base()).await?;
+        policies.apply(&replica, &ring).await;
         engine.hold_reserve().await;
         if let Err(error) = engine.change_watermarks(|_| {}).await {
             tracing::debug!(%error, "the watermarks are saved with their next change");
@@ -237,10 +242,9 @@ impl Node {
         ));
         let mut background =
             start_background(&config, &replica, &cluster, &metrics, &gossip, acceptor);
-        if replica.has_registers() {
-            let worker = Registers::start(coordinator.clone(), background.anti_entropy.clone());
-            background.workers.push(Arc::new(worker));
-        }
+        let registers = Registers::start(coordinator.clone(), background.anti_entropy.clone());
+        background.workers.push(Arc::new(registers));
+        background.workers.push(Arc::new(PolicyWorker::start(background.ring.clone(), &policies)));
         let service = PeerService::new(
             replica.clone(),
             coordinator.clone(),
@@ -441,6 +445,7 @@ async fn start_replica(
     engine: &Engine,
     ring: &Ring,
     holdings: &[Holding],
+    policies: Policies,
 ) -> Result<Arc<Replica>, ReserveError> {
     let partitions = Partitions::new(ring, holdings, engine);
     let rules = WriteRules {
@@ -448,7 +453,7 @@ async fn start_replica(
         object_bytes_max: config.limits.object_bytes,
         siblings_warn: config.limits.siblings_warn,
         skew_max_ms: config.limits.lww_skew_ms,
-        policies: config.policies(),
+        policies,
     };
     Ok(Arc::new(Replica::start_with(engine.clone(), rules, Arc::new(partitions)).await?))
 }
@@ -597,7 +602,6 @@ async fn listen(what: &'static str, address: &str) -> Result<TcpListener, StartE
 fn local_info(config: &Config, engine: &Engine, gossip: &Gossip) -> LocalInfo {
     let identity = engine.identity();
     let local = LocalInfo::new(&config.cluster, &config.node, identity.node, identity.generation);
-    let local = local.with_policies(config.policies().digest());
     match gossip.live(&config.node) {
         Some(own) => local.with_process(own.process),
         None => local,

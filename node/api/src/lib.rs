@@ -23,6 +23,8 @@ pub mod change;
 pub mod cluster;
 pub mod data;
 pub mod overview;
+#[doc(hidden)]
+pub mod policy;
 pub mod schema;
 
 /// True for a field that is left out.

@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 use starling_domain::key::{BUCKET_BYTES_MAX, KEY_BYTES_MAX};
 
-use crate::{admin, change, cluster, data, overview};
+use crate::{admin, change, cluster, data, overview, policy};
 
 /// Returns every schema by its name.
 pub fn all() -> Map<String, Value> {
@@ -20,7 +20,10 @@ pub fn all() -> Map<String, Value> {
         ("Sibling", response::<data::Sibling>()),
         ("Siblings", response::<data::Siblings>()),
         ("Page", response::<data::Page>()),
-        ("Buckets", response::<data::Buckets>()),
+        ("Buckets", response::<policy::ListedBuckets>()),
+        ("NewBucket", request::<policy::NewBucket>()),
+        ("Bucket", response::<policy::NamedPolicy>()),
+        ("Policies", response::<policy::Policies>()),
         ("Problem", response::<data::Problem>()),
         ("Results", response::<data::Results>()),
         ("Export", response::<data::Export>()),

@@ -39,9 +39,12 @@ impl FormatLevel {
     /// Peers may send the requests of `rpc::message::extension`.
     #[doc(hidden)]
     pub const EXTENSIONS: Self = Self(2);
+    /// A ring may have a [catalog](super::catalog) of bucket policies.
+    #[doc(hidden)]
+    pub const CATALOG: Self = Self(3);
     /// The level of this program.
     #[doc(hidden)]
-    pub const CURRENT: Self = Self::EXTENSIONS;
+    pub const CURRENT: Self = Self::CATALOG;
 
     /// Returns a process nonce that announces this level.
     #[doc(hidden)]

@@ -63,6 +63,8 @@
 //! |---|---|
 //! | object | all that a replica holds for a key: siblings and a causal context ([`object`]) |
 //! | sibling | a value or tombstone that no other write has replaced |
+//! | catalog | the conflict policies of buckets, as decided with a ring |
+//! | base | the policies that a node goes by until its ring has a catalog |
 //! | register | the object of a key in a linearizable bucket, with a Paxos acceptor's state |
 //! | version | the number of a register's value, which clients see as its ETag |
 //! | floor | the highest round of the registers that a node has collected |
@@ -201,6 +203,8 @@ pub use deprecated::*;
 pub mod access;
 pub mod anti_entropy;
 pub mod budget;
+#[doc(hidden)]
+pub mod catalog;
 pub mod causality;
 pub mod client_latency;
 pub mod codec;

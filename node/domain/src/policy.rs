@@ -6,7 +6,8 @@
 //!
 //! All nodes must have the same settings. Replicas with different ones would undo each other's
 //! merges, lose values, and never become equal. So nodes compare the [digest](Policies::digest) of
-//! all settings before they talk.
+//! all settings before they exchange data. Buckets that get their policy later are in the
+//! [catalog](super::catalog).
 
 use std::collections::BTreeSet;
 
@@ -49,6 +50,11 @@ impl Policies {
     #[doc(hidden)]
     pub fn linearizable(&self) -> &BTreeSet<String> {
         &self.linearizable
+    }
+
+    /// The buckets where the last write wins.
+    pub(crate) fn last_write(&self) -> &BTreeSet<String> {
+        &self.last_write
     }
 
     /// Sets the bounds on causal contexts.

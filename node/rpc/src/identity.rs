@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 use super::changes::Changes;
 use super::introduction::NAME_BYTES_MAX;
 use super::lock;
+use crate::terms::PolicyTerms;
 use crate::tls::Tls;
 use starling_domain::causality::NodeId;
 use starling_runtime::rng;
@@ -55,6 +56,7 @@ pub struct LocalInfo {
     name: Arc<str>,
     sighting: Sighting,
     policies: u64,
+    terms: Arc<PolicyTerms>,
     met: Arc<Mutex<Met>>,
     /// Wakes the task that waits in [`outdated`](Self::outdated).
     warned: Arc<Notify>,
@@ -84,9 +86,20 @@ impl LocalInfo {
         assert!(name.len() <= NAME_BYTES_MAX, "member name is too long: {name}");
         let process = rng::fork("rpc process nonce").next_u64();
         let sighting = Sighting { node, generation, process };
-        let (met, warned, arrivals, fence) = Default::default();
+        let (met, warned, arrivals, fence, terms) = Default::default();
         let (cluster, name) = (cluster.into(), name.into());
-        Self { cluster, name, sighting, policies: 0, met, warned, arrivals, fence, tls: None }
+        Self {
+            cluster,
+            name,
+            sighting,
+            policies: 0,
+            terms,
+            met,
+            warned,
+            arrivals,
+            fence,
+            tls: None,
+        }
     }
 
     /// Encrypts all connections. Callers without the secret of the cluster are refused.
@@ -100,9 +113,19 @@ impl LocalInfo {
     }
 
     /// Sets the [digest](starling_domain::policy::Policies::digest) of the conflict policies. Nodes
-    /// with another digest are refused.
+    /// with another digest get no data.
     pub fn with_policies(self, digest: u64) -> Self {
         Self { policies: digest, ..self }
+    }
+
+    /// Sets what handshakes do about peers with other policies.
+    #[doc(hidden)]
+    pub fn with_terms(self, terms: Arc<PolicyTerms>) -> Self {
+        Self { terms, ..self }
+    }
+
+    pub(super) fn terms(&self) -> &PolicyTerms {
+        &self.terms
     }
 
     /// Sets the process's random number, if gossip has sent one to other nodes already.

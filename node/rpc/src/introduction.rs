@@ -10,9 +10,9 @@
 //! So a wrong address in a configuration file, a node of another cluster on a reused address, or a
 //! node of another version shows on both sides before the first request.
 //!
-//! Nodes with different conflict policies refuse each other too: one would drop values that the
-//! other keeps, and between them a key could lose every value. So all nodes restart to change a
-//! policy.
+//! Nodes with different conflict policies must not exchange data: one would drop values that the
+//! other keeps, and between them a key could lose every value. The module `terms` says when they
+//! refuse each other.
 //!
 //! What it does not do: authenticate. [`tls`](crate::tls) does, if the cluster has a secret.
 
@@ -78,7 +78,10 @@ pub enum HandshakeRefusal {
         name: String,
     },
     /// The called node's buckets have other conflict policies, or it prunes contexts differently.
-    #[error("its conflict rules differ: set `buckets` and `limits.vector_*` alike on all nodes")]
+    #[error(
+        "its conflict rules differ: set `limits.vector_*` alike, and with an earlier release \
+         `buckets` too"
+    )]
     OtherPolicies,
     /// The called node knows no member of the caller's name.
     #[error("it knows no member of this name: add it to its configuration")]
@@ -163,7 +166,7 @@ pub(super) async fn call<S: AsyncRead + AsyncWrite + Unpin>(
         HandshakeRefusal::OtherCluster { cluster: other.cluster }
     } else if other.name != to {
         HandshakeRefusal::OtherMember { name: other.name }
-    } else if other.policies != local.policies() {
+    } else if !local.terms().accepts(local.policies(), &other.sighting, other.policies) {
         HandshakeRefusal::OtherPolicies
     } else {
         let peer = met(local, other, addr);
@@ -204,11 +207,12 @@ pub(super) async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
             return Err(error);
         }
     };
+    let policies = local.terms().welcome(local.policies(), &other.sighting, other.policies);
     let refusal = if other.cluster != local.cluster() {
         Some(HandshakeRefusal::OtherCluster { cluster: local.cluster().to_owned() })
     } else if other.to != local.name() {
         Some(HandshakeRefusal::OtherMember { name: local.name().to_owned() })
-    } else if other.policies != local.policies() {
+    } else if policies.is_none() {
         Some(HandshakeRefusal::OtherPolicies)
     } else {
         admit(&other.name, &other.sighting).err()
@@ -221,7 +225,9 @@ pub(super) async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
     if local.is_warned(other.saw_you) {
         return Err(older_folder());
     }
-    let welcome = introduction(local, KNOWS_WATCH, local.newest_of(other.sighting.node));
+    local.terms().note(&other.name, other.policies != local.policies());
+    let mut welcome = introduction(local, KNOWS_WATCH, local.newest_of(other.sighting.node));
+    welcome.policies = policies.unwrap_or(welcome.policies);
     send(stream, Kind::Welcome, |out| welcome.encode(out)).await?;
     Ok(met(local, other, addr))
 }
@@ -441,7 +447,7 @@ mod tests {
         04       it has no connections left
         05       it is stopping
         06       it could not read the hello
-        07       its conflict rules differ: set `buckets` and `limits.vector_*` alike on all nodes
+        07       its conflict rules differ: set `limits.vector_*` alike, and with an earlier release `buckets` too
         "#);
     }
 

@@ -43,6 +43,8 @@ pub mod identity;
 pub mod introduction;
 pub mod message;
 pub mod probe;
+#[doc(hidden)]
+pub mod terms;
 pub mod tls;
 
 mod changes;

@@ -35,6 +35,8 @@ use starling_runtime::time::Instant;
 
 mod calls;
 #[doc(hidden)]
+pub mod catalog;
+#[doc(hidden)]
 pub mod extension;
 #[doc(hidden)]
 pub mod register;

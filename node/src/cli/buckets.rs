@@ -1,7 +1,8 @@
-//! `starling buckets`: lists the buckets, with the number and size of their keys.
+//! `starling buckets`: lists the buckets, with their policies and the size of their keys.
 
 use serde_json::json;
-use starling_api::data::{Bucket, Buckets};
+use starling_api::data::Bucket;
+use starling_api::policy::{ListedBucket, ListedBuckets};
 
 use super::list::{TIMEOUT, unexpected};
 use super::node_url::{NodeUrl, ask, failure};
@@ -44,14 +45,14 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         note("no bucket has a key that you may read");
     } else {
         print(&table(&buckets))?;
-        if buckets.iter().any(|bucket| !bucket.exact) {
+        if buckets.iter().any(|listed| !listed.bucket.exact) {
             note("~ marks an estimate, which may count expired keys: raise --timeout-ms");
         }
     }
     Ok(Exit::Ok)
 }
 
-async fn all(args: &Args) -> Result<Vec<Bucket>, Failure> {
+async fn all(args: &Args) -> Result<Vec<ListedBucket>, Failure> {
     let mut target = "/v1/buckets?limit=1000".to_owned();
     target.extend(args.r.iter().map(|r| format!("&r={r}")));
     target.extend(args.timeout_ms.iter().map(|ms| format!("&timeout_ms={ms}")));
@@ -61,7 +62,7 @@ async fn all(args: &Args) -> Result<Vec<Bucket>, Failure> {
         if response.status != 200 {
             return Err(failure("cannot list the buckets", &response));
         }
-        let Buckets { buckets, next } =
+        let ListedBuckets { buckets, next } =
             serde_json::from_slice(&response.body).map_err(|e| unexpected(&args.node, &e))?;
         all.extend(buckets);
         let Some(next) = next else { return Ok(all) };
@@ -69,12 +70,14 @@ async fn all(args: &Args) -> Result<Vec<Bucket>, Failure> {
     }
 }
 
-fn table(buckets: &[Bucket]) -> String {
-    let mut rows = vec![["BUCKET", "KEYS", "SIZE"].map(str::to_owned).to_vec()];
-    for Bucket { name, keys, bytes, exact } in buckets {
+fn table(buckets: &[ListedBucket]) -> String {
+    let mut rows = vec![["BUCKET", "KEYS", "SIZE", "CONFLICTS"].map(str::to_owned).to_vec()];
+    for ListedBucket { bucket: Bucket { name, keys, bytes, exact }, conflicts } in buckets {
         let about = if *exact { "" } else { "~" };
         let (keys, bytes) = (format!("{about}{keys}"), format!("{about}{}", size(*bytes)));
-        rows.push(vec![Printable(name).to_string(), keys, bytes]);
+        // An earlier release does not tell it.
+        let conflicts = if conflicts.is_empty() { "?" } else { conflicts };
+        rows.push(vec![Printable(name).to_string(), keys, bytes, Printable(conflicts).to_string()]);
     }
     aligned(&rows)
 }
@@ -85,10 +88,13 @@ mod tests {
 
     #[test]
     fn estimate_is_marked() {
-        let bucket = |name: &str, exact| Bucket { name: name.to_owned(), keys: 2, bytes: 9, exact };
+        let bucket = |name: &str, exact, conflicts: &str| ListedBucket {
+            bucket: Bucket { name: name.to_owned(), keys: 2, bytes: 9, exact },
+            conflicts: conflicts.to_owned(),
+        };
         assert_eq!(
-            table(&[bucket("cart", true), bucket("sessions", false)]),
-            "BUCKET    KEYS  SIZE\ncart      2     9 B\nsessions  ~2    ~9 B\n"
+            table(&[bucket("cart", true, ""), bucket("sessions", false, "lww")]),
+            "BUCKET    KEYS  SIZE  CONFLICTS\ncart      2     9 B   ?\nsessions  ~2    ~9 B  lww\n"
         );
     }
 }

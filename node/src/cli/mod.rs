@@ -8,6 +8,7 @@
 
 mod backup;
 mod bench;
+mod bucket;
 mod buckets;
 mod cluster;
 mod compact;
@@ -130,7 +131,9 @@ enum Command {
     Prolong(keys::ProlongArgs),
     /// List the keys of a bucket, or those with a prefix, with their values
     List(list::Args),
-    /// List the buckets, with the number and size of their keys
+    /// Create a bucket with a conflict policy, or show its policy
+    Bucket(bucket::Args),
+    /// List the buckets, with their policies and the number and size of their keys
     Buckets(buckets::Args),
     /// Export a bucket to stdout as NDJSON
     Export(export::Args),
@@ -195,6 +198,7 @@ pub fn main() -> ExitCode {
         Command::Delete(args) => keys::delete(&args),
         Command::Prolong(args) => keys::prolong(&args),
         Command::List(args) => list::run(&args),
+        Command::Bucket(args) => bucket::run(&args),
         Command::Buckets(args) => buckets::run(&args),
         Command::Export(args) => export::run(&args),
         Command::Import(args) => import::run(&args),
@@ -346,6 +350,8 @@ mod tests {
             "starling restore d --bucket a --bucket b --prefix p --dry-run",
             "starling completions zsh",
             "starling man /tmp/x",
+            "starling bucket create b --conflicts lww --node http://h:1",
+            "starling bucket show b --json",
             "starling conflicts",
             "starling conflicts --node 127.0.0.1:8001 --bucket b --json",
             "starling hot-keys --node 127.0.0.1:8001 --json",

@@ -19,7 +19,7 @@ members:
 ";
 
 const BUCKETS: &str = "
-# Buckets that differ from the default, by name; the same on every node.
+# Buckets that differ from the default, by name. `starling bucket create` does the same.
 # buckets:
 #   sessions: { conflicts: lww }
 #   locks: { conflicts: linearizable }

@@ -270,7 +270,7 @@ settings! {
     /// Settings of one bucket.
     "buckets{}" Bucket {
         /// Concurrent values of a key: keep all (siblings), only the last write (lww), or order all
-        /// requests by Paxos (linearizable). Set it before the bucket is used.
+        /// requests by Paxos (linearizable). A bucket that has keys or a policy keeps its policy.
         conflicts: Conflicts = Text("siblings"), OneOf(&["siblings", "lww", "linearizable"]);
     }
 

@@ -1,13 +1,15 @@
-//! `GET /v1/buckets`: lists the buckets by name, with the number and size of their keys.
+//! `GET /v1/buckets`: lists the buckets by name, with their policies and the size of their keys.
 //!
-//! Only keys that the client may read are counted, and a bucket without any is left out.
+//! Only keys that the client may read are counted. A bucket without any is left out, unless it has
+//! an explicit policy.
 
 use axum::http::Method;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use starling_api::data::{Bucket, Buckets};
+use starling_api::data::Bucket;
+use starling_api::policy::{ListedBucket, ListedBuckets};
 
 use super::App;
 use super::access::Caller;
@@ -48,13 +50,19 @@ pub(super) async fn answer(
     // One more bucket shows whether a page follows.
     let scope = Scope { rights: &rights, after, limit: limit + 1 };
     let found = app.coordinator.count_buckets(head, &scope, parameters.level).await;
-    let found = found.map_err(problem_of)?;
+    let mut found = found.map_err(problem_of)?;
+    let catalog = app.replica.policies().catalog();
+    for (name, _) in catalog.created().filter(|(name, _)| *name > after && rights.read_any_of(name))
+    {
+        found.entry(name.to_owned()).or_default();
+    }
     let next = found.keys().nth(limit - 1).filter(|_| found.len() > limit);
     let next = next.map(|last| query::page_token(&format!("{last}/")));
     let buckets = found.into_iter().take(limit).map(|(name, totals)| {
         let Totals { keys, bytes, is_estimate } = totals;
-        Bucket { name, keys, bytes, exact: !is_estimate }
+        let conflicts = catalog.policy(&name).to_string();
+        ListedBucket { bucket: Bucket { name, keys, bytes, exact: !is_estimate }, conflicts }
     });
-    let body = format!("{}\n", json!(Buckets { buckets: buckets.collect(), next }));
+    let body = format!("{}\n", json!(ListedBuckets { buckets: buckets.collect(), next }));
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
 }

@@ -29,12 +29,12 @@ use super::buckets;
 use super::connections::{Connection, Entry};
 use super::export;
 use super::import;
+use super::policies;
 use super::problem::Problem;
 use super::upload::Upload;
-use super::{App, REQUEST_ID, batch, changes, copies, foreign_pages, kv, list, ops, query, routes};
-use crate::config::Config;
+use super::{App, REQUEST_ID, batch, changes, copies, foreign_pages, kv, list, ops, routes};
+use crate::domain::catalog::BucketPolicy;
 use crate::domain::key::Printable;
-use crate::domain::policy::Policy;
 use crate::runtime::time;
 use crate::service::metrics::Answers;
 
@@ -108,7 +108,7 @@ async fn answer(
         parts.method = Method::GET;
     }
     let mut upload = Upload::new(incoming, &parts.headers, connection);
-    let answered = match foreign_pages::check(&app.config, connection.is_local(), &parts) {
+    let answered = match foreign_pages::check(app, connection.is_local(), &parts) {
         Ok(()) if entry.is_extra() && !ops::is_always_answered(parts.uri.path()) => {
             Err(app.overloaded())
         }
@@ -137,12 +137,18 @@ async fn dispatch(
     upload: &mut Upload<'_>,
 ) -> Result<Response, Problem> {
     let path = request.uri.path();
-    let needs = routes::needs(path).ok_or_else(|| Problem::no_such_route(path))?;
+    let needs =
+        routes::needs_for(&request.method, path).ok_or_else(|| Problem::no_such_route(path))?;
     if let Some(transition) = &app.transition {
         transition.note(app, connection, needs, &request);
     }
     let caller = Caller::identify(app, connection, needs, &request.headers)
         .inspect_err(|_| app.metrics.http_access_refused.increment())?;
+    if let Some(bucket) = policies::unsettled_at(app, path) {
+        Box::pin(policies::settled(app, &bucket)).await?;
+        // Only now is it known whether the bucket takes conditions.
+        foreign_pages::check(app, connection.is_local(), &request)?;
+    }
     let reads = request.method == Method::GET;
     let response = if kv::is_key(path) {
         let started = time::now();
@@ -174,6 +180,10 @@ async fn dispatch(
         return Box::pin(import::answer(app, id, &caller, request)).await;
     } else if path == buckets::PATH {
         Box::pin(buckets::answer(app, id, &caller, &request)).await?
+    } else if path == policies::PATH {
+        policies::all(app, &caller, &request)?
+    } else if path.starts_with(policies::BUCKET) {
+        Box::pin(policies::one(app, &caller, Request::from_parts(request, upload))).await?
     } else if path == export::PATH {
         Box::pin(export::answer(app, id, &caller, &request)).await?
     } else if path == changes::PLAN || path == changes::COMMIT {
@@ -202,22 +212,8 @@ async fn dispatch(
 
 /// The policy of the key at `path`, which is `/v1/kv/{bucket}/{key}`; `None`: siblings.
 fn policy_of(app: &App, path: &str) -> Option<&'static str> {
-    if is_register(&app.config, path) {
-        return Some("linearizable");
-    } else if app.config.buckets.is_empty() {
-        return None;
-    }
-    (app.replica.rules().policies.of(&bucket_in(path)?) == Policy::LastWrite).then_some("lww")
-}
-
-/// True if `path` is that of a key in a linearizable bucket.
-pub(super) fn is_register(config: &Config, path: &str) -> bool {
-    let buckets = &config.linearizable_buckets;
-    !buckets.is_empty() && kv::is_key(path) && bucket_in(path).is_some_and(|b| buckets.contains(&b))
-}
-
-fn bucket_in(path: &str) -> Option<String> {
-    query::bucket_of(path.split('/').nth(3)?).ok()
+    let policy = policies::policy_at(app, path);
+    (policy != BucketPolicy::Siblings).then_some(policy.word())
 }
 
 /// Formats a request id as 16 hex digits.

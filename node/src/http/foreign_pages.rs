@@ -18,7 +18,8 @@ use axum::http::header::{
 use axum::http::request::Parts;
 use axum::http::{Method, Version};
 
-use super::dispatch::is_register;
+use super::App;
+use super::policies::takes_conditions;
 use super::problem::Problem;
 use crate::config::Config;
 
@@ -29,7 +30,7 @@ const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 ///
 /// # Errors
 /// 400: none or several `Host`. 403: another web page sent it. 501: it has a condition.
-pub(super) fn check(config: &Config, is_local: bool, request: &Parts) -> Result<(), Problem> {
+pub(super) fn check(app: &App, is_local: bool, request: &Parts) -> Result<(), Problem> {
     let mut host = None;
     let mut origin = None;
     // One loop over all headers is faster than five look-ups: requests have few headers.
@@ -38,7 +39,7 @@ pub(super) fn check(config: &Config, is_local: bool, request: &Parts) -> Result<
             HOST if host.is_some() => return Err(Problem::bad_host("several")),
             HOST => host = Some(value.as_bytes()),
             ORIGIN => origin = Some(value.as_bytes()),
-            IF_MATCH | IF_NONE_MATCH if !is_register(config, request.uri.path()) => {
+            IF_MATCH | IF_NONE_MATCH if !takes_conditions(app, request.uri.path()) => {
                 return Err(Problem::conditional(name));
             }
             ref other if *other == SEC_FETCH_SITE => fetched_from(value, request)?,
@@ -57,7 +58,7 @@ pub(super) fn check(config: &Config, is_local: bool, request: &Parts) -> Result<
             return Err(Problem::foreign_page());
         }
     }
-    if is_local && !is_own(config, host) {
+    if is_local && !is_own(&app.config, host) {
         return Err(Problem::foreign_host(&String::from_utf8_lossy(host)));
     }
     Ok(())

@@ -473,7 +473,7 @@ fn token_at(app: &App, key: &Key, object: &Object, now_ms: u64) -> String {
 fn newest_ms(app: &App, key: &Key, object: &Object, now_ms: u64) -> u64 {
     let expiries = object.siblings().iter().filter_map(|sibling| sibling.expires_at_ms);
     let expired_ms = expiries.filter(|at_ms| *at_ms <= now_ms).max();
-    match app.replica.rules().policies.of(key.bucket()) {
+    match app.replica.policy(key.bucket()) {
         Policy::Siblings => expired_ms.unwrap_or(0),
         Policy::LastWrite => object.newest_ms().saturating_add(expired_ms.is_some().into()),
     }

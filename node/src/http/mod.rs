@@ -19,6 +19,7 @@
 //! kv             /v1/kv/{bucket}/{key}    one key
 //! list           /v1/kv/{bucket}          many keys, page by page
 //! batch          /v1/batch                many keys
+//! policies       /v1/buckets/{bucket}     conflict policies
 //! export         /v1/export               all buckets, for a backup
 //! import         /v1/admin/import         the keys of a backup
 //! cluster        /v1/cluster…             what the node knows of the cluster
@@ -71,6 +72,7 @@ mod openmetrics;
 pub mod ops;
 pub mod overview;
 pub mod page;
+mod policies;
 pub mod problem;
 pub mod query;
 mod routes;

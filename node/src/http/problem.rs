@@ -109,9 +109,10 @@ impl Problem {
     /// 501: the request has a condition, such as `If-Match`.
     pub fn conditional(header: &HeaderName) -> Self {
         let detail = format!(
-            "{header} works only for a key in a bucket with `conflicts: linearizable`: elsewhere, \
-             send the Causal-Context of your read to replace exactly what you read; writers who \
-             did not see each other both win, and the next read shows both values"
+            "{header} works only for a key in a bucket with `conflicts: linearizable`, which \
+             `starling bucket create` makes: elsewhere, send the Causal-Context of your read to \
+             replace exactly what you read; writers who did not see each other both win, and the \
+             next read shows both values"
         );
         Self::new(StatusCode::NOT_IMPLEMENTED, "no-conditions", detail)
     }

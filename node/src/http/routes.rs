@@ -11,7 +11,7 @@ use super::access::Needs;
 use super::problem::Problem;
 use super::query::{self, Operation};
 use super::{App, admin, batch, changes, cluster, debug, metrics, openapi, ops, overview, page};
-use super::{buckets, export, import};
+use super::{buckets, export, import, policies};
 
 /// One method of one path.
 pub(super) struct Route {
@@ -138,13 +138,49 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "get",
         path: buckets::PATH,
-        summary: "List the buckets, with the number and size of their keys",
+        summary: "List the buckets, with their policies and the number and size of their keys",
         needs: Needs::Keys,
         query: buckets::QUERY,
         body: None,
         contexts: false,
         answers: &[(200, "a page of buckets, by name", Shape::Json("Buckets"))],
         problems: &[404, 503, 504],
+        handler: None,
+    },
+    Route {
+        method: "get",
+        path: "/v1/buckets/{bucket}",
+        summary: "The conflict policy of a bucket",
+        needs: Needs::Keys,
+        query: "",
+        body: None,
+        contexts: false,
+        answers: &[(200, "its policy, whether or not it has keys", Shape::Json("Bucket"))],
+        problems: &[503],
+        handler: None,
+    },
+    Route {
+        method: "put",
+        path: "/v1/buckets/{bucket}",
+        summary: "Give a bucket that has no keys its conflict policy",
+        needs: Needs::Admin,
+        query: "",
+        body: Some("NewBucket"),
+        contexts: false,
+        answers: &[(200, "it has that policy now, or had it before", Shape::Json("Bucket"))],
+        problems: &[408, 409, 503],
+        handler: None,
+    },
+    Route {
+        method: "get",
+        path: policies::PATH,
+        summary: "The buckets that have an explicit conflict policy",
+        needs: Needs::Keys,
+        query: "",
+        body: None,
+        contexts: false,
+        answers: &[(200, "those that the client may read", Shape::Json("Policies"))],
+        problems: &[503],
         handler: None,
     },
     Route {
@@ -462,9 +498,16 @@ pub(super) const ROUTES: &[Route] = &[
     ),
 ];
 
-/// Returns what a client needs to use `path`. `None`: there is no such path. All methods of a path
-/// need the same.
-pub(super) fn needs(path: &str) -> Option<Needs> {
+/// Returns what a client needs to use `method` on `path`. `None`: there is no such path.
+pub(super) fn needs_for(method: &Method, path: &str) -> Option<Needs> {
+    let is_it = |route: &&Route| {
+        route.method.eq_ignore_ascii_case(method.as_str()) && matches(route.path, path)
+    };
+    ROUTES.iter().find(is_it).map(|route| route.needs).or_else(|| needs(path))
+}
+
+/// Returns what the first route of `path` needs.
+fn needs(path: &str) -> Option<Needs> {
     ROUTES.iter().find(|route| matches(route.path, path)).map(|route| route.needs)
 }
 
@@ -542,9 +585,10 @@ mod tests {
     }
 
     #[test]
-    fn methods_of_a_path_need_the_same() {
+    fn every_method_needs_what_its_route_says() {
         for route in ROUTES {
-            assert_eq!(needs(route.path), Some(route.needs), "{}", route.path);
+            let method = route.method.to_uppercase().parse().unwrap();
+            assert_eq!(needs_for(&method, route.path), Some(route.needs), "{}", route.path);
         }
     }
 }

@@ -91,7 +91,7 @@ impl Cluster {
     /// Writes the ring's fence to `fence`, which each request to other nodes carries.
     #[must_use]
     pub fn with_fence(self, fence: Arc<AtomicU32>) -> Self {
-        fence.store(self.view().ring.record().fence(), Ordering::Release);
+        fence.store(self.view().ring.request_fence(), Ordering::Release);
         Self { fence, ..self }
     }
 
@@ -111,7 +111,7 @@ impl Cluster {
         let before = self.view();
         let own = (&*self.name, &*self.datacenter);
         let view = View::new(own, &self.connect, ring, Some(&before));
-        self.fence.store(view.ring.record().fence(), Ordering::Release);
+        self.fence.store(view.ring.request_fence(), Ordering::Release);
         *self.view.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(view);
         self.note_change();
     }

@@ -18,13 +18,14 @@ use std::time::Duration;
 use super::calls::{self, Distance};
 use super::gossip::Gossip;
 use super::ring::first_holdings;
+use super::ring::following::fetch_ring;
 use crate::config::{self, Config};
+use crate::domain::catalog::Catalog;
 use crate::domain::membership::MemberInfo;
 use crate::domain::ring::vote::Acceptor;
 use crate::domain::ring::{Member, Ring, RingError, RingNumber, RingRecord};
 use crate::rpc::Peers;
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::ring::GetRing;
 use crate::runtime::{event, time};
 use crate::storage::ring_file::{self, RingState};
 use crate::storage::{Engine, OpenError};
@@ -104,6 +105,11 @@ pub async fn recorded_ring(config: &Config) -> Result<Option<RingState>, Foundin
     Err(FoundingError::OtherRing { folder, changes: changes.join(". ") })
 }
 
+/// Reads the catalog of the ring in the data folder.
+pub(crate) async fn recorded_catalog(config: &Config) -> Result<Catalog, FoundingError> {
+    ring_file::load_catalog(&config.data).await.map_err(FoundingError::Unreadable)
+}
+
 /// Names of the nodes that begin the cluster, sorted. Empty: this node joins one that exists.
 fn founders(config: &Config) -> Vec<String> {
     let listed = config.members.iter().filter(|member| member.vnodes > 0);
@@ -125,11 +131,12 @@ pub async fn find_ring(
     recorded: Option<RingState>,
 ) -> Result<RingState, FoundingError> {
     let folder = engine.identity().node;
-    let (record, before) = match recorded {
+    let ((record, catalog), before) = match recorded {
         Some(state) if state.folder == folder => return Ok(state),
         // The folder is an older copy. Others may have a later ring, and hold what it held.
         Some(RingState { record, holdings, .. }) => {
-            (newer_ring(gossip, peers, record.number).await.unwrap_or(record), holdings)
+            let catalog = recorded_catalog(config).await?;
+            (newer_ring(gossip, peers, record.number).await.unwrap_or((record, catalog)), holdings)
         }
         None => (first_ring(config, gossip, peers).await?, Vec::new()),
     };
@@ -138,7 +145,7 @@ pub async fn find_ring(
     let holdings = first_holdings(&ring, ring.index_of(&config.node), before);
     let acceptor = Acceptor::default();
     let state = RingState { folder, record: ring.record().clone(), acceptor, holdings };
-    ring_file::save(&config.data, &state).await.map_err(FoundingError::Write)?;
+    ring_file::save_with(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
     if ring.number().era > 0 {
         event::note("started_in_later_era", ring.number().word(), 0);
     }
@@ -151,11 +158,15 @@ async fn first_ring(
     config: &Config,
     gossip: &Gossip,
     peers: &Peers,
-) -> Result<RingRecord, FoundingError> {
+) -> Result<(RingRecord, Catalog), FoundingError> {
     let listed: Vec<Member> = config.members.iter().map(listed).collect();
     let n = usize::from(config.replication.n);
     let mut founders = config.founders.clone();
     founders.sort();
+    let found = |members: &[Member]| {
+        let ring = Ring::build(members, config.ring.partitions, n)?;
+        Ok((ring.record().clone(), Catalog::default()))
+    };
     loop {
         // With a list of members, every node builds the same first ring.
         let known = if listed.is_empty() { RingNumber::default() } else { RingNumber::FIRST };
@@ -163,7 +174,7 @@ async fn first_ring(
             return Ok(record);
         }
         if !listed.is_empty() {
-            return Ok(Ring::build(&listed, config.ring.partitions, n)?.record().clone());
+            return found(&listed);
         }
         let is_first = founders.first() == Some(&config.node);
         let others: Vec<&str> =
@@ -172,7 +183,7 @@ async fn first_ring(
             if gossip.have_no_ring(&others) {
                 let heard = gossip.heard(&founders).await;
                 let members: Vec<Member> = heard.iter().map(founder).collect();
-                return Ok(Ring::build(&members, config.ring.partitions, n)?.record().clone());
+                return found(&members);
             }
             gossip.ask_for_ring(&others).await;
         }
@@ -182,7 +193,11 @@ async fn first_ring(
 
 /// Gets a ring later than `known` from the member that has the newest one. `None`: no member was
 /// heard that has one.
-async fn newer_ring(gossip: &Gossip, peers: &Peers, known: RingNumber) -> Option<RingRecord> {
+async fn newer_ring(
+    gossip: &Gossip,
+    peers: &Peers,
+    known: RingNumber,
+) -> Option<(RingRecord, Catalog)> {
     loop {
         let (number, name) = gossip.newest_ring()?;
         if number <= known {
@@ -192,8 +207,8 @@ async fn newer_ring(gossip: &Gossip, peers: &Peers, known: RingNumber) -> Option
         let peer = peers.connect(&name, &address);
         peer.set_address(&address);
         let deadline = calls::peer_deadline(&peer, Distance::Remote, ANSWER_WITHIN);
-        match calls::call(&peer, RequestHead { request_id: 0, deadline }, &GetRing).await {
-            Ok(record) => return Some(*record),
+        match fetch_ring(&peer, RequestHead { request_id: 0, deadline }).await {
+            Ok(ring) => return Some(ring),
             Err(error) => {
                 tracing::debug!(from = %name, %error, "cannot get the ring: trying again");
                 time::sleep(LOOK_EVERY).await;

@@ -14,6 +14,7 @@
 //! | objects, log, node identity | [`storage`](crate::storage) |
 //! | order of the writes of one key; the actor that mints dots | [`replica`] |
 //! | what this node holds of each partition; hash trees | [`replica::partitions`] |
+//! | the bucket policies in force | `policies`, held by [`replica`] |
 //! | which partitions vote in linearizable buckets | [`replica`] |
 //! | commands that wait for a register; ballots that go on | [`coordinator`] |
 //! | connections to peers | [`rpc`](crate::rpc) |
@@ -55,6 +56,7 @@ pub mod hot_keys;
 pub mod metrics;
 pub mod overview;
 pub mod peer_service;
+pub(crate) mod policies;
 pub(crate) mod registers;
 pub mod replica;
 pub mod ring;

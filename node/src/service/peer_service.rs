@@ -22,8 +22,10 @@ use crate::domain::key::Key;
 use crate::domain::object::Content;
 use crate::domain::refusal::Refusal;
 use crate::rpc::identity::{PeerInfo, Sighting};
+use crate::rpc::message::catalog::{AskVoteWithCatalog, GetRingAndCatalog, Survey};
 use crate::rpc::message::extension::{Extension, GetCensus};
 use crate::rpc::message::register::{GetStanding, Propose, Vote};
+use crate::rpc::message::ring::{GetRing, RingRequest};
 use crate::rpc::message::{
     Fetched, FoundWrite, KeepHint, Ping, Reply, Request, RequestHead, WriteReply, WriteRequest,
     watermarks,
@@ -83,14 +85,16 @@ impl Handler for PeerService {
     /// removed node, or be that node. If the sender's ring is newer, this node has to get it first.
     fn admit(&self, fence: u32, from: &PeerInfo, request: &Request) -> Result<(), Refusal> {
         let cluster = self.coordinator.cluster();
-        let own = cluster.view().ring().record().fence();
+        let view = cluster.view();
+        let own = view.ring().request_fence();
         if fence > own {
             cluster.note_newer_ring(&from.name);
         }
-        let is_refused = fence < own
+        let is_refused = fence < view.ring().record().fence()
             && !matches!(request, Request::Ring(_) | Request::GetReport(_))
             && !mutant("older-rings-are-answered")
-            || fence > own && matches!(request, Request::Exchange(_));
+            || fence > own && matches!(request, Request::Exchange(_))
+            || !self.replica.policies().admit(fence, &from.name, request);
         if is_refused { Err(self.replica.partitions().not_holder()) } else { Ok(()) }
     }
 
@@ -100,8 +104,17 @@ impl Handler for PeerService {
         from: &Caller<'_>,
         request: Extension,
     ) -> Option<Handled> {
-        // The fence applies as to any other request for a replica.
-        if let Err(refusal) = self.admit(fence, from.peer(), &Request::Ping(Ping)) {
+        // The fence applies as to any other request for the ring, or for a replica.
+        let like = match request {
+            Extension::GetRing(_) | Extension::AskVote(_) | Extension::Survey(_) => {
+                Request::Ring(RingRequest::GetRing(GetRing))
+            }
+            Extension::GetCensus(_)
+            | Extension::Vote(_)
+            | Extension::Propose(_)
+            | Extension::GetStanding(_) => Request::Ping(Ping),
+        };
+        if let Err(refusal) = self.admit(fence, from.peer(), &like) {
             return Some(Handled::Now(Err(refusal)));
         }
         let replica = self.replica.clone();
@@ -118,6 +131,25 @@ impl Handler for PeerService {
             }
             Extension::GetStanding(request) => {
                 Handled::Now(Ok(GetStanding::respond(&replica.standings(&request))))
+            }
+            Extension::GetRing(_) => {
+                let view = self.ring.view();
+                let ring = view.ring();
+                Handled::Now(Ok(GetRingAndCatalog::respond(ring.record(), ring.catalog())))
+            }
+            Extension::AskVote(request) => {
+                let (ring, from) = (self.ring.clone(), from.peer().name.clone());
+                later(
+                    async move { ring.vote_for(&from, request).await },
+                    AskVoteWithCatalog::respond,
+                )
+            }
+            Extension::Survey(request) => {
+                let (ring, from) = (self.ring.clone(), Some(from.peer().name.clone()));
+                later(
+                    async move { ring.surveyed(from, &request, head.deadline).await },
+                    Survey::respond,
+                )
             }
         })
     }

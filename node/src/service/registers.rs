@@ -87,6 +87,9 @@ impl Recovery {
     /// The home partitions that do not vote.
     fn due(&self) -> Vec<u32> {
         let (replica, view) = (self.coordinator.replica(), self.coordinator.cluster().view());
+        if !replica.has_registers() {
+            return Vec::new();
+        }
         let is_home = |held| view.ring().slot(held).is_some();
         let homes = replica.partitions().having(|holding| holding.served().is_some_and(is_home));
         homes.filter(|partition| replica.lacks_votes(*partition)).collect()
@@ -187,7 +190,9 @@ impl Worker for Registers {
     fn status(&self) -> Status {
         let coordinator = &self.recovery.coordinator;
         let due = self.recovery.due().len() as u64;
-        if due == 0 {
+        if !coordinator.replica().has_registers() {
+            return Status { doing: "idle, no such bucket".to_owned(), ..Status::default() };
+        } else if due == 0 {
             return Status { doing: "all partitions vote".to_owned(), ..Status::default() };
         }
         let all = coordinator.replica().partitions().all_held().count() as u64;

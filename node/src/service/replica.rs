@@ -17,6 +17,7 @@
 //! | [`requests`] | answers for one replica |
 //! | `minting` | clients' writes: each gets a new dot |
 //! | `listing` | pages of listings |
+//! | `contents` | whether this node holds anything of a bucket |
 //! | `merging` | what other nodes send |
 //! | `replacing` | what is collected or removed |
 //! | `voting` | the acceptor of registers |
@@ -36,18 +37,21 @@ use rand::RngCore;
 use self::collected::Collected;
 use self::partitions::Partitions;
 use self::voting::Voting;
+use super::policies::BucketPolicies;
 use crate::config;
+use crate::domain::catalog::Catalog;
 use crate::domain::causality::{Actor, CausalContext, Dot, NodeId};
 use crate::domain::key::{Key, Token};
 use crate::domain::mint::Minter;
 use crate::domain::object::{Content, Object};
-use crate::domain::policy::Policies;
+use crate::domain::policy::{Policies, Policy};
 use crate::domain::refusal::Refusal;
 use crate::runtime::{event, rng, time};
 use crate::storage::{Engine, LocalCopy, ReserveError, Ticket};
 
 mod collected;
 mod commit;
+mod contents;
 mod listing;
 mod merging;
 mod minting;
@@ -92,7 +96,8 @@ pub struct WriteRules {
     pub siblings_warn: usize,
     /// Milliseconds that a context may be ahead of this node's clock where the last write wins.
     pub skew_max_ms: u64,
-    /// The rules for concurrent values. They hold for replication too.
+    /// The rules for concurrent values. They hold for replication too. These are the policies with
+    /// which the replica starts: [`Replica::policy`] also knows buckets that are created later.
     pub policies: Policies,
 }
 
@@ -134,6 +139,7 @@ pub struct Replica {
     /// Losses of local state that the minter knows of.
     losses_seen: Mutex<u64>,
     rules: WriteRules,
+    policies: BucketPolicies,
     pruned: AtomicU64,
     collected: Mutex<Collected>,
     voting: Voting,
@@ -172,6 +178,7 @@ impl Replica {
             locks: (0..KEY_LOCKS).map(|_| tokio::sync::Mutex::new(0)).collect(),
             minter: Mutex::new(minter),
             reserving: tokio::sync::Mutex::new(()),
+            policies: BucketPolicies::new(Catalog::of_config(&rules.policies)),
             rules,
             pruned: AtomicU64::new(0),
             collected: Mutex::default(),
@@ -187,6 +194,16 @@ impl Replica {
     /// Limits and policies for writes.
     pub fn rules(&self) -> &WriteRules {
         &self.rules
+    }
+
+    /// How `bucket` merges concurrent values now.
+    pub fn policy(&self, bucket: &str) -> Policy {
+        self.policies.of(bucket).merge_rule()
+    }
+
+    /// The bucket policies in force.
+    pub(crate) fn policies(&self) -> &BucketPolicies {
+        &self.policies
     }
 
     /// The partitions of the ring, and what this node holds of each.
@@ -241,6 +258,7 @@ impl Replica {
         key: &Key,
         object: Arc<Object>,
     ) -> Result<Ticket, Refusal> {
+        let _allowed = self.policies.allow_store(key.bucket())?;
         let ticket = self.engine.put_hint(owner, key, object.clone(), self.engine.hint_now_ms())?;
         if event::ARE_READ {
             for sibling in object.siblings() {

@@ -8,6 +8,7 @@
 //! | [`ring`](super::ring::transfer) | moves replicas when the ring changes |
 //! | [`generation`](super::generation) | raises the generation of the data folder |
 //! | `registers` | recovers votes, in a cluster with linearizable buckets |
+//! | `policies` | asks for the bucket policies of the config, and aborts orphaned creations |
 //! | [`Compaction`] | merges tables |
 //!
 //! The node starts them as one list, shows them in `GET /v1/cluster/work` and `starling status`,

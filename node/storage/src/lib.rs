@@ -68,6 +68,7 @@ pub mod log;
 mod manifest;
 mod older_copy;
 mod opening;
+mod policies_file;
 #[doc(hidden)]
 pub mod quarantine;
 mod reclaim;

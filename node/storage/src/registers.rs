@@ -15,20 +15,18 @@ use std::sync::{MutexGuard, PoisonError};
 use super::small::Kind;
 use super::{Engine, OpenError, WriteError};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
-use starling_domain::key::Key;
-use starling_domain::object::Object;
 
 const FILE: &str = "registers";
 const TEMP: &str = "registers.tmp";
 const KIND: Kind = Kind {
     magic: b"\xffSTARREG",
     version: 1,
-    // 65,536 partitions and 1,024 buckets.
+    // 65,536 partitions and 4,096 buckets.
     bytes_max: 1 << 20,
     foreign: "it is not a file about registers",
 };
 
-/// Bytes that are read at a time while the policies are checked.
+/// Bytes that are read at a time while buckets are looked for.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// What the file holds.
@@ -38,7 +36,7 @@ pub struct Registers {
     pub floor: u64,
     /// The partitions whose copies have all votes that their replicas ever gave.
     pub voting: BTreeSet<u32>,
-    /// The linearizable buckets, as they were when the data was last checked against them.
+    /// The linearizable buckets.
     buckets: BTreeSet<String>,
 }
 
@@ -49,13 +47,13 @@ impl Engine {
         self.registers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the file, for a node with these linearizable `buckets`. If they have changed, it reads
-    /// all data, and fails if any of it was written under another policy.
+    /// Reads the file. Returns the linearizable buckets that it names; `None`: the folder has had
+    /// some, and their names are lost.
     #[doc(hidden)]
-    pub async fn load_registers(&self, buckets: &BTreeSet<String>) -> Result<(), OpenError> {
+    pub async fn load_registers(&self) -> Result<Option<BTreeSet<String>>, OpenError> {
         let had_registers = self.identity_file.lock().await.as_ref().map(|f| f.has_registers());
-        if buckets.is_empty() && had_registers != Some(true) {
-            return Ok(());
+        if had_registers != Some(true) {
+            return Ok(Some(BTreeSet::new()));
         }
         let path = self.folder.join(FILE);
         let invalid = |_| OpenError::damaged(&path, 0, "its fields are not valid");
@@ -69,53 +67,50 @@ impl Engine {
             }
             read => read?,
         };
-        let is_checked = saved.as_ref().is_some_and(|saved| saved.buckets == *buckets);
+        let buckets = saved.as_ref().map(|saved| saved.buckets.clone());
         *self.registers() = saved.unwrap_or_default();
-        if is_checked {
-            return Ok(());
-        }
-        let checked = self.check_policies(buckets).await;
-        checked.map_err(OpenError::disk("change the bucket policies of", &self.folder))?;
-        self.save_policies(buckets.clone()).await.map_err(OpenError::disk("write", &path))
+        Ok(buckets)
     }
 
-    async fn check_policies(&self, buckets: &BTreeSet<String>) -> io::Result<()> {
-        let check = |key: &Key, object: &Object| {
-            let (bucket, was_register) = (key.bucket(), object.is_register());
-            if object.is_empty() || was_register == buckets.contains(bucket) {
-                return Ok(());
-            }
-            let (was, is) = if was_register { ("", "not ") } else { ("not ", "") };
-            Err(io::Error::other(format!(
-                "bucket {bucket:?} is now {is}linearizable, and has keys or tombstones from when \
-                 it was {was}linearizable: set its policy back, and copy its keys to a new bucket"
-            )))
-        };
+    /// Reads all data. Returns the buckets that hold registers, and those of `expected` that hold
+    /// nothing else.
+    #[doc(hidden)]
+    pub async fn find_register_buckets(
+        &self,
+        expected: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, OpenError> {
+        let (mut registers, mut unopposed) = (BTreeSet::new(), expected.clone());
         let mut from = Bound::Unbounded;
         loop {
             let page = self.scan(from, Bound::Unbounded, PAGE_BYTES).await;
-            let page = page.map_err(io::Error::other)?;
-            page.iter().try_for_each(|(key, object)| check(key, object))?;
-            let Some((last, _)) = page.last() else { break };
+            let page = page.map_err(io::Error::other);
+            let page = page.map_err(OpenError::disk("read the buckets of", &self.folder))?;
+            for (key, object) in page.iter().filter(|(_, object)| !object.context().is_empty()) {
+                if !object.is_register() {
+                    unopposed.remove(key.bucket());
+                } else if !registers.contains(key.bucket()) {
+                    registers.insert(key.bucket().to_owned());
+                }
+            }
+            let Some((last, _)) = page.last() else { return Ok(&registers | &unopposed) };
             from = Bound::Excluded(last.clone());
         }
-        for kept in self.hint_owners() {
-            let hints = self.hints_of(&kept.owner, None, usize::MAX);
-            hints.iter().try_for_each(|hint| check(&hint.key, &hint.object))?;
-        }
-        Ok(())
     }
 
-    async fn save_policies(&self, buckets: BTreeSet<String>) -> io::Result<()> {
+    /// Notes durably which buckets are linearizable.
+    #[doc(hidden)]
+    pub async fn set_register_buckets(&self, buckets: BTreeSet<String>) -> io::Result<()> {
+        if self.registers().buckets == buckets {
+            return Ok(());
+        }
+        if buckets.is_empty() {
+            // Without such buckets, nothing keeps track of which partitions vote.
+            self.registers().voting.clear();
+        }
         let mut identity = self.identity_file.lock().await;
         identity.as_mut().ok_or(io::Error::other(WriteError::Closed))?.allow_registers().await?;
         drop(identity);
-        self.change_registers(move |saved| {
-            // Without such buckets, nothing keeps track of which partitions vote.
-            saved.voting.retain(|_| !buckets.is_empty());
-            saved.buckets = buckets;
-        })
-        .await
+        self.change_registers(move |saved| saved.buckets = buckets).await
     }
 
     /// Changes the file, durably. After an error its content is as before.

@@ -3,12 +3,16 @@
 //! It is written before the folder takes its first write, and each time before the node acts on a
 //! change. Snapshots have it too. So a node starts without asking others where data lives, and
 //! never answers for a replica that it gave away.
+//!
+//! Version 3 ends with the [catalogs](starling_domain::catalog) of the ring and of the vote.
+//! Without any, version 2 is written, which earlier releases read.
 
 use std::io;
 use std::path::Path;
 
 use super::error::OpenError;
 use super::small::Kind;
+use starling_domain::catalog::Catalog;
 use starling_domain::causality::NodeId;
 use starling_domain::codec::{DecodeError, Decoder, Encode};
 use starling_domain::ring::RingRecord;
@@ -21,10 +25,13 @@ pub(super) const TEMP: &str = "ring.tmp";
 
 const KIND: Kind = Kind {
     magic: b"\xffSTARRNG",
-    version: 2,
+    version: 3,
     bytes_max: 64 << 20,
     foreign: "it does not say how keys are placed",
 };
+
+/// The version without catalogs.
+const PLAIN: Kind = Kind { version: 2, ..KIND };
 
 /// What the file holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,21 +52,42 @@ pub struct RingState {
 /// # Errors
 /// [`OpenError::Damaged`], [`OpenError::Version`], [`OpenError::Disk`].
 pub async fn load(folder: &Path) -> Result<Option<RingState>, OpenError> {
+    Ok(load_all(folder).await?.map(|(state, _)| state))
+}
+
+/// Reads the catalog of the folder's ring. It is empty if there is none.
+#[doc(hidden)]
+pub async fn load_catalog(folder: &Path) -> Result<Catalog, OpenError> {
+    Ok(load_all(folder).await?.map(|(_, catalog)| catalog).unwrap_or_default())
+}
+
+async fn load_all(folder: &Path) -> Result<Option<(RingState, Catalog)>, OpenError> {
     let path = folder.join(FILE);
     let Some((version, fields)) = KIND.read(&path).await? else { return Ok(None) };
-    if version != KIND.version {
+    if version < PLAIN.version {
         return Err(OpenError::damaged(&path, 0, "an earlier release wrote it"));
     }
     let invalid = |_| OpenError::damaged(&path, 0, "its fields are not valid");
-    RingState::decode(&fields).map(Some).map_err(invalid)
+    RingState::decode(&fields, version).map(Some).map_err(invalid)
 }
 
-/// Writes `state` to the folder, durably.
+/// Writes `state` to the folder, durably, for a ring without a catalog of bucket policies.
 ///
 /// # Errors
 /// The error of the disk. Then the earlier state stays.
 pub async fn save(folder: &Path, state: &RingState) -> io::Result<()> {
-    KIND.replace(folder, (TEMP, FILE), &state.encode()).await
+    save_with(folder, state, &Catalog::default()).await
+}
+
+/// [`save`] for a ring that has `catalog`.
+#[doc(hidden)]
+pub async fn save_with(folder: &Path, state: &RingState, catalog: &Catalog) -> io::Result<()> {
+    let (mut fields, catalogs) = (state.encode(), [catalog, state.acceptor.catalog()]);
+    if !catalogs.iter().any(|catalog| catalog.is_recorded()) {
+        return PLAIN.replace(folder, (TEMP, FILE), &fields).await;
+    }
+    catalogs.iter().for_each(|catalog| catalog.encode(&mut fields));
+    KIND.replace(folder, (TEMP, FILE), &fields).await
 }
 
 impl RingState {
@@ -72,14 +100,19 @@ impl RingState {
         out
     }
 
-    fn decode(fields: &[u8]) -> Result<Self, DecodeError> {
+    fn decode(fields: &[u8], version: u32) -> Result<(Self, Catalog), DecodeError> {
         let mut from = Decoder::new(fields);
         let folder = NodeId(from.varint("folder")?);
         let record = RingRecord::from_bytes(from.block("record")?)?;
         let acceptor = Acceptor::decode(&mut from)?;
         let holdings = (0..record.partitions).map(|_| Holding::decode(&mut from));
         let holdings = holdings.collect::<Result<_, _>>()?;
+        let mut next_catalog = || match version == PLAIN.version {
+            true => Ok(Catalog::default()),
+            false => Catalog::decode(&mut from),
+        };
+        let (catalog, acceptor) = (next_catalog()?, acceptor.with_catalog(next_catalog()?));
         from.finish()?;
-        Ok(Self { folder, record, acceptor, holdings })
+        Ok((Self { folder, record, acceptor, holdings }, catalog))
     }
 }

@@ -46,8 +46,10 @@ fn buckets_are_counted_listed_and_deleted() {
         }
         put(&mut client, "sessions", &names("s", 40), Some(1)).await;
         put(&mut client, "sessions", &names("t", 2), Some(9_000)).await;
-        let shop = r#"{"bytes":16545,"exact":true,"keys":2105,"name":"shop"}"#;
-        let sessions = r#"{"bytes":12,"exact":true,"keys":2,"name":"sessions"}"#;
+        let shop =
+            r#"{"bytes":16545,"exact":true,"conflicts":"siblings","keys":2105,"name":"shop"}"#;
+        let sessions =
+            r#"{"bytes":12,"exact":true,"conflicts":"siblings","keys":2,"name":"sessions"}"#;
         let buckets = || {
             let lines = run("buckets --json").1;
             lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<Value>>()
@@ -110,7 +112,7 @@ fn token_for_a_prefix_sees_and_deletes_nothing_else() {
 
         let own = token("--read shop/mine* --write shop/mine*");
         let run = |line: &str| starling(http, Some(&own), line);
-        assert_eq!(run("buckets").1, "BUCKET  KEYS  SIZE\nshop    3     27 B\n");
+        assert_eq!(run("buckets").1, "BUCKET  KEYS  SIZE  CONFLICTS\nshop    3     27 B  siblings\n");
         assert_eq!(sorted(&run("list shop mine --keys-only").1), names("mine", 3));
         for refused in ["list shop", "list shop m", "delete shop --all", "delete other --prefix mine"] {
             assert_eq!(run(refused).0, 64, "{refused}");

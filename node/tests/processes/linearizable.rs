@@ -114,9 +114,9 @@ fn conditions_work_over_http() {
 }
 
 #[test]
-fn commands_compare_back_up_and_refuse_another_policy() {
+fn commands_compare_and_back_up() {
     task::block_on(1, async {
-        let mut processes = start().await;
+        let processes = start().await;
         let (node, folder) = (processes.http[0], processes.folder.path().join("backup"));
         let run = |line: &str, exit: i32| {
             let (code, text) = starling(node, line);
@@ -137,20 +137,6 @@ fn commands_compare_back_up_and_refuse_another_policy() {
         run(&format!("restore {}", folder.display()), 0);
         assert!(run("get cas k", 0) > second, "an ETag never comes back");
         assert_eq!(send(node, "GET /v1/kv/cas/k", "", "").await.1, json!(2));
-
-        run("repair --wait", 0);
-        processes.kill(0);
-        let config = std::fs::read_to_string(&processes.configs[0]).unwrap();
-        for (from, to, says) in [
-            ("linearizable", "lww", "\"cas\" is now not linearizable"),
-            ("{cas:", "{other: {conflicts: linearizable}, cas:", "\"other\" is now linearizable"),
-        ] {
-            std::fs::write(&processes.configs[0], config.replace(from, to)).unwrap();
-            let mut serve = Command::new(env!("CARGO_BIN_EXE_starling"));
-            serve.args(["serve", "--config"]).arg(&processes.configs[0]);
-            let (code, text) = outcome(serve.output().unwrap());
-            assert!(code != 0 && text.contains(says), "{text}");
-        }
     })
     .unwrap();
 }

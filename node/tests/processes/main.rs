@@ -27,6 +27,7 @@ mod linearizable;
 mod load;
 mod manual;
 mod page;
+mod policies;
 mod ports;
 mod prometheus;
 mod recovery;

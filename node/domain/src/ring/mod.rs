@@ -71,6 +71,7 @@ use std::ops::Range;
 
 pub use record::{DatacenterId, ReplicaId, RingNumber, RingRecord};
 
+use super::catalog::Catalog;
 use super::key::Token;
 use super::quorum::Slots;
 
@@ -175,6 +176,8 @@ struct Part {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Ring {
     record: RingRecord,
+    /// The bucket policies that were decided with the record.
+    catalog: Catalog,
     /// Indexes of the members, sorted by name.
     by_name: Vec<NodeIndex>,
     /// For each partition, one after the other: the preference lists of all datacenters.
@@ -268,7 +271,28 @@ impl Ring {
             }
         }
         let digest = record.digest();
-        Self { by_name, lists, homes, parts, owners: owners.len(), held, fair, digest, record }
+        let (owners, catalog) = (owners.len(), Catalog::default());
+        Self { by_name, lists, homes, parts, owners, held, fair, digest, record, catalog }
+    }
+
+    /// Sets the catalog that was decided with the record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_catalog(self, catalog: Catalog) -> Self {
+        Self { catalog, ..self }
+    }
+
+    /// The bucket policies that were decided with the record.
+    #[doc(hidden)]
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// The number that each request tells: the [fence](RingRecord::fence) of the record, or the
+    /// last change of the catalog if that is later.
+    #[doc(hidden)]
+    pub fn request_fence(&self) -> u32 {
+        self.record.fence().max(self.catalog.changed())
     }
 
     /// What nodes agreed on.

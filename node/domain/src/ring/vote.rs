@@ -28,10 +28,14 @@
 //! agree, also those with new folders. The record gets a new [era](RingNumber), so it counts more
 //! than any that the disks have forgotten.
 //!
+//! The value of a vote is a record together with its [catalog](crate::catalog). Released types have
+//! no place for that, so it goes beside them.
+//!
 //! Source: Lamport, "Paxos Made Simple" (2001).
 
 use super::record::{RingNumber, Voter};
 use super::{NodeIndex, RingRecord};
+use crate::catalog::Catalog;
 use crate::causality::NodeId;
 use crate::codec::{DecodeError, Decoder, Encode};
 use starling_runtime::mutant;
@@ -104,6 +108,8 @@ impl Answer {
 pub struct Acceptor {
     promised: Ballot,
     accepted: Option<(Ballot, RingRecord)>,
+    /// The catalog of the accepted record.
+    catalog: Catalog,
 }
 
 impl Acceptor {
@@ -112,6 +118,17 @@ impl Acceptor {
     pub fn answer(
         &mut self,
         question: Question,
+        present: &RingRecord,
+        me: (Option<NodeIndex>, NodeId),
+    ) -> Answer {
+        self.answer_with((question, Catalog::default()), present, me)
+    }
+
+    /// [`answer`](Self::answer) for a record that has a catalog.
+    #[doc(hidden)]
+    pub fn answer_with(
+        &mut self,
+        (question, catalog): (Question, Catalog),
         present: &RingRecord,
         me: (Option<NodeIndex>, NodeId),
     ) -> Answer {
@@ -133,7 +150,7 @@ impl Acceptor {
         match record {
             None => Answer::Promised(self.accepted.clone()),
             Some(record) => {
-                self.accepted = Some((ballot, record));
+                (self.accepted, self.catalog) = (Some((ballot, record)), catalog);
                 Answer::Accepted
             }
         }
@@ -142,6 +159,19 @@ impl Acceptor {
     /// The record that this voter has accepted and that may not be decided yet.
     pub fn accepted(&self) -> Option<&RingRecord> {
         self.accepted.as_ref().map(|(_, record)| record)
+    }
+
+    /// The catalog of that record.
+    #[doc(hidden)]
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Sets that catalog, which is stored apart.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_catalog(self, catalog: Catalog) -> Self {
+        Self { catalog, ..self }
     }
 
     /// Appends the encoding.
@@ -155,7 +185,8 @@ impl Acceptor {
     /// # Errors
     /// [`DecodeError`].
     pub fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self { promised: decode_ballot(from)?, accepted: decode_accepted(from)? })
+        let (promised, accepted) = (decode_ballot(from)?, decode_accepted(from)?);
+        Ok(Self { promised, accepted, catalog: Catalog::default() })
     }
 }
 
@@ -177,12 +208,15 @@ pub struct Election {
     accepts: usize,
     /// The record that must be proposed: the one accepted with the highest ballot.
     found: Option<(Ballot, RingRecord)>,
+    /// The catalog of that record.
+    catalog: Catalog,
 }
 
 impl Election {
     /// Begins a ballot among so many `voters`.
     pub fn new(voters: usize) -> Self {
-        Self { voters, needs_all: false, lost: 0, promises: 0, accepts: 0, found: None }
+        let catalog = Catalog::default();
+        Self { voters, needs_all: false, lost: 0, promises: 0, accepts: 0, found: None, catalog }
     }
 
     /// Begins a ballot that needs all `voters`: they are what is left of more.
@@ -192,11 +226,17 @@ impl Election {
 
     /// Counts a promise.
     pub fn promised(&mut self, accepted: Option<(Ballot, RingRecord)>) {
+        self.promised_with(accepted, Catalog::default());
+    }
+
+    /// Counts a promise of a voter whose accepted record has `catalog`.
+    #[doc(hidden)]
+    pub fn promised_with(&mut self, accepted: Option<(Ballot, RingRecord)>, catalog: Catalog) {
         self.promises += 1;
         if let Some((ballot, record)) = accepted
             && self.found.as_ref().is_none_or(|(found, _)| *found < ballot)
         {
-            self.found = Some((ballot, record));
+            (self.found, self.catalog) = (Some((ballot, record)), catalog);
         }
     }
 
@@ -215,6 +255,12 @@ impl Election {
     pub fn proposal(&self, own: &RingRecord) -> Option<RingRecord> {
         let found = self.found.as_ref().map(|(_, record)| record);
         (self.promises >= self.needed()).then(|| found.unwrap_or(own).clone())
+    }
+
+    /// The catalog that goes with the [`proposal`](Self::proposal).
+    #[doc(hidden)]
+    pub fn proposed_catalog(&self, own: &Catalog) -> Catalog {
+        if self.found.is_some() { &self.catalog } else { own }.clone()
     }
 
     /// Counts a voter that has accepted. True once the record is decided.

@@ -7,6 +7,7 @@
 use bytes::BufMut;
 
 use super::calls::decode_replica;
+use super::catalog::{AskVoteWithCatalog, GetRingAndCatalog, Survey};
 use super::register::{GetStanding, Propose, Vote};
 use super::{Call, Reply};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
@@ -21,6 +22,9 @@ const GET_CENSUS: u8 = FIRST_TAG;
 pub(super) const VOTE: u8 = FIRST_TAG + 1;
 pub(super) const PROPOSE: u8 = FIRST_TAG + 2;
 pub(super) const GET_STANDING: u8 = FIRST_TAG + 3;
+pub(super) const GET_RING: u8 = FIRST_TAG + 8;
+pub(super) const ASK_VOTE: u8 = FIRST_TAG + 9;
+pub(super) const SURVEY: u8 = FIRST_TAG + 10;
 
 /// One of these requests, as it arrives.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +34,9 @@ pub enum Extension {
     Vote(Vote),
     Propose(Propose),
     GetStanding(GetStanding),
+    GetRing(GetRingAndCatalog),
+    AskVote(AskVoteWithCatalog),
+    Survey(Survey),
 }
 
 impl Extension {
@@ -42,6 +49,9 @@ impl Extension {
             VOTE => Vote::decode(from).map(Self::Vote),
             PROPOSE => Propose::decode(from).map(Self::Propose),
             GET_STANDING => GetStanding::decode(from).map(Self::GetStanding),
+            GET_RING => Ok(Self::GetRing(GetRingAndCatalog)),
+            ASK_VOTE => AskVoteWithCatalog::decode(from).map(Self::AskVote),
+            SURVEY => Survey::decode(from).map(Self::Survey),
             _ => Err(DecodeError::Invalid("request tag")),
         }
     }

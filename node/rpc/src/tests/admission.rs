@@ -27,7 +27,7 @@ fn unknown_callers_are_refused_with_a_reason() {
         it belongs to cluster "test": check the addresses and cluster names
         it is member "n2": check the members' addresses
         it knows no member of this name: add it to its configuration
-        its conflict rules differ: set `buckets` and `limits.vector_*` alike on all nodes
+        its conflict rules differ: set `limits.vector_*` alike, and with an earlier release `buckets` too
         "#);
         assert!(n2.server.counters().refused >= 4);
         assert_eq!(n2.server.counters().accepted, 0);

@@ -14,7 +14,8 @@
  * @property {(work: () => Promise<string | void>) => Promise<void>} tell
  */
 
-/** @typedef { {name: string, keys: number, bytes: number, exact: boolean} } Bucket */
+/** @typedef { {name: string, keys: number, bytes: number, exact: boolean} } Size */
+/** @typedef { Size & {conflicts: string} } Bucket */
 
 /** @param {Page} page */
 // eslint-disable-next-line no-unused-vars -- page.js calls it.
@@ -80,13 +81,13 @@ function startBrowser({ ask, byId, counted, lookUp, make, size, tell }) {
 
   async function listBuckets() {
     /** @param {Bucket} bucket */
-    const row = ({ name, keys, bytes, exact }) => [
+    const row = ({ name, keys, bytes, exact, conflicts }) => [
       button(name, () => {
         byId("bucket").value = name;
         byId("key").value = "";
         return listKeys(name, "");
       }),
-      ` ${exact ? "" : "about "}${counted(keys, "key")}, ${size(bytes)}`,
+      ` ${exact ? "" : "about "}${counted(keys, "key")}, ${size(bytes)}, ${conflicts}`,
     ];
     const count = await browse("buckets", "/v1/buckets?", page => page.buckets.map(row));
     return count === 0 ? "No bucket has a key that you may read." : "";

@@ -88,7 +88,7 @@ impl Coordinator {
         after: &After,
     ) -> Result<Option<Arc<Object>>, Refusal> {
         let object = self.read(head, key, wanted).await?;
-        let policy = self.replica.rules().policies.of(key.bucket());
+        let policy = self.replica.policy(key.bucket());
         let mut found = Found { object, seen: &after.seen, policy };
         if let Some(news) = &after.news {
             found.add(news);

@@ -66,6 +66,7 @@ impl Coordinator {
         level: Level,
     ) -> Result<MergedPage, Refusal> {
         self.metrics.listings.increment();
+        let policy = self.replica.policies().enter(bucket)?;
         let view = self.cluster.view();
         let is_earlier =
             |node: &NodeIndex| view.peer(*node).is_some_and(|p| p.is_usable() && !p.can_watch());
@@ -90,6 +91,7 @@ impl Coordinator {
                 Err(refusal) => return Err(refusal),
             };
         }
+        self.replica.policies().confirm(bucket, policy)?;
         Ok(MergedPage { next: page.shown_next(), entries: page.entries })
     }
 

@@ -241,7 +241,7 @@ impl Coordinator {
             return Err(Refusal::CoordinatorLost { required: self.acks_needed(wanted.level) });
         };
         event::note("lost_write_found", key.token().0, 0);
-        let context = match self.replica.rules().policies.of(key.bucket()) {
+        let context = match self.replica.policy(key.bucket()) {
             Policy::LastWrite => object.context().clone(),
             Policy::Siblings => {
                 let mut context = write.seen.clone();

@@ -53,7 +53,10 @@ impl Coordinator {
         level: Level,
     ) -> Result<Merged, Refusal> {
         self.metrics.listings.increment();
-        self.repeat_if_resized(|| self.list_once(head, listing, level)).await
+        let (policies, bucket) = (self.replica.policies(), listing.prefix.bucket());
+        let policy = policies.enter(bucket)?;
+        let listed = self.repeat_if_resized(|| self.list_once(head, listing, level)).await;
+        policies.confirm(bucket, policy).and(listed)
     }
 
     async fn list_once(
@@ -66,7 +69,7 @@ impl Coordinator {
         let request = |replica| List { replica, listing: listing.clone() };
         let pages =
             self.pages(head, listing.prefix.token(), level, request, |_, page| Some(page)).await?;
-        let policy = self.replica.rules().policies.of(listing.prefix.bucket());
+        let policy = self.replica.policy(listing.prefix.bucket());
         let merged = listing::merge(listing, policy, &pages);
         self.repair_some(head, &merged.entries);
         Ok(merged)
@@ -81,7 +84,7 @@ impl Coordinator {
         let request = |replica| ListBucket { replica, listing: listing.clone() };
         let pages = || self.pages(head, listing.last, level, request, |_, page| Some(page));
         let pages = self.repeat_if_resized(pages).await?;
-        let policy = self.replica.rules().policies.of(&listing.bucket);
+        let policy = self.replica.policy(&listing.bucket);
         let merged = listing.merge(policy, &pages);
         self.repair_some(head, &merged.entries);
         Ok(merged)
@@ -118,9 +121,8 @@ impl Coordinator {
         let pages = pages.map_err(|refusal| {
             earlier.into_inner().map_or(ScanError::Refused(refusal), ScanError::EarlierRelease)
         })?;
-        let policies = &self.replica.rules().policies;
         let MergedPage { entries, next } =
-            listing.merge_by(|key| policies.of(key.bucket()), &pages);
+            listing.merge_by(|key| self.replica.policy(key.bucket()), &pages);
         self.repair_some(head, &entries);
         Ok(MergedPage {
             entries,

@@ -65,7 +65,9 @@ impl Coordinator {
     ) -> Result<Option<Arc<Object>>, Refusal> {
         self.metrics.reads.increment();
         self.hot_keys.note(key, true);
-        self.repeat_if_resized(|| self.read_once(head, key, wanted)).await
+        let policy = self.replica.policies().enter_plain(key.bucket())?;
+        let read = self.repeat_if_resized(|| self.read_once(head, key, wanted)).await;
+        self.replica.policies().confirm(key.bucket(), policy).and(read)
     }
 
     async fn read_once(
@@ -136,7 +138,7 @@ impl Coordinator {
             // The removed node did not know yet that others hold its replicas.
             return Err(self.unmet(head.deadline, tally.required(), 0, 0));
         }
-        let answer = tally.answer(self.replica.rules().policies.of(key.bucket()));
+        let answer = tally.answer(self.replica.policy(key.bucket()));
         if event::ARE_READ && time::now() >= head.deadline {
             event::note("read_overdue", key.token().0, 0);
         }

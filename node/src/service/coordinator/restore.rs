@@ -37,7 +37,7 @@ impl Coordinator {
         }
         let strict = |level| Wanted { level, sloppy: false, datacenter: None };
         let policies = &self.replica.rules().policies;
-        let policy = policies.of(key.bucket());
+        let policy = self.replica.policy(key.bucket());
         let mut current = self.read(head, key, strict(r)).await?;
         if current.is_none() && policy == Policy::LastWrite && self.are_homes_live(key) {
             // One replica may not have collected a tombstone yet, which would beat the old stamp.

@@ -112,6 +112,7 @@ impl Coordinator {
         wanted: Wanted,
     ) -> Result<WriteReply, Refusal> {
         self.hot_keys.note(key, false);
+        self.replica.policies().enter_plain(key.bucket())?;
         let mut times = Timeline::begin();
         let written = self.write_timed(head, key, intent, wanted, &mut times).await;
         self.note_end("write", head, key, &times);
@@ -253,7 +254,8 @@ impl Coordinator {
             self.note_forwarded(forwarded);
         }
         let siblings = object.siblings().len() as u32;
-        let newest_ms = match self.replica.rules().policies.of(key.bucket()) {
+        let policy = self.replica.policies().of(key.bucket());
+        let newest_ms = match policy.merge_rule() {
             Policy::Siblings => 0,
             Policy::LastWrite => object.newest_ms(),
         };
@@ -301,6 +303,10 @@ impl Coordinator {
 
         let Acks { tally, nodes, has_duplicate, .. } = acks;
         let (required, received, hinted) = (tally.required(), tally.received(), tally.hinted());
+        if !policy.fits(&object) || self.replica.policies().confirm(key.bucket(), policy).is_err() {
+            // The object was made before this node knew the bucket's policy.
+            return Err(self.unmet(head.deadline, required, 0, 0));
+        }
         let now = self.cluster.view();
         // A replica has moved to a node that acked a hint, which ended the wait for a slow home
         // replica. A strict attempt waits for that one, and is the last.

@@ -51,6 +51,10 @@ impl Replica {
             Origin::Exchange => (Urgency::Soon, None, Access::Copied),
             Origin::Removal => (Urgency::Soon, None, Access::Released),
         };
+        let _allowed = match after.is_empty() {
+            true => None,
+            false => Some(self.policies.allow_store(key.bucket())?),
+        };
         let tree = self.partitions.change(key, before, after, recent_at, access)?;
         let ticket = self.engine.write(Write { key, object: after, urgency, written_since })?;
         if after.is_register() {

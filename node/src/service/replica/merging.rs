@@ -79,8 +79,13 @@ impl Replica {
         let is_kept_apart = !copy.is_verified() && matches!(origin, Origin::Write(_));
         let written_since = is_kept_apart.then(|| object.clone());
         let before = copy.into_unchecked();
-        let policy = self.rules.policies.of(key.bucket());
-        let merged = match before.clone().filter(|_| !mutant("copy-overwrites")) {
+        let policy = self.policies.of(key.bucket());
+        let state = match before.clone() {
+            Some(held) if policy.fits(&held) && !policy.fits(&object) => return Ok((held, None)),
+            state => state.filter(|held| policy.fits(held) == policy.fits(&object)),
+        };
+        let policy = policy.merge_rule();
+        let merged = match state.filter(|_| !mutant("copy-overwrites")) {
             // Several siblings may come from a fallback, which merges hints without the policy.
             None if object.siblings().len() <= 1 => {
                 let mut object = object;

@@ -66,9 +66,12 @@ impl Replica {
         let queue = time::now().since(since);
         let copy = self.engine.local_copy(key).await?;
         let is_unverified = !copy.is_verified();
-        let state = copy.into_unchecked();
+        let before = copy.into_unchecked();
+        // This may have waited while the bucket was created.
+        self.check_not_register(key)?;
+        let state = before.clone().filter(|held| !held.is_register());
         let mut intent = Cow::Borrowed(intent);
-        if self.rules.policies.of(key.bucket()) == Policy::Siblings {
+        if self.policy(key.bucket()) == Policy::Siblings {
             // A client that puts a key back after a delete wants the value alone, not a conflict
             // with the delete. Values that it has not seen stay.
             if let Some(state) = state.as_ref().filter(|_| intent.seen.is_empty() && !is_unverified)
@@ -84,7 +87,7 @@ impl Replica {
         // Other replicas do not hear of what an unverified copy held before.
         let for_others = written_since.clone().unwrap_or_else(|| object.clone());
         let change = Change {
-            before: state.as_deref(),
+            before: before.as_deref(),
             after: &object,
             origin: Origin::Write(time::now()),
             written_since,
@@ -109,7 +112,7 @@ impl Replica {
         self.keep_epochs_reserved().await?;
         // Hints are merged without the policy.
         let hinted = self.hinted(key);
-        let is_lww = self.rules.policies.of(key.bucket()) == Policy::LastWrite;
+        let is_lww = self.policy(key.bucket()) == Policy::LastWrite;
         let replaces_hints = match self.check_room(hinted.as_deref(), intent) {
             Ok(()) => false,
             // The last write wins, as at a home replica. A refusal's token has no timestamp, so a
@@ -135,7 +138,7 @@ impl Replica {
         base: Base<'_>,
         intent: &Intent,
     ) -> Result<(Dot, Arc<Object>, CausalContext), Refusal> {
-        let policy = self.rules.policies.of(key.bucket());
+        let policy = self.policy(key.bucket());
         let mut now_ms = time::wall_clock_ms();
         let seen = lww::Seen { context: &intent.seen, newest_ms: intent.newest_ms };
         if policy == Policy::LastWrite {

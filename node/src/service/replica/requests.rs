@@ -42,7 +42,12 @@ impl Replica {
         self.partitions.check_access(key.token(), access)?;
         let copy = self.read(key).await?;
         self.partitions.check_access(key.token(), access)?;
-        Ok(copy)
+        Ok(match copy {
+            LocalCopy::Verified(Some(held)) if !self.policies.of(key.bucket()).fits(&held) => {
+                LocalCopy::Verified(None)
+            }
+            copy @ (LocalCopy::Verified(_) | LocalCopy::Unverified(_)) => copy,
+        })
     }
 
     /// Tells the simulator of an answer that must not count: this node does not hold the replica

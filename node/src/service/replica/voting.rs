@@ -15,12 +15,13 @@ use super::commit::{Change, Origin};
 use super::partitions::Access;
 use super::requests::{AnsweredHere, in_time};
 use super::{KEY_LOCKS, Replica, lock};
+use crate::domain::catalog::BucketPolicy;
 use crate::domain::key::{Key, Token};
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::register::{self, Proposal, Register};
-use crate::domain::ring::ReplicaId;
 use crate::domain::ring::handover::Role;
+use crate::domain::ring::{ReplicaId, Ring};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{GetStanding, Moment, Standing, Standings, Vote, Voted};
 use crate::runtime::{event, mutant, rare, rng, time};
@@ -90,12 +91,12 @@ impl Voting {
 impl Replica {
     /// True if the keys of `bucket` are registers.
     pub(crate) fn is_linearizable(&self, bucket: &str) -> bool {
-        self.rules.policies.linearizable().contains(bucket)
+        self.policies.of(bucket) == BucketPolicy::Linearizable
     }
 
     /// True if the cluster has a linearizable bucket.
     pub(crate) fn has_registers(&self) -> bool {
-        !self.rules.policies.linearizable().is_empty()
+        self.policies.has_registers()
     }
 
     /// Refuses an ordinary write of a register.
@@ -149,7 +150,8 @@ impl Replica {
             let since =
                 Moment { process: self.voting.process, count: self.voting.reset_at(*partition) };
             // In this order: a copy stops voting before it is verified.
-            let is_voter = self.is_intact(*partition) && !self.lacks_votes(*partition);
+            let is_voter =
+                self.has_registers() && self.is_intact(*partition) && !self.lacks_votes(*partition);
             (is_here && holding.replica == *replica).then_some(Standing { is_voter, since })
         };
         let replicas = request.replicas.iter().map(standing).collect();
@@ -204,6 +206,25 @@ impl Replica {
         self.engine.change_registers(start).await
     }
 
+    /// Notes on disk which buckets are linearizable under `ring`, before that is in force. A full
+    /// disk must not keep the ring out: without the note, the next start recovers all votes.
+    pub(in crate::service) async fn prepare_policies(&self, ring: &Ring) {
+        let buckets = self.policies.under(ring).linearizable();
+        if let Err(error) = self.engine.set_register_buckets(buckets).await {
+            tracing::warn!(%error, "cannot write the file registers");
+        }
+    }
+
+    /// Puts the policies of `ring` in force. With the first linearizable bucket, all partitions
+    /// begin to recover their votes.
+    pub(in crate::service) fn adopt_policies(&self, ring: &Ring) {
+        let had_registers = self.has_registers();
+        self.policies.adopt(ring);
+        if self.has_registers() && !had_registers {
+            self.voting.changed.notify_one();
+        }
+    }
+
     /// Completes when a partition may have stopped voting.
     pub(in crate::service) async fn votes_changed(&self) {
         self.voting.changed.notified().await;
@@ -232,7 +253,7 @@ impl Replica {
         let copy = self.engine.local_copy(key).await?;
         let is_verified = copy.is_verified();
         let before = copy.into_unchecked();
-        let state = before.clone().unwrap_or_default();
+        let state = before.clone().filter(|held| held.is_register()).unwrap_or_default();
         let after = match offer.map(|offer| register::vote(&state, self.floor(), offer)) {
             None | Some(Ok(None)) => return Ok((Ok(state), is_verified)),
             Some(Err(round)) => return Ok((Err(round), is_verified)),
@@ -258,6 +279,10 @@ impl AnsweredHere for Vote {
         let Replica { engine, partitions, voting, .. } = &*replica;
         let (key, offer, access) = (&self.key, self.offer.as_ref(), Access::Replica(self.replica));
         rare::pause("rare_late_vote").await;
+        if !replica.is_linearizable(key.bucket()) {
+            // The proposer has a newer ring, or the wrong policy.
+            return Err(partitions.not_holder());
+        }
         partitions.check_access(key.token(), access)?;
         let (mut state, is_verified) = if offer.is_some() {
             partitions.writable(key.token()).await;

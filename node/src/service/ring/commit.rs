@@ -11,12 +11,15 @@ use rand::{Rng as _, RngCore};
 
 pub use starling_api::change::Asked;
 
+use super::following::is_earlier_release;
 use super::{ANSWER_WITHIN, RingKeeper};
+use crate::domain::catalog::Catalog;
 use crate::domain::membership::{Health, MemberInfo, View};
 use crate::domain::ring::planner::{self, Changes, Copies, Reason, Share};
 use crate::domain::ring::record::{TABLES_MAX, Voter};
 use crate::domain::ring::vote::{Answer, Ballot, Election, Question};
 use crate::domain::ring::{Member, NodeIndex, RingNumber, RingRecord};
+use crate::rpc::message::catalog::AskVoteWithCatalog;
 use crate::rpc::message::ring::{AskVote, GetMoves, Moves};
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{event, mutant, rng};
@@ -221,10 +224,25 @@ impl RingKeeper {
     /// anew](crate::domain::ring::vote) where most voters have lost their promises.
     async fn decide(
         &self,
+        record: RingRecord,
+        may_begin_anew: bool,
+    ) -> Result<(RingRecord, bool), CommitError> {
+        self.decide_with(record, None, may_begin_anew).await
+    }
+
+    /// [`decide`](Self::decide) with another `catalog`; `None`: the present one stays.
+    pub(super) async fn decide_with(
+        &self,
         mut record: RingRecord,
+        catalog: Option<Catalog>,
         may_begin_anew: bool,
     ) -> Result<(RingRecord, bool), CommitError> {
         let view = self.view();
+        let kept = || match mutant("ring-change-drops-the-catalog") {
+            true => Catalog::default(),
+            false => view.ring().catalog().clone(),
+        };
+        let catalog = catalog.unwrap_or_else(kept);
         let after = view.ring().number();
         if record.number.number != after.number + 1 {
             return Err(CommitError::Outdated(after));
@@ -246,13 +264,16 @@ impl RingKeeper {
             let mut election = begin(voters.len());
             let ballot = Ballot::new(round + 1, dice.next_u64(), begins_anew);
             round = ballot.round;
-            let answers = self.ask(&voters, Question { after, ballot, record: None }).await;
+            let question = Question { after, ballot, record: None };
+            let answers = self.ask(&voters, question, Catalog::default()).await;
             reached = answers.len();
             missing =
                 missing_of(&voters, &answers).map(|node| view.name(node).to_owned()).collect();
-            for (_, answer) in answers {
+            for (_, answer, accepted_catalog) in answers {
                 match answer {
-                    Answer::Promised(accepted) => election.promised(accepted),
+                    Answer::Promised(accepted) => {
+                        election.promised_with(accepted, accepted_catalog)
+                    }
                     Answer::Refused(promised) => round = round.max(promised.round),
                     Answer::OtherRing(number) if number > after => {
                         return Err(CommitError::Outdated(number));
@@ -279,7 +300,8 @@ impl RingKeeper {
             if let Some(proposal) = election.proposal(&record) {
                 let question = Question { after, ballot, record: Some(proposal.clone()) };
                 let mut is_decided = false;
-                for (_, answer) in self.ask(&voters, question).await {
+                let proposed = election.proposed_catalog(&catalog);
+                for (_, answer, _) in self.ask(&voters, question, proposed.clone()).await {
                     match answer {
                         Answer::Accepted => is_decided |= election.accepted(),
                         Answer::Refused(promised) => round = round.max(promised.round),
@@ -289,8 +311,8 @@ impl RingKeeper {
                 if is_decided {
                     event::note("ring_decided", proposal.number.word(), u64::from(round));
                     event::note("votes_counted", after.word(), voters.len() as u64);
-                    self.adopt(proposal.clone()).await?;
-                    let is_own = proposal == record;
+                    let is_own = proposal == record && proposed == catalog;
+                    self.adopt_with(proposal.clone(), proposed).await?;
                     return Ok((proposal, is_own));
                 }
             } else if reached < election.needed() && missing.len() > voters.len() / 2 {
@@ -304,27 +326,42 @@ impl RingKeeper {
         Err(CommitError::NoMajority { needed, reached, missing })
     }
 
-    /// Asks all voters. Those that do not answer are missing in the result.
-    async fn ask(&self, voters: &[Voter], question: Question) -> Vec<(NodeIndex, Answer)> {
+    /// Asks all voters. Those that do not answer are missing in the result. Each answer comes with
+    /// the catalog of the record in it.
+    async fn ask(
+        &self,
+        voters: &[Voter],
+        question: Question,
+        catalog: Catalog,
+    ) -> Vec<(NodeIndex, Answer, Catalog)> {
         let view = self.view();
-        let (view, request) = (&view, &AskVote(question));
+        let (view, request) = (&view, &AskVoteWithCatalog { question, catalog });
         let ask = |node| async move {
-            let answer = match view.peer(node) {
-                None => self.vote(request.0.clone()).await.ok()?,
-                Some(_) => *calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()?,
-            };
-            Some((node, answer))
+            let Some(peer) = view.peer(node) else { return self.vote(request.clone()).await.ok() };
+            if !view.is_down(node) && peer.is_pending() {
+                // The handshake tells its format level.
+                calls::connect(peer, calls::deadline(view, [node], ANSWER_WITHIN)).await;
+            }
+            if is_earlier_release(peer) && !request.catalog.is_recorded() {
+                let request = AskVote(request.question.clone());
+                let answer = calls::call_member(view, node, 0, ANSWER_WITHIN, &request).await;
+                return Some((*answer.ok()?, Catalog::default()));
+            }
+            calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()
         };
         let answers = calls::all(voters.iter().map(|voter| ask(voter.node)).collect()).await;
-        let mut answers: Vec<_> = answers.into_iter().flatten().collect();
-        answers.sort_by_key(|(node, _)| *node);
+        let named = voters.iter().zip(answers).filter_map(|(voter, answer)| {
+            answer.map(|(answer, catalog)| (voter.node, answer, catalog))
+        });
+        let mut answers: Vec<_> = named.collect();
+        answers.sort_by_key(|(node, ..)| *node);
         answers
     }
 
     /// Closes the ring when all replicas have moved, and ends votes whose proposer went away. The
     /// first live voter does this for all. Never returns.
     pub(super) async fn close_rings(self: Arc<Self>) {
-        let mut undecided: Option<(RingRecord, Instant)> = None;
+        let mut undecided: Option<((RingRecord, Catalog), Instant)> = None;
         loop {
             time::sleep(CLOSE_EVERY).await;
             self.make_room_for_leaving().await;
@@ -334,10 +371,10 @@ impl RingKeeper {
                 (Some(now), _) => Some((now, time::now())),
                 (None, _) => None,
             };
-            if let Some((record, since)) = &undecided
+            if let Some(((record, catalog), since)) = &undecided
                 && time::now().since(*since) >= UNDECIDED_MAX
             {
-                let ended = self.decide(record.clone(), false).await;
+                let ended = self.decide_with(record.clone(), Some(catalog.clone()), false).await;
                 tracing::debug!(is_decided = ended.is_ok(), "ended the vote of another node");
                 continue;
             }
@@ -363,7 +400,7 @@ impl RingKeeper {
         }
     }
 
-    fn is_first_voter(&self) -> bool {
+    pub(crate) fn is_first_voter(&self) -> bool {
         let view = self.view();
         let voters = &view.ring().record().voters;
         let first = voters.iter().map(|voter| voter.node).find(|node| view.is_live(*node));
@@ -485,8 +522,8 @@ fn member(info: &MemberInfo) -> Member {
 
 fn missing_of<'a>(
     voters: &'a [Voter],
-    answers: &'a [(NodeIndex, Answer)],
+    answers: &'a [(NodeIndex, Answer, Catalog)],
 ) -> impl Iterator<Item = NodeIndex> + 'a {
-    let has_answered = |node: &NodeIndex| answers.iter().any(|(from, _)| from == node);
+    let has_answered = |node: &NodeIndex| answers.iter().any(|(from, ..)| from == node);
     voters.iter().map(|voter| voter.node).filter(move |node| !has_answered(node))
 }

@@ -11,8 +11,13 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::{ANSWER_WITHIN, RingKeeper};
+use crate::domain::catalog::Catalog;
+use crate::domain::formats::FormatLevel;
+use crate::domain::ring::RingRecord;
 use crate::rpc::message::RequestHead;
+use crate::rpc::message::catalog::GetRingAndCatalog;
 use crate::rpc::message::ring::GetRing;
+use crate::rpc::{CallError, Peer};
 use crate::runtime::{event, time};
 use crate::service::calls::{self, Distance};
 
@@ -71,7 +76,24 @@ impl RingKeeper {
         let Some(peer) = self.cluster.peer_called(from) else { return Ok(()) };
         let deadline = calls::peer_deadline(&peer, Distance::Remote, ANSWER_WITHIN);
         let head = RequestHead { request_id: 0, deadline };
-        let record = calls::call(&peer, head, &GetRing).await.map_err(|error| error.to_string())?;
-        self.adopt(*record).await.map_err(|error| error.to_string())
+        let (record, catalog) = fetch_ring(&peer, head).await.map_err(|error| error.to_string())?;
+        self.adopt_with(record, catalog).await.map_err(|error| error.to_string())
     }
+}
+
+/// Gets the ring of `peer`, and its catalog.
+pub(in crate::service) async fn fetch_ring(
+    peer: &Peer,
+    head: RequestHead,
+) -> Result<(RingRecord, Catalog), CallError> {
+    calls::connect(peer, head.deadline).await;
+    match is_earlier_release(peer) {
+        true => Ok((*peer.call(head, &GetRing).await?, Catalog::default())),
+        false => peer.call(head, &GetRingAndCatalog).await,
+    }
+}
+
+/// True if `peer` is connected, and knows no catalog.
+pub(super) fn is_earlier_release(peer: &Peer) -> bool {
+    peer.level().is_some_and(|level| level < FormatLevel::CATALOG)
 }

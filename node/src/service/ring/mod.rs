@@ -16,6 +16,7 @@
 //! | `condition` | what nodes tell of their disks, and whether they are about to stop |
 //! | `outdated` | what an older copy of the folder must stop serving |
 //! | [`commit`] | plans and commits changes, and closes the ring when all has moved |
+//! | `buckets` | gives a bucket its policy, which is decided with the ring |
 //! | [`transfer`] | the worker that moves replicas |
 //! | `fencing` | the part of it that waits until all nodes know of a removal |
 //! | `removing` | the part of it that removes the data of those that went |
@@ -25,10 +26,11 @@
 //! changes of the file go through one lock, and each is durable before the node acts on it.
 
 mod autojoin;
+pub(crate) mod buckets;
 pub mod commit;
 pub(crate) mod condition;
 mod fencing;
-mod following;
+pub(super) mod following;
 mod may_stop;
 mod outdated;
 mod removing;
@@ -44,16 +46,19 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
+use self::buckets::check_no_catalog;
 use self::outdated::Outdated;
 use super::anti_entropy::AntiEntropy;
 use super::cluster::{Cluster, View};
 use super::generation::Generation;
 use super::gossip::Gossip;
 use super::replica::Replica;
+use crate::domain::catalog::Catalog;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::{Holding, Receiver, Role, Verdict};
 use crate::domain::ring::vote::{self, Acceptor};
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingRecord};
+use crate::rpc::message::catalog::AskVoteWithCatalog;
 use crate::rpc::message::ring::{
     AskVote, GetRing, Moves, RingReply, RingRequest, TakeOver, Taken, TakenBy, WasTaken,
 };
@@ -128,12 +133,17 @@ impl RingKeeper {
     /// The disk's error. The node goes on with the ring that it has. If the new one has removed it,
     /// it serves no replica.
     pub async fn adopt(&self, record: RingRecord) -> io::Result<()> {
+        self.adopt_with(record, self.view().ring().catalog().clone()).await
+    }
+
+    /// [`adopt`](Self::adopt) for a ring that was decided with `catalog`.
+    async fn adopt_with(&self, record: RingRecord, catalog: Catalog) -> io::Result<()> {
         let mut acceptor = self.acceptor.lock().await;
         if record.number <= self.cluster.view().ring().number() {
             return Ok(());
         }
         let known = self.cluster.view().ring().number();
-        let ring = Ring::new(record);
+        let ring = Ring::new(record).with_catalog(catalog);
         let me = ring.index_of(self.cluster.name());
         let gone: Vec<NodeIndex> = ring.record().removed_after(known).collect();
         let is_gone = me.is_some_and(|me| gone.contains(&me));
@@ -181,7 +191,9 @@ impl RingKeeper {
         for (partition, holding) in (0..).zip(&mut holdings) {
             outdated.apply(partition, holding);
         }
-        self.write(ring.record(), &Acceptor::default(), holdings).await?;
+        self.replica.prepare_policies(&ring).await;
+        self.write(&ring, &Acceptor::default(), holdings).await?;
+        self.replica.adopt_policies(&ring);
         *acceptor = Acceptor::default();
         for partition in 0..ring.partitions() {
             partitions.change_holding(partition, |holding, _| {
@@ -208,20 +220,20 @@ impl RingKeeper {
     /// Writes the file. The caller holds the lock.
     async fn write(
         &self,
-        record: &RingRecord,
+        ring: &Ring,
         acceptor: &Acceptor,
         holdings: Vec<Holding>,
     ) -> io::Result<()> {
         let folder = self.replica.engine().identity().node;
-        let (record, acceptor) = (record.clone(), acceptor.clone());
+        let (record, acceptor) = (ring.record().clone(), acceptor.clone());
         let state = RingState { folder, record, acceptor, holdings };
-        let saved = ring_file::save(&self.folder, &state).await;
+        let saved = ring_file::save_with(&self.folder, &state, ring.catalog()).await;
         let is_full = saved.as_ref().is_err_and(|error| {
             matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         });
         let is_needed = self.view().is_owner() || self.is_leaving();
         if is_full && is_needed && self.lend_reserve().await {
-            return ring_file::save(&self.folder, &state).await;
+            return ring_file::save_with(&self.folder, &state, ring.catalog()).await;
         }
         saved
     }
@@ -232,7 +244,7 @@ impl RingKeeper {
         for (partition, holding) in changed {
             holdings[*partition as usize] = *holding;
         }
-        self.write(self.cluster.view().ring().record(), acceptor, holdings).await
+        self.write(self.cluster.view().ring(), acceptor, holdings).await
     }
 
     /// Changes what this node holds of `partitions`, first on disk and then in memory.
@@ -285,13 +297,16 @@ impl RingKeeper {
     ) -> Result<RingReply, Refusal> {
         Ok(match request {
             RingRequest::GetRing(GetRing) => {
-                RingReply::Ring(Box::new(self.cluster.view().ring().record().clone()))
+                let view = self.cluster.view();
+                check_no_catalog(view.ring().catalog())?;
+                RingReply::Ring(Box::new(view.ring().record().clone()))
             }
             RingRequest::AskVote(AskVote(question)) => {
-                if question.after > self.cluster.view().ring().number() {
-                    self.cluster.note_newer_ring(&from);
-                }
-                RingReply::Vote(Box::new(self.vote(question).await?))
+                check_no_catalog(self.cluster.view().ring().catalog())?;
+                let request = AskVoteWithCatalog { question, catalog: Catalog::default() };
+                let (answer, catalog) = self.vote_for(&from, request).await?;
+                check_no_catalog(&catalog)?;
+                RingReply::Vote(Box::new(answer))
             }
             RingRequest::TakeOver(request) => RingReply::Verdicts(self.give(&from, request).await?),
             RingRequest::Taken(Taken { token, partitions }) => {
@@ -308,27 +323,42 @@ impl RingKeeper {
         })
     }
 
-    /// Votes on the next ring. The vote is durable when this returns.
-    async fn vote(&self, question: vote::Question) -> Result<vote::Answer, Refusal> {
+    /// [Votes](Self::vote) on a proposal of the member called `from`.
+    pub(super) async fn vote_for(
+        &self,
+        from: &str,
+        request: AskVoteWithCatalog,
+    ) -> Result<(vote::Answer, Catalog), Refusal> {
+        if request.question.after > self.cluster.view().ring().number() {
+            self.cluster.note_newer_ring(from);
+        }
+        self.vote(request).await
+    }
+
+    /// Votes on the next ring. The vote is durable when this returns. Also returns the catalog of
+    /// the record that this node has accepted.
+    async fn vote(&self, request: AskVoteWithCatalog) -> Result<(vote::Answer, Catalog), Refusal> {
+        let AskVoteWithCatalog { question, catalog } = request;
         let mut acceptor = self.acceptor.lock().await;
         event::note("vote_asked", 0, 0);
         let after_ring = question.after.word();
         let view = self.cluster.view();
         let me = (view.me(), self.replica.engine().identity().node);
         let mut after = acceptor.clone();
-        let answer = after.answer(question, view.ring().record(), me);
+        let answer = after.answer_with((question, catalog), view.ring().record(), me);
         if after != *acceptor && !mutant("voter-forgets-its-vote") {
             self.save(&after, &BTreeMap::new()).await.map_err(cannot_write)?;
             *acceptor = after;
         }
         event::note("ring_voted", u64::from(matches!(answer, vote::Answer::Accepted)), 0);
         event::note("vote_given", answer.number(), after_ring);
-        Ok(answer)
+        Ok((answer, acceptor.catalog().clone()))
     }
 
     /// The record that this node has accepted, if it may not be decided yet.
-    async fn accepted(&self) -> Option<RingRecord> {
-        self.acceptor.lock().await.accepted().cloned()
+    async fn accepted(&self) -> Option<(RingRecord, Catalog)> {
+        let acceptor = self.acceptor.lock().await;
+        Some((acceptor.accepted()?.clone(), acceptor.catalog().clone()))
     }
 
     /// Gives replicas to the member called `by`, if it has all that is here.

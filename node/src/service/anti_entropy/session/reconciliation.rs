@@ -95,7 +95,7 @@ impl Session {
     /// Decides about the key that is at index `at` of what the `witnesses` hold.
     fn decide(&self, key: &Key, own: &Object, witnesses: &[Witness], at: usize) -> Reconciled {
         let replica = &self.shared.replica;
-        let policy = replica.rules().policies.of(key.bucket());
+        let policy = replica.policy(key.bucket());
         let copies: Vec<PeerCopy> = witnesses.iter().map(|w| w.copies[at].clone()).collect();
         if self.is_copying() {
             let reconciled = verification::reconcile(policy, own, &copies, None);
