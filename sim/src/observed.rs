@@ -7,6 +7,7 @@
 pub(crate) mod data;
 pub(crate) mod network;
 pub(crate) mod operator;
+pub(crate) mod policies;
 pub(crate) mod protocol;
 pub(crate) mod registers;
 
@@ -22,6 +23,7 @@ pub(crate) struct Observed {
     pub(crate) data: data::Data,
     pub(crate) protocol: protocol::Protocol,
     pub(crate) operator: operator::Operator,
+    pub(crate) policies: policies::Policies,
     pub(crate) registers: registers::Registers,
 }
 

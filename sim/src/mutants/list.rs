@@ -349,6 +349,17 @@ const SECURITY: &[Bug] = &[
 ];
 
 const REGISTERS: &[Bug] = &[
+    (
+        "creation-looks-only-once",
+        "a creation does not look for keys again after it closed the bucket",
+    ),
+    ("pending-bucket-takes-writes", "a node stores writes of a bucket that is being created"),
+    ("silent-node-has-no-keys", "a creation counts a node that does not respond as empty"),
+    ("creation-ignores-hints", "a creation overlooks keys that are only in hints"),
+    ("orphaned-creation-stays", "a bucket whose creator died stays closed"),
+    ("ring-change-drops-the-catalog", "the next ring has no bucket policies"),
+    ("older-policies-are-answered", "replicas serve a node that does not know a bucket's policy"),
+    ("request-outlives-its-policy", "a request goes on after its bucket has got another policy"),
     ("accept-ignores-the-promise", "an acceptor takes a proposal below its promise"),
     ("hint-counts-as-a-vote", "a replica that is down counts as a vote, as a hint would"),
     ("vote-is-not-synced", "an acceptor responds before its state is synced"),

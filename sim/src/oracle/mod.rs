@@ -32,6 +32,7 @@
 //! | 10 | the final ring is the one that operators asked for | `ring_change` |
 //! | 13 | a token has its rights while it is valid, and no others | `access` |
 //! | 14 | the requests for a register have one order | `linearizable` |
+//! | 10, 14 | a bucket that is created has one policy, which its requests follow | `policies` |
 //! | 3, 7 | a register works with a majority, and leaves no state | `register_progress` |
 //!
 //! Each file begins with the promise, what it accuses, and what excuses it until when. Two rules
@@ -81,6 +82,7 @@ mod meeting;
 mod not_found;
 mod patch;
 mod phantom;
+mod policies;
 mod pruned;
 mod refusals;
 mod register_progress;
@@ -235,6 +237,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     access::check(evidence, &mut found);
     linearizable::check(evidence, &mut found);
     register_progress::check(evidence, &mut found);
+    policies::check(evidence, &mut found);
     found.violations.sort_by_key(|(check, v)| (v.point, check.is_liveness));
     let mut count = [0_usize; PROMISES.len() + 1];
     found.violations.retain(|(_, v)| {

@@ -6,6 +6,7 @@
 //! otherwise well.
 
 mod after;
+mod creations;
 mod datacenters;
 mod dead_ends;
 pub(super) mod extras;

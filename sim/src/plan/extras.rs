@@ -19,6 +19,8 @@ pub(crate) struct Extras {
     pub(crate) change_options: Vec<ChangeOption>,
     /// The clients whose reads send no token when they wait, and so wait for a value.
     pub(crate) creation_clients: Vec<ClientNo>,
+    /// The buckets that operators create, in the order of their times.
+    pub(crate) creations: Vec<Creation>,
     /// The clients that send level `global` in place of `each`, for plain reads and writes.
     pub(crate) global_clients: Vec<ClientNo>,
     /// Listings of a bucket whose `limit` is a multiple of 3 ask for the prefix `k1`.
@@ -37,6 +39,31 @@ pub(crate) struct Registers {
     pub(crate) keys: u32,
     /// All clients send a request at each multiple of this, so that they race.
     pub(crate) every_ms: u64,
+}
+
+/// One request that creates a bucket, and the clients that race it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Creation {
+    pub(crate) at_ms: u64,
+    /// The number of the bucket, from 1. Creations with one number compete.
+    pub(crate) bucket: u32,
+    /// The node that gets the request.
+    pub(crate) node: NodeNo,
+    pub(crate) conflicts: Conflicts,
+    /// When the clients begin to write.
+    pub(crate) write_ms: u64,
+    /// The node of each client.
+    pub(crate) writers: Vec<NodeNo>,
+}
+
+/// The policy of a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Conflicts {
+    Siblings,
+    Lww,
+    Linearizable,
 }
 
 /// An option of the ring changes that have this `at_ms`. Without such a change it does nothing.
@@ -106,6 +133,14 @@ impl Extras {
                 return Err("`registers` needs 1 to 16 clients, 1 to 64 keys and a pause".into());
             } else if plan.settings.requests_in_flight_max.is_some() {
                 return Err("`registers` cannot go with `requests_in_flight_max`".into());
+            }
+        }
+        for Creation { bucket, node, writers, .. } in &self.creations {
+            writers.iter().chain([node]).try_for_each(|node| plan.check_node(*node))?;
+            if *bucket == 0 || plan.settings.requests_in_flight_max.is_some() {
+                return Err(
+                    "`creations` needs buckets from 1, and no `requests_in_flight_max`".into()
+                );
             }
         }
         if let Some(seconds) = self.autojoin_s {

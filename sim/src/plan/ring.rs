@@ -85,7 +85,7 @@ impl Plan {
     }
 
     /// The storage nodes after the first `count` changes.
-    pub(super) fn owners_after(&self, count: usize) -> Vec<NodeNo> {
+    pub(crate) fn owners_after(&self, count: usize) -> Vec<NodeNo> {
         let mut owners = self.owners();
         for change in &self.changes[..count] {
             owners.retain(|node| !change.leaving().any(|leaving| leaving == node));

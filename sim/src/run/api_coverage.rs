@@ -49,6 +49,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("GET /v1/cluster/where/{bucket}/{key}", REPORT),
     ("GET /v1/cluster/work", REPORT),
     ("GET /v1/buckets timeout_ms", "the count runs with the default, and may become an estimate"),
+    ("GET /v1/policies", REPORT),
     ("GET /v1/export", BACKUP),
     ("POST /v1/admin/compact", "nodes begin the same work by themselves"),
     ("POST /v1/admin/import", BACKUP),
@@ -121,6 +122,7 @@ fn features(plan: &Scenario) -> BTreeSet<String> {
     let mut found: BTreeSet<String> = words.map(str::to_owned).collect();
     found.extend(["stops"].iter().zip(&plan.extras.stops).map(|(word, _)| (*word).to_owned()));
     found.extend(plan.extras.registers.map(|_| "registers".to_owned()));
+    found.extend(plan.extras.creations.first().map(|_| "creations".to_owned()));
     let snapshots = plan.faults.iter().filter(|fault| fault.what.name() == "restored_snapshot");
     found.extend(snapshots.map(|_| "snapshot".to_owned()));
     for op in &plan.operations {

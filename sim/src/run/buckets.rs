@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::cluster::Cluster;
 use super::encryption::{Caller, client};
+use super::policies;
 use crate::dice::Dice;
 use crate::observed::operator::BucketProbe;
 use crate::plan::Scenario;
@@ -82,10 +83,13 @@ async fn ask_all(
 ) -> Option<BucketProbe> {
     // Faults write to buckets of their own.
     buckets.extend(count(client).await?.into_keys());
-    buckets.retain(|bucket| Some(&**bucket) != unlisted);
+    // A creation may still be open, and `oracle::policies` judges those buckets.
+    let is_listed =
+        |bucket: &str| Some(bucket) != unlisted && !bucket.starts_with(policies::PREFIX);
+    buckets.retain(|bucket| is_listed(bucket));
     let before = sizes(client, &buckets).await?;
     let mut counted = count(client).await?;
-    counted.retain(|bucket, _| Some(&**bucket) != unlisted);
+    counted.retain(|bucket, _| is_listed(bucket));
     let query = [("prefix", &*prefix), ("keys_only", "true"), ("limit", limit)];
     let mut listed = Vec::new();
     for item in items(client, &bucket_target(&bucket, &query)).await? {

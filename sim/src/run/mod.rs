@@ -42,6 +42,7 @@ mod observe;
 mod operator;
 mod outsiders;
 mod pipeline;
+mod policies;
 mod probes;
 mod processes;
 mod recorder;

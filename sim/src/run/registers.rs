@@ -137,7 +137,7 @@ impl Workload {
 }
 
 /// Runs `work` as the process of `machine`.
-fn start<T: Send + 'static>(
+pub(super) fn start<T: Send + 'static>(
     machine: MachineId,
     work: impl Future<Output = T> + Send + 'static,
 ) -> oneshot::Receiver<T> {

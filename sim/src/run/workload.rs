@@ -12,7 +12,7 @@ use super::nodes::Abilities;
 use super::processes::Processes;
 use super::recorder::Recorder;
 use super::ring::Changes;
-use super::{Driven, buckets, budget, client, extras, film, outsiders, registers};
+use super::{Driven, buckets, budget, client, extras, film, outsiders, policies, registers};
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
@@ -36,6 +36,7 @@ pub(super) struct Workload {
     rings: Vec<Ring>,
     buckets: Option<BucketProbe>,
     registers: Option<registers::Workload>,
+    policies: Option<policies::Workload>,
     /// Sentences about what an operator found wrong.
     wrong: Vec<String>,
 }
@@ -62,6 +63,7 @@ impl Workload {
             healed: Healed::default(),
             buckets: None,
             registers: None,
+            policies: None,
             rings: Vec::new(),
             wrong: Vec::new(),
         }
@@ -88,6 +90,7 @@ impl run::Workload for Workload {
 
     fn begin(&mut self, start_ns: u64) {
         self.registers.iter_mut().for_each(|registers| registers.begin(start_ns));
+        self.policies = policies::Workload::begin(&self.cluster, start_ns);
         let Self { plan, cluster, recorder, abilities, .. } = self;
         extras::start(cluster, start_ns);
         self.clients = Some(client::start_all(plan, cluster, recorder, start_ns));
@@ -107,6 +110,9 @@ impl run::Workload for Workload {
         if let Some(registers) = &mut self.registers {
             registers.join().await;
         }
+        if let Some(policies) = &mut self.policies {
+            policies.join().await;
+        }
         cluster.upgrade().await;
         stuck.extend(self.late.take());
         self.healed = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck).await;
@@ -118,6 +124,9 @@ impl run::Workload for Workload {
             self.buckets = buckets::probe(plan, cluster).await;
             self.wrong = self.faults.check_snapshots().await;
             self.wrong.extend(outsiders::let_in(plan, cluster).await);
+        }
+        if let Some(policies) = self.policies.as_mut().filter(|_| stuck.is_empty()) {
+            policies.finish().await;
         }
         stuck
     }
@@ -134,6 +143,7 @@ impl run::Workload for Workload {
             wrong,
             buckets,
             registers,
+            policies,
             ..
         } = self;
         let evidence = Evidence {
@@ -152,6 +162,7 @@ impl run::Workload for Workload {
         let mut evidence = Observed::from(evidence);
         evidence.operator.buckets = buckets;
         evidence.registers = registers.map(registers::Workload::evidence).unwrap_or_default();
+        evidence.policies = policies.map(policies::Workload::evidence).unwrap_or_default();
         Driven {
             evidence,
             stuck: Vec::new(),

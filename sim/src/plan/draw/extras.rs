@@ -5,7 +5,7 @@ use super::super::access::Access;
 use super::super::extras::{Adjustment, ChangeOption, Extras, Registers, Stop};
 use super::super::{At, Fault, FaultKind, Level, NodePlan, Plan, RingChange};
 use super::size::Size;
-use super::{FAULTS_MS, Shape, dead_ends, draw_shape, draw_sized};
+use super::{FAULTS_MS, Shape, creations, dead_ends, draw_shape, draw_sized};
 use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 
@@ -47,15 +47,17 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         add_rejoin(dice, plan);
     }
     let access = draw_access(dice, plan);
+    let stops = draw_stops(dice, plan, access);
     Extras {
         access,
         autojoin_s: autojoins.then(|| die.within(2, 6)),
         change_options,
         creation_clients: draw_creation_clients(dice, plan),
+        creations: creations::draw(dice, plan, &stops),
         global_clients: draw_global_clients(dice, plan),
         prefix_listings: dice.stream("prefix listings", 0, 0).chance(50),
         registers: draw_registers(dice, plan),
-        stops: draw_stops(dice, plan, access),
+        stops,
     }
 }
 
