@@ -39,12 +39,13 @@ impl FormatLevel {
     /// Peers may send the requests of `rpc::message::extension`.
     #[doc(hidden)]
     pub const EXTENSIONS: Self = Self(2);
-    /// Bucket policies are cluster state, and commands for registers carry their sender's clock.
+    /// A ring may have a [catalog](super::catalog) of bucket policies, and commands for registers
+    /// carry their sender's clock.
     #[doc(hidden)]
-    pub const POLICIES: Self = Self(3);
+    pub const CATALOG: Self = Self(3);
     /// The level of this program.
     #[doc(hidden)]
-    pub const CURRENT: Self = Self::POLICIES;
+    pub const CURRENT: Self = Self::CATALOG;
 
     /// Returns a process nonce that announces this level.
     #[doc(hidden)]

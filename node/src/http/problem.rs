@@ -112,9 +112,10 @@ impl Problem {
     /// 501: the request has a condition, such as `If-Match`.
     pub fn conditional(header: &HeaderName) -> Self {
         let detail = format!(
-            "{header} works only for a key in a bucket with `conflicts: linearizable`, and in a \
-             batch only as a field of an operation: elsewhere, send the Causal-Context of your \
-             read to replace what you read; that does not keep other writers out"
+            "{header} works only for a key in a bucket with `conflicts: linearizable`, which \
+             `starling bucket create` makes, and in a batch only as a field of an operation: \
+             elsewhere, send the Causal-Context of your read to replace what you read; that does \
+             not keep other writers out"
         );
         Self::new(StatusCode::NOT_IMPLEMENTED, "no-conditions", detail)
     }

@@ -18,8 +18,10 @@ use std::time::Duration;
 use super::calls::{self, Distance};
 use super::gossip::Gossip;
 use super::ring::first_holdings;
+use super::ring::following::fetch_ring;
 use super::ring::outdated::Outdated;
 use crate::config::{self, Config};
+use crate::domain::catalog::Catalog;
 use crate::domain::membership::MemberInfo;
 use crate::domain::recovery::Evidence;
 use crate::domain::ring::handover::Role;
@@ -27,7 +29,6 @@ use crate::domain::ring::vote::Acceptor;
 use crate::domain::ring::{Member, Ring, RingError, RingNumber, RingRecord};
 use crate::rpc::Peers;
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::ring::GetRing;
 use crate::runtime::{event, time};
 use crate::storage::ring_file::{self, RingState};
 use crate::storage::{Engine, OpenError};
@@ -107,6 +108,11 @@ pub async fn recorded_ring(config: &Config) -> Result<Option<RingState>, Foundin
     Err(FoundingError::OtherRing { folder, changes: changes.join(". ") })
 }
 
+/// Reads the catalog of the ring in the data folder.
+pub(crate) async fn recorded_catalog(config: &Config) -> Result<Catalog, FoundingError> {
+    ring_file::load_catalog(&config.data).await.map_err(FoundingError::Unreadable)
+}
+
 /// Names of the nodes that begin the cluster, sorted. Empty: this node joins one that exists.
 fn founders(config: &Config) -> Vec<String> {
     let listed = config.members.iter().filter(|member| member.vnodes > 0);
@@ -128,13 +134,12 @@ pub async fn find_ring(
     recorded: Option<RingState>,
 ) -> Result<RingState, FoundingError> {
     let folder = engine.identity().node;
-    let (record, before) = match recorded {
-        Some(state) if state.folder == folder => {
-            return review(config, engine, state).await.map_err(FoundingError::Write);
-        }
+    let ((record, catalog), before) = match recorded {
+        Some(state) if state.folder == folder => return review(config, engine, state).await,
         // The folder is an older copy. Others may have a later ring, and hold what it held.
         Some(RingState { record, holdings, .. }) => {
-            (newer_ring(gossip, peers, record.number).await.unwrap_or(record), holdings)
+            let catalog = recorded_catalog(config).await?;
+            (newer_ring(gossip, peers, record.number).await.unwrap_or((record, catalog)), holdings)
         }
         None => {
             engine.note_evidence(Evidence::NoRing);
@@ -147,7 +152,7 @@ pub async fn find_ring(
     let holdings = first_holdings(&ring, ring.index_of(&config.node), before);
     let acceptor = Acceptor::default();
     let state = RingState { folder, record: ring.record().clone(), acceptor, holdings };
-    ring_file::save(&config.data, &state).await.map_err(FoundingError::Write)?;
+    ring_file::save_with(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
     for (partition, holding) in (0..).zip(&state.holdings).filter(|_| event::ARE_READ) {
         if holding.role == Role::Released {
             event::note("replica_outdated", partition, 0);
@@ -165,14 +170,16 @@ async fn review(
     config: &Config,
     engine: &Engine,
     mut state: RingState,
-) -> std::io::Result<RingState> {
+) -> Result<RingState, FoundingError> {
     let ring = Ring::new(state.record.clone());
     let holdings = (0..).zip(state.holdings.iter().copied());
     let place = (&ring, ring.index_of(&config.node));
-    let outdated = Outdated::find(engine, place, holdings, false).await?;
+    let outdated =
+        Outdated::find(engine, place, holdings, false).await.map_err(FoundingError::Write)?;
     if !outdated.is_empty() {
         (0..).zip(&mut state.holdings).for_each(|(at, holding)| outdated.apply(at, holding));
-        ring_file::save(&config.data, &state).await?;
+        let catalog = recorded_catalog(config).await?;
+        ring_file::save_with(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
         outdated.note_released();
     }
     Ok(state)
@@ -183,11 +190,15 @@ async fn first_ring(
     config: &Config,
     gossip: &Gossip,
     peers: &Peers,
-) -> Result<RingRecord, FoundingError> {
+) -> Result<(RingRecord, Catalog), FoundingError> {
     let listed: Vec<Member> = config.members.iter().map(listed).collect();
     let n = usize::from(config.replication.n);
     let mut founders = config.founders.clone();
     founders.sort();
+    let found = |members: &[Member]| {
+        let ring = Ring::build(members, config.ring.partitions, n)?;
+        Ok((ring.record().clone(), Catalog::default()))
+    };
     loop {
         // With a list of members, every node builds the same first ring.
         let known = if listed.is_empty() { RingNumber::default() } else { RingNumber::FIRST };
@@ -195,7 +206,7 @@ async fn first_ring(
             return Ok(record);
         }
         if !listed.is_empty() {
-            return Ok(Ring::build(&listed, config.ring.partitions, n)?.record().clone());
+            return found(&listed);
         }
         let is_first = founders.first() == Some(&config.node);
         let others: Vec<&str> =
@@ -204,7 +215,7 @@ async fn first_ring(
             if gossip.have_no_ring(&others) {
                 let heard = gossip.heard(&founders).await;
                 let members: Vec<Member> = heard.iter().map(founder).collect();
-                return Ok(Ring::build(&members, config.ring.partitions, n)?.record().clone());
+                return found(&members);
             }
             gossip.ask_for_ring(&others).await;
         }
@@ -214,7 +225,11 @@ async fn first_ring(
 
 /// Gets a ring later than `known` from a member that has the newest one, and waits for one that is
 /// still starting. `None`: no process was heard that has such a ring.
-async fn newer_ring(gossip: &Gossip, peers: &Peers, known: RingNumber) -> Option<RingRecord> {
+async fn newer_ring(
+    gossip: &Gossip,
+    peers: &Peers,
+    known: RingNumber,
+) -> Option<(RingRecord, Catalog)> {
     let mut turn = 0;
     loop {
         let (number, mut names) = gossip.ring_sources();
@@ -232,8 +247,8 @@ async fn newer_ring(gossip: &Gossip, peers: &Peers, known: RingNumber) -> Option
         let peer = peers.connect(&name, &address);
         peer.set_address(&address);
         let deadline = calls::peer_deadline(&peer, Distance::Remote, ANSWER_WITHIN);
-        match calls::call(&peer, RequestHead { request_id: 0, deadline }, &GetRing).await {
-            Ok(record) => return Some(*record),
+        match fetch_ring(&peer, RequestHead { request_id: 0, deadline }).await {
+            Ok(ring) => return Some(ring),
             Err(error) => {
                 tracing::debug!(from = %name, %error, "cannot get the ring: trying again");
                 time::sleep(LOOK_EVERY).await;

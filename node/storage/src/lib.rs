@@ -67,6 +67,7 @@ mod local_copy;
 pub mod log;
 mod manifest;
 mod opening;
+mod policies_file;
 #[doc(hidden)]
 pub mod quarantine;
 mod reclaim;

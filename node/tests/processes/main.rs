@@ -30,6 +30,7 @@ mod load;
 mod manual;
 mod page;
 mod paths;
+mod policies;
 mod ports;
 mod prometheus;
 mod recovery;

@@ -87,7 +87,8 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         let (until_ns, reason) = promise_ends(evidence, key).unwrap_or((u64::MAX, ""));
         let restart =
             first_put_after_loss(evidence, key, &requests).filter(|_| until_ns < u64::MAX);
-        let restart = restart.filter(|_| !lifetimes.has_clock_fault() && !evidence.registers.has_etags_ahead);
+        let restart =
+            restart.filter(|_| !lifetimes.has_clock_fault() && !evidence.registers.has_etags_ahead);
         let restart_ns = restart.map_or(u64::MAX, |place| requests[place].end_ns);
         let is_exempt = |one: &&&Request| {
             one.end_ns >= until_ns && one.start_ns <= restart_ns && response(one.got).is_some()
@@ -219,7 +220,7 @@ fn response(got: Got) -> Option<Response> {
 
 /// What `request` leaves if it takes effect. Without a response, its ETag is the first that any
 /// client has seen with its value: a later one comes from a renewal of that.
-fn written(request: &Request, requests: &[&Request]) -> Option<Version> {
+pub(super) fn written(request: &Request, requests: &[&Request]) -> Option<Version> {
     let (value, after) = match request.asked {
         Asked::Put(_, value) => (value, 0),
         Asked::Renew(version) => (version.value, version.etag),

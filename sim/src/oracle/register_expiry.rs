@@ -13,7 +13,7 @@
 
 use super::availability::health::Faults;
 use super::clocks::Clocks;
-use super::linearizable::{SKEW_NS, told};
+use super::linearizable::{SKEW_NS, told, written};
 use super::{Check, Ledger};
 use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
@@ -132,8 +132,12 @@ impl<'a> Lifetimes<'a> {
             let is_exempt = first.is_some_and(|first| !self.has_ended(write, ttl_ns, first));
             found.count(EXPIRY, is_exempt.then_some("clock-skew"));
             let is_late = |later: &&Request| {
+                // After a majority has lost its data, another value may get the same ETag.
+                let is_own =
+                    later.end_ns < lost_ns || later.got == Got::Value(written(write, requests));
                 let is_blocked = || later.end_ns < lost_ns && is_blocked_by(etag, later, requests);
-                (meets(later) == Some(etag) || is_blocked()) && self.has_ended(write, ttl_ns, later)
+                (meets(later) == Some(etag) && is_own || is_blocked())
+                    && self.has_ended(write, ttl_ns, later)
             };
             if let Some(place) = requests.iter().position(is_late) {
                 let text = format!("#{place} finds a value that has expired");

@@ -49,6 +49,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("GET /v1/cluster/where/{bucket}/{key}", REPORT),
     ("GET /v1/cluster/work", REPORT),
     ("GET /v1/buckets timeout_ms", "the count runs with the default, and may become an estimate"),
+    ("GET /v1/policies", REPORT),
     ("GET /v1/export range", BACKUP),
     ("GET /v1/export timeout_ms", SAME),
     ("POST /v1/admin/compact", "nodes begin the same work by themselves"),
@@ -127,6 +128,7 @@ fn features(plan: &Scenario) -> BTreeSet<String> {
     found.extend(["stops"].iter().zip(&plan.extras.stops).map(|(word, _)| (*word).to_owned()));
     found.extend(plan.extras.registers.map(|_| "registers".to_owned()));
     found.extend(plan.extras.registers.and_then(|one| one.bulk).map(|_| "bulk".to_owned()));
+    found.extend(plan.extras.creations.first().map(|_| "creations".to_owned()));
     let snapshots = plan.faults.iter().filter(|fault| fault.what.name() == "restored_snapshot");
     found.extend(snapshots.map(|_| "snapshot".to_owned()));
     for op in &plan.operations {

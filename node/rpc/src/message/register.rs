@@ -71,7 +71,7 @@ pub struct Propose {
     pub key: Key,
     /// The command.
     pub command: Command,
-    /// `None`: the sender or the receiver is below [`FormatLevel::POLICIES`].
+    /// `None`: the sender or the receiver is below [`FormatLevel::CATALOG`].
     pub clock: Option<SenderClock>,
 }
 
@@ -314,7 +314,7 @@ impl Call for Propose {
     }
 
     fn level(&self) -> FormatLevel {
-        if self.clock.is_some() { FormatLevel::POLICIES } else { FormatLevel::EXTENSIONS }
+        if self.clock.is_some() { FormatLevel::CATALOG } else { FormatLevel::EXTENSIONS }
     }
 }
 

@@ -74,7 +74,8 @@ impl Coordinator {
     ) -> Result<Outcome, Refusal> {
         let strict = |level| Wanted { level, sloppy: false, datacenter: None };
         let policies = &self.replica.rules().policies;
-        let policy = policies.of(key.bucket());
+        let entered = self.replica.policies().enter_plain(key.bucket())?;
+        let policy = entered.merge_rule();
         let mut current = self.read(head, key, strict(r)).await?;
         if current.is_none() && policy == Policy::LastWrite && self.are_homes_live(key) {
             // One replica may not have collected a tombstone yet, which would beat the old stamp.
@@ -93,6 +94,7 @@ impl Coordinator {
             self.metrics.writes.increment();
             object.protect_replaced(policies.pruning(), Some(&current), None);
         }
+        self.replica.policies().confirm(key.bucket(), entered)?;
         let context = object.context().clone();
         let written =
             Written { object: Arc::new(object), context, own: OwnCopy::Nothing, forwarded: None };

@@ -52,6 +52,6 @@ impl Coordinator {
 
     /// The names of the linearizable buckets.
     pub(super) fn linearizable_buckets(&self) -> Vec<String> {
-        self.replica.rules().policies.linearizable().iter().cloned().collect()
+        self.replica.policies().catalog().linearizable().into_iter().collect()
     }
 }

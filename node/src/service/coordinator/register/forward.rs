@@ -75,7 +75,7 @@ impl Coordinator {
                 return Outcome::Unavailable;
             }
         }
-        let call = if peer.level() >= Some(FormatLevel::POLICIES) {
+        let call = if peer.level() >= Some(FormatLevel::CATALOG) {
             peer.call(head, request)
         } else {
             peer.call(head, &Propose { clock: None, ..request.clone() })
