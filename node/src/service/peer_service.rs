@@ -24,6 +24,7 @@ use crate::domain::refusal::Refusal;
 use crate::rpc::identity::{PeerInfo, Sighting};
 use crate::rpc::message::catalog::{AskVoteWithCatalog, GetRingAndCatalog, Survey};
 use crate::rpc::message::extension::{Extension, GetCensus};
+use crate::rpc::message::floor::RaiseFloor;
 use crate::rpc::message::register::{GetStanding, Propose, Vote, Voted};
 use crate::rpc::message::ring::{GetRing, RingRequest};
 use crate::rpc::message::{
@@ -106,9 +107,10 @@ impl Handler for PeerService {
     ) -> Option<Handled> {
         // The fence applies as to any other request for the ring, or for a replica.
         let like = match request {
-            Extension::GetRing(_) | Extension::AskVote(_) | Extension::Survey(_) => {
-                Request::Ring(RingRequest::GetRing(GetRing))
-            }
+            Extension::GetRing(_)
+            | Extension::AskVote(_)
+            | Extension::Survey(_)
+            | Extension::RaiseFloor(_) => Request::Ring(RingRequest::GetRing(GetRing)),
             Extension::GetCensus(_)
             | Extension::Vote(_)
             | Extension::Propose(_)
@@ -136,6 +138,9 @@ impl Handler for PeerService {
             }
             Extension::GetStanding(request) => {
                 Handled::Now(Ok(GetStanding::respond(&replica.standings(&request))))
+            }
+            Extension::RaiseFloor(RaiseFloor(floor)) => {
+                later(async move { replica.raise_floor(floor).await }, RaiseFloor::respond)
             }
             Extension::GetRing(_) => {
                 let view = self.ring.view();
@@ -270,10 +275,6 @@ impl Handler for PeerService {
                 if let Some(partitions) = watermarks::requested(request_id) {
                     let marks = super::anti_entropy::watermarks::reply(&replica, partitions);
                     return Handled::Now(Ok(Reply::Report(marks)));
-                }
-                if let Some(floor) = crate::rpc::message::floor::requested(request_id) {
-                    let raise = async move { replica.raise_floor(floor).await };
-                    return later(raise, |()| Reply::Report(Vec::new()));
                 }
                 let observer = self.observer.clone();
                 later(async move { Ok(observer.encoded_report().await) }, Reply::Report)

@@ -175,7 +175,7 @@ fn nothing_is_called_complete_while_registers_lack_their_majority() {
         operator.run(&format!("backup b --retry-for 0 {last}"), 3, "incomplete");
         operator.run(&format!("backup c --r one {last}"), 0, "from one replica");
         let counts = operator.run(&format!("buckets --json --timeout-ms 2000 {last}"), 0, "");
-        let counted: Value = serde_json::from_str(&counts).unwrap();
+        let counted: Value = serde_json::from_str(counts.lines().next().unwrap()).unwrap();
         assert_eq!((&counted["name"], &counted["exact"]), (&json!("cas"), &json!(false)));
         shows(&cluster, 2, "/v1/cluster/overview", "n0 does not answer and n1 does not vote").await;
 

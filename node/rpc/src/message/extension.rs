@@ -8,6 +8,7 @@ use bytes::BufMut;
 
 use super::calls::decode_replica;
 use super::catalog::{AskVoteWithCatalog, GetRingAndCatalog, Survey};
+use super::floor::RaiseFloor;
 use super::register::{GetStanding, Propose, Vote};
 use super::{Call, Reply};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
@@ -22,6 +23,7 @@ const GET_CENSUS: u8 = FIRST_TAG;
 pub(super) const VOTE: u8 = FIRST_TAG + 1;
 pub(super) const PROPOSE: u8 = FIRST_TAG + 2;
 pub(super) const GET_STANDING: u8 = FIRST_TAG + 3;
+pub(super) const RAISE_FLOOR: u8 = FIRST_TAG + 4;
 pub(super) const GET_RING: u8 = FIRST_TAG + 8;
 pub(super) const ASK_VOTE: u8 = FIRST_TAG + 9;
 pub(super) const SURVEY: u8 = FIRST_TAG + 10;
@@ -35,6 +37,7 @@ pub enum Extension {
     Vote(Vote),
     Propose(Propose),
     GetStanding(GetStanding),
+    RaiseFloor(RaiseFloor),
     GetRing(GetRingAndCatalog),
     AskVote(AskVoteWithCatalog),
     Survey(Survey),
@@ -51,6 +54,7 @@ impl Extension {
             PROPOSE => Propose::decode(from).map(Self::Propose),
             PROPOSE_WITH_CLOCK => Propose::decode_with_clock(from).map(Self::Propose),
             GET_STANDING => GetStanding::decode(from).map(Self::GetStanding),
+            RAISE_FLOOR => RaiseFloor::decode(from).map(Self::RaiseFloor),
             GET_RING => Ok(Self::GetRing(GetRingAndCatalog)),
             ASK_VOTE => AskVoteWithCatalog::decode(from).map(Self::AskVote),
             SURVEY => Survey::decode(from).map(Self::Survey),

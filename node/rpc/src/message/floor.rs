@@ -1,28 +1,57 @@
 //! The request to raise a node's floor: the round up to which it refuses the ballots of registers.
-//!
-//! It is a [`GetReport`](super::GetReport) whose request id holds the floor. So a release that does
-//! not know it answers with a pong. The reply is empty, and says that the floor is durable. A lost
-//! one is repeated with its import.
-//!
-//! ```text
-//! request id   "f" (1) | floor (7)
-//! ```
 
-use super::RequestHead;
-use starling_runtime::time::Instant;
+use bytes::BufMut;
 
-const PREFIX: u64 = b'f' as u64;
-const FLOOR_BITS: u32 = 56;
-const FLOOR_MAX: u64 = (1 << FLOOR_BITS) - 1;
+use super::extension::RAISE_FLOOR;
+use super::{Call, Reply};
+use starling_domain::codec::{DecodeError, Decoder, Encode};
+use starling_domain::formats::FormatLevel;
 
-/// The head of the request for `floor`.
-#[doc(hidden)]
-pub fn head(floor: u64, deadline: Instant) -> RequestHead {
-    RequestHead { request_id: PREFIX << FLOOR_BITS | floor.min(FLOOR_MAX), deadline }
+/// Asks a node to raise its floor. The reply says that this is durable. A lost one is repeated with
+/// its import.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaiseFloor(pub u64);
+
+impl RaiseFloor {
+    pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        from.varint("floor").map(Self)
+    }
+
+    /// Encodes the response.
+    pub fn respond((): ()) -> Reply {
+        Reply::Report(Vec::new())
+    }
 }
 
-/// The floor that a request id holds; `None`: it is of another request.
-#[doc(hidden)]
-pub fn requested(request_id: u64) -> Option<u64> {
-    (request_id >> FLOOR_BITS == PREFIX).then_some(request_id & FLOOR_MAX)
+impl Call for RaiseFloor {
+    type Reply = ();
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.put_u8(RAISE_FLOOR);
+        out.put_varint(self.0);
+    }
+
+    fn reply(from: Reply) -> Option<()> {
+        (from == Self::respond(())).then_some(())
+    }
+
+    fn level(&self) -> FormatLevel {
+        FormatLevel::CATALOG
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::extension::Extension;
+    use super::*;
+
+    #[test]
+    fn floor_crosses_the_wire() {
+        let mut bytes = Vec::new();
+        RaiseFloor(300).encode(&mut bytes);
+        assert_eq!(bytes, [132, 172, 2]);
+        let arrived = Extension::decode(&mut Decoder::new(&bytes));
+        assert_eq!(arrived, Ok(Extension::RaiseFloor(RaiseFloor(300))));
+        assert_eq!([RaiseFloor::respond(()), Reply::Pong].map(RaiseFloor::reply), [Some(()), None]);
+    }
 }

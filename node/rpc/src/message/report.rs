@@ -46,9 +46,7 @@ impl Call for GetReport {
 
 /// Tells a request for a report from a ping.
 pub(super) fn or_report(request: Request, request_id: u64) -> Request {
-    let is_report = request_id == REQUEST_ID
-        || super::watermarks::requested(request_id).is_some()
-        || super::floor::requested(request_id).is_some();
+    let is_report = request_id == REQUEST_ID || super::watermarks::requested(request_id).is_some();
     if request == Request::Ping(Ping) && is_report {
         return Request::GetReport(GetReport);
     }

@@ -10,13 +10,15 @@ use std::collections::BTreeSet;
 use futures_util::StreamExt;
 
 use super::Coordinator;
+use crate::domain::formats::FormatLevel;
 use crate::domain::quorum::Slots;
 use crate::domain::refusal::Refusal;
 use crate::domain::register::tally::{is_quorum, majorities};
 use crate::domain::restore;
 use crate::domain::ring::{NodeIndex, PartitionId};
+use crate::rpc::message::RequestHead;
+use crate::rpc::message::floor::RaiseFloor;
 use crate::rpc::message::register::GetStanding;
-use crate::rpc::message::{GetReport, RequestHead, floor};
 use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
@@ -42,7 +44,6 @@ impl Coordinator {
             return Ok(true);
         }
         let nodes = view.owners().into_iter().filter(|node| !view.is_down(*node));
-        let head = floor::head(floor, head.deadline);
         let mut asked =
             calls::fan_out(nodes.map(|node| self.raise_at(&view, node, head, floor)).collect());
         let (mut raised, mut responded) = (BTreeSet::new(), BTreeSet::new());
@@ -74,9 +75,11 @@ impl Coordinator {
         floor: u64,
     ) -> (NodeIndex, Raise) {
         let raise = match view.peer(node) {
-            Some(peer) => match calls::call(peer, head, &GetReport).await {
-                Ok(Some(_)) => Raise::Durable,
-                Ok(None) => Raise::Unknown,
+            Some(peer) => match calls::call(peer, head, &RaiseFloor(floor)).await {
+                Ok(()) => Raise::Durable,
+                Err(_) if peer.level().is_some_and(|level| level < FormatLevel::CATALOG) => {
+                    Raise::Unknown
+                }
                 Err(_) => Raise::Failed,
             },
             None => match time::timeout_at(head.deadline, self.replica.raise_floor(floor)).await {

@@ -65,9 +65,10 @@ impl Coordinator {
             calls::connect(peer, deadline.min(head.deadline)).await;
         }
         if !request.command.is_repeatable() && !view.is_far(node) {
+            // Some ids would make the ping a request for a report.
             let responds = tokio::select! {
                 biased;
-                pong = peer.call(head, &Ping) => pong.is_ok(),
+                pong = peer.call(RequestHead { request_id: 0, ..head }, &Ping) => pong.is_ok(),
                 () = self.silence(node, peer, timeout) => false,
             };
             if !responds {
