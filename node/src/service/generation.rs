@@ -66,7 +66,8 @@ impl Generation {
         Self::start_with(engine, gossip, raise_every, None)
     }
 
-    /// [`start`](Self::start) for a node whose ring `keeper` keeps. That node follows rivals itself.
+    /// [`start`](Self::start) for a node whose ring `keeper` keeps. That node follows rivals
+    /// itself.
     pub(crate) fn start_with(
         engine: Engine,
         gossip: Gossip,

@@ -78,7 +78,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("linearizability/sync-before-register-vote", 100),
     ("lost-write", 94),
     ("lost-write/fallback-actor", 100),
-    ("lost-write/hand-off-before-delete", 0),
+    ("lost-write/hand-off-before-delete", 100),
     ("lost-write/live-value-collected", 100),
     ("lost-write/new-actor-after-loss", 100),
     ("lost-write/new-write-wins", 100),

@@ -25,7 +25,8 @@
 //! - A holder hands a replica on only after the node before it knows that it was taken. So the
 //!   question always finds a node that knows the answer.
 //! - A node whose folder is an older copy asks all nodes that may hold its replicas now. It serves
-//!   again only if none does. It asks the receiver last, since the replica may move there meanwhile.
+//!   again only if none does. It asks the receiver last, since the replica may move there
+//!   meanwhile.
 //! - A receiver that lost its disk cannot know. Then the holder before it serves again, and its
 //!   copy counts as unverified until it was compared with the other replicas.
 //!
