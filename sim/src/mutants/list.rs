@@ -392,6 +392,7 @@ const REGISTERS: &[Bug] = &[
     ),
     ("any-command-is-sent-twice", "a write without an ETag goes to a second proposer too"),
     ("lost-command-gets-412", "a command whose first proposer was lost may get 412"),
+    ("floor-needs-a-disk", "a proposer with a full disk gives out ETags below an imported one"),
     ("collected-ballots-are-forgotten", "an acceptor has no floor"),
     ("promises-stay-for-ever", "a register that has only a promise is never collected"),
     ("expiry-of-a-register-is-not-written", "each node hides an expired register by its own clock"),

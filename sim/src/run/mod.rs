@@ -132,9 +132,9 @@ pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
 pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boot>) -> Ended {
     let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling)) };
     let mut plan = Scenario::from(plan.plan.clone());
-    // A restart may be a downgrade, and the last release cannot read renewals.
+    // A restart may be a downgrade, and c791a8d cannot read renewals.
     plan.operations.retain(|operation| !operation.is_renewal());
-    // The last release loses keys when several directories are restored.
+    // c791a8d loses keys when several directories are restored.
     plan.faults.retain(|fault| !matches!(fault.what, FaultKind::ClusterRestore { .. }));
     execute(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))))
 }

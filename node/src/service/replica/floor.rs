@@ -1,14 +1,21 @@
 //! Raises the floor of this node's registers for a restore or an import.
 
+use std::sync::atomic::Ordering;
+
 use super::Replica;
 use crate::domain::refusal::Refusal;
+use crate::runtime::mutant;
 
 impl Replica {
     /// Refuses all ballots up to the round `floor` from now on, also after a restart.
     ///
     /// # Errors
-    /// [`Refusal::Storage`]; the floor is as before.
+    /// [`Refusal::Storage`]; the floor holds until a restart.
     pub(in crate::service) async fn raise_floor(&self, floor: u64) -> Result<(), Refusal> {
+        // A proposer with a full disk must not go on with a ballot below it.
+        if !mutant("floor-needs-a-disk") {
+            self.voting.unsaved_floor.fetch_max(floor, Ordering::AcqRel);
+        }
         if self.engine.registers().floor >= floor {
             return Ok(());
         }

@@ -40,6 +40,8 @@ pub(super) struct Voting {
     batches: Vec<AtomicU64>,
     expired: Mutex<BTreeSet<Key>>,
     changed: Notify,
+    /// The highest floor that an import has asked for, whether the file has it or not.
+    pub(super) unsaved_floor: AtomicU64,
 }
 
 /// Counts of [moments](Moment), by partition.
@@ -60,6 +62,7 @@ impl Voting {
             batches: (0..KEY_LOCKS).map(|_| AtomicU64::new(0)).collect(),
             expired: Mutex::default(),
             changed: Notify::new(),
+            unsaved_floor: AtomicU64::new(0),
         }
     }
 
@@ -116,7 +119,10 @@ impl Replica {
 
     /// The highest round that was collected here.
     pub(in crate::service) fn floor(&self) -> u64 {
-        if mutant("collected-ballots-are-forgotten") { 0 } else { self.engine.registers().floor }
+        if mutant("collected-ballots-are-forgotten") {
+            return 0;
+        }
+        self.engine.registers().floor.max(self.voting.unsaved_floor.load(Ordering::Acquire))
     }
 
     /// True if `partition` has to recover its votes.
