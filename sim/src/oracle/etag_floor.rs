@@ -63,3 +63,57 @@ fn etag_of(request: &Request) -> Option<u64> {
         Got::Unmet | Got::Failed(_) | Got::Unknown(_) => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::{Disturbance, Effect};
+    use crate::machine::{ClientNo, NodeNo};
+    use crate::observed::registers::{Asked, If};
+
+    /// One write gets the ETag 10, from 100 to 200 ns. A replica may lose its data unnoticed.
+    fn passes(floor: Floor, lost_ns: Option<u64>) -> bool {
+        let mut evidence = Observed::default();
+        evidence.registers.requests = vec![Request {
+            client: ClientNo(1),
+            node: NodeNo(1),
+            key: 0,
+            asked: Asked::Put(If::Always, 1),
+            ttl_ns: None,
+            is_long: false,
+            got: Got::Written(Some(10)),
+            start_ns: 100,
+            end_ns: 200,
+        }];
+        (evidence.registers.floors, evidence.registers.replicas) = (vec![floor], 3);
+        let fault = Effect::SilentLoss.on(NodeNo(1));
+        let loss = lost_ns.map(|end_ns| Disturbance { fault, start_ns: 0, end_ns });
+        evidence.disturbances.extend(loss);
+        let mut found = Ledger::default();
+        check(&evidence, &mut found);
+        found.violations.is_empty()
+    }
+
+    #[test]
+    fn an_export_covers_the_etags_before_it() {
+        for (etag, start_ns, expected) in [(10, 201, true), (9, 201, false), (9, 200, true)] {
+            let floor = Floor::Exported { key: 0, etag, start_ns, end_ns: 300 };
+            assert_eq!(passes(floor, None), expected, "{floor:?}");
+        }
+    }
+
+    #[test]
+    fn writes_after_an_import_are_above_it_until_data_is_lost() {
+        for (etag, written, end_ns, lost_ns, expected) in [
+            (9, Some(10), 99, None, true),
+            (9, Some(9), 99, None, false),
+            (10, None, 99, None, false),
+            (10, None, 100, None, true),
+            (10, None, 99, Some(200), true),
+            (10, None, 99, Some(201), false),
+        ] {
+            let floor = Floor::Imported { key: 1, etag, written, end_ns };
+            assert_eq!(passes(floor, lost_ns), expected, "{floor:?} {lost_ns:?}");
+        }
+    }
+}

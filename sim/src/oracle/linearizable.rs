@@ -439,4 +439,18 @@ mod tests {
             assert_eq!(passes(&evidence), expected, "{first:?} {steps:?}");
         }
     }
+
+    #[test]
+    fn etags_ahead_of_the_clocks_exempt_a_key_only_after_its_loss() {
+        let steps = [put(If::Always, 1, 10), put(If::Always, 2, 11), MISSING];
+        for (lost_s, has_etags_ahead, expected) in
+            [(1, true, true), (1, false, false), (3, true, true), (4, true, false)]
+        {
+            let mut evidence = evidence(&steps);
+            evidence.registers.has_etags_ahead = has_etags_ahead;
+            let fault = Effect::SilentLoss.on(NodeNo(1));
+            evidence.disturbances.push(Disturbance { fault, start_ns: 0, end_ns: lost_s * SECOND });
+            assert_eq!(passes(&evidence), expected, "{lost_s} {has_etags_ahead}");
+        }
+    }
 }

@@ -249,4 +249,18 @@ mod tests {
             assert_eq!(end_ns, expected_ms * MS);
         }
     }
+
+    #[test]
+    fn after_a_loss_only_another_value_may_have_the_expired_etag() {
+        for (value, lost_ns, expected) in
+            [(2, 23_000 * MS + 1, true), (2, 23_000 * MS + 2, false), (1, 23_000 * MS + 1, false)]
+        {
+            let read = (Asked::Read, Got::Value(Some(Version { value, ..LEASE })));
+            let evidence = evidence(2, (1_000, -HOUR_MS), request(3, 23_000, read));
+            let (requests, mut found): (Vec<_>, _) =
+                (evidence.registers.requests.iter().collect(), Ledger::default());
+            Lifetimes::new(&evidence).check(&requests, lost_ns, &mut found);
+            assert_eq!(found.violations.is_empty(), expected, "{value} {lost_ns}");
+        }
+    }
 }

@@ -120,6 +120,8 @@ fn may_stop_says_yes_while_all_is_well() {
     assert_eq!(stopped(false, ring_at(9_999)), "violation");
     assert_eq!(stopped(false, ring_at(10_000)), "ring-change");
     assert_eq!(stopped(false, |run| run.operator.default_need = 3), "no-spare-replica");
+    assert_eq!(stopped(false, |run| run.registers.replicas = 2), "no-spare-replica");
+    assert_eq!(stopped(false, |run| run.registers.replicas = 3), "violation");
 }
 
 #[test]
