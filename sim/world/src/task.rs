@@ -47,6 +47,8 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    // Boxed, so that the executor's code is compiled once for each output, not for each future.
+    let future: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(future);
     JoinHandle(madsim::task::spawn(future))
 }
 

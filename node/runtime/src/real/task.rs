@@ -42,6 +42,8 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    // Boxed, so that the scheduler's code is compiled once for each output, not for each future.
+    let future: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(future);
     JoinHandle(tokio::task::spawn(future))
 }
 
@@ -60,6 +62,8 @@ pub fn spawn_if_running(future: impl Future<Output = ()> + Send + 'static) {
 pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Aborted> {
+    // Boxed for the same reason as in `spawn`.
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     tokio::task::spawn_blocking(work).await.map_err(|_| Aborted)
 }
 
