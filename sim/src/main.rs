@@ -7,11 +7,5 @@ use std::process::ExitCode;
 static ALLOCATOR: starling_world::allocator::Allocator = starling_world::allocator::Allocator;
 
 fn main() -> ExitCode {
-    if !cfg!(debug_assertions) {
-        eprintln!(
-            "warning: built without debug assertions, so runs do not check those of the node. \
-             Add `-C debug-assertions` to RUSTFLAGS"
-        );
-    }
     ExitCode::from(starling_sim::cli::main())
 }

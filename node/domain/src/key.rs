@@ -181,7 +181,7 @@ impl Key {
     /// buffer.
     #[doc(hidden)]
     pub fn with_raw(&self, raw: Bytes) -> Self {
-        debug_assert_eq!(self.raw, raw, "another key's raw form");
+        assert_eq!(self.raw, raw, "another key's raw form");
         Self { raw, ..*self }
     }
 

@@ -286,7 +286,7 @@ impl Object {
     }
 
     fn check(&self) {
-        debug_assert!(self.siblings.windows(2).all(|w| w[0].dot < w[1].dot), "unsorted {self:?}");
+        assert!(self.siblings.windows(2).all(|w| w[0].dot < w[1].dot), "unsorted {self:?}");
         assert!(
             self.siblings.iter().all(|s| self.context.contains(s.dot)),
             "sibling unknown to its context: {self:?}"

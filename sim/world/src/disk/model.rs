@@ -285,7 +285,7 @@ impl Disk {
             let changed = self.change(id, |file| {
                 fate = file.fail_sync(seq, forget, |_, part| failed.keeps(part));
             });
-            debug_assert!(changed.is_ok() || fate == Fate::default(), "a folder has no pages");
+            assert!(changed.is_ok() || fate == Fate::default(), "a folder has no pages");
             self.counters.lost_units += fate.lost;
             return Synced::Failed(os_error(errno::EIO), fate);
         }
