@@ -25,12 +25,12 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false
-      # `cargo sim` builds the simulator, and prints the plan of a seed.
-      - run: cargo sim plan 1 > /dev/null
+      # `cargo sim-fast` builds the simulator, and prints the plan of a seed.
+      - run: cargo sim-fast plan 1 > /dev/null
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: simulator
-          path: target/sim/sim/starling-sim
+          path: target/sim/sim-fast/starling-sim
           retention-days: 3
 
   sweep:

@@ -5,10 +5,10 @@
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo sim plan 1 > /dev/null
+RUN cargo sim-fast plan 1 > /dev/null
 
 FROM debian:bookworm-slim
-COPY --from=build /source/target/sim/sim/starling-sim /usr/bin/starling-sim
+COPY --from=build /source/target/sim/sim-fast/starling-sim /usr/bin/starling-sim
 COPY --from=build /source/seeds /work/seeds
 WORKDIR /work
 USER 10001:10001

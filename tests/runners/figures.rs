@@ -169,14 +169,14 @@ const MEASUREMENTS: &[Measurement] = &[
         ],
     },
     Measurement {
-        command: "sim replay tests/every-fault-on-five-nodes.json",
+        command: "sim-fast replay tests/every-fault-on-five-nodes.json",
         figures: &[plain(
             "simulator: simulated seconds per second, five nodes, one core",
             &["\ntime ", " at once:"],
         )],
     },
     Measurement {
-        command: "sim sweep --count 200 --base 1",
+        command: "sim-fast sweep --count 200 --base 1",
         figures: &[plain("simulator: seeds per second", &["\ntime ", " at once:", " to 1,"])],
     },
 ];
