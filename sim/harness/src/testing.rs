@@ -26,6 +26,20 @@ const STEP: &str = "STARLING_SIM_STEP";
 /// Stack of the thread that forks the runs. It parses and checks plans.
 const STACK_BYTES: usize = 16 << 20;
 
+/// The profile of the simulated build: quick to build, and quick enough to run. The packages that
+/// are not optimized run once in a process, or once in a run.
+const PROFILE: [&str; 9] = [
+    "opt-level=1",
+    "lto='off'",
+    "package.'*'.debug='line-tables-only'",
+    "package.'*'.incremental=false",
+    "package.clap_builder.opt-level=0",
+    "package.jiff.opt-level=0",
+    "package.starling-harness.opt-level=0",
+    "package.toml.opt-level=0",
+    "package.tracing-subscriber.opt-level=0",
+];
+
 /// One simulation test.
 #[derive(Clone, Copy, Debug)]
 pub struct Test {
@@ -88,7 +102,10 @@ impl Test {
         let folder = Path::new(metadata["target_directory"].as_str().unwrap_or("target"));
         let mut command = cargo();
         command.arg("test").args(selection).arg("--target-dir").arg(folder.join("sim"));
-        command.args(["--config", "profile.test.opt-level=1"]).env(STEP, "built");
+        command.env(STEP, "built");
+        for setting in PROFILE {
+            command.arg("--config").arg(format!("profile.test.{setting}"));
+        }
         // Cargo takes its flags from the first of these that is set.
         match (std::env::var("CARGO_ENCODED_RUSTFLAGS"), std::env::var("RUSTFLAGS")) {
             (Ok(flags), _) if !flags.is_empty() => {
