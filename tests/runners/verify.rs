@@ -8,11 +8,15 @@
 //! with `CI=true` it fails.
 #![expect(clippy::print_stdout, reason = "a command-line program")]
 
+mod background;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
+
+use background::Background;
 
 /// A step is stuck if it prints nothing and its processes hardly use the processor for this long. A
 /// step that works may be silent for longer.
@@ -34,6 +38,21 @@ struct Step {
     what: &'static str,
     cargo: Vec<String>,
     check: Check,
+}
+
+impl Step {
+    /// The command that builds for this step and runs nothing. `None` if it has nothing of its own
+    /// to build, or builds in the usual folder, whose lock other steps need.
+    fn build(&self) -> Option<Vec<String>> {
+        let is_elsewhere = |word: &String| word.contains("target-dir") || word == "programs";
+        let only_build = match self.cargo[0].as_str() {
+            "test" | "programs" => Some("--no-run".to_owned()),
+            "check" => None,
+            _ => return None,
+        };
+        let words = self.cargo.iter().cloned().chain(only_build).collect();
+        self.cargo.iter().any(is_elsewhere).then_some(words)
+    }
 }
 
 /// What a step needs to pass, besides exit status 0.
@@ -68,15 +87,21 @@ const NOT_IN_PRODUCTION: &[&str] = &[
 const STORE: &[&str] =
     &["starling-api", "starling-cryptography", "starling-domain", "starling-http1"];
 
-/// Options of the alias `cargo sim`, with another profile.
+/// Options of the alias `cargo sim`.
 const SIM: [&str; 6] = [
     "--config",
     "build.rustflags=['--cfg','madsim']",
     "--config",
     "build.target-dir='target/sim'",
     "--profile",
-    "sim-test",
+    "sim",
 ];
+
+/// Options for the crates that are no part of the workspace. They share their dependencies.
+const OUTSIDE: &str = "--config build.rustflags=['--cfg','fuzzing'] --target-dir target/outside";
+
+/// The step whose tests mostly wait for nodes. Later steps are built in the meantime.
+const BUILD_AHEAD_FROM: &str = "test";
 
 fn steps() -> Vec<Step> {
     let step = |name, what, words: &str, check| Step {
@@ -88,6 +113,11 @@ fn steps() -> Vec<Step> {
     let in_sim = |mut step: Step| {
         step.cargo.splice(1..1, SIM.map(str::to_owned));
         step
+    };
+    let outside = |name, what, folder: &str, options: &str| {
+        let words =
+            format!("check -q --manifest-path tests/{folder}/Cargo.toml {options} {OUTSIDE}");
+        step(name, what, &words, Check::Succeeds)
     };
     vec![
         step("format", "rustfmt", "fmt --all --check", Check::Succeeds),
@@ -146,6 +176,9 @@ fn steps() -> Vec<Step> {
             "programs -p sqlite-example",
             Check::CountsTests,
         ),
+        outside("fuzz", "the fuzz targets compile", "fuzz", "--no-default-features"),
+        outside("engines", "the benchmark of engines compiles", "engine_bench", ""),
+        outside("peers", "the benchmark of other stores compiles", "peer_bench", ""),
     ]
 }
 
@@ -166,7 +199,11 @@ fn main() -> ExitCode {
         all.into_iter().filter(|s| names.is_empty() || names.iter().any(|n| n == s.name)).collect();
     let started = Instant::now();
     let mut passed = 0;
+    let mut _ahead = None;
     for (at, step) in chosen.iter().enumerate() {
+        if step.name == BUILD_AHEAD_FROM {
+            _ahead = Some(Background::start(chosen[at..].iter().filter_map(Step::build).collect()));
+        }
         match run(step, at + 1, chosen.len()) {
             Ok(tests) => passed += tests,
             Err(report) => {
@@ -187,6 +224,12 @@ fn quoted(words: &[String]) -> String {
     words.iter().map(quote).collect::<Vec<_>>().join(" ")
 }
 
+fn set_variables(cargo: &mut Command) {
+    // RUSTFLAGS would override the simulator's flags.
+    cargo.env_remove("RUSTFLAGS").env("INSTA_UPDATE", "no");
+    cargo.env("RUSTDOCFLAGS", "-D warnings").env("CARGO_TERM_COLOR", "never");
+}
+
 /// Runs one step. Returns the number of tests that passed, or the output of a failed step.
 fn run(step: &Step, at: usize, of: usize) -> Result<u64, String> {
     let head = format!("[{at}/{of}] {:9} {}", step.name, step.what);
@@ -195,9 +238,7 @@ fn run(step: &Step, at: usize, of: usize) -> Result<u64, String> {
     flush();
     let started = Instant::now();
     let mut cargo = Command::new(env!("CARGO"));
-    // RUSTFLAGS would override the simulator's flags.
-    cargo.args(&step.cargo).env_remove("RUSTFLAGS").env("INSTA_UPDATE", "no");
-    cargo.env("RUSTDOCFLAGS", "-D warnings").env("CARGO_TERM_COLOR", "never");
+    set_variables(cargo.args(&step.cargo));
     if shows {
         let status = cargo.status().map_err(|e| format!("cargo cannot be run: {e}"))?;
         let seconds = started.elapsed().as_secs();
@@ -408,6 +449,16 @@ mod tests {
         assert!(is_work(&before, &check(&BEFORE.replace("00:10:00", "00:10:04"))));
         assert!(is_work(&before, &check(&BEFORE.replace("12 11", "13 11"))), "the next program");
         assert!(is_work(&before, &check("10 1 00:00:05")), "cargo waits for a lock");
+    }
+
+    #[test]
+    fn builds_ahead_run_no_test_and_leave_the_usual_folder_alone() {
+        let ahead = |step: &Step| Some((step.name, step.build()?));
+        let builds: BTreeMap<_, _> = steps().iter().filter_map(ahead).collect();
+        assert!(builds.keys().eq(&["engines", "fuzz", "guests", "peers", "test-sim"]));
+        for words in builds.values() {
+            assert!(words[0] == "check" || words.ends_with(&["--no-run".to_owned()]), "{words:?}");
+        }
     }
 
     #[test]
