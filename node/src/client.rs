@@ -28,7 +28,7 @@ use hyper::{Method, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use starling_http1 as http1;
 
-use crate::runtime::event;
+use crate::domain::event;
 use crate::runtime::net::TcpStream;
 use crate::runtime::task::{self, JoinHandle};
 use crate::runtime::time::{self, Instant};
@@ -396,7 +396,7 @@ impl Client {
         if event::ARE_READ
             && self.connection.as_ref().is_some_and(|open| time::now() >= open.stale_at)
         {
-            event::note("idle_connection_dropped", 0, 0);
+            event::IdleConnectionDropped.note();
         }
         let fresh = self.connection.take().filter(|open| time::now() < open.stale_at);
         if let Some(mut connection) = fresh {

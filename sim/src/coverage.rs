@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
-use crate::events;
+use crate::events::{self, world};
 use crate::report::Report;
 
 /// How close two events are that meet.
@@ -24,8 +24,13 @@ const NODES: u64 = 4;
 const LISTED_MAX: usize = 40;
 
 /// What happens to a node's process and its disk.
-const PROCESS: [&str; 5] =
-    ["disk_sync_failed", "power_loss", "process_kill", "process_pause", "process_start"];
+const PROCESS: [&str; 5] = [
+    world::DiskSyncFailed::NAME,
+    world::PowerLoss::NAME,
+    world::ProcessKill::NAME,
+    world::ProcessPause::NAME,
+    world::ProcessStart::NAME,
+];
 
 /// The names of the events that count. A pair holds two places in this list.
 pub static EVENTS: LazyLock<Vec<&'static str>> =

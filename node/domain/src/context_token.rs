@@ -38,7 +38,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use super::causality::CausalContext;
 use super::codec::{Decoder, Encode as _};
 use super::key::Key;
-use starling_runtime::{event, mutant};
+use crate::event;
+use starling_runtime::mutant;
 
 /// Longest token that is accepted, in characters. It has room for about 1,000 actors, or 300 if
 /// each is of another node. Pruning leaves fewer in the context of a replica
@@ -95,7 +96,7 @@ pub fn encode(context: &CausalContext, newest_ms: u64, key: &Key) -> String {
     let mut token = encode_as(version, context, newest_ms, key);
     if token.len() > TOKEN_BYTES_MAX {
         if event::ARE_READ {
-            event::note("token_shortened", key.token().0, context.len() as u64);
+            event::TokenShortened { key: key.token(), actors: context.len() }.note();
         }
         token = encode_as(SHORT, context, newest_ms, key);
     }

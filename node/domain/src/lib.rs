@@ -211,6 +211,8 @@ pub mod client_latency;
 pub mod codec;
 pub mod context_token;
 #[doc(hidden)]
+pub mod event;
+#[doc(hidden)]
 pub mod formats;
 pub mod hash;
 pub mod hint_pace;

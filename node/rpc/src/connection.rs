@@ -24,10 +24,11 @@ use super::reconnect::PING;
 use super::server::{Handled, Inner, count};
 use crate::tls::{Accepted, Stream, Tls};
 use starling_domain::codec::DecodeError;
+use starling_domain::event;
 use starling_domain::refusal::Refusal;
 use starling_runtime::net::TcpStream;
 use starling_runtime::time::{self, Instant};
-use starling_runtime::{event, mutant, task};
+use starling_runtime::{mutant, task};
 
 /// Places for anti-entropy beyond the limit of requests. Writes that wait for an unverified replica
 /// can take all the others, and only an exchange ends that wait.
@@ -386,7 +387,7 @@ impl Caller<'_> {
         let Self { connection, number, deadline, headroom } = *self;
         let Some(waiting) = Waiting::enter(connection, headroom) else {
             count(&connection.server.counters.overloaded);
-            event::note("rpc_overloaded", 0, 0);
+            event::RpcOverloaded.note();
             let retry = connection.server.options.overload_retry.as_millis();
             let retry_after_ms = u32::try_from(retry).unwrap_or(u32::MAX);
             return Err(Refusal::Overloaded { retry_after_ms });

@@ -30,10 +30,9 @@ use super::pending::Pending;
 use super::reconnect::{self, LinkError, PING, SignsOfLife};
 use super::status::{PeerCounters, PeerState, PeerStatus};
 use crate::tls::Stream;
+use starling_domain::event;
 use starling_domain::formats::FormatLevel;
-use starling_domain::key::murmur3;
 use starling_domain::refusal::Refusal;
-use starling_runtime::event;
 use starling_runtime::time::{self, Instant};
 
 /// How long a call is repeated.
@@ -279,8 +278,8 @@ pub(super) struct Channel {
 
 impl Shared {
     /// Stands for the peer in events, as for a member.
-    pub(super) fn word(&self) -> u64 {
-        murmur3(self.name.as_bytes()).0
+    pub(super) fn member(&self) -> event::Member {
+        event::Member::named(&self.name)
     }
 
     pub(super) fn new(
@@ -357,7 +356,7 @@ impl Shared {
             || channel.outbox.queued_bytes() >= options.queue_bytes_max
         {
             channel.counters.queue_full += 1;
-            event::note("rpc_queue_full", self.word(), 0);
+            event::RpcQueueFull { peer: self.member() }.note();
             return Err(NotSent::QueueFull.into());
         }
         let was_empty = channel.outbox.frames.is_empty();
@@ -451,7 +450,7 @@ impl Shared {
         drop(channel);
         wakers.into_iter().for_each(std::task::Waker::wake);
         if was_connected {
-            event::note("rpc_lost", self.word(), lost as u64);
+            event::RpcLost { peer: self.member(), calls: lost }.note();
         }
         if is_news && state == PeerState::Down {
             tracing::warn!(peer = %self.name, addr = %self.addr(), lost, "{reason}");

@@ -34,9 +34,10 @@ use super::peer::{Channel, Shared, run_connection};
 use super::status::PeerState;
 use crate::tls::{Stream, Tls};
 use starling_domain::codec::DecodeError;
+use starling_domain::event;
 use starling_runtime::net::{self, TcpStream};
 use starling_runtime::time::{self, Instant};
-use starling_runtime::{event, mutant, rng};
+use starling_runtime::{mutant, rng};
 
 /// Addresses of one host name that are tried.
 const ADDRESSES_MAX: usize = 8;
@@ -231,7 +232,7 @@ impl Shared {
     fn connected(&self, info: PeerInfo, now: Instant) {
         tracing::info!(peer = %self.name, node = %info.sighting.node,
             generation = info.sighting.generation, addr = %info.addr, "connected to peer");
-        event::note("rpc_connected", self.word(), info.sighting.generation);
+        event::RpcConnected { peer: self.member(), generation: info.sighting.generation }.note();
         let mut channel = lock(&self.channel);
         let signs_of_life = SignsOfLife {
             last_heard: now,
@@ -301,7 +302,7 @@ impl Shared {
         let has_left = channel.state == PeerState::Leaving && channel.pending.waiting() == 0;
         drop(guard);
         if expired > 0 {
-            event::note("rpc_deadline", self.word(), expired as u64);
+            event::RpcDeadline { peer: self.member(), calls: expired }.note();
         }
         wakers.into_iter().for_each(std::task::Waker::wake);
         if has_left { Err(LinkError::Leaving) } else { next.map(|_| next_tick) }
@@ -353,7 +354,7 @@ impl Shared {
         let next = due(dead_after);
         if channel.state == PeerState::Usable {
             tracing::warn!(peer = %self.name, "peer is silent");
-            event::note("rpc_silent", self.word(), 0);
+            event::RpcSilent { peer: self.member() }.note();
             self.enter(channel, PeerState::Silent, now);
         }
         Ok(next)

@@ -84,6 +84,7 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+    use crate::domain::event::{Member, MemberDown};
 
     /// Names the data folder of a process that is to panic.
     const DATA: &str = "TEST_OF_CRASHES";
@@ -96,7 +97,7 @@ mod tests {
             config.founders = vec!["n2".to_owned()];
             crate::logging::init(&config.log).unwrap();
             end_after_panics(&config);
-            event::note("member_down", crate::domain::key::murmur3(b"n2").0, 4);
+            MemberDown { member: Member::named("n2"), incarnation: 4 }.note();
             let threads = [1, 2].map(|at| std::thread::spawn(move || panic!("bug {at}")));
             threads.into_iter().for_each(|thread| drop(thread.join()));
             return;

@@ -11,7 +11,6 @@
 mod events;
 mod gauges;
 mod line;
-mod meanings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +26,8 @@ use super::problem::Problem;
 use super::query;
 use crate::runtime::event;
 
-pub use events::{Names, lines};
+pub use events::{Names, described, lines};
 pub use gauges::{Gauges, Process, SAMPLE_EVERY};
-pub use meanings::described;
 
 /// Events of this time are shown without `?seconds=`, and are in a crash report.
 pub const RECENT: Duration = Duration::from_secs(60);

@@ -41,8 +41,9 @@ use super::dispatch::Dispatcher;
 use super::io::HyperIo;
 use super::starting::CurrentDispatcher;
 use crate::config::Config;
+use crate::domain::event;
 use crate::runtime::net::{self, TcpListener, TcpStream};
-use crate::runtime::{event, task, time};
+use crate::runtime::{task, time};
 use crate::service::metrics::Metrics;
 use crate::tls::{Accepted, Stream, Tls};
 
@@ -300,7 +301,7 @@ async fn sweep(connections: Arc<Connections>, limits: Limits, metrics: Arc<Metri
             if now.since(since) <= allowed {
                 return Order::None;
             }
-            event::note("http_connection_timed_out", 0, phase as u64);
+            event::HttpConnectionTimedOut { phase: phase as u64 }.note();
             order
         });
         metrics.http_connection_timeouts.add(late as u64);

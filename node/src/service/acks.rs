@@ -19,10 +19,11 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::replica::Replica;
 use super::replica::requests::{Merged, in_time};
+use crate::domain::event;
 use crate::domain::refusal::Refusal;
 use crate::rpc::message::{Replicate, Reply, RequestHead};
 use crate::rpc::{Caller, Handled, Promise};
-use crate::runtime::{event, task, time};
+use crate::runtime::{task, time};
 
 /// While the disk is slow, callers that no longer wait are forgotten this often.
 const FORGET_EVERY: Duration = Duration::from_secs(1);
@@ -98,7 +99,7 @@ async fn ack_all(replica: Arc<Replica>, mut merged: UnboundedReceiver<Awaited>) 
             |(merged, promise): &mut Awaited| merged.ticket.is_ackable() || promise.is_late(now);
         for (merged, promise) in awaited.extract_if(.., ends) {
             if event::ARE_READ && !merged.ticket.is_ackable() {
-                event::note("ack_abandoned", 0, 0);
+                event::AckAbandoned.note();
             }
             promise.keep(now, || merged.confirm(&replica).map(|()| Reply::Stored));
         }

@@ -30,13 +30,13 @@ use tokio::sync::Notify;
 
 pub use self::view::{Homes, View};
 use super::hints::{self, Owners};
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::membership::Health;
 use crate::domain::ring::{
     DatacenterId, Home, NodeIndex, PartitionId, ReplicaId, Ring, RingNumber,
 };
 use crate::rpc::Peer;
-use crate::runtime::event;
 
 /// Members with a newer ring that are remembered. One of them is enough, unless it is slow.
 const NEWER_MAX: usize = 8;
@@ -216,7 +216,7 @@ impl Owners for Cluster {
         // A node that just gave a replica away may keep a hint for itself. It goes to the others.
         let other = view.ring.index_of(owner).filter(|node| Some(*node) != view.me);
         if event::ARE_READ && owner == self.name() {
-            event::note("own_hint_found", 0, 0);
+            event::OwnHintFound.note();
         }
         other.is_some_and(|node| view.ring().record().holders().contains(&node))
     }

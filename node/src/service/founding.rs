@@ -22,6 +22,7 @@ use super::ring::following::fetch_ring;
 use super::ring::outdated::Outdated;
 use crate::config::{self, Config};
 use crate::domain::catalog::Catalog;
+use crate::domain::event;
 use crate::domain::membership::MemberInfo;
 use crate::domain::recovery::Evidence;
 use crate::domain::ring::handover::Role;
@@ -29,7 +30,7 @@ use crate::domain::ring::vote::Acceptor;
 use crate::domain::ring::{Member, Ring, RingError, RingNumber, RingRecord};
 use crate::rpc::Peers;
 use crate::rpc::message::RequestHead;
-use crate::runtime::{event, time};
+use crate::runtime::time;
 use crate::storage::ring_file::{self, RingState};
 use crate::storage::{Engine, OpenError};
 
@@ -155,13 +156,13 @@ pub async fn find_ring(
     ring_file::save_with(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
     for (partition, holding) in (0..).zip(&state.holdings).filter(|_| event::ARE_READ) {
         if holding.role == Role::Released {
-            event::note("replica_outdated", partition, 0);
+            event::ReplicaOutdated { partition }.note();
         }
     }
     if ring.number().era > 0 {
-        event::note("started_in_later_era", ring.number().word(), 0);
+        event::StartedInLaterEra { ring: ring.number() }.note();
     }
-    event::note("ring_adopted", ring.number().word(), ring.digest());
+    event::RingAdopted { ring: ring.number(), digest: event::Hash(ring.digest()) }.note();
     Ok(state)
 }
 

@@ -30,7 +30,8 @@ use super::gossip::Gossip;
 use super::recovery::{Recovery, Stage};
 use super::ring::RingKeeper;
 use super::worker::{Status, Tasks, Worker};
-use crate::runtime::{event, mutant, time};
+use crate::domain::event;
+use crate::runtime::{mutant, time};
 use crate::storage::Engine;
 
 /// What a raise for a collection adds. Each start adds 1, so an older copy that is restarted many
@@ -138,7 +139,7 @@ impl Generation {
     async fn raise(&self, past: u64) {
         match self.engine.raise_generation(past).await {
             Ok(generation) => {
-                event::note("generation_raised", 0, generation);
+                event::GenerationRaised { generation }.note();
                 self.gossip.raise_generation(generation);
             }
             // No key is collected meanwhile: the home replica that waits for the raise asks again.

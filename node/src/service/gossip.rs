@@ -25,8 +25,8 @@ use super::cluster::Cluster;
 use super::secrets::CurrentSecrets;
 use crate::domain::access::secret::Secret;
 use crate::domain::causality::NodeId;
+use crate::domain::event;
 use crate::domain::formats::{FormatLevel, Support};
-use crate::domain::key::murmur3;
 use crate::domain::membership::{
     Counters, DropReason, Effects, Event, Health, JoinState, Machine, MemberInfo, View,
 };
@@ -35,7 +35,7 @@ use crate::rpc::Peers;
 use crate::runtime::net::{self, UdpSocket};
 use crate::runtime::rng::{self, Rng};
 use crate::runtime::time;
-use crate::runtime::{event, mutant, rare, task};
+use crate::runtime::{mutant, rare, task};
 
 /// Size of the receive buffer. Members send shorter datagrams, so a longer one is cut and dropped.
 const DATAGRAM_BYTES_MAX: usize = 2048;
@@ -101,7 +101,7 @@ impl Gossip {
         secrets: CurrentSecrets,
     ) -> Self {
         machine.set_keys(&gossip_keys(&secrets));
-        machine.forget_early_if(|| rare::path("rare_early_forgetting"));
+        machine.forget_early_if(|| rare::path(event::RareEarlyForgetting::NAME));
         if secrets.is_transition() {
             machine.let_in_members_without_secret();
         }
@@ -446,7 +446,7 @@ impl Inner {
         let pauses = machine.counters().pauses;
         step(machine, rng, &mut effects);
         if machine.counters().pauses > pauses {
-            event::note("pause_noticed", 0, 0);
+            event::PauseNoticed.note();
         }
         effects
     }
@@ -476,7 +476,7 @@ impl Inner {
             }
             Event::JoinState(state) => tracing::debug!(?state, "this process has a new join state"),
             Event::NameWanted(from) => {
-                event::note("name_wanted", 0, 0);
+                event::NameWanted.note();
                 tracing::warn!(
                     %from,
                     "refused another process that has this node's name, perhaps on a copy of its \
@@ -484,7 +484,7 @@ impl Inner {
                 );
             }
             Event::NameShared(other) => {
-                event::note("name_contested", 0, 0);
+                event::NameContested.note();
                 tracing::warn!(
                     %other,
                     "another process has run under this node's name or on a copy of its data \
@@ -521,7 +521,7 @@ impl Inner {
         };
         let is_unhelped = state.machine.counters().indirect_probes == 0;
         if is_unhelped && state.machine.members(now).iter().any(could_help) {
-            event::note("unhelped_suspicion", murmur3(suspect.info.name.as_bytes()).0, 0);
+            event::UnhelpedSuspicion { member: event::Member::named(&suspect.info.name) }.note();
         }
     }
 
@@ -554,36 +554,40 @@ fn log_member(event: &Event, view: &View) {
     let rpc = &view.info.rpc;
     let heartbeat = view.heartbeat;
     let reasons = &view.reasons;
-    let token = murmur3(member.as_bytes()).0;
+    let named = event::Member::named(member);
     let incarnation = view.incarnation;
     match event {
         Event::Learned(_) => tracing::info!(%member, %rpc, "heard of a member"),
         Event::Changed(_) => tracing::info!(%member, %rpc, "member has new settings"),
         Event::Restarted(_) => {
-            event::note("member_restarted", token, incarnation);
+            event::MemberRestarted { member: named, incarnation }.note();
             tracing::info!(%member, generation = view.info.generation, "member has restarted");
         }
         Event::Up(_) => {
-            event::note("member_up", token, incarnation);
+            event::MemberUp { member: named, incarnation }.note();
             tracing::info!(%member, %rpc, "member is up");
         }
         Event::Suspected(_) => {
-            event::note("member_suspect", token, incarnation);
+            event::MemberSuspect { member: named, incarnation }.note();
             tracing::info!(%member, heartbeat, "member is suspected: {reasons}");
         }
         Event::Unreachable(_) => {
-            event::note("member_unreachable", token, incarnation);
+            event::MemberUnreachable { member: named, incarnation }.note();
             tracing::warn!(%member, heartbeat, "member is unreachable: {reasons}");
         }
         Event::Down(_) => {
-            event::note("member_down", token, incarnation);
+            event::MemberDown { member: named, incarnation }.note();
             if view.health == Health::Down {
-                event::note("silent_before_down", token, view.heartbeat_age.as_nanos() as u64);
+                event::SilentBeforeDown {
+                    member: named,
+                    silent_ns: view.heartbeat_age.as_nanos() as u64,
+                }
+                .note();
             }
             tracing::warn!(%member, heartbeat, "member is down: {reasons}");
         }
         Event::Stopped(_) => {
-            event::note("member_stopped", token, incarnation);
+            event::MemberStopped { member: named, incarnation }.note();
             tracing::info!(%member, "member has stopped");
         }
         Event::NewerRing(_) | Event::JoinState(_) | Event::NameWanted(_) | Event::NameShared(_) => {

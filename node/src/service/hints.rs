@@ -36,13 +36,14 @@ use super::governor::Governor;
 use super::metrics::Metrics;
 use super::replica::Replica;
 use super::worker::{self, Tasks, Worker, listed};
+use crate::domain::event;
 use crate::domain::hint_pace::{Limits, Pacer};
-use crate::domain::key::{Key, murmur3};
+use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{DatacenterId, RingNumber};
 use crate::rpc::Peer;
-use crate::runtime::{event, time};
+use crate::runtime::time;
 use crate::storage::Ticket;
 use delivery::Delivery;
 
@@ -212,11 +213,11 @@ pub fn count<T>(metrics: &Metrics, owner: &str, key: &Key, kept: Result<&T, &Ref
     match kept {
         Ok(_) => {
             metrics.hints_stored.increment();
-            event::note("hint_stored", key.token().0, owner_token(owner));
+            event::HintStored { key: key.token(), owner: event::Member::named(owner) }.note();
         }
         Err(Refusal::NoRoom { .. }) => {
             metrics.hints_refused.increment();
-            event::note("hint_refused", key.token().0, owner_token(owner));
+            event::HintRefused { key: key.token(), owner: event::Member::named(owner) }.note();
         }
         Err(_) => {}
     }
@@ -225,13 +226,8 @@ pub fn count<T>(metrics: &Metrics, owner: &str, key: &Key, kept: Result<&T, &Ref
 /// Tells the simulator the key of the next event about a hint. Keys may share their token.
 pub(super) fn note_key(key: &Key) {
     if event::ARE_READ {
-        event::note("hint_key", key.word(), 0);
+        event::HintKey { key: event::Word(key.word()) }.note();
     }
-}
-
-/// The owner's name in events.
-fn owner_token(owner: &str) -> u64 {
-    murmur3(owner.as_bytes()).0
 }
 
 /// The worker that delivers hints.

@@ -18,6 +18,7 @@ use super::replica::{Intent, Replica, pair_bytes};
 use super::ring::RingKeeper;
 use super::tombstones;
 use crate::domain::causality::Dot;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Content;
 use crate::domain::refusal::Refusal;
@@ -32,7 +33,7 @@ use crate::rpc::message::{
     watermarks,
 };
 use crate::rpc::{Caller, Handled, Handler};
-use crate::runtime::{event, mutant};
+use crate::runtime::mutant;
 use crate::storage::LocalCopy;
 
 /// Answers the requests of other nodes.
@@ -214,7 +215,7 @@ impl Handler for PeerService {
                     // The hint may be removed only if the write went wherever the replica went.
                     replica.partitions().check_access(token, Access::Held)?;
                     hints::note_key(&request.key);
-                    event::note("delivery_kept", token.0, batch);
+                    event::DeliveryKept { key: token, batch }.note();
                     Ok(())
                 };
                 later(stored, |()| Reply::Stored)
@@ -326,7 +327,7 @@ async fn keep_hint(
     if !mutant("hint-is-acked-before-its-sync") {
         in_time(head, ticket.ackable()).await?;
     }
-    event::note("hint_kept", key.token().0, batch);
+    event::HintKept { key: key.token(), batch }.note();
     Ok(())
 }
 

@@ -19,9 +19,10 @@ use std::time::Duration;
 
 use super::gossip::Gossip;
 use super::ring::RingKeeper;
+use crate::domain::event;
 use crate::domain::recovery::{DirectoryState, Evidence, Findings, STEPS, Step};
 use crate::rpc::identity::LocalInfo;
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::storage::Engine;
 
 /// Pause after a failure of the disk.
@@ -60,7 +61,8 @@ impl Recovery {
                 "the data folder is an older copy: comparing it with the others"
             );
             for step in STEPS {
-                event::note("recovery_step", step as u64, findings.generation);
+                event::RecoveryStep { step: step as u64, other_generation: findings.generation }
+                    .note();
                 self.run(step, findings).await?;
             }
             self.engine.change_directory(|state| state.after_steps(findings));
@@ -88,7 +90,8 @@ impl Recovery {
             (Step::Supersede, Stage::Member | Stage::Serving(..)) => {
                 let raised = engine.raise_generation(findings.generation).await;
                 let generation = raised.map_err(io::Error::other)?;
-                event::note("other_process_outdone", findings.generation, generation);
+                event::OtherProcessOutdone { other_generation: findings.generation, generation }
+                    .note();
                 gossip.raise_generation(generation);
                 if let Stage::Serving(_, local) = stage {
                     local.heed_warnings_above(findings.generation);
@@ -144,7 +147,7 @@ impl Recovery {
             && keeper.confirm_ring()
             && keeper.replica().is_settled()
         {
-            event::note("recovery_ended", 0, 0);
+            event::RecoveryEnded.note();
             self.engine.change_directory(DirectoryState::settled);
         }
     }

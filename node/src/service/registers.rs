@@ -23,12 +23,13 @@ use super::calls;
 use super::cluster::View;
 use super::coordinator::Coordinator;
 use super::worker::{Progress, Status, Tasks, Worker, absent_members};
+use crate::domain::event;
 use crate::domain::quorum::Slots;
 use crate::domain::recovery::Duty;
 use crate::domain::register::tally::{is_recovered, majorities};
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, RingNumber};
 use crate::rpc::message::register::{GetStanding, Standings};
-use crate::runtime::{event, time};
+use crate::runtime::time;
 
 /// The first and the longest pause between two recoveries.
 const PAUSE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
@@ -143,9 +144,9 @@ impl Recovery {
         }
         let count = due.len() as u64;
         let helpers = due.iter().map(|at| found.get(at).map_or(0, |(copied, _)| copied.len()));
-        event::note("helpers_counted", helpers.min().unwrap_or(0).into(), 0);
+        event::HelpersCounted { helpers: helpers.min().unwrap_or(0).into() }.note();
         match replica.start_voting(due, began, floor).await {
-            Ok(()) => event::note("votes_recovered", count, self.due().len() as u64),
+            Ok(()) => event::VotesRecovered { partitions: count, missing: self.due().len() }.note(),
             Err(error) => tracing::warn!(%error, "cannot write the file registers: trying again"),
         }
     }

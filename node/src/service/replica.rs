@@ -41,12 +41,13 @@ use super::policies::BucketPolicies;
 use crate::config;
 use crate::domain::catalog::Catalog;
 use crate::domain::causality::{Actor, CausalContext, Dot, NodeId};
+use crate::domain::event;
 use crate::domain::key::{Key, Token};
 use crate::domain::mint::Minter;
 use crate::domain::object::{Content, Object};
 use crate::domain::policy::{Policies, Policy};
 use crate::domain::refusal::Refusal;
-use crate::runtime::{event, rng, time};
+use crate::runtime::{rng, time};
 use crate::storage::{Engine, LocalCopy, ReserveError, Ticket};
 
 mod collected;
@@ -236,7 +237,7 @@ impl Replica {
         for _ in 0..ROOM_TRIES {
             self.engine.room().await;
             match write().await {
-                Err(Refusal::NoRoom { .. }) => event::note("room_awaited_again", 0, 0),
+                Err(Refusal::NoRoom { .. }) => event::RoomAwaitedAgain.note(),
                 outcome => return outcome,
             }
         }
@@ -264,7 +265,11 @@ impl Replica {
         let ticket = self.engine.put_hint(owner, key, object.clone(), self.engine.hint_now_ms())?;
         if event::ARE_READ {
             for sibling in object.siblings() {
-                event::note("sibling_hinted", key.word(), sibling.dot.word());
+                event::SiblingHinted {
+                    key: event::Word(key.word()),
+                    write: event::Write(sibling.dot.word()),
+                }
+                .note();
             }
         }
         Ok(ticket)
@@ -286,7 +291,7 @@ impl Replica {
         let dropped = Arc::make_mut(object).prune(pruning);
         self.pruned.fetch_add(dropped.len() as u64, Ordering::Relaxed);
         for actor in &dropped {
-            event::note("vector_pruned", key.token().0, actor.word());
+            event::VectorPruned { key: key.token(), actor: event::Hash(actor.word()) }.note();
         }
         !dropped.is_empty()
     }

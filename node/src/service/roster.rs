@@ -23,11 +23,12 @@ use super::cluster::Cluster;
 use super::generation::LEAP;
 use super::gossip::Gossip;
 use crate::domain::causality::NodeId;
+use crate::domain::event;
 use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{Health, MemberInfo, View};
 use crate::rpc::identity::{LocalInfo, Sighting};
 use crate::runtime::fs::{self, File, OpenMode};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 
 const NAME: &str = "members.json";
 const NEW_NAME: &str = "members.json.new";
@@ -170,7 +171,7 @@ pub(crate) async fn follow_and_tell(
         // A node can be ready while it knows only its seeds. If it crashed before it had saved the
         // other owners, it would depend on those seeds at its next start.
         if time::timeout(SAVE_EVERY, gossip.heard_any_owner(&unknown)).await.is_ok() {
-            event::note("owner_saved_early", unknown.len() as u64, 0);
+            event::OwnerSavedEarly { unknown: unknown.len() }.note();
         }
     }
 }

@@ -45,7 +45,8 @@ use super::ring_file;
 use super::table::{Origin, Spec, TableError, TableId, TableWriter, table_number, table_path};
 use super::tree::version::{Sealed, View};
 use starling_domain::causality::NodeId;
-use starling_runtime::{event, fs, task};
+use starling_domain::event;
+use starling_runtime::{fs, task};
 
 /// The folder of snapshots in a data folder.
 pub const FOLDER: &str = "snapshots";
@@ -242,7 +243,7 @@ async fn fill(
     link_ring(data, folder).await?;
     fs::sync_dir(folder).await.map_err(disk("sync", folder))?;
     identity::mark(folder, copied).await.map_err(disk("finish", folder))?;
-    event::note("snapshot_made", checkpoint.tables, checkpoint.entries);
+    event::SnapshotMade { tables: checkpoint.tables, entries: checkpoint.entries }.note();
     Ok(checkpoint)
 }
 

@@ -41,7 +41,8 @@ use super::error::{ClaimError, OpenError, RenewError, ReserveError};
 use super::small::Kind;
 use starling_domain::causality::NodeId;
 use starling_domain::codec::{DecodeError, Decoder, Encode};
-use starling_runtime::{event, fs, rng};
+use starling_domain::event;
+use starling_runtime::{fs, rng};
 
 /// Number of epochs that are reserved at a time: one sync for a million actors.
 pub const EPOCH_BLOCK: u64 = 1 << 20;
@@ -153,7 +154,7 @@ impl IdentityFile {
         record.generation += 1;
         replace(folder, (TEMP, FILE), &record).await.map_err(OpenError::disk("write", &path))?;
         if restored {
-            event::note("snapshot_restored", 0, record.node.0);
+            event::SnapshotRestored { id: event::Hash(record.node.0) }.note();
             tracing::info!(id = %record.node, "a snapshot was restored: the node has a new id");
         }
         Ok(Self { folder: folder.to_path_buf(), record, restored })
@@ -242,7 +243,7 @@ impl IdentityFile {
             return Err(RenewError::Disk { path: self.folder.join(FILE), source });
         }
         self.record = next;
-        event::note("identity_renewed", 0, self.record.node.0);
+        event::IdentityRenewed { id: event::Hash(self.record.node.0) }.note();
         Ok(self.identity())
     }
 
@@ -267,7 +268,7 @@ impl IdentityFile {
             return Err(ReserveError::Disk { path: self.folder.join(FILE), source });
         }
         self.record = next;
-        event::note("epochs_reserved", 0, self.record.reserved_through);
+        event::EpochsReserved { through: self.record.reserved_through }.note();
         Ok(EpochBlock { first, through: self.record.reserved_through })
     }
 }

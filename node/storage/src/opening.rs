@@ -28,8 +28,9 @@ use super::tree::version::{ObsoleteFiles, Sealed, Version, View};
 use super::verified::ranges::{TokenRange, UnverifiedRanges};
 use super::verified::salvage::Damage;
 use starling_domain::causality::NodeId;
+use starling_domain::event;
 use starling_runtime::fs::DirEntry;
-use starling_runtime::{event, fs, mutant};
+use starling_runtime::{fs, mutant};
 
 /// The numbers of a folder's files, each kind sorted.
 #[derive(Debug, Default)]
@@ -113,7 +114,7 @@ pub(super) async fn open<D: Device + Clone>(
     }
     let lost = (!damage.is_empty()).then(|| (known.unverified_ranges.clone(), damage));
     if options.unverified_at_birth && (found.state.is_none() || is_restored) {
-        event::note("folder_unverified", 0, u64::from(is_restored));
+        event::FolderUnverified { is_restored }.note();
         unverified_ranges.add(TokenRange::ALL);
         changes.push(Change::Unverified(TokenRange::ALL));
     }
@@ -201,7 +202,7 @@ async fn open_tables(
             continue;
         }
         let range: TokenRange = meta.tokens();
-        event::note("table_lost", range.first.0, range.last.0);
+        event::TableLost { first: range.first, last: range.last }.note();
         tracing::warn!(
             %error,
             salvaged = entries,

@@ -16,8 +16,9 @@ use super::small::Kind;
 use super::verified::ranges::TokenRange;
 use super::verified::written_since::THIS_COPY;
 use super::{Engine, OpenError};
+use starling_domain::event;
 use starling_domain::recovery::{DirectoryState, Evidence};
-use starling_runtime::{event, fs, mutant};
+use starling_runtime::{fs, mutant};
 
 const FILE: &str = "recovery";
 pub(super) const TEMP: &str = "recovery.tmp";
@@ -155,7 +156,7 @@ impl Engine {
                 self.synced().await.map_err(io::Error::other)?;
             }
         }
-        event::note("old_hints_dropped", 0, count);
+        event::OldHintsDropped { hints: count }.note();
         Ok(())
     }
 }

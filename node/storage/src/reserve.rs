@@ -33,8 +33,9 @@ use tokio::sync::Mutex;
 
 use super::identity::IdentityFile;
 use super::shared::Shared;
+use starling_domain::event;
 use starling_runtime::fs::{self, File, OpenMode};
-use starling_runtime::{event, task};
+use starling_runtime::task;
 
 pub(super) const FILE: &str = "reserve";
 
@@ -84,7 +85,7 @@ pub(super) async fn lend(shared: &Arc<Shared>, folder: &Arc<Mutex<Option<Identit
         bytes >> 10
     ));
     hold_later(shared, folder, LENT_FOR);
-    event::note("reserve_lent", 0, bytes);
+    event::ReserveLent { bytes }.note();
     tracing::warn!("the disk is full: using the reserve to follow a change of the ring");
     release(file.folder()).await;
     true
@@ -118,7 +119,7 @@ async fn try_to_hold(shared: &Shared, folder: &Mutex<Option<IdentityFile>>) -> b
     let bytes = shared.options.reserve_bytes;
     let Err(error) = make(&path, bytes).await else {
         if shared.reserve_held() {
-            event::note("reserve_restored", 0, bytes);
+            event::ReserveRestored { bytes }.note();
             let path = path.display();
             tracing::info!(%path, "there is room on the disk again: taking writes");
         }
@@ -130,7 +131,7 @@ async fn try_to_hold(shared: &Shared, folder: &Mutex<Option<IdentityFile>>) -> b
         bytes >> 10
     );
     if shared.commits.reserve_missing(&reason) {
-        event::note("reserve_missing", 0, bytes);
+        event::ReserveMissing { bytes }.note();
         tracing::warn!(reason, "the disk is full: this node answers reads and takes no writes");
     }
     false

@@ -20,9 +20,9 @@ use super::tree::memtable::Memtable;
 use super::tree::version::{ObsoleteFiles, View};
 use super::verified::Verification;
 use super::verified::written_since::THIS_COPY;
+use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
-use starling_runtime::event;
 
 /// A write to this node's copy of a key.
 #[derive(Clone, Debug)]
@@ -108,7 +108,7 @@ impl Shared {
             let mut memory = self.tree.lock();
             memory.make_room(pending, key, object).inspect_err(|_| {
                 if apart.is_some() {
-                    event::note("unverified_write_refused", key.token().0, 0);
+                    event::UnverifiedWriteRefused { key: key.token() }.note();
                 }
             })?;
             // First in the log, and never without the copy: a dot that the copy lacks would be

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 #[serde(into = "String", try_from = "String")]
 pub struct NodeNo(pub u32);
 
+starling_events::fields! { NodeNo: Number, |node| node.0.into(), |n| NodeNo(n as u32); }
+
 /// The number of a client, from 1. Its text is "c1".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use super::Window;
 use super::bundle::Bundle;
 use super::cluster::Cluster;
+use crate::events::node;
 use crate::machine::NodeNo;
 use crate::plan::{At, Fault, FaultKind};
 
@@ -137,12 +138,15 @@ fn outages_of(node: NodeNo, sightings: &[Sighting<'_>]) -> Vec<Outage> {
     for &Sighting { at_us, by, event } in sightings {
         let open = outages.last_mut().filter(|outage| outage.to_us.is_none());
         match event {
-            "rpc_lost" | "rpc_silent" => {
+            node::RpcLost::NAME | node::RpcSilent::NAME => {
                 // One that led to nothing is forgotten.
                 lost_us = Some(begin(lost_us, at_us));
             }
-            "member_suspect" | "member_unreachable" | "member_down" | "member_stopped" => {
-                let has_stopped = event == "member_stopped";
+            node::MemberSuspect::NAME
+            | node::MemberUnreachable::NAME
+            | node::MemberDown::NAME
+            | node::MemberStopped::NAME => {
+                let has_stopped = event == node::MemberStopped::NAME;
                 if let Some(open) = open {
                     open.missed_by.insert(by);
                     open.has_stopped |= has_stopped;
@@ -157,8 +161,8 @@ fn outages_of(node: NodeNo, sightings: &[Sighting<'_>]) -> Vec<Outage> {
                     has_restarted: false,
                 });
             }
-            "member_up" | "member_restarted" => {
-                let has_restarted = event == "member_restarted";
+            node::MemberUp::NAME | node::MemberRestarted::NAME => {
+                let has_restarted = event == node::MemberRestarted::NAME;
                 if let Some(open) = open {
                     open.to_us = Some(at_us);
                     open.has_restarted = has_restarted;

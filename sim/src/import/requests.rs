@@ -7,6 +7,7 @@ use super::Window;
 use super::bundle::Bundle;
 use super::cluster::Cluster;
 use crate::dice::Dice;
+use crate::events::node;
 use crate::machine::ClientNo;
 use crate::plan::{Action, Context, Operation};
 
@@ -88,7 +89,9 @@ pub(super) fn operations(
 fn keys(bundle: &Bundle, window: Window) -> Vec<(u64, String)> {
     let mut writes: BTreeMap<&str, u64> = BTreeMap::new();
     let events = bundle.nodes.values().flat_map(|node| &node.events);
-    for event in events.filter(|event| event.event == "copy_kept" && window.has(event.time)) {
+    for event in
+        events.filter(|event| event.event == node::CopyKept::NAME && window.has(event.time))
+    {
         if let Some(key) = &event.key {
             *writes.entry(key).or_default() += 1;
         }

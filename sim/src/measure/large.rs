@@ -28,6 +28,7 @@ use starling_world::trace::{Keep, Trace};
 use starling_world::{machine, signal, time, trace};
 use tokio::sync::oneshot;
 
+use crate::events::{match_event, node, operator};
 use crate::machine::NodeNo;
 use crate::report::{Report, Verdict};
 use crate::run::cluster::{HTTP_PORT, RPC_PORT, address, observer_address};
@@ -36,11 +37,14 @@ use crate::run::{WALL_START_MS, default_config};
 /// Longest time from the start until every node lists every other as up.
 pub const COMPLETE_WITHIN: Duration = Duration::from_secs(15);
 
-/// The event that a node emits when it serves.
-const READY: &str = "node_ready";
-
 /// The events that the trace keeps.
-const KINDS: &[&str] = &["member_up", "member_suspect", "member_down", "member_stopped", READY];
+const KINDS: &[&str] = &[
+    node::MemberUp::NAME,
+    node::MemberSuspect::NAME,
+    node::MemberDown::NAME,
+    node::MemberStopped::NAME,
+    operator::NodeReady::NAME,
+];
 
 /// The size and length of a run.
 #[derive(Clone, Copy, Debug)]
@@ -179,7 +183,7 @@ async fn run_node(config: Config, counters: Arc<NodeCounters>) {
         Ok(node) => node,
         Err(error) => panic!("{name} cannot start: {error}"),
     };
-    trace::emit(READY, 0, 0);
+    trace::add(operator::NodeReady.pack());
     counters.ready.fetch_add(1, Ordering::Relaxed);
     // Signals cannot fail in the simulated world.
     signal::shutdown().await.ok();
@@ -251,29 +255,30 @@ fn beliefs(large: Large, trace: &Trace) -> Beliefs {
     for event in trace.events() {
         let at = Duration::from_nanos(event.at_ns);
         let observer = event.process.machine.number();
-        let subject = words.get(&event.a).copied().filter(|subject| *subject != observer);
-        match (event.kind, subject) {
-            (READY, _) => {
+        let other = |member: node::Member| words.get(&member.0).filter(|node| **node != observer);
+        match_event!(event.packed(), {
+            operator::NodeReady => {
                 ready += 1;
                 beliefs.ready = (ready == large.nodes).then_some(at);
-            }
-            ("member_up", Some(subject)) => {
+            },
+            node::MemberUp { member } => {
+                let Some(&subject) = other(member) else { continue };
                 let known = &mut up[(observer as usize - 1) * nodes + subject as usize - 1];
                 if !std::mem::replace(known, true) {
                     pairs += 1;
                     beliefs.complete = Some(at);
                 }
-            }
-            ("member_suspect" | "member_down" | "member_stopped", Some(subject))
-                if beliefs.mistakes.len() < MISTAKES_MAX =>
-            {
-                let seconds = at.as_secs_f64();
-                let kind = event.kind;
+            },
+            node::MemberSuspect { member }
+            | node::MemberDown { member }
+            | node::MemberStopped { member } if beliefs.mistakes.len() < MISTAKES_MAX => {
+                let Some(subject) = other(member) else { continue };
+                let (seconds, kind) = (at.as_secs_f64(), event.kind);
                 let mistake = format!("{seconds:.3} s: n{observer} notes {kind} of n{subject}");
                 beliefs.mistakes.push(mistake);
-            }
-            _ => {}
-        }
+            },
+            _ => {},
+        });
     }
     beliefs.lacking = (nodes * (nodes - 1)) as u64 - pairs;
     beliefs.complete = beliefs.complete.filter(|_| beliefs.lacking == 0);

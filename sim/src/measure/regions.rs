@@ -22,6 +22,8 @@ use starling_world::{machine, task, time};
 use tokio::sync::oneshot;
 
 use super::staleness::{Staleness, ask, run_node};
+use crate::events::operator::MeasureBegun;
+use crate::events::world::{Label, PacketSent};
 use crate::machine::NodeNo;
 use crate::run::cluster::{HTTP_PORT, RPC_PORT, address, observer_address};
 use crate::run::{WALL_START_MS, default_config};
@@ -54,9 +56,6 @@ const EACH: u32 = 3;
 /// The longest age that is waited for.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The event after which traffic counts.
-const BEGUN: &str = "measure_begun";
-
 /// Bytes of each value.
 const VALUE_BYTES: usize = 1_000;
 
@@ -80,11 +79,11 @@ pub fn run(asked: Staleness, distance: Distance) -> Result<Measured, String> {
     let config = starling_world::Config {
         seed: asked.seed,
         wall_start_ms: WALL_START_MS,
-        keep_trace: Keep::Kinds(&[BEGUN, "packet_sent"]),
+        keep_trace: Keep::Kinds(&[MeasureBegun::NAME, PacketSent::NAME]),
     };
     let finished = starling_world::run(config, drive(asked, distance));
     let Times { ages, puts } = finished.output?;
-    let sent = finished.trace.events().skip_while(|event| event.kind != BEGUN);
+    let sent = finished.trace.events().skip_while(|event| event.kind != MeasureBegun::NAME);
     let crossed: u64 = sent.filter_map(bytes_across).sum();
     let written = VALUE_BYTES * ages.len();
     let traffic = crossed as f64 / written as f64;
@@ -94,12 +93,11 @@ pub fn run(asked: Staleness, distance: Distance) -> Result<Measured, String> {
 /// The payload of a packet that was sent from one datacenter to the other one. `None`: it was not,
 /// or was gossip.
 fn bytes_across(sent: &Event) -> Option<u64> {
-    /// The kind of packets that carry the bytes of a connection.
-    const DATA: u64 = 3;
-    let (from, to) = (NodeNo(sent.process.machine.number()), NodeNo((sent.a >> 32) as u32));
+    let PacketSent { route: (to, bytes), label } = PacketSent::unpack(sent.packed())?;
+    let (from, to) = (NodeNo(sent.process.machine.number()), NodeNo(to));
     let are_nodes = from.max(to) <= NodeNo(2 * EACH);
     let is_across = are_nodes && datacenter(from) != datacenter(to);
-    (is_across && sent.b >> 56 == DATA).then_some(sent.a & u64::from(u32::MAX))
+    (is_across && label.sort == Label::DATA).then_some(bytes.into())
 }
 
 /// What a client measures, in microseconds.
@@ -169,7 +167,7 @@ async fn measure(asked: Staleness, pause: Duration) -> Result<Times, String> {
     let mut here = client(1);
     let value = Bytes::from(format!("\"{}\"", "x".repeat(VALUE_BYTES - 2)));
     let (mut ages, mut puts) = (Vec::new(), Vec::new());
-    trace::emit(BEGUN, 0, 0);
+    trace::add(MeasureBegun.pack());
     for write in 0..asked.writes {
         let key = write.to_string();
         let there = client(EACH + 1 + write % EACH);

@@ -4,6 +4,7 @@ use super::names::Names;
 use super::step::{Step, Tone, shorten};
 use super::words::words;
 use super::{Asked, Event};
+use crate::events::{node, world};
 
 /// What several nodes do within this time is one step in the story of a cluster.
 const TOGETHER_NS: u64 = 1_000_000_000;
@@ -11,25 +12,25 @@ const TOGETHER_NS: u64 = 1_000_000_000;
 /// The changes of nodes and rings from the first request on.
 pub(super) fn cluster(names: &Names<'_>) -> Vec<Step> {
     const KINDS: [&str; 19] = [
-        "folder_unverified",
-        "given_up",
-        "identity_renewed",
-        "log_stalled",
-        "member_down",
-        "member_up",
-        "name_contested",
-        "name_wanted",
-        "old_hints_dropped",
-        "panic",
-        "power_loss",
-        "process_exit",
-        "process_kill",
-        "process_start",
-        "removed_from_ring",
-        "reserve_missing",
-        "ring_adopted",
-        "ring_closed",
-        "table_lost",
+        node::FolderUnverified::NAME,
+        node::GivenUp::NAME,
+        node::IdentityRenewed::NAME,
+        node::LogStalled::NAME,
+        node::MemberDown::NAME,
+        node::MemberUp::NAME,
+        node::NameContested::NAME,
+        node::NameWanted::NAME,
+        node::OldHintsDropped::NAME,
+        world::Panic::NAME,
+        world::PowerLoss::NAME,
+        world::ProcessExit::NAME,
+        world::ProcessKill::NAME,
+        world::ProcessStart::NAME,
+        node::RemovedFromRing::NAME,
+        node::ReserveMissing::NAME,
+        node::RingAdopted::NAME,
+        node::RingClosed::NAME,
+        node::TableLost::NAME,
     ];
     // What happens before the first request is the cluster's start. It is the same in all runs.
     let ops = &names.record.evidence.history.ops;

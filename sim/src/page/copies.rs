@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Event;
+use crate::events::node::{CopyChanged, SiblingDropped, SiblingHeld};
 
 /// One change of a node's copy: the words of dots.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,23 +18,20 @@ pub(super) struct Change {
 impl Change {
     /// Reads the change that begins with the first of `events`.
     pub(super) fn read(events: &[Event]) -> Self {
-        let dots = |events: &[Event], kind: &str| -> BTreeSet<u64> {
-            let alike = events.iter().take_while(|event| event.kind == kind);
-            alike.map(|event| event.b).collect()
-        };
-        let count = events[0].b as usize;
-        let rest = &events[1..];
-        let now = dots(&rest[..count.min(rest.len())], "sibling_held");
-        let dropped = dots(&rest[now.len()..], "sibling_dropped");
+        let count = CopyChanged::unpack(events[0].packed()).map_or(0, |change| change.siblings);
+        let rest = || events[1..].iter().map(Event::packed);
+        let held = rest().take(count).map_while(SiblingHeld::unpack);
+        let now: BTreeSet<u64> = held.map(|held| held.write.0).collect();
+        let dropped = rest().skip(now.len()).map_while(SiblingDropped::unpack);
+        let dropped = dropped.map(|dropped| dropped.write.0).collect();
         Self { now, dropped }
     }
 }
 
 /// What each node held of the key with `word` when it last changed its copy, by machine.
 pub(super) fn last_held(events: &[Event], word: u64) -> BTreeMap<u32, BTreeSet<u64>> {
-    let changes = events
-        .iter()
-        .enumerate()
-        .filter(|(_, event)| event.kind == "copy_changed" && event.a == word);
+    let is_of_key =
+        |event: &Event| CopyChanged::unpack(event.packed()).is_some_and(|e| e.key.0 == word);
+    let changes = events.iter().enumerate().filter(|(_, event)| is_of_key(event));
     changes.map(|(at, event)| (event.machine, Change::read(&events[at..]).now)).collect()
 }

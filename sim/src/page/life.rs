@@ -13,6 +13,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::events::world::{self, Label};
+use crate::events::{clients, match_event, node};
 use crate::history::{Kind, OpId, Operation, Outcome};
 use crate::oracle::{answer, request};
 
@@ -86,82 +88,88 @@ impl Life<'_> {
     fn take(&mut self, events: &[Event]) {
         let event = &events[0];
         let of_key = self.focus.is_about(event);
-        match event.kind.as_str() {
-            "client_put" | "client_delete" => self.asked(event),
-            "client_got" | "client_acked" | "client_refused" | "client_unsure" => {
-                self.answered(event);
-            }
-            "packet_delivered" if event.b >> 56 == DATA => {
-                self.heard.insert(event.machine, (event.at_ns, (event.a >> 32) as u32));
-            }
-            "copy_changed" if of_key => self.changed(events),
-            "sibling_hinted" if of_key && self.focus.dots.contains(&event.b) => {
-                self.hinting.insert(event.b);
-            }
-            "hint_stored" if of_key => self.hinted(event),
-            "hint_delivered" | "hint_expired" | "hint_reresolved" if of_key => self.unhinted(event),
-            "old_hints_dropped" | "removed_from_ring" if self.keeps_hint(event.machine) => {
+        match_event!(event.packed(), {
+            clients::ClientPut { op } | clients::ClientDelete { op } => self.asked(event, op),
+            clients::ClientGot { op }
+            | clients::ClientRefused { op }
+            | clients::ClientUnsure { op } => self.answered(event, op),
+            world::ClientAcked { op } => self.answered(event, OpId(op)),
+            world::PacketDelivered { route: (from, _), label } if label.sort == Label::DATA => {
+                self.heard.insert(event.machine, (event.at_ns, from));
+            },
+            node::CopyChanged if of_key => self.changed(events),
+            node::SiblingHinted { write } if of_key && self.focus.dots.contains(&write.0) => {
+                self.hinting.insert(write.0);
+            },
+            node::HintStored { owner } if of_key => self.hinted(event, owner.0),
+            node::HintDelivered { owner }
+            | node::HintExpired { owner }
+            | node::HintReresolved { owner } if of_key => self.unhinted(event, owner.0),
+            node::OldHintsDropped | node::RemovedFromRing if self.keeps_hint(event.machine) => {
                 self.hints.retain(|(holder, _), _| *holder != event.machine);
                 self.tell(event, Tone::Less, "drops all hints that it kept".to_owned());
-            }
-            "tombstone_collected" if of_key && self.held.remove(&event.machine).is_some() => {
+            },
+            node::TombstoneCollected if of_key && self.held.remove(&event.machine).is_some() => {
                 let text = "removes the key: it was deleted everywhere".to_owned();
                 self.tell(event, Tone::Less, text);
-            }
-            "object_unsalvaged" if of_key => {
+            },
+            node::ObjectUnsalvaged if of_key => {
                 let text = "has no room to save the key from damage".to_owned();
                 self.tell(event, Tone::Wrong, text);
-            }
-            "table_lost" if (event.a..=event.b).contains(&self.token) => {
+            },
+            node::TableLost { first, last } if (first.0..=last.0).contains(&self.token) => {
                 let text = "lost a table in which the key may have been".to_owned();
                 self.tell(event, Tone::Less, text);
-            }
-            "copy_kept" if of_key && self.is_without_copy(event.machine) => {
+            },
+            node::CopyKept if of_key && self.is_without_copy(event.machine) => {
                 let what = self.names.list(self.focus.dots.iter().copied());
                 self.tell(event, Tone::Wrong, format!("acks a copy, but does not hold {what}"));
-            }
-            "memtable_flushed" if self.in_memory.remove(&event.machine) => {
+            },
+            node::MemtableFlushed if self.in_memory.remove(&event.machine) => {
                 self.tell(event, Tone::Plain, words(self.names, event));
-            }
-            "disk_sync" => {
+            },
+            world::DiskSync => {
                 self.unsynced.remove(&event.machine);
-            }
-            "process_kill" | "process_exit" | "power_loss" => self.died(event),
-            "disk_lost_pending" | "segment_replayed" | "torn_tail_cut" | "folder_unverified"
-                if self.keeps(event.machine).is_some() =>
-            {
+            },
+            world::ProcessKill => self.died(event, "is killed"),
+            world::ProcessExit => self.died(event, "stops"),
+            world::PowerLoss => self.died(event, "loses its power"),
+            world::DiskLostPending
+            | node::SegmentReplayed
+            | node::TornTailCut
+            | node::FolderUnverified if self.keeps(event.machine).is_some() => {
                 self.tell(event, Tone::Plain, words(self.names, event));
-            }
-            "process_start" if self.keeps(event.machine).is_some() => {
+            },
+            world::ProcessStart if self.keeps(event.machine).is_some() => {
                 self.restarted.insert(event.machine);
                 self.tell(event, Tone::Plain, "starts again".to_owned());
-            }
-            _ => {}
-        }
+            },
+            _ => {},
+        });
     }
 
     /// Takes a hint that a node stored. The notes of its siblings came right before.
-    fn hinted(&mut self, event: &Event) {
+    fn hinted(&mut self, event: &Event, owner: u64) {
         let dots = std::mem::take(&mut self.hinting);
-        let hint = self.hints.entry((event.machine, event.b)).or_default();
+        let hint = self.hints.entry((event.machine, owner)).or_default();
         let is_new = !dots.is_subset(hint);
         hint.extend(&dots);
         if is_new {
-            let (what, owner) = (self.names.list(dots), self.names.node(event.b));
+            let (what, owner) = (self.names.list(dots), self.names.node(owner));
             self.tell(event, Tone::Good, format!("keeps a hint with {what} for {owner}"));
         }
     }
 
     /// Takes a hint that a node dropped.
-    fn unhinted(&mut self, event: &Event) {
-        let dots = self.hints.remove(&(event.machine, event.b)).unwrap_or_default();
+    fn unhinted(&mut self, event: &Event, owner: u64) {
+        let dots = self.hints.remove(&(event.machine, owner)).unwrap_or_default();
         if dots.is_empty() {
             return;
         }
-        let (what, owner) = (self.names.list(dots), self.names.node(event.b));
+        let (what, owner) = (self.names.list(dots), self.names.node(owner));
         let why = match event.kind.as_str() {
-            "hint_delivered" => format!("{owner} has it"),
-            "hint_expired" => "it is old, and other home replicas have it".to_owned(),
+            node::HintDelivered::NAME => format!("{owner} has it"),
+            node::HintExpired::NAME => "it is old, and other home replicas have it".to_owned(),
             _ => "the present home replicas have it".to_owned(),
         };
         self.tell(event, Tone::Less, format!("drops its hint with {what} for {owner}: {why}"));
@@ -177,8 +185,7 @@ impl Life<'_> {
     }
 
     /// The request of a client's event, if it is part of the story.
-    fn request(&self, event: &Event) -> Option<&Operation> {
-        let id = OpId(event.a as u32);
+    fn request(&self, id: OpId) -> Option<&Operation> {
         let is_told = self.focus.ops.contains(&id) || self.is_followed(id);
         self.names.record.evidence.history.ops.get(id.0 as usize).filter(|_| is_told)
     }
@@ -189,15 +196,15 @@ impl Life<'_> {
         writes.any(|(dot, write)| write.op == Some(id) && self.focus.dots.contains(&dot))
     }
 
-    fn asked(&mut self, event: &Event) {
-        let Some(op) = self.request(event) else { return };
+    fn asked(&mut self, event: &Event, id: OpId) {
+        let Some(op) = self.request(id) else { return };
         let text = format!("asks {}: {} ({})", op.node, request(op), op.id);
         self.is_waiting |= self.is_followed(op.id);
         self.tell(event, Tone::Plain, text);
     }
 
-    fn answered(&mut self, event: &Event) {
-        let Some(op) = self.request(event) else { return };
+    fn answered(&mut self, event: &Event, id: OpId) {
+        let Some(op) = self.request(id) else { return };
         let heard = answer(&op.outcome);
         let text = match op.kind {
             Kind::Get => {
@@ -237,14 +244,9 @@ impl Life<'_> {
         (!followed.is_empty()).then(|| self.names.list(followed))
     }
 
-    fn died(&mut self, event: &Event) {
+    fn died(&mut self, event: &Event, how: &str) {
         let Some(what) = self.keeps(event.machine) else { return };
-        let how = match event.kind.as_str() {
-            "process_exit" => "stops",
-            "process_kill" => "is killed",
-            _ => "loses its power",
-        };
-        let is_lost = event.kind == "power_loss" && self.unsynced.remove(&event.machine);
+        let is_lost = event.kind == world::PowerLoss::NAME && self.unsynced.remove(&event.machine);
         let since = if is_lost { ", and had not synced since it got that" } else { "" };
         self.tell(event, Tone::Less, format!("{how}. It held {what}{since}"));
     }
@@ -345,15 +347,15 @@ impl Life<'_> {
         let is_here = |other: &&Event| other.machine == event.machine;
         let at_once = events.iter().take_while(|other| other.at_ns == event.at_ns);
         for next in at_once.filter(is_here) {
-            match next.kind.as_str() {
-                "write_minted" if got.contains(&next.b) => {
+            match_event!(next.packed(), {
+                node::WriteMinted { write } if got.contains(&write.0) => {
                     return format!("takes and stores {what}");
-                }
-                "object_healed" if self.focus.is_about(next) => {
+                },
+                node::ObjectHealed if self.focus.is_about(next) => {
                     return format!("gets {what} by anti-entropy");
-                }
-                _ => {}
-            }
+                },
+                _ => {},
+            });
         }
         match self.heard.get(&event.machine) {
             Some((at_ns, from))
@@ -369,9 +371,6 @@ impl Life<'_> {
 fn lost_words(what: &str) -> String {
     format!("has no {what} any more, and nothing had replaced it")
 }
-
-/// The kind of a packet that carries data, in the label of its events.
-const DATA: u64 = 3;
 
 /// A node that changes its copy so soon after a packet does it because of that packet.
 const AT_ONCE_NS: u64 = 100_000;

@@ -24,7 +24,7 @@ use starling::http::page::with_film;
 pub use starling_harness::page::{Event, PAGE_BYTES_MAX};
 use starling_harness::page::{Page, Request, Story, Told, step};
 
-use crate::events;
+use crate::events::{self, node};
 use crate::oracle::{self, answer, request};
 use crate::plan::{Plan, Scenario};
 
@@ -38,7 +38,12 @@ use names::Names;
 const PLAYER_BYTES_MAX: usize = 1_500_000;
 
 /// Events that say what the event next to them says too.
-const DOUBLE: [&str; 4] = ["copy_changed", "dot_minted", "minted_under", "value_minted"];
+const DOUBLE: [&str; 4] = [
+    node::CopyChanged::NAME,
+    node::DotMinted::NAME,
+    node::MintedUnder::NAME,
+    node::ValueMinted::NAME,
+];
 
 /// A run that is to be explained.
 #[derive(Debug)]

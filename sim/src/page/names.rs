@@ -6,6 +6,7 @@ use starling::domain::codec::Decoder;
 use starling::domain::object::Object;
 pub(super) use starling_harness::page::list;
 
+use crate::events::node::{ValueMinted, Word, WriteMinted};
 use crate::events::{Words, machine_name};
 use crate::history::{KeyIndex, Kind, OpId, Operation, ValueId};
 use crate::machine::{ClientNo, NodeNo};
@@ -40,10 +41,12 @@ impl<'a> Names<'a> {
         for pair in record.events.windows(2) {
             // The node notes the key of a new dot, and then its value.
             let [of_key, of_value] = pair else { continue };
-            if (&*of_key.kind, &*of_value.kind) == ("write_minted", "value_minted") {
-                let value = values.get(&of_value.b).copied();
-                let op = names.request_of(of_key, value);
-                names.writes.insert(of_key.b, Write { value, op });
+            if let Some(WriteMinted { key, write }) = WriteMinted::unpack(of_key.packed())
+                && let Some(ValueMinted { content, .. }) = ValueMinted::unpack(of_value.packed())
+            {
+                let value = values.get(&content.0).copied();
+                let op = names.request_of(of_key, key, value);
+                names.writes.insert(write.0, Write { value, op });
             }
         }
         names
@@ -51,8 +54,8 @@ impl<'a> Names<'a> {
 
     /// The request that asked for the write `minted`. Only deletes can be mistaken for each other:
     /// then it is one that waits for its answer, best at the node that minted.
-    fn request_of(&self, minted: &Event, value: Option<ValueId>) -> Option<OpId> {
-        let key = self.words.own.get(&minted.a)?;
+    fn request_of(&self, minted: &Event, key: Word, value: Option<ValueId>) -> Option<OpId> {
+        let key = self.words.own.get(&key.0)?;
         let asked = |op: &&Operation| {
             let is_same = match op.kind {
                 Kind::Put { value: sent } => Some(sent) == value,

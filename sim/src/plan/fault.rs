@@ -107,6 +107,11 @@ impl Moment {
         events::NODE.iter().map(|name| Moment(name)).collect()
     }
 
+    /// Those of them to which seeds tie faults.
+    pub(crate) fn drawn() -> Vec<Moment> {
+        events::TRIGGERS.iter().map(|name| Moment(name)).collect()
+    }
+
     /// The name of the event in the trace.
     pub const fn name(self) -> &'static str {
         self.0

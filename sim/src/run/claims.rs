@@ -6,44 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use starling::domain::key::Token;
 use starling_world::trace::{Event, Trace};
 
-use crate::events::Words;
+use crate::events::{Words, match_event, node, world};
 use crate::history::{
     Belief, Cleared, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex, KeyInfo, Process,
     Pruned, Removed, RingTaken,
 };
 use crate::machine::NodeNo;
 use crate::plan::Plan;
-
-/// The kinds of events that are read here. A trace must keep them.
-pub(super) const KINDS: &[&str] = &[
-    "process_start",
-    "process_exit",
-    "process_kill",
-    "power_loss",
-    "member_up",
-    "member_suspect",
-    "member_unreachable",
-    "member_down",
-    "member_stopped",
-    "hint_stored",
-    "hint_delivered",
-    "hint_expired",
-    "hint_reresolved",
-    "copy_kept",
-    "hint_kept",
-    "tombstone_collected",
-    "object_unsalvaged",
-    "minted_under",
-    "vector_pruned",
-    "ring_adopted",
-    "replica_held",
-    "replica_left",
-    "partition_removal",
-    "removed_from_ring",
-    "lost_write_found",
-];
 
 /// What nodes noted.
 #[derive(Debug, Default)]
@@ -76,30 +48,7 @@ impl Claims {
                 continue;
             }
             actors.take(event);
-            let (node, of_token) = (NodeNo(number), || words.sharing.get(&event.a));
-            if event.kind == "tombstone_collected" {
-                let keys = of_token().into_iter().flatten();
-                claims.collected.extend(keys.map(|key| (*key, event.at_ns)));
-            }
-            if event.kind == "object_unsalvaged" {
-                let keys = of_token().into_iter().flatten();
-                claims.unsalvaged.extend(keys.map(|key| (*key, node, event.at_ns)));
-            }
-            if event.kind == "lost_write_found" {
-                let keys = of_token().into_iter().flatten();
-                claims.found.extend(keys.map(|key| (*key, event.at_ns)));
-            }
-            if event.kind == "ring_adopted" {
-                let (number, digest) = (event.a, event.b);
-                claims.rings.push(RingTaken { node, number, digest, at_ns: event.at_ns });
-            }
-            if let "copy_kept" | "hint_kept" = event.kind {
-                let at_ns = event.at_ns;
-                let hinted = event.kind == "hint_kept";
-                let keys = of_token().into_iter().flatten();
-                claims.kept.extend(keys.map(|key| Kept { key: *key, node, at_ns, hinted }));
-            }
-            claims.take(&words, node, event);
+            claims.take(&words, NodeNo(number), event);
         }
         claims.minted = actors.minted(&words);
         claims.pruned = actors.pruned(&words);
@@ -108,37 +57,54 @@ impl Claims {
 
     fn take(&mut self, words: &Words, node: NodeNo, event: &Event) {
         let at_ns = event.at_ns;
-        match event.kind {
-            "replica_held" => {
-                let (partition, replica) = (event.a, event.b);
+        let keys = |token: Token| words.sharing.get(&token.0).into_iter().flatten().copied();
+        match_event!(event.packed(), {
+            node::TombstoneCollected { key } => {
+                self.collected.extend(keys(key).map(|key| (key, at_ns)));
+            },
+            node::ObjectUnsalvaged { key } => {
+                self.unsalvaged.extend(keys(key).map(|key| (key, node, at_ns)));
+            },
+            node::LostWriteFound { key } => self.found.extend(keys(key).map(|key| (key, at_ns))),
+            node::RingAdopted { ring, digest } => {
+                self.rings.push(RingTaken { node, number: ring.word(), digest: digest.0, at_ns });
+            },
+            node::CopyKept { key } | node::HintKept { key } => {
+                let hinted = event.kind == node::HintKept::NAME;
+                self.kept.extend(keys(key).map(|key| Kept { key, node, at_ns, hinted }));
+            },
+            node::ReplicaHeld { partition, replica } => {
+                let (partition, replica) = (partition.into(), replica.0.into());
                 let (to_ns, is_given) = (None, false);
                 self.held.push(Held { partition, replica, node, from_ns: at_ns, to_ns, is_given });
-            }
-            "replica_left" => {
-                self.release(node, at_ns, true, |held| {
-                    (held.partition, held.replica) == (event.a, event.b)
-                });
-            }
-            "partition_removal" => {
-                self.cleared.push(Cleared { partition: event.a, node, at_ns });
-            }
-            "removed_from_ring" => {
-                let newer = self.rings.iter().filter(|taken| taken.number > event.a);
+            },
+            node::ReplicaLeft { partition, replica } => {
+                let left = (partition.into(), replica.0.into());
+                self.release(node, at_ns, true, |held| (held.partition, held.replica) == left);
+            },
+            node::PartitionRemoval { partition } => {
+                self.cleared.push(Cleared { partition: partition.into(), node, at_ns });
+            },
+            node::RemovedFromRing { ring } => {
+                let newer = self.rings.iter().filter(|taken| taken.number > ring.word());
                 let from_ns = newer.map(|taken| taken.at_ns).min().unwrap_or(at_ns);
                 self.removed.push(Removed { node, from_ns, heard_ns: at_ns });
-            }
-            "process_start" => self.processes.push(Process { node, start_ns: at_ns, end: None }),
-            "process_exit" => self.end(node, at_ns, Ending::Exit),
-            "process_kill" | "power_loss" => self.end(node, at_ns, Ending::Killed),
-            _ => {}
-        }
-        let subject = || words.nodes.get(&event.a).copied().filter(|subject| *subject != node);
-        if let (Some(state), Some(subject)) = (health(event.kind), subject()) {
+            },
+            world::ProcessStart => {
+                self.processes.push(Process { node, start_ns: at_ns, end: None });
+            },
+            world::ProcessExit => self.end(node, at_ns, Ending::Exit),
+            world::ProcessKill | world::PowerLoss => self.end(node, at_ns, Ending::Killed),
+            _ => {},
+        });
+        if let Some((member, state)) = health(event)
+            && let Some(&subject) = words.nodes.get(&member.0).filter(|subject| **subject != node)
+        {
             self.beliefs.push(Belief { observer: node, subject, at_ns, state });
         }
-        let (key, owner) = (words.keys.get(&event.a), words.nodes.get(&event.b));
-        if let (Some(what), Some(key), Some(owner)) = (hint_change(event.kind), key, owner) {
-            let (key, owner) = (*key, *owner);
+        if let Some((key, owner, what)) = hint_change(event)
+            && let (Some(&key), Some(&owner)) = (words.keys.get(&key.0), words.nodes.get(&owner.0))
+        {
             self.steps.push(HintNote { at_ns, holder: node, owner, key, what });
         }
     }
@@ -170,12 +136,12 @@ struct Actors {
 
 impl Actors {
     fn take(&mut self, event: &Event) {
-        let place = (event.a, event.b);
-        match event.kind {
-            "minted_under" => self.minted_ns.entry(place).or_default().push(event.at_ns),
-            "vector_pruned" => self.dropped_ns.entry(place).or_default().push(event.at_ns),
-            _ => {}
-        }
+        let times = match_event!(event.packed(), {
+            node::MintedUnder { key, actor } => self.minted_ns.entry((key.0, actor.0)),
+            node::VectorPruned { key, actor } => self.dropped_ns.entry((key.0, actor.0)),
+            _ => return,
+        });
+        times.or_default().push(event.at_ns);
     }
 
     /// When dots were minted for keys from whose contexts an actor was dropped.
@@ -208,23 +174,23 @@ impl Actors {
     }
 }
 
-fn health(kind: &str) -> Option<Health> {
-    match kind {
-        "member_up" => Some(Health::Up),
-        "member_suspect" => Some(Health::Suspect),
-        "member_unreachable" => Some(Health::Unreachable),
-        "member_down" => Some(Health::Down),
-        "member_stopped" => Some(Health::Stopped),
-        _ => None,
-    }
+fn health(event: &Event) -> Option<(node::Member, Health)> {
+    Some(match_event!(event.packed(), {
+        node::MemberUp { member } => (member, Health::Up),
+        node::MemberSuspect { member } => (member, Health::Suspect),
+        node::MemberUnreachable { member } => (member, Health::Unreachable),
+        node::MemberDown { member } => (member, Health::Down),
+        node::MemberStopped { member } => (member, Health::Stopped),
+        _ => return None,
+    }))
 }
 
-fn hint_change(kind: &str) -> Option<HintChange> {
-    match kind {
-        "hint_stored" => Some(HintChange::Stored),
-        "hint_delivered" => Some(HintChange::Delivered),
-        "hint_expired" => Some(HintChange::Expired),
-        "hint_reresolved" => Some(HintChange::Reresolved),
-        _ => None,
-    }
+fn hint_change(event: &Event) -> Option<(Token, node::Member, HintChange)> {
+    Some(match_event!(event.packed(), {
+        node::HintStored { key, owner } => (key, owner, HintChange::Stored),
+        node::HintDelivered { key, owner } => (key, owner, HintChange::Delivered),
+        node::HintExpired { key, owner } => (key, owner, HintChange::Expired),
+        node::HintReresolved { key, owner } => (key, owner, HintChange::Reresolved),
+        _ => return None,
+    }))
 }

@@ -181,9 +181,7 @@ impl Ended {
 }
 
 /// What is kept of a trace for the oracle.
-static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
-    [claims::KINDS, steps::KINDS, events::SECOND_LOOKS, &observe::kinds()].concat()
-});
+static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(observe::kinds);
 
 /// What is kept of a trace to see which events met.
 static KINDS_FOR_PAIRS: LazyLock<Vec<&'static str>> =

@@ -7,12 +7,14 @@ mod protocol;
 
 use starling_world::trace::Trace;
 
+use crate::events::{self, world};
 use crate::observed::Observed;
 use crate::plan::Scenario;
 
-/// The kinds of events that [`read`] needs.
+/// The events that a run keeps for its checks: all but the most frequent ones, which none reads.
 pub(super) fn kinds() -> Vec<&'static str> {
-    [data::KINDS, network::KINDS, operator::KINDS, protocol::KINDS].concat()
+    let unread = [world::PacketSent::NAME, world::PacketDelivered::NAME, world::DiskWrite::NAME];
+    events::all().map(|kind| kind.name).filter(|name| !unread.contains(name)).collect()
 }
 
 /// Adds all parts to `observed`, whose public evidence is complete.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use starling::domain::object::Content;
 use starling_world::trace;
 
+use crate::events::{clients, world};
 use crate::history::{Asked, History, KeyIndex, KeyInfo, Kind, OpId, Operation, Outcome, ValueId};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::Plan;
@@ -107,31 +108,35 @@ impl Recorder {
             outcome: Outcome::Unknown { status: None, required: None, received: None },
         });
         drop(inner);
-        let kind = match begin.kind {
-            Kind::Get => "client_get",
-            Kind::Put { .. } => "client_put",
-            Kind::Delete => "client_delete",
-        };
-        trace::emit(kind, u64::from(id.0), u64::from(begin.node.0));
+        let (op, node) = (id, begin.node);
+        trace::add(match begin.kind {
+            Kind::Get => clients::ClientGet { op, node }.pack(),
+            Kind::Put { .. } => clients::ClientPut { op, node }.pack(),
+            Kind::Delete => clients::ClientDelete { op, node }.pack(),
+        });
         id
     }
 
     /// Records what the client heard, now.
-    pub(super) fn end(&self, id: OpId, outcome: Outcome) {
+    pub(super) fn end(&self, op: OpId, outcome: Outcome) {
         let now = starling_world::now();
-        let (kind, detail) = match &outcome {
-            Outcome::Got(got) => ("client_got", digest_of(&got.values)),
-            Outcome::Acked { siblings, .. } => ("client_acked", u64::from(*siblings)),
-            Outcome::NextPage => ("client_next_page", 0),
-            Outcome::Refused { status } => ("client_refused", u64::from(status.unwrap_or(0))),
-            Outcome::Unknown { status, .. } => ("client_unsure", u64::from(status.unwrap_or(0))),
+        let event = match &outcome {
+            Outcome::Got(got) => clients::ClientGot { op, digest: digest_of(&got.values) }.pack(),
+            &Outcome::Acked { siblings, .. } => world::ClientAcked { op: op.0, siblings }.pack(),
+            Outcome::NextPage => clients::ClientNextPage { op }.pack(),
+            Outcome::Refused { status } => {
+                clients::ClientRefused { op, status: status.unwrap_or(0) }.pack()
+            }
+            Outcome::Unknown { status, .. } => {
+                clients::ClientUnsure { op, status: status.unwrap_or(0) }.pack()
+            }
         };
         let mut inner = lock(&self.inner);
-        let operation = &mut inner.history.ops[id.0 as usize];
+        let operation = &mut inner.history.ops[op.0 as usize];
         operation.end_ns = now;
         operation.outcome = outcome;
         drop(inner);
-        trace::emit(kind, u64::from(id.0), detail);
+        trace::add(event);
     }
 
     /// Takes the history. Requests that are under way end now, with an unknown outcome.

@@ -4,47 +4,10 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::{SECOND_LOOKS, Words};
+use crate::events::{SECOND_LOOKS, Words, match_event, node, world};
 use crate::history::{Did, HintChange, KeyIndex, KeyInfo, Step, ValueId, Vote, Written};
 use crate::machine::NodeNo;
 use crate::plan::Plan;
-
-/// The kinds of events that are read here, beside the second looks.
-pub(super) const KINDS: &[&str] = &[
-    "process_start",
-    "disk_sync",
-    "batch_begun",
-    "batch_written",
-    "copy_kept",
-    "hint_kept",
-    "delivery_kept",
-    "vote_asked",
-    "vote_given",
-    "votes_counted",
-    "hint_key",
-    "exchange_shallow",
-    "hint_grown",
-    "hint_sent",
-    "hint_delivered",
-    "hint_expired",
-    "hint_reresolved",
-    "root_wanted",
-    "root_given",
-    "asked_in_vain",
-    "copy_behind",
-    "partition_compared",
-    "range_compared",
-    "range_unverified",
-    "folder_unverified",
-    "identity_renewed",
-    "pause_noticed",
-    "silent_before_down",
-    "write_minted",
-    "value_minted",
-    "minted_under",
-    "minted_for_hint",
-    "sibling_hinted",
-];
 
 /// What the trace tells.
 #[derive(Debug, Default)]
@@ -97,69 +60,82 @@ struct Reader {
 
 impl Reader {
     fn steps(&self, event: &Event) -> Vec<Did> {
-        let (a, b) = (event.a, event.b);
         // A key and a member.
-        let hint = || Some((self.hint_key?, *self.words.nodes.get(&b)?));
-        let ended = |how| hint().map(|(key, owner)| Did::EndHint { key, owner, how });
-        let one = match event.kind {
-            "process_start" => Some(Did::Start),
-            "disk_sync" => Some(Did::Sync),
-            "batch_begun" => Some(Did::BeginBatch(b)),
-            "batch_written" => Some(Did::WriteBatch(b)),
-            "copy_kept" | "hint_kept" => Some(Did::Ack { batch: b, is_handed_over: false }),
-            "delivery_kept" => {
+        let hint = |owner: node::Member| Some((self.hint_key?, *self.words.nodes.get(&owner.0)?));
+        let ended = |owner, how| hint(owner).map(|(key, owner)| Did::EndHint { key, owner, how });
+        let one = match_event!(event.packed(), {
+            world::ProcessStart => Some(Did::Start),
+            world::DiskSync => Some(Did::Sync),
+            node::BatchBegun { batch } => Some(Did::BeginBatch(batch)),
+            node::BatchWritten { batch } => Some(Did::WriteBatch(batch)),
+            node::CopyKept { batch } | node::HintKept { batch } => {
+                Some(Did::Ack { batch, is_handed_over: false })
+            },
+            node::DeliveryKept { batch } => {
                 let taken = self.hint_key.map(Did::TakeHint);
-                let ack = Did::Ack { batch: b, is_handed_over: true };
+                let ack = Did::Ack { batch, is_handed_over: true };
                 return taken.into_iter().chain([ack]).collect();
-            }
-            "vote_asked" => Some(Did::BeginVote),
-            "vote_given" => Some(Did::Vote { after: b, vote: vote(a) }),
-            "votes_counted" => Some(Did::Decide { after: a, voters: b }),
-            "hint_grown" => hint().map(|(key, owner)| Did::GrowHint { key, owner }),
-            "hint_sent" => hint().map(|(key, owner)| Did::SendHint { key, owner }),
-            "hint_delivered" => ended(HintChange::Delivered),
-            "hint_expired" => ended(HintChange::Expired),
-            "hint_reresolved" => ended(HintChange::Reresolved),
-            "root_wanted" => Some(Did::WantReplica { partition: a, root: b }),
-            "root_given" => Some(Did::GiveReplica { partition: a, root: b }),
-            "copy_behind" => {
-                let both = self.words.keys.get(&a).zip(self.words.nodes.get(&b));
+            },
+            node::VoteAsked => Some(Did::BeginVote),
+            node::VoteGiven { answer, after } => Some(Did::Vote { after, vote: vote(answer) }),
+            node::VotesCounted { after, voters } => {
+                Some(Did::Decide { after: after.word(), voters: voters as u64 })
+            },
+            node::HintGrown { owner } => {
+                hint(owner).map(|(key, owner)| Did::GrowHint { key, owner })
+            },
+            node::HintSent { owner } => {
+                hint(owner).map(|(key, owner)| Did::SendHint { key, owner })
+            },
+            node::HintDelivered { owner } => ended(owner, HintChange::Delivered),
+            node::HintExpired { owner } => ended(owner, HintChange::Expired),
+            node::HintReresolved { owner } => ended(owner, HintChange::Reresolved),
+            node::RootWanted { partition, root } => {
+                Some(Did::WantReplica { partition: partition.into(), root: root.0 })
+            },
+            node::RootGiven { partition, root } => {
+                Some(Did::GiveReplica { partition: partition.into(), root: root.0 })
+            },
+            node::CopyBehind { key, home } => {
+                let both = self.words.keys.get(&key.0).zip(self.words.nodes.get(&home.0));
                 both.map(|(key, home)| Did::FindBehind { key: *key, home: *home })
-            }
-            "asked_in_vain" => Some(Did::MissReplica { question: a, at: b }),
-            "partition_compared"
-                if self.shallow == Some(Event { kind: "exchange_shallow", ..*event }) =>
-            {
-                None
-            }
-            "partition_compared" => {
-                let Some(with) = self.words.nodes.get(&b).copied() else { return Vec::new() };
-                let shift = 64 - self.partitions.ilog2();
-                let is_inside = |token: u64| token.checked_shr(shift).unwrap_or(0) == a;
+            },
+            node::AskedInVain { question, at } => {
+                Some(Did::MissReplica { question, at: at.0.into() })
+            },
+            node::PartitionCompared { partition, with } => {
+                let shallow = Event { kind: node::ExchangeShallow::NAME, ..*event };
+                let with = self.words.nodes.get(&with.0).filter(|_| self.shallow != Some(shallow));
+                let Some(&with) = with else { return Vec::new() };
+                let (shift, partition) = (64 - self.partitions.ilog2(), u64::from(partition));
+                let is_inside = |token: u64| token.checked_shr(shift).unwrap_or(0) == partition;
                 return self.keys(is_inside).map(|key| Did::Compare { key, with }).collect();
-            }
-            "range_compared" => {
-                return self.keys(|token| (a..=b).contains(&token)).map(Did::Verify).collect();
-            }
-            "folder_unverified" => Some(Did::DistrustFolder),
-            "range_unverified" => ((a, b) == (0, u64::MAX)).then_some(Did::DistrustFolder),
-            "identity_renewed" => Some(Did::RenewId),
-            "pause_noticed" => Some(Did::NoticePause),
-            "silent_before_down" => {
-                let member = self.words.nodes.get(&a);
-                member.map(|member| Did::TakeForDown { member: *member, silent_ns: b })
-            }
-            kind => SECOND_LOOKS.contains(&kind).then_some(Did::FindWrong(kind)),
-        };
+            },
+            node::RangeCompared { first, last } => {
+                let is_inside = |token| (first.0..=last.0).contains(&token);
+                return self.keys(is_inside).map(Did::Verify).collect();
+            },
+            node::FolderUnverified => Some(Did::DistrustFolder),
+            node::RangeUnverified { first, last } => {
+                ((first.0, last.0) == (0, u64::MAX)).then_some(Did::DistrustFolder)
+            },
+            node::IdentityRenewed => Some(Did::RenewId),
+            node::PauseNoticed => Some(Did::NoticePause),
+            node::SilentBeforeDown { member, silent_ns } => {
+                let member = self.words.nodes.get(&member.0);
+                member.map(|member| Did::TakeForDown { member: *member, silent_ns })
+            },
+            _ => SECOND_LOOKS.contains(&event.kind).then_some(Did::FindWrong(event.kind)),
+        });
         one.into_iter().collect()
     }
 
     fn remember(&mut self, event: &Event) {
-        match event.kind {
-            "hint_key" => self.hint_key = self.words.own.get(&event.a).copied(),
-            "exchange_shallow" => self.shallow = Some(*event),
-            _ => {}
-        }
+        match_event!(event.packed(), {
+            node::HintKey { key } => self.hint_key = self.words.own.get(&key.0).copied(),
+            node::ExchangeShallow => self.shallow = Some(*event),
+            _ => {},
+        });
     }
 
     fn keys(&self, has_token: impl Fn(u64) -> bool) -> impl Iterator<Item = KeyIndex> {
@@ -187,31 +163,27 @@ struct Ways {
 
 impl Ways {
     fn take(&mut self, words: &Words, node: NodeNo, event: &Event) {
-        let (at_ns, place) = (event.at_ns, (event.a, event.b));
-        match event.kind {
-            "write_minted" => {
-                let Some(key) = words.own.get(&event.a).copied() else { return };
-                self.places.insert(place, self.writes.len());
+        let at_ns = event.at_ns;
+        let last = self.writes.last_mut().filter(|last| last.at_ns == at_ns).into_iter();
+        match_event!(event.packed(), {
+            node::WriteMinted { key: word, write } => {
+                let Some(key) = words.own.get(&word.0).copied() else { return };
+                self.places.insert((word.0, write.0), self.writes.len());
                 let (value, actor, is_hint, hinted_ns) = (None, 0, false, None);
                 self.writes.push(Written { key, node, at_ns, value, actor, is_hint, hinted_ns });
-            }
-            // These follow at once, and tell more of the same write.
-            "value_minted" | "minted_under" | "minted_for_hint" => {
-                let Some(last) = self.writes.last_mut().filter(|last| last.at_ns == at_ns) else {
-                    return;
-                };
-                match event.kind {
-                    "value_minted" => last.value = self.values.get(&event.b).copied(),
-                    "minted_under" => last.actor = event.b,
-                    _ => last.is_hint = true,
-                }
-            }
-            "sibling_hinted" => {
-                if let Some(at) = self.places.get(&place) {
+            },
+            // These three follow at once, and tell more of the same write.
+            node::ValueMinted { content } => {
+                last.for_each(|last| last.value = self.values.get(&content.0).copied());
+            },
+            node::MintedUnder { actor } => last.for_each(|last| last.actor = actor.0),
+            node::MintedForHint => last.for_each(|last| last.is_hint = true),
+            node::SiblingHinted { key, write } => {
+                if let Some(at) = self.places.get(&(key.0, write.0)) {
                     self.writes[*at].hinted_ns.get_or_insert(at_ns);
                 }
-            }
-            _ => {}
-        }
+            },
+            _ => {},
+        });
     }
 }

@@ -7,6 +7,8 @@
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 
+use starling_events::Packed;
+
 use crate::process::{MachineId, ProcessId};
 use crate::world::{self, World};
 
@@ -36,6 +38,15 @@ pub struct Event {
     pub a: u64,
     /// Second number. Its meaning depends on the kind.
     pub b: u64,
+}
+
+impl Event {
+    /// Its name and numbers, to be read as a typed event.
+    #[doc(hidden)]
+    #[inline]
+    pub fn packed(&self) -> Packed<'static> {
+        Packed { name: self.kind, numbers: [self.a, self.b] }
+    }
 }
 
 /// A value that a process gave to [`observe`](crate::event::observe).
@@ -206,6 +217,12 @@ pub fn emit(kind: &'static str, a: u64, b: u64) {
         let process = w.current();
         w.emit(process, kind, a, b);
     });
+}
+
+/// The same for a typed event.
+#[doc(hidden)]
+pub fn add(Packed { name, numbers: [a, b] }: Packed<'static>) {
+    emit(name, a, b);
 }
 
 /// Runs `action` at the `nth` event of `kind` from now on that concerns `machine` (1: the next

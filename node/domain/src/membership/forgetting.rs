@@ -10,8 +10,9 @@ use super::Machine;
 use super::members::Entry;
 use super::types::{Health, MEMBERS_MAX};
 use super::wire::Version;
+use crate::event;
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
-use starling_runtime::{event, mutant};
 
 /// Intervals for which a proxy stays listed as down or stopped. All members learn of it meanwhile.
 const FORGET_INTERVALS: u32 = 60;
@@ -71,7 +72,7 @@ impl Machine {
             self.suspects.remove(&hash);
             self.probing.remove(&hash);
             self.forgotten.insert(hash, entry.record.version);
-            event::note("member_forgotten", hash, 0);
+            event::MemberForgotten { member: event::Member(hash) }.note();
         }
     }
 }

@@ -94,8 +94,9 @@ use self::wire::{Header, Message, News, Record, Version};
 use super::causality::NodeId;
 use super::key::murmur3;
 use super::ring::RingNumber;
+use crate::event;
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
-use starling_runtime::{event, mutant};
 
 /// Datagrams sent in answer to one at most.
 const ANSWER_DATAGRAMS_MAX: usize = 16;
@@ -403,7 +404,7 @@ impl Machine {
         }
         let absent = self.members.values().filter(|entry| entry.health != Health::Up).count();
         if event::ARE_READ && absent > 0 {
-            event::note("goodbye_to_absent", 0, absent as u64);
+            event::GoodbyeToAbsent { members: absent }.note();
         }
         self.announce(out);
     }

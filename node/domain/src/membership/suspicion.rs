@@ -22,8 +22,9 @@ use super::members::Entry;
 use super::probing::Probe;
 use super::types::{Effects, Event, Health};
 use super::wire::{Beat, Suspicion, Version, suspicion_bytes};
+use crate::event;
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
-use starling_runtime::{event, mutant};
 
 /// How long a report counts, in heartbeats of the reporter and in intervals.
 const REPORT_BEATS: u32 = 8;
@@ -110,7 +111,7 @@ impl Machine {
     ) {
         if now < self.recovering_until {
             if event::ARE_READ && !suspicions.is_empty() {
-                event::note("old_suspicions_ignored", 0, suspicions.len() as u64);
+                event::OldSuspicionsIgnored { suspicions: suspicions.len() }.note();
             }
             return;
         }

@@ -49,8 +49,9 @@
 use super::{Object, renewal};
 use crate::causality::{Actor, CausalContext, NodeId};
 use crate::codec::{DecodeError, Decoder, Encode};
+use crate::event;
 use crate::hash::WordHash;
-use starling_runtime::{event, mutant};
+use starling_runtime::mutant;
 
 /// Default of [`Pruning::actors_max`].
 pub const ACTORS_MAX: usize = 50;
@@ -183,7 +184,7 @@ impl Object {
         let youngest = epochs(self).max(hinted.map_or(0, epochs));
         let epoch = Actor::epoch_at(newest_s).max(youngest.saturating_add(1));
         if event::ARE_READ && !at_stake.is_empty() && !is_half_full(self) {
-            event::note("protected_for_long_hint", 0, 0);
+            event::ProtectedForLongHint.note();
         }
         // A token that joins long contexts may bring more actors than pruning keeps. Then those go
         // last that are known to have had a value, or are the latest of their node.

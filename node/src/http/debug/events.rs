@@ -3,12 +3,19 @@
 use std::collections::BTreeMap;
 
 use super::line::{Clock, Line};
-use super::meanings::{Number, meaning};
 use crate::config::Config;
-use crate::domain::key::murmur3;
+use crate::domain::event::{self, Kind, Meaning, Member, Role};
 use crate::domain::ring::RingNumber;
 use crate::http::App;
 use crate::runtime::event::Noted;
+
+/// Earlier releases showed the numbers of these events, and of steps and self-checks, only as
+/// `token` and `detail`. So their lines have both fields too.
+const SHOWN_RAW: &str = "copy_changed dot_minted floor_raised identity_renewed member_forgotten \
+    minted_under name_contested name_wanted own_write_forgotten own_write_found proposer_given_up \
+    proposer_passed_over proposer_slow read_behind register_unsettled reserve_lent round_repeated \
+    seen_writes_forgotten sibling_dropped sibling_held sibling_hinted value_minted value_renewed \
+    write_minted";
 
 /// Names of the members that numbers in events stand for.
 #[derive(Debug, Default)]
@@ -42,29 +49,49 @@ impl Names {
 }
 
 fn hashed(name: String) -> (u64, String) {
-    (murmur3(name.as_bytes()).0, name)
+    (Member::named(&name).0, name)
+}
+
+/// The names of all events whose numbers have a meaning, sorted.
+pub fn described() -> impl Iterator<Item = &'static str> {
+    kinds().into_keys()
+}
+
+/// The events by their names, each with whether its numbers are also shown as they are.
+fn kinds() -> BTreeMap<&'static str, (&'static Kind, bool)> {
+    let is_raw = |kind: &Kind| {
+        matches!(kind.role, Role::Step | Role::SelfCheck)
+            || SHOWN_RAW.split(' ').any(|name| name == kind.name)
+    };
+    event::ALL.into_iter().flatten().map(|kind| (kind.name, (kind, is_raw(kind)))).collect()
 }
 
 /// Formats `events`, a JSON object a line.
 pub fn lines(events: &[Noted], names: &Names) -> String {
-    let clock = Clock::read();
-    events.iter().map(|event| line(clock, event, names)).collect()
+    let (clock, kinds) = (Clock::read(), kinds());
+    events.iter().map(|event| line(clock, event, kinds.get(event.kind), names)).collect()
 }
 
-fn line(clock: Clock, event: &Noted, names: &Names) -> String {
+fn line(clock: Clock, event: &Noted, kind: Option<&(&Kind, bool)>, names: &Names) -> String {
     let mut line = Line::new(clock, event.at, &names.node);
     line.add("event", event.kind);
-    for (meaning, number) in meaning(event.kind).into_iter().zip([event.token, event.detail]) {
+    let fields = kind.map(|(kind, _)| kind.fields).unwrap_or_default();
+    let is_raw = kind.is_none_or(|(_, is_raw)| *is_raw);
+    let raw = [("token", Meaning::Hash), ("detail", Meaning::Number)].map(|f| is_raw.then_some(f));
+    let numbers = [event.token, event.detail].into_iter().cycle();
+    for (field, number) in fields.into_iter().chain(raw).zip(numbers) {
+        let Some((name, meaning)) = field else { continue };
         match meaning {
-            Number::Nothing => {}
-            Number::Count(name) => line.add(name, number),
-            Number::Hash(name) => line.add(name, format!("{number:016x}")),
-            Number::Ring(name) => line.add(name, RingNumber::of_word(number).to_string()),
-            Number::Member(name) => match names.by_hash.get(&number) {
+            Meaning::Number | Meaning::Fault => line.add(name, number),
+            Meaning::Hash | Meaning::Key | Meaning::Write => {
+                line.add(name, format!("{number:016x}"))
+            }
+            Meaning::Ring => line.add(name, RingNumber::of_word(number).to_string()),
+            Meaning::Member => match names.by_hash.get(&number) {
                 Some(member) => line.add(name, member.as_str()),
                 None => line.add(name, format!("{number:016x}")),
             },
-            Number::Index(name) => match names.by_index.get(number as usize) {
+            Meaning::Index => match names.by_index.get(number as usize) {
                 Some(member) => line.add(name, member.as_str()),
                 None => line.add(name, number),
             },
@@ -92,12 +119,14 @@ mod tests {
             assert_eq!(time.len(), r#"{"time":"2026-12-23T19:36:11.123456"#.len(), "{line}");
             rest.to_owned()
         };
-        let n2 = murmur3(b"n2").0;
+        let n2 = Member::named("n2").0;
         let text = [
             shown("hint_stored", 0xada, n2, 7),
             shown("member_down", 1, 4, 0),
             shown("write_forwarded", 0xada, 1, 0),
             shown("ring_adopted", 3, 0xbeef, 0),
+            shown("hint_sent", 0xada, n2, 0).replace(&n2.to_string(), "N2"),
+            shown("floor_raised", 16, 0, 0),
             shown("new_event", 5, u64::MAX, 0),
         ];
         insta::assert_snapshot!(text.concat(), @r#"
@@ -105,7 +134,18 @@ mod tests {
         "node":"n1","event":"member_down","member":"0000000000000001","incarnation":4}
         "node":"n1","event":"write_forwarded","key":"0000000000000ada","to":"n2"}
         "node":"n1","event":"ring_adopted","ring":"3","digest":"000000000000beef"}
+        "node":"n1","event":"hint_sent","key":"0000000000000ada","owner":"n2","token":"0000000000000ada","detail":N2}
+        "node":"n1","event":"floor_raised","floor":16,"token":"0000000000000010","detail":0}
         "node":"n1","event":"new_event","token":"0000000000000005","detail":18446744073709551615}
         "#);
+    }
+
+    #[test]
+    fn no_field_of_an_event_collides_with_one_of_its_line() {
+        let taken = ["time", "node", "event", "skipped", "token", "detail"];
+        for kind in event::ALL.concat() {
+            let collides = kind.fields.iter().flatten().any(|(name, _)| taken.contains(name));
+            assert!(!collides, "{kind:?}");
+        }
     }
 }

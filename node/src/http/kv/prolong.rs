@@ -24,6 +24,7 @@ use super::{
 };
 use super::{acked, refused, register, token_of, unsupported, write};
 use crate::domain::causality::CausalContext;
+use crate::domain::event;
 use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::key::Key;
 use crate::domain::object::lifetime::{self, NoSuchValue};
@@ -31,7 +32,7 @@ use crate::domain::object::renewal::Renewal;
 use crate::domain::object::{Content, Object};
 use crate::domain::register::command::Action;
 use crate::rpc::message::{RequestHead, WriteReply};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::coordinator::{After, Wanted};
 
 /// Answers a PATCH.
@@ -91,7 +92,11 @@ pub(in crate::http) async fn renew(
     let value = lifetime::value_of(&object, seen, now_ms);
     let value = value.map_err(|why| not_prolonged(why, key, token_of(app, key, &object)))?;
     if event::ARE_READ {
-        event::note("renewal_of", key.word(), Content::Value(value.clone()).word());
+        event::RenewalOf {
+            key: event::Word(key.word()),
+            content: event::Hash(Content::Value(value.clone()).word()),
+        }
+        .note();
     }
     if !may_renew(app, head, &object).await? || mutant("keep-alive-is-a-write") {
         let change = Change {

@@ -18,10 +18,11 @@ use super::super::upload::Upload;
 use super::super::{App, CAUSAL_CONTEXT};
 use super::{Seen, head, refused, show};
 use crate::domain::causality::CausalContext;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
+use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant};
 use crate::service::coordinator::After;
 
 /// Pause after a read that failed during the wait.
@@ -72,7 +73,7 @@ impl Watch<'_> {
             if has_value || time::now() >= self.until {
                 return Ok(object);
             }
-            event::note("creation_awaited", self.key.token().0, 0);
+            event::CreationAwaited { key: self.key.token() }.note();
             match self.change(&Seen::of(self.app, self.key, &object), upload).await? {
                 Some(changed) => object = changed,
                 None => return Ok(object),

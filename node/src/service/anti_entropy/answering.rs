@@ -15,11 +15,12 @@ use crate::domain::anti_entropy::answering;
 use crate::domain::anti_entropy::message::{Answer, Ask, HASHES_MAX, OBJECTS_BYTES, Root, Verdict};
 use crate::domain::anti_entropy::partition_tree::PartitionTree;
 use crate::domain::anti_entropy::schedule::Schedule;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::rpc::message::{Exchanged, RequestHead};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::governor::Governor;
 use crate::service::metrics::Metrics;
 use crate::service::replica::Replica;
@@ -154,7 +155,7 @@ impl Answering {
                 engine.batch_synced(written.batch()).await?;
             }
             if event::ARE_READ && !engine.is_batch_synced(written.batch()) {
-                event::note("unsynced_hand_off_acked", u64::from(partition), 0);
+                event::UnsyncedHandOffAcked { partition }.note();
             }
         }
         let mut looked_at = 0;

@@ -12,9 +12,10 @@ use futures_util::stream::FuturesUnordered;
 
 use super::{Shared, lock, session};
 use crate::domain::anti_entropy::partition_tree::{PartitionTree, Progress};
+use crate::domain::event;
 use crate::domain::ring::NodeIndex;
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant, task};
+use crate::runtime::{mutant, task};
 use crate::service::replica::Replica;
 use crate::storage::watermarks::ByPartition;
 use crate::storage::{Engine, TokenRange};
@@ -164,7 +165,7 @@ impl Scheduler {
         unverified.retain(|partition| {
             let is_scheduled = self.known.1.binary_search(partition).is_ok();
             if event::ARE_READ && !is_scheduled {
-                event::note("retired_copy_stays_unverified", u64::from(*partition), 0);
+                event::RetiredCopyStaysUnverified { partition: *partition }.note();
             }
             is_scheduled
         });
@@ -182,7 +183,7 @@ impl Scheduler {
         if !verifiable.is_empty() {
             let ranges = ranges(replica, &verifiable);
             for range in &ranges {
-                event::note("range_compared", range.first.0, range.last.0);
+                event::RangeCompared { first: range.first, last: range.last }.note();
             }
             let marks = inherited(shared, &verifiable);
             let marking = mark_verified(engine.clone(), ranges, marks, damages);
@@ -310,7 +311,7 @@ async fn mark_verified(engine: Engine, ranges: Vec<TokenRange>, marks: ByPartiti
         future::join_all(ranges.iter().map(|range| engine.mark_verified(*range, damages))).await;
     for (range, marked) in ranges.iter().zip(marked) {
         if matches!(marked, Ok(true)) {
-            event::note("range_verified", range.first.0, range.last.0);
+            event::RangeVerified { first: range.first, last: range.last }.note();
         }
     }
 }
@@ -337,7 +338,7 @@ async fn build_tree(shared: Arc<Shared>, partition: u32) {
                     shared.spent(turn, bytes, false);
                 }
                 shared.metrics.trees_built.increment();
-                event::note("tree_built", u64::from(partition), 0);
+                event::TreeBuilt { partition }.note();
                 return;
             }
             Ok((Progress::Abandoned, _)) => break,

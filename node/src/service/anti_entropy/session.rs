@@ -20,13 +20,14 @@ use super::{PATIENCE, Shared, lock};
 use crate::domain::anti_entropy::exchange::{Exchange, ExchangeError, Step, Summary};
 use crate::domain::anti_entropy::message::{Answer, Ask, Root, Verdict};
 use crate::domain::anti_entropy::schedule::{Batch, Ended, Outcome};
-use crate::domain::key::{Key, murmur3};
+use crate::domain::event;
+use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::message::{self, Exchanged, RequestHead};
 use crate::rpc::{CallError, Peer};
-use crate::runtime::{event, mutant, rare, time};
+use crate::runtime::{mutant, rare, time};
 use crate::service::calls;
 use crate::storage::watermarks::ByPartition;
 use crate::storage::{LocalCopy, ReadError};
@@ -219,7 +220,7 @@ impl Session {
         self.shared.metrics.repair_differing.increment();
         let outcome = match self.try_exchange(partition, verdict).await {
             Ok(summary) => {
-                event::note("exchange_done", u64::from(partition), summary.sent + summary.received);
+                event::ExchangeDone { partition, objects: summary.sent + summary.received }.note();
                 match summary.skipped {
                     0 => Outcome::Equal,
                     _ if self.waits_for_withheld(partition) => {
@@ -234,7 +235,7 @@ impl Session {
                     self.note_not_holder(partition, ring);
                 }
                 tracing::debug!(partition, with = self.with.0, %error, "an exchange ended early");
-                event::note("exchange_failed", u64::from(partition), u64::from(self.with.0));
+                event::ExchangeFailed { partition, with: self.with }.note();
                 Outcome::Failed
             }
         };
@@ -251,8 +252,8 @@ impl Session {
         };
         let ended = self.perform(partition, &mut exchange).await;
         if event::ARE_READ && !exchange.is_thorough() {
-            let name = murmur3(self.shared.cluster.view().name(self.with).as_bytes()).0;
-            event::note("exchange_shallow", u64::from(partition), name);
+            let with = event::Member::named(self.shared.cluster.view().name(self.with));
+            event::ExchangeShallow { partition, with }.note();
         }
         let summary = exchange.summary();
         self.shared.shipped(partition, summary);
@@ -292,7 +293,7 @@ impl Session {
         let engine = self.shared.replica.engine();
         let partitions = self.shared.replica.partitions();
         loop {
-            rare::pause("rare_slow_exchange").await;
+            rare::pause(event::RareSlowExchange::NAME).await;
             match exchange.step() {
                 Step::Ask(ask) => {
                     let answer = self.ask(ask).await?;
@@ -330,14 +331,14 @@ impl Session {
                 continue;
             }
             let merged = replica.merge_exchanged(&key, object.clone()).await?;
-            event::note("object_healed", key.token().0, u64::from(self.with.0));
+            event::ObjectHealed { key: key.token(), with: self.with }.note();
             // A copy that moves, or is unverified, may hold what was collected elsewhere.
             if merged != object && self.resets.is_some() && !replica.is_unverified(key.token()) {
                 if event::ARE_READ
                     && merged.siblings() == object.siblings()
                     && merged.context() == object.context()
                 {
-                    event::note("protection_sent_back", key.token().0, 0);
+                    event::ProtectionSentBack { key: key.token() }.note();
                 }
                 others.push((key, merged));
             }
@@ -418,8 +419,8 @@ impl Session {
         let Self { with, resets, thorough, .. } = *self;
         let Some(resets) = resets else { return };
         if event::ARE_READ && thorough && outcome != Outcome::Failed {
-            let name = murmur3(self.shared.cluster.view().name(with).as_bytes()).0;
-            event::note("partition_compared", u64::from(partition), name);
+            let with = event::Member::named(self.shared.cluster.view().name(with));
+            event::PartitionCompared { partition, with }.note();
         }
         if let Some(mark) = self.intact.get(&partition).filter(|_| outcome != Outcome::Failed) {
             let mut inherited = lock(&self.shared.inherited);

@@ -30,13 +30,14 @@ use futures_util::StreamExt;
 use super::read::{NoReply, Question, Source};
 use super::{Coordinator, Wanted};
 use crate::domain::causality::CausalContext;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::policy::Policy;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::Home;
 use crate::rpc::message::RequestHead;
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::calls;
 
 /// The longest pause before the replicas are asked again, in times of the first one.
@@ -94,7 +95,7 @@ impl Coordinator {
             found.add(news);
         }
         if !found.is_enough() {
-            event::note("read_behind", key.token().0, 0);
+            event::ReadBehind { key: key.token() }.note();
             self.catch_up(head, key, &mut found).await?;
         }
         Ok(found.object)
@@ -174,9 +175,9 @@ impl Coordinator {
                 return Ok(());
             }
             if all_answered && has_asked_for_hints {
-                event::note("seen_writes_forgotten", key.token().0, 0);
+                event::SeenWritesForgotten { key: key.token() }.note();
                 if event::ARE_READ && homes.len() < view.ring().n() {
-                    event::note("filling_replica_passed_over", key.token().0, 0);
+                    event::FillingReplicaPassedOver { key: key.token() }.note();
                 }
                 return Ok(());
             }

@@ -12,6 +12,7 @@ use futures_util::FutureExt;
 use super::copies::Copies;
 use super::far::FarSending;
 use super::sending::Sending;
+use crate::domain::event;
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{mutant, rare, task};
 use crate::service::hints;
@@ -55,7 +56,7 @@ impl Copies {
         }
         far.drop_hedges();
         let keeps_hints = || self.coordinator.cluster.view().is_owner();
-        let is_full = rare::path("rare_background_full") && keeps_hints();
+        let is_full = rare::path(event::RareBackgroundFull::NAME) && keeps_hints();
         if !is_full && let Some(permit) = self.coordinator.background_permit() {
             task::spawn(async move {
                 drain(&mut near, &mut far).await;

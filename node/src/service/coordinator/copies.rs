@@ -22,13 +22,14 @@ use futures_util::StreamExt;
 
 use super::Coordinator;
 use super::sending::Asked;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::message::{Forwarded, KeepHint, Replicate, RequestHead};
 use crate::rpc::{CallError, NotSent};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
 use crate::service::hints;
@@ -206,7 +207,7 @@ impl Copies {
             }
             let standin = &mut self.asked()[at];
             if standin.hedges != hedges {
-                event::note("freed_fallback_taken", self.key.token().0, u64::from(node.0));
+                event::FreedFallbackTaken { key: self.key.token(), at: node }.note();
                 continue;
             }
             let ack = match standin.outcome? {
@@ -222,7 +223,7 @@ impl Copies {
     /// The outcome when the home replica at `node` has the copy.
     async fn stored(&self, node: NodeIndex) -> CopyOutcome {
         if event::ARE_READ && self.keeps_hint(node) {
-            event::note("copy_met_hint", self.key.token().0, u64::from(node.0));
+            event::CopyMetHint { key: self.key.token(), at: node }.note();
         }
         if self.keeps_hint(node)
             && let further @ CopyOutcome::Fallback(_) = self.keep_hint(node, None).await
@@ -313,7 +314,7 @@ impl Copies {
             if newer <= view.ring().number() {
                 return reply;
             }
-            event::note("hint_met_newer_ring", self.key.token().0, u64::from(fallback.0));
+            event::HintMetNewerRing { key: self.key.token(), at: fallback }.note();
             cluster.note_newer_ring(view.name(fallback));
             let adopted = self.coordinator.await_ring(|ring| ring.number() >= newer);
             if time::timeout_at(deadline, adopted).await.is_err() {
@@ -340,7 +341,7 @@ impl Copies {
         })?;
         if event::ARE_READ && view.ring().homes(partition).iter().any(|home| home.node == fallback)
         {
-            event::note("next_holder_is_fallback", self.key.token().0, u64::from(fallback.0));
+            event::NextHolderIsFallback { key: self.key.token(), at: fallback }.note();
         }
         asked.push(Standin { node: fallback, owner, hedges, outcome: None });
         Some(fallback)

@@ -22,12 +22,13 @@ use super::copies::{Copies, CopyOutcome, NOWHERE};
 use super::few::Few;
 use super::sending::Rare;
 use crate::config::REPLICAS_MAX;
+use crate::domain::event;
 use crate::domain::quorum::{Need, Slots};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{DatacenterId, Ring};
 use crate::rpc::CallError;
 use crate::rpc::message::{KeepHint, RequestHead, StoreFar, Stored};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
 use crate::service::hints;
@@ -148,7 +149,7 @@ impl Coordinator {
                 CopyOutcome::Home(node) => (node, false),
                 CopyOutcome::Fallback(node) => (node, true),
                 CopyOutcome::KeptWithoutAck => {
-                    event::note("hint_kept", token.0, 0);
+                    event::HintKept { key: token, batch: 0 }.note();
                     (me, true)
                 }
                 CopyOutcome::Failed => continue,
@@ -234,7 +235,7 @@ impl Copies {
             for node in nodes.into_iter().filter(|node| view.is_live(*node)) {
                 let Some(peer) = view.peer(node) else { continue };
                 calls::connect(peer, give_up_at).await;
-                event::note("sent_far", request.key.token().0, u64::from(node.0));
+                event::SentFar { key: request.key.token(), to: node }.note();
                 sent.sent_bytes.add(bytes as u64);
                 let asked_at = time::now();
                 match peer.call(*head, &request).await {
@@ -288,7 +289,7 @@ impl Copies {
         let view = cluster.view();
         if view.ring().homes_part(datacenter).is_empty() {
             // Its replicas have gone meanwhile.
-            event::note("datacenter_gone", self.key.token().0, 0);
+            event::DatacenterGone { key: self.key.token() }.note();
             return;
         }
         let owner = view.hint_owner(datacenter);

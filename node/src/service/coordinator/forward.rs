@@ -32,6 +32,7 @@ use super::Coordinator;
 use super::timeline::{Answer, Timeline};
 use super::write::{OwnCopy, Wanted, Written};
 use crate::domain::causality::Dot;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::policy::Policy;
 use crate::domain::quorum::{self, Level};
@@ -41,7 +42,7 @@ use crate::rpc::CallError;
 use crate::rpc::message::{
     FindWrite, Forwarded, FoundWrite, RequestHead, WriteReply, WriteRequest,
 };
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::replica::Intent;
 
@@ -124,7 +125,7 @@ impl Coordinator {
                 // Nor is a node whose requests go to another datacenter.
                 let is_local = view.datacenter() == Some(view.read_in());
                 if event::ARE_READ && view.is_owner() && !is_local {
-                    event::note("remote_fallback_asked", key.token().0, 0);
+                    event::RemoteFallbackAsked { key: key.token() }.note();
                 }
                 let mut own_refusal = None;
                 if view.is_owner() && is_local && self.own_replica(key.token()).is_none() {
@@ -179,7 +180,7 @@ impl Coordinator {
             if view.me() == Some(node) && !write.fallback && self.own_replica(key.token()).is_none()
             {
                 // The search for a moving replica has come round to this node.
-                event::note("search_passed_own_node", key.token().0, 0);
+                event::SearchPassedOwnNode { key: key.token() }.note();
                 note_not_holder(node, view.ring().number());
             }
             let Some(peer) = view.peer(node).filter(|_| view.is_live(node)) else { continue };
@@ -187,7 +188,7 @@ impl Coordinator {
                 let deadline = calls::deadline(&view, [node], self.timeouts.slow_ack);
                 calls::connect(peer, deadline.min(head.deadline)).await;
             }
-            event::note("write_forwarded", key.token().0, u64::from(node.0));
+            event::WriteForwarded { key: key.token(), to: node }.note();
             times.ask(None, node);
             let reply = peer.call(head, write).await;
             let answer = if reply.is_ok() { Answer::Done } else { Answer::Failed };
@@ -240,7 +241,7 @@ impl Coordinator {
             self.metrics.quorum_unmet.increment();
             return Err(Refusal::CoordinatorLost { required: self.acks_needed(wanted.level) });
         };
-        event::note("lost_write_found", key.token().0, 0);
+        event::LostWriteFound { key: key.token() }.note();
         let context = match self.replica.policy(key.bucket()) {
             Policy::LastWrite => object.context().clone(),
             Policy::Siblings => {

@@ -67,13 +67,14 @@ use super::hot_keys::HotKeys;
 use super::metrics::Metrics;
 use super::replica::Replica;
 use super::replica::requests::AnsweredHere;
+use crate::domain::event;
 use crate::domain::key::{Key, Token};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring};
 use crate::rpc::message::RequestHead;
 use crate::rpc::{CallError, NotSent, Retry};
+use crate::runtime::rng;
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, rng};
 
 pub use after::After;
 pub(crate) use census::{Scope, Totals};
@@ -204,7 +205,7 @@ impl Coordinator {
         let held = self.replica.partitions().held(token)?;
         let is_retired = self.cluster.view().ring().slot(held).is_none();
         if is_retired && event::ARE_READ {
-            event::note("retired_replica_passed_over", token.0, 0);
+            event::RetiredReplicaPassedOver { key: token }.note();
         }
         (!is_retired).then_some(held)
     }
@@ -247,16 +248,16 @@ impl Coordinator {
             let Err(CallError::Refused(Refusal::NotHolder { ring })) = answer else {
                 return (Some(node), answer);
             };
-            event::note("replica_moved", u64::from(partition.0), u64::from(node.0));
+            event::ReplicaMoved { partition: partition.0, from: node }.note();
             // The operations of a batch share their request id, so each search gets its own.
             let question = *question.get_or_insert_with(|| {
                 self.write_ids.fetch_add(forward::ID_STEP, Ordering::Relaxed)
             });
             // A replica that is new in the ring has no earlier holder to ask.
             if view.ring().candidates(partition, request.replica()).len() > 1 {
-                event::note("asked_in_vain", question, u64::from(node.0));
+                event::AskedInVain { question, at: node }.note();
             } else {
-                event::note("only_candidate_refused", question, u64::from(node.0));
+                event::OnlyCandidateRefused { question, at: node }.note();
             }
             self.cluster.note_not_holder(partition, request.replica(), node, ring);
             // A replica has no holder for some milliseconds while it is handed over.
@@ -304,7 +305,7 @@ impl Coordinator {
             return;
         }
         self.metrics.many_siblings.increment();
-        event::note("many_siblings", key.token().0, siblings as u64);
+        event::ManySiblings { key: key.token(), siblings }.note();
         let now = time::now();
         let last_ns = self.warned_ns.load(Ordering::Relaxed);
         if last_ns > 0 && now.since(Instant::from_nanos(last_ns)) < WARNING_PAUSE {

@@ -21,14 +21,15 @@ use super::Coordinator;
 use super::few::Few;
 use super::timeline::{Answer, Timeline};
 use super::write::Wanted;
-use crate::domain::key::{Key, murmur3};
+use crate::domain::event;
+use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::quorum::{Level, ReadAnswer, ReadTally, Slots, TallyState};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, PartitionId, ReplicaId};
 use crate::rpc::message::{Fetch, FetchHinted, Fetched, Replicate, RequestHead};
 use crate::rpc::{CallError, Peer};
-use crate::runtime::{event, mutant, rare, task, time};
+use crate::runtime::{mutant, rare, task, time};
 use crate::service::replica::requests::AnsweredHere;
 use crate::storage::LocalCopy;
 
@@ -140,7 +141,7 @@ impl Coordinator {
         }
         let answer = tally.answer(self.replica.policy(key.bucket()));
         if event::ARE_READ && time::now() >= head.deadline {
-            event::note("read_overdue", key.token().0, 0);
+            event::ReadOverdue { key: key.token() }.note();
         }
         // After a pause of this process the replies may be old, and hold values whose tombstones
         // were collected since. A repair would bring those values back.
@@ -204,7 +205,7 @@ impl Coordinator {
     ) -> Result<(), Refusal> {
         let mut waiting = Few::default();
         let mut ask_more_at = time::now() + self.timeouts.slow_read;
-        if rare::path("rare_early_reread") {
+        if rare::path(event::RareEarlyReread::NAME) {
             ask_more_at = time::now();
         }
         let waits = mutant("slow-replica-holds-up-a-read");
@@ -235,7 +236,7 @@ impl Coordinator {
                     if let Some(at) = sources.iter().rposition(|source| tally.lacks(source.slot)) {
                         let source = sources.remove(at);
                         self.metrics.hedged_reads.increment();
-                        event::note("slow_read", question.key.token().0, 0);
+                        event::SlowRead { key: question.key.token() }.note();
                         tally.ask(source.slot);
                         times.ask(Some(source.slot), source.home.node);
                         waiting.push(Box::pin(self.ask_source(source, question)));
@@ -294,7 +295,7 @@ impl Coordinator {
             Ok(_) if tally.has_replied(node) => tally.fail(slot),
             Ok(object) => {
                 if source.is_fallback {
-                    event::note("fallback_replied", question.key.token().0, u64::from(node.0));
+                    event::FallbackReplied { key: question.key.token(), at: node }.note();
                 }
                 tally.reply(slot, node, object);
             }
@@ -317,12 +318,16 @@ impl Coordinator {
         let homes = view.homes(view.partition_of(key));
         for home in answer.stale.iter().filter_map(|node| homes.of_node(Some(*node))) {
             let Some(permit) = self.background_permit() else { continue };
-            event::note("copy_behind", key.token().0, murmur3(view.name(home.node).as_bytes()).0);
+            event::CopyBehind {
+                key: key.token(),
+                home: event::Member::named(view.name(home.node)),
+            }
+            .note();
             if mutant("no-read-repair") {
                 continue;
             }
             self.metrics.read_repairs.increment();
-            event::note("read_repair", key.token().0, u64::from(home.node.0));
+            event::ReadRepair { key: key.token(), to: home.node }.note();
             let (key, object) = (key.clone(), object.clone());
             let request = Replicate { replica: home.replica, key, object, forwarded: None };
             let retry = self.timeouts.retry();
@@ -330,7 +335,7 @@ impl Coordinator {
             let peer = view.peer(home.node).cloned();
             let replica = self.replica.clone();
             task::spawn(async move {
-                rare::pause("rare_late_repair").await;
+                rare::pause(event::RareLateRepair::NAME).await;
                 // If the replica has moved since, its new holder has got what the old one had.
                 let stored = match peer {
                     None => request.answer(replica, head).await.map_err(CallError::from),
@@ -362,6 +367,6 @@ fn count_unverified(
     (slot, node): (usize, NodeIndex),
     held: Option<u64>,
 ) {
-    event::note("read_unverified", key.token().0, u64::from(node.0));
+    event::ReadUnverified { key: key.token(), of: node }.note();
     tally.mark_unverified(slot, node, held);
 }

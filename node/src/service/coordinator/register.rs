@@ -22,6 +22,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, FuturesUnordered};
 
 use super::Coordinator;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::quorum::{Level, ReadAnswer};
@@ -33,7 +34,7 @@ use crate::domain::ring::NodeIndex;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{Moment, Propose, SenderClock};
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant, rare};
+use crate::runtime::{mutant, rare};
 
 /// Time for which a proposer that was slow gets no commands.
 const SLOW_FOR: Duration = Duration::from_secs(2);
@@ -119,7 +120,7 @@ impl Coordinator {
                 Err(round::Lost::NoMajority) if time::now() >= give_up_at => {
                     return Outcome::Unavailable;
                 }
-                Ok(_) | Err(_) => event::note("register_unsettled", key.token().0, 0),
+                Ok(_) | Err(_) => event::RegisterUnsettled { key: key.token() }.note(),
             }
         }
         let latest_ms = self.latest_clock_ms().max(voters_ms);
@@ -154,7 +155,7 @@ impl Coordinator {
                 () = async { time::sleep_until(slow_at.unwrap_or(head.deadline)).await },
                     if slow_at.is_some() =>
                 {
-                    event::note("proposer_slow", request.key.token().0, 0);
+                    event::ProposerSlow { key: request.key.token() }.note();
                     let until = time::now() + SLOW_FOR;
                     lock(&self.proposing.slow).extend(last.flatten().map(|node| (node, until)));
                     (wants_more, slow_at) = (may_repeat && unmet.is_none(), None);
@@ -184,7 +185,7 @@ impl Coordinator {
         let responds = |node: &NodeIndex| {
             view.is_live(*node) && slow.get(node).is_none_or(|until| *until <= now)
         };
-        let is_rival = rare::path("rare_rival_proposer") || mutant("all-nodes-propose");
+        let is_rival = rare::path(event::RareRivalProposer::NAME) || mutant("all-nodes-propose");
         let is_other = |node: &NodeIndex| Some(*node) != view.me() && !is_rival;
         let mut proposers: Vec<_> =
             nodes.take_while(is_other).filter(responds).map(Some).chain([None]).collect();

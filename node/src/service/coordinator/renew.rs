@@ -9,11 +9,12 @@ use std::sync::Arc;
 use super::Coordinator;
 use super::timeline::Timeline;
 use super::write::{OwnCopy, Wanted, Written};
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::rpc::message::{RequestHead, WriteReply};
-use crate::runtime::{event, time};
+use crate::runtime::time;
 use crate::service::hints;
 
 impl Coordinator {
@@ -30,7 +31,7 @@ impl Coordinator {
     ) -> Result<WriteReply, Refusal> {
         self.hot_keys.note(key, false);
         self.metrics.writes.increment();
-        event::note("value_renewed", key.token().0, 0);
+        event::ValueRenewed { key: key.token() }.note();
         let mut times = Timeline::begin();
         let own = tokio::select! {
             biased;

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use super::copies::{Copies, CopyOutcome};
 use super::few::Few;
+use crate::domain::event;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::PendingReply;
 use crate::rpc::message::Replicate;
@@ -63,13 +64,13 @@ impl Copies {
     fn begin_one(self: &Arc<Self>, slot: Option<usize>, home: Home) -> OneCopy {
         let copies = self.clone();
         let mut one = OneCopy { copies, slot, home: home.replica, asked: None, more: None };
-        if rare::path("rare_late_copy") {
+        if rare::path(event::RareLateCopy::NAME) {
             let most_us = 1 << (self.key.token().0 % 16);
             one.do_more(Duration::from_micros(most_us));
             return one;
         }
         one.asked = self.ask(home);
-        if one.asked.is_none() || rare::path("rare_early_fallback") {
+        if one.asked.is_none() || rare::path(event::RareEarlyFallback::NAME) {
             one.do_more(Duration::ZERO);
         }
         one

@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use super::Coordinator;
 use crate::domain::causality::CausalContext;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex};
 use crate::rpc::message::{Fetch, Fetched, RequestHead, Watch};
 use crate::rpc::{CallError, Peer};
-use crate::runtime::event;
 use crate::runtime::time::{self, Instant};
 use crate::service::calls;
 use crate::service::cluster::View;
@@ -77,7 +77,7 @@ impl Coordinator {
                     news = self.ask_for_news(request_id, &view, node, &watch) => news,
                     // A change of N has retired it. Its node still responds, but gets no writes.
                     () = self.await_ring(|ring| ring.slot(replica).is_none()) => {
-                        event::note("watched_replica_retired", watch.key.token().0, 0);
+                        event::WatchedReplicaRetired { key: watch.key.token() }.note();
                         Ok(None)
                     }
                 };

@@ -43,6 +43,7 @@ use super::sending::Sending;
 use super::timeline::{Answer, Timeline};
 use super::{Coordinator, far};
 use crate::domain::causality::CausalContext;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::policy::Policy;
@@ -50,7 +51,7 @@ use crate::domain::quorum::{Level, Need, Slots, TallyState, WriteTally};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{DatacenterId, Home, NodeIndex, ReplicaId, Ring};
 use crate::rpc::message::{Forwarded, RequestHead, WriteReply};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::hints;
 use crate::service::replica::{Intent, Minted};
 use crate::storage::Ticket;
@@ -222,7 +223,7 @@ impl Coordinator {
         self.metrics.fallback_writes.increment();
         let view = self.cluster.view();
         let owner = view.homes_here(key)[0];
-        event::note("fallback_coordinates", key.token().0, u64::from(owner.node.0));
+        event::FallbackCoordinates { key: key.token(), owner: owner.node }.note();
         let name = view.name(owner.node);
         let minted = self.replica.write_hinted(key, intent, name).await;
         hints::count(&self.metrics, name, key, minted.as_ref());
@@ -475,9 +476,9 @@ fn note_answer(times: &mut Timeline, slot: Option<usize>, outcome: CopyOutcome) 
 
 /// Waits until this node's own copy is durable.
 async fn own_copy(me: NodeIndex, key: &Key, own: OwnCopy) -> CopyOutcome {
-    let (ticket, outcome, name) = match own {
-        OwnCopy::Home(_, ticket) => (ticket, CopyOutcome::Home(me), "copy_kept"),
-        OwnCopy::Hint(_, ticket) => (ticket, CopyOutcome::Fallback(me), "hint_kept"),
+    let (ticket, outcome) = match own {
+        OwnCopy::Home(_, ticket) => (ticket, CopyOutcome::Home(me)),
+        OwnCopy::Hint(_, ticket) => (ticket, CopyOutcome::Fallback(me)),
         OwnCopy::Nothing => return CopyOutcome::Failed,
     };
     let batch = ticket.batch();
@@ -485,6 +486,9 @@ async fn own_copy(me: NodeIndex, key: &Key, own: OwnCopy) -> CopyOutcome {
         // The engine was closed first.
         return CopyOutcome::Failed;
     }
-    event::note(name, key.token().0, batch);
+    match outcome == CopyOutcome::Home(me) {
+        true => event::CopyKept { key: key.token(), batch }.note(),
+        false => event::HintKept { key: key.token(), batch }.note(),
+    }
     outcome
 }

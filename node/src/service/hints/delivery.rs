@@ -13,7 +13,8 @@ use rand::RngCore;
 
 use super::route::{Route, others_live};
 use super::session::{Next, Session, next_hint};
-use super::{Home, Options, Owners, Progress, Shared, owner_token};
+use super::{Home, Options, Owners, Progress, Shared};
+use crate::domain::event;
 use crate::domain::hint_pace::Sent;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
@@ -22,7 +23,7 @@ use crate::domain::ring::RingNumber;
 use crate::rpc::CallError;
 use crate::rpc::message::{DeliverHint, RequestHead, StoreFar};
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant, rare, rng};
+use crate::runtime::{mutant, rare, rng};
 use crate::service::governor::Governor;
 use crate::service::metrics::Metrics;
 use crate::service::replica::Replica;
@@ -299,7 +300,7 @@ impl Delivery {
         let here = homes.iter().any(|home| matches!(home, Home::Here));
         let here = here.then(|| (self.replica().clone(), object));
         super::note_key(&key);
-        event::note("hint_sent", key.token().0, owner_token(owner));
+        event::HintSent { key: key.token(), owner: event::Member::named(owner) }.note();
         let owner = owner.clone();
         self.governor.hint_sent(bytes);
         if let Some(datacenter) = self.sessions.get(&owner).and_then(|session| session.datacenter) {
@@ -309,7 +310,7 @@ impl Delivery {
         self.in_flight_bytes += bytes;
         self.in_flight.push(Box::pin(async move {
             let result = deliver(calls, here, &key, head.deadline).await;
-            rare::pause("rare_late_hint_end").await;
+            rare::pause(event::RareLateHintEnd::NAME).await;
             Answered { owner, key, digest, bytes, sent, route, result }
         }));
     }
@@ -338,7 +339,7 @@ impl Delivery {
                 if let DeliveryError::Moved { from, ring } = &error {
                     self.owners.moved(&key, Some(from), *ring);
                 } else if let DeliveryError::Here(Refusal::NotHolder { ring }) = &error {
-                    event::note("hint_home_left", key.token().0, 0);
+                    event::HintHomeLeft { key: key.token() }.note();
                     self.owners.moved(&key, None, *ring);
                 }
                 session.pacer.failed(now, sent);
@@ -348,22 +349,21 @@ impl Delivery {
         }
         session.delivered += 1;
         super::note_key(&key);
-        let key_token = key.token().0;
-        let owner_token = owner_token(&owner);
+        let (key, owner) = (key.token(), event::Member::named(&owner));
         match route {
             Route::Others => {
                 session.expired += 1;
                 self.metrics.hints_expired.increment();
-                event::note("hint_expired", key_token, owner_token);
+                event::HintExpired { key, owner }.note();
             }
             Route::Owner => {
                 self.metrics.hints_delivered.increment();
-                event::note("hint_delivered", key_token, owner_token);
+                event::HintDelivered { key, owner }.note();
             }
             Route::Homes | Route::Waiting => {
                 self.metrics.hints_delivered.increment();
                 self.metrics.hints_reresolved.increment();
-                event::note("hint_reresolved", key_token, owner_token);
+                event::HintReresolved { key, owner }.note();
             }
         }
     }
@@ -426,7 +426,7 @@ async fn deliver(
         let durable = time::timeout_at(deadline, ticket.durable()).await;
         durable.map_err(|_late| DeliveryError::Late)?.map_err(failed_here)?;
         super::note_key(key);
-        event::note("delivery_kept", key.token().0, batch);
+        event::DeliveryKept { key: key.token(), batch }.note();
     }
     for call in calls {
         call.await?;

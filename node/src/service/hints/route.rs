@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use super::session::Session;
 use super::{Home, Options, Owners};
+use crate::domain::event;
 use crate::domain::key::Key;
-use crate::runtime::event;
 use crate::runtime::time::Instant;
 
 /// Where an owner's hints go.
@@ -68,7 +68,7 @@ pub(super) fn others_live(owners: &dyn Owners, owner: &str, key: &Key) -> bool {
     };
     let are_live = !owners.is_resizing() && !others.is_empty() && others.iter().all(is_live);
     if event::ARE_READ && !are_live {
-        event::note("old_hint_kept", key.token().0, 0);
+        event::OldHintKept { key: key.token() }.note();
     }
     are_live
 }

@@ -13,8 +13,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::{BucketPolicies, Start};
+use crate::domain::event;
+use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant};
 use crate::service::ring::RingKeeper;
 use crate::service::ring::buckets::{CreateError, SURVEY_WITHIN};
 use crate::service::worker::{Status, Tasks, Worker};
@@ -108,7 +109,7 @@ impl Shared {
                 && !mutant("orphaned-creation-stays")
                 && self.keeper.abort_creation(&view, bucket).await.is_ok()
             {
-                event::note("bucket_orphan_aborted", 0, 0);
+                event::BucketOrphanAborted.note();
                 tracing::warn!(bucket, "its creation was not finished, and is given up");
             }
         }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::partitions::Access;
+use crate::domain::event;
 use crate::domain::hash::WordHash;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
-use crate::runtime::event;
 use crate::runtime::time::Instant;
 use crate::storage::{Ticket, Urgency, Write};
 
@@ -73,18 +73,20 @@ fn note_siblings(key: &Key, before: Option<&Object>, after: &Object) {
     if !event::ARE_READ {
         return;
     }
-    event::note(
-        "copy_digested",
-        after.digest(),
-        after.context().hashed(WordHash::default()).finish(),
-    );
+    event::CopyDigested {
+        digest: event::Hash(after.digest()),
+        context: event::Hash(after.context().hashed(WordHash::default()).finish()),
+    }
+    .note();
     let word = key.word();
-    event::note("copy_changed", word, after.siblings().len() as u64);
+    event::CopyChanged { key: event::Word(word), siblings: after.siblings().len() }.note();
     for sibling in after.siblings() {
-        event::note("sibling_held", word, sibling.dot.word());
+        event::SiblingHeld { key: event::Word(word), write: event::Write(sibling.dot.word()) }
+            .note();
     }
     let had = before.map_or(&[][..], Object::siblings);
     for sibling in had.iter().filter(|sibling| after.sibling(sibling.dot).is_none()) {
-        event::note("sibling_dropped", word, sibling.dot.word());
+        event::SiblingDropped { key: event::Word(word), write: event::Write(sibling.dot.word()) }
+            .note();
     }
 }

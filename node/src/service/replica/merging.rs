@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use super::commit::{Change, Origin};
 use super::{Replica, lock};
+use crate::domain::event;
 use crate::domain::key::{Key, Token};
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::storage::Ticket;
 
 impl Replica {
@@ -52,7 +53,7 @@ impl Replica {
         let was_collected = lock(&self.collected).contains(key.token(), object.digest())
             && !self.is_unverified(key.token());
         if was_collected {
-            event::note("object_not_taken_back", key.token().0, 0);
+            event::ObjectNotTakenBack { key: key.token() }.note();
         }
         was_collected
     }
@@ -106,7 +107,7 @@ impl Replica {
         let change = Change { before, after: &merged, origin, written_since };
         let ticket = self.commit(key, change)?;
         if is_kept_apart {
-            event::note("copy_kept_apart", key.token().0, 0);
+            event::CopyKeptApart { key: key.token() }.note();
         }
         Ok((merged, Some(ticket)))
     }

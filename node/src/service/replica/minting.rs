@@ -7,13 +7,14 @@ use std::time::Duration;
 use super::commit::{Change, Origin};
 use super::{Intent, Minted, Replica, lock, losses, now_s};
 use crate::domain::causality::{Actor, CausalContext, Dot};
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::mint::EpochsExhausted;
 use crate::domain::object::{Content, Object, Sibling, lww};
 use crate::domain::policy::Policy;
 use crate::domain::refusal::Refusal;
+use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant};
 use crate::storage::ReserveError;
 
 /// The next block of epochs is reserved when fewer than this are left.
@@ -125,7 +126,7 @@ impl Replica {
         let (dot, object, context) = self.write_on(key, base, intent).await?;
         let ticket = self.store_hint(owner, key, object.clone())?;
         note_minted(key, dot, &intent.content, &object);
-        event::note("minted_for_hint", key.token().0, dot.actor.word());
+        event::MintedForHint { key: key.token(), actor: event::Hash(dot.actor.word()) }.note();
         Ok(Minted { dot, object, context, ticket, queue: Duration::ZERO })
     }
 
@@ -205,11 +206,11 @@ impl Replica {
             if kept == 0 || bytes <= limit {
                 return Ok(());
             }
-            event::note("siblings_too_large", 0, bytes as u64);
+            event::SiblingsTooLarge { bytes }.note();
             let context = object.context().clone();
             return Err(Refusal::SiblingsTooLarge { context, limit: limit as u64 });
         }
-        event::note("too_many_siblings", 0, kept as u64);
+        event::TooManySiblings { siblings: kept }.note();
         let limit = self.rules.siblings_max as u32;
         Err(Refusal::TooManySiblings { context: object.context().clone(), limit })
     }
@@ -218,7 +219,7 @@ impl Replica {
     /// nodes may have seen dots that are missing here, and a second write must not get their names.
     fn mint(&self, base: Base<'_>, seen: &CausalContext) -> Result<Dot, EpochsExhausted> {
         if base.is_unverified {
-            event::note("minted_unverified", 0, self.engine.damages());
+            event::MintedUnverified { losses: self.engine.damages() }.note();
         }
         let mut minter = lock(&self.minter);
         minter.advance_clock(now_s());
@@ -227,7 +228,7 @@ impl Replica {
             && !mutant("actor-goes-on-after-a-loss")
         {
             minter.retire();
-            event::note("actor_retired", 0, losses);
+            event::ActorRetired { losses }.note();
         }
         minter.mint_since(base.reusable_from, base.state, seen)
     }
@@ -246,7 +247,7 @@ impl Replica {
         let minter = lock(&self.minter);
         if minter.has_learned_own_dots(before, after) && !mutant("returned-actor-is-used-again") {
             *reusable_from = minter.next_epoch();
-            event::note("own_actor_learned", key.token().0, *reusable_from);
+            event::OwnActorLearned { key: key.token(), epoch: *reusable_from }.note();
         }
     }
 
@@ -265,7 +266,7 @@ impl Replica {
         // A clock that was ahead has moved the next epoch beyond the present time.
         let (next, now) = (lock(&self.minter).next_epoch(), Actor::epoch_at(now_s()));
         if event::ARE_READ && next > now + EPOCHS_LOW {
-            event::note("epochs_ahead_of_clock", 0, next - now);
+            event::EpochsAheadOfClock { epochs: next - now }.note();
         }
         let block = self.engine.reserve_epochs(next.max(now)).await?;
         lock(&self.minter).extend(block.through);
@@ -278,12 +279,13 @@ fn note_minted(key: &Key, dot: Dot, content: &Content, object: &Object) {
     if !event::ARE_READ {
         return;
     }
-    event::note("write_minted", key.word(), dot.word());
-    event::note("value_minted", dot.word(), content.word());
-    event::note("minted_under", key.token().0, dot.actor.word());
-    event::note("dot_minted", key.token().0, dot.counter);
+    event::WriteMinted { key: event::Word(key.word()), write: event::Write(dot.word()) }.note();
+    event::ValueMinted { write: event::Write(dot.word()), content: event::Hash(content.word()) }
+        .note();
+    event::MintedUnder { key: key.token(), actor: event::Hash(dot.actor.word()) }.note();
+    event::DotMinted { key: key.token(), counter: dot.counter }.note();
     if let Some(sibling) = object.sibling(dot) {
-        event::note("stamped_by", dot.actor.node.0, dot.actor.epoch);
-        event::note("stamped_with", sibling.written_at_ms, dot.counter);
+        event::StampedBy { id: event::Hash(dot.actor.node.0), epoch: dot.actor.epoch }.note();
+        event::StampedWith { unix_ms: sibling.written_at_ms, counter: dot.counter }.note();
     }
 }

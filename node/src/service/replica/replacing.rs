@@ -7,10 +7,11 @@ use std::sync::Arc;
 use super::commit::{Change, Origin};
 use super::partitions::up_to;
 use super::{Replica, lock};
+use crate::domain::event;
 use crate::domain::key::{Key, Token};
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
-use crate::runtime::{event, mutant};
+use crate::runtime::mutant;
 
 impl Replica {
     /// Collects the object under `key` if it still has `digest` and the copy is verified. True if
@@ -59,12 +60,12 @@ impl Replica {
             return Ok(false);
         };
         if event::ARE_READ && if_verified && before.collectable_at_ms().is_none() {
-            event::note("live_value_collected", key.token().0, 0);
+            event::LiveValueCollected { key: key.token() }.note();
         }
         // Other replicas prune all that they hold. An object that is not pruned here would never
         // become equal to theirs.
         if self.prune(key, &mut object) {
-            event::note("reconciled_object_pruned", key.token().0, 0);
+            event::ReconciledObjectPruned { key: key.token() }.note();
         }
         self.note_own_actors(key, &mut reusable_from, Some(&before), &object);
         let change = Change {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::partitions::Access;
+use crate::domain::event;
 use crate::domain::key::{Key, Token};
 use crate::domain::listing::bucket::BucketPage;
 use crate::domain::recovery::Duty;
@@ -14,7 +15,7 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::ReplicaId;
 use crate::rpc::message::extension::GetCensus;
 use crate::rpc::message::{Call, Fetch, Fetched, List, ListBucket, Replicate, RequestHead};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::storage::{LocalCopy, Ticket, WriteError};
 
 /// A request that a node can answer for itself.
@@ -62,10 +63,10 @@ impl Replica {
             return;
         }
         if !is_verified {
-            event::note("unverified_answered", token.0, 0);
+            event::UnverifiedAnswered { key: token }.note();
         }
         if self.partitions.held(token) != Some(asked) {
-            event::note("foreign_answered", token.0, 0);
+            event::ForeignAnswered { key: token }.note();
         }
     }
 }
@@ -110,7 +111,7 @@ impl Merged {
     /// [`Refusal::NotHolder`]: the replica has moved meanwhile.
     pub(in crate::service) fn confirm(&self, replica: &Replica) -> Result<(), Refusal> {
         replica.partitions.check_access(self.token, self.asked)?;
-        event::note("copy_kept", self.token.0, self.ticket.batch());
+        event::CopyKept { key: self.token, batch: self.ticket.batch() }.note();
         Ok(())
     }
 }
@@ -158,7 +159,7 @@ impl AnsweredHere for List {
         let page = replica.list(&self.listing).await?;
         replica.partitions.check_access(token, access)?;
         let Some(page) = page else {
-            event::note("listing_unverified", token.0, 0);
+            event::ListingUnverified { key: token }.note();
             return Err(Refusal::Unverified { held: None });
         };
         replica.look_again(self.replica, token, !replica.is_unverified(token));

@@ -16,6 +16,7 @@ use super::partitions::Access;
 use super::requests::{AnsweredHere, in_time};
 use super::{KEY_LOCKS, Replica, lock};
 use crate::domain::catalog::BucketPolicy;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::recovery::Duty;
@@ -25,7 +26,7 @@ use crate::domain::ring::handover::Role;
 use crate::domain::ring::{ReplicaId, Ring};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{GetStanding, Moment, Standing, Standings, Vote, Voted};
-use crate::runtime::{event, mutant, rare, rng, time};
+use crate::runtime::{mutant, rare, rng, time};
 use crate::storage::Ticket;
 use crate::storage::registers::Registers;
 
@@ -73,7 +74,8 @@ impl Voting {
     /// Notes a change of a register. No proposer hears of it before it is durable.
     pub(super) fn note_change(&self, key: &Key, after: &Register, ticket: &Ticket) {
         if event::ARE_READ && after.promised == after.accepted.ballot {
-            event::note("proposal_held", key.token().0, after.accepted.word());
+            event::ProposalHeld { key: key.token(), proposal: event::Hash(after.accepted.word()) }
+                .note();
         }
         self.batch_of(key).fetch_max(ticket.batch(), Ordering::AcqRel);
     }
@@ -135,7 +137,7 @@ impl Replica {
         let is_known = |partition: &u32| *partition < self.partitions.count();
         let partitions = request.replicas.iter().map(|(partition, _)| *partition);
         for partition in partitions.clone().filter(|_| event::ARE_READ) {
-            event::note("standing_given", partition.into(), 0);
+            event::StandingGiven { partition }.note();
         }
         if !mutant("recovery-ends-no-round") {
             self.voting.fence(partitions.filter(is_known), false);
@@ -164,7 +166,7 @@ impl Replica {
         }
         self.voting.fence(partitions.iter().map(|(partition, _)| *partition), true);
         if partitions.iter().any(|(_, votes)| *votes) {
-            event::note("voting_begins", 0, 0);
+            event::VotingBegins.note();
         }
         let reset = move |saved: &mut Registers| {
             saved.floor = saved.floor.max(floor);
@@ -190,7 +192,7 @@ impl Replica {
         self.engine.barrier().durable().await.map_err(io::Error::other)?;
         // A vote under way may have read the copy before the recovery ended.
         self.voting.fence(partitions.iter().copied(), false);
-        event::note("voting_begins", 0, 0);
+        event::VotingBegins.note();
         let replica = self.clone();
         let start = move |saved: &mut Registers| {
             partitions.retain(|partition| replica.voting.reset_at(*partition) <= began.count);
@@ -272,7 +274,7 @@ impl AnsweredHere for Vote {
     async fn answer(&self, replica: Arc<Replica>, head: RequestHead) -> Result<Voted, Refusal> {
         let Replica { engine, partitions, voting, .. } = &*replica;
         let (key, offer, access) = (&self.key, self.offer.as_ref(), Access::Replica(self.replica));
-        rare::pause("rare_late_vote").await;
+        rare::pause(event::RareLateVote::NAME).await;
         if !replica.is_linearizable(key.bucket()) {
             // The proposer has a newer ring, or the wrong policy.
             return Err(partitions.not_holder());
@@ -290,7 +292,7 @@ impl AnsweredHere for Vote {
                 in_time(head, engine.batch_synced(batch)).await?;
             }
             if event::ARE_READ && !engine.is_batch_synced(batch) {
-                event::note("unsynced_voted", key.token().0, batch);
+                event::UnsyncedVoted { key: key.token(), batch }.note();
             }
             if offer.is_some_and(|offer| offer.register().accepted != Proposal::default()) {
                 *state = Arc::default();
@@ -306,7 +308,7 @@ impl AnsweredHere for Vote {
         let is_current = |known: &Moment| known.process == voting.process && known.count >= fenced;
         let is_current = self.known.iter().any(is_current);
         if event::ARE_READ && is_voter && is_current {
-            event::note("register_voted", partition.into(), head.request_id);
+            event::RegisterVoted { partition, request: head.request_id }.note();
         }
         Ok(Voted {
             moment: Moment { process: voting.process, count: marks.count },

@@ -20,14 +20,15 @@ use std::time::Duration;
 use super::commit::CommitError;
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::{self, BucketPolicy, Catalog, ENTRIES_MAX};
+use crate::domain::event;
 use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::membership::Health;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::RingRecord;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::catalog::{Survey, Surveyed};
+use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant};
 use crate::service::calls::{self, Distance};
 use crate::service::cluster::View;
 
@@ -188,7 +189,7 @@ impl RingKeeper {
             None => catalog.begin(ring, bucket, policy),
         })
         .await?;
-        event::note("bucket_begun", policy as u64, 0);
+        event::BucketBegun { policy: policy as u64 }.note();
         Ok(())
     }
 
@@ -198,11 +199,11 @@ impl RingKeeper {
         let responses = self.survey(view, asked).await?;
         if let Err(obstacle) = responses.check_empty(bucket).and_then(|()| responses.complete()) {
             self.abort_creation(view, bucket).await?;
-            event::note("bucket_aborted", obstacle.is_final().into(), 0);
+            event::BucketAborted { is_final: obstacle.is_final() }.note();
             return Err(obstacle);
         }
         self.propose(view, |ring| view.ring().catalog().finish(ring, bucket)).await?;
-        event::note("bucket_created", 0, 0);
+        event::BucketCreated.note();
         tracing::info!(bucket, policy = %self.replica.policies().of(bucket), "created a bucket");
         Ok(())
     }

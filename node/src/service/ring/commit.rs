@@ -14,6 +14,7 @@ pub use starling_api::change::Asked;
 use super::following::is_earlier_release;
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::Catalog;
+use crate::domain::event;
 use crate::domain::membership::{Health, MemberInfo, View};
 use crate::domain::ring::planner::{self, Changes, Copies, Reason, Share};
 use crate::domain::ring::record::{TABLES_MAX, Voter};
@@ -22,7 +23,7 @@ use crate::domain::ring::{Member, NodeIndex, RingNumber, RingRecord};
 use crate::rpc::message::catalog::AskVoteWithCatalog;
 use crate::rpc::message::ring::{AskVote, GetMoves, Moves};
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant, rng};
+use crate::runtime::{mutant, rng};
 use crate::service::calls;
 
 /// Ballots that one commit tries.
@@ -195,7 +196,7 @@ impl RingKeeper {
             let name = view.name(voter.node);
             let is_lost = lost.iter().any(|lost| lost == name);
             if is_lost && view.is_up_or_suspect(voter.node) && !view.is_up(voter.node) {
-                event::note("suspect_named_lost", 0, u64::from(voter.node.0));
+                event::SuspectNamedLost { at: voter.node }.note();
             }
             // A node that is left alone can only suspect the others: "down" takes two reporters.
             if is_lost && (view.is_live(voter.node) || view.is_up(voter.node)) {
@@ -279,7 +280,7 @@ impl RingKeeper {
                         return Err(CommitError::Outdated(number));
                     }
                     Answer::NoVoter => {
-                        event::note("voter_lost", 0, 0);
+                        event::VoterLost.note();
                         election.lost();
                         reached -= 1;
                     }
@@ -290,7 +291,7 @@ impl RingKeeper {
             ballots += u32::from(!is_behind || time::now().since(began) >= CATCH_UP_MAX);
             if may_begin_anew && !begins_anew && missing.is_empty() && election.is_forgotten() {
                 tracing::warn!("most voters have new data folders: the change begins a new era");
-                event::note("era_begun", 0, 0);
+                event::EraBegun.note();
                 begins_anew = true;
                 record.number.era += 1;
                 // They vote by their names, until a later record names their folders.
@@ -309,8 +310,8 @@ impl RingKeeper {
                     }
                 }
                 if is_decided {
-                    event::note("ring_decided", proposal.number.word(), u64::from(round));
-                    event::note("votes_counted", after.word(), voters.len() as u64);
+                    event::RingDecided { ring: proposal.number, round: u64::from(round) }.note();
+                    event::VotesCounted { after, voters: voters.len() }.note();
                     let is_own = proposal == record && proposed == catalog;
                     self.adopt_with(proposal.clone(), proposed).await?;
                     return Ok((proposal, is_own));
@@ -383,15 +384,15 @@ impl RingKeeper {
             {
                 match self.decide(next, false).await {
                     Ok((record, _)) if !record.is_closed() => {
-                        event::note(
-                            "resize_step",
-                            record.number.word(),
-                            u64::from(record.read_slots().len()),
-                        );
+                        event::ResizeStep {
+                            ring: record.number,
+                            slots: u64::from(record.read_slots().len()),
+                        }
+                        .note();
                         tracing::info!(number = %record.number, "the number of copies changes");
                     }
                     Ok((record, _)) => {
-                        event::note("ring_closed", record.number.word(), 0);
+                        event::RingClosed { ring: record.number }.note();
                         tracing::info!(number = %record.number, "all data has moved");
                     }
                     Err(error) => tracing::debug!(%error, "cannot close the ring: trying again"),
@@ -423,7 +424,7 @@ impl RingKeeper {
             // The last step to another N gives copies up. Those that stay must have every write.
             let is_missing = present.resize.is_some() && moves.unverified > 0;
             if is_missing && !present.is_filling() {
-                event::note("last_resize_step_waits", 0, 0);
+                event::LastResizeStepWaits.note();
             }
             if moves.ring != present.number
                 || moves.to_receive + moves.to_give > 0

@@ -12,13 +12,14 @@ use futures_util::stream::FuturesUnordered;
 
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::Catalog;
+use crate::domain::event;
 use crate::domain::formats::FormatLevel;
 use crate::domain::ring::RingRecord;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::catalog::GetRingAndCatalog;
 use crate::rpc::message::ring::GetRing;
 use crate::rpc::{CallError, Peer};
-use crate::runtime::{event, time};
+use crate::runtime::time;
 use crate::service::calls::{self, Distance};
 
 /// Pause after a ring could not be got or kept.
@@ -53,7 +54,7 @@ impl RingKeeper {
                                    continue;
                                }
                                if is_hedge && event::ARE_READ {
-                                   event::note("ring_fetch_hedged", 0, 0);
+                                   event::RingFetchHedged.note();
                                }
                                fetches.push(self.fetch_or_requeue(name));
                            }
@@ -64,7 +65,7 @@ impl RingKeeper {
     /// Fetches the ring of `name`, or notes that member again. Returns the name.
     async fn fetch_or_requeue(&self, name: String) -> String {
         if let Err(error) = self.get_ring(&name).await {
-            event::note("ring_fetch_failed", 0, 0);
+            event::RingFetchFailed.note();
             tracing::debug!(from = name, error, "cannot get a newer ring: trying again");
             time::sleep(RETRY_AFTER).await;
             self.cluster.note_newer_ring(&name);

@@ -54,6 +54,7 @@ use super::generation::Generation;
 use super::gossip::Gossip;
 use super::replica::Replica;
 use crate::domain::catalog::Catalog;
+use crate::domain::event;
 use crate::domain::recovery::{Duty, Placement};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::{Holding, Receiver, Role, Verdict};
@@ -63,7 +64,7 @@ use crate::rpc::message::catalog::AskVoteWithCatalog;
 use crate::rpc::message::ring::{
     AskVote, GetRing, Moves, RingReply, RingRequest, TakeOver, Taken, TakenBy, WasTaken,
 };
-use crate::runtime::{event, mutant, rare};
+use crate::runtime::{mutant, rare};
 use crate::storage::ring_file::{self, RingState};
 use crate::storage::{Engine, ReadError, TokenRange};
 
@@ -155,7 +156,7 @@ impl RingKeeper {
         let has_data = engine.stats().keys > 0 || !engine.hint_owners().is_empty();
         if is_gone && has_data && ring.number().era > known.era {
             // This folder may have the only copies of some keys. It stays as it is.
-            event::note("given_up", ring.number().word(), 0);
+            event::GivenUp { ring: ring.number() }.note();
             self.given_up.notify_one();
             return Ok(());
         }
@@ -178,7 +179,7 @@ impl RingKeeper {
             // Old hints could bring deleted keys back. Other nodes refuse them until this node has
             // the ring.
             let dropped = engine.drop_hints().await.map_err(io::Error::other)?;
-            event::note("removed_from_ring", known.word(), dropped);
+            event::RemovedFromRing { ring: known, hints: dropped }.note();
             tracing::warn!(
                 "the ring has removed this node while it was away: it holds no data any more. To \
                  give it data again, use `starling cluster commit --join`"
@@ -210,7 +211,7 @@ impl RingKeeper {
         outdated.note_released();
         partitions.set_ring(&ring);
         let (number, is_closed) = (ring.number(), ring.record().is_closed());
-        event::note("ring_adopted", number.word(), ring.digest());
+        event::RingAdopted { ring: number, digest: event::Hash(ring.digest()) }.note();
         let state = if is_closed { "closed" } else { "data moves" };
         tracing::info!(%number, state, "took a new ring");
         self.cluster.set_ring(ring);
@@ -347,7 +348,7 @@ impl RingKeeper {
     async fn vote(&self, request: AskVoteWithCatalog) -> Result<(vote::Answer, Catalog), Refusal> {
         let AskVoteWithCatalog { question, catalog } = request;
         let mut acceptor = self.acceptor.lock().await;
-        event::note("vote_asked", 0, 0);
+        event::VoteAsked.note();
         let after_ring = question.after.word();
         let view = self.cluster.view();
         let me = (view.me(), self.replica.engine().identity().node);
@@ -357,8 +358,8 @@ impl RingKeeper {
             self.save(&after, &BTreeMap::new()).await.map_err(cannot_write)?;
             *acceptor = after;
         }
-        event::note("ring_voted", u64::from(matches!(answer, vote::Answer::Accepted)), 0);
-        event::note("vote_given", answer.number(), after_ring);
+        event::RingVoted { accepted: matches!(answer, vote::Answer::Accepted) }.note();
+        event::VoteGiven { answer: answer.number(), after: after_ring }.note();
         Ok((answer, acceptor.catalog().clone()))
     }
 
@@ -411,7 +412,7 @@ impl RingKeeper {
                     .map(|root| root == want.root || mutant("replica-is-given-uncopied"));
                 let verdict = holding.give(want.replica, by, is_same);
                 if let (Verdict::Given, Some(root)) = (verdict, root) {
-                    event::note("root_given", u64::from(want.partition), root);
+                    event::RootGiven { partition: want.partition, root: event::Hash(root) }.note();
                 }
                 verdict
             });
@@ -420,7 +421,7 @@ impl RingKeeper {
             }
             verdicts.push(verdict);
         }
-        rare::pause("rare_slow_hand_over").await;
+        rare::pause(event::RareSlowHandOver::NAME).await;
         if verdicts.contains(&Verdict::Given)
             && !mutant("hand-over-is-not-saved")
             && let Err(error) = self.save(&acceptor, &BTreeMap::new()).await
@@ -436,7 +437,7 @@ impl RingKeeper {
         }
         for (want, verdict) in wants.iter().zip(&verdicts) {
             if *verdict == Verdict::Given {
-                event::note("replica_given", u64::from(want.partition), u64::from(want.replica.0));
+                event::ReplicaGiven { partition: want.partition, replica: want.replica }.note();
                 self.cluster.note_holder(PartitionId(want.partition), want.replica, node);
             }
         }

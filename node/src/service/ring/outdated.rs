@@ -8,10 +8,11 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use super::{RingKeeper, range_of};
+use crate::domain::event;
 use crate::domain::recovery::{DirectoryState, Evidence, Placement, ReplicaState};
 use crate::domain::ring::handover::{Holding, Role};
 use crate::domain::ring::{NodeIndex, Ring};
-use crate::runtime::{event, mutant};
+use crate::runtime::mutant;
 use crate::storage::Engine;
 
 /// The replicas that this node must stop serving, by partition.
@@ -76,7 +77,7 @@ impl Outdated {
     pub(in crate::service) fn note_released(&self) {
         for (partition, (state, placement)) in self.0.iter().filter(|_| event::ARE_READ) {
             if state.reviewed(*placement).role == Role::Released {
-                event::note("replica_outdated", u64::from(*partition), 0);
+                event::ReplicaOutdated { partition: *partition }.note();
             }
         }
     }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use super::transfer::{BATCH, Mover};
 use super::{cannot_write, range_of, wanted};
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::Role;
-use crate::runtime::event;
 use crate::runtime::time::{self, Instant};
 use crate::service::replica::partitions::up_to;
 
@@ -36,7 +36,7 @@ impl Mover {
             time::sleep(RECLAIM_EVERY).await;
             let share = if engine.stats().records == records { 16 } else { 4 };
             if !engine.is_compaction_due() && engine.reclaim_removed(share).await {
-                event::note("reclaim_begun", share, 0);
+                event::ReclaimBegun { share }.note();
             }
         }
     }
@@ -84,7 +84,7 @@ impl Mover {
         if left.is_empty() {
             return;
         }
-        event::note("left_data_found", left.len() as u64, 0);
+        event::LeftDataFound { partitions: left.len() }.note();
         if let Err(error) = self.keeper.change(&left, |_, holding| holding.leave()).await {
             tracing::debug!(%error, "cannot write the ring file: trying again");
         }
@@ -105,13 +105,13 @@ impl Mover {
         }
         let deadline = time::now() + HAND_OFF_WITHIN;
         for partition in partitions {
-            event::note("partition_removal", u64::from(*partition), 0);
+            event::PartitionRemoval { partition: *partition }.note();
             let range = range_of(view.ring(), *partition);
             let may_discard = replica.state_of(*partition).may(Duty::Discard);
             engine.unverify(range, false).await?;
             if !may_discard {
                 self.hand_off(*partition, deadline).await?;
-                event::note("partition_handed_off", u64::from(*partition), 0);
+                event::PartitionHandedOff { partition: *partition }.note();
             }
             loop {
                 let turn = self.governor.turn().await;
@@ -122,7 +122,7 @@ impl Mover {
                 *removed_bytes += bytes as u64;
                 self.governor.spent(turn, bytes, false);
             }
-            event::note("partition_removed", u64::from(*partition), 0);
+            event::PartitionRemoved { partition: *partition }.note();
         }
         engine.synced().await?;
         let cleared = self.keeper.change(partitions, |partition, holding| {
@@ -130,7 +130,7 @@ impl Mover {
             let view = self.keeper.view();
             holding.cleared(wanted(view.ring(), view.me(), partition));
             if holding.role != Role::Free {
-                event::note("removed_partition_wanted", u64::from(partition), 0);
+                event::RemovedPartitionWanted { partition }.note();
             }
         });
         cleared.await.map_err(cannot_write)

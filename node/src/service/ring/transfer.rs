@@ -22,6 +22,7 @@ use rand::RngCore;
 
 use super::fencing::Fencing;
 use super::{ANSWER_WITHIN, RingKeeper, range_of};
+use crate::domain::event;
 use crate::domain::ring::handover::{Outcome, Role, Verdict};
 use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::CallError;
@@ -29,7 +30,7 @@ use crate::rpc::message::Call;
 use crate::rpc::message::register::GetStanding;
 use crate::rpc::message::ring::{PARTITIONS_MAX, TakeOver, Taken, TakenBy, Want, WasTaken};
 use crate::runtime::time::Instant;
-use crate::runtime::{event, rng, time};
+use crate::runtime::{rng, time};
 use crate::service::calls;
 use crate::service::governor::Governor;
 use crate::service::worker::{Progress, Status, Tasks, Worker, listed};
@@ -214,7 +215,7 @@ impl Mover {
                 let request =
                     TakeOver { ring: ring.number(), folder, token: 0, pause_writes: false, wants };
                 let Ok(verdicts) = self.call(other, &request).await else { continue };
-                event::note("older_copy_asked", 0, u64::from(other.0));
+                event::OlderCopyAsked { at: other }.note();
                 let mut held = Vec::new();
                 for (want, verdict) in request.wants.iter().zip(verdicts) {
                     match verdict {
@@ -275,7 +276,7 @@ impl Mover {
     async fn take_orphans(&self, partitions: &[u32]) {
         match self.keeper.change(partitions, |_, holding| holding.take_orphan()).await {
             Ok(()) => {
-                event::note("orphans_taken", partitions.len() as u64, 0);
+                event::OrphansTaken { partitions: partitions.len() }.note();
                 self.note_held(partitions);
                 let count = partitions.len();
                 if self.keeper.view().ring().record().is_filling() {
@@ -338,7 +339,7 @@ impl Mover {
                 if let Some(tree) = tree.filter(|_| matches!(holding.role, Role::Receiving { .. }))
                 {
                     let (partition, replica) = (*partition, holding.replica);
-                    event::note("root_wanted", u64::from(partition), tree.root());
+                    event::RootWanted { partition, root: event::Hash(tree.root()) }.note();
                     wants.push(Want { partition, replica, root: tree.root() });
                 }
             });
@@ -402,7 +403,9 @@ impl Mover {
             .await;
         match taken {
             Ok(()) => {
-                given.iter().for_each(|p| event::note("replica_taken", u64::from(*p), token));
+                given.iter().for_each(|p| {
+                    event::ReplicaTaken { partition: *p, transfer: event::Hash(token) }.note()
+                });
                 self.note_held(given);
             }
             Err(error) => tracing::warn!(%error, "cannot write the ring file: trying again"),
@@ -486,7 +489,7 @@ impl Mover {
         let Ok(TakenBy { folder, outcome }) = self.call(to.node, &request).await else {
             return;
         };
-        event::note("receiver_asked", u64::from(partition), outcome as u64);
+        event::ReceiverAsked { partition, outcome: outcome as u64 }.note();
         let changed = match outcome {
             Outcome::Open => return,
             Outcome::Taken => keeper.end_hand_over(&[partition], to.token).await,

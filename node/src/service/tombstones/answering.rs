@@ -3,14 +3,15 @@
 use std::sync::{Arc, Mutex};
 
 use super::lock;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{PartitionId, RingNumber};
 use crate::domain::tombstones::message::{Answer, Process, Question, Survey};
 use crate::domain::tombstones::{RunningTime, TICK};
 use crate::rpc::message::RequestHead;
+use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant};
 use crate::service::cluster::Cluster;
 use crate::service::generation::Generation;
 use crate::service::metrics::Metrics;
@@ -114,7 +115,8 @@ impl Answering {
             {
                 held.push(place as u32);
                 if event::ARE_READ {
-                    event::note("tombstone_confirmed", key.token().0, *digest);
+                    event::TombstoneConfirmed { key: key.token(), digest: event::Hash(*digest) }
+                        .note();
                 }
             }
         }
@@ -148,7 +150,7 @@ impl Answering {
                 .change_registers(move |saved| saved.floor = saved.floor.max(floor))
                 .await
                 .ok()?;
-            event::note("floor_raised", floor, 0);
+            event::FloorRaised { floor }.note();
         }
         let raise = move |marks: &mut ByPartition| {
             for (partition, mark) in raised {
@@ -163,7 +165,7 @@ impl Answering {
         let mut count = 0;
         for (key, digest) in self.raise_watermarks(entries).await? {
             if self.replica.collect(key, *digest).await.ok()? {
-                event::note("tombstone_collected", key.token().0, *digest);
+                event::TombstoneCollected { key: key.token(), digest: event::Hash(*digest) }.note();
                 count += 1;
             }
         }

@@ -9,13 +9,14 @@ use rand::RngCore;
 
 use super::answering::Answering;
 use super::{Options, TombstoneCollection, lock};
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::ring::{NodeIndex, RingNumber};
 use crate::domain::tombstones::message::{Answer, KEYS_MAX, Question, Survey};
 use crate::domain::tombstones::{Candidate, Proof, Round, TICK, entries_for};
 use crate::rpc::message::{CollectTombstones, RequestHead};
 use crate::runtime::time::{self, Instant};
-use crate::runtime::{event, mutant, rare, rng};
+use crate::runtime::{mutant, rare, rng};
 use crate::service::calls;
 use crate::service::cluster::View;
 use crate::service::worker::listed;
@@ -98,7 +99,7 @@ impl Driver {
             match round.second(&answers, self.options.quiet) {
                 Proof::Collect(candidates) => {
                     note_hinted(&candidates, &answers);
-                    rare::pause("rare_late_collection").await;
+                    rare::pause(event::RareLateCollection::NAME).await;
                     let homes: BTreeSet<NodeIndex> =
                         candidates.iter().flat_map(|c| c.home.iter().copied()).collect();
                     self.removals.extend(homes.into_iter().map(|home| {
@@ -150,7 +151,7 @@ impl Driver {
             let mut round = Round::new(candidates, owners.clone());
             let answers = self.ask(&round).await;
             let goes_on = round.first(&answers);
-            event::note("collection_begun", u64::from(goes_on), round.candidates().len() as u64);
+            event::CollectionBegun { goes_on, keys: round.candidates().len() }.note();
             if !goes_on {
                 self.wait_for(obstacle(&view, &round, &answers));
                 return;
@@ -241,7 +242,7 @@ impl Driver {
                 // A replica that is never told gives the object back to the others in an exchange.
                 // Then another round removes it.
                 None if removal.tells > 0 => {
-                    event::note("collection_repeated", 0, u64::from(removal.home.0));
+                    event::CollectionRepeated { home: removal.home }.note();
                     self.removals.push(removal);
                 }
                 None => {}
@@ -272,7 +273,7 @@ fn note_hinted(candidates: &[Candidate], answers: &BTreeMap<NodeIndex, Survey>) 
     }
     for Candidate { key, partition, .. } in candidates {
         if answers.values().any(|answer| answer.hinted.contains(partition)) {
-            event::note("hinted_collected", key.token().0, 0);
+            event::HintedCollected { key: key.token() }.note();
         }
     }
 }

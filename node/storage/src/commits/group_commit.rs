@@ -20,11 +20,12 @@ use crate::log::record::RECORD_OVERHEAD_BYTES;
 use crate::log::replay::Segment;
 use crate::stats::Stats;
 use crate::{Options, SyncPolicy};
+use starling_domain::event;
 use starling_domain::histogram::Histogram;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
 use starling_runtime::time::{self, Instant};
-use starling_runtime::{event, mutant, rare};
+use starling_runtime::{mutant, rare};
 
 /// A batch waits for more writes if the one before had at least this many awaited records.
 const GROUP_RECORDS_MIN: u32 = 8;
@@ -202,7 +203,8 @@ impl Pending {
         let is_awaited = urgency == Urgency::Now;
         let used = self.open.buffer.len();
         let has_no_room = used + bytes_max > self.options.batch_bytes_max;
-        let is_full = self.open.records > 0 && (has_no_room || rare::path("rare_small_batch"));
+        let is_full =
+            self.open.records > 0 && (has_no_room || rare::path(event::RareSmallBatch::NAME));
         if is_full {
             self.end_batch();
         }
@@ -210,7 +212,7 @@ impl Pending {
         // So far no caller waited for the batch, so the log writer gives it time.
         let hurries = is_awaited && self.awaited == 0 && !is_first;
         if event::ARE_READ && hurries {
-            event::note("batch_hurried", 0, self.open.number);
+            event::BatchHurried { batch: self.open.number }.note();
         }
         let is_timed = !is_awaited || self.options.sync != SyncPolicy::Always;
         if is_timed && (is_first || hurries) {

@@ -23,7 +23,8 @@ use super::Commits;
 use super::group_commit::{Next, Written};
 use crate::log::append::{Device, Log};
 use crate::log::format::{Batch, Place};
-use starling_runtime::{event, task, time};
+use starling_domain::event;
+use starling_runtime::{task, time};
 
 /// The pauses between tries while the disk fails.
 const RETRY_MIN: Duration = Duration::from_millis(100);
@@ -127,10 +128,10 @@ async fn write<D: Device>(
     log: &mut Log<D>,
     mut batch: Batch,
 ) -> Result<(), Batch> {
-    event::note("batch_begun", 0, batch.number);
+    event::BatchBegun { batch: batch.number }.note();
     match persist(commits, log, &mut batch).await {
         Some(written) => {
-            event::note("batch_written", 0, batch.number);
+            event::BatchWritten { batch: batch.number }.note();
             commits.batch_durable(batch, &written);
             Ok(())
         }
@@ -155,14 +156,14 @@ async fn persist<D: Device>(
         let started = time::now();
         let Err(error) = log.write(batch).await else {
             if has_stalled {
-                event::note("log_recovered", 0, batch.number);
+                event::LogRecovered { batch: batch.number }.note();
                 tracing::info!(path = %log.path().display(), "the log is written again");
             }
             return Some(written(before, log.end(), time::now().since(started)));
         };
         if commits.stall(format!("{}: {error}", path.display())) {
             has_stalled = true;
-            event::note("log_stalled", 0, batch.number);
+            event::LogStalled { batch: batch.number }.note();
             tracing::warn!(path = %path.display(), %error, "the log cannot be written; retrying");
         }
         if commits.is_closing() {
@@ -178,6 +179,6 @@ fn written(before: Place, after: Place, took: Duration) -> Written {
     if before.segment == segment {
         return Written { took, segment, bytes: after.offset - before.offset };
     }
-    event::note("segment_rolled", 0, segment);
+    event::SegmentRolled { segment }.note();
     Written { took, segment, bytes: after.offset }
 }

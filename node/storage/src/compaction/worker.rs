@@ -13,10 +13,11 @@ use crate::table::{Origin, Spec, TableError, TableWriter};
 use crate::tree::merge::Merge;
 use crate::tree::store::{Closing, Edit, RETRY_MAX, RETRY_MIN, Store};
 use crate::tree::version::{Live, Version};
+use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
+use starling_runtime::task;
 use starling_runtime::time::{self, Instant};
-use starling_runtime::{event, task};
 
 /// Number of entries between two checks of the clock.
 const STEP_ENTRIES: u32 = 32;
@@ -74,7 +75,7 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
             Ok(()) => {
                 pause = RETRY_MIN;
                 last_merged[job.from] = work.upper_last.take();
-                event::note("compaction_done", job.from as u64, work.written);
+                event::CompactionDone { from_level: job.from, bytes: work.written }.note();
             }
             Err(Stop::Closing) => {
                 work.discard().await;
@@ -83,7 +84,7 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
             Err(Stop::Failed(error)) => {
                 work.discard().await;
                 tracing::warn!(%error, "tables cannot be merged; retrying");
-                event::note("compaction_failed", job.from as u64, job.to as u64);
+                event::CompactionFailed { from_level: job.from, to_level: job.to }.note();
                 shared.tree.count_failure(error.to_string());
                 shared.commits.pause(pause).await;
                 pause = (pause * 2).min(RETRY_MAX);

@@ -28,9 +28,9 @@ use super::log::record::{RECORD_OVERHEAD_BYTES, Record};
 use super::stats::Stats;
 use super::tree::Tree;
 use super::verified::written_since::THIS_COPY;
+use starling_domain::event;
 use starling_domain::key::{Key, murmur3};
 use starling_domain::object::Object;
-use starling_runtime::event;
 
 /// Hints that are copied or removed at most while the lock is held once.
 const HINT_STEP: usize = 256;
@@ -75,7 +75,7 @@ impl Update<'_> {
             return Ok(());
         }
         if event::ARE_READ && self.owner == THIS_COPY {
-            event::note("kept_write_refused", self.key.token().0, 0);
+            event::KeptWriteRefused { key: self.key.token() }.note();
         }
         Err(match self.owner {
             THIS_COPY => WriteError::WrittenSinceFull { bytes, limit },
@@ -90,12 +90,13 @@ impl Update<'_> {
         let encode = |out: &mut BytesMut| Record::encode_hint(owner, key, object, *since_ms, out);
         pending.push(bytes_max, Urgency::Now, encode);
         if event::ARE_READ {
-            event::note("hint_logged", word(owner, key), pending.open_batch());
+            event::HintLogged { hint: event::Hash(word(owner, key)), batch: pending.open_batch() }
+                .note();
             // What it has already may come again.
             let kept = self.hints.get(owner, key).map(|hint| hint.object.digest());
             if kept != Some(object.digest()) {
-                event::note("hint_key", key.word(), 0);
-                event::note("hint_grown", key.token().0, murmur3(owner.as_bytes()).0);
+                event::HintKey { key: event::Word(key.word()) }.note();
+                event::HintGrown { key: key.token(), owner: event::Member::named(owner) }.note();
             }
         }
         self.hints.insert(self.owner, self.key, self.object, self.since_ms, pending.open_batch());
@@ -111,9 +112,9 @@ impl HintStore {
     ) -> Self {
         if event::ARE_READ {
             for ((owner, key), batch) in hints.walk(None, usize::MAX) {
-                event::note("hint_recovered", word(&owner, &key), batch);
+                event::HintRecovered { hint: event::Hash(word(&owner, &key)), batch }.note();
             }
-            event::note("hints_opened", 0, 0);
+            event::HintsOpened.note();
         }
         let clock = HintClock::after(&hints);
         Self { options, commits, tree, clock, hints: Mutex::new(hints) }
@@ -148,7 +149,7 @@ impl HintStore {
         }
         // Each write that a fallback coordinates brings an actor, and there may be many.
         for actor in merged.prune(self.options.pruning) {
-            event::note("vector_pruned", key.token().0, actor.word());
+            event::VectorPruned { key: key.token(), actor: event::Hash(actor.word()) }.note();
         }
         let since_ms = held.since_ms.max(now_ms);
         Some(Update { hints, hint_bytes_max, owner, key, object: Arc::new(merged), since_ms })
@@ -292,7 +293,11 @@ impl HintStore {
                     });
                     hints.carried(&position, pending.open_batch());
                     if event::ARE_READ {
-                        event::note("hint_logged", word(owner, key), pending.open_batch());
+                        event::HintLogged {
+                            hint: event::Hash(word(owner, key)),
+                            batch: pending.open_batch(),
+                        }
+                        .note();
                     }
                     bytes += bytes_max;
                 }
@@ -313,14 +318,18 @@ fn remove(
     let bytes_max = RECORD_OVERHEAD_BYTES + owner.len() + key.size_bytes();
     pending
         .admit_hint_end(bytes_max)
-        .inspect_err(|_| event::note("hint_end_refused", key.token().0, 0))?;
+        .inspect_err(|_| event::HintEndRefused { key: key.token() }.note())?;
     let is_same = hints.remove(owner, key, digest);
     if is_same {
         pending.push(bytes_max, Urgency::Soon, |out| {
             Record::encode_hint_done(owner, key, digest, out);
         });
         if event::ARE_READ {
-            event::note("hint_unlogged", word(owner, key), pending.open_batch());
+            event::HintUnlogged {
+                hint: event::Hash(word(owner, key)),
+                batch: pending.open_batch(),
+            }
+            .note();
         }
     }
     Ok(is_same)

@@ -14,6 +14,7 @@ use rand::RngCore;
 use super::format::{Batch, Place, SEGMENT_HEADER_BYTES, SegmentHeader, Stamp};
 use super::segment_path;
 use starling_domain::causality::NodeId;
+use starling_domain::event;
 use starling_runtime::fs::{self, File, OpenMode};
 use starling_runtime::rng::{self, Rng};
 use starling_runtime::{mutant, rare};
@@ -125,7 +126,7 @@ impl<D: Device> Log<D> {
     pub(crate) async fn write(&mut self, batch: &mut Batch) -> io::Result<()> {
         let fits = self.start.end.offset + batch.buffer.len() as u64 <= self.start.segment_bytes;
         match self.open.take() {
-            Some(segment) if fits && !rare::path("rare_new_segment") => {
+            Some(segment) if fits && !rare::path(event::RareNewSegment::NAME) => {
                 self.append(segment, batch).await
             }
             Some(_) | None => {

@@ -14,7 +14,8 @@ use super::segment_path;
 use super::window::Window;
 use crate::error::OpenError;
 use starling_domain::causality::NodeId;
-use starling_runtime::{event, mutant};
+use starling_domain::event;
+use starling_runtime::mutant;
 
 /// The result of a replay: where the log ends, and how to go on.
 #[derive(Debug)]
@@ -130,7 +131,7 @@ async fn find_tip(
         if let Some(tip) = examine(&mut file, *number, id).await? {
             return Ok(Some(tip));
         }
-        event::note("incomplete_segment_dropped", 0, *number);
+        event::IncompleteSegmentDropped { segment: *number }.note();
     }
     Ok(None)
 }
@@ -175,7 +176,7 @@ async fn examine(
         return Err(OpenError::damaged(file.path(), valid.offset, what));
     }
     if rest.torn_bytes > 0 {
-        event::note("torn_tail_cut", 0, rest.torn_bytes);
+        event::TornTailCut { bytes: rest.torn_bytes }.note();
         tracing::info!(
             file = %file.path().display(), offset = valid.offset, bytes = rest.torn_bytes,
             "cut a write that a crash had torn"
@@ -261,7 +262,7 @@ async fn read_sealed(
             "it does not end where the next segment says",
         ));
     }
-    event::note("segment_replayed", 0, records);
+    event::SegmentReplayed { records }.note();
     Ok(())
 }
 
@@ -286,7 +287,7 @@ async fn read_tip(
         at.offset += batch.total_bytes() as u64;
         at.batch = batch.number;
     }
-    event::note("segment_replayed", 0, records);
+    event::SegmentReplayed { records }.note();
     Ok(unproven)
 }
 

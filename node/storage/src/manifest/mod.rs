@@ -94,9 +94,10 @@ use self::edit::{Change, State};
 use self::format::{Header, encode_edit};
 use super::log::append::Device;
 use starling_domain::causality::NodeId;
+use starling_domain::event;
 use starling_runtime::fs::{self, File};
+use starling_runtime::rare;
 use starling_runtime::rng::{self, Rng};
-use starling_runtime::{event, rare};
 
 /// A manifest below this size is not rewritten for having grown.
 const REWRITE_BYTES_MIN: u64 = 256 << 10;
@@ -146,7 +147,7 @@ struct Open {
 impl Open {
     fn has_grown(&self) -> bool {
         self.bytes >= REWRITE_BYTES_MIN.max(self.initial_bytes * 4)
-            || rare::path("rare_new_manifest")
+            || rare::path(event::RareNewManifest::NAME)
     }
 }
 
@@ -229,7 +230,7 @@ impl<D: Device> Manifest<D> {
         let mut data = BytesMut::new();
         encode_edit(open.last + 1, open.nonce, changes, &mut data);
         let bytes = data.len() as u64;
-        event::note("edit_begun", bytes, open.last + 1);
+        event::EditBegun { bytes, edit: open.last + 1 }.note();
         if let Err(error) = self.device.append(&open.file, open.bytes, data.freeze()).await {
             self.void.push(open.path);
             return Err(error);
@@ -255,7 +256,7 @@ impl<D: Device> Manifest<D> {
             Ok(file) => {
                 let initial_bytes = bytes;
                 let open = Open { path, file, nonce, last: 1, bytes, initial_bytes, marked: false };
-                event::note("manifest_created", 0, number);
+                event::ManifestCreated { manifest: number }.note();
                 if state.unverified_ranges.ranges().is_empty() {
                     self.open = Some(open);
                 } else {

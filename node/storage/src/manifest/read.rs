@@ -10,7 +10,7 @@ use super::manifest_path;
 use crate::error::OpenError;
 use crate::log::format::NoHeader;
 use starling_domain::causality::NodeId;
-use starling_runtime::event;
+use starling_domain::event;
 use starling_runtime::fs::{File, OpenMode};
 
 /// The state of a folder's manifests, and how to go on.
@@ -41,7 +41,7 @@ pub(crate) async fn find(folder: &Path, id: NodeId, numbers: &[u64]) -> Result<F
         if found.state.is_some() {
             break;
         }
-        event::note("incomplete_manifest_dropped", 0, *number);
+        event::IncompleteManifestDropped { manifest: *number }.note();
     }
     Ok(found)
 }
@@ -99,7 +99,7 @@ pub(crate) fn read(
         return Ok(None);
     }
     if bytes[at..].iter().any(|byte| *byte != 0) {
-        event::note("torn_edit_cut", 0, (bytes.len() - at) as u64);
+        event::TornEditCut { bytes: bytes.len() - at }.note();
         tracing::info!(file = %path.display(), offset = at, "cut an edit that a crash had torn");
     }
     if state.levels().is_err() {

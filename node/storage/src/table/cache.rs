@@ -33,6 +33,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::{Bytes, BytesMut};
 
 use super::TableId;
+use starling_domain::event;
 use starling_domain::hash::fmix64;
 use starling_runtime::rare;
 
@@ -109,7 +110,7 @@ impl BlockCache {
 
     /// Looks a block up.
     pub(super) fn get(&self, id: BlockId) -> Lookup {
-        let found = match rare::path("rare_cache_miss") {
+        let found = match rare::path(event::RareCacheMiss::NAME) {
             true => Lookup::Miss,
             false => self.shard(id).get(id),
         };

@@ -14,9 +14,9 @@ use super::filter::{Filter, Hashes};
 use super::footer::Footer;
 use super::index::Index;
 use super::{Properties, Spec, TableError};
+use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
-use starling_runtime::event;
 use starling_runtime::fs::{File, OpenMode};
 
 /// The file is written in pieces of at least this size.
@@ -159,7 +159,7 @@ impl TableWriter {
         self.piece.extend_from_slice(&meta);
         self.write(true).await?;
         properties.file_bytes = self.written;
-        event::note("table_written", 0, self.entries);
+        event::TableWritten { keys: self.entries }.note();
         Ok(properties)
     }
 

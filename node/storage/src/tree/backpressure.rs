@@ -6,6 +6,7 @@
 use super::{Memory, SEALED_MAX, Tree};
 use crate::commits::group_commit::{Backlog, Pending};
 use crate::error::WriteError;
+use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
 use starling_runtime::rare;
@@ -48,7 +49,9 @@ impl Memory {
             return Ok(());
         }
         let limit = self.memtable_bytes_max;
-        if self.memtable.bytes_with(key, object) <= limit && !rare::path("rare_early_flush") {
+        if self.memtable.bytes_with(key, object) <= limit
+            && !rare::path(event::RareEarlyFlush::NAME)
+        {
             self.shorten_log(pending);
             return Ok(());
         }

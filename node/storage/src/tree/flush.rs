@@ -33,7 +33,8 @@ use crate::manifest::edit::Change;
 use crate::shared::Shared;
 use crate::table::{Origin, Properties, Spec, TableError, TableWriter};
 use crate::verified::RangeChange;
-use starling_runtime::{event, mutant, rare, task, time};
+use starling_domain::event;
+use starling_runtime::{mutant, rare, task, time};
 
 /// Entries that are written before other tasks get a turn.
 const STEP: usize = 64;
@@ -139,7 +140,7 @@ async fn flush<D: Device>(store: &Store<D>, sealed: &Arc<Sealed>) -> Result<(), 
     let (start, _) = store.log_start().await;
     let tables = added.len();
     let bytes = added.iter().map(|live| live.meta.bytes).sum();
-    event::note("memtable_flushed", sealed.memtable.len() as u64, bytes);
+    event::MemtableFlushed { keys: sealed.memtable.len(), bytes }.note();
     let skipped = u64::from(mutant("flush-skips-a-batch"));
     let changes = vec![Change::Log { start, flushed_through: through + skipped }];
     store.install(Edit { added, changes, flushed: Some(sealed), ..Edit::default() }).await?;
@@ -173,7 +174,7 @@ async fn make_table<D: Device>(store: &Store<D>, sealed: &Sealed) -> Result<Live
         };
         store.discard(origin).await;
         tracing::warn!(%error, "a memtable cannot be written to a table; retrying");
-        event::note("flush_failed", 0, origin.table.0);
+        event::FlushFailed { table: origin.table.0 }.note();
         store.shared.tree.count_failure(error.to_string());
         if store.shared.commits.is_closing() {
             return Err(Closing);
@@ -210,7 +211,7 @@ async fn write<D: Device>(
         if store.shared.commits.is_closing() {
             return Ok(None);
         }
-        rare::pause("rare_slow_flush").await;
+        rare::pause(event::RareSlowFlush::NAME).await;
         let pause = time::now().since(began) * PAUSE_SHARE;
         let pause = if mutant("flush-pause-is-unbounded") { pause } else { pause.min(PAUSE_MAX) };
         if pause.is_zero() || !store.shared.tree.has_time_to_flush(writer.entries(), entries) {
@@ -251,9 +252,9 @@ async fn release<D: Device>(store: &Store<D>) -> Result<(), Closing> {
     store.note(&[Change::Log { start: first.number, flushed_through: through }]).await?;
     commits.released(first.number);
     if event::ARE_READ {
-        event::note("log_cut", 0, first.first_batch);
+        event::LogCut { first_batch: first.first_batch }.note();
     }
-    event::note("log_released", released.len() as u64, first.number);
+    event::LogReleased { segments: released.len(), first: first.number }.note();
     for segment in released {
         remove_segment(&segment_path(store.folder(), segment.number)).await;
     }
@@ -305,6 +306,6 @@ async fn carry_hints(shared: &Shared, below: u64) -> Result<(), Closing> {
         }
         task::yield_now().await;
     }
-    event::note("hints_carried", 0, below);
+    event::HintsCarried { below }.note();
     commits.proven(commits.end_open_batch()).await.map_err(|_closed| Closing)
 }

@@ -38,9 +38,10 @@ use super::commits::group_commit::{Pending, Urgency, record_bytes_max};
 use super::log::record::Record;
 use super::stats::Stats;
 use super::verified::ranges::UnverifiedRanges;
+use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
-use starling_runtime::{event, mutant};
+use starling_runtime::mutant;
 
 /// Memtables that wait to become tables, at most, besides those of a start.
 const SEALED_MAX: usize = 2;
@@ -130,7 +131,7 @@ impl Memory {
         self.first_batch = last_batch + 1;
         let mut memtable = std::mem::take(&mut self.memtable);
         self.memtable.use_again(memtable.take_spare(), self.memtable_bytes_max);
-        event::note("memtable_sealed", memtable.len() as u64, memtable.bytes());
+        event::MemtableSealed { keys: memtable.len(), bytes: memtable.bytes() }.note();
         let mut view = View::clone(&self.view);
         view.sealed.insert(0, Arc::new(Sealed { memtable, batches }));
         self.view = Arc::new(view);

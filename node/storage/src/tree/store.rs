@@ -20,6 +20,7 @@ use crate::shared::Shared;
 use crate::table::{BlockCache, Origin, Properties, Table, TableError, TableId, table_path};
 use crate::verified::ranges::UnverifiedRanges;
 use starling_domain::causality::NodeId;
+use starling_domain::event;
 use starling_runtime::{fs, rare};
 
 /// The pauses between tries while the disk fails.
@@ -181,7 +182,7 @@ impl<D: Device> Store<D> {
     /// # Errors
     /// [`Closing`]: reads do not see it. The next start may.
     pub(crate) async fn install(&self, edit: Edit<'_>) -> Result<(), Closing> {
-        rare::pause("rare_late_install").await;
+        rare::pause(event::RareLateInstall::NAME).await;
         let mut manifest = self.manifest.lock().await;
         let mut changes = edit.changes;
         changes.extend(edit.removed.iter().map(|id| Change::Remove(*id)));

@@ -23,6 +23,7 @@ pub(super) mod written_since;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use starling_domain::event;
 use tokio::sync::{Notify, oneshot};
 
 use self::ranges::{TokenRange, UnverifiedRanges};
@@ -30,7 +31,6 @@ use super::commits::Commits;
 use super::manifest::edit::Change;
 use super::stats::Stats;
 use super::tree::Tree;
-use starling_runtime::event;
 
 /// A change of the unverified ranges that must be written to the manifest.
 #[derive(Debug)]
@@ -110,11 +110,11 @@ impl Verification {
             let mut unverified = unverified.clone();
             for range in ranges {
                 if event::ARE_READ {
-                    event::note("damage_found", range.first.0, range.last.0);
+                    event::DamageFound { first: range.first, last: range.last }.note();
                 }
                 // A range that is about to be verified must stay unverified where this damage is.
                 if !unverified.covers(*range) || changes.verifying > 0 {
-                    event::note("range_unverified", range.first.0, range.last.0);
+                    event::RangeUnverified { first: range.first, last: range.last }.note();
                     unverified.add(*range);
                     new.push(*range);
                 }
@@ -184,7 +184,7 @@ impl Verification {
             self.damages.fetch_add(u64::from(is_loss), Ordering::AcqRel);
             let mut unverified = unverified.clone();
             if !is_closing {
-                event::note("range_unverified", range.first.0, range.last.0);
+                event::RangeUnverified { first: range.first, last: range.last }.note();
                 unverified.add(range);
             }
             unverified

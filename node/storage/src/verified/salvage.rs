@@ -29,9 +29,10 @@ use crate::error::WriteError;
 use crate::shared::Shared;
 use crate::tree::merge::Merge;
 use crate::tree::version::{Version, View};
+use starling_domain::event;
 use starling_domain::key::{Key, Token};
 use starling_domain::object::Object;
-use starling_runtime::{event, task};
+use starling_runtime::task;
 
 /// Entries that are looked at before other tasks get a turn.
 const STEP: usize = 64;
@@ -91,11 +92,13 @@ async fn salvage_from(
             return Ok(());
         }
         match shared.hints.put(THIS_COPY, key, Arc::new(object), shared.hints.now_ms()) {
-            Ok(_soon_durable) => event::note("object_salvaged", key.token().0, damage.table),
+            Ok(_soon_durable) => {
+                event::ObjectSalvaged { key: key.token(), table: damage.table }.note()
+            }
             // A smaller one may find room.
             Err(WriteError::WrittenSinceFull { .. }) => {
                 shared.verification.count_unsalvaged();
-                event::note("object_unsalvaged", key.token().0, damage.table);
+                event::ObjectUnsalvaged { key: key.token(), table: damage.table }.note();
                 tracing::warn!(
                     %key,
                     "no room to keep an object that is newer than a damaged table: \

@@ -18,9 +18,10 @@ use std::sync::Arc;
 
 use super::ranges::TokenRange;
 use crate::Engine;
+use starling_domain::event;
 use starling_domain::key::{Key, Token};
 use starling_domain::object::Object;
-use starling_runtime::{event, mutant, task};
+use starling_runtime::{mutant, task};
 
 /// The owner that the log's records name for writes to this node's own copy. No member has an empty
 /// name.
@@ -66,9 +67,9 @@ impl Engine {
                     return false;
                 }
                 if event::ARE_READ && is_removed {
-                    event::note("kept_write_removed", token.0, 0);
+                    event::KeptWriteRemoved { key: token }.note();
                 } else if event::ARE_READ {
-                    event::note("kept_write_dropped", token.0, 0);
+                    event::KeptWriteDropped { key: token }.note();
                 }
             }
             task::yield_now().await;

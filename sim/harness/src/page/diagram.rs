@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::Serialize;
+use starling_events::match_event;
+use starling_events::world::{self, Label};
 
 use super::story::{Event, Timeline, Told};
 use super::words::effect_in_words;
@@ -152,31 +154,33 @@ fn distance(times: &[u64], at_ns: u64) -> u64 {
 /// The packets that carry something, each with its arrival.
 fn messages<'e>(events: impl IntoIterator<Item = &'e Event>) -> Vec<Message> {
     let mut messages: Vec<Message> = Vec::new();
-    let mut open: BTreeMap<(u32, u32, u64), VecDeque<usize>> = BTreeMap::new();
+    let mut open: BTreeMap<(u32, u32, Label), VecDeque<usize>> = BTreeMap::new();
     for event in events {
-        let (other, bytes) = ((event.a >> 32) as u32, event.a & u64::from(u32::MAX));
-        let sort = event.b >> 56;
-        if !event.kind.starts_with("packet_") || !matches!(sort, 1 | 3 | 5 | 6) {
-            continue;
-        }
-        match event.kind.as_str() {
-            "packet_sent" | "packet_lost" | "packet_blocked" | "packet_held" => {
-                if event.kind == "packet_sent" {
-                    let sent = open.entry((event.machine, other, event.b)).or_default();
-                    sent.push_back(messages.len());
+        let (at_ns, here) = (event.at_ns, event.machine);
+        let is_drawn = |label: Label| {
+            matches!(label.sort, Label::SYN | Label::DATA | Label::RESET | Label::DATAGRAM)
+        };
+        match_event!(event.packed(), {
+            world::PacketSent { route: (to, bytes), label }
+            | world::PacketLost { route: (to, bytes), label }
+            | world::PacketBlocked { route: (to, bytes), label }
+            | world::PacketHeld { route: (to, bytes), label } if is_drawn(label) => {
+                if event.kind == world::PacketSent::NAME {
+                    open.entry((here, to, label)).or_default().push_back(messages.len());
                 }
-                let (sent_ns, from, to) = (event.at_ns, event.machine, other);
-                messages.push(Message { sent_ns, from, to, arrived_ns: None, bytes, sort });
-            }
-            "packet_delivered" | "packet_to_dead_machine" => {
-                let sent = open.get_mut(&(other, event.machine, event.b));
-                let is_heard = event.kind == "packet_delivered";
+                let (sent_ns, bytes, sort) = (at_ns, bytes.into(), label.sort.into());
+                messages.push(Message { sent_ns, from: here, to, arrived_ns: None, bytes, sort });
+            },
+            world::PacketDelivered { route: (from, _), label }
+            | world::PacketToDeadMachine { route: (from, _), label } => {
+                let is_heard = event.kind == world::PacketDelivered::NAME;
+                let sent = open.get_mut(&(from, here, label));
                 if let Some(place) = sent.and_then(VecDeque::pop_front) {
-                    messages[place].arrived_ns = is_heard.then_some(event.at_ns);
+                    messages[place].arrived_ns = is_heard.then_some(at_ns);
                 }
-            }
-            _ => {}
-        }
+            },
+            _ => {},
+        });
     }
     messages
 }
@@ -226,9 +230,9 @@ fn requests(timeline: &Timeline, lanes: &Lanes) -> Vec<Request> {
 fn bands(timeline: &Timeline, lanes: &Lanes) -> Vec<(usize, u64, u64, String)> {
     let mut bands = Vec::new();
     let of_kind = |kind| timeline.events.iter().filter(move |told| told.event.kind == kind);
-    for Told { event, words, .. } in of_kind("fault_begins") {
+    for Told { event, words, .. } in of_kind(world::FaultBegins::NAME) {
         // A panic may have ended the run first.
-        let end = of_kind("fault_ends").find(|end| end.event.a == event.a);
+        let end = of_kind(world::FaultEnds::NAME).find(|end| end.event.a == event.a);
         let end_ns = end.or(timeline.events.last()).map_or(0, |end| end.event.at_ns);
         bands.push((0, event.at_ns / 1_000, end_ns / 1_000, words.clone()));
     }

@@ -3,6 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use starling_events::Packed;
+use starling_events::world::{FaultBegins, FaultId};
 
 use super::{Step, seconds, split};
 use crate::effect::Disturbance;
@@ -87,6 +89,15 @@ pub struct Event {
     pub a: u64,
     /// The second number. Its meaning depends on the kind.
     pub b: u64,
+}
+
+impl Event {
+    /// Its name and numbers, to be read as a typed event.
+    #[doc(hidden)]
+    #[inline]
+    pub fn packed(&self) -> Packed<'_> {
+        Packed { name: &self.kind, numbers: [self.a, self.b] }
+    }
 }
 
 /// An event with its words.
@@ -189,7 +200,8 @@ impl Timeline {
 
 /// When a fault began, in words.
 fn begins(fault: &Fault<Cause>, stage: &Stage, events: &[Told]) -> String {
-    let is_begin = |event: &&Event| event.kind == "fault_begins" && event.a == u64::from(fault.id);
+    let is_begin =
+        |event: &&Event| event.packed() == FaultBegins { fault: FaultId(fault.id) }.pack();
     let begun = events.iter().map(|told| &told.event).find(is_begin);
     let at =
         begun.map_or_else(|| "never".to_owned(), |event| format!("at {}", seconds(event.at_ns)));

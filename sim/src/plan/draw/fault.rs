@@ -201,7 +201,7 @@ fn draw_trigger(die: &mut Die, plan: &Plan, node: NodeNo) -> Trigger {
 /// Draws any event of a node, or the moment shortly after it.
 fn draw_any_trigger(dice: Dice, node: NodeNo, id: u64) -> Trigger {
     let mut die = dice.stream("any event", 1, id);
-    let event = die.pick(&Moment::noted());
+    let event = die.pick(&Moment::drawn());
     let after_us = if die.chance(50) { die.magnitude(1, 4_000) } else { 0 };
     Trigger { event, machine: Machine::Node(node), count: die.magnitude(1, 8), after_us }
 }

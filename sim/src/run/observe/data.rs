@@ -4,26 +4,13 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::Words;
+use crate::events::{Words, match_event, node, world};
 use crate::history::{KeyIndex, ValueId};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::data::{Clock, Data, Notes, Spread};
 use crate::plan::Scenario;
 use crate::run::WALL_START_MS;
-
-/// The kinds of events that [`read`] needs.
-pub(super) const KINDS: &[&str] = &[
-    "clock_step",
-    "clock_drift",
-    "fallback_replied",
-    "renewal_of",
-    "write_minted",
-    "value_minted",
-    "stamped_by",
-    "stamped_with",
-    "sibling_held",
-];
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     // Nodes are the first machines that a run adds. The harness is number 0.
@@ -46,19 +33,19 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let (mut fallback_replies, mut renewals) = (Notes::default(), Notes::default());
     for (node, event) in events() {
         let (at_ns, clock) = (event.at_ns, &mut data.clocks[node.index()]);
-        match event.kind {
-            "clock_step" => clock.step(at_ns, event.a.cast_signed()),
-            "clock_drift" => clock.drift(at_ns, event.a.cast_signed()),
-            "fallback_replied" => {
-                let keys = words.sharing.get(&event.a).into_iter().flatten();
+        match_event!(event.packed(), {
+            world::ClockStep { ms } => clock.step(at_ns, ms),
+            world::ClockDrift { ppm } => clock.drift(at_ns, ppm),
+            node::FallbackReplied { key } => {
+                let keys = words.sharing.get(&key.0).into_iter().flatten();
                 keys.for_each(|key| fallback_replies.add(*key, node, at_ns, ()));
-            }
-            "renewal_of" => {
-                let Some(key) = words.own.get(&event.a) else { continue };
-                renewals.add(*key, node, at_ns, values.get(&event.b).copied().flatten());
-            }
-            _ => {}
-        }
+            },
+            node::RenewalOf { key, content } => {
+                let Some(key) = words.own.get(&key.0) else { continue };
+                renewals.add(*key, node, at_ns, values.get(&content.0).copied().flatten());
+            },
+            _ => {},
+        });
     }
     // A run has steps only if all its nodes emit the events of this release.
     if !observed.steps.is_empty() {
@@ -83,25 +70,26 @@ struct Mint {
 /// The writes of the plan's keys, in order of time.
 fn mints<'a>(words: &Words, events: impl Iterator<Item = (NodeNo, &'a Event)>) -> Vec<Mint> {
     // Both have the words of the key and the dot.
-    let (mut mints, mut stored) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    let (mut mints, mut stored) = (Vec::<(_, Option<Mint>)>::new(), BTreeMap::<_, Vec<_>>::new());
     let mut actor = (0, 0);
     for (node, event) in events {
-        let (at_ns, a, b) = (event.at_ns, event.a, event.b);
-        match event.kind {
-            "sibling_held" => stored.entry((a, b)).or_default().push((node, at_ns)),
-            "write_minted" => {
-                let mint = |&key| Mint { key, at_ns, content: 0, rank: None, stored: Vec::new() };
-                mints.push(((a, b), words.own.get(&a).map(mint)));
-            }
-            // These follow at once, and tell more of the same write.
-            "stamped_by" => actor = (a, b),
-            kind @ ("value_minted" | "stamped_with") => match mints.last_mut() {
-                Some((_, Some(mint))) if kind == "value_minted" => mint.content = b,
-                Some((_, Some(mint))) => mint.rank = Some([a, actor.0, actor.1, b]),
-                Some((_, None)) | None => {}
+        let (at_ns, last) = (event.at_ns, mints.last_mut().and_then(|(_, mint)| mint.as_mut()));
+        match_event!(event.packed(), {
+            node::SiblingHeld { key, write } => {
+                stored.entry((key.0, write.0)).or_default().push((node, at_ns));
             },
-            _ => {}
-        }
+            node::WriteMinted { key, write } => {
+                let mint = |&key| Mint { key, at_ns, content: 0, rank: None, stored: Vec::new() };
+                mints.push(((key.0, write.0), words.own.get(&key.0).map(mint)));
+            },
+            // These follow at once, and tell more of the same write.
+            node::StampedBy { id, epoch } => actor = (id.0, epoch),
+            node::ValueMinted { content } => last.into_iter().for_each(|m| m.content = content.0),
+            node::StampedWith { unix_ms, counter } => {
+                last.into_iter().for_each(|m| m.rank = Some([unix_ms, actor.0, actor.1, counter]));
+            },
+            _ => {},
+        });
     }
     mints
         .into_iter()

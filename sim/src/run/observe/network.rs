@@ -4,34 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::Words;
+use crate::events::world::{self, Label};
+use crate::events::{Words, match_event, node};
 use crate::history::History;
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout, Network};
 use crate::plan::{Plan, Scenario};
 use crate::run::budget;
-
-/// The kinds of events that [`read`] needs.
-pub(super) const KINDS: &[&str] = &[
-    "packet_lost",
-    "packet_delayed",
-    "rpc_overloaded",
-    "rpc_queue_full",
-    "hint_refused",
-    "kept_write_refused",
-    "http_connection_timed_out",
-    "rare_background_full",
-    "read_behind",
-    "read_unverified",
-    "listing_unverified",
-    "range_unverified",
-];
-
-/// Kinds of packets, in the top byte of an event's second number.
-const SYN: u64 = 1;
-const SYN_ACK: u64 = 2;
-const DATAGRAM: u64 = 6;
 
 /// TCP's first retransmission timeout. It doubles with each further loss.
 const RETRANSMIT_NS: u64 = 200_000_000;
@@ -52,31 +32,42 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let network = &mut observed.network;
     for event in trace.events() {
         let Some(at) = machine(plan, event.process.machine.number()) else { continue };
-        if let "packet_lost" | "packet_delayed" = event.kind {
-            if let Some(to) = machine(plan, (event.a >> 32) as u32) {
-                add_packet(network, &layout, (at, to), event);
-            }
-        } else if let Machine::Node(node) = at {
-            for incident in incidents(plan, &words, node, event) {
-                network.add(incident, event.at_ns, event.at_ns);
-            }
-        }
+        let at_ns = event.at_ns;
+        match_event!(event.packed(), {
+            world::PacketDelayed { route: (to, _), transit_ns } => {
+                let Some(to) = machine(plan, to) else { continue };
+                if transit_ns > PING_NS {
+                    network.add(Incident::Loss(at, to), at_ns, at_ns + transit_ns + RECONNECT_NS);
+                }
+                network.add(Incident::Delay(at, to), at_ns, at_ns + transit_ns);
+            },
+            world::PacketLost { route: (to, _), label } => {
+                let Some(to) = machine(plan, to) else { continue };
+                add_loss(network, &layout, (at, to), at_ns, label);
+            },
+            _ => {
+                let Machine::Node(node) = at else { continue };
+                for incident in incidents(plan, &words, node, event) {
+                    network.add(incident, at_ns, at_ns);
+                }
+            },
+        });
     }
     network.layout = Some(layout);
 }
 
-fn add_packet(network: &mut Network, layout: &Layout, link: (Machine, Machine), event: &Event) {
-    let ((from, to), at_ns) = (link, event.at_ns);
-    if event.kind == "packet_delayed" {
-        if event.b > PING_NS {
-            network.add(Incident::Loss(from, to), at_ns, at_ns + event.b + RECONNECT_NS);
-        }
-        return network.add(Incident::Delay(from, to), at_ns, at_ns + event.b);
-    }
+fn add_loss(
+    network: &mut Network,
+    layout: &Layout,
+    link: (Machine, Machine),
+    at_ns: u64,
+    label: Label,
+) {
+    let (from, to) = link;
     let loss = Incident::Loss(from, to);
-    let stall_ns = match event.b >> 56 {
-        DATAGRAM => return,
-        SYN | SYN_ACK => RECONNECT_NS,
+    let stall_ns = match label.sort {
+        Label::DATAGRAM => return,
+        Label::SYN | Label::SYN_ACK => RECONNECT_NS,
         _ => {
             let before_ns = network.longest(loss, at_ns, at_ns);
             before_ns.map_or(RETRANSMIT_NS, |before_ns| RECONNECT_NS.min(2 * before_ns))
@@ -88,30 +79,30 @@ fn add_packet(network: &mut Network, layout: &Layout, link: (Machine, Machine), 
 /// What an event of `node` reports. No run reaches a default limit, so only lowered limits count.
 fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Incident> {
     let limits = &plan.settings;
-    match event.kind {
-        "rpc_overloaded" if limits.peer_requests_max.is_some() => {
+    match_event!(event.packed(), {
+        node::RpcOverloaded if limits.peer_requests_max.is_some() => {
             vec![Incident::PeerRequests(node)]
-        }
-        "rpc_queue_full" if limits.peer_queue_bytes.is_some() => {
-            Vec::from_iter(words.nodes.get(&event.a).map(|peer| Incident::PeerQueue(node, *peer)))
-        }
-        "hint_refused" if limits.hint_bytes_max.is_some() => vec![Incident::HintBytes(node)],
-        "kept_write_refused" if limits.hint_bytes_max.is_some() => {
+        },
+        node::RpcQueueFull { peer } if limits.peer_queue_bytes.is_some() => {
+            Vec::from_iter(words.nodes.get(&peer.0).map(|peer| Incident::PeerQueue(node, *peer)))
+        },
+        node::HintRefused if limits.hint_bytes_max.is_some() => vec![Incident::HintBytes(node)],
+        node::KeptWriteRefused if limits.hint_bytes_max.is_some() => {
             vec![Incident::UnverifiedBytes(node)]
-        }
-        "http_connection_timed_out" if limits.http_idle_ms.is_some() => {
+        },
+        node::HttpConnectionTimedOut if limits.http_idle_ms.is_some() => {
             vec![Incident::IdleTimeout(node)]
-        }
-        "rare_background_full" => vec![Incident::Background(node)],
-        "read_behind" => {
-            let keys = words.sharing.get(&event.a).into_iter().flatten();
+        },
+        node::RareBackgroundFull => vec![Incident::Background(node)],
+        node::ReadBehind { key } => {
+            let keys = words.sharing.get(&key.0).into_iter().flatten();
             keys.map(|key| Incident::Behind(node, *key)).collect()
-        }
-        "read_unverified" | "listing_unverified" | "range_unverified" => {
+        },
+        node::ReadUnverified | node::ListingUnverified | node::RangeUnverified => {
             vec![Incident::Unverified(node)]
-        }
+        },
         _ => Vec::new(),
-    }
+    })
 }
 
 /// The node or client with this number in the world. The observer is the last client.

@@ -4,27 +4,12 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::Trace;
 
-use crate::history::OpId;
+use crate::events::{match_event, node, operator};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::operator::{MayStop, Placement, Probe, Purpose, Token};
 use crate::plan::Scenario;
 use crate::plan::extras::Adjustment;
-
-/// The kinds of events that [`read`] needs.
-pub(super) const KINDS: &[&str] = &[
-    "access_probe",
-    "access_response",
-    "client_global",
-    "final_owner",
-    "final_voter",
-    "log_recovered",
-    "log_stalled",
-    "loss_claimed",
-    "may_stop_no",
-    "may_stop_request",
-    "may_stop_yes",
-];
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let (operator, settings) = (&mut observed.operator, &plan.settings);
@@ -39,40 +24,36 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     // Probes go one after the other, and so do `may-stop` requests.
     let (mut probe, mut may_stop) = (None, None);
     for event in trace.events() {
-        let (node, end_ns) = (NodeNo(event.a as u32), event.at_ns);
-        match event.kind {
-            "access_probe" => probe = Some(event),
-            "access_response" => operator.probes.extend(probe.map(|sent| Probe {
-                node,
-                token: Token::ALL[sent.a as usize],
-                purpose: Purpose::ALL[sent.b as usize],
-                start_ns: sent.at_ns,
-                end_ns,
-                status: event.b as u16,
-            })),
-            "client_global" => operator.global.extend([OpId(event.a as u32)]),
-            "final_owner" => {
-                let placement = Placement { zone: (event.b >> 32) as u32, vnodes: event.b as u32 };
-                operator.final_ring.insert(node, placement);
-            }
-            "final_voter" => operator.final_voters.extend([node]),
-            "log_stalled" | "log_recovered" => {
+        let end_ns = event.at_ns;
+        let response = |node, back_ns| {
+            may_stop.map(|(asked, start_ns)| MayStop { node, asked, start_ns, end_ns, back_ns })
+        };
+        match_event!(event.packed(), {
+            operator::AccessProbe { token, purpose } => {
+                probe = Some((Token::ALL[token], Purpose::ALL[purpose], event.at_ns));
+            },
+            operator::AccessResponse { node, status } => {
+                let Some((token, purpose, start_ns)) = probe else { continue };
+                let status = status as u16;
+                operator.probes.extend([Probe { node, token, purpose, start_ns, end_ns, status }]);
+            },
+            operator::ClientGlobal { op } => operator.global.extend([op]),
+            operator::FinalOwner { node, placement: (zone, vnodes) } => {
+                operator.final_ring.insert(node, Placement { zone, vnodes });
+            },
+            operator::FinalVoter { node } => operator.final_voters.extend([node]),
+            node::LogStalled | node::LogRecovered => {
                 let node = NodeNo(event.process.machine.number());
-                operator.stalls.push((node, end_ns, event.kind == "log_stalled"));
-            }
-            "loss_claimed" => operator.loss_claimed = Some(event.a),
-            "may_stop_request" => may_stop = Some(event),
-            "may_stop_no" | "may_stop_yes" => {
-                operator.may_stops.extend(may_stop.map(|sent| MayStop {
-                    node,
-                    asked: NodeNo(sent.b as u32),
-                    start_ns: sent.at_ns,
-                    end_ns,
-                    back_ns: (event.kind == "may_stop_yes").then_some(event.b),
-                }))
-            }
-            _ => {}
-        }
+                operator.stalls.push((node, end_ns, event.kind == node::LogStalled::NAME));
+            },
+            operator::LossClaimed { partitions } => operator.loss_claimed = Some(partitions),
+            operator::MayStopRequest { asked } => may_stop = Some((asked, event.at_ns)),
+            operator::MayStopNo { node } => operator.may_stops.extend(response(node, None)),
+            operator::MayStopYes { node, back_ns } => {
+                operator.may_stops.extend(response(node, Some(back_ns)));
+            },
+            _ => {},
+        });
     }
 }
 

@@ -14,12 +14,13 @@ use crate::domain::anti_entropy::exchange::ExchangeError;
 use crate::domain::anti_entropy::message::{Answer, Ask, KEYS_MAX, OBJECTS_BYTES};
 use crate::domain::anti_entropy::verification::{self, PeerCopy, Reconciled};
 use crate::domain::causality::Actor;
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::domain::tombstones::watermark::Watermark;
 use crate::rpc::Peer;
-use crate::runtime::{event, time};
+use crate::runtime::time;
 use crate::storage::LocalCopy;
 
 /// What another replica holds of the keys, in their order, and what it has collected.
@@ -88,7 +89,7 @@ impl Session {
         let mut was_written = false;
         for (key, digest, keep) in replaced {
             if replica.replace_unverified(key, digest, keep).await? {
-                event::note("object_let_go", key.token().0, u64::from(self.with.0));
+                event::ObjectLetGo { key: key.token(), with: self.with }.note();
             } else {
                 was_written = true;
             }
@@ -244,6 +245,10 @@ fn note_old_values(key: &Key, sent: &Object, may_be_deleted: impl Fn(Actor) -> b
         return;
     }
     for sibling in sent.siblings().iter().filter(|sibling| may_be_deleted(sibling.dot.actor)) {
-        event::note("old_value_sent", key.word(), sibling.dot.word());
+        event::OldValueSent {
+            key: event::Word(key.word()),
+            write: event::Write(sibling.dot.word()),
+        }
+        .note();
     }
 }

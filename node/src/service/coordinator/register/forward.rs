@@ -21,6 +21,7 @@ use futures_util::stream::FuturesUnordered;
 
 use super::round::is_majority;
 use super::{Coordinator, lock};
+use crate::domain::event;
 use crate::domain::formats::FormatLevel;
 use crate::domain::key::Key;
 use crate::domain::register::command::Outcome;
@@ -28,7 +29,7 @@ use crate::domain::ring::NodeIndex;
 use crate::rpc::message::register::Propose;
 use crate::rpc::message::{Ping, RequestHead};
 use crate::rpc::{CallError, Peer};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
 
@@ -72,7 +73,7 @@ impl Coordinator {
                 () = self.silence(node, peer, timeout) => false,
             };
             if !responds {
-                event::note("proposer_passed_over", request.key.token().0, 0);
+                event::ProposerPassedOver { key: request.key.token() }.note();
                 return Outcome::Unavailable;
             }
         }
@@ -90,7 +91,7 @@ impl Coordinator {
                 Err(_) => Outcome::Unknown,
             },
             () = self.silence(node, peer, timeout + TICK) => {
-                event::note("proposer_given_up", request.key.token().0, 0);
+                event::ProposerGivenUp { key: request.key.token() }.note();
                 Outcome::Unknown
             }
         }

@@ -14,13 +14,14 @@ use super::super::forward::ID_STEP;
 use super::expiry::expires;
 use super::round::{Lost, Won};
 use super::{Coordinator, lock};
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::register::command::{self, Attempt, Command, Fate, Outcome};
 use crate::domain::register::{Ballot, Proposal};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{Propose, SenderClock};
-use crate::runtime::{event, mutant, task, time};
+use crate::runtime::{mutant, task, time};
 
 /// The most commands that wait for one key.
 const QUEUE_MAX: usize = 4096;
@@ -136,7 +137,7 @@ impl Coordinator {
             match self.attempt_batch(head, key, &mut batch).await {
                 Ok(()) => return,
                 Err(Lost::Refused(round)) => {
-                    event::note("ballot_refused", key.token().0, refusals.into());
+                    event::BallotRefused { key: key.token(), refusals }.note();
                     self.metrics.ballots_refused.increment();
                     batch.round = batch.round.max(round);
                     let unit = time::now().since(began).clamp(BACKOFF_UNIT[0], BACKOFF_UNIT[1]);
@@ -221,11 +222,11 @@ fn prepare_offer(
 ) -> (Arc<Object>, Vec<Option<Outcome>>) {
     match command::fate(base, &batch.attempts) {
         Fate::Applied(attempt) => {
-            event::note("own_write_found", key.token().0, 0);
+            event::OwnWriteFound { key: key.token() }.note();
             return (Arc::new(base.proposed(proposal)), attempt.outcomes.clone());
         }
         Fate::Forgotten => {
-            event::note("own_write_forgotten", key.token().0, 0);
+            event::OwnWriteForgotten { key: key.token() }.note();
             batch.give_up(|_, may_have_written| may_have_written);
             batch.attempts.clear();
         }

@@ -9,6 +9,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::{Coordinator, lock};
+use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::quorum::{Level, Slots};
@@ -18,7 +19,7 @@ use crate::domain::ring::{Home, NodeIndex};
 use crate::rpc::Peer;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{Moment, Vote, Voted};
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::cluster::View;
 
 /// A round that got its majorities.
@@ -54,7 +55,7 @@ impl Coordinator {
             let won = self.try_round(&view, head, key, offer).await?;
             match won.filter(|_| self.cluster.view().ring().record().fence() == fence) {
                 Some(won) => return Ok(won),
-                None => event::note("round_repeated", key.token().0, 0),
+                None => event::RoundRepeated { key: key.token() }.note(),
             }
         }
         Err(Lost::NoMajority)
@@ -78,7 +79,7 @@ impl Coordinator {
         let majorities = majorities(record, view.datacenter());
         let mut tally = Tally::new(&majorities);
         if event::ARE_READ {
-            event::note("round_begun", key.token().0, head.request_id);
+            event::RoundBegun { key: key.token(), request: head.request_id }.note();
         }
         let mut unasked = self.requests(view, key, offer).into_iter();
         let ask = |(slot, request): (usize, Vote)| async move {
@@ -138,7 +139,7 @@ impl Coordinator {
                         found = Some(state);
                     }
                     if offer.is_none() && promised != accepted.ballot && agrees {
-                        event::note("unsettled_counted", key.token().0, 0);
+                        event::UnsettledCounted { key: key.token() }.note();
                     }
                     Response::Vote
                 }
@@ -208,9 +209,9 @@ pub(super) fn is_majority(view: &View, key: &Key, counts: impl Fn(NodeIndex) -> 
 fn note_win(view: &View, key: &Key, state: &Object, voted: Slots) {
     let proposal = state.register().accepted;
     if proposal != Proposal::default() {
-        event::note("proposal_chosen", key.token().0, proposal.word());
+        event::ProposalChosen { key: key.token(), proposal: event::Hash(proposal.word()) }.note();
     }
     if !is_quorum(&view.ring().record().write_needs(Level::Global, view.datacenter()), voted) {
-        event::note("minority_decided", key.token().0, 0);
+        event::MinorityDecided { key: key.token() }.note();
     }
 }

@@ -20,13 +20,14 @@ use std::time::Duration;
 use crate::domain::anti_entropy::PartitionRange;
 use crate::domain::anti_entropy::partition_tree::PartitionTree;
 use crate::domain::anti_entropy::tree::Tree;
+use crate::domain::event;
 use crate::domain::key::{Key, Token};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::{Holding, Role};
 use crate::domain::ring::{PartitionId, ReplicaId, Ring, RingNumber};
 use crate::domain::tombstones::candidates::Candidates;
 use crate::runtime::time::Instant;
-use crate::runtime::{event, mutant, time};
+use crate::runtime::{mutant, time};
 use crate::service::replica::watches::Watches;
 use crate::storage::Engine;
 
@@ -73,10 +74,10 @@ fn note_held(partition: u32, before: Option<ReplicaId>, after: Option<ReplicaId>
         return;
     }
     if let Some(replica) = before {
-        event::note("replica_left", u64::from(partition), u64::from(replica.0));
+        event::ReplicaLeft { partition, replica }.note();
     }
     if let Some(replica) = after {
-        event::note("replica_held", u64::from(partition), u64::from(replica.0));
+        event::ReplicaHeld { partition, replica }.note();
     }
 }
 
@@ -268,7 +269,7 @@ impl Partitions {
         let mut held = self.lock(partition);
         if held.paused_at.is_none_or(|at| now.since(at) >= PAUSE_EVERY) {
             held.paused_at = Some(now);
-            event::note("writes_paused", u64::from(partition), 0);
+            event::WritesPaused { partition }.note();
         }
     }
 
@@ -298,7 +299,7 @@ impl Partitions {
             let driver = ring.homes(PartitionId(partition))[0].replica;
             let mut held = self.lock(partition);
             if std::mem::replace(&mut held.driver, driver) != driver && held.is_driver() {
-                event::note("collector_changed", u64::from(partition), 0);
+                event::CollectorChanged { partition }.note();
                 // Its tombstones are this node's to collect now.
                 held.tree.request_rescan();
                 self.wanting.store(true, Ordering::Release);

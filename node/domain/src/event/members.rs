@@ -1,0 +1,31 @@
+//! Membership and failure detection.
+
+use super::{Hash, Member, event, events};
+
+events! {
+    #![note(event::note)]
+    [Trigger]
+    GenerationRaised { _, generation: u64 } "raises its generation to {generation}";
+    IdentityRenewed { _, id: Hash } "takes a new node id";
+    MemberDown { member: Member, incarnation: u64 } "takes {member} for down";
+    MemberForgotten { member: Member } "forgets {member}";
+    MemberRestarted { member: Member, incarnation: u64 } "heard that {member} has restarted";
+    MemberStopped { member: Member, incarnation: u64 } "heard that {member} has stopped";
+    MemberSuspect { member: Member, incarnation: u64 } "suspects {member}";
+    MemberUnreachable { member: Member, incarnation: u64 } "takes {member} for unreachable";
+    MemberUp { member: Member, incarnation: u64 } "takes {member} for up";
+    NameContested "hears that another process runs under its name";
+    NameWanted "hears that another process wants its name";
+    OtherProcessOutdone { other_generation: u64, generation: u64 }
+        "outbids an earlier process of its name";
+
+    [Step]
+    GoodbyeToAbsent { _, members: usize } "says goodbye while members are not up: {members}";
+    OldSuspicionsIgnored { _, suspicions: usize } "ignores suspicions from before its pause";
+    OwnerSavedEarly { unknown: usize } "saves the address of an owner at once";
+    PauseNoticed "notices that it was paused";
+    SilentBeforeDown { member: Member, silent_ns: u64 } "has long heard nothing of {member}";
+
+    [SelfCheck]
+    UnhelpedSuspicion { member: Member } "suspects {member} without any indirect ping";
+}

@@ -1,0 +1,24 @@
+//! Buggify points. A seed decides on each in this order, so a new one goes at the end.
+
+super::events! {
+    [Rare]
+    RareBackgroundFull "acts as if it had no room for background work";
+    RareCacheMiss "misses its block cache on purpose";
+    RareEarlyFallback "asks a fallback early";
+    RareEarlyFlush "seals its memtable early";
+    RareEarlyForgetting "forgets a member early";
+    RareEarlyReread "asks one more replica early";
+    RareLateCollection "delays the collection of tombstones";
+    RareLateCopy "delays a copy of a write";
+    RareLateHintEnd "delays the end of a hint";
+    RareLateInstall "delays the use of new tables";
+    RareLateRepair "delays a read repair";
+    RareLateVote "delays a vote on a register";
+    RareNewManifest "begins a new manifest early";
+    RareNewSegment "begins a new segment of its log early";
+    RareRivalProposer "proposes though another node should";
+    RareSlowExchange "slows an exchange down";
+    RareSlowFlush "slows a flush down";
+    RareSlowHandOver "slows the handover of a replica down";
+    RareSmallBatch "ends a batch early";
+}

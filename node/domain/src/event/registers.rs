@@ -1,0 +1,33 @@
+//! Linearizable registers.
+
+use super::{Hash, Token, event, events};
+
+events! {
+    #![note(event::note)]
+    [Trigger]
+    BallotRefused { key: Token, refusals: u32 } "has its ballot for {key} refused";
+    FloorRaised { floor: u64 } "raises the floor of its ballots";
+    OwnWriteForgotten { key: Token } "cannot tell whether its proposal for {key} was chosen";
+    OwnWriteFound { key: Token } "finds that its earlier proposal for {key} was chosen";
+    ProposerGivenUp { key: Token } "gives up on a silent proposer of {key}";
+    ProposerPassedOver { key: Token } "skips a proposer of {key} that does not respond";
+    ProposerSlow { key: Token } "finds the proposer of {key} slow";
+    RegisterUnsettled { key: Token } "needs a full round to read {key}";
+    RoundRepeated { key: Token } "repeats a round for {key} under a new ring";
+    VotesRecovered { partitions: u64, missing: usize }
+        "recovered the votes of {partitions} partitions";
+
+    [Step]
+    HelpersCounted { helpers: u32 } "has copied lost votes from replicas: {helpers}";
+    ProposalChosen { key: Token, proposal: Hash } "has its proposal for {key} chosen";
+    ProposalHeld { key: Token, proposal: Hash } "accepts a proposal for {key}";
+    RegisterVoted { partition: u32, request: u64 } "votes in partition {partition}";
+    RoundBegun { key: Token, request: u64 } "begins a round for {key}";
+    StandingGiven { partition: u32 } "helps to recover the votes of partition {partition}";
+    VotingBegins "begins to vote";
+
+    [SelfCheck]
+    MinorityDecided { key: Token } "wins a round for {key} without a majority";
+    UnsettledCounted { key: Token } "counts an unsettled copy of {key} in a read";
+    UnsyncedVoted { key: Token, batch: u64 } "votes on {key} before it has synced";
+}

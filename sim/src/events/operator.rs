@@ -1,0 +1,54 @@
+//! The events of a run's operator and observer, and those that show what only some plans have.
+
+use crate::history::OpId;
+use crate::machine::NodeNo;
+
+starling_events::events! {
+    [Counted]
+    AccessResponse { node: NodeNo, status: u64 } "n{node} responds to a probe with {status}";
+    ClientEachWithResize { op: OpId } "asks for the level each in a plan that changes N";
+    ClientGlobal { op: OpId } "asks for the level global";
+    ClientSloppyWithResize { op: OpId } "allows a sloppy quorum in a plan that changes N";
+    ClusterLargeDatacenters "two datacenters have over 3 nodes each";
+    ClusterManyNodes "the cluster has over 10 nodes";
+    ClusterManyPartitions "the ring has 1,024 partitions or more";
+    ClusterSlowWan "the WAN is slow";
+    CreationGranted { bucket: u32, status: u16 } "has created a bucket";
+    CreationRefused { bucket: u32, status: u16 } "may not create a bucket";
+    CreationUndecided { bucket: u32, status: u16 } "does not know whether it created a bucket";
+    MayStopNo { node: NodeNo } "hears that n{node} may not stop";
+    MayStopYes { node: NodeNo, back_ns: u64 } "hears that n{node} may stop";
+    RingAdviceFollowed "follows the advice of a refusal";
+    RingAutojoin { ring: u64 } "a node has joined by itself";
+    RingRejoin { node: NodeNo } "lets n{node} join again";
+    RingReplace { ring: u64 } "has replaced a node";
+    RingRescue { ring: u64, is_closed: bool } "looks for a ring that needs a rescue";
+    RingWeight { ring: u64 } "has changed the weight of a node";
+    RingZone { ring: u64 } "has changed the zone of a node";
+    SecretRotationStep { edit: u64 } "takes a step of a secret rotation";
+    TokenRevoked { edit: u64 } "revokes a token";
+
+    [Step]
+    AccessProbe { token: usize, purpose: usize } "probes the access rules";
+    CollectionProbed { left: Option<u32>, bound_ms: u64 } "looks for tombstones that are left";
+    ConvergenceProbed { in_time: bool, bound_ms: u64 } "compares all replicas";
+    CopyEnded { node: NodeNo } "the second process of n{node} has ended";
+    EarlierVersion { node: NodeNo } "n{node} runs the earlier release";
+    /// `copy` is the index of the key, and the node.
+    FinalCopy { copy: (u32, u32), digest: u64 } "a final copy is read";
+    /// `placement` is the zone, and the number of vnodes.
+    FinalOwner { node: NodeNo, placement: (u32, u32) } "n{node} is in the final ring";
+    FinalVoter { node: NodeNo } "n{node} votes in the final ring";
+    FolderAccepted { node: NodeNo } "n{node} starts on its changed directory";
+    FolderRefused { node: NodeNo } "n{node} refuses its changed directory";
+    FounderLostPower { node: NodeNo } "the founder n{node} loses its power";
+    LossClaimed { partitions: u64, ring: u64 } "is told of lost partitions: {partitions}";
+    MayStopRequest { node: NodeNo, asked: NodeNo } "asks n{asked} whether n{node} may stop";
+    MeasureBegun "the measurement begins";
+    NodeReady "serves";
+    RegistersCollected { in_time: bool } "looks for deleted registers that are left";
+    RestoreChecked "has checked a restored directory";
+    RingChanged { ring: u64, joined: usize } "has changed the ring";
+    SnapshotOpened { node: NodeNo } "has opened a snapshot of n{node}";
+    TreesProbed { wrong: Option<u32>, node: NodeNo } "compares the trees of n{node} with its data";
+}
