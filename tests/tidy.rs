@@ -1,6 +1,6 @@
 //! Checks rules on the source code: imports only go down from floor to floor, only the runtime
-//! facade uses certain names, every `select!` is `biased;`, every file has module docs, comments
-//! and docs fit 100 columns, and the links of the manual work.
+//! facade uses certain names, events are typed, every `select!` is `biased;`, every file has module
+//! docs, comments and docs fit 100 columns, and the links of the manual work.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
@@ -172,9 +172,31 @@ fn only_runtime_uses_banned_names() {
     assert_none("a name that only runtime/ may use", &problems);
 }
 
+/// True if `code` emits an event or a rare path without a declared type.
+fn has_untyped_event(code: &str) -> bool {
+    let code: String = code.split_whitespace().collect();
+    let calls = ["event::note(", "event::note;", "event::{note", "rare::path(\"", "rare::pause(\""];
+    calls.iter().any(|call| code.contains(call))
+}
+
+#[test]
+fn events_of_the_node_are_typed() {
+    for untyped in ["event::note(\n  name, 0, 0)", "rare::path(\n\"x\")", "runtime::event::{note};"]
+    {
+        assert!(has_untyped_event(untyped), "{untyped}");
+    }
+    let mut problems = Vec::new();
+    for (path, text) in NODE_SOURCES.iter().flat_map(|folder| sources(&root().join(folder))) {
+        if has_untyped_event(&code(&text).map(|(_, line)| line).collect::<String>()) {
+            problems.push(path);
+        }
+    }
+    assert_none("an untyped event: declare it in node/domain/src/event/", &problems);
+}
+
 #[test]
 fn domain_does_no_io() {
-    let allowed = ["mutant;", "{event, mutant};", "time::Instant;"];
+    let allowed = ["event;", "mutant;", "time::Instant;"];
     let mut problems = Vec::new();
     for (path, text) in sources(&root().join("node/domain/src")) {
         for (at, line) in code(&text) {

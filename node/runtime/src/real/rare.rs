@@ -4,7 +4,7 @@
 /// misses. Only for what is right at any time, but seldom happens. In production this is always
 /// false, and the compiler removes it.
 ///
-/// `FoundationDB` calls this "buggify". The names are listed in `sim/src/events.rs`.
+/// `FoundationDB` calls this "buggify". Starling's are declared in `node/domain/src/event/rare.rs`.
 #[inline(always)]
 pub const fn path(_name: &'static str) -> bool {
     false
