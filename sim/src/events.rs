@@ -17,6 +17,8 @@ use crate::plan::Plan;
 
 pub(crate) use starling::domain::event as node;
 pub(crate) use starling_events::{match_event, world};
+#[cfg(madsim)]
+pub(crate) use {clients::*, operator::*};
 
 /// Every event of the node that a sweep counts, sorted.
 pub const NODE: &[&str] =

@@ -34,7 +34,7 @@ impl Subject for Store {
 
     fn catalog(&self) -> Catalog {
         let events = match self.is_mixed() {
-            true => vec!["earlier_version"],
+            true => vec![events::operator::EarlierVersion::NAME],
             false => [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE]
                 .concat(),
         };

@@ -61,5 +61,5 @@ pub(crate) fn leak() {
         "thread" => hash(&format!("{:?}", std::thread::current().id())),
         _ => return,
     };
-    starling_world::trace::emit("leak", value, 0);
+    starling_world::trace::add(starling_events::world::Leak { value }.pack());
 }

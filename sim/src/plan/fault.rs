@@ -1,6 +1,6 @@
 //! The faults of a plan: what goes wrong, when, and for how long.
 
-use crate::events;
+use crate::events::{self, node, world};
 use crate::machine::{Machine, NodeNo};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -49,25 +49,25 @@ pub struct Moment(&'static str);
 
 impl Moment {
     /// A node wrote to a file; nothing of it is synced yet.
-    pub const DISK_WRITE: Moment = Moment("disk_write");
+    pub const DISK_WRITE: Moment = Moment(world::DiskWrite::NAME);
     /// A node synced a file, and has acked nothing of it yet.
-    pub const DISK_SYNC: Moment = Moment("disk_sync");
+    pub const DISK_SYNC: Moment = Moment(world::DiskSync::NAME);
     /// A node created a file, whose name is not durable yet.
-    pub const DISK_CREATE: Moment = Moment("disk_create");
+    pub const DISK_CREATE: Moment = Moment(world::DiskCreate::NAME);
     /// A node synced a folder.
-    pub const DISK_SYNC_DIR: Moment = Moment("disk_sync_dir");
+    pub const DISK_SYNC_DIR: Moment = Moment(world::DiskSyncDir::NAME);
     /// A node minted a dot for a write, which is on its way to the log and to the other replicas.
-    pub const DOT_MINTED: Moment = Moment("dot_minted");
+    pub const DOT_MINTED: Moment = Moment(node::DotMinted::NAME);
     /// A node is about to write an edit of its manifest.
-    pub const EDIT_BEGUN: Moment = Moment("edit_begun");
+    pub const EDIT_BEGUN: Moment = Moment(node::EditBegun::NAME);
     /// A node dropped a hint, since the owner has it.
-    pub const HINT_DELIVERED: Moment = Moment("hint_delivered");
+    pub const HINT_DELIVERED: Moment = Moment(node::HintDelivered::NAME);
     /// A node asked the others whether it may collect tombstones.
-    pub const COLLECTION_BEGUN: Moment = Moment("collection_begun");
+    pub const COLLECTION_BEGUN: Moment = Moment(node::CollectionBegun::NAME);
     /// A node collected a deleted key.
-    pub const TOMBSTONE_COLLECTED: Moment = Moment("tombstone_collected");
+    pub const TOMBSTONE_COLLECTED: Moment = Moment(node::TombstoneCollected::NAME);
     /// A client heard the ack of its write.
-    pub const CLIENT_ACKED: Moment = Moment("client_acked");
+    pub const CLIENT_ACKED: Moment = Moment(world::ClientAcked::NAME);
 
     /// The events of disks. Every server that keeps something has them.
     pub const OF_DISKS: [Moment; 4] =
@@ -88,18 +88,18 @@ impl Moment {
     /// The same while the ring changes. The node gave a replica away, took one over, or voted, and
     /// is about to say so; or it removed the data of a partition that it gave away.
     pub const OF_RINGS: [Moment; 4] = [
-        Moment("replica_given"),
-        Moment("replica_taken"),
-        Moment("partition_removed"),
-        Moment("ring_voted"),
+        Moment(node::ReplicaGiven::NAME),
+        Moment(node::ReplicaTaken::NAME),
+        Moment(node::PartitionRemoved::NAME),
+        Moment(node::RingVoted::NAME),
     ];
 
     /// The steps of a node that recovers from an old directory.
     pub(crate) const OF_RECOVERIES: [Moment; 4] = [
-        Moment("folder_unverified"),
-        Moment("recovery_step"),
-        Moment("replica_outdated"),
-        Moment("partition_handed_off"),
+        Moment(node::FolderUnverified::NAME),
+        Moment(node::RecoveryStep::NAME),
+        Moment(node::ReplicaOutdated::NAME),
+        Moment(node::PartitionHandedOff::NAME),
     ];
 
     /// All events that a node notes.

@@ -14,6 +14,7 @@ use starling::domain::key::Key;
 use starling_world::{machine, time, trace};
 use tokio::sync::mpsc;
 
+use crate::events;
 use crate::history::{Asked, Flaw, Kind, OpId, Outcome, ValueId};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::{Action, ClientPlan, Context, Level, Operation, Plan, Scenario};
@@ -370,12 +371,18 @@ impl Session {
         });
         let resizes = self.plan.changes_copies();
         let kinds = [
-            ("client_global", self.is_global(ask)),
-            ("client_each_with_resize", resizes && ask.level == Some(Level::Each)),
-            ("client_sloppy_with_resize", resizes && ask.sloppy != Some(false)),
+            (events::ClientGlobal { op: id }.pack(), self.is_global(ask)),
+            (
+                events::ClientEachWithResize { op: id }.pack(),
+                resizes && ask.level == Some(Level::Each),
+            ),
+            (
+                events::ClientSloppyWithResize { op: id }.pack(),
+                resizes && ask.sloppy != Some(false),
+            ),
         ];
         for (kind, _) in kinds.into_iter().filter(|(_, is_so)| *is_so) {
-            trace::emit(kind, id.0.into(), 0);
+            trace::add(kind);
         }
         id
     }
@@ -399,14 +406,14 @@ impl Session {
     fn note_odd(&mut self, ask: &Ask) {
         let size = ask.key.len() as u64 - 1 + ask.body.len() as u64;
         if size == self.plan.settings.pair_bytes_max {
-            trace::emit("client_pair_at_limit", size, 0);
+            trace::add(events::ClientPairAtLimit { bytes: size }.pack());
         }
         if let Some(flaw) = self.flaw(ask) {
             let kind = match flaw {
-                Flaw::WrongContext => "client_context_wrong",
-                Flaw::TooLarge => "client_pair_too_large",
+                Flaw::WrongContext => events::ClientContextWrong { bytes: size }.pack(),
+                Flaw::TooLarge => events::ClientPairTooLarge { bytes: size }.pack(),
             };
-            trace::emit(kind, size, 0);
+            trace::add(kind);
         }
         let blind = self.blind.entry(ask.key.clone()).or_default();
         match &ask.context {
@@ -416,13 +423,13 @@ impl Session {
                 }
                 let age_ms = time::wall_clock_ms().saturating_sub(received.at_ms);
                 if age_ms > DAY_MS {
-                    trace::emit("client_context_of_yesterday", age_ms, 0);
+                    trace::add(events::ClientContextOfYesterday { age_ms }.pack());
                 }
             }
             None => *blind += u32::from(ask.kind != Kind::Get),
         }
         if *blind == PILE {
-            trace::emit("client_piles_up", u64::from(*blind), 0);
+            trace::add(events::ClientPilesUp { writes: *blind }.pack());
         }
     }
 

@@ -13,6 +13,7 @@ use starling_world::{task, time, trace};
 use super::WALL_START_MS;
 use super::encryption::{SECRET_FILE, secrets};
 use crate::dice::Dice;
+use crate::events;
 use crate::machine::NodeNo;
 use crate::observed::operator::Token;
 use crate::plan::access::{Access, Edit};
@@ -71,9 +72,10 @@ pub(super) async fn maintain_secret_file(access: Access, node: NodeNo) -> io::Re
             let edits = due();
             if edits != done && write(&edits).await.is_ok() {
                 for edit in edits.iter().filter(|edit| !done.contains(edit)) {
-                    let revokes = *edit == Edit::Revoke;
-                    let kind = if revokes { "token_revoked" } else { "secret_rotation_step" };
-                    trace::emit(kind, *edit as u64, 0);
+                    trace::add(match *edit == Edit::Revoke {
+                        true => events::TokenRevoked { edit: *edit as u64 }.pack(),
+                        false => events::SecretRotationStep { edit: *edit as u64 }.pack(),
+                    });
                 }
                 done = edits;
             }

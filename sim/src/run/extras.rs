@@ -6,6 +6,7 @@ use starling_world::{machine, task, trace};
 
 use super::cluster::{Cluster, add_machine};
 use super::{probes, stops};
+use crate::events;
 use crate::plan::Plan;
 
 /// Starts the access probes and the stops. The plan's times count from `start_ns`.
@@ -26,12 +27,12 @@ fn count_rare_cluster(plan: &Plan) {
     let inside =
         |at| owners.iter().filter(|node| plan.nodes[node.index()].datacenter == at).count();
     let kinds = [
-        ("cluster_large_datacenters", inside(1) > 3 && inside(2) > 3),
-        ("cluster_many_nodes", owners.len() > 10),
-        ("cluster_many_partitions", plan.settings.partitions >= 1_024),
-        ("cluster_slow_wan", wan.is_some_and(|link| link.delay_min_us >= 125_000)),
+        (events::ClusterLargeDatacenters.pack(), inside(1) > 3 && inside(2) > 3),
+        (events::ClusterManyNodes.pack(), owners.len() > 10),
+        (events::ClusterManyPartitions.pack(), plan.settings.partitions >= 1_024),
+        (events::ClusterSlowWan.pack(), wan.is_some_and(|link| link.delay_min_us >= 125_000)),
     ];
     for (kind, _) in kinds.into_iter().filter(|(_, is_so)| *is_so) {
-        trace::emit(kind, 0, 0);
+        trace::add(kind);
     }
 }

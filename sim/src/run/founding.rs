@@ -7,6 +7,7 @@ use std::time::Duration;
 use starling_world::{task, time, trace};
 use tokio::sync::oneshot;
 
+use crate::events;
 use crate::history::{Disturbance, Effect};
 use crate::plan::FoundingLoss;
 
@@ -54,7 +55,7 @@ impl Cluster {
             founding.losses += 1;
             founding.without_power += 1;
         }
-        trace::emit("founder_lost_power", u64::from(loss.node.0), 0);
+        trace::add(events::FounderLostPower { node: loss.node }.pack());
         self.hold_down(loss.node, Death::Power);
         true
     }

@@ -9,6 +9,7 @@ use starling::domain::object::{Content, Object};
 use starling_world::{machine, time, trace};
 use tokio::sync::oneshot;
 
+use crate::events;
 use crate::history::{
     FinalState, Got, Health, HintsLeft, KeyIndex, KeyInfo, OpId, Outcome, ReplicaCopy, Unrepaired,
     View,
@@ -115,7 +116,9 @@ async fn mend(
     if heals {
         (healed.converged_ms, _) = converged(plan, cluster, recorder, since_ns).await?;
         let in_time = healed.converged_ms.is_some();
-        trace::emit("convergence_probed", in_time.into(), budget::converge_ms(plan));
+        trace::add(
+            events::ConvergenceProbed { in_time, bound_ms: budget::converge_ms(plan) }.pack(),
+        );
     }
     // A write of the load that arrived after the copies were taken would look like a loss.
     let stragglers_ns = budget::straggler_ms(plan).max(budget::RECOVERED_MS) * 1_000_000;
@@ -264,10 +267,9 @@ async fn all_collected(
         };
         let left = copies.iter().find(|(_, copies)| copies.iter().any(is_collectable));
         if left.is_none() || time::now() >= deadline {
-            trace::emit(
-                "collection_probed",
-                left.map_or(u64::MAX, |(key, _)| key.0.into()),
-                within_ms,
+            trace::add(
+                events::CollectionProbed { left: left.map(|(key, _)| key.0), bound_ms: within_ms }
+                    .pack(),
             );
             return Ok(());
         }
@@ -282,8 +284,8 @@ async fn hold_trees_against_data(plan: &Plan, cluster: &Cluster) -> Result<(), S
         loop {
             let trees = cluster.trees(node).await?;
             if trees.unready == 0 || !trees.wrong.is_empty() {
-                let wrong = trees.wrong.first().map_or(u64::MAX, |partition| (*partition).into());
-                trace::emit("trees_probed", wrong, node.0.into());
+                let wrong = trees.wrong.first().copied();
+                trace::add(events::TreesProbed { wrong, node }.pack());
                 break;
             }
             if time::now() >= deadline {
@@ -433,7 +435,7 @@ fn finals(
         let copies = copies.remove(&key).unwrap_or_default();
         for copy in &copies {
             let digest = copy.bytes.as_deref().map_or(0, crate::dice::fnv1a_bytes);
-            trace::emit("final_copy", u64::from(key.0) << 32 | u64::from(copy.node.0), digest);
+            trace::add(events::FinalCopy { copy: (key.0, copy.node.0), digest }.pack());
         }
         finals.push(FinalState { key, read: *read, copies });
     }

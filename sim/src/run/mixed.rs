@@ -15,6 +15,7 @@ use starling::config::Config;
 use starling_world::trace;
 
 use crate::dice::Dice;
+use crate::events;
 use crate::machine::NodeNo;
 
 use super::lock;
@@ -66,7 +67,7 @@ impl Nodes for Mixed {
         if !self.is_next_old(&site) {
             return Starling.boot(site);
         }
-        trace::emit("earlier_version", u64::from(site.node.0), 0);
+        trace::add(events::EarlierVersion { node: site.node }.pack());
         let before = Arc::clone(&self.before);
         Box::pin(async move {
             match prepare(&site).await {

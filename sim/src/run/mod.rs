@@ -252,13 +252,18 @@ fn report_of(
 }
 
 /// The numbers of a client's event in words.
-fn describe(Event { kind, a, b, .. }: &Event) -> Option<String> {
-    match *kind {
-        "client_get" | "client_put" | "client_delete" => Some(format!("#{a} at n{b}")),
-        "client_got" | "client_acked" => Some(format!("#{a}")),
-        "client_refused" | "client_unsure" => Some(format!("#{a} status {b}")),
+fn describe(event: &Event) -> Option<String> {
+    events::match_event!(event.packed(), {
+        events::ClientGet { op, node }
+        | events::ClientPut { op, node }
+        | events::ClientDelete { op, node } => Some(format!("{op} at {node}")),
+        events::ClientGot { op } => Some(op.to_string()),
+        events::world::ClientAcked { op } => Some(format!("#{op}")),
+        events::ClientRefused { op, status } | events::ClientUnsure { op, status } => {
+            Some(format!("{op} status {status}"))
+        },
         _ => None,
-    }
+    })
 }
 
 /// Adds to the evidence what nodes noted, as far as it has a place for it.

@@ -14,6 +14,7 @@ use starling::tls::Stream;
 use starling_world::{time, trace};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use crate::events;
 use crate::plan::{Operation, Scenario};
 
 use super::client::{Ask, Session};
@@ -28,7 +29,7 @@ impl Session {
         let asks: Vec<Ask> = operations.iter().map(|operation| self.ask(operation)).collect();
         let node = operations[0].node;
         let ids: Vec<_> = asks.iter().map(|ask| self.begin(ask, node, None)).collect();
-        trace::emit("client_pipelined", asks.len() as u64, u64::from(node.0));
+        trace::add(events::ClientPipelined { requests: asks.len(), node }.pack());
         let address = self.address(node);
         let mut answered = 0;
         while answered < asks.len() {

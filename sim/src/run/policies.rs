@@ -18,6 +18,7 @@ use super::cluster::{Cluster, add_machine};
 use super::registers::start;
 use super::{budget, encryption, lock};
 use crate::dice::Dice;
+use crate::events;
 use crate::machine::NodeNo;
 use crate::observed::policies::{Policies, Request, What};
 use crate::plan::extras::{Conflicts, Creation};
@@ -165,11 +166,11 @@ impl Users {
             _ => What::Undecided(conflicts),
         };
         let kind = match status {
-            200 => "creation_granted",
-            409 => "creation_refused",
-            _ => "creation_undecided",
+            200 => events::CreationGranted { bucket, status }.pack(),
+            409 => events::CreationRefused { bucket, status }.pack(),
+            _ => events::CreationUndecided { bucket, status }.pack(),
         };
-        trace::emit(kind, bucket.into(), status.into());
+        trace::add(kind);
         self.record(bucket, node, what, start_ns)
     }
 

@@ -16,6 +16,7 @@ use super::cluster::Cluster;
 use super::credentials::{BUCKET, PREFIX, issue};
 use super::encryption::anonymous_client;
 use crate::dice::Dice;
+use crate::events;
 use crate::observed::operator::{Purpose, Token};
 use crate::plan::access::Access;
 
@@ -43,10 +44,10 @@ pub(super) async fn run(cluster: Arc<Cluster>, access: Access, end_ns: u64) {
             .remove(&(node, cached))
             .unwrap_or_else(|| anonymous_client(&cluster.plan, cluster.http_address(node)))
             .with_authorization(issue(access, token).and_then(|text| bearer(&text).ok()));
-        trace::emit("access_probe", token as u64, purpose as u64);
+        trace::add(events::AccessProbe { token: token as usize, purpose: purpose as usize }.pack());
         let response = client.send(request(purpose), time::now() + TIMEOUT).await;
         if let Some(status) = response.ok().as_ref().and_then(status) {
-            trace::emit("access_response", node.0.into(), status);
+            trace::add(events::AccessResponse { node, status }.pack());
         }
         connections.insert((node, cached), client);
         time::sleep(PAUSE).await;

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use self::client::Client;
 use super::cluster::{Cluster, add_machine};
 use super::{budget, lock};
+use crate::events;
 use crate::machine::ClientNo;
 use crate::observed::registers::{Floor, Registers, Request};
 use crate::plan::extras;
@@ -140,7 +141,7 @@ impl Workload {
                 left = left.or(held.map(|at| format!("{} at {node}", keys[at])));
             }
             if left.is_none() || time::now() >= deadline {
-                trace::emit("registers_collected", left.is_none().into(), 0);
+                trace::add(events::RegistersCollected { in_time: left.is_none() }.pack());
                 return Ok(left);
             }
             time::sleep(Duration::from_millis(500)).await;

@@ -11,6 +11,7 @@ use starling::client::Request;
 use starling_world::{machine, task, time, trace};
 use tokio::sync::oneshot;
 
+use crate::events;
 use crate::history::{Disturbance, Effect, Ring};
 use crate::machine::NodeNo;
 use crate::plan::extras::{Adjustment, ChangeOption};
@@ -63,20 +64,21 @@ impl Changes {
                 let at_ns = start_ns + change.at_ms * 1_000_000;
                 time::sleep_until(time::Instant::from_nanos(at_ns)).await;
                 *lock(&begins) = Some((place, starling_world::now()));
-                let autojoin = is_autojoin(&plan, change).then_some("ring_autojoin");
-                if autojoin.is_some() && place > 0 {
+                let autojoin = is_autojoin(&plan, change);
+                if autojoin && place > 0 {
                     restart_when_out(&cluster, &change.join, ring).await;
                     *lock(&begins) = Some((place, starling_world::now()));
                 }
                 ring = make(&cluster, change, ring, &told).await;
-                trace::emit("ring_changed", ring, change.join.len() as u64);
+                trace::add(events::RingChanged { ring, joined: change.join.len() }.pack());
                 let options = plan.extras.options_of(change).into_iter();
                 let kinds = options.map(|option| match option.what {
-                    Adjustment::Weight(_) => "ring_weight",
-                    Adjustment::Zone(_) => "ring_zone",
-                    Adjustment::Replace(_) => "ring_replace",
+                    Adjustment::Weight(_) => events::RingWeight { ring }.pack(),
+                    Adjustment::Zone(_) => events::RingZone { ring }.pack(),
+                    Adjustment::Replace(_) => events::RingReplace { ring }.pack(),
                 });
-                kinds.chain(autojoin).for_each(|kind| trace::emit(kind, ring, 0));
+                let autojoin = autojoin.then_some(events::RingAutojoin { ring }.pack());
+                kinds.chain(autojoin).for_each(trace::add);
             }
             // An error says that the run is over.
             tell.send(()).ok();
@@ -126,7 +128,7 @@ impl Changes {
         }
         let asked = plan.node_numbers().into_iter().find(|node| !faulty.contains(node))?;
         let ring = cluster.ring(asked, 0).await.ok()??;
-        trace::emit("ring_rescue", ring.number, ring.is_closed.into());
+        trace::add(events::RingRescue { ring: ring.number, is_closed: ring.is_closed }.pack());
         if ring.is_closed && !faulty.iter().any(|node| ring.owners.contains(node)) {
             return None;
         }
@@ -202,7 +204,7 @@ async fn restart_when_out(cluster: &Cluster, nodes: &[NodeNo], left: u64) {
         cluster.release(*node);
         let (fault, end_ns) = (Effect::Down.on(*node), starling_world::now());
         cluster.log(Disturbance { fault, start_ns, end_ns });
-        trace::emit("ring_rejoin", node.0.into(), 0);
+        trace::add(events::RingRejoin { node: *node }.pack());
     }
 }
 
@@ -345,7 +347,7 @@ async fn attempt(
     let mut wish = if is_made { json!({"fewer_zones": true}) } else { wish(change, &options) };
     if !advised.is_empty() && wish["replace"].is_null() {
         wish["remove"] = advised.into();
-        trace::emit("ring_advice_followed", 0, 0);
+        trace::add(events::RingAdviceFollowed.pack());
     }
     let plan = ask(&mut client, post("/v1/cluster/plan", &wish)).await?;
     wish["after"] = plan["after"].clone();
@@ -355,7 +357,10 @@ async fn attempt(
         return Err("its ring is open".to_owned());
     }
     if !change.lost.is_empty() {
-        trace::emit("loss_claimed", plan["partitions_lost"].as_u64().unwrap_or(0), ring);
+        trace::add(
+            events::LossClaimed { partitions: plan["partitions_lost"].as_u64().unwrap_or(0), ring }
+                .pack(),
+        );
     }
     made["ring"].as_u64().ok_or_else(|| format!("an answer without a ring: {made}"))
 }
@@ -383,7 +388,7 @@ async fn advice(client: &mut Caller, copies: u64) -> Result<Vec<String>, String>
 async fn heed_refusal(client: &mut Caller, nodes: &[NodeNo]) -> Result<(), String> {
     let alone = json!({"leave": nodes, "fewer_zones": true});
     match ask(client, post("/v1/cluster/plan", &alone)).await {
-        Err(why) if why.contains("add --join") => trace::emit("ring_advice_followed", 0, 0),
+        Err(why) if why.contains("add --join") => trace::add(events::RingAdviceFollowed.pack()),
         Err(why) if why.contains("still moves") => return Err(why),
         Ok(_) | Err(_) => {}
     }
@@ -456,11 +461,11 @@ impl Cluster {
         let (answer, answered) = oneshot::channel();
         let (owners, voters) = self.ask(NodeNo(1), Question::Owners(answer), answered).await?;
         for voter in voters {
-            trace::emit("final_voter", voter.0.into(), 0);
+            trace::add(events::FinalVoter { node: voter }.pack());
         }
         for (node, placed) in owners {
-            let word = u64::from(placed.zone) << 32 | u64::from(placed.vnodes);
-            trace::emit("final_owner", node.0.into(), word);
+            let placement = (placed.zone, placed.vnodes);
+            trace::add(events::FinalOwner { node, placement }.pack());
         }
         Ok(())
     }

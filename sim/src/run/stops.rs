@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use super::cluster::{Cluster, Death};
 use super::encryption::client;
+use crate::events;
 use crate::history::{Disturbance, Effect};
 use crate::plan::extras::Stop;
 
@@ -23,14 +24,14 @@ pub(super) async fn run(cluster: Arc<Cluster>, operator: MachineId, plan_start_n
     let time_of = |ms: u64| plan_start_ns + ms * 1_000_000;
     for stop in cluster.plan.extras.stops.iter().copied().filter(|stop| stop.at_ms < faults_ms) {
         sleep_until(time_of(stop.at_ms)).await;
-        trace::emit("may_stop_request", stop.node.0.into(), stop.asked.0.into());
+        trace::add(events::MayStopRequest { node: stop.node, asked: stop.asked }.pack());
         let Some(may_stop) = ask(&cluster, operator, stop).await else { continue };
         let start_ns = starling_world::now();
         let end_ns = time_of(faults_ms).min(start_ns + stop.for_ms.min(faults_ms) * 1_000_000);
         if !may_stop {
-            trace::emit("may_stop_no", stop.node.0.into(), 0);
+            trace::add(events::MayStopNo { node: stop.node }.pack());
         } else if start_ns < end_ns {
-            trace::emit("may_stop_yes", stop.node.0.into(), end_ns);
+            trace::add(events::MayStopYes { node: stop.node, back_ns: end_ns }.pack());
             cluster.hold_down(stop.node, Death::Stop);
             let cluster = Arc::clone(&cluster);
             task::spawn(async move {

@@ -3,6 +3,8 @@
 //! The monotonic clock never goes back. A process reads it from its own start. The wall clock is
 //! the run's start, plus the monotonic clock, plus all steps so far.
 
+use starling_events::world as events;
+
 use crate::process::MachineId;
 use crate::world;
 
@@ -10,7 +12,7 @@ use crate::world;
 pub fn step(machine: MachineId, delta_ms: i64) {
     world::with(|w| {
         w.machines[machine.0 as usize].clock.offset_ms += delta_ms;
-        w.emit_of_machine(machine, "clock_step", delta_ms.cast_unsigned(), 0);
+        w.emit_of_machine(machine, events::ClockStep { ms: delta_ms }.pack());
     });
 }
 
@@ -23,7 +25,7 @@ pub fn drift(machine: MachineId, ppm: i32) {
     world::with(|w| {
         let now = w.now();
         w.machines[machine.0 as usize].clock.set_drift(now, ppm);
-        w.emit_of_machine(machine, "clock_drift", i64::from(ppm).cast_unsigned(), 0);
+        w.emit_of_machine(machine, events::ClockDrift { ppm: ppm.into() }.pack());
     });
 }
 

@@ -3,6 +3,8 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use starling_events::{Packed, world as events};
+
 use crate::time::Instant;
 use crate::trace::Observation;
 use crate::world;
@@ -36,7 +38,7 @@ pub fn noted(_last: Duration) -> Vec<Noted> {
 pub fn note(kind: &'static str, token: u64, detail: u64) {
     world::try_with(|w| {
         if let Some(process) = w.current_alive() {
-            w.emit(process, kind, token, detail);
+            w.emit(process, Packed { name: kind, numbers: [token, detail] });
         }
     });
 }
@@ -56,7 +58,7 @@ pub fn observe<T: Debug + Send + Sync + 'static>(make: impl FnOnce() -> T) {
         let index = w.trace.observations.len();
         if let Some(process) = w.current_alive() {
             w.trace.observations.push(Observation { at_ns: w.now(), process, value, text });
-            w.emit(process, "observed", index as u64, 0);
+            w.emit(process, events::Observed { index }.pack());
         }
         index
     });

@@ -18,6 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use starling_events::{Packed, world as events};
 
 pub use crate::disk::{DirEntry, OpenMode, Space};
 use crate::disk::{Disk, HandleId, Synced, Work};
@@ -53,7 +54,7 @@ impl File {
         call(Work::Name, |at| {
             let handle = at.disk().open(path, mode);
             if mode == OpenMode::CreateNew && handle.is_ok() {
-                at.emit("disk_create", 0, 0);
+                at.emit(events::DiskCreate.pack());
             }
             Ok(File { inner: Arc::new(at.own(handle)?) })
         })
@@ -82,7 +83,7 @@ impl File {
         let handle = self.inner.handle;
         let len = data.len();
         self.call(Work::Write(len), |at| {
-            at.emit("disk_write", offset, len as u64);
+            at.emit(events::DiskWrite { offset, bytes: len }.pack());
             at.world.trace.payload(&data);
             at.disk().write(handle, offset, data)
         })
@@ -100,7 +101,7 @@ impl File {
         self.write_all_at(offset, data).await?;
         self.call(Work::Sync, |at| {
             let synced = at.disk().sync_range(handle, offset, len);
-            at.synced("disk_sync", synced)
+            at.synced(|changes| events::DiskSync { changes }.pack(), synced)
         })
         .await
     }
@@ -113,7 +114,7 @@ impl File {
         let handle = self.inner.handle;
         self.call(Work::Sync, |at| {
             let synced = at.disk().sync(handle);
-            at.synced("disk_sync", synced)
+            at.synced(|changes| events::DiskSync { changes }.pack(), synced)
         })
         .await
     }
@@ -125,7 +126,7 @@ impl File {
     pub async fn set_len(&self, len: u64) -> io::Result<()> {
         let handle = self.inner.handle;
         self.call(Work::Name, |at| {
-            at.emit("disk_set_len", len, 0);
+            at.emit(events::DiskSetLen { bytes: len }.pack());
             at.disk().set_len(handle, len)
         })
         .await
@@ -206,7 +207,7 @@ pub async fn space(path: &Path) -> io::Result<Space> {
 /// `NotFound`, `PermissionDenied`.
 pub async fn rename(from: &Path, to: &Path) -> io::Result<()> {
     call(Work::Name, |at| {
-        at.emit("disk_rename", 0, 0);
+        at.emit(events::DiskRename.pack());
         at.disk().rename(from, to)
     })
     .await
@@ -220,7 +221,7 @@ pub async fn rename(from: &Path, to: &Path) -> io::Result<()> {
 /// `NotFound`, `NotADirectory`, `AlreadyExists`, `PermissionDenied` for a folder, `CrossesDevices`.
 pub async fn hard_link(from: &Path, to: &Path) -> io::Result<()> {
     call(Work::Name, |at| {
-        at.emit("disk_link", 0, 0);
+        at.emit(events::DiskLink.pack());
         at.disk().hard_link(from, to)
     })
     .await
@@ -232,7 +233,7 @@ pub async fn hard_link(from: &Path, to: &Path) -> io::Result<()> {
 /// `NotFound`, `IsADirectory`, `PermissionDenied`.
 pub async fn remove_file(path: &Path) -> io::Result<()> {
     call(Work::Name, |at| {
-        at.emit("disk_remove", 0, 0);
+        at.emit(events::DiskRemove.pack());
         at.disk().remove_file(path)
     })
     .await
@@ -248,7 +249,7 @@ pub async fn remove_file(path: &Path) -> io::Result<()> {
 pub async fn remove_unused_file(path: &Path) -> io::Result<()> {
     call(Work::Name, |at| {
         assert!(!at.disk().is_open(path), "{} is removed while it is open", path.display());
-        at.emit("disk_remove", 0, 0);
+        at.emit(events::DiskRemove.pack());
         at.disk().remove_file(path)
     })
     .await
@@ -261,7 +262,7 @@ pub async fn remove_unused_file(path: &Path) -> io::Result<()> {
 pub async fn sync_dir(path: &Path) -> io::Result<()> {
     call(Work::Sync, |at| {
         let synced = at.disk().sync_dir(path);
-        at.synced("disk_sync_dir", synced)
+        at.synced(|changes| events::DiskSyncDir { changes }.pack(), synced)
     })
     .await
 }
@@ -289,8 +290,8 @@ impl At<'_> {
         &mut self.world.machines[self.process.machine.number() as usize].disk
     }
 
-    pub(crate) fn emit(&mut self, kind: &'static str, a: u64, b: u64) {
-        self.world.emit(self.process, kind, a, b);
+    pub(crate) fn emit(&mut self, event: Packed<'static>) {
+        self.world.emit(self.process, event);
     }
 
     fn own(&self, handle: io::Result<HandleId>) -> io::Result<Open> {
@@ -307,14 +308,18 @@ impl At<'_> {
         }
     }
 
-    fn synced(&mut self, kind: &'static str, synced: io::Result<Synced>) -> io::Result<()> {
+    fn synced(
+        &mut self,
+        done: fn(u64) -> Packed<'static>,
+        synced: io::Result<Synced>,
+    ) -> io::Result<()> {
         match synced? {
             Synced::Done(changes) => {
-                self.emit(kind, changes, 0);
+                self.emit(done(changes));
                 Ok(())
             }
             Synced::Failed(error, fate) => {
-                self.emit("disk_sync_failed", fate.kept, fate.lost);
+                self.emit(events::DiskSyncFailed { kept: fate.kept, lost: fate.lost }.pack());
                 Err(error)
             }
         }
@@ -376,11 +381,7 @@ where
             let result = effect(&mut at);
             at.show_watcher(changes);
             if let Err(error) = &result {
-                at.emit(
-                    event_of(error),
-                    error.raw_os_error().unwrap_or(0).unsigned_abs().into(),
-                    0,
-                );
+                at.emit(event_of(error));
             }
             Some(result)
         })
@@ -400,13 +401,14 @@ where
     }
 }
 
-fn event_of(error: &io::Error) -> &'static str {
+fn event_of(error: &io::Error) -> Packed<'static> {
+    let errno = error.raw_os_error().unwrap_or(0).unsigned_abs();
     if error.kind() == io::ErrorKind::StorageFull {
-        "disk_full"
+        events::DiskFull { errno }.pack()
     } else if error.raw_os_error() == Some(5) {
-        "disk_io_error"
+        events::DiskIoError { errno }.pack()
     } else {
-        "disk_refused"
+        events::DiskRefused { errno }.pack()
     }
 }
 

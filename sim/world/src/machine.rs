@@ -17,6 +17,7 @@ use std::future::Future;
 use std::net::IpAddr;
 
 use madsim::task::NodeId;
+use starling_events::world as events;
 
 use crate::clock::Clock;
 use crate::disk::Disk;
@@ -105,7 +106,7 @@ pub fn ask_to_stop(machine: MachineId) {
             running.stop_asked = true;
             let mut waiters = std::mem::take(&mut running.stop_waiters);
             waiters.wake(&mut w.wake);
-            w.emit_of_machine(machine, "process_stop_asked", 0, 0);
+            w.emit_of_machine(machine, events::ProcessStopAsked.pack());
         }
     });
 }
@@ -225,8 +226,8 @@ fn set_paused(machine: MachineId, paused: bool) {
         let running = w.machine_mut(machine).process.as_mut().filter(|p| p.paused != paused)?;
         running.paused = paused;
         let node = running.node;
-        let kind = if paused { "process_pause" } else { "process_resume" };
-        w.emit_of_machine(machine, kind, 0, 0);
+        let event = if paused { events::ProcessPause.pack() } else { events::ProcessResume.pack() };
+        w.emit_of_machine(machine, event);
         Some((w.madsim.clone(), node))
     });
     match change {
@@ -263,7 +264,7 @@ impl World {
         machine.forks.clear();
         let process = ProcessId { machine: id, epoch: machine.epoch };
         self.processes.insert(node, process);
-        self.emit(process, "process_start", 0, 0);
+        self.emit(process, events::ProcessStart.pack());
         process
     }
 
@@ -275,12 +276,12 @@ impl World {
             return None;
         }
         let running = machine.process.take();
-        let kind = match how {
-            End::Exit => "process_exit",
-            End::Kill => "process_kill",
-            End::PowerLoss => "power_loss",
+        let event = match how {
+            End::Exit => events::ProcessExit.pack(),
+            End::Kill => events::ProcessKill.pack(),
+            End::PowerLoss => events::PowerLoss.pack(),
         };
-        self.emit(process, kind, 0, 0);
+        self.emit(process, event);
         let machine = self.machine_mut(process.machine);
         match how {
             End::Exit | End::Kill => {
@@ -292,7 +293,10 @@ impl World {
                 machine.exited = false;
                 machine.powered = false;
                 let fate = machine.disk.power_loss();
-                self.emit(process, "disk_lost_pending", fate.lost, fate.kept);
+                self.emit(
+                    process,
+                    events::DiskLostPending { lost: fate.lost, kept: fate.kept }.pack(),
+                );
                 self.net_power_loss(process.machine);
             }
         }

@@ -3,11 +3,13 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
+use starling_events::world as events;
+
 use crate::process::ProcessId;
 use crate::world;
 
 /// The event of a node that came to the mutant.
-pub const REACHED: &str = "mutant_reached";
+pub const REACHED: &str = events::MutantReached::NAME;
 
 /// What a run does with mutants.
 #[derive(Clone, Copy)]
@@ -56,7 +58,7 @@ pub fn mutant(name: &'static str) -> bool {
     let reached = world::try_with(|w| {
         let process = w.current_alive().filter(|process| *process != ProcessId::HARNESS);
         if let Some(process) = process {
-            w.emit(process, REACHED, 0, 0);
+            w.emit(process, events::MutantReached.pack());
         }
         process.is_some()
     });

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand::Rng as _;
+use starling_events::Packed;
 
 use crate::process::ProcessId;
 use crate::rng::{self, Rng};
@@ -43,7 +44,7 @@ fn draw(name: &'static str) -> Option<u32> {
     let is_node = world::try_with(|w| {
         let process = w.current_alive().filter(|process| *process != ProcessId::HARNESS);
         if let Some(process) = process.filter(|_| taken) {
-            w.emit(process, name, 0, 0);
+            w.emit(process, Packed { name, numbers: [0, 0] });
         }
         process.is_some()
     });

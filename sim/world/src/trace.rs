@@ -213,16 +213,13 @@ impl Trace {
 /// Adds an event of the running process to the trace. For the harness; the node uses
 /// [`event::note`](crate::event::note).
 pub fn emit(kind: &'static str, a: u64, b: u64) {
-    world::with(|w| {
-        let process = w.current();
-        w.emit(process, kind, a, b);
-    });
+    add(Packed { name: kind, numbers: [a, b] });
 }
 
 /// The same for a typed event.
 #[doc(hidden)]
-pub fn add(Packed { name, numbers: [a, b] }: Packed<'static>) {
-    emit(name, a, b);
+pub fn add(event: Packed<'static>) {
+    world::with(|w| w.emit(w.current(), event));
 }
 
 /// Runs `action` at the `nth` event of `kind` from now on that concerns `machine` (1: the next
@@ -261,7 +258,8 @@ pub fn count(kind: &str) -> u64 {
 }
 
 impl World {
-    pub(crate) fn emit(&mut self, process: ProcessId, kind: &'static str, a: u64, b: u64) {
+    pub(crate) fn emit(&mut self, process: ProcessId, event: Packed<'static>) {
+        let Packed { name: kind, numbers: [a, b] } = event;
         for hook in &mut self.hooks {
             if hook.machine == process.machine && hook.kind == kind {
                 hook.left = hook.left.saturating_sub(1);
@@ -280,15 +278,9 @@ impl World {
         self.hooks.extract_if(.., |hook| hook.left == 0).collect()
     }
 
-    pub(crate) fn emit_of_machine(
-        &mut self,
-        machine: MachineId,
-        kind: &'static str,
-        a: u64,
-        b: u64,
-    ) {
+    pub(crate) fn emit_of_machine(&mut self, machine: MachineId, event: Packed<'static>) {
         let epoch = self.machines[machine.0 as usize].epoch;
-        self.emit(ProcessId { machine, epoch }, kind, a, b);
+        self.emit(ProcessId { machine, epoch }, event);
     }
 }
 

@@ -18,6 +18,7 @@ use std::time::Duration;
 use madsim::runtime::{Handle, Runtime};
 use madsim::task::NodeId;
 use madsim::time::TimeHandle;
+use starling_events::{Packed, world as events};
 
 use crate::link::Links;
 use crate::machine::Machine;
@@ -113,17 +114,21 @@ pub fn note_panic(panic: &std::panic::PanicHookInfo<'_>) {
     }
     // An escape has its own event.
     if !crate::fence::has_escaped() {
-        note_unless_borrowed(if panic.payload().is::<Failure>() { "failure" } else { "panic" });
+        note_unless_borrowed(if panic.payload().is::<Failure>() {
+            events::Failure.pack()
+        } else {
+            events::Panic.pack()
+        });
     }
 }
 
 /// Adds an event of the running process, unless there is no world or it is borrowed.
-pub(crate) fn note_unless_borrowed(kind: &'static str) {
+pub(crate) fn note_unless_borrowed(event: Packed<'static>) {
     let _no_world = WORLD.try_with(|cell| {
         if let Ok(mut borrow) = cell.try_borrow_mut()
             && let Some(world) = borrow.as_mut()
         {
-            world.emit(world.current(), kind, 0, 0);
+            world.emit(world.current(), event);
         }
     });
 }

@@ -1,5 +1,7 @@
 //! Draws the parts of a plan that any system has: links and faults.
 
+use starling_events::world;
+
 use super::{At, Fault, FaultKind, Link, Links, Stage, Trigger};
 use crate::dice::{Dice, Die};
 use crate::machine::{Machine, NodeNo};
@@ -17,7 +19,12 @@ const OF_LINKS: [&str; 8] = [
 ];
 
 /// The events of disks, after which a crash has the most to lose.
-const OF_DISKS: [&str; 4] = ["disk_write", "disk_sync", "disk_create", "disk_sync_dir"];
+const OF_DISKS: [&str; 4] = [
+    world::DiskWrite::NAME,
+    world::DiskSync::NAME,
+    world::DiskCreate::NAME,
+    world::DiskSyncDir::NAME,
+];
 
 /// Draws the faults of a run. Each of `kinds` has the nodes that it may hit.
 ///

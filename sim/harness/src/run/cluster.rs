@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use starling_events::world;
 use starling_world::link::{self, LinkSpec};
 use starling_world::process::MachineId;
 use starling_world::time::Instant;
@@ -225,7 +226,7 @@ impl Cluster {
 
     /// Notes that a node's process ended by itself.
     fn ended(&self, node: NodeNo, last_words: String) {
-        trace::emit("node_ended", u64::from(node.0), 0);
+        trace::add(world::NodeEnded { node: node.0 }.pack());
         self.servers.down(node);
         let state = &mut lock(&self.states)[node.index()];
         state.down_since = Some(starling_world::now());

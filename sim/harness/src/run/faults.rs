@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use starling_events::world;
 use starling_world::task::{self, JoinHandle};
 use starling_world::{clock, disk, machine, time, trace};
 use tokio::sync::oneshot;
@@ -130,7 +131,7 @@ impl Injection {
             state.active.insert(place, starling_world::now());
             *state.counts.entry(fault.what.name().to_owned()).or_default() += 1;
         }
-        trace::emit("fault_begins", u64::from(fault.id), 0);
+        trace::add(world::FaultBegins { fault: world::FaultId(fault.id) }.pack());
         self.change(place, true);
     }
 
@@ -152,7 +153,7 @@ impl Injection {
             state.active.remove(&place)
         };
         let Some(start_ns) = start_ns else { return };
-        trace::emit("fault_ends", u64::from(faults.planned[place].id), 0);
+        trace::add(world::FaultEnds { fault: world::FaultId(faults.planned[place].id) }.pack());
         self.change(place, false);
         let end_ns = starling_world::now();
         for fault in faults.common(place).into_iter().flat_map(|kind| faults.effects(kind)) {

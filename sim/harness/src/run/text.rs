@@ -1,5 +1,6 @@
 //! Writes a trace as text, for people.
 
+use starling_events::world;
 use starling_world::process::ProcessId;
 use starling_world::trace::Event;
 
@@ -30,12 +31,14 @@ impl<E> Run<E> {
     /// The words of a fault, an observation or a line of output.
     pub(crate) fn describe(&self, event: &Event) -> Option<String> {
         match event.kind {
-            "fault_begins" | "fault_ends" => {
+            world::FaultBegins::NAME | world::FaultEnds::NAME => {
                 let fault = self.faults.iter().find(|fault| u64::from(fault.id) == event.a)?;
                 Some(fault.what.words(&self.stage))
             }
-            "observed" => Some(self.trace.observations().get(event.a as usize)?.text.clone()),
-            "stdout" | "stderr" => {
+            world::Observed::NAME => {
+                Some(self.trace.observations().get(event.a as usize)?.text.clone())
+            }
+            world::Stdout::NAME | world::Stderr::NAME => {
                 let line = self.trace.lines().get(event.a as usize);
                 Some(line.map_or("(too many lines)", String::as_str).to_owned())
             }

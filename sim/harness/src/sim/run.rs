@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::Value;
+use starling_events::world;
 use starling_world::net::TcpStream;
 use starling_world::process::MachineId;
 use starling_world::time::Instant;
@@ -95,8 +96,10 @@ impl Checked {
         let describe = |event: &trace::Event| {
             let call = self.calls.get(event.a as usize);
             match event.kind {
-                "client_called" => call.map(|call| format!("#{} {}", call.id, call.op)),
-                "client_returned" => call.map(|call| format!("#{} {}", call.id, outcome(call))),
+                world::ClientCalled::NAME => call.map(|call| format!("#{} {}", call.id, call.op)),
+                world::ClientReturned::NAME => {
+                    call.map(|call| format!("#{} {}", call.id, outcome(call)))
+                }
                 _ => None,
             }
         };
@@ -231,7 +234,7 @@ impl Shared {
         let call = Call { id, client: number, op: op.clone(), outcome, from_ns, to_ns: u64::MAX };
         let place = lock(&self.calls).len();
         lock(&self.calls).push(call);
-        trace::emit("client_called", place as u64, 0);
+        trace::add(world::ClientCalled { call: place }.pack());
         let calling = clients.operations.call(op);
         let outcome = match clients.timeout {
             Some(timeout) => time::timeout(timeout, calling).await.unwrap_or(Outcome::Unknown),
@@ -242,10 +245,10 @@ impl Shared {
             let call = &mut lock(&self.calls)[place];
             (call.outcome, call.to_ns) = (outcome, starling_world::now());
         }
-        trace::emit("client_returned", place as u64, u64::from(is_ok));
+        trace::add(world::ClientReturned { call: place, is_ok }.pack());
         if is_ok {
             // Plans can tie a fault to this.
-            trace::emit("client_acked", id.into(), 0);
+            trace::add(world::ClientAcked { op: id, siblings: 0 }.pack());
         }
         is_ok
     }

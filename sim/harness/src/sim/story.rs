@@ -1,5 +1,6 @@
 //! Tells the run of a [`Sim`] in words.
 
+use starling_events::world;
 use starling_world::trace;
 
 use super::Sim;
@@ -18,13 +19,13 @@ const PROCESSES: usize = 1;
 
 /// The beginnings of the kinds of the world's events, with their groups.
 const WORLD: [(&str, usize); 14] = [
-    ("stdout", 4),
-    ("stderr", 4),
-    ("failure", PROCESSES),
-    ("escape", PROCESSES),
+    (world::Stdout::NAME, 4),
+    (world::Stderr::NAME, 4),
+    (world::Failure::NAME, PROCESSES),
+    (world::Escape::NAME, PROCESSES),
     ("process_", PROCESSES),
     ("power_", PROCESSES),
-    ("panic", PROCESSES),
+    (world::Panic::NAME, PROCESSES),
     ("node_", PROCESSES),
     ("clock_", PROCESSES),
     ("fault_", PROCESSES),
@@ -36,15 +37,15 @@ const WORLD: [(&str, usize); 14] = [
 
 /// The events of processes that are steps of the story.
 const STEPS: [(&str, &str); 9] = [
-    ("escape", "tries to leave the simulation"),
-    ("failure", "fails"),
-    ("panic", "panics"),
-    ("power_loss", "loses its power"),
-    ("process_exit", "its process ends"),
-    ("process_kill", "its process is killed"),
-    ("process_pause", "is paused"),
-    ("process_resume", "is resumed"),
-    ("process_start", "its process starts"),
+    (world::Escape::NAME, "tries to leave the simulation"),
+    (world::Failure::NAME, "fails"),
+    (world::Panic::NAME, "panics"),
+    (world::PowerLoss::NAME, "loses its power"),
+    (world::ProcessExit::NAME, "its process ends"),
+    (world::ProcessKill::NAME, "its process is killed"),
+    (world::ProcessPause::NAME, "is paused"),
+    (world::ProcessResume::NAME, "is resumed"),
+    (world::ProcessStart::NAME, "its process starts"),
 ];
 
 /// The most operations of a plan that are listed one by one.
@@ -63,7 +64,7 @@ pub(super) fn story(sim: &Sim, plan: &Script) -> Story {
         let group = group.map_or(NOTES, |(_, group)| *group);
         let is_compared = group <= PROCESSES && is_node(plan, event.machine);
         // The number of an observation says nothing of its value.
-        let a = if traced.kind == "observed" { 0 } else { event.a };
+        let a = if traced.kind == world::Observed::NAME { 0 } else { event.a };
         let event = crate::page::Event { a, ..event };
         Told { event, words: words(&checked, traced), group, key: None, is_compared }
     });
@@ -136,18 +137,24 @@ fn steps(plan: &Script, checked: &Checked, proofs: &[usize], wrong: Option<usize
     let step = |event: &trace::Event| {
         let (machine, place) = (event.process.machine.number(), event.a as usize);
         let call = checked.calls.get(place);
-        let is_first_start = event.kind == "process_start" && event.process.epoch == 1;
+        let is_first_start = event.kind == world::ProcessStart::NAME && event.process.epoch == 1;
         let (text, is_wrong) = match event.kind {
-            "client_called" => (call.map(|call| format!("#{} {}", call.id, call.op))?, false),
-            "client_returned" => (
+            world::ClientCalled::NAME => {
+                (call.map(|call| format!("#{} {}", call.id, call.op))?, false)
+            }
+            world::ClientReturned::NAME => (
                 call.map(|call| format!("#{} => {}", call.id, outcome(call)))?,
                 proofs.contains(&place),
             ),
-            "observed" => (words(checked, event), wrong == Some(place)),
-            "stdout" | "stderr" => (format!("prints: {}", words(checked, event)), false),
-            "panic" | "failure" | "escape" => (words(checked, event), true),
-            "fault_begins" => (format!("fault: {}", words(checked, event)), false),
-            "fault_ends" => (format!("over: {}", words(checked, event)), false),
+            world::Observed::NAME => (words(checked, event), wrong == Some(place)),
+            world::Stdout::NAME | world::Stderr::NAME => {
+                (format!("prints: {}", words(checked, event)), false)
+            }
+            world::Panic::NAME | world::Failure::NAME | world::Escape::NAME => {
+                (words(checked, event), true)
+            }
+            world::FaultBegins::NAME => (format!("fault: {}", words(checked, event)), false),
+            world::FaultEnds::NAME => (format!("over: {}", words(checked, event)), false),
             kind if STEPS.iter().any(|step| step.0 == kind) => (is_node(plan, machine)
                 && !is_first_start)
                 .then(|| (words(checked, event), false))?,

@@ -43,6 +43,7 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 use super::story::{Story, seconds};
+use crate::events::node;
 use crate::history::{Did, Disturbance, Effect, Fault, KeyIndex, Step, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
@@ -57,52 +58,52 @@ pub(super) const DISK_RECOVERY_NS: u64 = 10 * SECOND;
 /// The self-checks of nodes: the event of a failure, its check, and its words. A case is a process.
 const SELF_CHECKS: [(&str, Check, &str); crate::events::SECOND_LOOKS.len()] = [
     (
-        "foreign_answered",
+        node::ForeignAnswered::NAME,
         Check::safety(10, "only-holders-respond"),
         "answered for a replica that it does not hold",
     ),
     (
-        "hinted_collected",
+        node::HintedCollected::NAME,
         Check::safety(4, "hints-block-collection"),
         "collected a deleted key, though a member kept a hint for its partition",
     ),
     (
-        "live_value_collected",
+        node::LiveValueCollected::NAME,
         Check::safety(1, "live-value-collected"),
         "collected a key with a value that nobody had deleted",
     ),
     (
-        "minority_decided",
+        node::MinorityDecided::NAME,
         Check::safety(14, "register-majorities"),
         "won a round without a majority of each replication factor",
     ),
     (
-        "old_value_sent",
+        node::OldValueSent::NAME,
         Check::safety(4, "unverified-value-sent"),
         "sent a value of an unverified copy that another copy lacks, and may have deleted",
     ),
     (
-        "unhelped_suspicion",
+        node::UnhelpedSuspicion::NAME,
         Check::safety(8, "indirect-ping"),
         "suspects a member, and has never asked another one to ping any",
     ),
     (
-        "unsettled_counted",
+        node::UnsettledCounted::NAME,
         Check::safety(14, "only-votes-are-read"),
         "counted a copy in a read, though its proposal is below its promise",
     ),
     (
-        "unsynced_hand_off_acked",
+        node::UnsyncedHandOffAcked::NAME,
         Check::safety(1, "sync-before-hand-off-ack"),
         "acked data that its sender removes next, and has not synced it",
     ),
     (
-        "unsynced_voted",
+        node::UnsyncedVoted::NAME,
         Check::safety(14, "sync-before-register-vote"),
         "voted on a register whose state was not synced",
     ),
     (
-        "unverified_answered",
+        node::UnverifiedAnswered::NAME,
         Check::safety(6, "unverified-copy-read"),
         "answered a read with a copy that may lack acked writes",
     ),

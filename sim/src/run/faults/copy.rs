@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use starling_world::{disk, link, machine, time, trace};
 
+use crate::events;
 use crate::machine::NodeNo;
 use crate::run::lock;
 
@@ -31,7 +32,7 @@ impl Faults {
             self.cut_copy(place, false);
         }
         let words = ended.await.unwrap_or_default();
-        trace::emit("copy_ended", u64::from(node.0), 0);
+        trace::add(events::CopyEnded { node }.pack());
         let expected = [format!(" is {node} already"), format!(" is {node} too")];
         let mut wrong = Vec::new();
         if !expected.iter().any(|words_of_one| words.contains(words_of_one)) {

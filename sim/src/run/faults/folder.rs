@@ -8,6 +8,7 @@ use starling_world::disk::DumpEntry;
 use starling_world::{disk, machine, time, trace};
 
 use crate::dice::Dice;
+use crate::events;
 use crate::history::{Disturbance, Effect};
 use crate::machine::{Machine, NodeNo};
 use crate::plan::{Damage, FaultKind, Kept};
@@ -129,11 +130,11 @@ impl Faults {
             time::sleep(LOOK).await;
         }
         if machine::is_running(machine) {
-            trace::emit("folder_accepted", u64::from(node.0), 0);
+            trace::add(events::FolderAccepted { node }.pack());
             return;
         }
         let words = self.cluster.last_words(node);
-        trace::emit("folder_refused", u64::from(node.0), 0);
+        trace::add(events::FolderRefused { node }.pack());
         if !TYPED.iter().any(|typed| words.contains(typed)) {
             let text =
                 format!("node {node} cannot start with a damaged {file:?} and says: {words}");
@@ -252,7 +253,7 @@ impl Faults {
             }
         }
         let opened = self.cluster.open_snapshot(place, node).await?;
-        trace::emit("snapshot_opened", u64::from(node.0), 0);
+        trace::add(events::SnapshotOpened { node }.pack());
         let Opened { findings, id, copies } = opened;
         if !findings.is_empty() {
             return Err(format!("fsck says: {findings}"));

@@ -16,6 +16,7 @@ use starling_world::{disk, time, trace};
 
 use super::Faults;
 use super::LOOK;
+use crate::events;
 use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::restore::ROUNDS;
@@ -53,7 +54,7 @@ impl Faults {
             self.check_restored(place, nodes, &lives).await
         };
         match steps.await {
-            Ok(()) => trace::emit("restore_checked", 0, 0),
+            Ok(()) => trace::add(events::RestoreChecked.pack()),
             Err(wrong) => lock(&self.state).wrong.push(format!("cluster restore: {wrong}")),
         }
     }

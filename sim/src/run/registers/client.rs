@@ -17,6 +17,7 @@ use super::super::encryption::{self, Caller};
 use super::super::{budget, lock};
 use super::{BUCKET, Requests, TAG, name};
 use crate::dice::{Dice, Die};
+use crate::events;
 use crate::machine::{ClientNo, NodeNo};
 use crate::observed::registers::{Asked, Got, If, Request, Version};
 use crate::plan::extras;
@@ -150,7 +151,7 @@ impl Client {
         let (node, start_ns) =
             (self.die.pick(&self.cluster.plan.node_numbers()), starling_world::now());
         let (request, headers) = self.request(key, asked, ttl_s, way);
-        trace::emit("register_request", key as u64, node.0.into());
+        trace::add(events::RegisterRequest { key, node }.pack());
         let got = match (self.exchange(node, request, headers).await, way) {
             (Ok((200, body, _)), Way::Batch) => {
                 let result = &body["results"][0];
@@ -215,7 +216,10 @@ impl Client {
         if let Some(seen) = seen {
             self.known.remove(&request.key);
             self.known.extend(seen.map(|version| (request.key, version)));
-            trace::emit("register_seen", request.key as u64, seen.map_or(0, |seen| seen.etag));
+            trace::add(
+                events::RegisterSeen { key: request.key, etag: seen.map_or(0, |seen| seen.etag) }
+                    .pack(),
+            );
         }
         lock(&self.requests).push(request);
     }

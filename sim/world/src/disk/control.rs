@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rand::Rng;
+use starling_events::{Packed, world as events};
 
 use super::{Counters, Disk, DumpEntry, Rotten, Snapshot, Unit};
 use crate::process::MachineId;
@@ -15,8 +16,8 @@ fn on<T>(machine: MachineId, work: impl FnOnce(&mut Disk) -> T) -> T {
     world::with(|w| work(&mut w.machines[machine.number() as usize].disk))
 }
 
-fn note(machine: MachineId, kind: &'static str, a: u64, b: u64) {
-    world::with(|w| w.emit_of_machine(machine, kind, a, b));
+fn note(machine: MachineId, event: Packed<'static>) {
+    world::with(|w| w.emit_of_machine(machine, event));
 }
 
 /// Makes every operation on the machine's disk take `factor` times as long; 1 is normal.
@@ -25,7 +26,7 @@ fn note(machine: MachineId, kind: &'static str, a: u64, b: u64) {
 /// If `factor` is negative or over a million.
 pub fn slow(machine: MachineId, factor: f64) {
     on(machine, |disk| disk.slow(factor));
-    note(machine, "disk_slow", factor.to_bits(), 0);
+    note(machine, events::DiskSlow { factor_bits: factor.to_bits() }.pack());
 }
 
 /// Stalls the machine's disk: operations that start now end only after `duration`.
@@ -33,50 +34,50 @@ pub fn stall(machine: MachineId, duration: Duration) {
     let ns = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
     let until = world::now().saturating_add(ns);
     on(machine, |disk| disk.stall_until(until));
-    note(machine, "disk_stall", ns, 0);
+    note(machine, events::DiskStall { ns }.pack());
 }
 
 /// See [`Disk::fail_syncs`].
 pub fn fail_syncs(machine: MachineId, times: u64) {
     on(machine, |disk| disk.fail_syncs(times));
-    note(machine, "disk_fail_syncs", times, 0);
+    note(machine, events::DiskFailSyncs { times }.pack());
 }
 
 /// See [`Disk::fail_reads`].
 pub fn fail_reads(machine: MachineId, times: u64) {
     on(machine, |disk| disk.fail_reads(times));
-    note(machine, "disk_fail_reads", times, 0);
+    note(machine, events::DiskFailReads { times }.pack());
 }
 
 /// See [`Disk::fail_writes`].
 pub fn fail_writes(machine: MachineId, times: u64) {
     on(machine, |disk| disk.fail_writes(times));
-    note(machine, "disk_fail_writes", times, 0);
+    note(machine, events::DiskFailWrites { times }.pack());
 }
 
 /// See [`Disk::lose_writes`].
 pub fn lose_writes(machine: MachineId, times: u64) {
     on(machine, |disk| disk.lose_writes(times));
-    note(machine, "disk_lose_writes", times, 0);
+    note(machine, events::DiskLoseWrites { times }.pack());
 }
 
 /// See [`Disk::limit_capacity`].
 pub fn limit_capacity(machine: MachineId, bytes: Option<u64>) {
     on(machine, |disk| disk.limit_capacity(bytes));
-    note(machine, "disk_capacity", bytes.unwrap_or(u64::MAX), 0);
+    note(machine, events::DiskCapacity { bytes: bytes.unwrap_or(u64::MAX) }.pack());
 }
 
 /// Ends all faults of the machine's disk. Lost and rotten data stays as it is.
 pub fn end_faults(machine: MachineId) {
     on(machine, Disk::end_faults);
-    note(machine, "disk_faults_end", 0, 0);
+    note(machine, events::DiskFaultsEnd.pack());
 }
 
 /// See [`Disk::rot`].
 pub fn rot(machine: MachineId, prefix: impl AsRef<Path>, rng: &mut impl Rng) -> Option<Rotten> {
     let rotten = on(machine, |disk| disk.rot(prefix.as_ref(), rng));
     if let Some(rotten) = &rotten {
-        note(machine, "disk_rot", rotten.offset, u64::from(rotten.bit));
+        note(machine, events::DiskRot { offset: rotten.offset, bit: rotten.bit.into() }.pack());
     }
     rotten
 }
@@ -87,7 +88,7 @@ pub fn rot(machine: MachineId, prefix: impl AsRef<Path>, rng: &mut impl Rng) -> 
 /// Like [`Disk::remove_file`].
 pub fn lose(machine: MachineId, path: impl AsRef<Path>) -> std::io::Result<()> {
     on(machine, |disk| disk.lose(path.as_ref()))?;
-    note(machine, "disk_lost_file", 0, 0);
+    note(machine, events::DiskLostFile.pack());
     Ok(())
 }
 
@@ -97,7 +98,7 @@ pub fn lose(machine: MachineId, path: impl AsRef<Path>) -> std::io::Result<()> {
 /// `NotFound`, `IsADirectory`.
 pub fn cut(machine: MachineId, path: impl AsRef<Path>, len: u64) -> std::io::Result<()> {
     on(machine, |disk| disk.cut(path.as_ref(), len))?;
-    note(machine, "disk_cut_file", len, 0);
+    note(machine, events::DiskCutFile { bytes: len }.pack());
     Ok(())
 }
 
@@ -109,7 +110,7 @@ pub fn used(machine: MachineId) -> u64 {
 /// Replaces the machine's disk by an empty one. Handles of a running process become invalid.
 pub fn wipe(machine: MachineId) {
     on(machine, Disk::wipe);
-    note(machine, "disk_wipe", 0, 0);
+    note(machine, events::DiskWipe.pack());
 }
 
 /// Copies what processes see on the machine's disk now, as a backup tool would.
@@ -120,7 +121,7 @@ pub fn snapshot(machine: MachineId) -> Snapshot {
 /// Restores a copy. Handles of a running process become invalid.
 pub fn restore(machine: MachineId, snapshot: &Snapshot) {
     on(machine, |disk| disk.restore(snapshot));
-    note(machine, "disk_restore", 0, 0);
+    note(machine, events::DiskRestore.pack());
 }
 
 /// Returns every file and folder at or below `path`, with its visible and its durable content.

@@ -95,7 +95,7 @@ extern "C" fn trapped(_: c_int, _: *mut libc::siginfo_t, context: *mut c_void) {
     } else {
         let _ending = ESCAPE.try_with(|escape| {
             escape.get_or_init(|| {
-                crate::world::note_unless_borrowed("escape");
+                crate::world::note_unless_borrowed(starling_events::world::Escape.pack());
                 let call =
                     path.map_or_else(|| (*name).to_owned(), |path| format!("{name} {path:?}"));
                 (call, Backtrace::force_capture())

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
+use starling_events::world::{self as events, Label};
 
 use super::connection::{ConnId, Connection, Segment};
 use super::listener::{Listener, ListenerId};
@@ -125,16 +126,16 @@ impl Packet {
     }
 
     /// Returns the packet's kind and its position in its stream, for the trace.
-    fn label(&self) -> u64 {
-        let (kind, number) = match self {
-            Packet::Syn { target, .. } => (1, u64::from(target.port())),
-            Packet::SynAck { .. } => (2, 0),
-            Packet::Data { segment, .. } => (3, segment.seq),
-            Packet::Ack { ack, .. } => (4, *ack),
-            Packet::Reset { .. } => (5, 0),
-            Packet::Datagram { target, .. } => (6, u64::from(target.port())),
+    fn label(&self) -> Label {
+        let (sort, number) = match self {
+            Packet::Syn { target, .. } => (Label::SYN, u64::from(target.port())),
+            Packet::SynAck { .. } => (Label::SYN_ACK, 0),
+            Packet::Data { segment, .. } => (Label::DATA, segment.seq),
+            Packet::Ack { ack, .. } => (Label::ACK, *ack),
+            Packet::Reset { .. } => (Label::RESET, 0),
+            Packet::Datagram { target, .. } => (Label::DATAGRAM, u64::from(target.port())),
         };
-        kind << 56 | (number & 0x00ff_ffff_ffff_ffff)
+        Label { sort, number }
     }
 }
 
@@ -144,29 +145,33 @@ impl World {
     pub(crate) fn transmit(&mut self, flight: InFlight) -> Sent {
         let bytes = flight.packet.len();
         let (from, to) = (flight.from, flight.to);
-        let route = u64::from(to.0) << 32 | bytes as u64;
+        let route = (to.0, bytes as u32);
         let label = flight.packet.label();
         let datagram = matches!(flight.packet, Packet::Datagram { .. });
         let packet = PacketInfo { bytes, datagram };
         match self.links.deliver(from, to, packet, self.now()) {
             Delivery::Arrives(at_ns, again) => {
-                self.emit_of_machine(from, "packet_sent", route, label);
+                self.emit_of_machine(from, events::PacketSent { route, label }.pack());
                 let transit_ns = at_ns - self.now();
                 if !datagram && self.links.is_late(from, to, transit_ns) {
-                    self.emit_of_machine(from, "packet_delayed", route, transit_ns);
+                    self.emit_of_machine(from, events::PacketDelayed { route, transit_ns }.pack());
                 }
                 if let Some(again) = again {
-                    self.emit_of_machine(from, "packet_duplicated", route, label);
+                    self.emit_of_machine(from, events::PacketDuplicated { route, label }.pack());
                     let copy = NetEvent::Arrival(Box::new(flight.clone()));
                     self.schedule(again, Scheduled::Net(copy));
                 }
                 self.schedule(at_ns, Scheduled::Net(NetEvent::Arrival(Box::new(flight))));
                 return Sent::Arrives;
             }
-            Delivery::Lost => self.emit_of_machine(from, "packet_lost", route, label),
-            Delivery::Blocked => self.emit_of_machine(from, "packet_blocked", route, label),
+            Delivery::Lost => {
+                self.emit_of_machine(from, events::PacketLost { route, label }.pack())
+            }
+            Delivery::Blocked => {
+                self.emit_of_machine(from, events::PacketBlocked { route, label }.pack())
+            }
             Delivery::Held => {
-                self.emit_of_machine(from, "packet_held", route, label);
+                self.emit_of_machine(from, events::PacketHeld { route, label }.pack());
                 self.hold(flight);
             }
         }
@@ -186,15 +191,18 @@ impl World {
 
     fn arrive(&mut self, flight: InFlight) {
         let InFlight { from, to, packet } = flight;
-        let route = u64::from(from.0) << 32 | packet.len() as u64;
+        let route = (from.0, packet.len() as u32);
         if !self.machines[to.0 as usize].powered {
-            self.emit_of_machine(to, "packet_to_dead_machine", route, packet.label());
+            self.emit_of_machine(
+                to,
+                events::PacketToDeadMachine { route, label: packet.label() }.pack(),
+            );
             if let Packet::Data { from, segment, .. } = packet {
                 self.unconfirmed(from, segment);
             }
             return;
         }
-        self.emit_of_machine(to, "packet_delivered", route, packet.label());
+        self.emit_of_machine(to, events::PacketDelivered { route, label: packet.label() }.pack());
         match packet {
             Packet::Syn { source, target, client, edge } => {
                 self.syn_arrives((from, to), (source, target), client, edge);

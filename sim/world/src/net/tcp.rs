@@ -14,6 +14,8 @@
 
 use std::net::SocketAddr;
 
+use starling_events::world as events;
+
 use super::address::{errno, serves};
 use super::connection::{ConnId, Connection, Fin, Incoming, Outgoing, Segment, State};
 use super::kernel::{InFlight, NetEvent, Packet, Sent};
@@ -99,14 +101,14 @@ impl World {
             listener.is_some_and(|listener| serves(listener.local.ip(), target.ip()))
         });
         let Some(listener_id) = listener else {
-            self.emit_of_machine(to, "tcp_refused", u64::from(target.port()), 0);
+            self.emit_of_machine(to, events::TcpRefused { port: target.port() }.pack());
             self.transmit(InFlight { from: to, to: from, packet: Packet::Reset { to: client } });
             return;
         };
         let backlog = self.net.tcp.backlog;
         let listener = self.net.listeners.get_mut(listener_id).expect("found just now");
         if listener.queue.len() + listener.half_open >= backlog {
-            self.emit_of_machine(to, "tcp_backlog_full", u64::from(target.port()), 0);
+            self.emit_of_machine(to, events::TcpBacklogFull { port: target.port() }.pack());
             return;
         }
         listener.half_open += 1;
@@ -148,8 +150,8 @@ impl World {
             c.peer = Some(server);
             c.out.apply_ack((0, edge));
             self.wake.extend(c.writer.take());
-            let port = u64::from(c.remote.port());
-            self.emit_of_machine(to, "tcp_connect", u64::from(from.0), port);
+            let port = c.remote.port();
+            self.emit_of_machine(to, events::TcpConnect { to: from.0, port }.pack());
         }
         self.send_ack(client, 0);
     }
@@ -159,7 +161,7 @@ impl World {
         let State::SynReceived(listener_id) = c.state else { return };
         c.state = State::Established;
         let (here, there, port) = (c.here, c.there, c.local.port());
-        self.emit_of_machine(here, "tcp_accept", u64::from(there.0), u64::from(port));
+        self.emit_of_machine(here, events::TcpAccept { from: there.0, port }.pack());
         if let Some(listener) = self.net.listeners.get_mut(listener_id) {
             listener.half_open -= 1;
             listener.queue.push_back(id);
@@ -334,7 +336,10 @@ impl World {
         };
         c.break_with(error, &mut self.wake);
         let (here, there) = (c.here, c.there);
-        self.emit_of_machine(here, "tcp_reset", u64::from(there.0), error.unsigned_abs().into());
+        self.emit_of_machine(
+            here,
+            events::TcpReset { peer: there.0, errno: error.unsigned_abs() }.pack(),
+        );
     }
 
     /// Starts the retransmission timer for a segment that may not have arrived.
@@ -397,7 +402,7 @@ impl World {
     fn send_again(&mut self, id: ConnId, segment: Segment) {
         let Some(c) = self.net.connections.get(id) else { return };
         let (here, there) = (c.here, c.there);
-        self.emit_of_machine(here, "tcp_retransmit", u64::from(there.0), segment.seq);
+        self.emit_of_machine(here, events::TcpRetransmit { to: there.0, seq: segment.seq }.pack());
         self.send_segment(id, segment);
     }
 
@@ -406,7 +411,7 @@ impl World {
         let (here, there) = (c.here, c.there);
         let orphan = c.owner.is_none();
         c.break_with(errno::ETIMEDOUT, &mut self.wake);
-        self.emit_of_machine(here, "tcp_timeout", u64::from(there.0), 0);
+        self.emit_of_machine(here, events::TcpTimeout { peer: there.0 }.pack());
         if orphan {
             self.forget(id);
         }

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::task::Poll;
 
 use bytes::Bytes;
+use starling_events::world as events;
 
 use super::address::{ToSocketAddrs, conflicts, errno, free_port, os_error, serves};
 use super::kernel::{InFlight, Packet};
@@ -161,7 +162,10 @@ impl World {
         let source = SocketAddr::new(ip, local.port());
         let Some(there) = there else { return Ok(()) };
         if there != here && data.len() > LINK_BYTES_MAX {
-            self.emit_of_machine(here, "datagram_too_large", u64::from(there.0), data.len() as u64);
+            self.emit_of_machine(
+                here,
+                events::DatagramTooLarge { to: there.0, bytes: data.len() }.pack(),
+            );
             return Ok(());
         }
         let packet = Packet::Datagram { source, target, data };
@@ -182,11 +186,11 @@ impl World {
             socket.is_some_and(|socket| serves(socket.local.ip(), target.ip()))
         });
         let Some(socket) = found.and_then(|id| self.net.sockets.get_mut(id)) else {
-            self.emit_of_machine(to, "datagram_to_closed_port", u64::from(target.port()), 0);
+            self.emit_of_machine(to, events::DatagramToClosedPort { port: target.port() }.pack());
             return;
         };
         if socket.queued_bytes + data.len() + DATAGRAM_OVERHEAD > QUEUE_BYTES_MAX {
-            self.emit_of_machine(to, "datagram_queue_full", u64::from(target.port()), 0);
+            self.emit_of_machine(to, events::DatagramQueueFull { port: target.port() }.pack());
             return;
         }
         socket.queued_bytes += data.len() + DATAGRAM_OVERHEAD;

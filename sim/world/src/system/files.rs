@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use starling_events::world as events;
+
 use crate::disk::{Metadata, Work};
 use crate::fs::{File, at_once, call};
 
@@ -36,7 +38,7 @@ pub async fn create_dir(path: &Path) -> io::Result<()> {
 /// `NotFound`, `NotADirectory`, `DirectoryNotEmpty`.
 pub async fn remove_dir(path: &Path) -> io::Result<()> {
     call(Work::Name, |at| {
-        at.emit("disk_remove", 0, 0);
+        at.emit(events::DiskRemove.pack());
         at.disk().remove_dir(path)
     })
     .await

@@ -11,6 +11,8 @@ pub use sockets::{
     stream_state, take_error,
 };
 
+use starling_events::{Packed, world as events};
+
 use crate::world::{self, Failure};
 
 /// The most lines of output that a run keeps.
@@ -40,11 +42,11 @@ pub fn wall_clock_ns() -> u64 {
 pub fn print(kind: &'static str, line: impl FnOnce() -> String) {
     world::with(|w| {
         let Some(process) = w.current_alive() else { return };
-        let index = w.trace.count("stdout") + w.trace.count("stderr");
+        let index = w.trace.count(events::Stdout::NAME) + w.trace.count(events::Stderr::NAME);
         if w.trace.keeps_all() && w.trace.lines.len() < LINES_MAX {
             w.trace.lines.push(line());
         }
-        w.emit(process, kind, index, 0);
+        w.emit(process, Packed { name: kind, numbers: [index, 0] });
     });
 }
 
