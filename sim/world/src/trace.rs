@@ -7,6 +7,8 @@
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 
+use starling_events::Packed;
+
 use crate::process::{MachineId, ProcessId};
 use crate::world::{self, World};
 
@@ -36,6 +38,15 @@ pub struct Event {
     pub a: u64,
     /// Second number. Its meaning depends on the kind.
     pub b: u64,
+}
+
+impl Event {
+    /// Its name and numbers, to be read as a typed event.
+    #[doc(hidden)]
+    #[inline]
+    pub fn packed(&self) -> Packed<'static> {
+        Packed { name: self.kind, numbers: [self.a, self.b] }
+    }
 }
 
 /// A value that a process gave to [`observe`](crate::event::observe).
@@ -202,10 +213,13 @@ impl Trace {
 /// Adds an event of the running process to the trace. For the harness; the node uses
 /// [`event::note`](crate::event::note).
 pub fn emit(kind: &'static str, a: u64, b: u64) {
-    world::with(|w| {
-        let process = w.current();
-        w.emit(process, kind, a, b);
-    });
+    add(Packed { name: kind, numbers: [a, b] });
+}
+
+/// The same for a typed event.
+#[doc(hidden)]
+pub fn add(event: Packed<'static>) {
+    world::with(|w| w.emit(w.current(), event));
 }
 
 /// Runs `action` at the `nth` event of `kind` from now on that concerns `machine` (1: the next
@@ -244,7 +258,8 @@ pub fn count(kind: &str) -> u64 {
 }
 
 impl World {
-    pub(crate) fn emit(&mut self, process: ProcessId, kind: &'static str, a: u64, b: u64) {
+    pub(crate) fn emit(&mut self, process: ProcessId, event: Packed<'static>) {
+        let Packed { name: kind, numbers: [a, b] } = event;
         for hook in &mut self.hooks {
             if hook.machine == process.machine && hook.kind == kind {
                 hook.left = hook.left.saturating_sub(1);
@@ -263,15 +278,9 @@ impl World {
         self.hooks.extract_if(.., |hook| hook.left == 0).collect()
     }
 
-    pub(crate) fn emit_of_machine(
-        &mut self,
-        machine: MachineId,
-        kind: &'static str,
-        a: u64,
-        b: u64,
-    ) {
+    pub(crate) fn emit_of_machine(&mut self, machine: MachineId, event: Packed<'static>) {
         let epoch = self.machines[machine.0 as usize].epoch;
-        self.emit(ProcessId { machine, epoch }, kind, a, b);
+        self.emit(ProcessId { machine, epoch }, event);
     }
 }
 
