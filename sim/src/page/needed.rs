@@ -1,7 +1,9 @@
 //! What a failure needed: the plan's faults, requests and settings in plain words.
 
+use starling_harness::plan::Cause;
+
 use crate::history::KeyIndex;
-use crate::plan::{Action, Damage, FaultKind, Kept, Level, NEVER_MS, Operation, Plan};
+use crate::plan::{Action, FaultKind, Level, NEVER_MS, Operation, Plan};
 
 use super::names::Names;
 
@@ -10,31 +12,9 @@ const REQUESTS_MAX: usize = 12;
 
 /// What a fault does, in words.
 pub fn fault(what: &FaultKind) -> String {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the harness knows all others")]
-    match what {
-        FaultKind::DamagedTable { node, how } => format!("a table of {node} {}", damage(*how)),
-        FaultKind::DamagedFile { node, file, how } => {
-            let file = match file {
-                Kept::Log => "a segment of the log",
-                Kept::Manifest => "the manifest",
-                Kept::Identity => "the identity file",
-            };
-            format!("{node} is killed, and {file} {}", damage(*how))
-        }
-        FaultKind::Snapshot { node, power_after_us: None } => {
-            format!("an operator takes a snapshot of {node}")
-        }
-        FaultKind::Snapshot { node, .. } => {
-            format!("{node} loses its power while it makes a snapshot")
-        }
-        FaultKind::RestoredSnapshot { node } => {
-            format!("{node} comes back with a snapshot as its data folder")
-        }
-        FaultKind::ClusterRestore { .. } => "the whole cluster is restored from backups".to_owned(),
-        FaultKind::CopiedFolder { node, .. } => {
-            format!("a second process starts on a copy of the folder of {node}")
-        }
-        _ => what.common().map(|kind| kind.words(&|node| node.to_string())).unwrap_or_default(),
+    match what.cause() {
+        Cause::Common(kind) => kind.words(&|node| node.to_string()),
+        Cause::Own { words, .. } => words,
     }
 }
 
@@ -113,13 +93,4 @@ pub(super) fn settings(plan: &Plan) -> Vec<String> {
     add(!plan.changes.is_empty(), format!("changes of the ring: {}", plan.changes.len()));
     add(plan.founding.is_some(), "nodes find each other by gossip first".to_owned());
     told
-}
-
-fn damage(how: Damage) -> &'static str {
-    match how {
-        Damage::Rot => "gets a flipped bit",
-        Damage::Worn => "gets many flipped bits",
-        Damage::Cut => "loses its end",
-        Damage::Gone => "is gone",
-    }
 }

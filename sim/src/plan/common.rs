@@ -1,14 +1,8 @@
 //! Starling's plans as the harness sees them.
-//!
-//! [`FaultKind`] has the kinds of the harness and six of Starling's own. The common ones have the
-//! same JSON in both, which is how they are converted.
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use starling_harness::plan::{self as common, Cause, Header, Place, Stage};
 
-use super::{Action, At, Fault, FaultKind, Plan, Scenario};
-use crate::page::fault_in_words;
+use super::{Action, At, Fault, FaultKind, Moment, Plan, Scenario, Trigger};
 
 impl common::Plan for Scenario {
     fn header(&self) -> Header {
@@ -26,7 +20,10 @@ impl common::Plan for Scenario {
     }
 
     fn faults(&self) -> Vec<common::Fault<Cause>> {
-        self.plan.causes()
+        let later = self.later.iter().cloned().map(|common::Fault { id, at, for_ms, what }| {
+            common::Fault { id, at, for_ms, what: Cause::Common(what) }
+        });
+        self.plan.causes().into_iter().chain(later).collect()
     }
 
     fn operations(&self) -> Vec<(u64, String)> {
@@ -71,30 +68,47 @@ impl Plan {
 
     /// The faults, for the harness.
     pub(super) fn causes(&self) -> Vec<common::Fault<Cause>> {
-        let cause = |Fault { id, at, for_ms, what }: &Fault| {
-            let own = || Cause::Own { name: what.name(), words: fault_in_words(what) };
-            let at = same::<At, _>(at).expect("the harness takes any event");
-            let what = what.common().map_or_else(own, Cause::Common);
-            common::Fault { id: *id, at, for_ms: *for_ms, what }
+        let cause = |Fault { id, at, for_ms, what }: &Fault| common::Fault {
+            id: *id,
+            at: at.common(),
+            for_ms: *for_ms,
+            what: what.cause(),
         };
         self.faults.iter().map(cause).collect()
     }
 }
 
-impl FaultKind {
-    /// The same fault of the harness; `None`: only Starling has it.
-    pub(crate) fn common(&self) -> Option<common::FaultKind> {
-        same(self)
+impl Fault {
+    /// The same fault of the harness; `None`: a [`Plan`] lacks its kind or its event.
+    pub(crate) fn of_common(fault: &common::Fault) -> Option<Self> {
+        let at = match fault.at.clone() {
+            common::At::Ms(ms) => At::Ms(ms),
+            common::At::On(common::Trigger { event, machine, count, after_us }) => {
+                At::On(Trigger { event: Moment::try_from(event).ok()?, machine, count, after_us })
+            }
+        };
+        let what = FaultKind::of_common(&fault.what)?;
+        Some(Self { id: fault.id, at, for_ms: fault.for_ms, what })
+    }
+}
+
+impl At {
+    /// The same for the harness.
+    pub(super) fn common(&self) -> common::At {
+        match *self {
+            Self::Ms(ms) => common::At::Ms(ms),
+            Self::On(Trigger { event, machine, count, after_us }) => {
+                let event = event.name().to_owned();
+                common::At::On(common::Trigger { event, machine, count, after_us })
+            }
+        }
     }
 }
 
 impl From<common::FaultKind> for FaultKind {
+    /// # Panics
+    /// For a kind that the harness got after release 8b81fa9f. Only a [`Scenario`] can hold it.
     fn from(kind: common::FaultKind) -> Self {
-        same(&kind).expect("Starling has every kind that it lets the harness draw")
+        Self::of_common(&kind).unwrap_or_else(|| panic!("a `Plan` cannot hold {}", kind.name()))
     }
-}
-
-/// The value of another type that has the same JSON.
-pub(super) fn same<T: Serialize, U: DeserializeOwned>(value: &T) -> Option<U> {
-    serde_json::to_value(value).and_then(serde_json::from_value).ok()
 }

@@ -3,6 +3,7 @@
 use crate::events;
 use crate::machine::{Machine, NodeNo};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use starling_harness::plan::{self as common, Cause, Field};
 
 /// One fault. Faults may overlap. Where two set the same thing, the later one wins until it ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,6 +152,17 @@ pub enum Damage {
     Gone,
 }
 
+impl Damage {
+    const fn words(self) -> &'static str {
+        match self {
+            Damage::Rot => "gets a flipped bit",
+            Damage::Worn => "gets many flipped bits",
+            Damage::Cut => "loses its end",
+            Damage::Gone => "is gone",
+        }
+    }
+}
+
 /// A file of a node's data folder that is no table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -172,173 +184,106 @@ impl Kept {
             Kept::Identity => "identity",
         }
     }
+
+    const fn words(self) -> &'static str {
+        match self {
+            Kept::Log => "a segment of the log",
+            Kept::Manifest => "the manifest",
+            Kept::Identity => "the identity file",
+        }
+    }
 }
 
+impl Field for Damage {}
+impl Field for Kept {}
+
+impl Field for super::Comeback {
+    fn nodes(&self) -> Vec<NodeNo> {
+        vec![self.node]
+    }
+}
+
+/// Declares the enum with the released rows of the harness's table of faults and with Starling's
+/// own rows, and the methods that need their fields.
+macro_rules! declare {
+    ($(#[$outer:meta])* pub enum $kind:ident { $(
+        $(#[$doc:meta])* $own:ident { $($(#[$about:meta])* $field:ident: $type:ty,)* } = Row {
+            name: $name:literal,
+            words: $words:expr,
+            $(check: $check:expr,)?
+            by_operator: $by_operator:literal,
+        },
+    )* }
+    enum Released { $(
+        $(#[$common_doc:meta])* $common:ident {
+            $($(#[$common_about:meta])* $common_field:ident: $common_type:ty,)*
+        } = Row $columns:tt,
+    )* }
+    enum Later $later:tt) => {
+        $(#[$outer])*
+        pub enum $kind {
+            $($(#[$common_doc])* $common { $($(#[$common_about])* $common_field: $common_type,)* },)*
+            $($(#[$doc])* $own { $($(#[$about])* $field: $type,)* },)*
+        }
+
+        #[expect(unused_variables, reason = "a column need not use every field")]
+        impl $kind {
+            /// The same fault of the harness; `None`: this enum lacks its kind.
+            pub(crate) fn of_common(kind: &common::FaultKind) -> Option<Self> {
+                match kind.clone() {
+                    $(common::FaultKind::$common { $($common_field),* } => {
+                        Some(Self::$common { $($common_field),* })
+                    })*
+                    _ => None,
+                }
+            }
+
+            /// The fault as the harness sees it.
+            pub(crate) fn cause(&self) -> Cause {
+                match self.clone() {
+                    $(Self::$common { $($common_field),* } => {
+                        Cause::Common(common::FaultKind::$common { $($common_field),* })
+                    })*
+                    $(Self::$own { $($field),* } => Cause::Own { name: $name, words: $words },)*
+                }
+            }
+
+            /// Says what is wrong with the fields of one of Starling's own kinds.
+            pub(super) fn check(&self) -> Result<(), String> {
+                match self {
+                    $(Self::$common { .. } => {})*
+                    $(Self::$own { $($field),* } => { $($check?;)? })*
+                }
+                Ok(())
+            }
+
+            /// The columns `name` and `by_operator`.
+            const fn row(&self) -> (&'static str, bool) {
+                match self {
+                    $(Self::$common { .. } => (starling_harness::Fault::$common.name(), false),)*
+                    $(Self::$own { .. } => ($name, $by_operator),)*
+                }
+            }
+
+            fn named_nodes(&self) -> Vec<NodeNo> {
+                match self {
+                    $(Self::$common { $($common_field),* } => {
+                        [$($common_field.nodes()),*].concat()
+                    })*
+                    $(Self::$own { $($field),* } => [$($field.nodes()),*].concat(),)*
+                }
+            }
+        }
+    };
+}
+
+starling_harness::fault_kinds! { declare! {
 /// What a fault does. It leaves links between nodes and clients alone unless it says otherwise.
+///
+/// It has the kinds of the harness up to release 8b81fa9f, and Starling's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum FaultKind {
-    /// Nothing passes between the named nodes and the others.
-    Partition {
-        /// The named nodes.
-        side: Vec<NodeNo>,
-    },
-    /// Nothing passes from some nodes to some others. The way back is open.
-    OneWay {
-        /// The senders.
-        from: Vec<NodeNo>,
-        /// The receivers.
-        to: Vec<NodeNo>,
-    },
-    /// One node is cut off.
-    Isolate {
-        /// The node.
-        node: NodeNo,
-        /// True: it is cut off from clients too.
-        clients: bool,
-    },
-    /// One zone is cut off from the others.
-    ZoneSplit {
-        /// The zone.
-        zone: u32,
-    },
-    /// Packets take longer, one way.
-    SlowLink {
-        /// The sender.
-        from: NodeNo,
-        /// The receiver.
-        to: NodeNo,
-        /// The least delay that is added. The most is twice as much.
-        extra_ms: u64,
-    },
-    /// Packets are lost, one way.
-    LossyLink {
-        /// The sender.
-        from: NodeNo,
-        /// The receiver.
-        to: NodeNo,
-        /// Packets lost, of a million.
-        loss_ppm: u32,
-    },
-    /// A link is cut and whole by turns, both ways. Each period begins with the cut, which takes
-    /// half of it.
-    FlappingLink {
-        /// One end.
-        from: NodeNo,
-        /// The other.
-        to: NodeNo,
-        /// The length of a cut and the pause after it together; 10 at least.
-        period_ms: u64,
-    },
-    /// Datagrams between nodes are lost or doubled. Connections are not affected.
-    LossyDatagrams {
-        /// Datagrams lost, of a million.
-        loss_ppm: u32,
-        /// Datagrams that arrive twice, of a million.
-        duplicate_ppm: u32,
-    },
-    /// One node after the other is asked to stop, stays down for a while, and is started again.
-    RollingRestart {
-        /// The nodes, in the order of their turns.
-        nodes: Vec<NodeNo>,
-        /// How long each is down, and how long it runs before the next is stopped.
-        pause_ms: u64,
-    },
-    /// All processes are killed at once, and start one after the other.
-    FullRestart {
-        /// The nodes, in the order in which they start.
-        order: Vec<NodeNo>,
-        /// The pause before each start.
-        pause_ms: u64,
-    },
-    /// One process is killed and stays down for long: past the detector's bound, or the age of
-    /// hints.
-    Away {
-        /// The node.
-        node: NodeNo,
-    },
-    /// The disk is copied when the fault begins. In the last third of the fault the process is
-    /// down, and it comes back with that copy as its disk.
-    RolledBackDisk {
-        /// The node.
-        node: NodeNo,
-        /// True: the node is restarted after the first third, so the copy is from an earlier
-        /// process.
-        restarted: bool,
-    },
-    /// The process is killed and its disk emptied. It starts again, under the same name, when the
-    /// fault ends.
-    WipedDisk {
-        /// The node.
-        node: NodeNo,
-    },
-    /// Fewer than half of the processes are killed at once, and stay down past the detector's
-    /// bound.
-    CrashMinority {
-        /// The nodes.
-        nodes: Vec<NodeNo>,
-    },
-    /// Several processes stand still at the same time.
-    PauseMany {
-        /// The nodes.
-        nodes: Vec<NodeNo>,
-    },
-    /// The process is killed, and starts again when the fault ends. What it wrote to files is
-    /// there, synced or not.
-    Crash {
-        /// The node.
-        node: NodeNo,
-    },
-    /// The machines lose their power, and have it back when the fault ends. Of what was not synced,
-    /// a part survives.
-    PowerLoss {
-        /// The nodes.
-        nodes: Vec<NodeNo>,
-    },
-    /// The process stands still; its machine still acknowledges packets.
-    Pause {
-        /// The node.
-        node: NodeNo,
-    },
-    /// The process stands still for longer than the quiet time of a tombstone.
-    LongPause {
-        /// The node.
-        node: NodeNo,
-    },
-    /// All wall clocks jump forward by hours and stay so, as if every machine had slept. Contexts,
-    /// hints and values with a time to live grow old.
-    HoursPass {
-        /// The hours.
-        hours: u32,
-    },
-    /// The clock runs too fast or too slow.
-    ClockDrift {
-        /// The node.
-        node: NodeNo,
-        /// The error, in millionths.
-        ppm: i64,
-    },
-    /// The wall clock jumps, and jumps back when the fault ends.
-    ClockStep {
-        /// The node.
-        node: NodeNo,
-        /// The size of the jump.
-        ms: i64,
-    },
-    /// The disk is slower.
-    SlowDisk {
-        /// The node.
-        node: NodeNo,
-        /// How many times slower.
-        factor: u32,
-    },
-    /// The next fsyncs fail, and what they should have made durable is lost.
-    FailingFsync {
-        /// The node.
-        node: NodeNo,
-        /// The number of fsyncs.
-        count: u32,
-    },
     /// One of the node's tables is damaged, if it has any. To cut or remove a file, the process is
     /// killed first; it starts again when the fault ends.
     DamagedTable {
@@ -346,20 +291,10 @@ pub enum FaultKind {
         node: NodeNo,
         /// The damage.
         how: Damage,
-    },
-    /// The next reads of the disk fail.
-    FailingReads {
-        /// The node.
-        node: NodeNo,
-        /// The number of reads.
-        count: u32,
-    },
-    /// The next writes to the disk fail, some after a part of their bytes.
-    FailingWrites {
-        /// The node.
-        node: NodeNo,
-        /// The number of writes.
-        count: u32,
+    } = Row {
+        name: "damaged_table",
+        words: format!("a table of {node} {}", how.words()),
+        by_operator: false,
     },
     /// The process is killed, and starts again on a folder with one damaged file. If it refuses the
     /// folder, an operator empties the disk, and the node starts anew.
@@ -370,6 +305,10 @@ pub enum FaultKind {
         file: Kept,
         /// The damage.
         how: Damage,
+    } = Row {
+        name: "damaged_file",
+        words: format!("{node} is killed, and {} {}", file.words(), how.words()),
+        by_operator: false,
     },
     /// An operator asks the node for a snapshot. At the end, the snapshot is opened elsewhere.
     Snapshot {
@@ -378,12 +317,23 @@ pub enum FaultKind {
         /// The machine loses its power this long after the request, until the fault ends.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         power_after_us: Option<u64>,
+    } = Row {
+        name: "snapshot",
+        words: match power_after_us {
+            None => format!("an operator takes a snapshot of {node}"),
+            Some(_) => format!("{node} loses its power while it makes a snapshot"),
+        },
+        by_operator: true,
     },
     /// An operator asks the node for a snapshot when the fault begins. In the last third of the
     /// fault the process is down, and it comes back with that snapshot as its data folder.
     RestoredSnapshot {
         /// The node.
         node: NodeNo,
+    } = Row {
+        name: "restored_snapshot",
+        words: format!("{node} comes back with a snapshot as its data folder"),
+        by_operator: true,
     },
     /// The node's folder is copied while it runs, and a second process of its name starts on the
     /// copy, on another machine. That process must be refused, or stop as soon as it meets the
@@ -394,24 +344,27 @@ pub enum FaultKind {
         /// True: the second process is cut off for the first third of the fault, so both serve
         /// clients.
         apart: bool,
+    } = Row {
+        name: "copied_folder",
+        words: format!("a second process starts on a copy of the folder of {node}"),
+        by_operator: true,
     },
     /// An operator writes keys and takes backups. Then the nodes are killed at once, and start one
     /// after the other, each on its own, a restored or an empty directory.
     ClusterRestore {
         /// The nodes, in the order in which they start.
         nodes: Vec<super::Comeback>,
-    },
-    /// The disk fills up.
-    DiskFull {
-        /// The node.
-        node: NodeNo,
-        /// The bytes that still fit.
-        room_bytes: u64,
+    } = Row {
+        name: "cluster_restore",
+        words: "the whole cluster is restored from backups".to_owned(),
+        check: super::restore::check(nodes),
+        by_operator: true,
     },
 }
+} }
 
 impl FaultKind {
-    /// The names of all kinds, in the order of their declaration.
+    /// The names of all kinds, in the order in which seeds draw from them.
     pub const NAMES: [&'static str; 33] = [
         "partition",
         "one_way",
@@ -450,76 +403,27 @@ impl FaultKind {
 
     /// The names of those that any server should bear. Those that are left out make the disk fail
     /// or forget what was synced, or are about what only Starling's node has.
-    pub const OF_ANY_SERVER: [&'static str; 20] = [
-        "partition",
-        "one_way",
-        "isolate",
-        "zone_split",
-        "slow_link",
-        "lossy_link",
-        "flapping_link",
-        "lossy_datagrams",
-        "rolling_restart",
-        "full_restart",
-        "away",
-        "crash_minority",
-        "pause_many",
-        "crash",
-        "power_loss",
-        "pause",
-        "long_pause",
-        "clock_drift",
-        "clock_step",
-        "slow_disk",
-    ];
+    pub const OF_ANY_SERVER: [&'static str; 20] = {
+        let (mut names, mut at) = ([""; 20], 0);
+        while at < names.len() {
+            names[at] = starling_harness::Fault::ALL[at].name();
+            at += 1;
+        }
+        names
+    };
 
     /// True for the faults that an operator causes, from another machine.
     pub const fn is_operators(&self) -> bool {
-        matches!(
-            self,
-            FaultKind::Snapshot { .. }
-                | FaultKind::RestoredSnapshot { .. }
-                | FaultKind::CopiedFolder { .. }
-                | FaultKind::ClusterRestore { .. }
-        )
+        self.row().1
     }
 
     /// The name in plans and reports.
     pub const fn name(&self) -> &'static str {
-        match self {
-            FaultKind::Partition { .. } => "partition",
-            FaultKind::OneWay { .. } => "one_way",
-            FaultKind::Isolate { .. } => "isolate",
-            FaultKind::ZoneSplit { .. } => "zone_split",
-            FaultKind::SlowLink { .. } => "slow_link",
-            FaultKind::LossyLink { .. } => "lossy_link",
-            FaultKind::FlappingLink { .. } => "flapping_link",
-            FaultKind::LossyDatagrams { .. } => "lossy_datagrams",
-            FaultKind::RollingRestart { .. } => "rolling_restart",
-            FaultKind::FullRestart { .. } => "full_restart",
-            FaultKind::Away { .. } => "away",
-            FaultKind::CrashMinority { .. } => "crash_minority",
-            FaultKind::PauseMany { .. } => "pause_many",
-            FaultKind::Crash { .. } => "crash",
-            FaultKind::PowerLoss { .. } => "power_loss",
-            FaultKind::Pause { .. } => "pause",
-            FaultKind::LongPause { .. } => "long_pause",
-            FaultKind::HoursPass { .. } => "hours_pass",
-            FaultKind::ClockDrift { .. } => "clock_drift",
-            FaultKind::ClockStep { .. } => "clock_step",
-            FaultKind::SlowDisk { .. } => "slow_disk",
-            FaultKind::FailingFsync { .. } => "failing_fsync",
-            FaultKind::DiskFull { .. } => "disk_full",
-            FaultKind::DamagedTable { .. } => "damaged_table",
-            FaultKind::RolledBackDisk { .. } => "rolled_back_disk",
-            FaultKind::WipedDisk { .. } => "wiped_disk",
-            FaultKind::FailingReads { .. } => "failing_reads",
-            FaultKind::FailingWrites { .. } => "failing_writes",
-            FaultKind::DamagedFile { .. } => "damaged_file",
-            FaultKind::Snapshot { .. } => "snapshot",
-            FaultKind::RestoredSnapshot { .. } => "restored_snapshot",
-            FaultKind::CopiedFolder { .. } => "copied_folder",
-            FaultKind::ClusterRestore { .. } => "cluster_restore",
-        }
+        self.row().0
+    }
+
+    /// The nodes that the fault names.
+    pub fn nodes(&self) -> Vec<NodeNo> {
+        self.named_nodes()
     }
 }

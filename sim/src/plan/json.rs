@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use serde::Serialize;
 use starling_harness::plan::text::{self, field, lines, object};
 use starling_harness::plan::{Fault, Header};
 
 use super::extras::Extras;
-use super::{Action, FaultKind, Level, Plan, PlanError, Scenario, Settings};
+use super::{Action, Level, Plan, PlanError, Scenario, Settings};
 use crate::events;
 use crate::machine::{ClientNo, NodeNo};
 use crate::mutants;
@@ -20,9 +21,9 @@ impl Plan {
     /// # Errors
     /// [`PlanError`] says what to correct.
     pub fn from_json(text: &str) -> Result<Self, PlanError> {
-        let Scenario { plan, extras, guards: _ } = Scenario::from_json(text)?;
-        if extras != Extras::default() {
-            let why = "it has fields that a `Plan` lacks: read it with `Scenario::from_json`";
+        let Scenario { plan, extras, later, guards: _ } = Scenario::from_json(text)?;
+        if extras != Extras::default() || !later.is_empty() {
+            let why = "it has parts that a `Plan` lacks: read it with `Scenario::from_json`";
             return Err(PlanError::Contradiction(why.to_owned()));
         }
         Ok(plan)
@@ -30,14 +31,15 @@ impl Plan {
 
     /// The plan as text; ends with a newline.
     pub fn to_json(&self) -> String {
-        object(&self.fields(&self.header(), []))
+        object(&self.fields(&self.header(), [], &self.faults))
     }
 
-    /// The fields of the plan's file as text, with `header` and `extras` in their places.
+    /// The fields of the plan's file as text, with `header`, `extras` and `faults` in their places.
     pub(super) fn fields(
         &self,
         header: &Header,
         extras: impl IntoIterator<Item = String>,
+        faults: &[impl Serialize],
     ) -> Vec<String> {
         let mut fields = text::header(self.version, header);
         if !self.rare.is_empty() {
@@ -57,7 +59,7 @@ impl Plan {
             fields.push(lines("changes", &self.changes));
         }
         fields.extend(extras);
-        fields.push(lines("faults", &self.faults));
+        fields.push(lines("faults", faults));
         fields.push(lines("operations", &self.operations));
         fields
     }
@@ -134,9 +136,7 @@ impl Plan {
     fn check_faults(&self) -> Result<(), String> {
         Fault::check_all(&self.causes(), &self.stage())?;
         for fault in &self.faults {
-            if let FaultKind::ClusterRestore { nodes } = &fault.what {
-                super::restore::check(nodes).map_err(|why| format!("fault {}: {why}", fault.id))?;
-            }
+            fault.what.check().map_err(|why| format!("fault {}: {why}", fault.id))?;
             for node in fault.what.nodes() {
                 self.check_node(node)?;
             }
@@ -152,46 +152,5 @@ impl Plan {
     pub(super) fn check_node(&self, node: NodeNo) -> Result<(), String> {
         let known = node.0 as usize <= self.nodes.len();
         known.then_some(()).ok_or_else(|| format!("there is no node {node}"))
-    }
-}
-
-impl FaultKind {
-    /// The nodes that the fault names.
-    pub fn nodes(&self) -> Vec<NodeNo> {
-        match self {
-            FaultKind::Partition { side: nodes }
-            | FaultKind::PowerLoss { nodes }
-            | FaultKind::RollingRestart { nodes, .. }
-            | FaultKind::FullRestart { order: nodes, .. }
-            | FaultKind::CrashMinority { nodes }
-            | FaultKind::PauseMany { nodes } => nodes.clone(),
-            FaultKind::ClusterRestore { nodes } => nodes.iter().map(|one| one.node).collect(),
-            FaultKind::OneWay { from, to } => from.iter().chain(to).copied().collect(),
-            FaultKind::SlowLink { from, to, .. }
-            | FaultKind::LossyLink { from, to, .. }
-            | FaultKind::FlappingLink { from, to, .. } => vec![*from, *to],
-            FaultKind::Isolate { node, .. }
-            | FaultKind::Crash { node }
-            | FaultKind::Away { node }
-            | FaultKind::RolledBackDisk { node, .. }
-            | FaultKind::WipedDisk { node }
-            | FaultKind::Pause { node }
-            | FaultKind::LongPause { node }
-            | FaultKind::ClockDrift { node, .. }
-            | FaultKind::ClockStep { node, .. }
-            | FaultKind::DamagedTable { node, .. }
-            | FaultKind::SlowDisk { node, .. }
-            | FaultKind::FailingFsync { node, .. }
-            | FaultKind::FailingReads { node, .. }
-            | FaultKind::FailingWrites { node, .. }
-            | FaultKind::DamagedFile { node, .. }
-            | FaultKind::Snapshot { node, .. }
-            | FaultKind::RestoredSnapshot { node }
-            | FaultKind::CopiedFolder { node, .. }
-            | FaultKind::DiskFull { node, .. } => vec![*node],
-            FaultKind::ZoneSplit { .. }
-            | FaultKind::LossyDatagrams { .. }
-            | FaultKind::HoursPass { .. } => Vec::new(),
-        }
     }
 }

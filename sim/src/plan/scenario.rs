@@ -1,20 +1,20 @@
 //! The whole contents of a plan file.
 //!
-//! Programs build a [`Plan`] as a struct literal, so it cannot gain fields. A [`Scenario`] holds a
-//! plan and all further fields of its file.
+//! Programs build a [`Plan`] as a struct literal, so it cannot gain fields, nor its
+//! [`FaultKind`] variants. A [`Scenario`] holds a plan and all further parts of its file.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
-use serde::{Deserialize, Deserializer as _};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 use starling_harness::plan::text::{field, lines, object};
-use starling_harness::plan::{Guards, Plan as _};
+use starling_harness::plan::{self as common, Guards, Plan as _};
 
 use super::extras::Extras;
-use super::{Plan, PlanError};
+use super::{At, Fault, FaultKind, Plan, PlanError};
 use crate::mutants;
 
 /// A [`Plan`] with all further fields of its file. This is what `cargo sim` draws, runs and saves.
@@ -22,6 +22,8 @@ use crate::mutants;
 pub struct Scenario {
     pub(crate) plan: Plan,
     pub(crate) extras: Extras,
+    /// The faults of kinds that [`FaultKind`] lacks. In the file they follow those of the plan.
+    pub(crate) later: Vec<common::Fault>,
     pub(crate) guards: Guards,
 }
 
@@ -31,7 +33,7 @@ impl Scenario {
         let mut plan = super::draw(seed);
         super::draw::races::aim(&mut plan);
         let extras = Extras::draw(&mut plan);
-        Self { plan, extras, guards: Guards::default() }
+        Self { extras, ..plan.into() }
     }
 
     /// Reads a plan file and checks that it can run.
@@ -55,7 +57,9 @@ impl Scenario {
             Some(list) if list.iter().all(Value::is_object) => lines(name, list),
             Some(_) | None => field(name, value),
         });
-        object(&self.plan.fields(&self.header(), extras))
+        let faults = self.plan.faults.iter().cloned().map(Listed::Released);
+        let faults: Vec<_> = faults.chain(self.later.iter().cloned().map(Listed::Later)).collect();
+        object(&self.plan.fields(&self.header(), extras, &faults))
     }
 
     /// Says what is impossible in it.
@@ -67,13 +71,15 @@ impl Scenario {
             mutants::find(mutant).map_err(PlanError::Contradiction)?;
         }
         self.plan.check().map_err(PlanError::Contradiction)?;
+        common::Fault::check_all(&self.faults(), &self.stage())
+            .map_err(PlanError::Contradiction)?;
         self.extras.check(&self.plan).map_err(PlanError::Contradiction)
     }
 }
 
 impl From<Plan> for Scenario {
     fn from(plan: Plan) -> Self {
-        Self { plan, extras: Extras::default(), guards: Guards::default() }
+        Self { plan, extras: Extras::default(), later: Vec::new(), guards: Guards::default() }
     }
 }
 
@@ -109,10 +115,24 @@ impl<'de> Visitor<'de> for File {
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Scenario, A::Error> {
         let known = fields_of(&Extras::default());
-        let mut split = Split { map, known, extras: Map::new(), guards: None };
-        let plan = Plan::deserialize(MapAccessDeserializer::new(&mut split))?;
+        let mut split = Split {
+            map,
+            known,
+            is_at_faults: false,
+            extras: Map::new(),
+            guards: None,
+            faults: None,
+        };
+        let mut plan = Plan::deserialize(MapAccessDeserializer::new(&mut split))?;
+        let mut later = Vec::new();
+        for fault in split.faults.unwrap_or_default() {
+            match fault {
+                Listed::Released(fault) => plan.faults.push(fault),
+                Listed::Later(fault) => later.push(fault),
+            }
+        }
         let extras = Extras::deserialize(split.extras).map_err(de::Error::custom)?;
-        Ok(Scenario { plan, extras, guards: split.guards.unwrap_or_default() })
+        Ok(Scenario { plan, extras, later, guards: split.guards.unwrap_or_default() })
     }
 }
 
@@ -122,6 +142,9 @@ struct Split<A> {
     known: Map<String, Value>,
     extras: Map<String, Value>,
     guards: Option<Guards>,
+    /// True if the next value is the list of faults.
+    is_at_faults: bool,
+    faults: Option<Vec<Listed>>,
 }
 
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for Split<A> {
@@ -141,6 +164,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Split<A> {
                     .map_err(|error| de::Error::custom(format!("`{name}`: {error}")))?;
                 self.extras.insert(name.clone(), value).is_some()
             } else {
+                self.is_at_faults = name == "faults";
                 return seed.deserialize(name.into_deserializer()).map(Some);
             };
             if is_duplicate {
@@ -151,6 +175,35 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Split<A> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
-        self.map.next_value_seed(seed)
+        if !self.is_at_faults {
+            return self.map.next_value_seed(seed);
+        }
+        self.faults = Some(self.map.next_value()?);
+        seed.deserialize(Vec::<()>::new().into_deserializer())
+    }
+}
+
+/// An element of the list `faults`.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Listed {
+    Released(Fault),
+    Later(common::Fault),
+}
+
+impl<'de> Deserialize<'de> for Listed {
+    /// Goes by the name of the kind. `#[serde(untagged)]` would lose the cause of an error.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let fault = Value::deserialize(deserializer)?;
+        let kinds = starling_harness::Fault::ALL.iter().map(|kind| kind.name());
+        let mut later = kinds.filter(|name| !FaultKind::NAMES.contains(name));
+        let listed = if later.any(|name| fault["what"].get(name).is_some()) {
+            // Only Starling's `At` knows which events there are.
+            let at = At::deserialize(&fault["at"]);
+            common::Fault::deserialize(&fault).and_then(|fault| at.map(|_| Self::Later(fault)))
+        } else {
+            Fault::deserialize(&fault).map(Self::Released)
+        };
+        listed.map_err(de::Error::custom)
     }
 }

@@ -70,6 +70,22 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
 }
 
 #[test]
+fn a_drawn_fault_is_the_same_for_the_harness() {
+    use starling_harness::plan::Cause;
+
+    for fault in (0..100).flat_map(|seed| draw(seed).faults) {
+        let (what, cause) = (&fault.what, fault.what.cause());
+        assert_eq!(cause.name(), what.name());
+        assert!(serde_json::json!(what).get(what.name()).is_some(), "{what:?}");
+        assert_eq!(serde_json::json!(fault.at.common()), serde_json::json!(fault.at));
+        let Cause::Common(common) = cause else { continue };
+        assert_eq!(serde_json::json!(common), serde_json::json!(what));
+        assert_eq!((common.nodes(), &FaultKind::from(common)), (what.nodes(), what));
+    }
+    assert_eq!(FaultKind::OF_ANY_SERVER.last(), Some(&"slow_disk"));
+}
+
+#[test]
 fn drawn_faults_fit_their_plan() {
     for seed in 0..300 {
         let plan = draw(seed);

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use starling_harness::page::Story;
+use starling_harness::plan::{Cause, Fault, Plan as _};
 use starling_harness::report::{Report, Verdict};
 use starling_harness::subject::{Catalog, Keeping, Subject};
 use starling_harness::{Call, Outcome, Script, Sim, invariant};
@@ -77,6 +78,10 @@ impl<S: System> Adapter<S> {
         let last = plan.keys().into_iter().enumerate().map(|(at, key)| {
             json!({ "id": first + at, "op": ask(NodeNo::at_index(at % plan.nodes.len()), &key) })
         });
+        let faults = plan.faults().into_iter().filter_map(|Fault { id, at, for_ms, what }| {
+            let Cause::Common(what) = what else { return None };
+            Some(Fault { id, at, for_ms, what })
+        });
         let script = json!({
             "version": plan.version,
             "seed": plan.seed,
@@ -84,7 +89,7 @@ impl<S: System> Adapter<S> {
             "nodes": nodes.collect::<Value>(),
             "links": plan.links,
             "clients": plan.client_numbers(),
-            "faults": plan.faults.iter().filter(|f| f.what.common().is_some()).collect::<Vec<_>>(),
+            "faults": faults.collect::<Vec<_>>(),
             "operations": operations.collect::<Value>(),
             "last_operations": last.collect::<Value>(),
         });

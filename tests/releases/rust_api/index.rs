@@ -1,7 +1,7 @@
 //! An index of the names that the library crates declare, read from their source.
 //!
 //! It follows modules, re-exports and type aliases. It needs no build, so one pass covers the real
-//! and the simulated world. It expands no macros, but knows the two that declare public structs.
+//! and the simulated world. It expands no macros, but knows those that declare public types.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -10,6 +10,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use syn::parse::{ParseStream, Parser as _};
 use syn::{Attribute, Fields, ImplItem, Item, TraitItem, Type, UseTree};
 
+use super::faults;
 use super::shape::{self, has_attribute, is_public, text};
 
 /// The library crates with their root files. An earlier release may lack some.
@@ -59,13 +60,15 @@ pub(crate) struct Index {
     impls: Vec<(Id, syn::ItemImpl)>,
     /// Each `pub use path::*` with its module. They wait until all modules are known.
     globs: Vec<(Id, Vec<String>)>,
+    /// The table from which `fault_kinds!` declares enums.
+    faults: faults::Table,
 }
 
 impl Index {
     /// Reads the source tree at `root`. Panics if a file is missing or is not Rust.
     pub(crate) fn read(root: &Path) -> Self {
-        let mut index =
-            Self { entries: vec![Entry::default()], impls: Vec::new(), globs: Vec::new() };
+        let (entries, faults) = (vec![Entry::default()], faults::Table::read(root));
+        let mut index = Self { entries, impls: Vec::new(), globs: Vec::new(), faults };
         for (name, file) in CRATES {
             let file = root.join(file);
             if file.exists() {
@@ -225,6 +228,9 @@ impl Index {
                     }
                 }
                 Item::Trait(item) => self.add_trait(module, &item),
+                Item::Macro(item) if faults::is_call(&item) => {
+                    self.add_items(module, folder, vec![Item::Enum(self.faults.expand(item))]);
+                }
                 Item::Macro(item) => self.add_macro(module, item),
                 _ => {}
             }

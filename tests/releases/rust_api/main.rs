@@ -9,6 +9,8 @@
 #[cfg(not(madsim))]
 mod compare;
 #[cfg(not(madsim))]
+mod faults;
+#[cfg(not(madsim))]
 mod index;
 #[cfg(not(madsim))]
 mod shape;

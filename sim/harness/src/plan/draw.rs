@@ -3,18 +3,48 @@
 use super::{At, Fault, FaultKind, Link, Links, Stage, Trigger};
 use crate::dice::{Dice, Die};
 use crate::machine::{Machine, NodeNo};
+use crate::sim::faults::Row;
 
-/// The kinds of fault that need two nodes.
-const OF_LINKS: [&str; 8] = [
-    "partition",
-    "one_way",
-    "isolate",
-    "zone_split",
-    "slow_link",
-    "lossy_link",
-    "flapping_link",
-    "lossy_datagrams",
-];
+/// What a run must have for a kind of fault.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// Only a node.
+    Node,
+    /// Two nodes.
+    Link,
+    /// Nodes in two zones.
+    Zones,
+}
+
+/// What the fields of one fault are drawn from.
+pub(crate) struct Draw<'a> {
+    pub(crate) die: &'a mut Die,
+    /// The node that it concerns.
+    pub(crate) node: NodeNo,
+    /// The other end of a link. For a kind that needs none: `node`.
+    pub(crate) other: NodeNo,
+    /// All nodes that it may hit.
+    pub(crate) nodes: &'a [NodeNo],
+    /// The number of zones.
+    pub(crate) zones: u32,
+}
+
+impl Draw<'_> {
+    /// The nodes without `node`.
+    pub(crate) fn others(&self) -> Vec<NodeNo> {
+        self.nodes.iter().copied().filter(|node| *node != self.node).collect()
+    }
+
+    /// `node` and some others, at most `most` together and at least two if possible.
+    pub(crate) fn some(&mut self, most: usize) -> Vec<NodeNo> {
+        let others = self.others();
+        let most = most.clamp(1, others.len() + 1) as u64;
+        let size = self.die.within(2.min(most), most) as usize;
+        let mut some = self.die.sample(&others, size - 1);
+        some.insert(0, self.node);
+        some
+    }
+}
 
 /// The events of disks, after which a crash has the most to lose.
 const OF_DISKS: [&str; 4] = ["disk_write", "disk_sync", "disk_create", "disk_sync_dir"];
@@ -26,10 +56,11 @@ const OF_DISKS: [&str; 4] = ["disk_write", "disk_sync", "disk_create", "disk_syn
 pub fn faults(dice: Dice, stage: &Stage, kinds: &[(&str, Vec<NodeNo>)]) -> Vec<Fault> {
     let all = stage.node_numbers();
     let zones = stage.nodes.iter().map(|node| node.zone).max().unwrap_or(1);
-    let is_possible = |(name, nodes): &&(&str, Vec<NodeNo>)| match *name {
+    let is_possible = |(name, nodes): &&(&str, Vec<NodeNo>)| match row(name).needs {
         _ if nodes.is_empty() => false,
-        "zone_split" => zones > 1,
-        _ => all.len() > 1 || !OF_LINKS.contains(name),
+        Needs::Node => true,
+        Needs::Link => all.len() > 1,
+        Needs::Zones => all.len() > 1 && zones > 1,
     };
     let mut die = dice.stream("swarm", 0, 0);
     let possible: Vec<_> = kinds.iter().filter(is_possible).collect();
@@ -46,7 +77,7 @@ pub fn faults(dice: Dice, stage: &Stage, kinds: &[(&str, Vec<NodeNo>)]) -> Vec<F
         let (name, nodes) = die.pick(&chosen);
         let (at_ms, for_ms) = times(&mut die, stage.length.faults_ms, nodes.len(), name);
         let node = die.pick(nodes);
-        let among = if OF_LINKS.contains(name) { &all } else { nodes };
+        let among = if row(name).needs == Needs::Node { nodes } else { &all };
         let what = kind(&mut die, among, zones, name, node);
         let at = if matches!(*name, "crash" | "power_loss") && die.chance(tied_percent) {
             let (event, count) = (die.pick(&OF_DISKS).to_owned(), die.magnitude(1, 100));
@@ -122,91 +153,16 @@ pub fn times(die: &mut Die, end: u64, nodes: usize, kind: &str) -> (u64, u64) {
 /// # Panics
 /// If there is no such kind, or a fault of links has only one node.
 pub fn kind(die: &mut Die, nodes: &[NodeNo], zones: u32, kind: &str, node: NodeNo) -> FaultKind {
-    let others: Vec<NodeNo> = nodes.iter().copied().filter(|n| *n != node).collect();
-    match kind {
-        _ if OF_LINKS.contains(&kind) => bad_links(die, nodes, zones, kind, node),
-        "crash" => FaultKind::Crash { node },
-        "power_loss" => {
-            let size =
-                die.weighted(&[(5, 1), (2, 1 + die.clone().index(nodes.len())), (3, nodes.len())]);
-            let nodes = if size == 1 { vec![node] } else { die.sample(nodes, size) };
-            FaultKind::PowerLoss { nodes }
-        }
-        "away" => FaultKind::Away { node },
-        "crash_minority" => FaultKind::CrashMinority {
-            nodes: some_with(die, &others, node, nodes.len().div_ceil(2) - 1),
-        },
-        "rolling_restart" => {
-            FaultKind::RollingRestart { nodes: nodes.to_vec(), pause_ms: die.magnitude(100, 2_000) }
-        }
-        "full_restart" => FaultKind::FullRestart {
-            order: shuffled(die, nodes),
-            pause_ms: die.magnitude(10, 3_000),
-        },
-        "pause_many" => FaultKind::PauseMany { nodes: some_with(die, &others, node, nodes.len()) },
-        "pause" => FaultKind::Pause { node },
-        "long_pause" => FaultKind::LongPause { node },
-        "hours_pass" => FaultKind::HoursPass { hours: die.pick(&[1, 4, 30, 100]) },
-        "clock_drift" => FaultKind::ClockDrift { node, ppm: signed(die, 100, 100_000) },
-        "clock_step" => FaultKind::ClockStep { node, ms: signed(die, 10, 100_000_000) },
-        "wiped_disk" => FaultKind::WipedDisk { node },
-        "rolled_back_disk" => FaultKind::RolledBackDisk { node, restarted: die.chance(70) },
-        "failing_reads" => FaultKind::FailingReads { node, count: die.magnitude(1, 10) as u32 },
-        "failing_writes" => FaultKind::FailingWrites { node, count: die.magnitude(1, 10) as u32 },
-        "slow_disk" => FaultKind::SlowDisk { node, factor: die.magnitude(2, 1_000) as u32 },
-        "failing_fsync" => FaultKind::FailingFsync { node, count: die.magnitude(1, 10) as u32 },
-        "disk_full" => FaultKind::DiskFull { node, room_bytes: die.magnitude(1, 64 << 10) },
-        other => unreachable!("no fault called {other} is drawn so"),
+    let (row, mut draw) = (row(kind), Draw { die, node, other: node, nodes, zones });
+    if matches!(row.needs, Needs::Link | Needs::Zones) {
+        let others = draw.others();
+        draw.other = draw.die.pick(&others);
     }
+    (row.draw)(&mut draw)
 }
 
-/// Draws a fault of links.
-fn bad_links(die: &mut Die, nodes: &[NodeNo], zones: u32, kind: &str, node: NodeNo) -> FaultKind {
-    let others: Vec<NodeNo> = nodes.iter().copied().filter(|n| *n != node).collect();
-    let other = die.pick(&others);
-    match kind {
-        "partition" => {
-            let size = 1 + die.index(nodes.len() - 1);
-            FaultKind::Partition { side: die.sample(nodes, size) }
-        }
-        "one_way" => {
-            let size = 1 + die.index(others.len());
-            let to = die.sample(&others, size);
-            if die.chance(50) {
-                FaultKind::OneWay { from: vec![node], to }
-            } else {
-                FaultKind::OneWay { from: to, to: vec![node] }
-            }
-        }
-        "isolate" => FaultKind::Isolate { node, clients: die.chance(30) },
-        "zone_split" => FaultKind::ZoneSplit { zone: die.within(1, u64::from(zones)) as u32 },
-        "slow_link" => {
-            FaultKind::SlowLink { from: node, to: other, extra_ms: die.magnitude(5, 3_000) }
-        }
-        "lossy_link" => FaultKind::LossyLink {
-            from: node,
-            to: other,
-            loss_ppm: die.magnitude(10_000, 800_000) as u32,
-        },
-        "flapping_link" => {
-            FaultKind::FlappingLink { from: node, to: other, period_ms: die.magnitude(100, 8_000) }
-        }
-        "lossy_datagrams" => FaultKind::LossyDatagrams {
-            // Half of the time so little that no node may be taken for down.
-            loss_ppm: if die.chance(50) { 10_000 } else { die.magnitude(20_000, 600_000) as u32 },
-            duplicate_ppm: die.within(0, 100_000) as u32,
-        },
-        other => unreachable!("no bad link is called {other}"),
-    }
-}
-
-/// `node` and some of `others`, at most `most` together and at least two if possible.
-fn some_with(die: &mut Die, others: &[NodeNo], node: NodeNo, most: usize) -> Vec<NodeNo> {
-    let most = most.clamp(1, others.len() + 1) as u64;
-    let size = die.within(2.min(most), most) as usize;
-    let mut some = die.sample(others, size - 1);
-    some.insert(0, node);
-    some
+fn row(kind: &str) -> &'static Row {
+    crate::Fault::called(kind).unwrap_or_else(|| panic!("no fault is called {kind}")).row()
 }
 
 /// `nodes` in a random order.

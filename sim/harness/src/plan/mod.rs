@@ -8,6 +8,7 @@
 
 pub mod draw;
 mod fault;
+mod kinds;
 pub mod text;
 mod words;
 
@@ -16,6 +17,8 @@ use serde::{Deserialize, Serialize};
 use crate::machine::{ClientNo, NodeNo};
 use crate::report::Report;
 
+#[doc(hidden)]
+pub use fault::Field;
 pub use fault::{At, Cause, Fault, FaultKind, Trigger};
 
 /// The version of the format. Files of another version are refused.

@@ -1,131 +1,61 @@
 //! Which faults a simulation draws, and on which roles.
 
-/// A kind of fault. `sim/docs/faults.md` describes each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Fault {
-    /// Some nodes are cut off from the others.
-    Partition,
-    /// Packets pass in one direction only.
-    OneWay,
-    /// One node is cut off, at times from clients too.
-    Isolate,
-    /// One zone is cut off.
-    ZoneSplit,
-    /// A link gets up to 6 s of delay.
-    SlowLink,
-    /// A link loses up to 80 % of its packets.
-    LossyLink,
-    /// A link is cut and whole by turns.
-    FlappingLink,
-    /// UDP datagrams are lost or doubled.
-    LossyDatagrams,
-    /// The nodes are stopped and started in turn.
-    RollingRestart,
-    /// All processes are killed, and start one after the other.
-    FullRestart,
-    /// A process is killed, and stays down for 10 s or more.
-    Away,
-    /// Fewer than half of the processes are killed.
-    CrashMinority,
-    /// Several processes are paused.
-    PauseMany,
-    /// A process is killed. What it wrote stays.
-    Crash,
-    /// Machines lose their power, and a part of what they have not synced.
-    PowerLoss,
-    /// A process is paused.
-    Pause,
-    /// A process is paused for 13 s or more.
-    LongPause,
-    /// A clock runs up to 10 % fast or slow.
-    ClockDrift,
-    /// A wall clock jumps, and jumps back.
-    ClockStep,
-    /// A disk is up to 1,000 times slower.
-    SlowDisk,
-    /// All wall clocks jump forward by hours.
-    HoursPass,
-    /// Fsyncs fail, and their data is lost.
-    FailingFsync,
-    /// A disk fills up.
-    DiskFull,
-    /// Reads of a disk fail.
-    FailingReads,
-    /// Writes to a disk fail.
-    FailingWrites,
-    /// A node comes back with an older copy of its disk.
-    RolledBackDisk,
-    /// A node comes back with an empty disk.
-    WipedDisk,
+use crate::plan::FaultKind;
+use crate::plan::draw::{Draw, Needs, shuffled, signed};
+
+/// Declares the enum with the rows of the table of faults, but without their fields.
+macro_rules! declare {
+    ($(#[$outer:meta])* pub enum $kind:ident;
+     $(enum $part:ident { $(
+        $(#[$doc:meta])* $variant:ident $fields:tt = Row {
+            name: $name:literal,
+            words: $words:expr,
+            $(check: $check:expr,)?
+            usual: $usual:literal,
+            needs: $needs:ident,
+            draw: $draw:expr,
+        },
+    )* })*) => {
+        $(#[$outer])*
+        pub enum $kind { $($($(#[$doc])* $variant,)*)* }
+
+        const KINDS: &[$kind] = &[$($($kind::$variant,)*)*];
+        const ROWS: &[Row] =
+            &[$($(Row { name: $name, usual: $usual, needs: Needs::$needs, draw: $draw },)*)*];
+    };
 }
 
-/// The number of kinds at the start of [`Fault::ALL`] that any service should bear.
-const USUAL: usize = 20;
+crate::fault_kinds! { declare! {
+    /// A kind of fault. `sim/docs/faults.md` describes each.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum Fault;
+} }
+
+/// The columns of the table of faults that do not depend on the fields of a fault.
+pub(crate) struct Row {
+    name: &'static str,
+    usual: bool,
+    pub(crate) needs: Needs,
+    pub(crate) draw: fn(&mut Draw<'_>) -> FaultKind,
+}
 
 impl Fault {
-    /// All kinds, the [usual](Faults::usual) ones first.
-    pub const ALL: &[Self] = &[
-        Self::Partition,
-        Self::OneWay,
-        Self::Isolate,
-        Self::ZoneSplit,
-        Self::SlowLink,
-        Self::LossyLink,
-        Self::FlappingLink,
-        Self::LossyDatagrams,
-        Self::RollingRestart,
-        Self::FullRestart,
-        Self::Away,
-        Self::CrashMinority,
-        Self::PauseMany,
-        Self::Crash,
-        Self::PowerLoss,
-        Self::Pause,
-        Self::LongPause,
-        Self::ClockDrift,
-        Self::ClockStep,
-        Self::SlowDisk,
-        Self::HoursPass,
-        Self::FailingFsync,
-        Self::DiskFull,
-        Self::FailingReads,
-        Self::FailingWrites,
-        Self::RolledBackDisk,
-        Self::WipedDisk,
-    ];
+    /// All kinds.
+    pub const ALL: &[Self] = KINDS;
 
     /// The name in plans and reports.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Partition => "partition",
-            Self::OneWay => "one_way",
-            Self::Isolate => "isolate",
-            Self::ZoneSplit => "zone_split",
-            Self::SlowLink => "slow_link",
-            Self::LossyLink => "lossy_link",
-            Self::FlappingLink => "flapping_link",
-            Self::LossyDatagrams => "lossy_datagrams",
-            Self::RollingRestart => "rolling_restart",
-            Self::FullRestart => "full_restart",
-            Self::Away => "away",
-            Self::CrashMinority => "crash_minority",
-            Self::PauseMany => "pause_many",
-            Self::Crash => "crash",
-            Self::PowerLoss => "power_loss",
-            Self::Pause => "pause",
-            Self::LongPause => "long_pause",
-            Self::ClockDrift => "clock_drift",
-            Self::ClockStep => "clock_step",
-            Self::SlowDisk => "slow_disk",
-            Self::HoursPass => "hours_pass",
-            Self::FailingFsync => "failing_fsync",
-            Self::DiskFull => "disk_full",
-            Self::FailingReads => "failing_reads",
-            Self::FailingWrites => "failing_writes",
-            Self::RolledBackDisk => "rolled_back_disk",
-            Self::WipedDisk => "wiped_disk",
-        }
+        self.row().name
+    }
+
+    /// The kind with this name.
+    pub(crate) fn called(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|fault| fault.name() == name)
+    }
+
+    pub(crate) const fn row(self) -> &'static Row {
+        &ROWS[self as usize]
     }
 }
 
@@ -143,7 +73,13 @@ impl Faults {
     /// The faults that any service should bear: those of network and processes, power loss, clock
     /// drift and steps, and slow disks. No disk fails or forgets what was synced.
     pub fn usual() -> Self {
-        Self(Fault::ALL[..USUAL].iter().map(|fault| (*fault, None)).collect())
+        Self(
+            Fault::ALL
+                .iter()
+                .filter(|fault| fault.row().usual)
+                .map(|fault| (*fault, None))
+                .collect(),
+        )
     }
 
     /// Adds `fault` on all roles.
@@ -186,14 +122,20 @@ mod tests {
     use crate::plan::draw;
 
     #[test]
-    fn each_kind_is_drawn_under_its_name() {
+    fn each_kind_is_drawn_and_written_under_its_name() {
         let (mut die, nodes) = (Dice::new(1).stream("test", 0, 0), [NodeNo(1), NodeNo(2)]);
         for fault in Fault::ALL {
-            assert_eq!(
-                draw::kind(&mut die, &nodes, 2, fault.name(), nodes[0]).name(),
-                fault.name()
-            );
+            let drawn = draw::kind(&mut die, &nodes, 2, fault.name(), nodes[0]);
+            assert_eq!(drawn.kind(), *fault);
+            assert!(serde_json::json!(drawn).get(fault.name()).is_some(), "{drawn:?}");
+            assert!(drawn.nodes().iter().all(|node| nodes.contains(node)), "{drawn:?}");
         }
-        assert_eq!(Faults::usual().names().last(), Some(&"slow_disk"));
+    }
+
+    #[test]
+    fn no_usual_fault_makes_a_disk_fail() {
+        let usual = Faults::usual().names();
+        assert!(usual.contains(&"slow_disk") && usual.contains(&"partition"));
+        assert!(!usual.iter().any(|name| name.starts_with("failing") || *name == "wiped_disk"));
     }
 }

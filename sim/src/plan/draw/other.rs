@@ -7,8 +7,9 @@ use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 
 use super::{FAULTS_MS, draw_links, signed};
-use crate::plan::common::same;
-use crate::plan::{Action, ClientPlan, Length, NodePlan, Operation, Plan, Settings, VERSION};
+use crate::plan::{
+    Action, ClientPlan, Fault, Length, NodePlan, Operation, Plan, Settings, VERSION,
+};
 
 /// The plan of `seed` for a system with so many `servers`, whose clients ask for `keys`.
 pub fn draw_for(seed: u64, servers: usize, keys: &[String], kinds: &[&'static str]) -> Plan {
@@ -51,7 +52,7 @@ pub fn draw_for(seed: u64, servers: usize, keys: &[String], kinds: &[&'static st
     let is_common = |name: &&&str| starling_harness::Fault::ALL.iter().any(|f| f.name() == **name);
     let kinds = kinds.iter().filter(is_common).map(|name| (*name, plan.node_numbers()));
     let faults = draw::faults(dice, &plan.stage(), &kinds.collect::<Vec<_>>());
-    plan.faults = same(&faults).expect("Starling has every kind of the harness");
+    plan.faults = faults.iter().filter_map(Fault::of_common).collect();
     let requests = FAULTS_MS / 1_000 * die.pick(&[2, 5, 10]);
     plan.operations = (0..requests).map(|id| draw_request(dice, &plan, keys, id)).collect();
     plan.operations.sort_by_key(|op| (op.at_ms, op.id));

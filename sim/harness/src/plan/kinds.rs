@@ -1,0 +1,427 @@
+//! The table of faults. Each kind that any system can meet is declared here, once.
+//!
+//! [`FaultKind`](super::FaultKind), [`Fault`](crate::Fault) and Starling's own `FaultKind` are
+//! generated from it. A row is a variant with its fields, and these columns:
+//!
+//! | column | what it is |
+//! |---|---|
+//! | `name` | the name in plans and reports: the variant in snake case |
+//! | `words` | what it does, for reports. It sees the fields, and gets the names of nodes |
+//! | `check` | optional: why a plan with these fields is refused. Nodes are checked in any case |
+//! | `usual` | true if any service should bear it |
+//! | `needs` | what a run must have for it: a variant of `draw::Needs` |
+//! | `draw` | draws its fields from a `draw::Draw` |
+//!
+//! New rows go into `Later`. Starling's enum is exhaustive and released, so it has only the rows of
+//! `Released`, and its plans keep the others beside them.
+
+/// Calls the macro `$then` with `$input`, followed by the two parts of the table.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! fault_kinds { ($then:ident! { $($input:tt)* }) => { $then! { $($input)*
+
+enum Released {
+    /// Nothing passes between the named nodes and the others.
+    Partition {
+        /// The named nodes.
+        side: Vec<NodeNo>,
+    } = Row {
+        name: "partition",
+        words: |n| format!("{} cut off from the other nodes", n.are(side)),
+        usual: true,
+        needs: Link,
+        draw: |d| {
+            let size = 1 + d.die.index(d.nodes.len() - 1);
+            FaultKind::Partition { side: d.die.sample(d.nodes, size) }
+        },
+    },
+    /// Nothing passes from some nodes to some others. The way back is open.
+    OneWay {
+        /// The senders.
+        from: Vec<NodeNo>,
+        /// The receivers.
+        to: Vec<NodeNo>,
+    } = Row {
+        name: "one_way",
+        words: |n| format!("nothing passes from {} to {}", n.all(from), n.all(to)),
+        usual: true,
+        needs: Link,
+        draw: |d| {
+            let others = d.others();
+            let size = 1 + d.die.index(others.len());
+            let (one, some) = (vec![d.node], d.die.sample(&others, size));
+            let (from, to) = if d.die.chance(50) { (one, some) } else { (some, one) };
+            FaultKind::OneWay { from, to }
+        },
+    },
+    /// One node is cut off.
+    Isolate {
+        /// The node.
+        node: NodeNo,
+        /// True: it is cut off from clients too.
+        clients: bool,
+    } = Row {
+        name: "isolate",
+        words: |n| match clients {
+            true => format!("{} is cut off from all nodes and clients", n.one(node)),
+            false => format!("{} is cut off from the other nodes", n.one(node)),
+        },
+        usual: true,
+        needs: Link,
+        draw: |d| FaultKind::Isolate { node: d.node, clients: d.die.chance(30) },
+    },
+    /// One zone is cut off from the others.
+    ZoneSplit {
+        /// The zone.
+        zone: u32,
+    } = Row {
+        name: "zone_split",
+        words: |_n| format!("zone {zone} is cut off from the others"),
+        usual: true,
+        needs: Zones,
+        draw: |d| FaultKind::ZoneSplit { zone: d.die.within(1, d.zones.into()) as u32 },
+    },
+    /// Packets take longer, one way.
+    SlowLink {
+        /// The sender.
+        from: NodeNo,
+        /// The receiver.
+        to: NodeNo,
+        /// The least delay that is added. The most is twice as much.
+        extra_ms: u64,
+    } = Row {
+        name: "slow_link",
+        words: |n| {
+            let (from, to) = (n.one(from), n.one(to));
+            format!("packets from {from} to {to} take {extra_ms} ms longer, or twice that")
+        },
+        usual: true,
+        needs: Link,
+        draw: |d| FaultKind::SlowLink {
+            from: d.node,
+            to: d.other,
+            extra_ms: d.die.magnitude(5, 3_000),
+        },
+    },
+    /// Packets are lost, one way.
+    LossyLink {
+        /// The sender.
+        from: NodeNo,
+        /// The receiver.
+        to: NodeNo,
+        /// Packets lost, of a million.
+        loss_ppm: u32,
+    } = Row {
+        name: "lossy_link",
+        words: |n| {
+            let (from, to) = (n.one(from), n.one(to));
+            format!("{} of the packets from {from} to {to} are lost", percent(*loss_ppm))
+        },
+        usual: true,
+        needs: Link,
+        draw: |d| FaultKind::LossyLink {
+            from: d.node,
+            to: d.other,
+            loss_ppm: d.die.magnitude(10_000, 800_000) as u32,
+        },
+    },
+    /// A link is cut and whole by turns, both ways. Each period begins with the cut, which takes
+    /// half of it.
+    FlappingLink {
+        /// One end.
+        from: NodeNo,
+        /// The other.
+        to: NodeNo,
+        /// The length of a cut and the pause after it together; 10 at least.
+        period_ms: u64,
+    } = Row {
+        name: "flapping_link",
+        words: |n| {
+            let (from, to) = (n.one(from), n.one(to));
+            format!("the link of {from} and {to} breaks every {period_ms} ms")
+        },
+        check: check_period(*period_ms),
+        usual: true,
+        needs: Link,
+        draw: |d| FaultKind::FlappingLink {
+            from: d.node,
+            to: d.other,
+            period_ms: d.die.magnitude(100, 8_000),
+        },
+    },
+    /// Datagrams between nodes are lost or doubled. Connections are not affected.
+    LossyDatagrams {
+        /// Datagrams lost, of a million.
+        loss_ppm: u32,
+        /// Datagrams that arrive twice, of a million.
+        duplicate_ppm: u32,
+    } = Row {
+        name: "lossy_datagrams",
+        words: |_n| format!("{} of the datagrams between nodes are lost", percent(*loss_ppm)),
+        usual: true,
+        needs: Link,
+        draw: |d| {
+            // Half of the time so little that no node may be taken for down.
+            let is_little = d.die.chance(50);
+            let loss_ppm = if is_little { 10_000 } else { d.die.magnitude(20_000, 600_000) as u32 };
+            FaultKind::LossyDatagrams { loss_ppm, duplicate_ppm: d.die.within(0, 100_000) as u32 }
+        },
+    },
+    /// One node after the other is asked to stop, stays down for a while, and is started again.
+    RollingRestart {
+        /// The nodes, in the order of their turns.
+        nodes: Vec<NodeNo>,
+        /// How long each is down, and how long it runs before the next is stopped.
+        pause_ms: u64,
+    } = Row {
+        name: "rolling_restart",
+        words: |n| format!("{} restart one after the other", n.all(nodes)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::RollingRestart {
+            nodes: d.nodes.to_vec(),
+            pause_ms: d.die.magnitude(100, 2_000),
+        },
+    },
+    /// All processes are killed at once, and start one after the other.
+    FullRestart {
+        /// The nodes, in the order in which they start.
+        order: Vec<NodeNo>,
+        /// The pause before each start.
+        pause_ms: u64,
+    } = Row {
+        name: "full_restart",
+        words: |n| format!("all nodes are killed at once; {} start in this order", n.all(order)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::FullRestart {
+            order: shuffled(d.die, d.nodes),
+            pause_ms: d.die.magnitude(10, 3_000),
+        },
+    },
+    /// One process is killed and stays down for 10 s or more.
+    Away {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "away",
+        words: |n| format!("{} is killed, and stays away for long", n.one(node)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::Away { node: d.node },
+    },
+    /// Fewer than half of the processes are killed at once, and stay down for 10 s or more.
+    CrashMinority {
+        /// The nodes.
+        nodes: Vec<NodeNo>,
+    } = Row {
+        name: "crash_minority",
+        words: |n| format!("{} killed", n.are(nodes)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::CrashMinority { nodes: d.some(d.nodes.len().div_ceil(2) - 1) },
+    },
+    /// Several processes stand still at the same time.
+    PauseMany {
+        /// The nodes.
+        nodes: Vec<NodeNo>,
+    } = Row {
+        name: "pause_many",
+        words: |n| format!("{} paused", n.are(nodes)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::PauseMany { nodes: d.some(d.nodes.len()) },
+    },
+    /// The process is killed, and starts again when the fault ends. What it wrote to files is
+    /// there, synced or not.
+    Crash {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "crash",
+        words: |n| format!("{} is killed", n.one(node)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::Crash { node: d.node },
+    },
+    /// The machines lose their power, and have it back when the fault ends. Of what was not synced,
+    /// a part survives.
+    PowerLoss {
+        /// The nodes.
+        nodes: Vec<NodeNo>,
+    } = Row {
+        name: "power_loss",
+        words: |n| match nodes.as_slice() {
+            [node] => format!("{} loses its power", n.one(node)),
+            nodes => format!("{} lose their power", n.all(nodes)),
+        },
+        usual: true,
+        needs: Node,
+        draw: |d| {
+            let some = 1 + d.die.clone().index(d.nodes.len());
+            let size = d.die.weighted(&[(5, 1), (2, some), (3, d.nodes.len())]);
+            let nodes = if size == 1 { vec![d.node] } else { d.die.sample(d.nodes, size) };
+            FaultKind::PowerLoss { nodes }
+        },
+    },
+    /// The process stands still; its machine still acknowledges packets.
+    Pause {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "pause",
+        words: |n| format!("{} is paused", n.one(node)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::Pause { node: d.node },
+    },
+    /// The process stands still for 13 s or more.
+    LongPause {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "long_pause",
+        words: |n| format!("{} is paused for a long time", n.one(node)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::LongPause { node: d.node },
+    },
+    /// The clock runs too fast or too slow.
+    ClockDrift {
+        /// The node.
+        node: NodeNo,
+        /// The error, in millionths.
+        ppm: i64,
+    } = Row {
+        name: "clock_drift",
+        words: |n| {
+            let how = if *ppm < 0 { "slow" } else { "fast" };
+            let error = percent(ppm.unsigned_abs() as u32);
+            format!("the clock of {} runs {error} too {how}", n.one(node))
+        },
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::ClockDrift { node: d.node, ppm: signed(d.die, 100, 100_000) },
+    },
+    /// The wall clock jumps, and jumps back when the fault ends.
+    ClockStep {
+        /// The node.
+        node: NodeNo,
+        /// The size of the jump.
+        ms: i64,
+    } = Row {
+        name: "clock_step",
+        words: |n| format!("the clock of {} jumps by {ms} ms", n.one(node)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::ClockStep { node: d.node, ms: signed(d.die, 10, 100_000_000) },
+    },
+    /// The disk is slower.
+    SlowDisk {
+        /// The node.
+        node: NodeNo,
+        /// How many times slower.
+        factor: u32,
+    } = Row {
+        name: "slow_disk",
+        words: |n| format!("the disk of {} is {factor} times slower", n.one(node)),
+        usual: true,
+        needs: Node,
+        draw: |d| FaultKind::SlowDisk { node: d.node, factor: d.die.magnitude(2, 1_000) as u32 },
+    },
+    /// All wall clocks jump forward by hours and stay so, as if every machine had slept.
+    HoursPass {
+        /// The hours.
+        hours: u32,
+    } = Row {
+        name: "hours_pass",
+        words: |_n| format!("all clocks jump {hours} hours ahead"),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::HoursPass { hours: d.die.pick(&[1, 4, 30, 100]) },
+    },
+    /// The next fsyncs fail, and what they should have made durable is lost.
+    FailingFsync {
+        /// The node.
+        node: NodeNo,
+        /// The number of fsyncs.
+        count: u32,
+    } = Row {
+        name: "failing_fsync",
+        words: |n| format!("{count} syncs of the disk of {} fail", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::FailingFsync { node: d.node, count: d.die.magnitude(1, 10) as u32 },
+    },
+    /// The disk fills up.
+    DiskFull {
+        /// The node.
+        node: NodeNo,
+        /// The bytes that still fit.
+        room_bytes: u64,
+    } = Row {
+        name: "disk_full",
+        words: |n| format!("the disk of {} is full after {room_bytes} more bytes", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::DiskFull { node: d.node, room_bytes: d.die.magnitude(1, 64 << 10) },
+    },
+    /// The next reads of the disk fail.
+    FailingReads {
+        /// The node.
+        node: NodeNo,
+        /// The number of reads.
+        count: u32,
+    } = Row {
+        name: "failing_reads",
+        words: |n| format!("{count} reads of the disk of {} fail", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::FailingReads { node: d.node, count: d.die.magnitude(1, 10) as u32 },
+    },
+    /// The next writes to the disk fail, some after a part of their bytes.
+    FailingWrites {
+        /// The node.
+        node: NodeNo,
+        /// The number of writes.
+        count: u32,
+    } = Row {
+        name: "failing_writes",
+        words: |n| format!("{count} writes to the disk of {} fail", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::FailingWrites { node: d.node, count: d.die.magnitude(1, 10) as u32 },
+    },
+    /// The disk is copied when the fault begins. In the last third of the fault the process is
+    /// down, and it comes back with that copy as its disk.
+    RolledBackDisk {
+        /// The node.
+        node: NodeNo,
+        /// True: the node is restarted after the first third, so the copy is from an earlier
+        /// process.
+        restarted: bool,
+    } = Row {
+        name: "rolled_back_disk",
+        words: |n| format!("{} comes back with an older copy of its disk", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::RolledBackDisk { node: d.node, restarted: d.die.chance(70) },
+    },
+    /// The process is killed and its disk emptied. It starts again, under the same name, when the
+    /// fault ends.
+    WipedDisk {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "wiped_disk",
+        words: |n| format!("{} is killed, and its disk is emptied", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::WipedDisk { node: d.node },
+    },
+}
+
+enum Later {
+}
+
+} } }
