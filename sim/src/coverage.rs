@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 use std::sync::LazyLock;
 
 use crate::events;
-use crate::report::Report;
+use crate::report::{Measured, Report};
 
 /// How close two events are that meet.
 pub const WITHIN_NS: u64 = 100_000_000;
@@ -65,6 +65,11 @@ pub struct Coverage {
 impl Coverage {
     /// Adds a run that noted its pairs.
     pub fn add(&mut self, report: &Report) {
+        self.add_run(&report.clone().into());
+    }
+
+    /// The same with the report of the harness.
+    pub(crate) fn add_run(&mut self, report: &starling_harness::report::Report) {
         self.runs += 1;
         let count = |name: &str| report.events.get(name).copied().unwrap_or(0);
         let counts = EVENTS.iter().zip(0..).map(|(name, place)| (place, count(name)));
@@ -78,7 +83,7 @@ impl Coverage {
                 *self.expected.entry((*first, *second)).or_default() += expected;
             }
         }
-        self.met.extend(&report.met);
+        self.met.extend(Measured::of(report).met);
     }
 
     /// The pairs that never met, with how often they were expected to, in thousandths. The most

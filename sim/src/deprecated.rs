@@ -1,4 +1,4 @@
-//! Deprecated names of release 4ed1480. `node/docs/upgrading.md` describes them.
+//! Deprecated names of earlier releases. `node/docs/upgrading.md` describes them.
 //!
 //! The module `x` re-exports the contents of `in_x`.
 #![doc(hidden)]
@@ -72,6 +72,15 @@ pub(super) mod in_run {
     #[deprecated = "use `measure::staleness`"]
     pub mod staleness {
         pub use crate::measure::staleness::{Measured, PAUSES_US, ROWS, Row, Staleness, run};
+    }
+}
+
+#[doc(hidden)]
+impl crate::oracle::Violation {
+    /// True if the main check of its invariant is about liveness. Its own check may not be.
+    #[deprecated = "an invariant has checks of both kinds: use `Record::lead` and the verdict"]
+    pub const fn is_about_liveness(&self) -> bool {
+        matches!(self.point, 3 | 7 | 8 | 10)
     }
 }
 

@@ -1,4 +1,6 @@
 //! The result of one run of Starling: the report of the harness, with the figures in fields.
+//!
+//! Only released functions and types have this [`Report`]. All other code has that of the harness.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +85,7 @@ pub(crate) struct Measured {
     pub(crate) detector: Quality,
     pub(crate) converged_ms: Option<u64>,
     pub(crate) period_ms: u64,
-    met: BTreeSet<(u16, u16)>,
+    pub(crate) met: BTreeSet<(u16, u16)>,
 }
 
 impl Measured {

@@ -4,7 +4,7 @@ use starling_harness::cli::WRONG_BUILD;
 use starling_harness::page::Story;
 use starling_harness::report::{Report, Verdict};
 use starling_harness::subject::{Catalog, Keeping, Subject};
-use starling_harness::sweep::{Checks, Figures, guarded_with};
+use starling_harness::sweep::{Checks, Figures};
 
 use crate::page::{self, Record};
 use crate::plan::{self, Action, FaultKind, PlanError, SMALLEST, Scenario};
@@ -78,16 +78,10 @@ impl Subject for Store {
     fn story(&self, plan: &Scenario) -> Story {
         let (report, record) = match refusal(plan, Workload::Store) {
             Some(refusal) => (refusal, None),
-            None => guarded_with(|| {
-                let record = self.record(plan);
-                (record.report.clone().into(), record)
-            }),
+            None => self.record(plan),
         };
-        let record = match record {
-            Some(record) => Record { report: report.into(), ..record },
-            None => Record::broken(report.into()),
-        };
-        page::story(plan, &record)
+        let record = record.unwrap_or_else(|| Record::broken(report.clone().into()));
+        page::story(plan, report, &record)
     }
 
     fn adjust(&self, plan: &mut Scenario, flags: &Flags) {
@@ -156,18 +150,22 @@ impl Store {
             Keeping::TraceAndLogs => run::Keeping::TraceAndLogs,
         };
         let ended = run::run_version(plan, keeping, self.before.as_ref());
-        (ended.report.into(), ended.lines)
+        (ended.report, ended.lines)
     }
 
-    fn record(&self, plan: &Scenario) -> Record {
-        run::run_version(plan, run::Keeping::Trace, self.before.as_ref()).record()
+    fn record(&self, plan: &Scenario) -> (Report, Option<Record>) {
+        let (report, remains) = starling_harness::sweep::guarded_with(|| {
+            let finished = run::run_version(plan, run::Keeping::Trace, self.before.as_ref());
+            (finished.report, finished.remains)
+        });
+        (report.clone(), remains.map(|remains| remains.record(report.into())))
     }
 }
 
 /// Runs `seed`. The report says which events met.
 #[cfg(madsim)]
 pub(crate) fn noting_pairs(seed: u64) -> Report {
-    run::run_scenario(&Scenario::draw(seed), run::Keeping::Pairs).report.into()
+    run::run_version(&Scenario::draw(seed), run::Keeping::Pairs, None).report
 }
 
 /// There is no simulated world in this build, so every plan is refused.
@@ -181,7 +179,7 @@ impl Store {
         unreachable!("{WRONG_BUILD}")
     }
 
-    fn record(&self, _plan: &Scenario) -> Record {
+    fn record(&self, _plan: &Scenario) -> (Report, Option<Record>) {
         unreachable!("{WRONG_BUILD}")
     }
 }

@@ -159,13 +159,6 @@ pub struct Violation {
     pub story: Vec<String>,
 }
 
-impl Violation {
-    /// True for the promises that say that something happens, not that something never does.
-    pub const fn is_about_liveness(&self) -> bool {
-        matches!(self.point, 3 | 7 | 8 | 10)
-    }
-}
-
 /// The most violations of one point that are reported: one bug breaks the same promise many times.
 pub const VIOLATIONS_PER_POINT_MAX: usize = 20;
 

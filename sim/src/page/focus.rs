@@ -42,13 +42,7 @@ pub(super) struct Focus {
 impl Focus {
     pub(super) fn new(names: &Names<'_>) -> Self {
         let record = names.record;
-        let lead = record.lead();
-        // What did not happen in time comes before what it may have caused.
-        let complaint = record
-            .complaints
-            .first()
-            .filter(|_| lead.is_none_or(|found| found.is_about_liveness()));
-        let mut focus = match (complaint, lead) {
+        let mut focus = match (record.leading_complaint(), record.lead()) {
             (Some(complaint), _) => Self::of_text(names, complaint),
             (None, Some(violation)) => Self::of_violation(names, violation),
             (None, None) if record.report.verdict == Verdict::Ok => {
@@ -101,25 +95,26 @@ impl Focus {
             sentence = format!("Key {}: {initial}{}", names.key(key), letters.as_str());
         }
         let ops: BTreeSet<OpId> = violation.ops.iter().copied().collect();
+        let check = names.record.check_of(violation);
         let mut focus = Self {
             point: Some((violation.point, promise(violation.point))),
             key: violation.key.or_else(|| named(names, &violation.explanation)),
             ops,
-            is_lost: matches!(violation.point, 1 | 11),
+            is_lost: matches!(check, "lost-write" | "durability"),
             ..Self::default()
         };
         if let Some(short) = short(names, violation) {
             sentence = short;
             details = vec![violation.explanation.clone()];
         }
-        if violation.point == 3 {
+        if check == "convergence" {
             // The bytes of the copies say little. What they hold says more.
             if let Some(ends) = ends(names, violation.key) {
                 let key = violation.key.map_or("?", |key| names.key(key));
                 sentence = format!("The home replicas of key {key} never became equal.");
                 details = vec![ends];
             }
-        } else if violation.point == 4 {
+        } else if check == "resurrection" {
             let both = sent(names, violation, 2);
             focus.replacing = both.get(1).cloned().unwrap_or_default();
             focus.dots = both.into_iter().flatten().collect();
@@ -172,9 +167,11 @@ fn short(names: &Names<'_>, violation: &Violation) -> Option<String> {
         }
     };
     let key = names.key(violation.key?);
-    match violation.point {
-        1 | 11 => Some(format!("The acked {} of key {key} was lost.", write(0)?)),
-        4 => {
+    match names.record.check_of(violation) {
+        "lost-write" | "durability" => {
+            Some(format!("The acked {} of key {key} was lost.", write(0)?))
+        }
+        "resurrection" => {
             let (dead, killer) = (write(1)?, write(2)?);
             Some(format!("In key {key}, the {dead} came back after the {killer} had replaced it."))
         }

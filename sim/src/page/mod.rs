@@ -23,9 +23,10 @@ use serde_json::{Value, json};
 use starling::http::page::with_film;
 pub use starling_harness::page::{Event, PAGE_BYTES_MAX};
 use starling_harness::page::{Page, Request, Story, Told, step};
+use starling_harness::report::Report;
 
 use crate::events;
-use crate::oracle::{self, answer, request};
+use crate::oracle::{answer, request};
 use crate::plan::{Plan, Scenario};
 
 pub use needed::fault as fault_in_words;
@@ -72,7 +73,7 @@ pub struct Explanation<'a> {
 impl<'a> Explanation<'a> {
     /// Finds out what went wrong in `case`.
     pub fn new(case: Case<'a>) -> Self {
-        Self { story: story(case.plan, case.record), case }
+        Self { story: released_story(case.plan, case.record), case }
     }
 
     /// The verdict in one sentence.
@@ -83,7 +84,8 @@ impl<'a> Explanation<'a> {
     /// The page, of at most [`PAGE_BYTES_MAX`]. `passing` is the nearest run that passed, if one
     /// was found.
     pub fn page(&self, passing: Option<&Passing>) -> String {
-        let passing = passing.map(|run| (&*run.without, story(self.case.plan, &run.record)));
+        let passing =
+            passing.map(|run| (&*run.without, released_story(self.case.plan, &run.record)));
         self.whole().html(passing.as_ref().map(|(without, story)| (*without, story)))
     }
 
@@ -97,12 +99,16 @@ impl<'a> Explanation<'a> {
     }
 }
 
-/// The run of `plan` that left `record`, in words.
-pub(crate) fn story(plan: &Plan, record: &Record) -> Story {
+fn released_story(plan: &Plan, record: &Record) -> Story {
+    story(&plan.clone().into(), record.report.clone().into(), record)
+}
+
+/// The run of `plan` that left `report` and `record`, in words.
+pub(crate) fn story(plan: &Scenario, report: Report, record: &Record) -> Story {
     let names = &Names::new(plan, record);
     let focus = &Focus::new(names);
     let events = record.events.iter().map(|event| told(names, event)).collect();
-    let mut story = Story::new(&Scenario::from(plan.clone()), record.report.clone().into(), events);
+    let mut story = Story::new(plan, report, events);
     let history = &record.evidence.history;
     (story.sentence, story.details) = (focus.sentence.clone(), focus.details.clone());
     if focus.key.and_then(|key| history.keys.get(key.0 as usize)).is_some_and(|key| key.last_write)
@@ -115,8 +121,7 @@ pub(crate) fn story(plan: &Plan, record: &Record) -> Story {
     story.proof = record.lead().map(|lead| lead.story.clone()).unwrap_or_default();
     let lead = record.lead().map(|lead| &lead.explanation);
     let others = record.violations.iter().filter(|found| Some(&found.explanation) != lead);
-    let others =
-        others.map(|found| format!("[{}] {}", oracle::name(found.point), found.explanation));
+    let others = others.map(|found| format!("[{}] {}", record.check_of(found), found.explanation));
     story.findings = record.complaints.iter().cloned().chain(others).collect();
     story.requests = needed::requests(names, focus.key);
     story.settings = needed::settings(plan);

@@ -7,7 +7,7 @@ use starling_harness::page::Event;
 
 use crate::history::{Evidence, ValueId};
 use crate::machine::{ClientNo, NodeNo};
-use crate::oracle::Violation;
+use crate::oracle::{self, Violation};
 use crate::report::{Report, Verdict};
 
 /// A finished run.
@@ -68,8 +68,35 @@ impl Record {
     /// The violation that explains the run best. A run with wrong data is explained by wrong data,
     /// even if something was late too.
     pub fn lead(&self) -> Option<&Violation> {
+        let named = self.violations.iter().filter_map(|one| Some((self.paragraph(one)?.0, one)));
+        if let Some((_, first)) = named.min_by_key(|(place, _)| *place) {
+            return Some(first);
+        }
+        // A program has built this record, and its report does not tell the checks.
         let is_late = self.report.verdict == Verdict::Liveness;
+        #[expect(deprecated, reason = "the invariant is all that is known")]
         let alike = self.violations.iter().find(|found| found.is_about_liveness() == is_late);
         alike.or(self.violations.first())
+    }
+
+    /// The complaint that explains the run better than any violation.
+    pub(super) fn leading_complaint(&self) -> Option<&String> {
+        let first = self.complaints.iter().find(|one| self.report.explanation.starts_with(*one));
+        first.or(self.complaints.first().filter(|_| self.violations.is_empty()))
+    }
+
+    /// The check that found `violation`: `invariant`, or `invariant/check`.
+    pub(super) fn check_of(&self, violation: &Violation) -> &str {
+        self.paragraph(violation).map_or(oracle::name(violation.point), |(_, check)| check)
+    }
+
+    /// The place of `violation` among the findings of the report, which ranks them, and its check.
+    /// A [`Violation`] is released, so it cannot get a field for that.
+    fn paragraph(&self, violation: &Violation) -> Option<(usize, &str)> {
+        self.report.explanation.split("\n\n").enumerate().find_map(|(place, paragraph)| {
+            let (check, text) = paragraph.strip_prefix('[')?.split_once("] ")?;
+            let is_it = text.lines().next() == violation.explanation.lines().next();
+            is_it.then_some((place, check))
+        })
     }
 }

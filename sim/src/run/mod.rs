@@ -32,6 +32,7 @@ mod encryption;
 mod extras;
 mod faults;
 mod film;
+mod findings;
 mod founding;
 mod heal;
 mod many;
@@ -55,11 +56,12 @@ mod stops;
 mod tests;
 mod workload;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use serde_json::Value;
 use starling::config::{Access, Member};
+use starling_harness::report::{Outcomes, Report, Verdict};
 pub(crate) use starling_harness::run::WALL_START_MS;
 use starling_harness::subject;
 use starling_world::trace::{Event, Trace};
@@ -70,12 +72,13 @@ use crate::history::{Disturbance, Effect, Evidence, Kind, Outcome, ValueId};
 use crate::machine::NodeNo;
 use crate::measure::quality::Quality;
 use crate::observed::Observed;
-use crate::oracle::{self, Counted, Ledger, Violation};
+use crate::oracle::{self, Violation};
 use crate::page::Record;
 use crate::plan::{FaultKind, Plan, Scenario};
-use crate::report::{Outcomes, Report, Verdict};
+use crate::report::Measured;
 
 use claims::Claims;
+use findings::Findings;
 pub use mixed::Boot;
 use mixed::Mixed;
 use node::Starling;
@@ -124,12 +127,12 @@ pub fn run_scenario(plan: &Scenario, keeping: Keeping) -> Ended {
 
 /// Runs `plan` with nodes of today's version and of the one that `before` boots.
 pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
-    run_version(&plan.clone().into(), keeping, Some(before)).or_panic()
+    run_version(&plan.clone().into(), keeping, Some(before)).into_ended()
 }
 
 /// Runs `plan` with today's nodes, and with earlier ones if `before` boots them. A panic ends the
 /// run with the verdict `crash`.
-pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boot>) -> Ended {
+pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boot>) -> Finished {
     let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling)) };
     let mut plan = Scenario::from(plan.plan.clone());
     // A restart may be a downgrade, and c791a8d cannot read renewals.
@@ -141,42 +144,64 @@ pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boo
 
 /// Runs `plan` with `nodes` that answer as Starling's do.
 fn run_nodes(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
-    execute(plan, keeping, nodes).or_panic()
+    execute(plan, keeping, nodes).into_ended()
 }
 
 /// A run that is over and was judged.
 #[derive(Debug)]
 pub struct Ended {
     /// The result.
-    pub report: Report,
+    pub report: crate::report::Report,
     /// The lines that were kept for people.
     pub lines: Vec<String>,
-    driven: Driven,
-    violations: Vec<Violation>,
-    trace: Trace,
-    panic: Mutex<Option<Box<dyn std::any::Any + Send>>>,
+    remains: Remains,
 }
 
 impl Ended {
     /// All that is known of the run.
     pub fn record(self) -> Record {
-        let Self { report, driven, violations, trace, .. } = self;
+        self.remains.record(self.report)
+    }
+}
+
+/// An [`Ended`] with the report of the harness, which is the one that this crate works with.
+pub(crate) struct Finished {
+    pub(crate) report: Report,
+    pub(crate) lines: Vec<String>,
+    pub(crate) remains: Remains,
+    panic: Option<Box<dyn std::any::Any + Send>>,
+}
+
+impl Finished {
+    /// Passes on the panic that ended the run, if one did.
+    fn into_ended(self) -> Ended {
+        let Self { report, lines, remains, panic } = self;
+        let ended = Ended { report: report.into(), lines, remains };
+        panic.map_or(ended, |panic| std::panic::resume_unwind(panic))
+    }
+}
+
+/// What a run leaves for its page.
+#[derive(Debug)]
+pub(crate) struct Remains {
+    driven: Driven,
+    violations: Vec<Violation>,
+    trace: Trace,
+}
+
+impl Remains {
+    pub(crate) fn record(self, report: crate::report::Report) -> Record {
+        let Self { driven, violations, trace } = self;
         Record {
             report,
             events: starling_harness::run::events(&trace).collect(),
             evidence: driven.evidence.evidence,
             violations,
-            complaints: [driven.stuck, driven.wrong].concat(),
+            complaints: [driven.wrong, driven.stuck].concat(),
             asked: Vec::new(),
             values: driven.values,
             film: driven.film,
         }
-    }
-
-    /// Passes on the panic that ended the run, if one did.
-    fn or_panic(self) -> Self {
-        let panic = lock(&self.panic).take();
-        panic.map_or(self, |panic| std::panic::resume_unwind(panic))
     }
 }
 
@@ -190,7 +215,7 @@ static KINDS_FOR_PAIRS: LazyLock<Vec<&'static str>> =
     LazyLock::new(|| [&KINDS[..], &coverage::EVENTS].concat());
 
 /// Runs `plan` in a world of its own, and judges it.
-fn execute(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
+fn execute(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Finished {
     let kept = match keeping {
         Keeping::Nothing => (subject::Keeping::Nothing, &KINDS[..]),
         Keeping::Mutants => (subject::Keeping::Mutants, &KINDS[..]),
@@ -213,44 +238,22 @@ fn execute(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
     };
     driven.stuck = run.stuck;
     driven.evidence.evidence.disturbances.splice(..0, run.disturbances);
-    let (mut report, mut violations) = (run.report.clone().into(), Vec::new());
+    let (mut report, mut violations, mut measured) = (run.report, Vec::new(), Measured::default());
     if panic.is_none() {
         take_claims(plan, &mut driven, &run.trace);
         observe::read(plan, &run.trace, &mut driven.evidence);
-        (report, violations) = report_of(plan, &driven, run.report);
+        violations = judge(&driven, &mut report);
+        report.requests = requests(&driven.evidence);
+        measured.detector = Quality::measure(&driven.evidence);
+        (measured.converged_ms, measured.period_ms) =
+            (driven.converged_ms, budget::period_ms(plan));
     }
     if keeping == Keeping::Pairs {
         let event = |event: &Event| (event.at_ns, event.process.machine.number(), event.kind);
-        report.met = coverage::met(run.trace.events().map(event));
+        measured.met = coverage::met(run.trace.events().map(event));
     }
-    Ended { report, lines, driven, violations, trace: run.trace, panic: Mutex::new(panic) }
-}
-
-/// Adds the oracle's findings and the figures to the report of the driver.
-fn report_of(
-    plan: &Plan,
-    driven: &Driven,
-    mut report: starling_harness::report::Report,
-) -> (Report, Vec<Violation>) {
-    let Judged { verdict, explanation, ledger, counted } = judge(driven);
-    for ((check, exemption), cases) in &ledger.cases {
-        report.count(&check.label(), *exemption, *cases);
-    }
-    report.events.insert("false_sibling".to_owned(), counted.false_siblings);
-    report.events.insert("timed_answer".to_owned(), counted.timed_answers);
-    let violations: Vec<Violation> = ledger.violations.into_iter().map(|(_, one)| one).collect();
-    let points: BTreeSet<u8> = violations.iter().map(|violation| violation.point).collect();
-    let report = Report {
-        verdict,
-        explanation,
-        points: points.into_iter().collect(),
-        requests: requests(&driven.evidence),
-        detector: Quality::measure(&driven.evidence),
-        converged_ms: driven.converged_ms,
-        period_ms: budget::period_ms(plan),
-        ..report.into()
-    };
-    (report, violations)
+    report.figures = serde_json::json!(measured);
+    Finished { report, lines, remains: Remains { driven, violations, trace: run.trace }, panic }
 }
 
 /// The numbers of a client's event in words.
@@ -317,40 +320,23 @@ struct Driven {
     converged_ms: Option<u64>,
 }
 
-/// What is wrong with a run.
-struct Judged {
-    verdict: Verdict,
-    /// The reasons, one paragraph for each.
-    explanation: String,
-    ledger: Ledger,
-    counted: Counted,
-}
-
-fn judge(driven: &Driven) -> Judged {
+/// Adds the oracle's verdict and counts to `report`. Returns the violations.
+fn judge(driven: &Driven, report: &mut Report) -> Vec<Violation> {
     let (ledger, counted) = match oracle::judge_observed(&driven.evidence) {
         Ok(judged) => judged,
         Err(malformed) => {
-            let (ledger, counted) = (Ledger::default(), Counted::default());
-            let explanation = malformed.to_string();
-            return Judged { verdict: Verdict::Harness, explanation, ledger, counted };
+            (report.verdict, report.explanation) = (Verdict::Harness, malformed.to_string());
+            return Vec::new();
         }
     };
-    let violations = &ledger.violations;
-    let unsafe_ones = violations.iter().any(|(check, _)| !check.is_liveness);
-    let verdict = if unsafe_ones || !driven.wrong.is_empty() {
-        Verdict::Safety
-    } else if violations.is_empty() && driven.stuck.is_empty() {
-        Verdict::Ok
-    } else {
-        Verdict::Liveness
-    };
-    let mut paragraphs = [&driven.stuck[..], &driven.wrong].concat();
-    for (check, violation) in violations {
-        let story = violation.story.iter().map(|line| format!("    {line}"));
-        let head = format!("[{}] {}", check.label(), violation.explanation);
-        paragraphs.push(std::iter::once(head).chain(story).collect::<Vec<_>>().join("\n"));
+    for ((check, exemption), cases) in &ledger.cases {
+        report.count(&check.label(), *exemption, *cases);
     }
-    Judged { verdict, explanation: paragraphs.join("\n\n"), ledger, counted }
+    report.events.insert("false_sibling".to_owned(), counted.false_siblings);
+    report.events.insert("timed_answer".to_owned(), counted.timed_answers);
+    Findings { violations: &ledger.violations, wrong: &driven.wrong, stuck: &driven.stuck }
+        .write_to(report);
+    ledger.violations.into_iter().map(|(_, violation)| violation).collect()
 }
 
 fn requests(evidence: &Evidence) -> BTreeMap<String, Outcomes> {

@@ -1,0 +1,90 @@
+//! Turns what went wrong in a run into its verdict and explanation.
+//!
+//! This is the one place that ranks findings. Pages and shrinking go by the first paragraph.
+
+use starling_harness::report::{Report, Verdict};
+
+use crate::oracle::{self, Check, Violation};
+
+/// All that went wrong in a run.
+pub(super) struct Findings<'a> {
+    /// What the oracle found, each with its check.
+    pub(super) violations: &'a [(Check, Violation)],
+    /// Sentences about what an operator found wrong.
+    pub(super) wrong: &'a [String],
+    /// Sentences about what did not happen in time.
+    pub(super) stuck: &'a [String],
+}
+
+impl Findings<'_> {
+    /// Sets the verdict, the violated invariants and the explanation. What is wrong comes before
+    /// what is late, and what got stuck before the late things that it may have caused.
+    pub(super) fn write_to(&self, report: &mut Report) {
+        let found = |is_liveness: bool| {
+            let alike = self.violations.iter().filter(|one| one.0.is_liveness == is_liveness);
+            alike.map(paragraph).collect::<Vec<_>>()
+        };
+        let wrong = [&found(false)[..], self.wrong].concat();
+        let late = [self.stuck, &found(true)[..]].concat();
+        report.verdict = match (wrong.is_empty(), late.is_empty()) {
+            (false, _) => Verdict::Safety,
+            (true, false) => Verdict::Liveness,
+            (true, true) => Verdict::Ok,
+        };
+        report.explanation = [wrong, late].concat().join("\n\n");
+        let points = self.violations.iter().map(|(_, violation)| violation.point);
+        report.violated = points.map(|point| (point, oracle::name(point).to_owned())).collect();
+    }
+}
+
+fn paragraph((check, violation): &(Check, Violation)) -> String {
+    let story: String = violation.story.iter().map(|line| format!("\n    {line}")).collect();
+    format!("[{}] {}{story}", check.label(), violation.explanation)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::page::{Case, Explanation, Record};
+
+    const HINTS_LEFT: Check = Check::liveness(9, "hints-drained");
+    const UNEQUAL: Check = Check::liveness(3, "convergence");
+    const TWO_HOLDERS: Check = Check::safety(10, "one-holder");
+    const WRONG_STATUS: Check = Check::safety(7, "refusal-status");
+    const LATE_SYNC: Check = Check::liveness(11, "sync-interval");
+
+    /// The verdict, and what both the explanation and the page lead with. Each violation is
+    /// explained by the name of its check.
+    fn lead(checks: &[Check], wrong: &[String], stuck: &[String]) -> (Verdict, String) {
+        let violation = |check: &Check| {
+            let (point, explanation) = (check.point, check.name.to_owned());
+            (*check, Violation { point, key: None, ops: vec![], explanation, story: vec![] })
+        };
+        let violations: Vec<_> = checks.iter().map(violation).collect();
+        let mut report = Report::broken(Verdict::Ok, String::new());
+        Findings { violations: &violations, wrong, stuck }.write_to(&mut report);
+        let first = report.explanation.lines().next().unwrap().rsplit(' ').next().unwrap();
+        let record = Record {
+            violations: violations.into_iter().map(|(_, violation)| violation).collect(),
+            complaints: [stuck, wrong].concat(),
+            ..Record::broken(report.clone().into())
+        };
+        let plan = &crate::plan::draw(1);
+        let page =
+            Explanation::new(Case { plan, record: &record, is_minimal: false, commands: vec![] });
+        assert!(page.sentence().to_lowercase().contains(first), "{first}: {}", page.sentence());
+        (report.verdict, first.to_owned())
+    }
+
+    #[test]
+    fn the_lead_follows_the_check_and_not_the_number_of_its_invariant() {
+        let (wrong, stuck) = (&["wrong".to_owned()], &["stuck".to_owned()]);
+        let safety = |first: &str| (Verdict::Safety, first.to_owned());
+        let liveness = |first: &str| (Verdict::Liveness, first.to_owned());
+        assert_eq!(lead(&[HINTS_LEFT, TWO_HOLDERS], &[], &[]), safety("one-holder"));
+        assert_eq!(lead(&[UNEQUAL, WRONG_STATUS], &[], stuck), safety("refusal-status"));
+        assert_eq!(lead(&[LATE_SYNC], wrong, stuck), safety("wrong"));
+        assert_eq!(lead(&[HINTS_LEFT], &[], stuck), liveness("stuck"));
+        assert_eq!(lead(&[UNEQUAL, HINTS_LEFT], &[], &[]), liveness("convergence"));
+    }
+}
