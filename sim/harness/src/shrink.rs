@@ -3,7 +3,7 @@
 //! A plan is JSON, and what is left out of it has its default. So a part of a plan is a place in
 //! that text. Whether the rest is still a plan is what [`Subject::read`] says.
 //!
-//! This works because every draw of a run has a stream of its own. What is left behaves as before.
+//! This works because a run is the same up to the first fault or operation that was removed.
 
 mod focus;
 

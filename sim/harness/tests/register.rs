@@ -7,6 +7,9 @@
 #[path = "../../../tests/releases/8b81fa9f/harness.rs"]
 mod release_8b81fa9f;
 
+#[path = "register/later_changes.rs"]
+mod later_changes;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;

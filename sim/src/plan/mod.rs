@@ -20,6 +20,7 @@ pub use crate::machine::{ClientNo, Machine, NodeNo};
 
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 pub(crate) mod access;
+mod batches;
 mod common;
 mod draw;
 pub(crate) mod extras;
@@ -253,7 +254,7 @@ pub struct ClientPlan {
     pub retry_elsewhere: bool,
     /// How long it waits for an answer before it gives up.
     pub patience_ms: u64,
-    /// The most operations in a batch: reads and writes that are due within a second. `None`: it
+    /// The most operations in a batch: reads and writes that are due at the same time. `None`: it
     /// sends no batches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_max: Option<u32>,

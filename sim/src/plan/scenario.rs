@@ -33,6 +33,7 @@ impl Scenario {
         let mut plan = super::draw(seed);
         super::draw::races::aim(&mut plan);
         let extras = Extras::draw(&mut plan);
+        plan.form_batches();
         Self { extras, ..plan.into() }
     }
 

@@ -128,6 +128,21 @@ fn a_plan_survives_its_own_text() {
 }
 
 #[test]
+fn neighbouring_operations_of_a_client_form_batches() {
+    let mut plan = draw(1);
+    (plan.clients[0].batch_max, plan.clients[0].pipeline_max) = (Some(3), None);
+    let first = Operation { client: ClientNo(1), after_ms: None, ..plan.operations[0].clone() };
+    let at = |at_ms| {
+        let action = if at_ms == 2_100 { Action::ListBucket { limit: 1 } } else { Action::Get };
+        Operation { at_ms, action, ..first.clone() }
+    };
+    plan.operations = [0, 100, 200, 300, 1_300, 2_000, 2_100, 2_200].map(at).into();
+    plan.form_batches();
+    let times: Vec<u64> = plan.operations.iter().map(|operation| operation.at_ms).collect();
+    assert_eq!(times, [0, 0, 0, 300, 300, 2_000, 2_100, 2_200]);
+}
+
+#[test]
 fn draws_do_not_depend_on_each_other() {
     // The faults and operations of a seed are each drawn from a stream of their own, so drawing
     // them again alone gives the same.

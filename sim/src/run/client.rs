@@ -23,9 +23,7 @@ use super::budget;
 use super::cluster::Cluster;
 use super::encryption::{Caller, client};
 use super::recorder::{Begin, Recorder};
-
-/// Operations that are due within this time go in one batch.
-const BATCH_MS: u64 = 1_000;
+use super::used_keys::UsedKeys;
 
 /// The number of writes without a context, by one client to one key, that count as a pile.
 const PILE: u32 = 10;
@@ -34,8 +32,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// What a client remembers.
 pub(super) struct Session {
-    /// The keys of the plan, in order.
-    pub(super) keys: Arc<[String]>,
+    pub(super) keys: Arc<UsedKeys>,
     pub(super) plan: Arc<Scenario>,
     pub(super) recorder: Arc<Recorder>,
     client: ClientNo,
@@ -155,7 +152,7 @@ impl Session {
     ) -> Self {
         let client_plan = plan.clients.get(client.index()).copied();
         Self {
-            keys: Arc::clone(&cluster.keys),
+            keys: Arc::clone(&cluster.used_keys),
             plan: Arc::clone(plan),
             recorder: Arc::clone(recorder),
             client,
@@ -173,36 +170,30 @@ impl Session {
         let end_ns = start_ns + plan.length.faults_ms * 1_000_000;
         let client = self.client;
         let own = plan.operations.iter().filter(|operation| operation.client == client);
-        let own: Vec<Operation> = own.cloned().collect();
-        let ClientPlan { batch_max, pipeline_max, .. } = self.client_plan;
-        let most = batch_max.or(pipeline_max).unwrap_or(1) as usize;
-        let mut at = 0;
-        while at < own.len() {
-            let begin_ms = own[at].at_ms;
-            let wait_ns = (start_ns + begin_ms * 1_000_000).saturating_sub(starling_world::now());
-            if wait_ns > 0 {
-                time::sleep(Duration::from_nanos(wait_ns)).await;
-            }
+        let mut own: Vec<Operation> = own.cloned().collect();
+        own.sort_by_key(|operation| operation.at_ms);
+        let time_of = |ms: u64| start_ns + ms.min(plan.length.faults_ms) * 1_000_000;
+        let most = self.client_plan.together_max();
+        let mut left = &own[..];
+        while let Some(first) = left.first() {
+            wait_until(time_of(first.at_ms)).await;
             if starling_world::now() >= end_ns {
-                return;
+                break;
             }
-            let due = own[at..].iter().take(most);
-            let due = due.take_while(|op| op.at_ms <= begin_ms + BATCH_MS && is_simple(op));
-            match due.count() {
-                0 | 1 => {
-                    self.perform(&own[at], end_ns).await;
-                    at += 1;
-                }
-                several => {
-                    let due = &own[at..at + several];
-                    match batch_max {
-                        Some(_) => self.batch(due).await,
-                        None => self.pipeline(due).await,
-                    }
-                    at += several;
-                }
+            // Only what is due. To look ahead would let a later operation change the past.
+            let due_ns = starling_world::now().min(end_ns - 1);
+            let goes = |op: &&Operation| op.is_simple() && time_of(op.at_ms) <= due_ns;
+            let count = left.iter().take(most).take_while(goes).count().max(1);
+            let due;
+            (due, left) = left.split_at(count);
+            match due {
+                [one] => self.perform(one, end_ns).await,
+                _ if self.client_plan.batch_max.is_some() => self.batch(due).await,
+                _ => self.pipeline(due).await,
             }
         }
+        // For the same reason, it stays after its last operation.
+        wait_until(end_ns).await;
     }
 
     async fn perform(&mut self, operation: &Operation, end_ns: u64) {
@@ -563,14 +554,11 @@ const fn ttl_s(ask: &Ask) -> Option<u32> {
     }
 }
 
-/// True if the operation may go in a batch.
-fn is_simple(operation: &Operation) -> bool {
-    match operation.action {
-        Action::Get => operation.after_ms.unwrap_or(0) == 0,
-        Action::Put { .. } | Action::Brim { .. } | Action::Delete { .. } => !operation.is_renewal(),
-        Action::Update { .. } | Action::List { .. } | Action::ListBucket { .. } | Action::Ask => {
-            false
-        }
+/// Waits until this time of the run, unless it has passed.
+async fn wait_until(at_ns: u64) {
+    let wait_ns = at_ns.saturating_sub(starling_world::now());
+    if wait_ns > 0 {
+        time::sleep(Duration::from_nanos(wait_ns)).await;
     }
 }
 

@@ -19,6 +19,7 @@ use crate::plan::Scenario;
 use super::founding::Founding;
 use super::nodes::{Question, Site, Trees};
 use super::processes::Processes;
+use super::used_keys::UsedKeys;
 use super::{budget, lock};
 
 /// The port on which nodes listen for clients.
@@ -38,9 +39,10 @@ pub(super) struct Cluster {
     pub(super) plan: Arc<Scenario>,
     /// The keys of the plan.
     pub(super) keys: Arc<[String]>,
+    pub(super) used_keys: Arc<UsedKeys>,
     processes: Arc<Processes>,
-    /// The machine of each fault that an operator causes, by the fault's place in the plan.
-    operators: BTreeMap<usize, MachineId>,
+    /// The machine of each fault that an operator has begun, by the fault's place in the plan.
+    operators: Mutex<BTreeMap<usize, MachineId>>,
     /// The machines from which the ring is changed.
     ring_operators: Vec<MachineId>,
     samples: Mutex<Vec<Sample>>,
@@ -59,12 +61,6 @@ impl Cluster {
     /// Adds the machines of operators to those of the harness.
     pub(super) fn build(machines: &Arc<run::Cluster>, processes: Arc<Processes>) -> Arc<Self> {
         let plan = Arc::clone(&processes.plan);
-        let faults = plan.faults.iter().enumerate();
-        let operators = faults.filter(|(_, fault)| fault.what.is_operators()).map(|(place, _)| {
-            let address = host(OPERATORS, place as u32 + 2);
-            (place, machine::add(&format!("operator{place}"), address))
-        });
-        let operators = operators.collect();
         let at_once = plan.changes.iter().map(|change| change.asked.len()).max().unwrap_or(0);
         // One more asks how far they are.
         let last = if at_once > 0 { at_once as u32 + 1 } else { 0 };
@@ -75,9 +71,10 @@ impl Cluster {
         let cluster = Arc::new(Self {
             machines: Arc::clone(machines),
             keys: plan.keys().into(),
+            used_keys: Arc::new(UsedKeys::new(&plan)),
             plan,
             processes,
-            operators,
+            operators: Mutex::default(),
             ring_operators,
             samples: Mutex::default(),
             founding: Mutex::default(),
@@ -97,9 +94,13 @@ impl Cluster {
         self.all_ready().await
     }
 
-    /// The operator's machine for the fault at `place`.
+    /// The operator's machine for the fault at `place`. It is added at its first use, so that its
+    /// number and address do not depend on later faults.
     pub(super) fn operator_machine(&self, place: usize) -> MachineId {
-        self.operators[&place]
+        let mut operators = lock(&self.operators);
+        let number = operators.len() as u32;
+        let add = || machine::add(&format!("operator{number}"), host(OPERATORS, number + 2));
+        *operators.entry(place).or_insert_with(add)
     }
 
     /// The machine from which the harness asks how far a change of the ring is.
@@ -168,7 +169,11 @@ impl Cluster {
         keys: Vec<String>,
     ) -> Result<Vec<Option<Vec<u8>>>, String> {
         let (answer, answered) = oneshot::channel();
-        self.ask(node, Question::Copies(keys, answer), answered).await
+        let is_used: Vec<bool> = keys.iter().map(|key| !self.used_keys.is_future(key)).collect();
+        let used = keys.into_iter().zip(&is_used).filter_map(|(key, is)| is.then_some(key));
+        let question = Question::Copies(used.collect(), answer);
+        let mut copies = self.ask(node, question, answered).await?.into_iter();
+        Ok(is_used.into_iter().map(|is| if is { copies.next().flatten() } else { None }).collect())
     }
 
     /// True if some of what `node` holds is unverified.

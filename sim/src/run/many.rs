@@ -3,7 +3,8 @@
 //!
 //! A listing is a strict read of each key of the tag that its pages cover. A key that it passes
 //! over is deleted, or unknown to R replicas. An item of a key that no client writes, a repeated
-//! item, and one out of order count as strange values.
+//! item, and one out of order count as strange values. A listing does not read the keys whose first
+//! operation comes after its beginning.
 //!
 //! The listing of a whole bucket is in an order that clients do not know. So it is one strict read
 //! of each key, from the first page until the page that has the key, or until the end.
@@ -53,6 +54,15 @@ struct One<'a> {
     context: Option<String>,
 }
 
+/// The listing of a tag.
+struct Listing<'a> {
+    /// The bucket and the tag.
+    prefix: &'a str,
+    /// The keys that it reads, ascending.
+    keys: &'a [String],
+    reverse: bool,
+}
+
 impl Session {
     /// Sends all operations in one batch, with the default quorums.
     pub(super) async fn batch(&mut self, operations: &[Operation]) {
@@ -90,14 +100,16 @@ impl Session {
         let (bucket, name) = operation.key.split_once('/').unwrap_or_default();
         let Some((tag, _)) = name.split_once('}') else { return };
         let prefix = format!("{bucket}/{tag}}}");
-        let mut keys = self.keys_with(&prefix);
-        if reverse {
-            keys.reverse();
-        }
-        let asks: Vec<Ask> = keys
-            .into_iter()
+        let keys = self.keys.with_prefix(&prefix);
+        let mut asks: Vec<Ask> = keys
+            .iter()
+            .cloned()
             .map(|key| Ask { key, sloppy: Some(false), listed: true, ..self.ask(operation) })
             .collect();
+        if reverse {
+            asks.reverse();
+        }
+        let listing = Listing { prefix: &prefix, keys: &keys, reverse };
         let mut from = 0;
         let mut start = String::new();
         for _ in 0..PAGES_MAX {
@@ -110,7 +122,8 @@ impl Session {
                 tag, self.client_plan.patience_ms
             );
             let request = Request::get(target.replace('{', "%7B").replace('}', "%7D"));
-            let Some((through, next)) = self.page(&asks[from..], operation.node, request).await
+            let Some((through, next)) =
+                self.page(&listing, &asks[from..], operation.node, request).await
             else {
                 return;
             };
@@ -125,10 +138,11 @@ impl Session {
         let bucket = operation.key.split_once('/').unwrap_or_default().0.to_owned();
         let prefix =
             if self.plan.extras.prefix_listings && limit.is_multiple_of(3) { PREFIX } else { "" };
-        let keys = self.keys_with(&format!("{bucket}/{prefix}"));
+        let with_bucket = format!("{bucket}/{prefix}");
+        let keys = self.keys.with_prefix(&with_bucket);
         let waits_ms = BUCKET_PAGES_MAX * self.client_plan.patience_ms;
         let mut open: BTreeMap<String, (OpId, Ask)> = BTreeMap::new();
-        for key in keys {
+        for key in keys.iter().cloned() {
             let ask = Ask { sloppy: Some(false), listed: true, waits_ms, ..self.ask(operation) };
             let ask = Ask { key: key.clone(), ..ask };
             open.insert(key, (self.begin(&ask, operation.node, None), ask));
@@ -155,12 +169,14 @@ impl Session {
                 }
                 break;
             };
+            let newcomers = self.newcomers(&with_bucket, &keys);
             for item in page.items {
                 let key = format!("{bucket}/{}", one(item).key.unwrap_or_default());
                 match open.remove(&key) {
                     Some((id, ask)) => {
                         self.end(id, &ask, &Ok(single(item, Some(200))));
                     }
+                    None if newcomers.contains(&key) => {}
                     None => self.strange(operation, item),
                 }
             }
@@ -183,9 +199,11 @@ impl Session {
         }
     }
 
-    /// The keys of the plan that begin with `prefix`, in order.
-    fn keys_with(&self, prefix: &str) -> Vec<String> {
-        self.keys.iter().filter(|key| key.starts_with(prefix)).cloned().collect()
+    /// The keys with `prefix` that have come into use since a listing of `keys` began.
+    fn newcomers(&self, prefix: &str, keys: &[String]) -> Vec<String> {
+        let mut used = self.keys.with_prefix(prefix);
+        used.retain(|key| keys.binary_search(key).is_err());
+        used
     }
 
     /// Records an item that a listing must not have: it came before, or no client writes its key.
@@ -200,6 +218,7 @@ impl Session {
     /// begins. `None`: there was no page.
     async fn page(
         &mut self,
+        listing: &Listing<'_>,
         asks: &[Ask],
         node: NodeNo,
         request: Request,
@@ -218,17 +237,26 @@ impl Session {
             }
             return None;
         };
-        let name = |ask: &Ask| ask.key.split_once('/').unwrap_or_default().1.to_owned();
+        let name = |key: &str| key.split_once('/').unwrap_or_default().1.to_owned();
+        let newcomers = self.newcomers(listing.prefix, listing.keys);
         let through = match &page.next {
             None => asks.len(),
             Some(next) => {
-                let last = asks.iter().position(|ask| page_token(&name(ask)) == *next);
-                last.map_or(0, |at| at + 1)
+                let mut keys = asks.iter().map(|ask| &ask.key).chain(&newcomers);
+                let last = keys.find(|key| page_token(&name(key)) == *next);
+                let is_covered = |ask: &&Ask| {
+                    last.is_some_and(|last| {
+                        ask.key == *last || (ask.key < *last) != listing.reverse
+                    })
+                };
+                asks.iter().take_while(is_covered).count()
             }
         };
-        let mut items = page.items.into_iter().peekable();
+        let is_read =
+            |item: &&RawValue| newcomers.iter().all(|key| one(item).key != Some(name(key)));
+        let mut items = page.items.into_iter().filter(is_read).peekable();
         for (at, (id, ask)) in ids.into_iter().zip(asks).enumerate() {
-            let is_next = |item: &&RawValue| one(item).key.as_deref() == Some(&*name(ask));
+            let is_next = |item: &&RawValue| one(item).key.as_deref() == Some(&*name(&ask.key));
             if at >= through {
                 self.recorder.end(id, Outcome::NextPage);
             } else if let Some(item) = items.next_if(is_next) {

@@ -54,6 +54,7 @@ mod steps;
 mod stops;
 #[cfg(test)]
 mod tests;
+mod used_keys;
 mod workload;
 
 use std::collections::BTreeMap;

@@ -41,7 +41,7 @@ impl Cluster {
         node: NodeNo,
         limit: Duration,
     ) -> Option<u16> {
-        let target = format!("/v1/admin/snapshots/{}", snapshot_name(place));
+        let target = format!("/v1/admin/snapshots/{}", snapshot_name(self.plan.faults[place].id));
         Some(self.send(place, node, Request::new(Method::POST, target), limit).await?.status)
     }
 
@@ -74,8 +74,9 @@ impl Cluster {
         node: NodeNo,
     ) -> Result<(), String> {
         let (answer, answered) = oneshot::channel();
+        let folder = snapshot_folder(self.plan.faults[place].id);
         machine::start(self.node_machine(node), move || async move {
-            answer.send(put_in_place(&snapshot_folder(place)).await).ok();
+            answer.send(put_in_place(&folder).await).ok();
         });
         let done = answered.await.map_err(|_| "the machine died".to_owned())?;
         done.map_err(|error| error.to_string())
@@ -87,7 +88,7 @@ impl Cluster {
         let operator = self.operator(place);
         disk::restore(operator, &disk::snapshot(self.node_machine(node)));
         let (answer, answered) = oneshot::channel();
-        let (folder, keys) = (snapshot_folder(place), self.plan.keys());
+        let (folder, keys) = (snapshot_folder(self.plan.faults[place].id), self.plan.keys());
         machine::start(operator, move || async move {
             answer.send(open(&folder, &keys).await).ok();
         });

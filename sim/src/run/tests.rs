@@ -1,6 +1,8 @@
 //! Tests the run itself with a store that is simple enough to be right: all nodes share one map.
 //! Then breaks that store, and the run must find it.
 
+mod later_changes;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::Future;

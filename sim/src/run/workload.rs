@@ -89,6 +89,7 @@ impl run::Workload for Workload {
     }
 
     fn begin(&mut self, start_ns: u64) {
+        self.cluster.used_keys.begin(start_ns);
         self.registers.iter_mut().for_each(|registers| registers.begin(start_ns));
         self.policies = policies::Workload::begin(&self.cluster, start_ns);
         let Self { plan, cluster, recorder, abilities, .. } = self;

@@ -6,21 +6,19 @@
 
 mod effects;
 mod links;
+mod schedule;
 mod script;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use starling_world::task::{self, JoinHandle};
-use starling_world::{clock, disk, machine, time, trace};
-use tokio::sync::oneshot;
+use starling_world::{clock, disk, machine, trace};
 
 use super::cluster::{Cluster, Death};
-use super::{BoxFuture, lock, sleep_until};
+use super::{BoxFuture, lock};
 use crate::effect::Disturbance;
-use crate::machine::{Machine, NodeNo};
-use crate::plan::{At, Cause, Fault, FaultKind};
+use crate::machine::NodeNo;
+use crate::plan::{Cause, Fault, FaultKind};
 
 /// Injects the faults that only one system has. Each is known by its place in the plan. They
 /// [log](Faults::log) their own effects.
@@ -60,66 +58,7 @@ struct Injection {
     own: Option<Arc<dyn OwnFaults>>,
 }
 
-/// The tasks of the faults.
-pub(super) struct Scheduled {
-    injection: Injection,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Scheduled {
-    /// Ends all faults, and prevents those that have not begun.
-    pub(super) fn end_all(self) {
-        for task in self.tasks {
-            task.abort();
-        }
-        let active: Vec<usize> = {
-            let mut state = lock(&self.injection.faults.state);
-            state.over = true;
-            state.active.keys().copied().collect()
-        };
-        for place in active {
-            self.injection.end(place);
-        }
-    }
-}
-
 impl Injection {
-    async fn one(self, place: usize, start_ns: u64) {
-        let Faults { planned, cluster, .. } = &*self.faults;
-        let fault = &planned[place];
-        match &fault.at {
-            At::Ms(ms) => {
-                sleep_until(start_ns + ms * 1_000_000).await;
-                self.begin(place);
-            }
-            At::On(trigger) => {
-                let (tell, happened) = oneshot::channel();
-                let machine = match trigger.machine {
-                    Machine::Node(node) => cluster.node_machine(node),
-                    Machine::Client(client) => cluster.client_machine(client),
-                };
-                let injection = self.clone();
-                let at_once = trigger.after_us == 0;
-                let event = trigger.event.clone().leak();
-                trace::on(machine, event, trigger.count, move || {
-                    if at_once {
-                        injection.begin(place);
-                    }
-                    tell.send(()).ok();
-                });
-                // An error says that the run ended before the event came.
-                happened.await.ok();
-                if !at_once {
-                    time::sleep(Duration::from_micros(trigger.after_us)).await;
-                    self.begin(place);
-                }
-            }
-        }
-        let over = Duration::from_millis(fault.for_ms);
-        time::timeout(over, self.play(place)).await.ok();
-        self.end(place);
-    }
-
     fn begin(&self, place: usize) {
         let fault = &self.faults.planned[place];
         {
@@ -175,17 +114,6 @@ impl Injection {
 impl Faults {
     pub(super) fn new(planned: Vec<Fault<Cause>>, cluster: &Arc<Cluster>) -> Arc<Self> {
         Arc::new(Self { planned, cluster: Arc::clone(cluster), state: Mutex::default() })
-    }
-
-    /// Spawns one task for each fault, which begins and ends it. Times count from `start_ns`.
-    pub(super) fn schedule(
-        self: &Arc<Self>,
-        start_ns: u64,
-        own: Option<Arc<dyn OwnFaults>>,
-    ) -> Scheduled {
-        let injection = Injection { faults: Arc::clone(self), own };
-        let spawn = |place| task::spawn(injection.clone().one(place, start_ns));
-        Scheduled { tasks: (0..self.planned.len()).map(spawn).collect(), injection }
     }
 
     /// Logs an effect of a fault.

@@ -253,7 +253,10 @@ impl Shared {
     /// Performs the operations of `client` until the faults end.
     async fn work(self: Arc<Self>, client: ClientNo, start_ns: u64) {
         let at_ns = |at_ms: u64| start_ns + at_ms.min(self.plan.length.faults_ms) * 1_000_000;
-        for operation in self.plan.operations.iter().filter(|op| op.client == client) {
+        let mut own: Vec<_> =
+            self.plan.operations.iter().filter(|op| op.client == client).collect();
+        own.sort_by_key(|operation| operation.at_ms);
+        for operation in own {
             run::sleep_until(at_ns(operation.at_ms)).await;
             // Shrinking may end the faults at the very moment of the last operation.
             if starling_world::now() > at_ns(u64::MAX) + 1_000_000 {
@@ -261,6 +264,8 @@ impl Shared {
             }
             self.call((client, operation.id), &operation.op, 0).await;
         }
+        // If it ended now, the run up to a later operation would differ from one without it.
+        run::sleep_until(at_ns(u64::MAX)).await;
     }
 
     /// Repeats each last operation until it succeeds. Returns a sentence if one does not in time.

@@ -270,12 +270,12 @@ impl Faults {
     }
 }
 
-/// The folder of the snapshot that the fault at `place` asks for.
-pub(in crate::run) fn snapshot_folder(place: usize) -> PathBuf {
-    Path::new(FOLDER).join("snapshots").join(snapshot_name(place))
+/// The folder of the snapshot that the fault `id` asks for.
+pub(in crate::run) fn snapshot_folder(id: u32) -> PathBuf {
+    Path::new(FOLDER).join("snapshots").join(snapshot_name(id))
 }
 
 /// The name of that snapshot.
-pub(in crate::run) fn snapshot_name(place: usize) -> String {
-    format!("of-fault-{place}")
+pub(in crate::run) fn snapshot_name(id: u32) -> String {
+    format!("of-fault-{id}")
 }
