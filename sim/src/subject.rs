@@ -38,9 +38,10 @@ impl Subject for Store {
             false => [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE]
                 .concat(),
         };
+        let later = (!self.is_mixed()).then_some(plan::scenario::SHORT_IO);
         Catalog {
             invariants: oracle::names().map(str::to_owned).collect(),
-            faults: FaultKind::NAMES.to_vec(),
+            faults: FaultKind::NAMES.into_iter().chain(later).collect(),
             events: events.into_iter().map(str::to_owned).collect(),
             required: Vec::new(),
             lists: vec!["changes"],

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+/// How the events begin that count the faults of a plan that did not begin: `KIND:REASON` follows.
+pub(crate) const NOT_INJECTED: &str = "not_injected:";
+
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -20,6 +20,11 @@ pub trait Subject: Sync {
     /// The names that it knows.
     fn catalog(&self) -> Catalog;
 
+    /// A sentence for each kind of fault that was asked for, but that no seed can have.
+    fn impossible_faults(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The plan of `seed`.
     fn draw(&self, seed: u64) -> Self::Plan;
 

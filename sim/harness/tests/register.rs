@@ -7,6 +7,8 @@
 #[path = "../../../tests/releases/8b81fa9f/harness.rs"]
 mod release_8b81fa9f;
 
+#[path = "register/faults.rs"]
+mod faults;
 #[path = "register/later_changes.rs"]
 mod later_changes;
 
@@ -170,6 +172,20 @@ fn a_stale_read_is_shrunk_and_drawn() {
     command(folder.path(), &format!("minimize {} --keep stale", small.display()));
     let (text, passed) = command(folder.path(), "corpus");
     assert!(passed && text.contains("1 guard a mutant"), "{text}");
+
+    // Its bug needs two requests to meet at one app, which some seeds miss.
+    let kept = folder.path().join("seeds/writes_survive/stale.json");
+    let mut plan: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(&kept).unwrap()).unwrap();
+    let is_lost = |seed: &u64| {
+        plan["seed"] = (*seed).into();
+        std::fs::write(&kept, plan.to_string()).unwrap();
+        command(folder.path(), "corpus").0.contains("a guard is lost")
+    };
+    let lost = (1..50).find(is_lost).unwrap();
+    let (text, passed) = command(folder.path(), "corpus --reseed");
+    assert!(passed && text.contains(&format!("stale.json: {lost} to ")), "{text}");
+    assert!(command(folder.path(), "corpus").1);
 }
 
 #[test]

@@ -33,6 +33,7 @@ use self::shape::Shape;
 use self::size::Size;
 
 pub use self::other::draw_for;
+pub(crate) use self::other::scenario_for;
 
 use super::{
     Action, ClientPlan, Context, Detector, EngineSettings, FaultKind, Length, Level, NEVER_MS,

@@ -36,6 +36,7 @@ mod tests;
 use serde::{Deserialize, Serialize};
 use starling::domain::key::Key;
 
+pub(crate) use draw::scenario_for;
 pub use draw::{SMALLEST, draw, draw_for};
 pub use fault::{At, Damage, Fault, FaultKind, Kept, Moment, Trigger};
 pub use operation::{Action, Context, Level, Operation};

@@ -15,7 +15,11 @@ use starling_harness::plan::{self as common, Guards, Plan as _};
 
 use super::extras::Extras;
 use super::{At, Fault, FaultKind, Plan, PlanError};
+use crate::dice::Dice;
 use crate::mutants;
+
+/// The one kind of fault that seeds draw and [`FaultKind`] lacks.
+pub(crate) const SHORT_IO: &str = starling_harness::Fault::ShortIo.name();
 
 /// A [`Plan`] with all further fields of its file. This is what `cargo sim` draws, runs and saves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +38,7 @@ impl Scenario {
         super::draw::races::aim(&mut plan);
         let extras = Extras::draw(&mut plan);
         plan.form_batches();
-        Self { extras, ..plan.into() }
+        Self { extras, later: short_io(&plan).into_iter().collect(), ..plan.into() }
     }
 
     /// Reads a plan file and checks that it can run.
@@ -96,6 +100,16 @@ impl DerefMut for Scenario {
     fn deref_mut(&mut self) -> &mut Plan {
         &mut self.plan
     }
+}
+
+/// In a quarter of the seeds, short reads and writes for the whole time of faults. They exempt
+/// nothing, so a run with them still counts as calm.
+fn short_io(plan: &Plan) -> Option<common::Fault> {
+    let (mut die, nodes) = (Dice::new(plan.seed).stream("short io", 0, 0), plan.node_numbers());
+    let what = common::draw::kind(&mut die, &nodes, 1, SHORT_IO, nodes[0]);
+    let id = plan.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(0);
+    let (at, for_ms) = (common::At::Ms(0), plan.length.faults_ms);
+    die.chance(25).then_some(common::Fault { id, at, for_ms, what })
 }
 
 /// The fields of `extras` by name, the unused ones too.

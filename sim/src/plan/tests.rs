@@ -128,6 +128,21 @@ fn a_plan_survives_its_own_text() {
 }
 
 #[test]
+fn a_scenario_keeps_faults_that_a_plan_lacks_in_the_same_list() {
+    let scenario = (0..).map(Scenario::draw).find(|one| !one.later.is_empty()).unwrap();
+    let text = scenario.to_json();
+    assert_eq!(Scenario::from_json(&text).unwrap(), scenario);
+    let refusal = |to: &str| {
+        let text = text.replace("\"short_io\":{\"share_ppm\"", to);
+        Scenario::from_json(&text).unwrap_err().to_string()
+    };
+    assert!(refusal(r#""short_io":{"share""#).contains("unknown field `share`"));
+    assert!(refusal(r#""client_slow_link":{"node":"n99","extra_ms""#).ends_with("no node n99"));
+    let bare = Scenario { later: scenario.later, ..scenario.plan.into() };
+    assert!(Plan::from_json(&bare.to_json()).unwrap_err().to_string().contains("`Plan` lacks"));
+}
+
+#[test]
 fn neighbouring_operations_of_a_client_form_batches() {
     let mut plan = draw(1);
     (plan.clients[0].batch_max, plan.clients[0].pipeline_max) = (Some(3), None);

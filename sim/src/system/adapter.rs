@@ -108,7 +108,7 @@ impl<S: System> Subject for Adapter<S> {
 
     fn draw(&self, seed: u64) -> Scenario {
         let system = &self.system;
-        plan::draw_for(seed, system.servers(), &system.keys(), &system.faults()).into()
+        plan::scenario_for(seed, system.servers(), &system.keys(), &system.faults())
     }
 
     fn read(&self, text: &str) -> Result<Scenario, PlanError> {

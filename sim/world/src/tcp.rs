@@ -49,3 +49,8 @@ pub fn set(spec: TcpSpec) {
     assert!(!sizes.contains(&0), "no size may be zero: {spec:?}");
     world::with(|w| w.net.tcp = spec);
 }
+
+/// Changes [`TcpSpec::short_io`] alone.
+pub fn set_short_io(share: f64) {
+    world::with(|w| w.net.tcp.short_io = share);
+}

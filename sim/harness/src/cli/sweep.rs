@@ -73,6 +73,9 @@ impl<S: Subject> Cli<'_, S> {
         let Shard { number, of } = arguments.shard;
         let part = if of > 1 { format!(", part {number} of {of}") } else { String::new() };
         output::line(&format!("sweep of {before}seeds {}..{}{part}", seeds.start, seeds.end));
+        for sentence in self.subject.impossible_faults() {
+            output::line(&format!("impossible {sentence}"));
+        }
         let options = Options {
             jobs: jobs(arguments.jobs),
             time_budget: arguments.time_budget,

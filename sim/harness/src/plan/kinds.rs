@@ -67,8 +67,11 @@ enum Released {
             false => format!("{} is cut off from the other nodes", n.one(node)),
         },
         usual: true,
-        needs: Link,
-        draw: |d| FaultKind::Isolate { node: d.node, clients: d.die.chance(30) },
+        needs: Peer,
+        draw: |d| {
+            let clients = d.die.chance(30) || d.nodes.len() == 1;
+            FaultKind::Isolate { node: d.node, clients }
+        },
     },
     /// One zone is cut off from the others.
     ZoneSplit {
@@ -97,11 +100,7 @@ enum Released {
         },
         usual: true,
         needs: Link,
-        draw: |d| FaultKind::SlowLink {
-            from: d.node,
-            to: d.other,
-            extra_ms: d.die.magnitude(5, 3_000),
-        },
+        draw: |d| FaultKind::SlowLink { from: d.node, to: d.other, extra_ms: d.extra_ms() },
     },
     /// Packets are lost, one way.
     LossyLink {
@@ -119,11 +118,7 @@ enum Released {
         },
         usual: true,
         needs: Link,
-        draw: |d| FaultKind::LossyLink {
-            from: d.node,
-            to: d.other,
-            loss_ppm: d.die.magnitude(10_000, 800_000) as u32,
-        },
+        draw: |d| FaultKind::LossyLink { from: d.node, to: d.other, loss_ppm: d.loss_ppm() },
     },
     /// A link is cut and whole by turns, both ways. Each period begins with the cut, which takes
     /// half of it.
@@ -143,11 +138,7 @@ enum Released {
         check: check_period(*period_ms),
         usual: true,
         needs: Link,
-        draw: |d| FaultKind::FlappingLink {
-            from: d.node,
-            to: d.other,
-            period_ms: d.die.magnitude(100, 8_000),
-        },
+        draw: |d| FaultKind::FlappingLink { from: d.node, to: d.other, period_ms: d.period_ms() },
     },
     /// Datagrams between nodes are lost or doubled. Connections are not affected.
     LossyDatagrams {
@@ -337,7 +328,7 @@ enum Released {
         name: "hours_pass",
         words: |_n| format!("all clocks jump {hours} hours ahead"),
         usual: false,
-        needs: Node,
+        needs: Nothing,
         draw: |d| FaultKind::HoursPass { hours: d.die.pick(&[1, 4, 30, 100]) },
     },
     /// The next fsyncs fail, and what they should have made durable is lost.
@@ -422,6 +413,112 @@ enum Released {
 }
 
 enum Later {
+    /// TCP reads and writes on all machines move fewer bytes than they could.
+    ShortIo {
+        /// Calls that are short, of a million.
+        share_ppm: u32,
+    } = Row {
+        name: "short_io",
+        words: |_n| format!("{} of the TCP reads and writes are short", percent(*share_ppm)),
+        usual: true,
+        needs: Tcp,
+        draw: |d| FaultKind::ShortIo { share_ppm: d.die.magnitude(20_000, 500_000) as u32 },
+    },
+    /// Nothing passes between a node and the clients.
+    ClientPartition {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "client_partition",
+        words: |n| format!("{} is cut off from the clients", n.one(node)),
+        usual: false,
+        needs: Clients,
+        draw: |d| FaultKind::ClientPartition { node: d.node },
+    },
+    /// Nothing passes from the clients to a node, or from it to them.
+    ClientOneWay {
+        /// The node.
+        node: NodeNo,
+        /// True: what the node sends is lost. False: what the clients send.
+        to_clients: bool,
+    } = Row {
+        name: "client_one_way",
+        words: |n| match to_clients {
+            true => format!("nothing passes from {} to the clients", n.one(node)),
+            false => format!("nothing passes from the clients to {}", n.one(node)),
+        },
+        usual: false,
+        needs: Clients,
+        draw: |d| FaultKind::ClientOneWay { node: d.node, to_clients: d.die.chance(50) },
+    },
+    /// Packets between a node and the clients take longer, both ways.
+    ClientSlowLink {
+        /// The node.
+        node: NodeNo,
+        /// The least delay that is added. The most is twice as much.
+        extra_ms: u64,
+    } = Row {
+        name: "client_slow_link",
+        words: |n| {
+            let node = n.one(node);
+            format!("packets between {node} and clients take {extra_ms} ms longer, or twice that")
+        },
+        usual: false,
+        needs: Clients,
+        draw: |d| FaultKind::ClientSlowLink { node: d.node, extra_ms: d.extra_ms() },
+    },
+    /// Packets between a node and the clients are lost, both ways.
+    ClientLossyLink {
+        /// The node.
+        node: NodeNo,
+        /// Packets lost, of a million.
+        loss_ppm: u32,
+    } = Row {
+        name: "client_lossy_link",
+        words: |n| {
+            let (share, node) = (percent(*loss_ppm), n.one(node));
+            format!("{share} of the packets between {node} and the clients are lost")
+        },
+        usual: false,
+        needs: Clients,
+        draw: |d| FaultKind::ClientLossyLink { node: d.node, loss_ppm: d.loss_ppm() },
+    },
+    /// The links between a node and the clients are cut and whole by turns.
+    ClientFlappingLink {
+        /// The node.
+        node: NodeNo,
+        /// The length of a cut and the pause after it together; 10 at least.
+        period_ms: u64,
+    } = Row {
+        name: "client_flapping_link",
+        words: |n| format!("the links of {} to clients break every {period_ms} ms", n.one(node)),
+        check: check_period(*period_ms),
+        usual: false,
+        needs: Clients,
+        draw: |d| FaultKind::ClientFlappingLink { node: d.node, period_ms: d.period_ms() },
+    },
+    /// Datagrams between a node and the clients are lost or doubled.
+    ClientLossyDatagrams {
+        /// The node.
+        node: NodeNo,
+        /// Datagrams lost, of a million.
+        loss_ppm: u32,
+        /// Datagrams that arrive twice, of a million.
+        duplicate_ppm: u32,
+    } = Row {
+        name: "client_lossy_datagrams",
+        words: |n| {
+            let (share, node) = (percent(*loss_ppm), n.one(node));
+            format!("{share} of the datagrams between {node} and the clients are lost")
+        },
+        usual: false,
+        needs: Clients,
+        draw: |d| FaultKind::ClientLossyDatagrams {
+            node: d.node,
+            loss_ppm: d.loss_ppm(),
+            duplicate_ppm: d.die.within(0, 100_000) as u32,
+        },
+    },
 }
 
 } } }

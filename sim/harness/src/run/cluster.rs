@@ -134,6 +134,11 @@ impl Cluster {
         })
     }
 
+    /// A link between a node and a client when no fault is on it.
+    pub(super) fn calm_to_clients(&self) -> LinkSpec {
+        spec(self.stage.links.clients)
+    }
+
     /// The machine of a node.
     pub fn node_machine(&self, node: NodeNo) -> MachineId {
         self.nodes[node.index()]

@@ -12,13 +12,14 @@ mod script;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use starling_world::{clock, disk, machine, trace};
+use starling_world::{clock, disk, machine, tcp, trace};
 
 use super::cluster::{Cluster, Death};
 use super::{BoxFuture, lock};
 use crate::effect::Disturbance;
 use crate::machine::NodeNo;
-use crate::plan::{Cause, Fault, FaultKind};
+use crate::plan::{At, Cause, Fault, FaultKind};
+use crate::report::{NOT_INJECTED, Report};
 
 /// Injects the faults that only one system has. Each is known by its place in the plan. They
 /// [log](Faults::log) their own effects.
@@ -48,7 +49,8 @@ struct State {
     /// True once healing begins. No fault begins after that.
     over: bool,
     log: Vec<Disturbance>,
-    counts: BTreeMap<String, u64>,
+    /// The places of the faults that have begun.
+    begun: BTreeSet<usize>,
 }
 
 /// What begins and ends faults.
@@ -67,7 +69,7 @@ impl Injection {
                 return;
             }
             state.active.insert(place, starling_world::now());
-            *state.counts.entry(fault.what.name().to_owned()).or_default() += 1;
+            state.begun.insert(place);
         }
         trace::emit("fault_begins", u64::from(fault.id), 0);
         self.change(place, true);
@@ -121,9 +123,24 @@ impl Faults {
         lock(&self.state).log.push(effect);
     }
 
-    /// How often each kind of fault began.
-    pub(super) fn counts(&self) -> BTreeMap<String, u64> {
-        lock(&self.state).counts.clone()
+    /// Counts in `report` the faults that began, and for all others why they did not.
+    pub(super) fn count(&self, report: &mut Report) {
+        let state = lock(&self.state);
+        for (place, fault) in self.planned.iter().enumerate() {
+            let name = fault.what.name();
+            let why = match fault.at {
+                _ if state.begun.contains(&place) => {
+                    *report.faults.entry(name.to_owned()).or_default() += 1;
+                    continue;
+                }
+                _ if !self.has_target(place) => "no_target",
+                // The run failed before its time for faults was over.
+                _ if !state.over => continue,
+                At::Ms(_) => "too_late",
+                At::On(_) => "no_trigger",
+            };
+            *report.events.entry(format!("{NOT_INJECTED}{name}:{why}")).or_default() += 1;
+        }
     }
 
     /// Adds the effects that are known when the run ends.
@@ -159,7 +176,14 @@ impl Faults {
             | FaultKind::SlowLink { .. }
             | FaultKind::LossyLink { .. }
             | FaultKind::FlappingLink { .. }
-            | FaultKind::LossyDatagrams { .. } => self.set_links(),
+            | FaultKind::LossyDatagrams { .. }
+            | FaultKind::ClientPartition { .. }
+            | FaultKind::ClientOneWay { .. }
+            | FaultKind::ClientSlowLink { .. }
+            | FaultKind::ClientLossyLink { .. }
+            | FaultKind::ClientFlappingLink { .. }
+            | FaultKind::ClientLossyDatagrams { .. } => self.set_links(),
+            FaultKind::ShortIo { .. } => self.set_short_io(),
             FaultKind::Crash { node } | FaultKind::Away { node } => {
                 self.set_down(place, &[*node], Death::Kill, begins);
             }
@@ -229,6 +253,13 @@ impl Faults {
         } else {
             machine::resume(self.cluster.node_machine(node));
         }
+    }
+
+    fn set_short_io(&self) {
+        let shares = self.active().into_iter().filter_map(|kind| {
+            if let FaultKind::ShortIo { share_ppm } = kind { Some(*share_ppm) } else { None }
+        });
+        tcp::set_short_io(f64::from(shares.max().unwrap_or(0)) / 1e6);
     }
 
     fn set_drift(&self, node: NodeNo) {

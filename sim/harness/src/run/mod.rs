@@ -16,7 +16,7 @@ mod faults;
 mod logs;
 mod text;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -136,14 +136,16 @@ pub fn run<W: Workload>(
     let verdict = if evidence.is_ok() { Verdict::Ok } else { Verdict::Crash };
     let (trace, injector) = (finished.trace, injector.get());
     let counters = trace.counters().into_iter();
-    let report = Report {
+    let mut report = Report {
         digest: format!("{:032x}", trace.digest()),
         simulated_ms: u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX),
-        faults: injector.map_or_else(BTreeMap::new, |faults| faults.counts()),
         events: counters.map(|(kind, count)| (kind.to_owned(), count)).collect(),
         mutants: mutants.into_iter().map(str::to_owned).collect(),
         ..Report::broken(verdict, String::new())
     };
+    if let Some(faults) = injector {
+        faults.count(&mut report);
+    }
     let disturbances = injector.map(|faults| faults.take_log()).unwrap_or_default();
     let logged = logs.map(|logs| logs.take()).unwrap_or_default();
     Run { evidence, stuck, disturbances, trace, report, stage, faults: planned, logged }

@@ -6,7 +6,10 @@ use super::role::Count;
 use super::script::{LastOperation, Node, Operation, Script};
 use crate::dice::{Dice, Die};
 use crate::machine::{ClientNo, NodeNo};
+use crate::plan::draw::Size;
 use crate::plan::{Guards, Length, Plan as _, VERSION, draw};
+
+const ZONES_MAX: u32 = 3;
 
 /// The plan of `seed`.
 pub(super) fn script(sim: &Sim, seed: u64) -> Script {
@@ -27,6 +30,9 @@ pub(super) fn script(sim: &Sim, seed: u64) -> Script {
         operations: Vec::new(),
         last_operations: Vec::new(),
     };
+    if let Some(clients) = &sim.clients {
+        add_operations(&mut script, clients, dice);
+    }
     let nodes_of = |role: Option<&str>| {
         let is_hit =
             |node: &NodeNo| role.is_none_or(|role| script.nodes[node.index()].role == role);
@@ -34,15 +40,19 @@ pub(super) fn script(sim: &Sim, seed: u64) -> Script {
     };
     let kinds: Vec<_> = sim.faults.kinds().map(|(name, role)| (name, nodes_of(role))).collect();
     script.faults = draw::faults(dice, &script.stage(), &kinds);
-    if let Some(clients) = &sim.clients {
-        add_operations(&mut script, clients, dice);
-    }
     script
+}
+
+/// The size of the largest plans.
+pub(super) fn largest(sim: &Sim) -> Size {
+    let nodes = sim.roles.iter().map(|role| role.count.0.end()).sum();
+    let clients = sim.clients.as_ref().map_or(0, |clients| *clients.count.0.end());
+    Size { nodes, clients, zones: ZONES_MAX }
 }
 
 fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
     let mut die = dice.stream("nodes", 0, 0);
-    let (zones, is_drifting) = (die.within(1, 3), die.chance(50));
+    let (zones, is_drifting) = (die.within(1, ZONES_MAX.into()), die.chance(50));
     let mut nodes = Vec::new();
     for role in &sim.roles {
         for _ in 0..count(&mut die, &role.count) {

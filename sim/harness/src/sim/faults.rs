@@ -59,7 +59,8 @@ impl Fault {
     }
 }
 
-/// The faults from which seeds draw.
+/// The faults from which seeds draw. A fault of links also hits those between a node and the
+/// clients: with [`Fault::SlowLink`] seeds have [`Fault::ClientSlowLink`] too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Faults(Vec<(Fault, Option<String>)>);
@@ -70,8 +71,9 @@ impl Faults {
         Self(Vec::new())
     }
 
-    /// The faults that any service should bear: those of network and processes, power loss, clock
-    /// drift and steps, and slow disks. No disk fails or forgets what was synced.
+    /// The faults that any service should bear: those of network and processes, short reads and
+    /// writes, power loss, clock drift and steps, and slow disks. No disk fails or forgets what was
+    /// synced.
     pub fn usual() -> Self {
         Self(
             Fault::ALL

@@ -198,14 +198,22 @@ impl Subject for Sim {
     type Flags = NoFlags;
 
     fn catalog(&self) -> Catalog {
+        let size = draw::largest(self);
+        let drawn = self.faults.names().into_iter().filter_map(|name| size.kinds_for(name).ok());
         Catalog {
             invariants: self.invariants(),
-            faults: self.faults.names(),
+            faults: drawn.flatten().collect(),
             required: self.sometimes.iter().map(Assertion::event).collect(),
             lists: vec!["last_operations"],
             mutants: self.mutants.clone(),
             ..Catalog::default()
         }
+    }
+
+    fn impossible_faults(&self) -> Vec<String> {
+        let size = draw::largest(self);
+        let lack = |name| Some(format!("{name} needs {}", size.kinds_for(name).err()?));
+        self.faults.names().into_iter().filter_map(lack).collect()
     }
 
     fn draw(&self, seed: u64) -> Script {

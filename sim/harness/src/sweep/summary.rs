@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::checks::{self, Checks};
 use crate::dice::fnv1a;
-use crate::report::{Outcomes, Report, Verdict};
+use crate::report::{NOT_INJECTED, Outcomes, Report, Verdict};
 use crate::subject::Catalog;
 
 /// How many of the slowest runs are named.
@@ -146,6 +146,7 @@ impl Summary {
         faults.sort_by_key(|(_, fault)| std::cmp::Reverse(fault.times));
         let faults = faults.iter().map(|(name, fault)| format!("{} {name}", fault.times));
         put_list(&mut page, "faults", faults);
+        put_list(&mut page, "not begun", self.not_injected().into_iter());
         let never = |all: &BTreeMap<String, Counter>| all.values().filter(|c| c.times == 0).count();
         let (faults, events) = (never(&self.faults), never(&self.events));
         if faults + events > 0 {
@@ -157,6 +158,16 @@ impl Summary {
         put(&mut page, &format!("\ndigest     {}", self.digest()));
         self.render_verdict(&mut page, took, jobs);
         page.trim_start().to_owned()
+    }
+
+    /// The faults of plans that did not begin, by reason.
+    fn not_injected(&self) -> Vec<String> {
+        let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
+        for (event, counter) in &self.events {
+            let rest = event.strip_prefix(NOT_INJECTED).and_then(|rest| rest.split_once(':'));
+            rest.into_iter().for_each(|(_, why)| *reasons.entry(why).or_default() += counter.times);
+        }
+        reasons.into_iter().map(|(why, times)| format!("{times} {why}")).collect()
     }
 
     fn render_verdict(&self, page: &mut String, took: Duration, jobs: usize) {

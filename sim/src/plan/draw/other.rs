@@ -8,11 +8,21 @@ use crate::machine::{ClientNo, NodeNo};
 
 use super::{FAULTS_MS, draw_links, signed};
 use crate::plan::{
-    Action, ClientPlan, Fault, Length, NodePlan, Operation, Plan, Settings, VERSION,
+    Action, ClientPlan, Fault, Length, NodePlan, Operation, Plan, Scenario, Settings, VERSION,
 };
 
 /// The plan of `seed` for a system with so many `servers`, whose clients ask for `keys`.
 pub fn draw_for(seed: u64, servers: usize, keys: &[String], kinds: &[&'static str]) -> Plan {
+    scenario_for(seed, servers, keys, kinds).plan
+}
+
+/// The same with the faults that a [`Plan`] cannot hold.
+pub(crate) fn scenario_for(
+    seed: u64,
+    servers: usize,
+    keys: &[String],
+    kinds: &[&'static str],
+) -> Scenario {
     let dice = Dice::new(seed);
     let mut die = dice.stream("servers", 0, 0);
     let zones = die.within(1, servers.min(3) as u64);
@@ -56,7 +66,8 @@ pub fn draw_for(seed: u64, servers: usize, keys: &[String], kinds: &[&'static st
     let requests = FAULTS_MS / 1_000 * die.pick(&[2, 5, 10]);
     plan.operations = (0..requests).map(|id| draw_request(dice, &plan, keys, id)).collect();
     plan.operations.sort_by_key(|op| (op.at_ms, op.id));
-    plan
+    let later = faults.into_iter().filter(|fault| Fault::of_common(fault).is_none()).collect();
+    Scenario { later, ..plan.into() }
 }
 
 fn draw_request(dice: Dice, plan: &Plan, keys: &[String], id: u64) -> Operation {

@@ -7,6 +7,7 @@ pub(crate) mod address;
 pub(crate) mod connection;
 pub(crate) mod kernel;
 pub(crate) mod listener;
+mod short;
 pub(crate) mod stream;
 pub(crate) mod tcp;
 pub(crate) mod udp;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
-use rand::Rng as _;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::address::{ToSocketAddrs, errno, free_port, os_error};
@@ -209,7 +208,7 @@ impl End {
             return Poll::Ready(Ok(()));
         }
         world::with(|w| {
-            let limit = w.cut_short(buf.remaining());
+            let limit = w.read_limit(self.id, buf.remaining(), cx);
             let Some(c) = w.net.connections.get_mut(self.id) else { return Poll::Pending };
             if c.incoming.unread() > 0 {
                 c.incoming.read(limit, |bytes| buf.put_slice(bytes));
@@ -227,7 +226,7 @@ impl End {
     fn poll_write(&self, cx: &Context<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let wanted = bufs.iter().map(|buf| buf.len()).sum::<usize>();
         world::with(|w| {
-            let limit = w.cut_short(wanted);
+            let limit = w.write_limit(self.id, wanted, cx);
             let buffer = w.net.tcp.send_buffer_bytes;
             let Some(c) = w.net.connections.get_mut(self.id) else { return Poll::Pending };
             if let Err(error) = c.check_writable() {
@@ -297,15 +296,5 @@ impl World {
         });
         self.send_syn(id, 0);
         Ok(End { id, local, remote })
-    }
-
-    /// Returns how many of `len` bytes a read or write may move now.
-    fn cut_short(&mut self, len: usize) -> usize {
-        let share = self.net.tcp.short_io;
-        if share > 0.0 && len > 1 && self.net.rng.random_bool(share.min(1.0)) {
-            self.net.rng.random_range(1..len)
-        } else {
-            len
-        }
     }
 }

@@ -1,13 +1,17 @@
 //! The effects of each kind of fault, by which checks can explain what they see.
 
-use crate::effect::{Disturbance, Effect, Fault};
-use crate::machine::Machine;
+use crate::effect::{Disturbance, Effect, Fault, Target};
+use crate::machine::{Machine, NodeNo};
+use crate::plan::draw::Needs;
 use crate::plan::{FaultKind, Link};
 
 use super::Faults;
 
 /// The loss of datagrams, of a million, up to which a link does not count as bad.
 const DATAGRAM_LOSS_PPM_FREE: u32 = 10_000;
+
+/// Both directions of a link.
+const BOTH: [bool; 2] = [true, false];
 
 impl Faults {
     /// The effects of a fault of this kind. Those on single nodes that go down are logged as it
@@ -41,6 +45,20 @@ impl Faults {
                     _ => Effect::LinkBad.on_link(from, to),
                 })
                 .collect(),
+            FaultKind::ClientPartition { node } => self.at_clients(Effect::LinkCut, *node, &BOTH),
+            FaultKind::ClientOneWay { node, to_clients } => {
+                self.at_clients(Effect::LinkCut, *node, &[*to_clients])
+            }
+            FaultKind::ClientSlowLink { node, .. }
+            | FaultKind::ClientLossyLink { node, .. }
+            | FaultKind::ClientFlappingLink { node, .. } => {
+                self.at_clients(Effect::LinkBad, *node, &BOTH)
+            }
+            FaultKind::ClientLossyDatagrams { node, .. } => {
+                self.at_clients(Effect::DatagramsRough, *node, &BOTH)
+            }
+            // They are legal at any time, so they explain nothing.
+            FaultKind::ShortIo { .. } => Vec::new(),
             // These are logged node by node, as each goes down, comes back, or gets other data.
             FaultKind::RolledBackDisk { .. }
             | FaultKind::WipedDisk { .. }
@@ -72,6 +90,30 @@ impl Faults {
             | FaultKind::FailingReads { node, .. }
             | FaultKind::FailingWrites { node, .. }
             | FaultKind::DiskFull { node, .. } => vec![Effect::DiskTrouble.on(*node)],
+        }
+    }
+
+    /// `effect` on the links between `node` and each client. A direction is true from the node.
+    fn at_clients(&self, effect: Effect, node: NodeNo, directions: &[bool]) -> Vec<Fault> {
+        let links = |client| {
+            directions.iter().map(move |is_to_client| match is_to_client {
+                true => effect.on_link(node, client),
+                false => effect.on_link(client, node),
+            })
+        };
+        self.cluster.stage().client_numbers().into_iter().flat_map(links).collect()
+    }
+
+    /// False for a fault that would hit nothing, such as a partition with all nodes on one side.
+    pub(super) fn has_target(&self, place: usize) -> bool {
+        let Some(kind) = self.common(place) else { return true };
+        let is_real = |fault: &Fault| !matches!(fault.at, Target::Link { from, to } if from == to);
+        match kind.kind().row().needs {
+            Needs::Nothing | Needs::Tcp => true,
+            Needs::Node => !kind.nodes().is_empty(),
+            Needs::Clients | Needs::Peer | Needs::Link | Needs::Zones => {
+                self.effects(kind).iter().any(is_real)
+            }
         }
     }
 

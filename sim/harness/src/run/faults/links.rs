@@ -21,14 +21,17 @@ impl Faults {
             link::set(self.cluster.node_machine(from), self.cluster.node_machine(to), spec);
         }
         for node in self.cluster.stage().node_numbers() {
-            let cut = active.iter().any(
-                |kind| matches!(kind, FaultKind::Isolate { node: n, clients: true } if *n == node),
-            );
+            let [to, from] = [true, false].map(|is_to_clients| {
+                let mut spec = self.cluster.calm_to_clients();
+                for kind in active.iter().filter(|kind| kind.nodes() == [node]) {
+                    worsen_at_clients(&mut spec, kind, is_to_clients);
+                }
+                spec
+            });
             let machine = self.cluster.node_machine(node);
             for client in self.cluster.stage().client_numbers() {
-                let client = self.cluster.client_machine(client);
-                link::block(machine, client, cut);
-                link::block(client, machine, cut);
+                link::set(machine, self.cluster.client_machine(client), to);
+                link::set(self.cluster.client_machine(client), machine, from);
             }
         }
     }
@@ -41,17 +44,16 @@ impl Faults {
         if let FaultKind::SlowLink { from, to, extra_ms } = kind
             && (*from, *to) == (a, b)
         {
-            spec.delay_min += Duration::from_millis(*extra_ms);
-            spec.delay_max += Duration::from_millis(2 * extra_ms);
+            delay(spec, *extra_ms);
         }
         if let FaultKind::LossyDatagrams { loss_ppm, duplicate_ppm } = kind {
-            spec.datagram_loss = spec.datagram_loss.max(f64::from(*loss_ppm) / 1e6);
-            spec.datagram_duplicate = spec.datagram_duplicate.max(f64::from(*duplicate_ppm) / 1e6);
+            raise(&mut spec.datagram_loss, *loss_ppm);
+            raise(&mut spec.datagram_duplicate, *duplicate_ppm);
         }
         if let FaultKind::LossyLink { from, to, loss_ppm } = kind
             && (*from, *to) == (a, b)
         {
-            spec.loss = spec.loss.max(f64::from(*loss_ppm) / 1e6);
+            raise(&mut spec.loss, *loss_ppm);
         }
     }
 
@@ -73,4 +75,31 @@ impl Faults {
             false
         }
     }
+}
+
+/// Applies `kind` to one direction of the links between its node and the clients.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other kinds leave these links alone")]
+fn worsen_at_clients(spec: &mut LinkSpec, kind: &FaultKind, is_to_clients: bool) {
+    match *kind {
+        FaultKind::Isolate { clients: true, .. }
+        | FaultKind::ClientPartition { .. }
+        | FaultKind::ClientFlappingLink { .. } => spec.blocked = true,
+        FaultKind::ClientOneWay { to_clients, .. } => spec.blocked |= to_clients == is_to_clients,
+        FaultKind::ClientSlowLink { extra_ms, .. } => delay(spec, extra_ms),
+        FaultKind::ClientLossyLink { loss_ppm, .. } => raise(&mut spec.loss, loss_ppm),
+        FaultKind::ClientLossyDatagrams { loss_ppm, duplicate_ppm, .. } => {
+            raise(&mut spec.datagram_loss, loss_ppm);
+            raise(&mut spec.datagram_duplicate, duplicate_ppm);
+        }
+        _ => {}
+    }
+}
+
+fn delay(spec: &mut LinkSpec, extra_ms: u64) {
+    spec.delay_min += Duration::from_millis(extra_ms);
+    spec.delay_max += 2 * Duration::from_millis(extra_ms);
+}
+
+fn raise(share: &mut f64, ppm: u32) {
+    *share = share.max(f64::from(ppm) / 1e6);
 }

@@ -45,6 +45,7 @@ impl Faults {
         let (mut agenda, (tell, triggered)) = (BTreeSet::new(), mpsc::unbounded_channel());
         for (place, fault) in self.planned.iter().enumerate() {
             match &fault.at {
+                _ if !self.has_target(place) => {}
                 At::Ms(ms) => {
                     let at_ns = start_ns.saturating_add(ms.saturating_mul(1_000_000));
                     agenda.insert((at_ns, Step::Begin(place)));

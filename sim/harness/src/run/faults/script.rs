@@ -21,7 +21,9 @@ const LOOK: Duration = Duration::from_millis(10);
 impl Faults {
     /// Runs the steps of a fault between its beginning and its end.
     pub(super) async fn play(&self, place: usize, what: &FaultKind) {
-        if let FaultKind::FlappingLink { period_ms, .. } = what {
+        if let FaultKind::FlappingLink { period_ms, .. }
+        | FaultKind::ClientFlappingLink { period_ms, .. } = what
+        {
             self.flap(place, Duration::from_millis(period_ms / 2)).await;
         } else if let FaultKind::RollingRestart { nodes, pause_ms } = what {
             self.restart_in_turn(place, nodes, Duration::from_millis(*pause_ms)).await;
