@@ -6,6 +6,8 @@
 mod common;
 #[path = "../../../tests/releases/8b81fa9f/guest.rs"]
 mod release_8b81fa9f;
+#[path = "verdicts/short_io.rs"]
+mod short_io;
 
 use std::collections::HashMap;
 use std::io::{self, Write as _};

@@ -192,10 +192,16 @@ async fn send(
     loop {
         let bytes = buffers.gather(t, done, (len - done).min(STEP_BYTES_MAX))?;
         let attempt = || open.device.send(&bytes, to.as_ref());
-        done += match blocking(t, open, (flags, libc::SO_SNDTIMEO), attempt).await {
+        let sent = match blocking(t, open, (flags, libc::SO_SNDTIMEO), attempt).await {
             Err(_) if done > 0 => return Ok(done as u64),
             sent => sent?,
         };
+        done += sent;
+        if sent < bytes.len() && (open.has(libc::O_NONBLOCK) || flags & MSG_DONTWAIT != 0) {
+            // A look at a full device makes it ring when it has room again.
+            open.device.events();
+            return Ok(done as u64);
+        }
         if done == len {
             return Ok(done as u64);
         }
