@@ -20,6 +20,7 @@ pub use crate::machine::{ClientNo, Machine, NodeNo};
 
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 pub(crate) mod access;
+mod batches;
 mod common;
 mod draw;
 pub(crate) mod extras;
@@ -35,6 +36,7 @@ mod tests;
 use serde::{Deserialize, Serialize};
 use starling::domain::key::Key;
 
+pub(crate) use draw::scenario_for;
 pub use draw::{SMALLEST, draw, draw_for};
 pub use fault::{At, Damage, Fault, FaultKind, Kept, Moment, Trigger};
 pub use operation::{Action, Context, Level, Operation};
@@ -253,7 +255,7 @@ pub struct ClientPlan {
     pub retry_elsewhere: bool,
     /// How long it waits for an answer before it gives up.
     pub patience_ms: u64,
-    /// The most operations in a batch: reads and writes that are due within a second. `None`: it
+    /// The most operations in a batch: reads and writes that are due at the same time. `None`: it
     /// sends no batches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_max: Option<u32>,

@@ -6,22 +6,21 @@
 
 mod effects;
 mod links;
+mod schedule;
 mod script;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use starling_events::world;
-use starling_world::task::{self, JoinHandle};
-use starling_world::{clock, disk, machine, time, trace};
-use tokio::sync::oneshot;
+use starling_world::{clock, disk, machine, tcp, trace};
 
 use super::cluster::{Cluster, Death};
-use super::{BoxFuture, lock, sleep_until};
+use super::{BoxFuture, lock};
 use crate::effect::Disturbance;
-use crate::machine::{Machine, NodeNo};
+use crate::machine::NodeNo;
 use crate::plan::{At, Cause, Fault, FaultKind};
+use crate::report::{NOT_INJECTED, Report};
 
 /// Injects the faults that only one system has. Each is known by its place in the plan. They
 /// [log](Faults::log) their own effects.
@@ -51,7 +50,8 @@ struct State {
     /// True once healing begins. No fault begins after that.
     over: bool,
     log: Vec<Disturbance>,
-    counts: BTreeMap<String, u64>,
+    /// The places of the faults that have begun.
+    begun: BTreeSet<usize>,
 }
 
 /// What begins and ends faults.
@@ -61,66 +61,7 @@ struct Injection {
     own: Option<Arc<dyn OwnFaults>>,
 }
 
-/// The tasks of the faults.
-pub(super) struct Scheduled {
-    injection: Injection,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Scheduled {
-    /// Ends all faults, and prevents those that have not begun.
-    pub(super) fn end_all(self) {
-        for task in self.tasks {
-            task.abort();
-        }
-        let active: Vec<usize> = {
-            let mut state = lock(&self.injection.faults.state);
-            state.over = true;
-            state.active.keys().copied().collect()
-        };
-        for place in active {
-            self.injection.end(place);
-        }
-    }
-}
-
 impl Injection {
-    async fn one(self, place: usize, start_ns: u64) {
-        let Faults { planned, cluster, .. } = &*self.faults;
-        let fault = &planned[place];
-        match &fault.at {
-            At::Ms(ms) => {
-                sleep_until(start_ns + ms * 1_000_000).await;
-                self.begin(place);
-            }
-            At::On(trigger) => {
-                let (tell, happened) = oneshot::channel();
-                let machine = match trigger.machine {
-                    Machine::Node(node) => cluster.node_machine(node),
-                    Machine::Client(client) => cluster.client_machine(client),
-                };
-                let injection = self.clone();
-                let at_once = trigger.after_us == 0;
-                let event = trigger.event.clone().leak();
-                trace::on(machine, event, trigger.count, move || {
-                    if at_once {
-                        injection.begin(place);
-                    }
-                    tell.send(()).ok();
-                });
-                // An error says that the run ended before the event came.
-                happened.await.ok();
-                if !at_once {
-                    time::sleep(Duration::from_micros(trigger.after_us)).await;
-                    self.begin(place);
-                }
-            }
-        }
-        let over = Duration::from_millis(fault.for_ms);
-        time::timeout(over, self.play(place)).await.ok();
-        self.end(place);
-    }
-
     fn begin(&self, place: usize) {
         let fault = &self.faults.planned[place];
         {
@@ -129,7 +70,7 @@ impl Injection {
                 return;
             }
             state.active.insert(place, starling_world::now());
-            *state.counts.entry(fault.what.name().to_owned()).or_default() += 1;
+            state.begun.insert(place);
         }
         trace::add(world::FaultBegins { fault: world::FaultId(fault.id) }.pack());
         self.change(place, true);
@@ -178,25 +119,29 @@ impl Faults {
         Arc::new(Self { planned, cluster: Arc::clone(cluster), state: Mutex::default() })
     }
 
-    /// Spawns one task for each fault, which begins and ends it. Times count from `start_ns`.
-    pub(super) fn schedule(
-        self: &Arc<Self>,
-        start_ns: u64,
-        own: Option<Arc<dyn OwnFaults>>,
-    ) -> Scheduled {
-        let injection = Injection { faults: Arc::clone(self), own };
-        let spawn = |place| task::spawn(injection.clone().one(place, start_ns));
-        Scheduled { tasks: (0..self.planned.len()).map(spawn).collect(), injection }
-    }
-
     /// Logs an effect of a fault.
     pub fn log(&self, effect: Disturbance) {
         lock(&self.state).log.push(effect);
     }
 
-    /// How often each kind of fault began.
-    pub(super) fn counts(&self) -> BTreeMap<String, u64> {
-        lock(&self.state).counts.clone()
+    /// Counts in `report` the faults that began, and for all others why they did not.
+    pub(super) fn count(&self, report: &mut Report) {
+        let state = lock(&self.state);
+        for (place, fault) in self.planned.iter().enumerate() {
+            let name = fault.what.name();
+            let why = match fault.at {
+                _ if state.begun.contains(&place) => {
+                    *report.faults.entry(name.to_owned()).or_default() += 1;
+                    continue;
+                }
+                _ if !self.has_target(place) => "no_target",
+                // The run failed before its time for faults was over.
+                _ if !state.over => continue,
+                At::Ms(_) => "too_late",
+                At::On(_) => "no_trigger",
+            };
+            *report.events.entry(format!("{NOT_INJECTED}{name}:{why}")).or_default() += 1;
+        }
     }
 
     /// Adds the effects that are known when the run ends.
@@ -232,7 +177,14 @@ impl Faults {
             | FaultKind::SlowLink { .. }
             | FaultKind::LossyLink { .. }
             | FaultKind::FlappingLink { .. }
-            | FaultKind::LossyDatagrams { .. } => self.set_links(),
+            | FaultKind::LossyDatagrams { .. }
+            | FaultKind::ClientPartition { .. }
+            | FaultKind::ClientOneWay { .. }
+            | FaultKind::ClientSlowLink { .. }
+            | FaultKind::ClientLossyLink { .. }
+            | FaultKind::ClientFlappingLink { .. }
+            | FaultKind::ClientLossyDatagrams { .. } => self.set_links(),
+            FaultKind::ShortIo { .. } => self.set_short_io(),
             FaultKind::Crash { node } | FaultKind::Away { node } => {
                 self.set_down(place, &[*node], Death::Kill, begins);
             }
@@ -302,6 +254,13 @@ impl Faults {
         } else {
             machine::resume(self.cluster.node_machine(node));
         }
+    }
+
+    fn set_short_io(&self) {
+        let shares = self.active().into_iter().filter_map(|kind| {
+            if let FaultKind::ShortIo { share_ppm } = kind { Some(*share_ppm) } else { None }
+        });
+        tcp::set_short_io(f64::from(shares.max().unwrap_or(0)) / 1e6);
     }
 
     fn set_drift(&self, node: NodeNo) {
