@@ -112,6 +112,19 @@ pub fn wipe(machine: MachineId) {
     note(machine, "disk_wipe", 0, 0);
 }
 
+/// Lets `change` work on the machine's disk in no time, and without the disk's faults. So an
+/// operator's step cannot be torn by a fault. `change` must not call the world.
+pub fn edit<T>(machine: MachineId, change: impl FnOnce(&mut Disk) -> T) -> T {
+    let result = on(machine, |disk| {
+        let faults = std::mem::replace(&mut disk.faults, super::faults::Faults::new(0));
+        let result = change(disk);
+        disk.faults = faults;
+        result
+    });
+    note(machine, "disk_edit", 0, 0);
+    result
+}
+
 /// Copies what processes see on the machine's disk now, as a backup tool would.
 pub fn snapshot(machine: MachineId) -> Snapshot {
     on(machine, |disk| disk.snapshot())

@@ -46,9 +46,9 @@ mod timing;
 
 #[cfg(madsim)]
 pub use control::{
-    counters, cut, dump, end_faults, fail_reads, fail_syncs, fail_writes, keep_at_next_power_loss,
-    limit_capacity, lose, lose_writes, pending, put, restore, rot, slow, snapshot, stall, used,
-    watch, wipe,
+    counters, cut, dump, edit, end_faults, fail_reads, fail_syncs, fail_writes,
+    keep_at_next_power_loss, limit_capacity, lose, lose_writes, pending, put, restore, rot, slow,
+    snapshot, stall, used, watch, wipe,
 };
 
 pub use crash::{Part, Unit};
