@@ -286,6 +286,7 @@ fn write(
     let json = |findings: &Findings| {
         let mut value = findings.value();
         value["checks"] = summary.checks_json();
+        value["never_overlapped"] = summary.never_overlapped_json();
         format!("{value:#}\n")
     };
     write(&outputs.json, &json, false)?;

@@ -6,6 +6,7 @@
 
 mod effects;
 mod links;
+mod record;
 mod script;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +52,7 @@ struct State {
     over: bool,
     log: Vec<Disturbance>,
     counts: BTreeMap<String, u64>,
+    record: record::Record,
 }
 
 /// What begins and ends faults.
@@ -155,6 +157,7 @@ impl Injection {
         trace::emit("fault_ends", u64::from(faults.planned[place].id), 0);
         self.change(place, false);
         let end_ns = starling_world::now();
+        lock(&faults.state).record.ended.push((place, start_ns, end_ns));
         for fault in faults.common(place).into_iter().flat_map(|kind| faults.effects(kind)) {
             faults.log(Disturbance { fault, start_ns, end_ns });
         }

@@ -30,6 +30,7 @@ use crate::page::Event;
 use crate::plan::{Cause, Fault, Plan, Stage};
 use crate::report::{Report, Verdict};
 use crate::subject::Keeping;
+use crate::sweep::Span;
 
 pub use cluster::{Cluster, Death, Probe, READY_MS, Servers, address, host, observer_address};
 pub use faults::{Faults, OwnFaults};
@@ -87,6 +88,8 @@ pub struct Run<E> {
     pub stuck: Vec<String>,
     /// The effects of all faults, ordered by their start.
     pub disturbances: Vec<Disturbance>,
+    /// When each fault was in effect. The report has their [overlaps](Report::note_overlaps).
+    pub spans: Vec<Span>,
     /// The trace, with the events that were to be kept.
     pub trace: Trace,
     /// The digest and the counts. Its verdict is `crash` after a panic, and otherwise `ok` until
@@ -136,7 +139,7 @@ pub fn run<W: Workload>(
     let verdict = if evidence.is_ok() { Verdict::Ok } else { Verdict::Crash };
     let (trace, injector) = (finished.trace, injector.get());
     let counters = trace.counters().into_iter();
-    let report = Report {
+    let mut report = Report {
         digest: format!("{:032x}", trace.digest()),
         simulated_ms: u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX),
         faults: injector.map_or_else(BTreeMap::new, |faults| faults.counts()),
@@ -144,9 +147,11 @@ pub fn run<W: Workload>(
         mutants: mutants.into_iter().map(str::to_owned).collect(),
         ..Report::broken(verdict, String::new())
     };
+    let spans = injector.map(|faults| faults.report_to(&mut report)).unwrap_or_default();
+    report.note_overlaps(&spans);
     let disturbances = injector.map(|faults| faults.take_log()).unwrap_or_default();
     let logged = logs.map(|logs| logs.take()).unwrap_or_default();
-    Run { evidence, stuck, disturbances, trace, report, stage, faults: planned, logged }
+    Run { evidence, stuck, disturbances, spans, trace, report, stage, faults: planned, logged }
 }
 
 async fn drive(

@@ -8,6 +8,7 @@
 mod checks;
 mod findings;
 mod guard;
+mod overlaps;
 #[expect(unsafe_code, reason = "fork has no safe wrapper")]
 mod process;
 mod summary;
@@ -25,7 +26,11 @@ use process::{Child, Ended, Exit};
 pub use checks::{Cases, Checks};
 pub use findings::{Finding, Findings};
 pub use guard::{guarded, guarded_with};
+pub use overlaps::Span;
 pub use summary::{Figures, Summary};
+
+/// How the name of an event begins if it counts steps of plans that could not apply.
+pub(crate) const SKIPPED: &str = "skipped_";
 
 /// How a sweep runs.
 #[derive(Clone, Copy, Debug)]

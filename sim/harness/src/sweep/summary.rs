@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use super::SKIPPED;
 use super::checks::{self, Checks};
+use super::overlaps::{self, Overlaps};
 use crate::dice::fnv1a;
 use crate::report::{Outcomes, Report, Verdict};
 use crate::subject::Catalog;
@@ -29,6 +31,7 @@ pub struct Summary {
     events: BTreeMap<String, Counter>,
     invariants: Vec<String>,
     checks: Checks,
+    overlaps: Overlaps,
     requests: BTreeMap<String, Outcomes>,
     simulated_ms: u64,
     /// The time and digest of each run, by its name.
@@ -52,6 +55,7 @@ impl Summary {
             faults: catalog.faults.iter().copied().map(zero).collect(),
             events: catalog.events.iter().chain(&catalog.required).map(|name| zero(name)).collect(),
             invariants: catalog.invariants.clone(),
+            overlaps: Overlaps::expecting(&catalog.faults),
             ..Self::default()
         }
     }
@@ -66,13 +70,20 @@ impl Summary {
         self.checks.json(&self.invariants)
     }
 
+    /// The pairs of kinds that never overlapped, for other programs.
+    pub(crate) fn never_overlapped_json(&self) -> serde_json::Value {
+        serde_json::json!(self.overlaps.never())
+    }
+
     /// Adds the `report` of the run `name`.
     pub fn add(&mut self, name: &str, report: &Report) {
         *self.verdicts.entry(report.verdict).or_default() += 1;
         for (counters, counts) in
             [(&mut self.faults, &report.faults), (&mut self.events, &report.events)]
         {
-            let ordinary = counts.iter().filter(|(kind, _)| checks::parse(kind).is_none());
+            let ordinary = counts.iter().filter(|(kind, _)| {
+                checks::parse(kind).is_none() && overlaps::parse(kind).is_none()
+            });
             for (kind, times) in ordinary.filter(|(_, times)| **times > 0) {
                 let counter = counters.entry(kind.clone()).or_default();
                 counter.times += times;
@@ -87,6 +98,7 @@ impl Summary {
             self.requests.entry(asked.clone()).or_default().add(*outcomes);
         }
         self.checks.add(report);
+        self.overlaps.add(report);
         self.simulated_ms += report.simulated_ms;
         self.runs.insert(name.to_owned(), (report.real_ms, report.digest.clone()));
     }
@@ -113,6 +125,7 @@ impl Summary {
         let mut page = String::new();
         render_counters(&mut page, "faults", &self.faults);
         render_counters(&mut page, "events", &self.events);
+        self.render_overlaps(&mut page);
         self.render_requests(&mut page);
         page.push_str(figures);
         self.checks.whole().iter().for_each(|line| put(&mut page, line));
@@ -146,6 +159,14 @@ impl Summary {
         faults.sort_by_key(|(_, fault)| std::cmp::Reverse(fault.times));
         let faults = faults.iter().map(|(name, fault)| format!("{} {name}", fault.times));
         put_list(&mut page, "faults", faults);
+        let skipped =
+            self.events.iter().filter(|(_, event)| event.times > 0).filter_map(|(name, event)| {
+                Some(format!("{} {}", event.times, name.strip_prefix(SKIPPED)?))
+            });
+        put_list(&mut page, "skipped", skipped);
+        if let (met @ 1.., all) = self.overlaps.counts() {
+            put(&mut page, &format!("overlaps   {met} of {all} pairs of kinds; -v names the rest"));
+        }
         let never = |all: &BTreeMap<String, Counter>| all.values().filter(|c| c.times == 0).count();
         let (faults, events) = (never(&self.faults), never(&self.events));
         if faults + events > 0 {
@@ -175,6 +196,18 @@ impl Summary {
         let verdicts: Vec<String> = verdicts.collect();
         let told = if self.verdict() == Verdict::Ok { "all ok" } else { &verdicts.join(", ") };
         put(page, &format!("runs       {}: {told}", self.runs.len()));
+    }
+
+    fn render_overlaps(&self, page: &mut String) {
+        let (met, all) = self.overlaps.counts();
+        // One run says nothing about gaps.
+        if met == 0 || self.runs.len() < 2 {
+            return;
+        }
+        put(page, &format!("\nnever overlapped: {} of {all} pairs", all - met));
+        for (kind, others) in self.overlaps.never() {
+            put_list(page, &format!("  {kind} with"), others.into_iter().map(str::to_owned));
+        }
     }
 
     fn render_requests(&self, page: &mut String) {
