@@ -7,6 +7,7 @@
 use super::story::seconds;
 use super::{Check, Ledger, Violation};
 use crate::history::Effect;
+use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::operator::{Probe, Purpose, Token};
 use crate::plan::access::{Access, Edit};
@@ -55,7 +56,9 @@ fn is_valid(evidence: &Observed, access: Access, probe: &Probe) -> Result<bool, 
     };
     let until_edit = |edit| {
         let edited_ns = access.edited_ns(probe.node, edit);
-        edited_ns.map_or(Ok(true), |at_ns| until(at_ns, RELOAD_NS, "secret-file-reload"))
+        edited_ns.map_or(Ok(true), |at_ns| {
+            until(at_ns, reload_ns(evidence, probe.node, at_ns), "secret-file-reload")
+        })
     };
     match probe.token {
         Token::Missing | Token::Foreign => Ok(false),
@@ -72,6 +75,15 @@ fn is_valid(evidence: &Observed, access: Access, probe: &Probe) -> Result<bool, 
             until(expires_ns.saturating_sub(DRIFT_NS), 2 * DRIFT_NS, "clock-skew")
         }
     }
+}
+
+/// The time in which `node` reloads a file that is edited at `at_ns`. Pauses do not count.
+fn reload_ns(evidence: &Observed, node: NodeNo, at_ns: u64) -> u64 {
+    let pauses = evidence.disturbances.iter().filter(|d| d.fault == Effect::Paused.on(node));
+    pauses.fold(RELOAD_NS, |within_ns, pause| match pause.overlaps(at_ns, at_ns + within_ns) {
+        true => within_ns + pause.end_ns - pause.start_ns.max(at_ns),
+        false => within_ns,
+    })
 }
 
 fn has_right(probe: &Probe) -> bool {

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
+use super::old_ring::is_unaware;
 use super::steps::first_of;
 use crate::history::{Cleared, Effect, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::observed::Observed;
@@ -85,6 +86,11 @@ fn is_from_image(evidence: &Observed, held: &Held) -> bool {
             .any(|d| d.end_ns <= held.from_ns && given_ns().is_some_and(|ns| d.overlaps(ns, ns)))
 }
 
+/// True if the node took this replica while it could not know of the present ring, and has let go.
+fn is_from_old_ring(evidence: &Observed, held: &Held) -> bool {
+    held.to_ns.is_some() && is_unaware(evidence, held.node, held.from_ns)
+}
+
 /// Two nodes that held the same replica at the same time. A removed node does until it hears of it.
 fn two_holders(evidence: &Observed, found: &mut Ledger) {
     let rings = &evidence.rings;
@@ -93,6 +99,7 @@ fn two_holders(evidence: &Observed, found: &mut Ledger) {
         let why = first_of([
             (is_removed(rings, held), "removed-node"),
             (is_from_image(evidence, held), "older-image"),
+            (is_from_old_ring(evidence, held), "ring-unheard"),
         ]);
         if !found.count(ONE_HOLDER, why) {
             continue;
@@ -125,13 +132,17 @@ fn cleared_early(evidence: &Observed, found: &mut Ledger) {
         let follows = |next: &Held| (own.to_ns.unwrap_or(*at_ns)..=*at_ns).contains(&next.from_ns);
         let next = held
             .filter(|next| !is_removed(rings, &Held { to_ns: Some(next.from_ns), ..**next }))
-            .filter(|next| follows(next) || !is_from_image(evidence, next))
+            .filter(|next| {
+                follows(next)
+                    || !(is_from_image(evidence, next) || is_from_old_ring(evidence, next))
+            })
             .find(|next| {
                 next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
             });
         let why = first_of([
             (is_removed(rings, own), "removed-node"),
             (is_from_image(evidence, own), "older-image"),
+            (is_from_old_ring(evidence, own), "ring-unheard"),
             (next.is_none() && rules.n_changes, "replica-retired"),
         ]);
         if !found.count(HELD_ELSEWHERE, why) {

@@ -81,6 +81,7 @@ mod lost;
 mod may_stop;
 mod meeting;
 mod not_found;
+mod old_ring;
 mod patch;
 mod phantom;
 mod policies;

@@ -108,10 +108,26 @@ impl<'a> Copies<'a> {
             let homes = self.evidence.history.keys[op.key.0 as usize].homes.len();
             kept = kept.min(u8::try_from(homes.max(2) - 1).unwrap_or(u8::MAX));
         }
-        let losses = self.undoing(op, hinted > 0);
+        let (evidence, losses) = (self.evidence, self.undoing(op, hinted > 0));
+        if evidence.rules.n_changes && !losses.is_empty() {
+            // A lower N gives copies up, whichever nodes acked.
+            kept = kept.min(self.fewest_replicas_after(op));
+        }
         let is_in_doubt = !op.is_renewal() && (hinted > 0 || !losses.is_empty());
         let intact = if is_in_doubt { self.intact(op) } else { Vec::new() };
         Acks { received, hinted, kept, losses, intact }
+    }
+
+    /// The fewest replicas that the key has in a closed ring which a node took after `op` began.
+    fn fewest_replicas_after(&self, op: &Operation) -> u8 {
+        let rings = &self.evidence.rings;
+        let is_later = |ring: &&Ring| {
+            let first = rings.taken.iter().find(|taken| taken.number == ring.number);
+            ring.is_closed && first.is_some_and(|taken| taken.at_ns >= op.start_ns)
+        };
+        let replicas =
+            rings.seen.iter().filter(is_later).map(|r| r.holders[op.key.0 as usize].len());
+        replicas.min().and_then(|count| count.try_into().ok()).unwrap_or(u8::MAX)
     }
 
     /// The home replicas that `op` has reached, that stayed in place and kept all their data. Each

@@ -312,6 +312,54 @@ fn the_ack_of_a_removed_node_is_lost_only_until_the_others_refuse_it() {
 }
 
 #[test]
+fn a_lower_replication_factor_leaves_fewer_copies_to_lose() {
+    for (homes, expected) in [(&[1][..], "data-lost"), (&[1, 3], "violation")] {
+        let mut run = missed(&[(300, Effect::Damaged, 1)]);
+        run.rules.n_changes = true;
+        let ring = |number, homes: &[u32]| Ring {
+            number,
+            is_closed: true,
+            owners: [1, 2, 3].map(NodeNo).to_vec(),
+            holders: vec![homes.iter().map(|home| vec![NodeNo(*home)]).collect(); 2],
+        };
+        run.rings.seen = vec![ring(1, &[1, 2, 3]), ring(2, homes)];
+        run.rings.taken =
+            vec![RingTaken { node: NodeNo(1), number: 2, digest: 0, at_ns: 200 * MS }];
+        assert_eq!(verdict(&run, "lost-write"), expected, "{homes:?}");
+    }
+}
+
+#[test]
+fn an_empty_directory_holds_a_moved_replica_only_if_it_hears_no_newer_ring() {
+    for (hidden, to_ms, expected) in [
+        (&[2, 3][..], Some(400), "ring-unheard"),
+        (&[2], Some(400), "violation"),
+        (&[2, 3], None, "violation"),
+    ] {
+        let mut run = observed("");
+        run.datacenters = vec![1; 3];
+        let held = |at, from_ms: u64, to_ms: Option<u64>| Held {
+            partition: 0,
+            replica: 0,
+            node: NodeNo(at),
+            from_ns: from_ms * MS,
+            to_ns: to_ms.map(|ms| ms * MS),
+            is_given: to_ms.is_some(),
+        };
+        run.rings.held = vec![held(1, 0, Some(100)), held(2, 101, None), held(1, 300, to_ms)];
+        let taken = |at| RingTaken { node: NodeNo(at), number: 2, digest: 0, at_ns: 50 * MS };
+        run.rings.taken = [1, 2, 3].map(taken).to_vec();
+        run.disturbances = vec![during(0, 200, Effect::RolledBack.on(node(1)))];
+        let cut = |at: &u32| during(250, 350, Effect::LinkCut.on_link(node(*at), node(1)));
+        run.disturbances.extend(hidden.iter().map(cut));
+        assert_eq!(verdict(&run, "one-holder"), expected, "{hidden:?} {to_ms:?}");
+        run.disturbances.truncate(1);
+        run.disturbances.extend([2, 3].map(|at| during(60, 99, Effect::Down.on(node(at)))));
+        assert_eq!(verdict(&run, "one-holder"), "violation", "both were up in time");
+    }
+}
+
+#[test]
 fn a_disk_image_holds_a_replica_again_only_if_it_predates_the_hand_over() {
     for (image_ms, expected) in [(90, "older-image"), (110, "violation")] {
         let mut run = observed("");

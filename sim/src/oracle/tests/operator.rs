@@ -50,6 +50,13 @@ fn a_token_has_its_rights_while_it_is_valid() {
         let found = verdict(&probed(token, purpose, at_ms, status), "access-control");
         assert_eq!(found, expected, "{token:?} {purpose:?} at {at_ms} ms");
     }
+    for (paused, at_ms, expected) in
+        [(1, 8_800, "secret-file-reload"), (1, 8_801, "violation"), (2, 7_801, "violation")]
+    {
+        let mut evidence = probed(Token::Revocable, Status, at_ms, 200);
+        evidence.disturbances = vec![during(1_000, 3_000, Effect::Paused.on(node(paused)))];
+        assert_eq!(verdict(&evidence, "access-control"), expected, "n{paused} at {at_ms} ms");
+    }
     for (wrong, expected) in [(1, "clock-skew"), (2, "violation")] {
         let mut evidence = probed(Token::Expiring, Status, 20_000, 200);
         evidence.disturbances = vec![during(5, 9, Effect::ClockWrong.on(node(wrong)))];
