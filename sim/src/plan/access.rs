@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Plan;
+use super::{Fault, Plan};
 use crate::machine::NodeNo;
 
 /// An edit of the secret file reaches the nodes in four groups, this far apart.
@@ -11,16 +11,13 @@ const GROUP_MS: u64 = 500;
 const STEP_MS: u64 = 3 * GROUP_MS + 10_000;
 
 /// Faults under which the operator cannot edit a node's secret file on time.
-const DELAYING: [&str; 8] = [
-    "pause",
-    "pause_many",
-    "long_pause",
-    "slow_disk",
-    "disk_full",
-    "failing_reads",
-    "failing_writes",
-    "failing_fsync",
-];
+const DELAYING: [&str; 5] =
+    ["slow_disk", "disk_full", "failing_reads", "failing_writes", "failing_fsync"];
+
+/// Faults that delay an edit by their length.
+const PAUSES: [&str; 3] = ["pause", "pause_many", "long_pause"];
+/// A node that is paused for this long in all still reloads its file before the next step.
+const PAUSED_MS_MAX: u64 = 4_000;
 
 /// What happens to access tokens. Times count from the first boot, as a token's expiry must.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +70,14 @@ impl Access {
         if !plan.settings.tls {
             return Err("`access` needs a cluster secret: set \"tls\": true in `settings`".into());
         }
-        match plan.faults.iter().find(|fault| DELAYING.contains(&fault.what.name())) {
+        let mut paused_ms = 0_u64;
+        let delays = |fault: &&Fault| {
+            if PAUSES.contains(&fault.what.name()) {
+                paused_ms = paused_ms.saturating_add(fault.for_ms);
+            }
+            paused_ms > PAUSED_MS_MAX || DELAYING.contains(&fault.what.name())
+        };
+        match plan.faults.iter().find(delays) {
             Some(fault) if self.has_edits() => Err(format!(
                 "fault {} would delay edits of the secret file: remove it, or `revoke_ms` and \
                  `rotate_ms`",

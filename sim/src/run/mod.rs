@@ -19,6 +19,7 @@
 
 pub use super::deprecated::in_run::*;
 
+mod activities;
 mod answer;
 #[cfg(test)]
 mod api_coverage;
@@ -207,7 +208,8 @@ impl Remains {
 
 /// What is kept of a trace for the oracle.
 static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
-    [claims::KINDS, steps::KINDS, events::SECOND_LOOKS, &observe::kinds()].concat()
+    [claims::KINDS, steps::KINDS, activities::KINDS, events::SECOND_LOOKS, &observe::kinds()]
+        .concat()
 });
 
 /// What is kept of a trace to see which events met.
@@ -224,12 +226,15 @@ fn execute(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Finished
         Keeping::TraceAndLogs => (subject::Keeping::TraceAndLogs, &[][..]),
     };
     let processes = Processes::new(Arc::new(plan.clone()), nodes);
-    let run = starling_harness::run::run(plan, processes.clone(), kept, move |machines, faults| {
-        if keeping == Keeping::Trace {
-            film::start();
-        }
-        Workload::new(processes, machines, faults)
-    });
+    let mut run =
+        starling_harness::run::run(plan, processes.clone(), kept, move |machines, faults| {
+            if keeping == Keeping::Trace {
+                film::start();
+            }
+            Workload::new(processes, machines, faults)
+        });
+    run.spans.extend(activities::spans(&run.trace));
+    run.report.note_overlaps(&run.spans);
     let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
     let lines = if has_lines { run.lines(describe) } else { Vec::new() };
     let (mut driven, panic) = match run.evidence {

@@ -36,6 +36,11 @@ use super::samples;
 /// The name of the cluster.
 pub(super) const CLUSTER: &str = "sim";
 
+/// The last words of a process that an operator has stopped.
+pub(super) const ASKED_TO_STOP: &str = "it was asked to stop";
+/// How the last words begin if a process has never served.
+pub(super) const CANNOT_START: &str = "it cannot start";
+
 /// Starling's own node.
 pub(super) struct Starling;
 
@@ -48,7 +53,7 @@ impl Nodes for Starling {
             };
             let node = match Node::start(config).await {
                 Ok(node) => node,
-                Err(error) => return format!("it cannot start: {error}"),
+                Err(error) => return format!("{CANNOT_START}: {error}"),
             };
             let why = serve(&node, site.questions).await;
             node.stop().await;
@@ -82,7 +87,7 @@ pub(super) async fn prepare(site: &Site) -> Result<Config, String> {
             Some(access) => credentials::maintain_secret_file(access, site.node).await,
             None => encryption::write_secret().await,
         };
-        written.map_err(|error| format!("it cannot start: {error}"))?;
+        written.map_err(|error| format!("{CANNOT_START}: {error}"))?;
     }
     Ok(config)
 }
@@ -96,7 +101,7 @@ async fn serve(node: &Node, mut questions: mpsc::UnboundedReceiver<Question>) ->
         tokio::select! {
             biased;
             // Signals cannot fail in the simulated world.
-            _ = &mut stop => return "it was asked to stop".to_owned(),
+            _ = &mut stop => return ASKED_TO_STOP.to_owned(),
             lost = &mut lost => return lost.to_string(),
             Some(question) = questions.recv() => answer(node, question).await,
         }

@@ -9,8 +9,9 @@ use starling::domain::causality::NodeId;
 use starling::domain::codec::Decoder;
 use starling::domain::object::Object;
 use starling::storage::{Engine, Options, fsck};
+use starling_world::disk::Disk;
 use starling_world::process::MachineId;
-use starling_world::{disk, fs, machine, time};
+use starling_world::{disk, machine, time};
 use tokio::sync::oneshot;
 
 use super::budget;
@@ -68,17 +69,10 @@ impl Cluster {
     }
 
     /// Makes the snapshot of the fault at `place` the data folder of `node`, which must be down.
-    pub(super) async fn put_snapshot_in_place(
-        &self,
-        place: usize,
-        node: NodeNo,
-    ) -> Result<(), String> {
-        let (answer, answered) = oneshot::channel();
-        machine::start(self.node_machine(node), move || async move {
-            answer.send(put_in_place(&snapshot_folder(place)).await).ok();
-        });
-        let done = answered.await.map_err(|_| "the machine died".to_owned())?;
-        done.map_err(|error| error.to_string())
+    pub(super) fn put_snapshot_in_place(&self, place: usize, node: NodeNo) -> Result<(), String> {
+        let snapshot = snapshot_folder(place);
+        let done = disk::edit(self.node_machine(node), |disk| put_in_place(disk, &snapshot));
+        done.map_err(|error| format!("the snapshot of node {node} cannot be put in place: {error}"))
     }
 
     /// Copies the disk of `node` to the operator's machine, and checks and opens the snapshot of
@@ -111,16 +105,17 @@ impl Cluster {
     }
 }
 
-async fn put_in_place(snapshot: &Path) -> std::io::Result<()> {
+fn put_in_place(disk: &mut Disk, snapshot: &Path) -> std::io::Result<()> {
     let data = snapshot.ancestors().nth(2).unwrap_or(snapshot);
-    for entry in fs::read_dir(data).await?.iter().filter(|entry| !entry.is_dir) {
-        fs::remove_file(&data.join(&entry.name)).await?;
+    let files = disk.read_dir(snapshot)?;
+    for entry in disk.read_dir(data)?.iter().filter(|entry| !entry.is_dir) {
+        disk.remove_file(&data.join(&entry.name))?;
     }
-    for entry in fs::read_dir(snapshot).await? {
-        fs::rename(&snapshot.join(&entry.name), &data.join(&entry.name)).await?;
+    for entry in files {
+        disk.rename(&snapshot.join(&entry.name), &data.join(&entry.name))?;
     }
-    fs::sync_dir(snapshot).await?;
-    fs::sync_dir(data).await
+    disk.sync_dir(snapshot)?;
+    disk.sync_dir(data).map(drop)
 }
 
 async fn open(folder: &Path, keys: &[String]) -> Result<Opened, String> {

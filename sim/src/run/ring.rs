@@ -1,6 +1,6 @@
 //! Operators who change the ring while clients use it, and what the harness sees of each ring.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 use starling::client::Request;
-use starling_world::{machine, task, time, trace};
+use starling_world::{disk, machine, task, time, trace};
 use tokio::sync::oneshot;
 
 use crate::history::{Disturbance, Effect, Ring};
@@ -18,13 +18,19 @@ use crate::plan::{Plan, RingChange, Scenario};
 
 use super::cluster::{Cluster, Death};
 use super::encryption::{Caller, client};
+use super::faults::Faults;
 use super::nodes::Question;
 use super::{budget, lock};
 
 /// The time between two attempts of an operator.
 const PAUSE: Duration = Duration::from_millis(300);
-/// So often an operator hears that a node is up before it leaves in place of being removed.
+/// So often an operator hears that a node is up before it leaves in place of being removed or
+/// given up.
 const UP_MAX: u32 = 60;
+/// Parts of the refusals that say so.
+const IS_UP: [&str; 2] = ["is up: use --leave", "is up: --lost"];
+/// The time in which `--lost` must succeed once its nodes are found down.
+const LOST_WITHIN_NS: u64 = 5_000_000_000;
 /// The longest time of one request of an operator.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The time between two looks at the ring of a node.
@@ -36,17 +42,57 @@ const RESTART: Duration = Duration::from_secs(1);
 /// The changes of the ring in a run.
 pub(super) struct Changes {
     seen: Arc<Mutex<BTreeMap<u64, Ring>>>,
-    /// Comes when all changes are made.
-    made: oneshot::Receiver<()>,
+    faults: Arc<Faults>,
+    /// Comes when all changes are made or skipped. It tells the last one that was made.
+    made: oneshot::Receiver<Made>,
     /// What the operators heard last.
     heard: Arc<Mutex<String>>,
     /// The place of the change that the operators began last, and when.
     begun: Arc<Mutex<Option<(usize, u64)>>>,
 }
 
+/// A change that was made.
+#[derive(Clone, Copy, Default)]
+struct Made {
+    /// The number of its ring.
+    ring: u64,
+    /// The number of the plan's changes up to it.
+    count: usize,
+    /// When the operators began it.
+    began_ns: u64,
+}
+
+impl Made {
+    /// True if faults have since replaced the directories of most storage nodes, and no node has
+    /// the ring any more. Later changes were planned for a ring that is gone.
+    async fn is_undone(self, cluster: &Cluster, faults: &Faults) -> bool {
+        let replaced = BTreeSet::from_iter(faults.replaced_since(self.began_ns));
+        let voters = cluster.plan.owners_after(self.count.saturating_sub(1));
+        if self.count == 0
+            || 2 * voters.iter().filter(|n| replaced.contains(n)).count() <= voters.len()
+        {
+            return false;
+        }
+        for node in cluster.plan.node_numbers() {
+            if cluster.ring(node, self.ring.saturating_sub(1)).await != Ok(None) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns when the change [is undone](Self::is_undone).
+    async fn undone(self, cluster: &Cluster, faults: &Faults) {
+        while !self.is_undone(cluster, faults).await {
+            time::sleep(ANSWER_WITHIN).await;
+        }
+    }
+}
+
 impl Changes {
     /// Starts the operators of the plan, and watches the rings of all nodes.
-    pub(super) fn start(plan: &Arc<Scenario>, cluster: &Arc<Cluster>, start_ns: u64) -> Self {
+    pub(super) fn start(cluster: &Arc<Cluster>, faults: &Arc<Faults>, start_ns: u64) -> Self {
+        let plan = &cluster.plan;
         let (seen, heard) = (Arc::default(), Arc::default());
         let (tell, made) = oneshot::channel();
         if !plan.changes.is_empty() {
@@ -56,19 +102,34 @@ impl Changes {
         }
         let (plan, cluster, told) = (Arc::clone(plan), Arc::clone(cluster), Arc::clone(&heard));
         let begun: Arc<Mutex<_>> = Arc::default();
-        let begins = Arc::clone(&begun);
+        let (begins, world) = (Arc::clone(&begun), Arc::clone(faults));
         task::spawn(async move {
-            let mut ring = 0;
+            let mut last = Made::default();
             for (place, change) in plan.changes.iter().enumerate() {
                 let at_ns = start_ns + change.at_ms * 1_000_000;
                 time::sleep_until(time::Instant::from_nanos(at_ns)).await;
-                *lock(&begins) = Some((place, starling_world::now()));
+                let began_ns = starling_world::now();
+                *lock(&begins) = Some((place, began_ns));
                 let autojoin = is_autojoin(&plan, change).then_some("ring_autojoin");
-                if autojoin.is_some() && place > 0 {
-                    restart_when_out(&cluster, &change.join, ring).await;
-                    *lock(&begins) = Some((place, starling_world::now()));
-                }
-                ring = make(&cluster, change, ring, &told).await;
+                let making = async {
+                    if autojoin.is_some() && place > 0 {
+                        restart_when_out(&cluster, &change.join, last.ring).await;
+                        *lock(&begins) = Some((place, starling_world::now()));
+                    }
+                    make((&cluster, &world), change, last.ring, &told).await
+                };
+                let ring = tokio::select! {
+                    biased;
+                    ring = making => ring,
+                    () = last.undone(&cluster, &world) => {
+                        let operators = (0..change.asked.len()).map(|at| cluster.ring_operator(at));
+                        operators.for_each(machine::kill_process);
+                        (place..plan.changes.len())
+                            .for_each(|at| trace::emit("skipped_ring_change", at as u64, 0));
+                        break;
+                    }
+                };
+                last = Made { ring, count: place + 1, began_ns };
                 trace::emit("ring_changed", ring, change.join.len() as u64);
                 let options = plan.extras.options_of(change).into_iter();
                 let kinds = options.map(|option| match option.what {
@@ -79,14 +140,16 @@ impl Changes {
                 kinds.chain(autojoin).for_each(|kind| trace::emit(kind, ring, 0));
             }
             // An error says that the run is over.
-            tell.send(()).ok();
+            tell.send(last).ok();
         });
-        Self { seen, made, heard, begun }
+        Self { seen, faults: Arc::clone(faults), made, heard, begun }
     }
 
     /// Says what a change that had its time still waits for, if no fault can be the reason.
     pub(super) async fn late(&self, plan: &Plan, cluster: &Cluster) -> Option<String> {
-        if let Some(faulty) = plan.lasting_faults() {
+        if trace::count("may_stop_yes") > 0 {
+            return None;
+        } else if let Some(faulty) = plan.lasting_faults() {
             return self.dead_end(cluster, &faulty).await;
         }
         let had_time =
@@ -99,7 +162,7 @@ impl Changes {
             (starling_world::now() - began_ns) / 1_000_000 >= quiet_ms + budget::CALM_MOVE_MS
         };
         let had_time = had_time && (!rejoins || lock(&self.begun).is_some_and(rejoin_had_time));
-        let is_calm = plan.faults.is_empty() && cluster.plan.extras.stops.is_empty();
+        let is_calm = self.faults.effects_so_far().is_empty();
         // Replicas that are too many are kept for a while.
         if !is_calm || !had_time || plan.changes_copies() {
             return None;
@@ -147,14 +210,15 @@ impl Changes {
     /// A sentence about what did not happen in time.
     pub(super) async fn settled(&mut self, cluster: &Cluster) -> Result<Ring, String> {
         let deadline = time::now() + Duration::from_millis(budget::MOVE_MS);
-        if time::timeout_at(deadline, &mut self.made).await.is_err() {
+        let Ok(last) = time::timeout_at(deadline, &mut self.made).await else {
             let heard = lock(&self.heard).clone();
             return Err(format!(
                 "an operator cannot change the ring, {} s after the last fault: {heard}; {}",
                 budget::MOVE_MS / 1_000,
                 progress(cluster).await,
             ));
-        }
+        };
+        let last = last.unwrap_or_default();
         loop {
             let mut rings = Vec::new();
             for node in cluster.plan.node_numbers() {
@@ -168,7 +232,10 @@ impl Changes {
                 && let Some(ring) = newest.filter(|ring| ring.is_closed)
             {
                 lock(&self.seen).insert(ring.number, ring.clone());
-                cluster.note_owners().await?;
+                match last.is_undone(cluster, &self.faults).await {
+                    true => trace::emit("skipped_final_ring_check", ring.number, 0),
+                    false => cluster.note_owners().await?,
+                }
                 return Ok(ring);
             }
             if time::now() >= deadline {
@@ -188,7 +255,7 @@ impl Changes {
 }
 
 /// Restarts `nodes` once they know that the ring `left`, in which they leave, has closed.
-async fn restart_when_out(cluster: &Cluster, nodes: &[NodeNo], left: u64) {
+async fn restart_when_out(cluster: &Arc<Cluster>, nodes: &[NodeNo], left: u64) {
     for node in nodes {
         let is_out = |ring: Ring| ring.number >= left && ring.is_closed;
         while !cluster.ring(*node, 0).await.ok().flatten().is_some_and(is_out) {
@@ -197,13 +264,18 @@ async fn restart_when_out(cluster: &Cluster, nodes: &[NodeNo], left: u64) {
     }
     let start_ns = starling_world::now();
     nodes.iter().for_each(|node| cluster.hold_down(*node, Death::Stop));
-    time::sleep(RESTART).await;
-    for node in nodes {
-        cluster.release(*node);
-        let (fault, end_ns) = (Effect::Down.on(*node), starling_world::now());
-        cluster.log(Disturbance { fault, start_ns, end_ns });
-        trace::emit("ring_rejoin", node.0.into(), 0);
-    }
+    let (cluster, nodes) = (Arc::clone(cluster), nodes.to_vec());
+    // They start again even if the change is given up meanwhile.
+    let restart = task::spawn(async move {
+        time::sleep(RESTART).await;
+        for node in nodes {
+            cluster.release(node);
+            let (fault, end_ns) = (Effect::Down.on(node), starling_world::now());
+            cluster.log(Disturbance { fault, start_ns, end_ns });
+            trace::emit("ring_rejoin", node.0.into(), 0);
+        }
+    });
+    restart.await.ok();
 }
 
 /// What the first node says of the change.
@@ -241,7 +313,7 @@ async fn watch(node: NodeNo, cluster: Arc<Cluster>, seen: Arc<Mutex<BTreeMap<u64
 /// Lets each operator of `change` repeat it until it is made, on a ring that is not older than
 /// `least`. Returns the number of the ring then.
 async fn make(
-    cluster: &Arc<Cluster>,
+    (cluster, faults): (&Arc<Cluster>, &Arc<Faults>),
     change: &RingChange,
     least: u64,
     heard: &Arc<Mutex<String>>,
@@ -252,12 +324,13 @@ async fn make(
     for (place, asked) in change.asked.iter().enumerate() {
         let (tell, told) = oneshot::channel();
         let (mut nodes, change) = (nodes.clone(), change.clone());
-        let plan = Arc::clone(&cluster.plan);
+        let operator = cluster.ring_operator(place);
+        let (cluster, faults) = (Arc::clone(cluster), Arc::clone(faults));
         nodes.rotate_left(asked.index());
         let heard = Arc::clone(heard);
-        machine::start(cluster.ring_operator(place), move || async move {
+        machine::start(operator, move || async move {
             // An error says that the run is over.
-            tell.send(insist(&plan, &nodes, &change, least, &heard).await).ok();
+            tell.send(insist((&cluster, &faults), &nodes, &change, least, &heard).await).ok();
         });
         operators.push(told);
     }
@@ -270,7 +343,7 @@ async fn make(
 
 /// Asks one node after the other for the change until it is made.
 async fn insist(
-    plan: &Arc<Scenario>,
+    (cluster, faults): (&Cluster, &Faults),
     nodes: &[SocketAddr],
     change: &RingChange,
     least: u64,
@@ -278,30 +351,50 @@ async fn insist(
 ) -> u64 {
     let mut change = change.clone();
     let mut refused_up = 0;
+    // Since when `--lost` has been possible, and whether that was ever long enough. Then the
+    // cluster has no excuse, even if the nodes are back by now.
+    let (mut possible_ns, mut was_due) = (starling_world::now(), false);
     for address in nodes.iter().cycle() {
-        match attempt(plan, *address, &change, least).await {
+        match attempt(cluster, *address, &change, least).await {
             Ok(ring) => return ring,
             Err(why) => {
-                refused_up += u32::from(why.contains("is up: use --leave"));
+                refused_up += u32::from(IS_UP.iter().any(|words| why.contains(words)));
                 *lock(heard) = format!("{address} said: {why}");
             }
         }
-        if refused_up > UP_MAX {
-            // It is back.
+        let now_ns = starling_world::now();
+        if !are_alone_down(cluster, faults, &change.lost, possible_ns) {
+            possible_ns = now_ns;
+        }
+        was_due |= now_ns - possible_ns > budget::down_within_ns(&cluster.plan) + LOST_WITHIN_NS;
+        if refused_up > UP_MAX && !was_due && change.remove.len() + change.lost.len() > 0 {
+            // It is back, or was never gone.
+            trace::emit("skipped_removal", 0, 0);
             change.leave.append(&mut change.remove);
+            change.leave.append(&mut change.lost);
         }
         time::sleep(PAUSE).await;
     }
     unreachable!("a plan has nodes")
 }
 
+/// True if the `lost` nodes are down, and no fault was on another node or a link since `from_ns`.
+fn are_alone_down(cluster: &Cluster, faults: &Faults, lost: &[NodeNo], from_ns: u64) -> bool {
+    let is_down = |node: &NodeNo| !machine::is_running(cluster.node_machine(*node));
+    let is_theirs = |d: &Disturbance| lost.iter().any(|node| d.fault == d.fault.what.on(*node));
+    !lost.is_empty()
+        && lost.iter().all(is_down)
+        && faults.effects_since(from_ns).iter().all(is_theirs)
+}
+
 /// Asks the node at `address` for the change. Returns the number of the ring in which it is made.
 async fn attempt(
-    plan: &Arc<Scenario>,
+    cluster: &Cluster,
     address: SocketAddr,
     change: &RingChange,
     least: u64,
 ) -> Result<u64, String> {
+    let plan = &cluster.plan;
     let mut client = client(plan, address);
     let present = ask(&mut client, Request::get("/v1/cluster/change")).await?;
     let ring = present["ring"].as_u64().unwrap_or(0);
@@ -348,6 +441,7 @@ async fn attempt(
         trace::emit("ring_advice_followed", 0, 0);
     }
     let plan = ask(&mut client, post("/v1/cluster/plan", &wish)).await?;
+    destroy(cluster, &change.lost)?;
     wish["after"] = plan["after"].clone();
     wish["digest"] = plan["digest"].clone();
     let made = ask(&mut client, post("/v1/cluster/commit", &wish)).await?;
@@ -358,6 +452,20 @@ async fn attempt(
         trace::emit("loss_claimed", plan["partitions_lost"].as_u64().unwrap_or(0), ring);
     }
     made["ring"].as_u64().ok_or_else(|| format!("an answer without a ring: {made}"))
+}
+
+/// Empties the disks of the `lost` nodes, since `--lost` is for machines that are gone for good.
+/// Fails if one runs: the cluster may only be unable to reach it.
+fn destroy(cluster: &Cluster, lost: &[NodeNo]) -> Result<(), String> {
+    if let Some(node) = lost.iter().find(|node| machine::is_running(cluster.node_machine(**node))) {
+        return Err(format!("{node} {} is not for machines that run", IS_UP[1]));
+    }
+    for node in lost.iter().filter(|node| disk::used(cluster.node_machine(**node)) > 0) {
+        disk::wipe(cluster.node_machine(*node));
+        let (fault, end_ns) = (Effect::RolledBack.on(*node), starling_world::now());
+        cluster.log(Disturbance { fault, start_ns: 0, end_ns });
+    }
+    Ok(())
 }
 
 /// Asks for a change that needs a closed ring, as an operator would who does not know that a node

@@ -91,10 +91,10 @@ impl run::Workload for Workload {
     fn begin(&mut self, start_ns: u64) {
         self.registers.iter_mut().for_each(|registers| registers.begin(start_ns));
         self.policies = policies::Workload::begin(&self.cluster, start_ns);
-        let Self { plan, cluster, recorder, abilities, .. } = self;
+        let Self { plan, cluster, recorder, abilities, faults, .. } = self;
         extras::start(cluster, start_ns);
         self.clients = Some(client::start_all(plan, cluster, recorder, start_ns));
-        self.changes = abilities.changes_ring.then(|| Changes::start(plan, cluster, start_ns));
+        self.changes = abilities.changes_ring.then(|| Changes::start(cluster, faults, start_ns));
     }
 
     async fn before_healing(&mut self) {

@@ -9,14 +9,13 @@ use starling_world::{disk, machine, time, trace};
 
 use crate::dice::Dice;
 use crate::history::{Disturbance, Effect};
-use crate::machine::{Machine, NodeNo};
-use crate::plan::{Damage, FaultKind, Kept};
+use crate::machine::NodeNo;
+use crate::plan::{Damage, Kept};
 use crate::run::cluster::Death;
 use crate::run::lock;
 use crate::run::operator::{Opened, covers};
 
-use super::Faults;
-use super::LOOK;
+use super::{Faults, LOOK, Skipped};
 
 const FOLDER: &str = "/data";
 
@@ -25,20 +24,15 @@ const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
 /// The pause between two tries while the node makes another snapshot.
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a node may take until it refuses to start.
-const REFUSAL_WITHIN: Duration = Duration::from_secs(2);
-
 /// In a worn file, one bit of so many bytes is flipped.
 const WORN_BYTES: u64 = 60;
-
-/// Parts of the sentences with which a node may refuse its folder. Each names a file.
-const TYPED: [&str; 3] = [" is damaged at byte ", "is missing", "has format version"];
 
 /// A snapshot that an operator asked for.
 #[derive(Clone, Debug)]
 pub(super) struct Taken {
     place: usize,
     node: NodeNo,
+    asked_ns: u64,
     /// True if the node said that the snapshot is whole and durable.
     acked: bool,
     /// What the node held from before the request until after the answer; empty: unknown.
@@ -49,12 +43,12 @@ pub(super) struct Taken {
 type Copies = Vec<Option<Vec<u8>>>;
 
 impl Faults {
-    /// Damages one table of the node, or its newest few if they are to be worn.
-    pub(super) fn damage(&self, fault: u32, node: NodeNo, how: Damage) {
+    /// Damages one table of the node, or its newest few if they are to be worn. Returns how many.
+    pub(super) fn damage(&self, fault: u32, node: NodeNo, how: Damage) -> usize {
         let mut tables = self.files(node, |name| name.ends_with(".sst"));
         let mut die = Dice::new(self.plan.seed).stream("damage", u64::from(fault), 0);
         if tables.is_empty() {
-            return;
+            return 0;
         }
         let few = match how {
             Damage::Worn => die.within(1, 4) as usize,
@@ -64,13 +58,16 @@ impl Faults {
             }
         };
         let newest = tables.len().saturating_sub(few);
+        let mut damaged = 0;
         for (number, table) in tables[newest..].iter().enumerate() {
             let purpose =
                 Dice::new(self.plan.seed).stream("damaged bits", fault.into(), number as u64);
             if self.spoil(node, table, how, purpose) {
                 lock(&self.state).damaged.push((node, starling_world::now()));
+                damaged += 1;
             }
         }
+        damaged
     }
 
     /// The files in the node's folder whose names match and that hold something, by name.
@@ -105,49 +102,31 @@ impl Faults {
         }
     }
 
-    /// Damages a file of a node that is down, starts it, and empties its disk if it refuses to
-    /// start.
-    pub(super) async fn damage_file(&self, place: usize, node: NodeNo, file: Kept, how: Damage) {
+    /// Damages a file of a node that is down, and starts it. If it ever refuses to start, an
+    /// operator empties its disk.
+    pub(super) async fn damage_file(
+        &self,
+        place: usize,
+        node: NodeNo,
+        file: Kept,
+        how: Damage,
+    ) -> Result<(), Skipped> {
         self.take_down(place, node, Death::Kill);
         time::sleep(LOOK).await;
         let files = self.files(node, |name| name.starts_with(file.name()));
         let fault = u64::from(self.plan.faults[place].id);
         let mut die = Dice::new(self.plan.seed).stream("damage", fault, 0);
-        if !files.is_empty() {
-            let chosen = &files[die.index(files.len())];
-            self.spoil(node, chosen, how, die);
+        let chosen = (!files.is_empty()).then(|| &files[die.index(files.len())]);
+        let is_damaged = chosen.is_some_and(|chosen| self.spoil(node, chosen, how, die));
+        if is_damaged {
+            // Rot in the last write looks like a torn write.
+            let end_ns = starling_world::now();
+            self.log(Disturbance { fault: Effect::SilentLoss.on(node), start_ns: 0, end_ns });
+            lock(&self.state).damaged.push((node, end_ns));
+            self.await_refusal(node, file);
         }
-        // Rot in the last write looks like a torn write. If the disk is emptied, nothing is left.
-        let (at, end_ns) = (Machine::Node(node), starling_world::now());
-        let lost = Disturbance { fault: Effect::SilentLoss.on(at), start_ns: 0, end_ns };
-        self.log(lost);
-        lock(&self.state).damaged.push((node, end_ns));
         self.bring_up(place, node);
-        let machine = self.cluster.node_machine(node);
-        let until = time::now() + REFUSAL_WITHIN;
-        while machine::is_running(machine) && time::now() < until {
-            time::sleep(LOOK).await;
-        }
-        if machine::is_running(machine) {
-            trace::emit("folder_accepted", u64::from(node.0), 0);
-            return;
-        }
-        let words = self.cluster.last_words(node);
-        trace::emit("folder_refused", u64::from(node.0), 0);
-        if !TYPED.iter().any(|typed| words.contains(typed)) {
-            let text =
-                format!("node {node} cannot start with a damaged {file:?} and says: {words}");
-            lock(&self.state).wrong.push(text);
-        }
-        self.take_down(place, node, Death::Kill);
-        disk::wipe(machine);
-        let lost = Disturbance {
-            fault: Effect::RolledBack.on(at),
-            start_ns: 0,
-            end_ns: starling_world::now(),
-        };
-        self.log(lost);
-        self.bring_up(place, node);
+        is_damaged.then_some(()).ok_or(Skipped)
     }
 
     /// Asks for a snapshot, and cuts the power `power_after` that.
@@ -161,7 +140,8 @@ impl Faults {
         let process = machine::epoch(machine);
         let number = {
             let state = &mut lock(&self.state).snapshots;
-            state.push(Taken { place, node, acked: false, held: Vec::new() });
+            let asked_ns = starling_world::now();
+            state.push(Taken { place, node, asked_ns, acked: false, held: Vec::new() });
             state.len() - 1
         };
         let before = self.cluster.copies(node, self.plan.keys()).await.unwrap_or_default();
@@ -193,21 +173,28 @@ impl Faults {
     }
 
     /// Takes a snapshot now, and later makes it the data folder. The node stays down after that.
-    pub(super) async fn restore(&self, place: usize, node: NodeNo, third: Duration) {
+    pub(super) async fn restore(
+        &self,
+        place: usize,
+        node: NodeNo,
+        third: Duration,
+    ) -> Result<(), Skipped> {
         let start_ns = starling_world::now();
-        let status = self.cluster.ask_snapshot(place, node, third).await;
-        if status != Some(201) {
-            return;
+        if self.cluster.ask_snapshot(place, node, third).await != Some(201) {
+            return Err(Skipped);
         }
         time::sleep(third).await;
-        self.take_down(place, node, Death::Kill);
-        if let Err(error) = self.cluster.put_snapshot_in_place(place, node).await {
-            let text = format!("the snapshot of node {node} cannot be put in place: {error}");
-            lock(&self.state).wrong.push(text);
+        // The snapshot was on the disk that is gone.
+        if self.replaced_since(start_ns).contains(&node) {
+            return Err(Skipped);
         }
+        self.take_down(place, node, Death::Kill);
+        let wrong = self.cluster.put_snapshot_in_place(place, node).err();
+        lock(&self.state).wrong.extend(wrong);
         let fault = Effect::RolledBack.on(node);
         let end_ns = starling_world::now();
         self.log(Disturbance { fault, start_ns, end_ns });
+        Ok(())
     }
 
     /// Opens every snapshot on another machine, once the cluster is whole again. Returns sentences
@@ -215,9 +202,10 @@ impl Faults {
     pub(in crate::run) async fn check_snapshots(&self) -> Vec<String> {
         let taken = std::mem::take(&mut lock(&self.state).snapshots);
         for snapshot in taken {
-            // The snapshot shares its tables with the folder, so it has the same damage.
-            let damages = |what: &FaultKind| matches!(what, FaultKind::DamagedTable { node, .. } if *node == snapshot.node);
-            if self.plan.faults.iter().any(|fault| damages(&fault.what)) {
+            // The snapshot is on the node's disk and shares its tables, so it has the same damage.
+            let is_damaged = lock(&self.state).damaged.iter().any(|(n, _)| *n == snapshot.node);
+            if is_damaged || self.replaced_since(snapshot.asked_ns).contains(&snapshot.node) {
+                trace::emit("skipped_snapshot_check", snapshot.node.0.into(), 0);
                 continue;
             }
             if let Err(wrong) = self.check_snapshot(&snapshot).await {

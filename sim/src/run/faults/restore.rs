@@ -7,15 +7,17 @@
 //!   back with. A directory with damaged blocks counts as empty.
 //! - **No resurrection.** A deleted key stays deleted if an intact replica can tell the others:
 //!   only one replica was replaced, or an intact one starts first and none is a disk image.
+//!
+//! Other faults may come between. The operator waits for their end. It checks no key if they took
+//! data or replicas moved before the stop, and no deleted key if they hid an intact node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use starling::client::Request;
 use starling_world::{disk, time, trace};
 
-use super::Faults;
-use super::LOOK;
+use super::{Faults, LOOK, Skipped};
 use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::restore::ROUNDS;
@@ -39,23 +41,90 @@ struct Life {
     deleted: Option<u8>,
 }
 
+/// Why a restore did not come to its end.
+enum Failure {
+    /// Another fault took what it needs.
+    Skipped,
+    /// A sentence about what the cluster did wrong.
+    Wrong(String),
+}
+
+impl From<String> for Failure {
+    fn from(wrong: String) -> Self {
+        Self::Wrong(wrong)
+    }
+}
+
+/// What the operator has when it stops the cluster.
+#[derive(Default)]
+struct Backups {
+    /// The disk images, and when they were taken.
+    images: BTreeMap<NodeNo, (disk::Snapshot, u64)>,
+    /// When it asked each node for its snapshot.
+    asked_ns: BTreeMap<NodeNo, u64>,
+    /// The keys of which a write has failed. That may still take effect at any time.
+    unsure: BTreeSet<usize>,
+}
+
 impl Faults {
     /// Runs the restore of the fault at `place`, and notes what is wrong.
-    pub(super) async fn restore_cluster(&self, place: usize, nodes: &[Comeback]) {
-        let lives: Vec<Life> = (0..ROUNDS * KEYS_A_ROUND).map(Life::new).collect();
-        let steps = async {
-            let images = self.write_and_back_up(place, nodes, &lives).await?;
-            self.replace_directories(place, nodes, &images).await?;
-            for comeback in nodes {
-                time::sleep(Duration::from_millis(comeback.after_ms)).await;
-                self.bring_up(place, comeback.node);
+    pub(super) async fn restore_cluster(
+        &self,
+        place: usize,
+        nodes: &[Comeback],
+    ) -> Result<(), Skipped> {
+        match self.restore_and_check(place, nodes).await {
+            Ok(()) => {}
+            Err(Failure::Skipped) => return Err(Skipped),
+            Err(Failure::Wrong(wrong)) => {
+                lock(&self.state).wrong.push(format!("cluster restore: {wrong}"));
             }
-            self.check_restored(place, nodes, &lives).await
-        };
-        match steps.await {
-            Ok(()) => trace::emit("restore_checked", 0, 0),
-            Err(wrong) => lock(&self.state).wrong.push(format!("cluster restore: {wrong}")),
         }
+        Ok(())
+    }
+
+    async fn restore_and_check(&self, place: usize, nodes: &[Comeback]) -> Result<(), Failure> {
+        let lives: Vec<Life> = (0..ROUNDS * KEYS_A_ROUND).map(Life::new).collect();
+        let keys: Vec<String> = lives.iter().map(|life| life.key.clone()).collect();
+        let homes = self.until_done(|| self.cluster.homes(&keys)).await?;
+        let backups = self.write_and_back_up(place, nodes, &lives).await?;
+        // Otherwise it is unknown what each directory holds.
+        let is_known = self.plan.settings.sync_always && trace::count("replica_taken") == 0;
+        let stopped_ns = starling_world::now();
+        let own_losses = self.replace_directories(place, nodes, &backups).await?;
+        for comeback in nodes {
+            time::sleep(Duration::from_millis(comeback.after_ms)).await;
+            self.bring_up(place, comeback.node);
+        }
+        let shown = self.read_restored(place, &lives).await?;
+        let removals = trace::count("removed_from_ring");
+        if !is_known || removals > 0 || self.losses_since(0).len() > own_losses {
+            trace::emit("skipped_restore_check", 0, 0);
+            return Ok(());
+        }
+        let witnesses_speak = self.were_intact_nodes_reachable(nodes, stopped_ns);
+        for (at, ((life, homes), shown)) in lives.iter().zip(homes).zip(shown).enumerate() {
+            let replicas = nodes.iter().filter(|comeback| homes.contains(&comeback.node));
+            if backups.unsure.contains(&at) || life.deleted.is_some() && !witnesses_speak {
+                trace::emit("skipped_restored_key", at as u64, 0);
+            } else {
+                life.check(&replicas.copied().collect::<Vec<_>>(), shown)?;
+            }
+        }
+        trace::emit("restore_checked", 0, 0);
+        Ok(())
+    }
+
+    /// True if only this restore, which stopped them at `stopped_ns`, has kept the nodes with their
+    /// own directories from the others since.
+    fn were_intact_nodes_reachable(&self, nodes: &[Comeback], stopped_ns: u64) -> bool {
+        let intact = nodes.iter().filter(|comeback| comeback.directory == Directory::Own);
+        !self.effects_since(stopped_ns).iter().any(|d| {
+            let hits = |one: &Comeback| d.fault.hits(one.node.into());
+            d.fault.broken_link().is_some()
+                || d.fault.isolated().is_some()
+                || d.start_ns != stopped_ns && intact.clone().any(hits)
+        })
     }
 
     async fn write_and_back_up(
@@ -63,17 +132,23 @@ impl Faults {
         place: usize,
         nodes: &[Comeback],
         lives: &[Life],
-    ) -> Result<BTreeMap<NodeNo, disk::Snapshot>, String> {
-        let mut images = BTreeMap::new();
+    ) -> Result<Backups, String> {
+        let mut backups = Backups::default();
         for round in 0..ROUNDS {
             for (at, life) in lives.iter().enumerate() {
                 let target = format!("/v1/kv/{}?w=all&sloppy=false", life.key);
-                if life.written.contains(&round) {
+                let write = if life.written.contains(&round) {
                     // Long enough to fill tables.
                     let put = Request::put(target, format!("[{round},\"{at:0>150}\"]"));
-                    self.insist(place, at, Request { context: Some("*".into()), ..put }).await?;
+                    Request { context: Some("*".into()), ..put }
                 } else if life.deleted == Some(round) {
-                    self.insist(place, at, Request::new(hyper::Method::DELETE, target)).await?;
+                    Request::new(hyper::Method::DELETE, target)
+                } else {
+                    continue;
+                };
+                if self.request(place, at, &write).await.is_err() {
+                    backups.unsure.insert(at);
+                    self.until_done(|| self.request(place, at, &write)).await?;
                 }
             }
             if round == COLLECTED_ROUND {
@@ -81,40 +156,55 @@ impl Faults {
             }
             for &Comeback { node, directory, .. } in nodes {
                 if directory == Directory::Image(round) {
-                    images.insert(node, disk::snapshot(self.cluster.node_machine(node)));
-                } else if directory == Directory::Snapshot(round)
-                    && self.cluster.ask_snapshot(place, node, TIMEOUT).await != Some(201)
-                {
-                    return Err(format!("{node} makes no snapshot"));
+                    let image = disk::snapshot(self.cluster.node_machine(node));
+                    backups.images.insert(node, (image, starling_world::now()));
+                } else if directory == Directory::Snapshot(round) {
+                    backups.asked_ns.insert(node, starling_world::now());
+                    self.until_done(|| self.snapshot(place, node)).await?;
                 }
             }
         }
-        Ok(images)
+        Ok(backups)
     }
 
+    async fn snapshot(&self, place: usize, node: NodeNo) -> Result<(), String> {
+        match self.cluster.ask_snapshot(place, node, TIMEOUT).await {
+            // 409: an earlier attempt has made it.
+            Some(201 | 409) => Ok(()),
+            Some(_) | None => Err(format!("{node} makes no snapshot")),
+        }
+    }
+
+    /// Stops the nodes, and gives them their directories. Returns how many losses that makes.
     async fn replace_directories(
         &self,
         place: usize,
         nodes: &[Comeback],
-        images: &BTreeMap<NodeNo, disk::Snapshot>,
-    ) -> Result<(), String> {
+        backups: &Backups,
+    ) -> Result<usize, Failure> {
+        let is_gone = |(node, at_ns): (&NodeNo, &u64)| self.replaced_since(*at_ns).contains(node);
+        if backups.asked_ns.iter().any(is_gone) {
+            return Err(Failure::Skipped);
+        }
         nodes.iter().for_each(|comeback| self.take_down(place, comeback.node, Death::Kill));
-        time::sleep(LOOK).await;
+        let mut losses = 0;
         for &Comeback { node, directory, damage, .. } in nodes {
             let machine = self.cluster.node_machine(node);
             match directory {
                 Directory::Own => {}
-                Directory::Snapshot(_) => self.cluster.put_snapshot_in_place(place, node).await?,
-                Directory::Image(_) => disk::restore(machine, &images[&node]),
+                Directory::Snapshot(_) => self.cluster.put_snapshot_in_place(place, node)?,
+                Directory::Image(_) => disk::restore(machine, &backups.images[&node].0),
                 Directory::Empty => disk::wipe(machine),
             }
             if directory != Directory::Own {
                 let (fault, end_ns) = (Effect::RolledBack.on(node), starling_world::now());
-                self.log(Disturbance { fault, start_ns: 0, end_ns });
+                let start_ns = backups.images.get(&node).map_or(0, |(_, taken_ns)| *taken_ns);
+                self.log(Disturbance { fault, start_ns, end_ns });
+                losses += 1;
             }
             match damage {
                 None => {}
-                Some(TableDamage::Blocks) => self.damage(node.0, node, Damage::Worn),
+                Some(TableDamage::Blocks) => losses += self.damage(node.0, node, Damage::Worn),
                 Some(TableDamage::Footers) => {
                     for table in self.files(node, |name| name.ends_with(".sst")) {
                         let cut = disk::cut(machine, &table.path, table.durable.len() as u64 - 1);
@@ -124,58 +214,64 @@ impl Faults {
             }
         }
         time::sleep(LOOK).await;
-        Ok(())
+        Ok(losses)
     }
 
-    async fn check_restored(
-        &self,
-        place: usize,
-        nodes: &[Comeback],
-        lives: &[Life],
-    ) -> Result<(), String> {
-        let deadline = time::now() + TIMEOUT;
+    /// Waits until all copies are verified. Returns the round that a read of each key shows.
+    async fn read_restored(&self, place: usize, lives: &[Life]) -> Result<Vec<Option<u8>>, String> {
         // An older image learns of its age from the first connection.
         time::sleep(Duration::from_secs(3)).await;
-        for node in self.plan.node_numbers() {
-            while self.cluster.has_unverified(node).await != Ok(false) {
-                if time::now() >= deadline {
+        self.until_done(|| async {
+            for node in self.plan.node_numbers() {
+                if self.cluster.has_unverified(node).await != Ok(false) {
                     return Err(format!("{node} does not verify its copy in time"));
                 }
-                time::sleep(RETRY_AFTER).await;
             }
-        }
-        let keys: Vec<String> = lives.iter().map(|life| life.key.clone()).collect();
-        let homes = self.cluster.homes(&keys).await?;
-        for (at, (life, homes)) in lives.iter().zip(homes).enumerate() {
+            Ok(())
+        })
+        .await?;
+        let mut shown = Vec::new();
+        for (at, life) in lives.iter().enumerate() {
             let read = Request::get(format!("/v1/kv/{}?r=all&sloppy=false", life.key));
-            let shown = self.insist(place, at, read).await?;
-            let replicas = nodes.iter().filter(|comeback| homes.contains(&comeback.node));
-            life.check(&replicas.copied().collect::<Vec<_>>(), shown)?;
+            shown.push(self.until_done(|| self.request(place, at, &read)).await?);
         }
-        Ok(())
+        Ok(shown)
     }
 
-    /// Sends `request` to the `turn`th node until it succeeds. Returns the newest round among the
-    /// values in the response.
-    async fn insist(
+    /// Repeats `step` until it succeeds, or has had [`TIMEOUT`] since the end of the last fault.
+    async fn until_done<T, F>(&self, step: impl Fn() -> F) -> Result<T, String>
+    where
+        F: Future<Output = Result<T, String>>,
+    {
+        let start_ns = starling_world::now();
+        loop {
+            let outcome = step().await;
+            let effects = self.effects_since(start_ns).into_iter();
+            let hindering = effects.filter(|d| d.fault.what != Effect::ClockWrong);
+            let calm_ns =
+                starling_world::now() - hindering.fold(start_ns, |ns, d| ns.max(d.end_ns));
+            if outcome.is_ok() || Duration::from_nanos(calm_ns) >= TIMEOUT {
+                return outcome;
+            }
+            time::sleep(RETRY_AFTER).await;
+        }
+    }
+
+    /// Sends `request` to the `turn`th node. Returns the newest round among the values in the
+    /// response.
+    async fn request(
         &self,
         place: usize,
         turn: usize,
-        request: Request,
+        request: &Request,
     ) -> Result<Option<u8>, String> {
         let node = NodeNo::at_index(turn % self.plan.nodes.len());
-        let deadline = time::now() + TIMEOUT;
-        loop {
-            match self.cluster.send(place, node, request.clone(), TIMEOUT).await {
-                Some(response) if matches!(response.status, 200 | 204 | 300 | 404) => {
-                    let body = String::from_utf8_lossy(&response.body);
-                    return Ok((0..ROUNDS).rfind(|round| body.contains(&format!("[{round},\""))));
-                }
-                other if time::now() >= deadline => {
-                    return Err(format!("{} {} fails: {other:?}", request.method, request.target));
-                }
-                Some(_) | None => time::sleep(RETRY_AFTER).await,
+        match self.cluster.send(place, node, request.clone(), TIMEOUT).await {
+            Some(response) if matches!(response.status, 200 | 204 | 300 | 404) => {
+                let body = String::from_utf8_lossy(&response.body);
+                Ok((0..ROUNDS).rfind(|round| body.contains(&format!("[{round},\""))))
             }
+            other => Err(format!("{} {} fails: {other:?}", request.method, request.target)),
         }
     }
 }

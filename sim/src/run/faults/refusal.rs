@@ -1,0 +1,66 @@
+//! The operator who empties a disk when its node refuses to start on a damaged file.
+//!
+//! Other faults may keep the node down, kill it while it starts, or bring the damage back with a
+//! disk image. So the operator waits for the refusal until the run ends.
+
+use std::sync::Arc;
+
+use starling_world::{disk, task, trace};
+use tokio::sync::oneshot;
+
+use super::Faults;
+use crate::history::{Disturbance, Effect};
+use crate::machine::NodeNo;
+use crate::plan::Kept;
+use crate::run::cluster::Death;
+use crate::run::lock;
+
+/// Parts of the sentences with which a node may refuse its folder. Each names a file.
+const TYPED: [&str; 3] = [" is damaged at byte ", "is missing", "has format version"];
+
+/// A start that fails this soon after a disk fault may have failed because of it.
+const START_NS: u64 = 2_000_000_000;
+
+impl Faults {
+    /// Empties the disk of `node`, whose `file` was just damaged, whenever it refuses to start.
+    pub(super) fn await_refusal(&self, node: NodeNo, file: Kept) {
+        if !lock(&self.state).watched.insert(node) {
+            return;
+        }
+        let faults = self.clone();
+        task::spawn(async move {
+            loop {
+                let (tell, ended) = oneshot::channel();
+                let machine = faults.cluster.node_machine(node);
+                // An error says that the run is over.
+                trace::on(machine, "node_ended", 1, move || tell.send(()).unwrap_or_default());
+                if ended.await.is_err() {
+                    return;
+                }
+                faults.heed_last_words(node, file);
+            }
+        });
+    }
+
+    fn heed_last_words(&self, node: NodeNo, file: Kept) {
+        let (words, now_ns) = (self.cluster.last_words(node), starling_world::now());
+        if !words.starts_with(crate::run::node::CANNOT_START) {
+            return;
+        }
+        if !TYPED.iter().any(|typed| words.contains(typed)) {
+            let recent = self.effects_since(now_ns.saturating_sub(START_NS));
+            if recent.iter().any(|d| d.fault == Effect::DiskTrouble.on(node)) {
+                return;
+            }
+            let text =
+                format!("node {node} cannot start with a damaged {file:?} and says: {words}");
+            lock(&self.state).wrong.push(text);
+        }
+        trace::emit("folder_refused", u64::from(node.0), 0);
+        let machines = Arc::clone(&**self.cluster);
+        machines.hold_down(node, Death::Kill);
+        disk::wipe(machines.node_machine(node));
+        self.log(Disturbance { fault: Effect::RolledBack.on(node), start_ns: 0, end_ns: now_ns });
+        machines.release(node);
+    }
+}
