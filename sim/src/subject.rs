@@ -20,7 +20,7 @@ pub(crate) struct Store {
     pub(crate) before: Option<run::Boot>,
 }
 
-/// Starling's own flags of `sweep`.
+/// The flags of `sweep` that programs for other servers accept too.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Flags {
     /// Gives every seed the smallest memtables and tables, so that each flushes and compacts.
@@ -28,9 +28,22 @@ pub(crate) struct Flags {
     small_engine: bool,
 }
 
+/// Starling's own flags of `sweep`.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct StoreFlags {
+    #[command(flatten)]
+    common: Flags,
+    /// Adds the timed faults of three other plans to the plan of each seed.
+    #[arg(long)]
+    crossed: bool,
+    /// Adds a burst of faults of any kinds, and faults during recovery, to the plan of each seed.
+    #[arg(long)]
+    dense: bool,
+}
+
 impl Subject for Store {
     type Plan = Scenario;
-    type Flags = Flags;
+    type Flags = StoreFlags;
 
     fn catalog(&self) -> Catalog {
         let events = match self.is_mixed() {
@@ -84,9 +97,15 @@ impl Subject for Store {
         page::story(plan, report, &record)
     }
 
-    fn adjust(&self, plan: &mut Scenario, flags: &Flags) {
-        if flags.small_engine {
+    fn adjust(&self, plan: &mut Scenario, flags: &StoreFlags) {
+        if flags.common.small_engine {
             plan.settings.engine = Some(SMALLEST);
+        }
+        if flags.crossed {
+            plan.cross();
+        }
+        if flags.dense {
+            plan.thicken();
         }
     }
 

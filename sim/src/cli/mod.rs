@@ -21,7 +21,7 @@ use starling_harness::cli::{self, Commands, USAGE, WRONG_BUILD, parse_duration, 
 use crate::import::BundleError;
 use crate::output;
 use crate::report::Verdict;
-use crate::subject::{Flags, Store};
+use crate::subject::{Store, StoreFlags};
 
 /// What people type to run this program: the alias in a checkout, else the program's name.
 fn name() -> &'static str {
@@ -39,7 +39,7 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
-    Common(Commands<Flags>),
+    Common(Commands<StoreFlags>),
     /// Runs many seeds, and prints the pairs of events that never coincided on a node.
     Coverage(CoverageArguments),
     /// Crashes the storage engine at every point of short runs, and opens what is left.

@@ -7,8 +7,10 @@
 
 mod after;
 mod creations;
+mod crossed;
 mod datacenters;
 mod dead_ends;
+mod dense;
 pub(super) mod extras;
 mod fault;
 mod forgetful;

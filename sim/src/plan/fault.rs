@@ -70,6 +70,13 @@ impl Moment {
     /// A client heard the ack of its write.
     pub const CLIENT_ACKED: Moment = Moment("client_acked");
 
+    /// A node that starts has replayed a segment of its log.
+    pub(crate) const REPLAYED: Moment = Moment("segment_replayed");
+    /// A node saved an object from a damaged table.
+    pub(crate) const SALVAGED: Moment = Moment("object_salvaged");
+    /// A node has compared an unverified range with the other replicas.
+    pub(crate) const VERIFIED: Moment = Moment("range_verified");
+
     /// The events of disks. Every server that keeps something has them.
     pub const OF_DISKS: [Moment; 4] =
         [Self::DISK_WRITE, Self::DISK_SYNC, Self::DISK_CREATE, Self::DISK_SYNC_DIR];

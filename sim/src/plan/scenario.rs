@@ -33,7 +33,9 @@ impl Scenario {
         let mut plan = super::draw(seed);
         super::draw::races::aim(&mut plan);
         let extras = Extras::draw(&mut plan);
-        Self { extras, ..plan.into() }
+        let mut scenario = Self { extras, ..plan.into() };
+        scenario.thicken_some();
+        scenario
     }
 
     /// Reads a plan file and checks that it can run.

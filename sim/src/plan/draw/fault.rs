@@ -207,7 +207,7 @@ fn draw_any_trigger(dice: Dice, node: NodeNo, id: u64) -> Trigger {
 }
 
 /// Draws when a fault of this kind begins, and how long it lasts.
-fn draw_times(die: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
+pub(super) fn draw_times(die: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
     let end = plan.length.faults_ms;
     match kind {
         // By then there are tables.
@@ -216,7 +216,7 @@ fn draw_times(die: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
     }
 }
 
-fn draw_fault_kind(die: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> FaultKind {
+pub(super) fn draw_fault_kind(die: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> FaultKind {
     match kind {
         "damaged_table" => {
             let how = die.weighted(&[

@@ -1,0 +1,54 @@
+//! Crosses plans: one gets the timed faults of three others.
+//!
+//! Each shape of plan keeps apart what its author did not think of together. Crossing joins any
+//! faults, as hand-written and shrunk plans do.
+
+use super::super::{At, Fault, Scenario};
+use crate::dice::Dice;
+
+/// The number of plans that give their faults.
+const DONORS: u64 = 3;
+
+impl Scenario {
+    /// Adds the timed faults of three other plans, which follow from the seed. Leaves out those
+    /// with which the plan would be refused, such as one of a node that it lacks.
+    pub(crate) fn cross(&mut self) {
+        for donor in 0..DONORS {
+            let seed = Dice::new(self.seed).stream("crossed", 0, donor).within(0, u32::MAX.into());
+            let faults = Self::draw(seed).plan.faults.into_iter();
+            self.add_faults(faults.filter(|fault| matches!(fault.at, At::Ms(_))));
+        }
+    }
+
+    /// Adds each of `faults` that the plan accepts, under a new id.
+    pub(super) fn add_faults(&mut self, faults: impl IntoIterator<Item = Fault>) {
+        // They take the most time to check, and do not matter here.
+        let operations = std::mem::take(&mut self.operations);
+        for fault in faults {
+            let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(0);
+            self.faults.push(Fault { id, ..fault });
+            if self.check().is_err() {
+                self.faults.pop();
+            }
+        }
+        self.operations = operations;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crossed_plan_keeps_its_own_and_can_be_read_again() {
+        let mut added = 0;
+        for seed in 0..10 {
+            let (drawn, mut crossed) = (Scenario::draw(seed), Scenario::draw(seed));
+            crossed.cross();
+            assert_eq!(Scenario::from_json(&crossed.to_json()).unwrap(), crossed);
+            added += crossed.faults.split_off(drawn.faults.len()).len();
+            assert_eq!(crossed, drawn);
+        }
+        assert!(added > 30, "only {added} faults were added");
+    }
+}
