@@ -39,7 +39,6 @@ starling_events::events! {
     /// `placement` is the zone, and the number of vnodes.
     FinalOwner { node: NodeNo, placement: (u32, u32) } "n{node} is in the final ring";
     FinalVoter { node: NodeNo } "n{node} votes in the final ring";
-    FolderAccepted { node: NodeNo } "n{node} starts on its changed directory";
     FolderRefused { node: NodeNo } "n{node} refuses its changed directory";
     FounderLostPower { node: NodeNo } "the founder n{node} loses its power";
     LossClaimed { partitions: u64, ring: u64 } "is told of lost partitions: {partitions}";
@@ -49,6 +48,12 @@ starling_events::events! {
     RegistersCollected { in_time: bool } "looks for deleted registers that are left";
     RestoreChecked "has checked a restored directory";
     RingChanged { ring: u64, joined: usize } "has changed the ring";
+    SkippedFinalRingCheck { ring: u64 } "does not check the final ring";
+    SkippedRemoval "lets a node that is up leave, in place of its removal";
+    SkippedRestoreCheck "does not check the restored cluster";
+    SkippedRestoredKey { place: usize } "does not check a restored key";
+    SkippedRingChange { place: usize } "gives a ring change up";
+    SkippedSnapshotCheck { node: NodeNo } "does not open the snapshot of n{node}";
     SnapshotOpened { node: NodeNo } "has opened a snapshot of n{node}";
     TreesProbed { wrong: Option<u32>, node: NodeNo } "compares the trees of n{node} with its data";
 }

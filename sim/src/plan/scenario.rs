@@ -38,7 +38,10 @@ impl Scenario {
         super::draw::races::aim(&mut plan);
         let extras = Extras::draw(&mut plan);
         plan.form_batches();
-        Self { extras, later: short_io(&plan).into_iter().collect(), ..plan.into() }
+        let mut scenario =
+            Self { extras, later: short_io(&plan).into_iter().collect(), ..plan.into() };
+        scenario.thicken_some();
+        scenario
     }
 
     /// Reads a plan file and checks that it can run.

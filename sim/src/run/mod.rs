@@ -19,6 +19,7 @@
 
 pub use super::deprecated::in_run::*;
 
+mod activities;
 mod answer;
 #[cfg(test)]
 mod api_coverage;
@@ -209,26 +210,24 @@ impl Remains {
 /// What is kept of a trace for the oracle.
 static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(observe::kinds);
 
-/// What is kept of a trace to see which events met.
-static KINDS_FOR_PAIRS: LazyLock<Vec<&'static str>> =
-    LazyLock::new(|| [&KINDS[..], &coverage::EVENTS].concat());
-
 /// Runs `plan` in a world of its own, and judges it.
 fn execute(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Finished {
     let kept = match keeping {
-        Keeping::Nothing => (subject::Keeping::Nothing, &KINDS[..]),
+        Keeping::Nothing | Keeping::Pairs => (subject::Keeping::Nothing, &KINDS[..]),
         Keeping::Mutants => (subject::Keeping::Mutants, &KINDS[..]),
-        Keeping::Pairs => (subject::Keeping::Nothing, &KINDS_FOR_PAIRS[..]),
         Keeping::Trace => (subject::Keeping::Trace, &[][..]),
         Keeping::TraceAndLogs => (subject::Keeping::TraceAndLogs, &[][..]),
     };
     let processes = Processes::new(Arc::new(plan.clone()), nodes);
-    let run = starling_harness::run::run(plan, processes.clone(), kept, move |machines, faults| {
-        if keeping == Keeping::Trace {
-            film::start();
-        }
-        Workload::new(processes, machines, faults)
-    });
+    let mut run =
+        starling_harness::run::run(plan, processes.clone(), kept, move |machines, faults| {
+            if keeping == Keeping::Trace {
+                film::start();
+            }
+            Workload::new(processes, machines, faults)
+        });
+    run.spans.extend(activities::spans(&run.trace));
+    run.report.note_overlaps(&run.spans);
     let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
     let lines = if has_lines { run.lines(describe) } else { Vec::new() };
     let (mut driven, panic) = match run.evidence {

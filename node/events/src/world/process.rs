@@ -29,6 +29,7 @@ crate::events! {
     NodeEnded { node: u32 } "n{node} has ended by itself";
     FaultBegins { fault: FaultId } "{fault}";
     FaultEnds { fault: FaultId } "over: {fault}";
+    FaultSkipped { fault: FaultId } "skipped: {fault}";
     Leak { value: u64 } "leaks a value of the host, to test the determinism check";
     ClientCalled { call: usize } "begins a call";
     ClientReturned { call: usize, is_ok: bool } "ends a call";

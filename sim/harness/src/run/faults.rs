@@ -6,6 +6,7 @@
 
 mod effects;
 mod links;
+mod record;
 mod schedule;
 mod script;
 
@@ -52,6 +53,7 @@ struct State {
     log: Vec<Disturbance>,
     /// The places of the faults that have begun.
     begun: BTreeSet<usize>,
+    record: record::Record,
 }
 
 /// What begins and ends faults.
@@ -97,6 +99,7 @@ impl Injection {
         trace::add(world::FaultEnds { fault: world::FaultId(faults.planned[place].id) }.pack());
         self.change(place, false);
         let end_ns = starling_world::now();
+        lock(&faults.state).record.ended.push((place, start_ns, end_ns));
         for fault in faults.common(place).into_iter().flat_map(|kind| faults.effects(kind)) {
             faults.log(Disturbance { fault, start_ns, end_ns });
         }

@@ -30,6 +30,7 @@ use crate::page::Event;
 use crate::plan::{Cause, Fault, Plan, Stage};
 use crate::report::{Report, Verdict};
 use crate::subject::Keeping;
+use crate::sweep::Span;
 
 pub use cluster::{Cluster, Death, Probe, READY_MS, Servers, address, host, observer_address};
 pub use faults::{Faults, OwnFaults};
@@ -87,6 +88,8 @@ pub struct Run<E> {
     pub stuck: Vec<String>,
     /// The effects of all faults, ordered by their start.
     pub disturbances: Vec<Disturbance>,
+    /// When each fault was in effect. The report has their [overlaps](Report::note_overlaps).
+    pub spans: Vec<Span>,
     /// The trace, with the events that were to be kept.
     pub trace: Trace,
     /// The digest and the counts. Its verdict is `crash` after a panic, and otherwise `ok` until
@@ -146,9 +149,11 @@ pub fn run<W: Workload>(
     if let Some(faults) = injector {
         faults.count(&mut report);
     }
+    let spans = injector.map(|faults| faults.report_to(&mut report)).unwrap_or_default();
+    report.note_overlaps(&spans);
     let disturbances = injector.map(|faults| faults.take_log()).unwrap_or_default();
     let logged = logs.map(|logs| logs.take()).unwrap_or_default();
-    Run { evidence, stuck, disturbances, trace, report, stage, faults: planned, logged }
+    Run { evidence, stuck, disturbances, spans, trace, report, stage, faults: planned, logged }
 }
 
 async fn drive(
