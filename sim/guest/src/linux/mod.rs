@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `cpu` | running guest code; all that depends on the processor. Unsafe |
 //! | `memory` | the range of one process, and checked access to it. Unsafe |
+//! | `pages` | memory that mappings share. Unsafe |
 //! | `function` | calls from one copy of the executable into another. Unsafe |
 //! | `loader`, `backtrace` | the start of a program; where a thread is |
 //! | `process`, `thread` | their state, their loops, and how they end |
@@ -27,6 +28,9 @@ mod function;
 mod loader;
 #[expect(unsafe_code, reason = "it maps memory and makes references to it")]
 mod memory;
+#[expect(unsafe_code, reason = "it makes files without a name")]
+#[allow(dead_code, reason = "mappings do not use it yet")]
+mod pages;
 mod process;
 mod thread;
 
