@@ -31,8 +31,8 @@ pub(crate) enum Code {
 }
 
 impl Program {
-    /// The executable at `path` on the real disk, in any language. It must be position-independent,
-    /// as those of rustc and of Linux distributions are.
+    /// The executable at `path` on the real disk, in any language, or a script that begins with
+    /// `#!`. A bare name is looked for on `PATH`.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self::of(Code::Executable(path.into()))
     }
@@ -63,7 +63,8 @@ impl Program {
         self
     }
 
-    /// Sets a variable. A guest inherits none: it has only these, `HOME` and `HOSTNAME`.
+    /// Sets a variable. A guest inherits none: it has only these, `HOME`, `HOSTNAME` and
+    /// `PATH`.
     pub fn env(mut self, name: &str, value: impl ToString) -> Self {
         self.environment.insert(name.to_owned(), value.to_string());
         self

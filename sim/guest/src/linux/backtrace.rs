@@ -22,7 +22,7 @@ pub(super) fn backtrace(process: &Process, context: &Context) -> String {
         let Some(image) = images.iter().rfind(|image| image.addresses.contains(&at)) else { break };
         let open = || starling_world::fence::lifted(|| Loader::new(&image.path).ok());
         let loader = loaders.entry(&image.path).or_insert_with(open);
-        let offset = at - image.addresses.start;
+        let offset = at - image.shift();
         let names = loader.as_ref().map(|loader| names(loader, offset)).unwrap_or_default();
         if names.is_empty() {
             let file = image.path.file_name().unwrap_or_default().to_string_lossy();
@@ -61,7 +61,7 @@ fn caller(
     let memory = &process.memory;
     let (_, segments) = loader::headers(memory, image.addresses.start).ok()?;
     let index = segments.iter().find(|segment| segment.p_type == libc::PT_GNU_EH_FRAME)?;
-    let index_at = image.addresses.start + index.p_vaddr;
+    let index_at = image.shift() + index.p_vaddr;
     let index = memory.bytes(index_at, index.p_memsz as usize).ok()?;
     let bases = gimli::BaseAddresses::default().set_eh_frame_hdr(index_at);
     let index = gimli::EhFrameHdr::new(&index, gimli::NativeEndian).parse(&bases, 8).ok()?;

@@ -2,29 +2,35 @@
 //! stack. The dynamic linker then loads the libraries by system calls.
 
 use std::fs::File;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use libc::{Elf64_Ehdr, Elf64_Phdr, PROT_NONE, PROT_READ, PROT_WRITE};
+use libc::{Elf64_Ehdr, Elf64_Phdr, PROT_EXEC, PROT_NONE, PROT_READ, PROT_WRITE};
 use rand::RngCore as _;
 use starling_world::fence;
 
 use super::calls::system::USER;
 use super::cpu::{self, Context};
+use super::executable::{self, Command};
 use super::memory::{Memory, PAGE, pages};
 use super::process::Process;
-use super::{Error, Result, unsupported};
-use crate::program::Code;
+use super::{Result, require, unsupported};
 
 pub(super) const STACK_BYTES: u64 = 8 << 20;
 
-/// The top of the stack, for arguments and environment. Its size is fixed, so that the addresses
-/// of the program's variables do not depend on them.
+/// The top of the stack, for arguments and environment. It has this size unless they need more, so
+/// that the addresses of the program's variables do not depend on them.
 const TEXT_BYTES: u64 = 256 << 10;
+
+/// The most that arguments and environment can take. Linux allows a quarter of the stack too.
+pub(super) const TEXT_BYTES_MAX: u64 = STACK_BYTES / 4;
+
+/// Room for the stubs of patched calls. It must be within reach of a jump from the calls.
+const STUBS_BYTES: u64 = 64 << 10;
 
 /// An ELF file in memory.
 struct Image {
-    start: u64,
+    /// What is added to the addresses in the file.
+    shift: u64,
     header: Elf64_Ehdr,
     segments: Vec<Elf64_Phdr>,
 }
@@ -40,34 +46,33 @@ pub(super) fn headers(memory: &Memory, start: u64) -> Result<(Elf64_Ehdr, Vec<El
     Ok((header, (0..u64::from(header.e_phnum)).map(segment).collect::<Result<_>>()?))
 }
 
-/// Loads the program of `process`, and returns its first thread. The error is a sentence.
-pub(super) fn load(process: &Process) -> std::result::Result<Box<Context>, String> {
-    start(process).map_err(|error| match error {
-        Error::Errno(number) => std::io::Error::from_raw_os_error(number).to_string(),
-        Error::Unsupported(why) => why,
-    })
-}
-
-fn start(process: &Process) -> Result<Box<Context>> {
-    let program = map(process, &process.executable)?;
+/// Loads `file`, the executable of `process`, and returns its first thread.
+pub(super) fn load(process: &Process, file: &File, command: &Command) -> Result<Box<Context>> {
+    add_stubs(process, None)?;
+    let program = map(process, file, &process.executable)?;
     let segment = |kind| program.segments.iter().find(|segment| segment.p_type == kind);
     let linker = segment(libc::PT_INTERP).map(|name| {
-        let path = process.memory.text(program.start + name.p_vaddr)?;
-        map(process, Path::new(std::ffi::OsStr::from_bytes(&path)))
+        let path = process.memory.text(program.shift.wrapping_add(name.p_vaddr))?;
+        executable::open(process, &path).and_then(|(file, path)| map(process, &file, &path))
     });
     let linker = linker.transpose()?;
-    let mut entries = match &process.program.code {
-        Code::Function(_) if linker.is_none() => return unsupported("it is linked statically"),
-        Code::Function(function) => function.entries(program.start).to_vec(),
-        Code::Executable(_) => vec![[libc::AT_ENTRY, program.start + program.header.e_entry]],
+    let entry = |image: &Image| image.shift.wrapping_add(image.header.e_entry);
+    // The headers are in the first segment, which maps the file from its start.
+    let first =
+        segment(libc::PT_LOAD).map_or(0, |first| first.p_vaddr.wrapping_sub(first.p_offset));
+    let mut entries = match command.function {
+        Some(_) if linker.is_none() => return unsupported("it is linked statically"),
+        Some(function) => function.entries(program.shift.wrapping_add(first)).to_vec(),
+        None => vec![[libc::AT_ENTRY, entry(&program)]],
     };
     let [capabilities, more_capabilities] = cpu::hardware_capabilities();
-    let headers = segment(libc::PT_PHDR).map_or(program.header.e_phoff, |own| own.p_vaddr);
+    let headers = segment(libc::PT_PHDR)
+        .map_or(first.wrapping_add(program.header.e_phoff), |own| own.p_vaddr);
     entries.extend([
-        [libc::AT_PHDR, program.start + headers],
+        [libc::AT_PHDR, program.shift.wrapping_add(headers)],
         [libc::AT_PHENT, size_of::<Elf64_Phdr>() as u64],
         [libc::AT_PHNUM, program.header.e_phnum.into()],
-        [libc::AT_BASE, linker.as_ref().map_or(0, |linker| linker.start)],
+        [libc::AT_BASE, linker.as_ref().map_or(0, |linker| linker.shift)],
         [libc::AT_PAGESZ, PAGE],
         [libc::AT_CLKTCK, 100],
         [libc::AT_HWCAP, capabilities],
@@ -75,25 +80,26 @@ fn start(process: &Process) -> Result<Box<Context>> {
         [libc::AT_SECURE, 0],
     ]);
     entries.extend([libc::AT_UID, libc::AT_EUID, libc::AT_GID, libc::AT_EGID].map(|id| [id, USER]));
-    let first = linker.as_ref().unwrap_or(&program);
-    Ok(Context::new(first.start + first.header.e_entry, stack(process, entries)?))
+    let first = entry(linker.as_ref().unwrap_or(&program));
+    Ok(Context::new(first, stack(process, command, entries)?))
 }
 
-fn map(process: &Process, path: &Path) -> Result<Image> {
-    let memory = &process.memory;
-    let (file, len) = fence::lifted(|| {
-        File::open(path)
-            .and_then(|file| Ok((file.metadata()?.len(), file)))
-            .map(|(len, file)| (file, len))
-    })?;
+fn add_stubs(process: &Process, at: Option<u64>) -> Result<()> {
+    let start = process.memory.map(at, STUBS_BYTES, PROT_READ | PROT_EXEC, None)?;
+    process.stubs.borrow_mut().push(start..start + STUBS_BYTES);
+    Ok(())
+}
+
+fn map(process: &Process, file: &File, path: &Path) -> Result<Image> {
+    let (memory, len) = (&process.memory, fence::lifted(|| file.metadata())?.len());
     if len < size_of::<Elf64_Ehdr>() as u64 {
         return unsupported(format!("it is no ELF executable for {}", cpu::NAME));
     }
-    let whole = memory.map(None, len, PROT_READ, Some((&file, 0)))?;
+    let whole = memory.map(None, len, PROT_READ, Some((file, 0)))?;
     let (header, segments) = headers(memory, whole)?;
     memory.unmap(whole, len)?;
-    if header.e_type != libc::ET_DYN {
-        return unsupported("it is not position-independent: link it with -pie");
+    if ![libc::ET_DYN, libc::ET_EXEC].contains(&header.e_type) {
+        return unsupported("it is an ELF file, but no executable");
     }
     let loaded = || segments.iter().filter(|segment| segment.p_type == libc::PT_LOAD);
     if loaded().any(|part| {
@@ -101,17 +107,25 @@ fn map(process: &Process, path: &Path) -> Result<Image> {
     }) {
         return unsupported("the file is cut short or damaged");
     }
-    let size = loaded().map(|part| part.p_vaddr.saturating_add(part.p_memsz)).max().unwrap_or(0);
-    let start = memory.map(None, size, PROT_NONE, None)?;
+    let low = loaded().map(|part| part.p_vaddr & !(PAGE - 1)).min().unwrap_or(0);
+    let high = loaded().map(|part| pages(part.p_vaddr.saturating_add(part.p_memsz))).max();
+    let size = high.unwrap_or(0) - low;
+    let start = if header.e_type == libc::ET_DYN {
+        memory.map(None, size, PROT_NONE, None)?
+    } else {
+        memory.allow_fixed(&(low..(low + size).saturating_add(STUBS_BYTES)))?;
+        add_stubs(process, Some(low + size))?;
+        low
+    };
+    let shift = start.wrapping_sub(low);
     for part in loaded() {
-        let rights =
-            [(libc::PF_R, PROT_READ), (libc::PF_W, PROT_WRITE), (libc::PF_X, libc::PROT_EXEC)];
+        let rights = [(libc::PF_R, PROT_READ), (libc::PF_W, PROT_WRITE), (libc::PF_X, PROT_EXEC)];
         let rights =
             rights.iter().filter(|right| part.p_flags & right.0 != 0).map(|right| right.1).sum();
-        let (at, skipped) = (start + part.p_vaddr, part.p_vaddr % PAGE);
+        let (at, skipped) = (shift.wrapping_add(part.p_vaddr), part.p_vaddr % PAGE);
         memory.map(Some(at - skipped), (skipped + part.p_memsz).max(1), rights, None)?;
         if part.p_filesz > 0 {
-            let source = Some((&file, part.p_offset.saturating_sub(skipped)));
+            let source = Some((file, part.p_offset.saturating_sub(skipped)));
             memory.map(Some(at - skipped), skipped + part.p_filesz, rights, source)?;
         }
         let end = at + part.p_filesz;
@@ -120,40 +134,33 @@ fn map(process: &Process, path: &Path) -> Result<Image> {
         }
     }
     process.note_image(start, size, path);
-    Ok(Image { start, header, segments })
+    Ok(Image { shift, header, segments })
 }
 
 /// Makes the stack, and returns its pointer.
-fn stack(process: &Process, mut entries: Vec<[u64; 2]>) -> Result {
-    let (memory, program) = (&process.memory, &process.program);
+fn stack(process: &Process, command: &Command, mut entries: Vec<[u64; 2]>) -> Result {
+    let memory = &process.memory;
     let guard = memory.map(None, PAGE * 64 + STACK_BYTES, PROT_NONE, None)?;
     memory.protect(guard + PAGE * 64, STACK_BYTES, PROT_READ | PROT_WRITE)?;
     let top = guard + PAGE * 64 + STACK_BYTES;
     let mut texts = vec![0; 16];
     process.rng.borrow_mut().fill_bytes(&mut texts);
-    let mut put = |text: &str| {
-        let at = top - TEXT_BYTES + texts.len() as u64;
-        texts.extend(text.bytes().chain([0]));
+    let all = || command.arguments.iter().chain(&command.environment).chain([&command.path]);
+    let needed = 16 + all().map(|text| text.len() as u64 + 1).sum::<u64>();
+    require(needed + 8 * all().count() as u64 <= TEXT_BYTES_MAX, libc::E2BIG)?;
+    let start = top - pages(needed).max(TEXT_BYTES);
+    let mut put = |text: &Vec<u8>| {
+        let at = start + texts.len() as u64;
+        texts.extend(text.iter().chain(&[0]));
         at
     };
-    let name = match &program.code {
-        Code::Executable(path) => path.file_name().unwrap_or_default().to_string_lossy(),
-        Code::Function(_) => process.name.as_str().into(),
-    };
-    let mut words = vec![program.arguments.len() as u64 + 1, put(&name)];
-    entries.extend([[libc::AT_RANDOM, top - TEXT_BYTES], [libc::AT_EXECFN, words[1]], [0, 0]]);
-    words.extend(program.arguments.iter().map(|argument| put(argument)).chain([0]));
-    let mut environment = program.environment.clone();
-    environment.entry("HOME".to_owned()).or_insert_with(|| "/data".to_owned());
-    environment.entry("HOSTNAME".to_owned()).or_insert_with(|| process.name.clone());
-    words
-        .extend(environment.iter().map(|(name, value)| put(&format!("{name}={value}"))).chain([0]));
+    let mut words = vec![command.arguments.len() as u64];
+    words.extend(command.arguments.iter().map(&mut put).chain([0]));
+    words.extend(command.environment.iter().map(&mut put).chain([0]));
+    entries.extend([[libc::AT_RANDOM, start], [libc::AT_EXECFN, put(&command.path)], [0, 0]]);
     words.extend(entries.into_iter().flatten());
-    if texts.len() as u64 > TEXT_BYTES {
-        return unsupported(format!("its arguments and variables exceed {TEXT_BYTES} bytes"));
-    }
-    memory.write_bytes(top - TEXT_BYTES, &texts)?;
-    let pointer = (top - TEXT_BYTES - 8 * words.len() as u64) & !15;
+    memory.write_bytes(start, &texts)?;
+    let pointer = (start - 8 * words.len() as u64) & !15;
     memory.write_bytes(
         pointer,
         &words.iter().flat_map(|word| word.to_ne_bytes()).collect::<Vec<_>>(),

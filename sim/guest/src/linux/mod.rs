@@ -11,8 +11,8 @@
 //! | `memory` | the range of one process, and checked access to it. Unsafe |
 //! | `pages` | memory that mappings share. Unsafe |
 //! | `function` | calls from one copy of the executable into another. Unsafe |
-//! | `loader`, `backtrace` | the start of a program; where a thread is |
-//! | `process`, `thread` | their state, their loops, and how they end |
+//! | `executable`, `loader`, `backtrace` | the start of a program; where a thread is |
+//! | `machine`, `process`, `thread` | their state, their loops, and how they end |
 //! | `descriptor`, `calls` | open files; one module for each family of system calls |
 //! | `client` | the guest that performs a client's operations |
 
@@ -23,9 +23,11 @@ mod client;
 #[path = "cpu/x86_64.rs"]
 mod cpu;
 mod descriptor;
+mod executable;
 #[expect(unsafe_code, reason = "it calls functions by their addresses")]
 mod function;
 mod loader;
+mod machine;
 #[expect(unsafe_code, reason = "it maps memory and makes references to it")]
 mod memory;
 #[expect(unsafe_code, reason = "it makes files without a name")]

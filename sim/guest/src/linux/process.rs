@@ -10,41 +10,38 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use starling_world::{fence, fs, machine, rng, signal, system, time};
+use starling_world::{fs, machine, rng, signal, system, time};
 use tokio::sync::{Notify, oneshot};
 
 use super::calls::channel::Channel;
 use super::calls::{self, output, signals};
 use super::cpu::{Context, Cpu};
 use super::descriptor::Table;
+use super::executable::{self, Command};
+use super::machine::Machine;
 use super::memory::Memory;
 use super::thread::Thread;
-use super::{function, loader};
-use crate::program::{Code, Program};
-
-/// The id of every process, and of its first thread.
-pub(super) const ID: i32 = 1_000;
+use super::{Error, Result, function, loader};
+use crate::program::Program;
 
 /// The time from SIGTERM until the process is killed.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 
-/// Room for the stubs of patched calls. It comes first, so libraries are within reach of a jump.
-const STUBS_BYTES: u64 = 64 << 10;
-
 pub(super) struct Process {
-    pub(super) program: Program,
+    pub(super) id: i32,
+    pub(super) machine: Rc<Machine>,
+    pub(super) program: Rc<Program>,
     /// The name of its machine.
     pub(super) name: String,
     pub(super) executable: PathBuf,
-    pub(super) memory: Memory,
+    pub(super) memory: Rc<Memory>,
     pub(super) images: RefCell<Vec<Image>>,
     pub(super) threads: RefCell<BTreeMap<i32, Weak<Thread>>>,
-    pub(super) last_id: Cell<i32>,
     pub(super) rng: RefCell<rng::Rng>,
     pub(super) descriptors: Table,
     pub(super) calls: calls::State,
     /// The room that is left for stubs.
-    stubs: RefCell<Range<u64>>,
+    pub(super) stubs: Rc<RefCell<Vec<Range<u64>>>>,
     is_stopping: Cell<bool>,
     end: Cell<Option<End>>,
     ended: Notify,
@@ -54,6 +51,14 @@ pub(super) struct Process {
 pub(super) struct Image {
     pub(super) addresses: Range<u64>,
     pub(super) path: PathBuf,
+}
+
+impl Image {
+    /// What is added to the addresses in the file.
+    pub(super) fn shift(&self) -> u64 {
+        // Only an executable at fixed addresses is so low.
+        if self.addresses.start < 1 << 32 { 0 } else { self.addresses.start }
+    }
 }
 
 /// How a process ended.
@@ -101,38 +106,47 @@ pub(crate) async fn serve(program: Program) -> End {
 
 impl Process {
     /// Loads `program` and starts its first thread. A client gets `channel` as descriptor 3.
-    pub(super) fn start(program: Program, channel: Option<Channel>) -> Rc<Self> {
+    pub(super) fn start(mut program: Program, channel: Option<Channel>) -> Rc<Self> {
         let name = machine::name(starling_world::process::current().machine);
         let refuse = |why: String| -> ! { system::fail(format!("{name} cannot start: {why}.")) };
-        let executable = match &program.code {
-            Code::Executable(path) => fence::lifted(|| path.canonicalize())
-                .map_err(|error| format!("{}: {error}", path.display())),
-            Code::Function(_) => std::env::current_exe().map_err(|error| error.to_string()),
-        };
         Cpu::prepare().unwrap_or_else(|why| refuse(why));
+        executable::locate(&mut program);
+        let command = Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
         let memory = Memory::new().unwrap_or_else(|error| refuse(format!("no addresses: {error}")));
-        let stubs = memory.map(None, STUBS_BYTES, libc::PROT_READ | libc::PROT_EXEC, None);
-        let process = Rc::new(Self {
-            program,
+        let (machine, path) = (Machine::new(), String::from_utf8_lossy(&command.path).into_owned());
+        let empty = Self {
+            id: machine.next_id(),
+            machine,
+            program: Rc::new(program),
             name: name.clone(),
-            executable: executable.unwrap_or_else(|why| refuse(why)),
-            memory,
+            executable: PathBuf::new(),
+            memory: Rc::new(memory),
             images: RefCell::default(),
             threads: RefCell::default(),
-            last_id: Cell::new(ID - 1),
             rng: RefCell::new(rng::fork("guest")),
             descriptors: Table::standard(channel),
             calls: calls::State::default(),
-            stubs: RefCell::new(stubs.map_or(0..0, |start| start..start + STUBS_BYTES)),
+            stubs: Rc::default(),
             is_stopping: Cell::new(false),
             end: Cell::new(None),
             ended: Notify::new(),
-        });
-        match loader::load(&process) {
-            Ok(context) => Thread::spawn(&process, context),
-            Err(why) => refuse(format!("{}: {why}", process.executable.display())),
         };
-        process
+        empty.load(command).unwrap_or_else(|error| match error {
+            Error::Errno(number) => {
+                refuse(format!("{path}: {}", std::io::Error::from_raw_os_error(number)))
+            }
+            Error::Unsupported(why) => refuse(format!("{path}: {why}")),
+        })
+    }
+
+    fn load(mut self, mut command: Command) -> Result<Rc<Self>> {
+        let file;
+        (file, self.executable) = command.open(&self)?;
+        let context = loader::load(&self, &file, &command)?;
+        let process = Rc::new(self);
+        process.machine.add(&process);
+        Thread::spawn(&process, process.id, context);
+        Ok(process)
     }
 
     /// The threads, in the order of their ids.
@@ -171,22 +185,25 @@ impl Process {
     }
 
     pub(super) fn note_image(&self, start: u64, len: u64, path: &Path) {
-        self.images.borrow_mut().push(Image { addresses: start..start + len, path: path.into() });
+        let image = Image { addresses: start..start + len, path: path.into() };
         let [name, path] = [self.name.as_bytes(), path.as_os_str().as_bytes()]
             .map(|text| CString::new(text).unwrap_or_default());
-        function::starling_guest_mapped(name.as_ptr(), path.as_ptr(), start);
+        function::starling_guest_mapped(name.as_ptr(), path.as_ptr(), image.shift());
+        self.images.borrow_mut().push(image);
     }
 
     /// Lets the call at which `context` has stopped go without a signal from now on, if it can.
     pub(super) fn patch(&self, context: &Context) {
-        let mut stubs = self.stubs.borrow_mut();
-        if let Some((stub, site, jump)) = context.patch(&self.memory, stubs.start)
-            && stubs.start + stub.len() as u64 <= stubs.end
-            && self.memory.force(stubs.start, &stub).is_ok()
-        {
-            stubs.start += stub.len() as u64;
-            // Otherwise the call goes on trapping.
-            self.memory.force(site, &jump).ok();
+        for stubs in &mut *self.stubs.borrow_mut() {
+            if let Some((stub, site, jump)) = context.patch(&self.memory, stubs.start)
+                && stubs.start + stub.len() as u64 <= stubs.end
+                && self.memory.patch(stubs.start, &stub).is_ok()
+            {
+                stubs.start += stub.len() as u64;
+                // Otherwise the call goes on trapping.
+                self.memory.patch(site, &jump).ok();
+                return;
+            }
         }
     }
 }

@@ -41,11 +41,10 @@ pub(super) struct Thread {
 }
 
 impl Thread {
-    pub(super) fn spawn(process: &Rc<Process>, context: Box<Context>) -> Rc<Self> {
-        process.last_id.set(process.last_id.get() + 1);
+    pub(super) fn spawn(process: &Rc<Process>, id: i32, context: Box<Context>) -> Rc<Self> {
         let thread = Rc::new(Self {
             process: Rc::clone(process),
-            id: process.last_id.get(),
+            id,
             context: RefCell::new(context),
             name: Cell::default(),
             signals: signals::OfThread::default(),
@@ -73,7 +72,11 @@ impl Thread {
     async fn run(&self) {
         let process = &*self.process;
         while !self.has_ended.get() && !process.has_ended() {
+            process.memory.enter();
             let stop = Cpu::run(&mut self.context.borrow_mut(), process.program.spin_limit);
+            if matches!(stop, Stop::Fault(libc::SIGSEGV, at) if process.memory.resolve_write(at)) {
+                continue;
+            }
             self.calls.set(self.calls.get() + 1);
             match stop {
                 Stop::Call(has_trapped) => self.call(has_trapped).await,

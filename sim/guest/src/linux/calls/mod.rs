@@ -29,9 +29,15 @@ use libc::{AT_FDCWD, AT_REMOVEDIR, O_CLOEXEC, O_CREAT, O_TRUNC, O_WRONLY};
 use syscalls::Sysno;
 
 use super::thread::Thread;
-use super::{Result, errno, function, process, unsupported};
+use super::{Result, errno, function, unsupported};
 use crate::program::Code;
 use transfer::Buffers;
+
+/// What the families keep for all processes of a machine.
+#[derive(Default)]
+pub(super) struct Shared {
+    unix: unix::State,
+}
 
 /// What the families keep for one process.
 #[derive(Default)]
@@ -42,7 +48,6 @@ pub(super) struct State {
     mappings: mappings::State,
     output: output::State,
     signals: signals::State,
-    unix: unix::State,
     /// How often each call has trapped since one of its sites was patched.
     traps: RefCell<BTreeMap<u64, u8>>,
 }
@@ -122,7 +127,7 @@ calls! { t, a;
     timerfd_settime => clocks::set_timer(t, a[0], a[1] as i32, a[2], a[3]),
 
     // The machine.
-    getpid => Ok(process::ID as u64),
+    getpid => Ok(t.process.id as u64),
     getppid => Ok(1),
     getuid | geteuid | getgid | getegid => Ok(system::USER),
     getrandom => system::random(t, a[0], a[1]),

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use libc::{EINVAL, SIG_BLOCK, SIG_SETMASK, SIG_UNBLOCK};
 
 use super::super::cpu::Context;
-use super::super::process::{self, End, Process};
+use super::super::process::{End, Process};
 use super::super::thread::Thread;
 use super::super::{Error, Result, errno, require};
 use super::clocks;
@@ -83,7 +83,7 @@ pub(super) fn mask(t: &Thread, how: i32, new: u64, old: u64) -> Result {
 
 pub(super) fn kill(t: &Thread, process: i32, thread: Option<i32>, signal: i32) -> Result {
     require((0..=64).contains(&signal), EINVAL)?;
-    require([0, process::ID].contains(&process), libc::ESRCH)?;
+    require(process == 0 || t.process.machine.process(process).is_some(), libc::ESRCH)?;
     let find = |id| t.process.threads().into_iter().find(|thread| thread.id == id);
     match thread.map(|id| find(id).ok_or(Error::Errno(libc::ESRCH))).transpose()? {
         _ if signal == 0 => {}

@@ -137,7 +137,7 @@ pub(super) fn option(t: &Thread, number: u64, option: (i32, i32), at: u64, len_a
         ((SOL_SOCKET, libc::SO_DOMAIN), Socket::Unix(_)) => number(AF_UNIX),
         ((SOL_SOCKET, libc::SO_PEERCRED), Socket::Unix(_)) => {
             let user = super::system::USER as i32;
-            [super::process::ID, user, user].map(number).concat()
+            [t.process.id, user, user].map(number).concat()
         }
         ((SOL_SOCKET, libc::SO_SNDBUF | libc::SO_RCVBUF), _) => set.unwrap_or(number(BUFFER_BYTES)),
         _ => set.unwrap_or_else(|| vec![0; room.min(OPTION_BYTES_MAX as usize)]),

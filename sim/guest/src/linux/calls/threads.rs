@@ -24,7 +24,7 @@ pub(super) fn clone(
     if has(CLONE_SETTLS) {
         context.thread_pointer = pointer;
     }
-    let child = Thread::spawn(&t.process, context);
+    let child = Thread::spawn(&t.process, t.process.machine.next_id(), context);
     child.name.set(t.name.get());
     child.signals.mask.set(t.signals.mask.get());
     child.id_address.set(if has(CLONE_CHILD_CLEARTID) { child_word } else { 0 });

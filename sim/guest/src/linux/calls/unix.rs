@@ -1,4 +1,4 @@
-//! Unix sockets. A machine has one process, so they connect its threads.
+//! Unix sockets. They connect the processes of one machine.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -73,7 +73,7 @@ impl Unix {
         if self.kind == libc::SOCK_DGRAM {
             return unsupported(" of a Unix datagram socket");
         }
-        let (names, (key, path)) = (&t.process.calls.unix.names, key(t, &name)?);
+        let (names, (key, path)) = (&t.process.machine.calls.unix.names, key(t, &name)?);
         match path {
             Some(path) => match File::open(&path, OpenMode::CreateNew).await {
                 Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
@@ -111,7 +111,7 @@ impl Unix {
             folders::find(t, &path).await?;
         }
         require(matches!(*self.role.borrow(), Role::New), libc::EISCONN)?;
-        let open = t.process.calls.unix.names.borrow().get(&key).and_then(Weak::upgrade);
+        let open = t.process.machine.calls.unix.names.borrow().get(&key).and_then(Weak::upgrade);
         let listener: &Self =
             open.as_ref().and_then(|open| open.get()).ok_or(Error::Errno(libc::ECONNREFUSED))?;
         let Role::Listening(waiting) = &mut *listener.role.borrow_mut() else {
