@@ -67,6 +67,8 @@ impl Function {
 pub(super) extern "C" fn main() -> c_int {
     // SAFETY: the loader has put the entries of a `Function` there.
     let code = std::panic::catch_unwind(|| unsafe {
+        // Rust does this before any `main`.
+        libc::signal(libc::SIGPIPE, libc::SIG_IGN);
         let run = libc::getauxval(AT_RUN) as usize;
         let run = std::mem::transmute::<usize, unsafe fn(usize) -> ExitCode>(run);
         run(libc::getauxval(AT_ARGUMENT) as usize)

@@ -4,16 +4,17 @@
 //! many calls without waiting. The seed decides which.
 
 use std::cell::{Cell, RefCell};
-use std::future::{Future as _, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
 use starling_world::{system, time};
 
-use super::calls::{self, clocks, futex, output, signals};
-use super::cpu::{Context, Cpu, Stop};
+use super::calls::clocks::{self, Alarm, Deadline};
+use super::calls::{self, futex, output, signals};
+use super::cpu::{Context, Cpu, Fault, Stop};
 use super::process::Process;
 use super::{Error, Result, backtrace, errno};
 
@@ -22,6 +23,10 @@ const CALLS_BEFORE_PAUSE: u32 = 256;
 
 /// A patch costs as much as a few signals, so only a call that has trapped this often gets one.
 const TRAPS_BEFORE_PATCH: u8 = 8;
+
+thread_local! {
+    static CURRENT: RefCell<Weak<Thread>> = const { RefCell::new(Weak::new()) };
+}
 
 pub(super) struct Thread {
     pub(super) process: Rc<Process>,
@@ -60,6 +65,7 @@ impl Thread {
         system::spawn_local(async move {
             let mut running = pin!(own.run());
             poll_fn(|cx| {
+                CURRENT.set(Rc::downgrade(&own));
                 own.calls.set(0);
                 own.waker.borrow_mut().clone_from(cx.waker());
                 running.as_mut().poll(cx)
@@ -69,18 +75,38 @@ impl Thread {
         thread
     }
 
+    /// The thread whose call is being answered.
+    pub(super) fn current() -> Option<Rc<Self>> {
+        CURRENT.with_borrow(Weak::upgrade)
+    }
+
+    /// Runs guest code. No other function does.
+    fn enter(&self) -> Stop {
+        let memory = &self.process.memory;
+        loop {
+            memory.enter();
+            match Cpu::run(&mut self.context.borrow_mut(), self.process.program.spin_limit) {
+                Stop::Fault(Fault { signal: libc::SIGSEGV, address, .. })
+                    if memory.resolve_write(address) => {}
+                stop @ (Stop::Call(_) | Stop::Fault(_) | Stop::Spin) => return stop,
+            }
+        }
+    }
+
     async fn run(&self) {
         let process = &*self.process;
         while !self.has_ended.get() && !process.has_ended() {
-            process.memory.enter();
-            let stop = Cpu::run(&mut self.context.borrow_mut(), process.program.spin_limit);
-            if matches!(stop, Stop::Fault(libc::SIGSEGV, at) if process.memory.resolve_write(at)) {
+            if signals::stopped_by(process).is_some() {
+                let is_over = || signals::stopped_by(process).is_none() || process.has_ended();
+                poll_fn(|_| if is_over() { Poll::Ready(()) } else { Poll::Pending }).await;
+                signals::deliver(self);
                 continue;
             }
+            let stop = self.enter();
             self.calls.set(self.calls.get() + 1);
             match stop {
                 Stop::Call(has_trapped) => self.call(has_trapped).await,
-                Stop::Fault(signal, address) => self.fault(signal, address),
+                Stop::Fault(fault) => self.fault(fault),
                 Stop::Spin => self.fail(&format!(
                     "spins: a thread has computed for {:?} without a system call. Nothing preempts \
                      a thread, so a loop that waits for another one must yield. If the work is \
@@ -124,20 +150,15 @@ impl Thread {
             )),
         };
         self.context.borrow_mut().set_result(result);
-        signals::deliver(self, (number, arguments), result);
+        signals::after_call(self, number, arguments, result);
     }
 
-    fn fault(&self, signal: i32, address: u64) {
-        let now = || clocks::monotonic_ns(&self.process);
-        let is_emulated = signal == libc::SIGSEGV
+    fn fault(&self, fault: Fault) {
+        let now = || clocks::reading(libc::CLOCK_MONOTONIC).as_nanos() as u64;
+        let is_emulated = fault.signal == libc::SIGSEGV
             && self.context.borrow_mut().emulate_counter(&self.process.memory, now);
         if !is_emulated {
-            let is_overflow = self.context.borrow().pointers()[1].abs_diff(address) < 64 << 10;
-            let cause = if is_overflow { ": its stack overflows" } else { "" };
-            self.fail(&format!(
-                "crashes with {} at the address {address:#x}{cause}.",
-                signals::name(signal)
-            ));
+            signals::fault(self, fault);
         }
     }
 
@@ -151,9 +172,20 @@ impl Thread {
     pub(super) async fn wait<T>(
         &self,
         limit: Option<Duration>,
+        ready: impl FnMut(&Waker) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let end =
+            |limit: Duration| if limit.is_zero() { Deadline::PAST } else { Deadline::after(limit) };
+        self.wait_until(limit.map(end), ready).await
+    }
+
+    /// Like [`wait`](Self::wait), until a clock has some reading.
+    pub(super) async fn wait_until<T>(
+        &self,
+        end: Option<Deadline>,
         mut ready: impl FnMut(&Waker) -> Option<T>,
     ) -> Result<Option<T>> {
-        let mut timer = pin!(time::sleep(limit.unwrap_or_default()));
+        let mut alarm = Alarm::default();
         poll_fn(|cx: &mut task::Context<'_>| {
             if let Some(value) = ready(cx.waker()) {
                 return Poll::Ready(Ok(Some(value)));
@@ -161,7 +193,7 @@ impl Thread {
             if signals::is_pending(self) {
                 return Poll::Ready(errno(libc::EINTR));
             }
-            if limit.is_some_and(|limit| limit.is_zero() || timer.as_mut().poll(cx).is_ready()) {
+            if end.is_some_and(|end| alarm.poll(end, cx).is_ready()) {
                 return Poll::Ready(Ok(None));
             }
             self.pauses.set(0);

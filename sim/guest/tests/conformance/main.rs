@@ -16,6 +16,7 @@ mod common;
 mod files;
 mod process;
 mod readiness;
+mod signals;
 mod sockets;
 
 use starling_guest::{Guests as _, Program};
@@ -40,7 +41,7 @@ const fn error(number: i32) -> i64 {
 /// Runs each row in an empty folder of its own.
 fn rows() {
     let start = std::env::current_dir().unwrap();
-    let all = [process::ROWS, readiness::ROWS, sockets::ROWS, files::ROWS].concat();
+    let all = [process::ROWS, signals::ROWS, readiness::ROWS, sockets::ROWS, files::ROWS].concat();
     for (number, (name, row)) in all.into_iter().enumerate() {
         println!("{name}");
         let folder = start.join(number.to_string());

@@ -12,7 +12,7 @@ use libc::{EINVAL, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLERR, EPOLLH
 use super::super::descriptor::{Bell, Device, Open};
 use super::super::thread::Thread;
 use super::super::{Error, Result, errno, require};
-use super::clocks;
+use super::{clocks, signals};
 
 #[derive(Default)]
 struct Epoll {
@@ -121,7 +121,9 @@ pub(super) fn control(t: &Thread, number: u64, operation: i32, target: u64, even
     Ok(0)
 }
 
-pub(super) async fn wait(t: &Thread, number: u64, to: u64, most: i32, limit: u64) -> Result {
+pub(super) async fn wait(t: &Thread, [number, to, most, limit]: [u64; 4], mask: u64) -> Result {
+    let most = most as i32;
+    signals::mask_during_call(t, mask)?;
     let open = t.process.descriptors.get(number)?;
     let epoll: &Epoll = open.expect(EINVAL)?;
     require(most > 0, EINVAL)?;

@@ -7,7 +7,8 @@ use libc::{FUTEX_WAIT, FUTEX_WAIT_BITSET, FUTEX_WAKE, FUTEX_WAKE_BITSET};
 use super::super::process::Process;
 use super::super::thread::Thread;
 use super::super::{Result, errno, require, unsupported};
-use super::{clocks, signals};
+use super::clocks::{self, Deadline};
+use super::{signals, timers};
 
 /// The threads whose backtraces a deadlock shows.
 const SHOWN_MAX: usize = 8;
@@ -34,9 +35,9 @@ pub(super) async fn futex(
     let is_wall = operation as i32 & libc::FUTEX_CLOCK_REALTIME != 0;
     let clock = if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
     let (limit, bits) = match operation as i32 & libc::FUTEX_CMD_MASK {
-        FUTEX_WAIT => (clocks::limit(t, limit)?, u32::MAX),
+        FUTEX_WAIT => (clocks::limit(t, limit)?.map(Deadline::after), u32::MAX),
         FUTEX_WAIT_BITSET => {
-            (clocks::limit(t, limit)?.map(|at| clocks::until(t, clock, at)), bits as u32)
+            (clocks::limit(t, limit)?.map(|at| Deadline::at(clock, at)), bits as u32)
         }
         operation @ (FUTEX_WAKE | FUTEX_WAKE_BITSET) => {
             let bits = if operation == FUTEX_WAKE { u32::MAX } else { bits as u32 };
@@ -53,7 +54,7 @@ pub(super) async fn futex(
     let ticket = tickets.replace(tickets.get() + 1);
     t.futex.set(Some(Wait { address, bits, ticket, has_limit: limit.is_some() }));
     check_deadlock(&t.process);
-    let woken = t.wait(limit, |_| t.futex.get().is_none().then_some(0)).await;
+    let woken = t.wait_until(limit, |_| t.futex.get().is_none().then_some(0)).await;
     t.futex.set(None);
     woken?.map_or(errno(libc::ETIMEDOUT), Ok)
 }
@@ -73,7 +74,7 @@ pub(super) fn wake(process: &Process, address: u64, most: usize, bits: u32) -> u
     threads.len()
 }
 
-/// Ends the run if nothing can wake any thread. A handler of SIGTERM could.
+/// Ends the run if nothing can wake any thread. A handler of SIGTERM or a timer could.
 pub(super) fn check_deadlock(process: &Process) {
     let is_stuck = |thread: &std::rc::Weak<Thread>| {
         thread
@@ -82,6 +83,7 @@ pub(super) fn check_deadlock(process: &Process) {
     };
     if process.threads.borrow().values().all(is_stuck)
         && !signals::has_handler(process, libc::SIGTERM)
+        && !timers::is_any_set(process)
     {
         let places: Vec<String> =
             process.threads().iter().take(SHOWN_MAX).map(|thread| thread.place()).collect();

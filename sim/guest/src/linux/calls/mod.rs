@@ -19,6 +19,7 @@ pub(super) mod signals;
 mod sockets;
 pub(super) mod system;
 mod threads;
+mod timers;
 mod transfer;
 mod unix;
 
@@ -42,12 +43,12 @@ pub(super) struct Shared {
 /// What the families keep for one process.
 #[derive(Default)]
 pub(super) struct State {
-    clocks: clocks::State,
     files: files::State,
     futexes: futex::State,
     mappings: mappings::State,
     output: output::State,
     signals: signals::State,
+    timers: timers::State,
     /// How often each call has trapped since one of its sites was patched.
     traps: RefCell<BTreeMap<u64, u8>>,
 }
@@ -110,21 +111,37 @@ calls! { t, a;
     rt_sigprocmask => signals::mask(t, a[0] as i32, a[1], a[2]),
     rt_sigreturn => signals::return_from_handler(t),
     rt_sigtimedwait => signals::wait(t, a[0], a[1], a[2]).await,
-    sigaltstack => t.process.memory.write_optional(a[1], &[0, libc::SS_DISABLE as u64, 0]).map(|()| 0),
-    pause => t.wait(None, |_| None).await.map(|never| never.unwrap_or(0)),
-    kill => signals::kill(t, a[0] as i32, None, a[1] as i32),
-    tgkill => signals::kill(t, a[0] as i32, Some(a[1] as i32), a[2] as i32),
+    rt_sigsuspend => signals::suspend(t, a[0]).await,
+    pause => signals::suspend(t, 0).await,
+    rt_sigpending => signals::blocked(t, a[0]),
+    sigaltstack => signals::alternate_stack(t, a[0], a[1]),
+    signalfd4 => signals::descriptor(t, a[0], a[1], a[3] as i32),
+    kill => signals::kill(t, a[0] as i32, a[1] as i32),
+    tkill => signals::kill_thread(t, None, a[0] as i32, a[1] as i32),
+    tgkill => signals::kill_thread(t, Some(a[0] as i32), a[1] as i32, a[2] as i32),
+    rt_sigqueueinfo => signals::queue(t, a[0] as i32, None, a[1] as i32, a[2]),
+    rt_tgsigqueueinfo => signals::queue(t, a[0] as i32, Some(a[1] as i32), a[2] as i32, a[3]),
 
     // Clocks.
     clock_gettime => clocks::get(t, a[0] as i32, a[1]),
-    clock_getres => t.process.memory.write_optional(a[1], &[0u64, 1]).map(|()| 0),
+    clock_getres => clocks::resolution(t, a[0] as i32, a[1]),
     gettimeofday => clocks::time_of_day(t, a[0]),
     time => clocks::seconds(t, a[0]),
     nanosleep => clocks::sleep(t, libc::CLOCK_MONOTONIC, 0, a[0], a[1]).await,
     clock_nanosleep => clocks::sleep(t, a[0] as i32, a[1] as i32, a[2], a[3]).await,
-    setitimer => clocks::disarm(t, a[1], a[2]),
-    timerfd_create => clocks::create_timer(t, a[0] as i32, a[1] as i32),
-    timerfd_settime => clocks::set_timer(t, a[0], a[1] as i32, a[2], a[3]),
+
+    // Timers.
+    alarm => timers::alarm(t, a[0] as u32),
+    setitimer => timers::interval(t, a[0], Some(a[1]), a[2]),
+    getitimer => timers::interval(t, a[0], None, a[1]),
+    timer_create => timers::create(t, a[0] as i32, a[1], a[2]),
+    timer_settime => timers::posix(t, a[0], Some([a[1], a[2]]), a[3]),
+    timer_gettime => timers::posix(t, a[0], None, a[1]),
+    timer_getoverrun => timers::overruns(t, a[0]),
+    timer_delete => timers::delete(t, a[0]),
+    timerfd_create => timers::create_descriptor(t, a[0] as i32, a[1] as i32),
+    timerfd_settime => timers::descriptor(t, a[0], Some([a[1], a[2]]), a[3]),
+    timerfd_gettime => timers::descriptor(t, a[0], None, a[1]),
 
     // The machine.
     getpid => Ok(t.process.id as u64),
@@ -167,12 +184,14 @@ calls! { t, a;
     pipe2 => pipes::pipe(t, a[0], a[1] as i32),
     eventfd2 => pipes::counter(t, a[0] as u32, a[1] as i32),
     poll => poll::poll(t, a[0], a[1], clocks::milliseconds(a[2])).await,
-    ppoll => poll::poll(t, a[0], a[1], clocks::limit(t, poll::unmasked(a[2], a[3])?)?).await,
+    ppoll => poll::poll_masked(t, a).await,
+    select => poll::select(t, a).await,
+    pselect6 => poll::select_masked(t, a).await,
     epoll_create => epoll::create(t, 0),
     epoll_create1 => epoll::create(t, a[0] as i32),
     epoll_ctl => epoll::control(t, a[0], a[1] as i32, a[2], a[3]),
-    epoll_wait => epoll::wait(t, a[0], a[1], a[2] as i32, a[3]).await,
-    epoll_pwait => epoll::wait(t, a[0], a[1], a[2] as i32, poll::unmasked(a[3], a[4])?).await,
+    epoll_wait => epoll::wait(t, [a[0], a[1], a[2], a[3]], 0).await,
+    epoll_pwait => epoll::wait(t, [a[0], a[1], a[2], a[3]], a[4]).await,
 
     // Sockets.
     socket => sockets::create(t, a[0] as i32, a[1] as i32, a[2] as i32),

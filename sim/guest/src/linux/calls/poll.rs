@@ -1,4 +1,4 @@
-//! `poll`. Its events have the same bits as those of epoll.
+//! `poll` and `select`. Their events have the same bits as those of epoll.
 
 use std::time::Duration;
 
@@ -6,12 +6,9 @@ use libc::{POLLERR, POLLHUP, POLLNVAL, pollfd};
 
 use super::super::descriptor::DESCRIPTORS_MAX;
 use super::super::thread::Thread;
-use super::super::{Result, require, unsupported};
-
-/// Returns `argument` if the call has no signal `mask`.
-pub(super) fn unmasked(argument: u64, mask: u64) -> Result {
-    if mask == 0 { Ok(argument) } else { unsupported(" with a signal mask") }
-}
+use super::super::{Result, require};
+use super::clocks::{self, Deadline};
+use super::signals;
 
 pub(super) async fn poll(t: &Thread, at: u64, count: u64, limit: Option<Duration>) -> Result {
     require(count <= DESCRIPTORS_MAX as u64, libc::EINVAL)?;
@@ -31,4 +28,70 @@ pub(super) async fn poll(t: &Thread, at: u64, count: u64, limit: Option<Duration
     let count = t.wait(limit, ready).await?.unwrap_or(0);
     places().zip(&all).try_for_each(|(place, one)| t.process.memory.write(place, one))?;
     Ok(count)
+}
+
+/// `ppoll`.
+pub(super) async fn poll_masked(t: &Thread, [at, count, limit_at, mask, ..]: [u64; 6]) -> Result {
+    let limit = clocks::limit(t, limit_at)?;
+    signals::mask_during_call(t, mask)?;
+    timed(t, (limit_at, limit), clocks::timespec, poll(t, at, count, limit)).await
+}
+
+pub(super) async fn select(
+    t: &Thread,
+    [count, read, write, other, limit_at, _]: [u64; 6],
+) -> Result {
+    let limit = clocks::microseconds(t, limit_at)?;
+    timed(t, (limit_at, limit), clocks::timeval, sets(t, count, [read, write, other], limit)).await
+}
+
+/// `pselect6`.
+pub(super) async fn select_masked(
+    t: &Thread,
+    [count, read, write, other, limit_at, mask]: [u64; 6],
+) -> Result {
+    let limit = clocks::limit(t, limit_at)?;
+    signals::mask_during_call(t, t.process.memory.read_optional(mask)?.unwrap_or(0))?;
+    timed(t, (limit_at, limit), clocks::timespec, sets(t, count, [read, write, other], limit)).await
+}
+
+/// Runs `call`, and replaces its time limit by the time that is left, if that is writable.
+async fn timed(
+    t: &Thread,
+    (at, limit): (u64, Option<Duration>),
+    words: fn(Duration) -> [u64; 2],
+    call: impl Future<Output = Result>,
+) -> Result {
+    let end = limit.filter(|limit| !limit.is_zero()).map(Deadline::after);
+    let result = call.await;
+    end.and_then(|end| t.process.memory.write(at, &words(end.left())).ok());
+    result
+}
+
+/// Waits for the descriptors below `count` in three sets of bits, and leaves those that are ready.
+async fn sets(t: &Thread, count: u64, places: [u64; 3], limit: Option<Duration>) -> Result {
+    const EVENTS: [i16; 3] =
+        [libc::POLLIN | POLLHUP | POLLERR, libc::POLLOUT | POLLERR, libc::POLLPRI];
+    require(count as i32 >= 0, libc::EINVAL)?;
+    let count = (count as u32 as usize).min(DESCRIPTORS_MAX);
+    let (len, mut watched) = (count.div_ceil(64) * 8, Vec::new());
+    for (set, at) in places.into_iter().enumerate().filter(|(_, at)| *at != 0) {
+        let bits = t.process.memory.bytes(at, len)?;
+        for number in (0..count).filter(|number| bits[number / 8] >> (number % 8) & 1 != 0) {
+            watched.push((set, number, t.process.descriptors.get(number as u64)?));
+        }
+    }
+    let ready = |waker: &_| {
+        let found = watched.iter().filter(|one| one.2.poll(waker) as i16 & EVENTS[one.0] != 0);
+        Some(found.collect::<Vec<_>>()).filter(|found| !found.is_empty())
+    };
+    let found = t.wait(limit, ready).await?.unwrap_or_default();
+    for (set, at) in places.into_iter().enumerate().filter(|(_, at)| *at != 0) {
+        let mut bits = vec![0; len];
+        for (_, number, _) in found.iter().filter(|one| one.0 == set) {
+            bits[number / 8] |= 1 << (number % 8);
+        }
+        t.process.memory.write_bytes(at, &bits)?;
+    }
+    Ok(found.len() as u64)
 }

@@ -47,7 +47,7 @@ pub(super) fn create(t: &Thread, family: i32, kind: i32, protocol: i32) -> Resul
     }
 }
 
-fn is_set(open: &Open, option: (i32, i32)) -> bool {
+pub(super) fn is_set(open: &Open, option: (i32, i32)) -> bool {
     open.options.borrow().get(&option).is_some_and(|value| value.iter().any(|byte| *byte != 0))
 }
 

@@ -43,6 +43,7 @@ pub(super) fn exit(t: &Thread, code: i32) -> Result {
     if t.process.memory.write(t.id_address.get(), &0i32).is_ok() {
         futex::wake(&t.process, t.id_address.get(), 1, u32::MAX);
     }
+    super::signals::pass_on(&t.process);
     futex::check_deadlock(&t.process);
     Ok(0)
 }

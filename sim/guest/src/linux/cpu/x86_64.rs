@@ -8,6 +8,9 @@
 //! A signal costs ten times the rest of a call. So a call site of a known shape is patched when it
 //! first traps, and from then on jumps to `starling_guest_fast`.
 
+#[path = "frame.rs"]
+mod frame;
+
 use std::arch::{global_asm, naked_asm};
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
@@ -19,6 +22,7 @@ use std::time::Duration;
 use libc::{REG_RAX, REG_RBP, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
 
 use super::memory::Memory;
+pub(super) use frame::Frame;
 
 /// `e_machine` of the executables that can run.
 pub(super) const MACHINE: u16 = libc::EM_X86_64;
@@ -63,10 +67,18 @@ pub(super) struct Context {
 pub(super) enum Stop {
     /// It makes a system call. `true`: that took a signal.
     Call(bool),
-    /// It got this signal, for this address.
-    Fault(c_int, u64),
+    /// An instruction has failed.
+    Fault(Fault),
     /// It has run for longer than its limit.
     Spin,
+}
+
+/// The signal for an instruction, with `si_code` and `si_addr`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Fault {
+    pub(super) signal: c_int,
+    pub(super) code: c_int,
+    pub(super) address: u64,
 }
 
 /// What the assembly shares with Rust. Only the thread that holds the [`Cpu`] uses it.
@@ -80,6 +92,7 @@ struct Shared {
     target: u64,
     ticks_left: u64,
     fault_address: u64,
+    fault_code: c_int,
     mxcsr: u32,
 }
 
@@ -136,6 +149,7 @@ global_asm!(
     "cmp byte ptr [rip + {shared}], 0; je {host_signal}",
     "mov eax, edi",
     "mov rcx, [rsi + 16]; mov [rip + {shared} + {fault_address}], rcx",
+    "mov ecx, [rsi + 8]; mov [rip + {shared} + {fault_code}], ecx",
     "mov rdi, [rip + {shared} + {context}]",
     "mov rsi, [rdx + {signal_vectors}]; mov ecx, {vector_bytes}; rep movsb",
     "lea rsi, [rdx + {signal_registers}]; mov ecx, 8 * 18; rep movsb",
@@ -153,6 +167,7 @@ global_asm!(
     target = const offset_of!(Shared, target),
     ticks_left = const offset_of!(Shared, ticks_left),
     fault_address = const offset_of!(Shared, fault_address),
+    fault_code = const offset_of!(Shared, fault_code),
     mxcsr = const offset_of!(Shared, mxcsr),
     registers = const offset_of!(Context, registers),
     pointer = const offset_of!(Context, thread_pointer),
@@ -275,19 +290,19 @@ impl Cpu {
         assert!(CURRENT.with(Result::is_ok), "the thread is set up");
         // SAFETY: this thread holds the lock of `SHARED`. The assembly keeps all that the C calling
         // convention demands. Guest code is trusted to touch only its own memory.
-        let (signal, address) = unsafe {
+        let (signal, code, address) = unsafe {
             if !TRAPS_TSC.load(Ordering::Relaxed) {
                 TRAPS_TSC.store(true, Ordering::Relaxed);
                 libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV as u64);
             }
             SHARED.context = context;
             SHARED.ticks_left = limit.as_millis() as u64 / TICK.as_millis() as u64 + 2;
-            (starling_guest_enter(), SHARED.fault_address)
+            (starling_guest_enter(), SHARED.fault_code, SHARED.fault_address)
         };
         match signal {
             0 | libc::SIGSYS => Stop::Call(signal != 0),
             libc::SIGVTALRM => Stop::Spin,
-            _ => Stop::Fault(signal, address),
+            _ => Stop::Fault(Fault { signal, code, address }),
         }
     }
 }
@@ -320,6 +335,13 @@ fn set_action(signal: c_int, action: &Action) -> Action {
     before
 }
 
+/// Those of [`VECTOR_BITS`] that this processor has.
+fn vector_bits() -> u64 {
+    static BITS: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
+    // SAFETY: no guest runs on a processor without XSAVE.
+    *BITS.get_or_init(|| unsafe { std::arch::x86_64::_xgetbv(0) } & u64::from(VECTOR_BITS))
+}
+
 /// `AT_HWCAP` and `AT_HWCAP2` of this machine.
 pub(super) fn hardware_capabilities() -> [u64; 2] {
     // SAFETY: it only reads a number.
@@ -331,7 +353,7 @@ impl Context {
     pub(super) fn new(entry: u64, stack: u64) -> Box<Self> {
         let (vectors, registers) = ([0; VECTOR_BYTES], [0; 18]);
         let mut context = Box::new(Self { vectors, registers, thread_pointer: 0 });
-        context.vectors[24..28].copy_from_slice(&DEFAULT_MXCSR.to_le_bytes());
+        context.reset_vectors();
         context.set(REG_RIP, entry);
         context.set_stack(stack);
         context
@@ -368,28 +390,6 @@ impl Context {
     /// The instruction pointer, the stack pointer and the frame pointer.
     pub(super) fn pointers(&self) -> [u64; 3] {
         [REG_RIP, REG_RSP, REG_RBP].map(|register| self.get(register))
-    }
-
-    /// Makes the thread call `handler`, which returns to `restorer`. Its `siginfo_t` has only the
-    /// signal, and its `ucontext_t` is zeros.
-    pub(super) fn enter_handler(
-        &mut self,
-        memory: &Memory,
-        signal: c_int,
-        (handler, restorer): (u64, u64),
-    ) -> super::Result<()> {
-        const RED_ZONE: u64 = 128;
-        let mut data = [0u64; 160];
-        data[0] = signal as u64;
-        let info = (self.get(REG_RSP) - RED_ZONE - size_of_val(&data) as u64) & !15;
-        memory.write(info, &data)?;
-        memory.write(info - 8, &restorer)?;
-        self.set_stack(info - 8);
-        self.set(REG_RIP, handler);
-        self.set(REG_RDI, signal as u64);
-        self.set(REG_RSI, info);
-        self.set(REG_RDX, info + 128);
-        Ok(())
     }
 
     /// If the thread has faulted on reading the time stamp counter, it reads `now` instead.
