@@ -293,6 +293,10 @@ impl At<'_> {
         self.world.emit(self.process, kind, a, b);
     }
 
+    pub(crate) fn payload(&mut self, bytes: &[u8]) {
+        self.world.trace.payload(bytes);
+    }
+
     fn own(&self, handle: io::Result<HandleId>) -> io::Result<Open> {
         Ok(Open { process: self.process, handle: handle? })
     }
@@ -307,7 +311,11 @@ impl At<'_> {
         }
     }
 
-    fn synced(&mut self, kind: &'static str, synced: io::Result<Synced>) -> io::Result<()> {
+    pub(crate) fn synced(
+        &mut self,
+        kind: &'static str,
+        synced: io::Result<Synced>,
+    ) -> io::Result<()> {
         match synced? {
             Synced::Done(changes) => {
                 self.emit(kind, changes, 0);
@@ -332,8 +340,20 @@ pub(crate) async fn call<T>(
     });
     let mut call = Call { process, effect: Some(effect), gives: PhantomData };
     time::sleep(latency).await;
-    call.take_effect(|_| true)
-        .unwrap_or_else(|| Err(io::Error::new(io::ErrorKind::Interrupted, "process is ending")))
+    call.take_effect(|_| true).unwrap_or_else(|| Err(process_is_ending()))
+}
+
+/// Applies `effect` for `process`, which has waited for the latency already.
+pub(crate) fn apply<T>(
+    process: ProcessId,
+    effect: impl FnOnce(&mut At<'_>) -> io::Result<T>,
+) -> io::Result<T> {
+    let mut call = Call { process, effect: Some(effect), gives: PhantomData };
+    call.take_effect(|_| true).unwrap_or_else(|| Err(process_is_ending()))
+}
+
+fn process_is_ending() -> io::Error {
+    io::Error::new(io::ErrorKind::Interrupted, "process is ending")
 }
 
 /// Accesses the disk of the calling process without latency.

@@ -71,6 +71,7 @@ impl Disk {
 
     /// Like [`Disk::power_loss`], with other random numbers.
     pub fn power_loss_by(&mut self, rng: &mut impl Rng) -> Fate {
+        self.collect_all();
         let survival = match rng.random_range(0..8u8) {
             0 | 1 => Survival::Nothing,
             2 => Survival::Everything,
@@ -104,9 +105,14 @@ impl Disk {
     pub(super) fn crash(&mut self, mut keep: impl FnMut(Unit) -> bool) -> Fate {
         self.process_died();
         let mut fate = Fate::default();
+        let mut garbage = self.exposes_garbage.then(|| self.faults.rng(Kind::Garbage));
         for inode in self.inodes.values_mut() {
             if let Body::File(file) = &mut inode.body {
-                fate.add(file.resolve(|op, part| keep(Unit { op, part })));
+                let keep = |op, part| keep(Unit { op, part });
+                fate.add(match &mut garbage {
+                    Some(rng) => file.resolve_with_garbage(rng, keep),
+                    None => file.resolve(keep),
+                });
             }
         }
         fate.add(self.resolve_names(|op| keep(Unit { op, part: Part::Name })));

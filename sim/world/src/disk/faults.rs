@@ -77,8 +77,8 @@ pub struct Rotten {
 
 #[derive(Clone, Debug)]
 pub(super) struct Faults {
-    seed: u64,
-    drawn: [u64; 3],
+    pub(super) seed: u64,
+    drawn: [u64; 5],
     pub(super) capacity: Option<u64>,
     /// Units that the next power failure keeps; `None`: a random set.
     pub(super) kept_at_power_loss: Option<BTreeSet<Unit>>,
@@ -93,13 +93,15 @@ pub(super) enum Kind {
     Sync,
     Write,
     PowerLoss,
+    Eviction,
+    Garbage,
 }
 
 impl Faults {
     pub(super) fn new(seed: u64) -> Self {
         Faults {
             seed,
-            drawn: [0; 3],
+            drawn: [0; 5],
             capacity: None,
             kept_at_power_loss: None,
             syncs: 0,

@@ -20,6 +20,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::linux::Extras;
 use super::{Part, SECTOR_BYTES};
 
 /// Size of a page of the page cache: the least that a read from the device loads.
@@ -34,6 +35,7 @@ pub(super) struct FileBody {
     dirty_bytes: usize,
     /// One bit for each page: set if the page is in memory.
     pages_in_memory: Vec<u64>,
+    pub(super) extras: Extras,
 }
 
 #[derive(Clone, Debug)]
@@ -77,6 +79,25 @@ impl Fate {
 }
 
 impl FileBody {
+    /// A file whose `bytes` are durable.
+    pub(super) fn holding(bytes: &[u8]) -> Self {
+        Self { cached: bytes.to_vec(), durable: bytes.to_vec(), ..Self::default() }
+    }
+
+    /// Returns the bytes of the disk that it takes.
+    pub(super) fn space(&self) -> u64 {
+        (self.cached.len() - self.extras.hole_bytes()) as u64
+    }
+
+    /// Returns the bytes of each unsynced write that made the file longer.
+    pub(super) fn appends(&self) -> Vec<Range<usize>> {
+        let append = |op: &Op| match &op.change {
+            Change::Write { offset, data, grows: true } => Some(*offset..offset + data.len()),
+            Change::Write { .. } | Change::Cut(_) | Change::Grow(_) => None,
+        };
+        self.pending.iter().filter_map(append).collect()
+    }
+
     pub(super) fn read(&mut self, offset: u64, len: usize) -> Bytes {
         let range = clip(offset, len, self.cached.len());
         self.load_pages(&range);
@@ -92,9 +113,11 @@ impl FileBody {
         let end = offset + data.len();
         let grows = end > self.cached.len();
         if grows {
+            self.extras.resized(self.cached.len(), end);
             self.cached.resize(end, 0);
         }
         self.cached[offset..end].copy_from_slice(&data);
+        self.extras.written(offset, &data);
         self.load_pages(&(offset..end));
         if durable_later {
             self.dirty_bytes += data.len();
@@ -110,6 +133,7 @@ impl FileBody {
             return;
         }
         self.cached.resize(len, 0);
+        self.extras.resized(before, len);
         let change = if len < before { Change::Cut(len) } else { Change::Grow(len) };
         self.pending.push(Op { seq, change });
     }
@@ -250,6 +274,7 @@ impl FileBody {
         if forget {
             self.cached.clone_from(&self.durable);
             self.cached.resize(len, 0);
+            self.extras.mirror.iter().for_each(|mirror| mirror.write(0, &self.cached));
         }
         if len != durable {
             let change = if len < durable { Change::Cut(len) } else { Change::Grow(len) };
@@ -263,6 +288,7 @@ impl FileBody {
         assert!(self.pending.is_empty(), "a crash resolves every pending change");
         self.cached.clone_from(&self.durable);
         self.pages_in_memory.clear();
+        self.extras.restart(self.cached.len());
     }
 
     /// Flips one durable bit. Readers see it too, unless a newer write hides it.
@@ -276,6 +302,11 @@ impl FileBody {
         self.durable[offset] ^= mask;
         if seen && !hidden {
             self.cached[offset] ^= mask;
+            if let Some(mirror) = &self.extras.mirror {
+                let mut byte = [0];
+                mirror.read(offset, &mut byte);
+                mirror.write(offset, &[byte[0] ^ mask]);
+            }
         }
     }
 

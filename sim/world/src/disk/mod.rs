@@ -25,8 +25,8 @@
 //! - Unsynced data is bounded ([`PENDING_BYTES_MAX`]). Beyond that it is written back, as a kernel
 //!   does.
 //!
-//! What it does not have: symbolic links, permissions, times, or more than one process at a time.
-//! Its capacity counts the lengths of files, not blocks.
+//! Its capacity counts the lengths of files, not blocks. The facade has no symbolic links,
+//! permissions, times, holes or mappings. Guests get those from the modules `nodes` and `linux`.
 
 mod deprecated;
 #[cfg(madsim)]
@@ -38,8 +38,10 @@ mod crash;
 mod faults;
 mod file;
 mod inspect;
+mod linux;
 mod model;
 mod names;
+mod nodes;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -55,7 +57,11 @@ pub use crash::{Part, Unit};
 pub use faults::{Counters, Rotten};
 pub use file::Fate;
 pub use inspect::{DumpEntry, Snapshot, Space, UNLIMITED_BYTES};
+#[doc(hidden)]
+pub use linux::Mirror;
 pub use model::{Disk, HandleId, Synced};
+#[doc(hidden)]
+pub use nodes::{Attributes, ROOT_INODE};
 pub use timing::Work;
 
 /// Size of the unit that the device writes as a whole, in bytes.

@@ -1,6 +1,6 @@
 //! The disk: its handles, and the calls on files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
@@ -21,6 +21,8 @@ struct Handle {
     inode: InodeId,
     writable: bool,
     holds_lock: bool,
+    /// The failed syncs of its file that it need not report.
+    known_failures: u64,
 }
 
 /// The result of a sync.
@@ -50,6 +52,7 @@ pub struct Disk {
     pub(super) counters: Counters,
     /// A sync of a new file or folder makes its path durable too.
     pub(crate) syncs_new_paths: bool,
+    pub(super) exposes_garbage: bool,
 }
 
 impl Disk {
@@ -67,6 +70,7 @@ impl Disk {
             timing: Timing::new(seed),
             counters: Counters::default(),
             syncs_new_paths: false,
+            exposes_garbage: false,
         };
         disk.wipe();
         disk
@@ -102,7 +106,7 @@ impl Disk {
         if writable && self.inode(id).is_dir() {
             return Err(os_error(errno::EISDIR));
         }
-        Ok(self.handle(Handle { inode: id, writable, holds_lock: false }))
+        Ok(self.handle(Handle { inode: id, writable, holds_lock: false, known_failures: 0 }))
     }
 
     /// Opens the file at `path`, creates it if missing, and locks it until the handle is closed.
@@ -118,7 +122,7 @@ impl Disk {
             None => self.create(at, Body::File(FileBody::default()))?,
         };
         self.inode_mut(inode).locked = true;
-        Ok(self.handle(Handle { inode, writable: true, holds_lock: true }))
+        Ok(self.handle(Handle { inode, writable: true, holds_lock: true, known_failures: 0 }))
     }
 
     /// Closes a handle. Does nothing if a crash has closed it already.
@@ -263,6 +267,7 @@ impl Disk {
 
     /// Closes all handles and releases their locks. The page cache belongs to the kernel and stays.
     pub fn process_died(&mut self) {
+        self.end_mirrors();
         while let Some((&handle, _)) = self.handles.first_key_value() {
             self.close(handle);
         }
@@ -276,7 +281,7 @@ impl Disk {
         })
     }
 
-    fn sync_inode(&mut self, id: InodeId, range: Option<(usize, usize)>) -> Synced {
+    pub(super) fn sync_inode(&mut self, id: InodeId, range: Option<(usize, usize)>) -> Synced {
         if let Some(mut failed) = self.faults.sync_fails() {
             self.counters.sync_errors += 1;
             let seq = self.next();
@@ -318,12 +323,16 @@ impl Disk {
     }
 
     /// Changes a file, and updates the counts of used space and unsynced data.
-    fn change(&mut self, id: InodeId, work: impl FnOnce(&mut FileBody)) -> io::Result<()> {
+    pub(super) fn change(
+        &mut self,
+        id: InodeId,
+        work: impl FnOnce(&mut FileBody),
+    ) -> io::Result<()> {
         self.changed();
         let file = self.file_mut(id)?;
-        let before = (file.cached.len() as u64, file.dirty());
+        let before = (file.space(), file.dirty());
         work(file);
-        let after = (file.cached.len() as u64, file.dirty());
+        let after = (file.space(), file.dirty());
         self.used = self.used + after.0 - before.0;
         self.dirty.0 = self.dirty.0 + after.1.0 - before.1.0;
         self.dirty.1 = self.dirty.1 + after.1.1 - before.1.1;
@@ -361,14 +370,33 @@ impl Disk {
     pub(super) fn reset_handles(&mut self) {
         self.handles.clear();
         self.dirty = (0, 0);
-        self.used = self.inodes.values().map(Inode::len).sum();
+        self.used = self.inodes.values().map(Inode::space).sum();
     }
 
-    fn writable(&self, handle: HandleId) -> io::Result<InodeId> {
+    pub(super) fn writable(&self, handle: HandleId) -> io::Result<InodeId> {
         match self.handles.get(&handle) {
             Some(handle) if handle.writable => Ok(handle.inode),
             Some(_) | None => Err(os_error(errno::EBADF)),
         }
+    }
+
+    pub(super) fn inode_of(&self, handle: HandleId) -> io::Result<InodeId> {
+        Ok(self.handles.get(&handle).ok_or_else(|| os_error(errno::EBADF))?.inode)
+    }
+
+    pub(super) fn open_inodes(&self) -> BTreeSet<InodeId> {
+        self.handles.values().map(|handle| handle.inode).collect()
+    }
+
+    pub(super) fn writable_handle(&mut self, inode: InodeId) -> HandleId {
+        let known_failures = self.file_mut(inode).map_or(0, |file| file.extras.failed_syncs);
+        self.handle(Handle { inode, writable: true, holds_lock: false, known_failures })
+    }
+
+    /// True if the handle has not yet reported this number of `failures`. It has from now on.
+    pub(super) fn report_failed_syncs(&mut self, handle: HandleId, failures: u64) -> bool {
+        let known = self.handles.get_mut(&handle).map(|handle| &mut handle.known_failures);
+        known.is_some_and(|known| std::mem::replace(known, failures) != failures)
     }
 
     fn handle(&mut self, handle: Handle) -> HandleId {
@@ -386,7 +414,7 @@ impl Disk {
         }
         if !inode.freed {
             inode.freed = true;
-            self.used -= inode.len();
+            self.used -= inode.space();
         }
         if inode.pins == 0 {
             if let Body::File(file) = &inode.body {
@@ -421,7 +449,7 @@ impl Disk {
         self.inodes.get_mut(&id).expect("an inode exists while something refers to it")
     }
 
-    fn file_mut(&mut self, id: InodeId) -> io::Result<&mut FileBody> {
+    pub(super) fn file_mut(&mut self, id: InodeId) -> io::Result<&mut FileBody> {
         match &mut self.inode_mut(id).body {
             Body::File(file) => Ok(file),
             Body::Dir(_) => Err(os_error(errno::EISDIR)),

@@ -21,7 +21,7 @@ use std::path::{Component, Path};
 
 use super::faults::{errno, os_error};
 use super::file::FileBody;
-use super::{DirEntry, Disk, Fate, Metadata};
+use super::{Attributes, DirEntry, Disk, Fate, Metadata};
 
 /// Longest name that the filesystems of Linux allow, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -45,6 +45,7 @@ pub(super) struct Inode {
     pub(super) freed: bool,
     /// True if an open handle holds its lock.
     pub(super) locked: bool,
+    pub(super) attributes: Option<Box<Attributes>>,
 }
 
 #[derive(Clone, Debug)]
@@ -99,7 +100,7 @@ impl NameChange {
 
 impl Inode {
     pub(super) fn new(body: Body) -> Self {
-        Inode { body, links: 1, opens: 0, pins: 0, freed: false, locked: false }
+        Inode { body, links: 1, opens: 0, pins: 0, freed: false, locked: false, attributes: None }
     }
 
     pub(super) fn is_dir(&self) -> bool {
@@ -110,6 +111,14 @@ impl Inode {
     pub(super) fn len(&self) -> u64 {
         match &self.body {
             Body::File(file) => file.cached.len() as u64,
+            Body::Dir(_) => 0,
+        }
+    }
+
+    /// Returns the bytes of the disk that it takes: its length without its holes.
+    pub(super) fn space(&self) -> u64 {
+        match &self.body {
+            Body::File(file) => file.space(),
             Body::Dir(_) => 0,
         }
     }

@@ -3,8 +3,10 @@
 use std::io;
 use std::path::Path;
 
-use crate::disk::{Metadata, Work};
-use crate::fs::{File, at_once, call};
+use crate::disk::{Disk, Metadata, Synced, Work};
+use crate::fs::{File, apply, at_once, call};
+use crate::process::ProcessId;
+use crate::{time, world};
 
 /// What `stat` says of `path`.
 ///
@@ -46,4 +48,55 @@ pub async fn remove_dir(path: &Path) -> io::Result<()> {
 /// file systems of Linux do that, and POSIX does not promise it.
 pub fn sync_new_paths(is_on: bool) {
     at_once(|at| at.disk().syncs_new_paths = is_on);
+}
+
+/// Waits as long as the disk of the calling process needs for `work`.
+pub async fn wait_for_disk(work: Work) {
+    let now = world::now();
+    time::sleep(at_once(|at| at.disk().latency(now, work))).await;
+}
+
+/// Accesses the disk of `process` without latency or event. `None`: the process has ended.
+pub fn with_disk<T>(process: ProcessId, access: impl FnOnce(&mut Disk) -> T) -> Option<T> {
+    let access = |w: &mut world::World| {
+        let is_alive = w.is_alive(process);
+        is_alive.then(|| access(&mut w.machines[process.machine.number() as usize].disk))
+    };
+    world::try_with(access).flatten()
+}
+
+/// Changes the disk of `process` without latency. If that works, the trace gets the `event` with
+/// its two numbers and the `payload`. Otherwise it gets the error.
+///
+/// # Errors
+/// That of `change`; `Interrupted` if the process has ended.
+pub fn change_disk<T>(
+    process: ProcessId,
+    event: Option<(&'static str, u64, u64)>,
+    payload: &[u8],
+    change: impl FnOnce(&mut Disk) -> io::Result<T>,
+) -> io::Result<T> {
+    apply(process, |at| {
+        let result = change(at.disk())?;
+        if let Some((kind, a, b)) = event {
+            at.emit(kind, a, b);
+            at.payload(payload);
+        }
+        Ok(result)
+    })
+}
+
+/// Like [`change_disk`], for a sync.
+///
+/// # Errors
+/// Also that of a sync that has failed.
+pub fn sync_disk(
+    process: ProcessId,
+    kind: &'static str,
+    sync: impl FnOnce(&mut Disk) -> io::Result<Synced>,
+) -> io::Result<()> {
+    apply(process, |at| {
+        let synced = sync(at.disk());
+        at.synced(kind, synced)
+    })
 }

@@ -5,6 +5,8 @@ mod sockets;
 
 use std::future::Future;
 
+#[doc(hidden)]
+pub use files::{change_disk, sync_disk, wait_for_disk, with_disk};
 pub use files::{create_dir, file_metadata, metadata, remove_dir, sync_new_paths};
 pub use sockets::{
     StreamState, begin_connect, has_waiting, hosts, peek, peek_datagram, reset, source_ip,
