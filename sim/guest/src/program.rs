@@ -16,9 +16,11 @@ pub struct Program {
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: BTreeMap<String, String>,
     pub(crate) files: BTreeMap<PathBuf, Vec<u8>>,
+    pub(crate) initial_files: BTreeMap<PathBuf, Vec<u8>>,
     pub(crate) host_paths: Vec<PathBuf>,
     pub(crate) may_exit: bool,
     pub(crate) has_strict_sync: bool,
+    pub(crate) has_garbage: bool,
     pub(crate) prints_calls: bool,
     pub(crate) spin_limit: Duration,
 }
@@ -49,9 +51,11 @@ impl Program {
             arguments: Vec::new(),
             environment: BTreeMap::new(),
             files: BTreeMap::new(),
+            initial_files: BTreeMap::new(),
             host_paths: Vec::new(),
             may_exit: false,
             has_strict_sync: false,
+            has_garbage: false,
             prints_calls: false,
             spin_limit: Duration::from_secs(10),
         }
@@ -76,6 +80,13 @@ impl Program {
         self
     }
 
+    /// Puts a file on each new disk, with the folders above it. The program may change it, and
+    /// faults may too. A relative `path` is below `/data`. A script or an ELF file is executable.
+    pub fn initial_file(mut self, path: impl Into<PathBuf>, contents: impl Into<Vec<u8>>) -> Self {
+        self.initial_files.insert(path.into(), contents.into());
+        self
+    }
+
     /// Lets the guest read the real files at and below the absolute `path`. It can always read its
     /// executable and the system's libraries.
     pub fn host_path(mut self, path: impl Into<PathBuf>) -> Self {
@@ -94,6 +105,13 @@ impl Program {
     /// is all that POSIX promises. Without this, its own sync is enough, as on Linux.
     pub const fn strict_sync(mut self) -> Self {
         self.has_strict_sync = true;
+        self
+    }
+
+    /// After a power loss, the new blocks of an unsynced append may hold garbage, as on ext4 with
+    /// `data=writeback`. Without this they hold zeros, as on ext4 and XFS by default.
+    pub const fn garbage_in_torn_appends(mut self) -> Self {
+        self.has_garbage = true;
         self
     }
 

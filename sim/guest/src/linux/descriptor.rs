@@ -138,6 +138,11 @@ impl Table {
         Ok(self.entry(number)?.0)
     }
 
+    /// The numbers that are open.
+    pub(super) fn numbers(&self) -> Vec<usize> {
+        self.0.borrow().iter().enumerate().filter(|own| own.1.is_some()).map(|own| own.0).collect()
+    }
+
     pub(super) fn close(&self, number: u64) -> Result {
         let closed = self.0.borrow_mut().get_mut(number as u32 as usize).and_then(Option::take);
         closed.map_or(errno(EBADF), |_| Ok(0))

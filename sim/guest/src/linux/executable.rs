@@ -1,10 +1,9 @@
 //! Finds what a path runs: on `PATH`, and through the first line of a script.
 
-use std::ffi::OsStr;
 use std::fs::File;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use libc::ENOEXEC;
 use starling_world::fence;
@@ -71,10 +70,7 @@ impl Command {
     }
 }
 
-pub(super) fn open(_: &Process, path: &[u8]) -> Result<(File, PathBuf)> {
-    let path = Path::new(OsStr::from_bytes(path));
-    Ok(fence::lifted(|| path.canonicalize().and_then(|path| Ok((File::open(&path)?, path))))?)
-}
+pub(super) use super::calls::host::executable as open;
 
 /// The interpreter on the first line of a script, and its one argument if it has one.
 fn interpreter(head: &[u8]) -> Result<Vec<Vec<u8>>> {

@@ -62,7 +62,6 @@ pub(super) struct Memory {
 }
 
 /// A mapping, or a part of one.
-#[allow(dead_code, reason = "mapped files will use it")]
 pub(super) struct Region {
     pub(super) addresses: Range<u64>,
     pub(super) protection: i32,

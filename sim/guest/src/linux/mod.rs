@@ -31,7 +31,6 @@ mod machine;
 #[expect(unsafe_code, reason = "it maps memory and makes references to it")]
 mod memory;
 #[expect(unsafe_code, reason = "it makes files without a name")]
-#[allow(dead_code, reason = "mappings do not use it yet")]
 mod pages;
 mod process;
 mod thread;

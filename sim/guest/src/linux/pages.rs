@@ -69,7 +69,12 @@ impl HostFile {
 
     /// A file without a name, with `len` bytes of zeros.
     pub(super) fn zeros(len: u64) -> io::Result<Arc<Self>> {
-        Self::open(len, || unnamed().and_then(|file| file.set_len(len).map(|()| file)))
+        Self::open(len, || unnamed(&[]).and_then(|file| file.set_len(len).map(|()| file)))
+    }
+
+    /// A file without a name that holds `bytes`.
+    pub(super) fn holding(bytes: &[u8]) -> io::Result<Arc<Self>> {
+        Self::open(bytes.len() as u64, || unnamed(bytes))
     }
 
     pub(super) fn file(&self) -> Arc<File> {
@@ -97,14 +102,15 @@ impl Drop for HostFile {
     }
 }
 
-/// An empty file in memory.
-pub(super) fn unnamed() -> io::Result<File> {
+/// A file in memory that holds `bytes`.
+pub(super) fn unnamed(bytes: &[u8]) -> io::Result<File> {
     // SAFETY: the name is a C string.
-    match unsafe { libc::memfd_create(c"starling-guest".as_ptr(), libc::MFD_CLOEXEC) } {
-        -1 => Err(io::Error::last_os_error()),
+    let file = match unsafe { libc::memfd_create(c"starling-guest".as_ptr(), libc::MFD_CLOEXEC) } {
+        -1 => return Err(io::Error::last_os_error()),
         // SAFETY: the descriptor is new, so nothing else owns it.
-        number => Ok(unsafe { File::from_raw_fd(number) }),
-    }
+        number => unsafe { File::from_raw_fd(number) },
+    };
+    file.write_all_at(bytes, 0).map(|()| file)
 }
 
 fn raise_descriptor_limit() {

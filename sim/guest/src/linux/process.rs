@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use starling_world::{fs, machine, rng, signal, system, time};
+use starling_world::{machine, rng, signal, system, time};
 use tokio::sync::{Notify, oneshot};
 
 use super::calls::channel::Channel;
@@ -82,8 +82,6 @@ impl fmt::Debug for End {
 /// Runs `program` as the process of the current machine.
 pub(crate) async fn serve(program: Program) -> End {
     system::sync_new_paths(!program.has_strict_sync);
-    // If the disk is full, the program does without.
-    fs::create_dir_all(Path::new("/tmp")).await.ok();
     let (send, ended) = oneshot::channel();
     system::spawn_local(async move {
         let process = Process::start(program, None);
@@ -111,6 +109,7 @@ impl Process {
         let refuse = |why: String| -> ! { system::fail(format!("{name} cannot start: {why}.")) };
         Cpu::prepare().unwrap_or_else(|why| refuse(why));
         executable::locate(&mut program);
+        calls::names::prepare(&program).unwrap_or_else(|why| refuse(why));
         let command = Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
         let memory = Memory::new().unwrap_or_else(|error| refuse(format!("no addresses: {error}")));
         let (machine, path) = (Machine::new(), String::from_utf8_lossy(&command.path).into_owned());

@@ -13,7 +13,9 @@ macro_rules! call {
 
 #[path = "../common/mod.rs"]
 mod common;
+mod contents;
 mod files;
+mod paths;
 mod process;
 mod readiness;
 mod signals;
@@ -41,7 +43,16 @@ const fn error(number: i32) -> i64 {
 /// Runs each row in an empty folder of its own.
 fn rows() {
     let start = std::env::current_dir().unwrap();
-    let all = [process::ROWS, signals::ROWS, readiness::ROWS, sockets::ROWS, files::ROWS].concat();
+    let all = [
+        process::ROWS,
+        signals::ROWS,
+        readiness::ROWS,
+        sockets::ROWS,
+        files::ROWS,
+        paths::ROWS,
+        contents::ROWS,
+    ]
+    .concat();
     for (number, (name, row)) in all.into_iter().enumerate() {
         println!("{name}");
         let folder = start.join(number.to_string());

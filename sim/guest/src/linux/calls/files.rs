@@ -1,44 +1,45 @@
-//! Files on the machine's disk, with its latency, its faults, and its losses at a power failure.
+//! Open files of the machine's disk, with its latency, its faults, and its losses at a power
+//! failure.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 
-use libc::{EINVAL, EISDIR, O_ACCMODE, O_CREAT, O_EXCL, O_RDONLY, O_TRUNC};
-use starling_world::fs::{File, OpenMode};
-use starling_world::system;
+use libc::{EINVAL, EISDIR, O_ACCMODE, O_CREAT, O_EXCL, O_PATH, O_RDONLY, O_TRUNC, O_WRONLY};
+use libc::{S_IFDIR, S_IFLNK, S_IFREG};
+use starling_world::disk::{SECTOR_BYTES, Synced, Work};
 
-use super::super::descriptor::Device;
+use super::super::descriptor::{Device, Open};
 use super::super::thread::Thread;
 use super::super::{Error, Result, errno, require};
-use super::folders::{self, Folder};
-use super::host::{self, Place, ReadOnly};
-use super::{locks, mappings};
+use super::folders::Folder;
+use super::host::{ReadOnly, Roots, Special};
+use super::names;
+use super::paths::{self, At, Found, Location, Node};
+use super::volume::{self, Handle, Inode, Stored, Volume};
 
+/// What a process hands down to its children.
+#[derive(Clone)]
 pub(super) struct State {
-    pub(super) working: RefCell<PathBuf>,
-    inodes: RefCell<BTreeMap<u64, Weak<Inode>>>,
+    pub(super) working: RefCell<Location>,
+    /// The umask.
+    pub(super) mask: Cell<u32>,
+    pub(super) roots: OnceCell<Rc<Roots>>,
 }
 
 impl Default for State {
     fn default() -> Self {
-        Self { working: RefCell::new("/data".into()), inodes: RefCell::default() }
+        let working = RefCell::new(Location { path: "/data".into(), stored: None });
+        Self { working, mask: Cell::new(0o022), roots: OnceCell::new() }
     }
 }
 
-/// What all descriptions and mappings of one file share.
-#[derive(Default)]
-pub(super) struct Inode {
-    /// Held during a write, and during a read that moves the position.
-    turn: tokio::sync::Mutex<()>,
-    pub(super) locks: locks::Locks,
-}
-
 pub(super) struct DiskFile {
-    pub(super) file: File,
+    pub(super) handle: Handle,
     pub(super) inode: Rc<Inode>,
+    /// Its path when it was opened.
+    pub(super) path: PathBuf,
     pub(super) position: Cell<u64>,
     /// Its locks end with it.
     pub(super) owner: Rc<()>,
@@ -46,7 +47,7 @@ pub(super) struct DiskFile {
 
 impl Device for DiskFile {
     fn mode(&self) -> u32 {
-        libc::S_IFREG
+        S_IFREG
     }
 }
 
@@ -56,121 +57,202 @@ impl Drop for DiskFile {
     }
 }
 
-impl DiskFile {
-    pub(super) fn len(&self) -> Result {
-        Ok(system::file_metadata(&self.file)?.len)
+/// What `O_PATH` opens, unless it is a folder.
+pub(super) struct Name {
+    pub(super) node: Node,
+    pub(super) path: PathBuf,
+    _handle: Option<Handle>,
+}
+
+impl Device for Name {
+    fn mode(&self) -> u32 {
+        self.node.kind()
     }
 
-    pub(super) async fn read(
-        &self,
-        t: &Thread,
-        offset: Option<u64>,
-        len: usize,
-    ) -> Result<Vec<u8>> {
-        mappings::write_back(t, &self.inode).await?;
+    fn receive(&self, _: usize, _: bool) -> Result<super::super::descriptor::Received> {
+        errno(libc::EBADF)
+    }
+}
+
+impl DiskFile {
+    fn new(stored: &Stored, path: PathBuf) -> Result<Self> {
+        let (handle, inode) = (stored.open()?, stored.inode());
+        Ok(Self { handle, inode, path, position: Cell::new(0), owner: Rc::new(()) })
+    }
+
+    pub(super) fn volume(&self) -> &Volume {
+        &self.inode.stored.volume
+    }
+
+    pub(super) fn len(&self) -> Result {
+        Ok(self.volume().with(|disk| disk.len(self.handle.id))??)
+    }
+
+    pub(super) async fn read(&self, offset: Option<u64>, len: usize) -> Result<Vec<u8>> {
         let _turn = if offset.is_none() { Some(self.inode.turn.lock().await) } else { None };
-        let bytes = self.file.read_at(offset.unwrap_or(self.position.get()), len).await?;
+        let (id, at) = (self.handle.id, offset.unwrap_or(self.position.get()));
+        // What lies beyond the end of the file takes no time.
+        let there = len.min(self.len()?.saturating_sub(at) as usize);
+        let is_cached = self.volume().with(|disk| disk.is_in_memory(id, at, len))?;
+        let work = if is_cached { Work::CachedRead(there) } else { Work::DeviceRead(there) };
+        self.volume().wait(work).await;
+        let bytes = self.volume().change(None, &[], |disk| disk.read_some(id, at, len))?;
         if offset.is_none() {
-            self.position.set(self.position.get() + bytes.len() as u64);
+            self.position.set(at + bytes.len() as u64);
         }
         Ok(bytes.into())
     }
 
+    /// As on Linux, a write that meets an error after some bytes is short, and does not fail.
     pub(super) async fn write(
         &self,
-        t: &Thread,
         offset: Option<u64>,
-        bytes: Vec<u8>,
+        bytes: &[u8],
         (appends, syncs): (bool, bool),
     ) -> Result {
         if bytes.is_empty() {
             return Ok(0);
         }
         let _turn = self.inode.turn.lock().await;
-        let (before, mut len) = (self.len()?, bytes.len() as u64);
-        let at = if appends { before } else { offset.unwrap_or(self.position.get()) };
-        mappings::show(t, &self.inode, at, &bytes);
-        let written = match syncs {
-            true => self.file.write_all_at_and_sync(at, bytes.into()).await,
-            false => self.file.write_all_at(at, bytes.into()).await,
-        };
-        match written {
-            // As on Linux, a write that fills the disk is short, and the next one fails.
-            Err(error) if error.kind() == ErrorKind::StorageFull && !syncs && self.len()? > at => {
-                len = self.len()? - at;
-            }
-            written => written?,
+        self.volume().wait(Work::Write(bytes.len())).await;
+        let at = if appends { self.len()? } else { offset.unwrap_or(self.position.get()) };
+        self.make_room(at.saturating_add(bytes.len() as u64))?;
+        let event = Some(("disk_write", at, bytes.len() as u64));
+        let len = self
+            .volume()
+            .change(event, bytes, |disk| disk.write_some(self.handle.id, at, bytes))?;
+        self.inode.stored.touch();
+        if syncs {
+            self.sync(Some(at..at + len as u64)).await?;
         }
         if offset.is_none() {
-            self.position.set(at + len);
+            self.position.set(at + len as u64);
         }
-        Ok(len)
+        Ok(len as u64)
     }
 
-    async fn set_len(&self, t: &Thread, len: u64) -> Result {
+    pub(super) async fn sync(&self, bytes: Option<Range<u64>>) -> Result {
+        self.volume().sync("disk_sync", |disk| disk.sync_some(self.handle.id, bytes)).await
+    }
+
+    async fn set_len(&self, len: u64) -> Result {
         let _turn = self.inode.turn.lock().await;
-        self.file.set_len(len).await?;
-        mappings::cut(t, &self.inode, len);
+        self.volume().wait(Work::Name).await;
+        self.make_room(len)?;
+        let event = Some(("disk_set_len", len, 0));
+        self.volume().change(event, &[], |disk| disk.resize(self.handle.id, len))?;
+        self.inode.stored.touch();
         Ok(0)
     }
+
+    /// Fails if the simulator has no memory for the file to end at `end`.
+    fn make_room(&self, end: u64) -> Result<()> {
+        let more = end.min(starling_world::disk::FILE_BYTES_MAX).saturating_sub(self.len()?);
+        // Adding up all lengths is slow, and small steps make no holes.
+        let held =
+            self.volume().with(|disk| if more < 8_192 { disk.used() } else { disk.lengths() })?;
+        require(more == 0 || held + more <= volume::BYTES_MAX, libc::ENOSPC)
+    }
+
+    /// With `O_DIRECT`, the place in the file and each of the `buffers` must be whole sectors.
+    pub(super) fn check_alignment(
+        &self,
+        open: &Open,
+        offset: Option<u64>,
+        buffers: &[[u64; 2]],
+    ) -> Result<()> {
+        let at = offset.unwrap_or(self.position.get());
+        let is_aligned = |value: &u64| value.is_multiple_of(SECTOR_BYTES as u64);
+        let is_direct = open.has(libc::O_DIRECT) && !self.volume().is_memory();
+        let parts =
+            buffers.iter().filter(|[_, len]| *len > 0).flat_map(|[start, len]| [start, len, &at]);
+        require(!is_direct || parts.into_iter().all(is_aligned), EINVAL)
+    }
 }
 
-pub(super) async fn open(t: &Thread, folder: u64, path: u64, flags: i32) -> Result {
-    let (table, path) = (&t.process.descriptors, folders::path(t, folder, path)?);
-    let writes = flags & O_ACCMODE != O_RDONLY;
+pub(super) async fn open(t: &Thread, folder: u64, path: u64, mut flags: i32, mode: u64) -> Result {
+    if flags & O_PATH != 0 {
+        flags &= O_PATH | libc::O_CLOEXEC | libc::O_DIRECTORY | libc::O_NOFOLLOW;
+    }
     require(flags & libc::O_TMPFILE != libc::O_TMPFILE, libc::EOPNOTSUPP)?;
-    let file = match host::place(&t.process, &path) {
-        Place::Device(device) => return table.open(device, flags),
-        Place::Descriptor(number) => return table.add(table.get(number)?, 0, false),
-        Place::Disk => open_on_disk(&path, flags).await?,
-        _ if writes || flags & O_CREAT != 0 => return errno(libc::EROFS),
-        Place::Real => return table.open(ReadOnly::real(path)?, flags),
-        Place::Text(bytes) => return table.open(ReadOnly::text(bytes), flags),
-        Place::Folder | Place::Missing => return errno(libc::ENOENT),
+    let is_exclusive = flags & (O_CREAT | O_EXCL) == O_CREAT | O_EXCL;
+    let follows = flags & libc::O_NOFOLLOW == 0 && !is_exclusive;
+    let at = At { follows, ..At::read(t, folder, path, 0)? };
+    let found = match flags & O_CREAT {
+        0 => paths::look(t, &at).await?,
+        _ => paths::look_to_change(t, &at).await?,
     };
-    let found = system::file_metadata(&file)?;
-    if found.is_dir {
-        require(flags & O_CREAT == 0, EISDIR)?;
-        return table.open(Folder::new(file, path), flags);
+    if flags & O_CREAT != 0 && (found.node.is_none() || is_exclusive) {
+        require(!at.text.ends_with(b"/"), EISDIR)?;
+        let stored = names::create(t, &found, S_IFREG | mode as u32 & 0o7777, &[])?;
+        return t.process.descriptors.open(DiskFile::new(&stored, found.path)?, flags);
     }
-    require(flags & libc::O_DIRECTORY == 0, libc::ENOTDIR)?;
-    let file =
-        DiskFile { file, inode: inode(t, found.inode), position: Cell::new(0), owner: Rc::new(()) };
-    if flags & O_TRUNC != 0 && writes && found.len > 0 {
-        file.set_len(t, 0).await?;
+    let node = found.existing()?;
+    match node.descriptor().filter(|_| follows) {
+        Some(open) => open_again(t, open, flags).await,
+        None => open_node(t, node, found.path.clone(), flags).await,
     }
-    table.open(file, flags)
 }
 
-async fn open_on_disk(path: &Path, flags: i32) -> Result<File> {
-    let mode = if flags & O_ACCMODE == O_RDONLY { OpenMode::Read } else { OpenMode::ReadWrite };
-    if flags & O_CREAT != 0 && flags & O_EXCL != 0 {
-        return Ok(File::open(path, OpenMode::CreateNew).await?);
+/// Opens a link in `/proc/self/fd`. Only a file on the disk gets a position of its own.
+async fn open_again(t: &Thread, open: &Rc<Open>, flags: i32) -> Result {
+    let file = open.get::<DiskFile>();
+    match file.and_then(|file| Some((paths::stored(file.inode.stored.clone())?, &file.path))) {
+        Some((node, path)) => open_node(t, &node, path.clone(), flags).await,
+        None => t.process.descriptors.add(Rc::clone(open), 0, flags & libc::O_CLOEXEC != 0),
     }
-    loop {
-        match File::open(path, mode).await {
-            Err(error) if error.kind() == ErrorKind::NotFound && flags & O_CREAT != 0 => {}
-            opened => return Ok(opened?),
+}
+
+async fn open_node(t: &Thread, node: &Node, path: PathBuf, flags: i32) -> Result {
+    let (table, kind) = (&t.process.descriptors, node.kind());
+    let reads = flags & O_ACCMODE != O_WRONLY && flags & O_PATH == 0;
+    let writes = flags & O_ACCMODE != O_RDONLY || flags & O_TRUNC != 0;
+    require(kind == S_IFDIR || flags & libc::O_DIRECTORY == 0, libc::ENOTDIR)?;
+    require(kind != S_IFDIR || !writes && flags & O_CREAT == 0, EISDIR)?;
+    node.allow(if reads { libc::R_OK } else { 0 } | if writes { libc::W_OK } else { 0 })?;
+    match (kind, node) {
+        (S_IFDIR, _) => table.open(Folder::new(node.clone(), path)?, flags),
+        _ if flags & O_PATH != 0 => {
+            let _handle = node.stored().map(Stored::open).transpose()?;
+            table.open(Name { node: node.clone(), path, _handle }, flags)
         }
-        // Another thread may create it meanwhile.
-        match File::open(path, OpenMode::CreateNew).await {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-            created => return Ok(created?),
+        (S_IFLNK, _) => errno(libc::ELOOP),
+        (_, Node::Device(device)) => table.open(*device, flags),
+        (S_IFREG, Node::Stored(stored, _)) => {
+            let file = DiskFile::new(stored, path)?;
+            if flags & O_TRUNC != 0 && file.len()? > 0 {
+                file.set_len(0).await?;
+            }
+            table.open(file, flags)
         }
+        (S_IFREG, _) => table.open(ReadOnly::new(node, path)?, flags),
+        _ => errno(libc::ENXIO),
     }
 }
 
-fn inode(t: &Thread, number: u64) -> Rc<Inode> {
-    let inodes = &mut *t.process.calls.files.inodes.borrow_mut();
-    inodes.get(&number).and_then(Weak::upgrade).unwrap_or_else(|| {
-        let inode = Rc::<Inode>::default();
-        inodes.retain(|_, known| known.strong_count() > 0);
-        inodes.insert(number, Rc::downgrade(&inode));
-        inode
-    })
+/// `memfd_create`. Seals are not offered.
+pub(super) fn open_unnamed(t: &Thread, name: u64, flags: u32) -> Result {
+    let name = t.process.memory.text(name)?;
+    require(
+        flags & !(libc::MFD_CLOEXEC | libc::MFD_ALLOW_SEALING) == 0 && name.len() < 250,
+        EINVAL,
+    )?;
+    // No path of a guest leads into the root of this volume.
+    let (volume, path) = (Volume::memory(), Path::new("/unnamed"));
+    let parent = Node::Stored(volume.at(starling_world::disk::ROOT_INODE), S_IFDIR | 0o700);
+    let stored =
+        names::create(t, &Found { path: path.into(), node: None, parent }, S_IFREG | 0o777, &[])?;
+    let file = DiskFile::new(&stored, format!("/memfd:{}", String::from_utf8_lossy(&name)).into())?;
+    volume.change(None, &[], |disk| disk.remove_file(path))?;
+    let closes = if flags & libc::MFD_CLOEXEC == 0 { 0 } else { libc::O_CLOEXEC };
+    t.process.descriptors.open(file, libc::O_RDWR | closes)
 }
 
-/// A file has no holes.
+pub(super) fn set_mask(t: &Thread, mask: u64) -> Result {
+    Ok(t.process.calls.files.mask.replace(mask as u32 & 0o777).into())
+}
+
+/// `SEEK_HOLE` finds no holes, which is allowed.
 pub(super) fn seek(t: &Thread, number: u64, distance: i64, from: i32) -> Result {
     let open = t.process.descriptors.get(number)?;
     let (position, len) =
@@ -178,7 +260,7 @@ pub(super) fn seek(t: &Thread, number: u64, distance: i64, from: i32) -> Result 
             (Some(file), ..) => (&file.position, file.len()?),
             (_, Some(file), _) => (&file.position, file.status.len),
             (.., Some(folder)) => (&folder.position, 0),
-            (None, None, None) => return errno(libc::ESPIPE),
+            (None, None, None) => return open.expect::<Special>(libc::ESPIPE).map(|_| 0),
         };
     let target = match from {
         libc::SEEK_DATA | libc::SEEK_HOLE if distance as u64 >= len => return errno(libc::ENXIO),
@@ -195,27 +277,57 @@ pub(super) fn seek(t: &Thread, number: u64, distance: i64, from: i32) -> Result 
 /// Of a file or a folder.
 pub(super) async fn sync(t: &Thread, number: u64) -> Result {
     let open = t.process.descriptors.get(number)?;
-    match open.get::<DiskFile>() {
-        Some(file) => {
-            mappings::write_back(t, &file.inode).await?;
-            file.file.sync_data().await?;
-        }
-        None => open.expect::<Folder>(EINVAL)?.file.sync_data().await?,
+    match (open.get::<DiskFile>(), open.get::<Folder>()) {
+        (Some(file), _) => file.sync(None).await,
+        (_, Some(folder)) => folder.sync().await,
+        (None, None) => open.expect::<ReadOnly>(EINVAL).map(|_| 0),
     }
+}
+
+/// `sync`, and `syncfs` with its descriptor. No fault makes them fail.
+pub(super) async fn sync_all(t: &Thread, number: Option<u64>) -> Result {
+    number.map(|number| t.process.descriptors.get(number)).transpose()?;
+    let sync = |disk: &mut starling_world::disk::Disk| {
+        disk.sync_everything();
+        Ok(Synced::Done(0))
+    };
+    Volume::disk().sync("disk_sync", sync).await
+}
+
+/// `posix_fadvise`, `readahead` and `sync_file_range`, which promise nothing.
+pub(super) fn advise(t: &Thread, number: u64) -> Result {
+    require(t.process.descriptors.get(number)?.device.mode() != libc::S_IFIFO, libc::ESPIPE)?;
     Ok(0)
 }
 
 pub(super) async fn truncate(t: &Thread, number: u64, len: u64) -> Result {
     let open = t.process.descriptors.get(number)?;
     require(open.is_writable() && len as i64 >= 0, EINVAL)?;
-    open.expect::<DiskFile>(EINVAL)?.set_len(t, len).await
+    open.expect::<DiskFile>(EINVAL)?.set_len(len).await
+}
+
+pub(super) async fn truncate_path(t: &Thread, path: u64, len: u64) -> Result {
+    require(len as i64 >= 0, EINVAL)?;
+    let found = paths::look(t, &At::read(t, super::HERE, path, 0)?).await?;
+    let node = found.existing()?;
+    require(node.kind() != S_IFDIR, EISDIR)?;
+    node.allow(libc::W_OK)?;
+    let stored = node.stored().filter(|_| node.kind() == S_IFREG).ok_or(Error::Errno(EINVAL))?;
+    DiskFile::new(stored, found.path.clone())?.set_len(len).await
 }
 
 /// Only the mode that makes a file longer, as on some real file systems.
-pub(super) async fn allocate(t: &Thread, number: u64, mode: i32, end: u64) -> Result {
+pub(super) async fn allocate(t: &Thread, number: u64, mode: i32, at: i64, len: i64) -> Result {
     let open = t.process.descriptors.get(number)?;
-    let file: &DiskFile = open.expect(libc::ENODEV)?;
+    require(at >= 0 && len > 0, EINVAL)?;
     require(open.is_writable(), libc::EBADF)?;
+    let file: &DiskFile = open.expect(libc::ENODEV)?;
     require(mode == 0, libc::EOPNOTSUPP)?;
-    if end > file.len()? { file.set_len(t, end).await } else { Ok(0) }
+    let (_turn, end) = (file.inode.turn.lock().await, at as u64 + len as u64);
+    file.volume().wait(Work::Name).await;
+    file.make_room(end)?;
+    let event = Some(("disk_set_len", end.max(file.len()?), 0));
+    file.volume().change(event, &[], |disk| disk.allocate(file.handle.id, at as u64..end))?;
+    file.inode.stored.touch();
+    Ok(0)
 }

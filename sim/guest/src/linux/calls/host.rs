@@ -1,115 +1,251 @@
-//! The files that are not on the machine's disk: libraries of the real machine, the files that libc
-//! needs for names, those of [`Program::file`](crate::Program::file), and devices. None of them can
-//! be changed, and reading them takes no simulated time.
+//! The real files that a guest may read, and the other files that cannot be changed. Reading them
+//! takes no simulated time.
+//!
+//! A guest learns their names, bytes and types, and whether they are executable. It does not learn
+//! their inode numbers, owners or order. Installed files show when they were modified, since caches
+//! of compiled code depend on that. Those of [`Program::host_path`](crate::Program::host_path) do
+//! not, since a checkout sets their times.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::File;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
 
-use starling_world::{fence, system};
+use libc::{S_IFDIR, S_IFREG};
+use starling_world::fence;
 
 use super::super::descriptor::{Device, Received};
+use super::super::pages::{self, HostFile};
 use super::super::process::Process;
-use super::super::{Result, errno};
+use super::super::{Result, errno, require};
 use super::address::Address;
-use super::folders::Status;
-use super::system::{PROCESSORS, USER};
+use super::paths::{self, At, Node};
+use super::status::{self, Status};
+use crate::program::Code;
 
-/// What a guest can read of the real machine, besides its executable.
-const REAL: [&str; 5] = ["/lib", "/lib64", "/usr", "/etc/ld.so.cache", "/etc/ssl"];
+/// What every guest can read.
+const SYSTEM: [&str; 7] =
+    ["/bin", "/sbin", "/lib", "/lib64", "/usr", "/etc/ld.so.cache", "/etc/ssl"];
 
-/// All else in these folders is missing.
-const EMPTY: [&str; 5] = ["/dev", "/etc", "/proc", "/sys", "/var/run/nscd"];
+/// What a program in `PREFIX/bin` can read in `PREFIX`, besides `lib`.
+const INSTALLED: [&str; 7] = ["bin", "sbin", "lib64", "libexec", "share", "conf", "pyvenv.cfg"];
 
-/// Where a path leads.
-pub(super) enum Place {
-    Disk,
-    Real,
-    Text(Vec<u8>),
-    Device(Special),
-    /// The descriptor with this number.
-    Descriptor(u64),
-    /// A folder above a file of the program.
-    Folder,
-    Missing,
+/// The most real paths of which a run remembers what they are.
+const KNOWN_MAX: usize = 1 << 16;
+
+/// The real paths at and below which a process can read.
+pub(super) struct Roots {
+    installed: Vec<PathBuf>,
+    given: Vec<PathBuf>,
 }
 
-pub(super) fn place(process: &Process, path: &Path) -> Place {
-    let text = |text: &str| Place::Text(text.into());
-    if let Some(contents) = process.program.files.get(path) {
-        return Place::Text(contents.clone());
-    }
-    match path.to_str().unwrap_or_default() {
-        "/dev/null" => return Place::Device(Special::Null),
-        "/dev/zero" => return Place::Device(Special::Zero),
-        "/dev/random" | "/dev/urandom" => return Place::Device(Special::Random),
-        "/dev/stdout" => return Place::Descriptor(1),
-        "/dev/stderr" => return Place::Descriptor(2),
-        "/etc/hosts" => return text(&hosts()),
-        "/etc/host.conf" => return text("multi on\n"),
-        "/etc/nsswitch.conf" => return text("hosts: files\npasswd: files\ngroup: files\n"),
-        "/etc/passwd" => return text(&format!("guest:x:{USER}:{USER}::/data:/bin/sh\n")),
-        "/etc/group" => return text(&format!("guest:x:{USER}:\n")),
-        "/etc/hostname" => return text(&format!("{}\n", process.name)),
-        "/sys/devices/system/cpu/online" | "/sys/devices/system/cpu/possible" => {
-            return text(&format!("0-{}\n", PROCESSORS - 1));
+/// A real file or folder.
+#[derive(Clone, Copy)]
+pub(super) struct Real {
+    pub(super) mode: u32,
+    pub(super) len: u64,
+    pub(super) modified_ns: i128,
+}
+
+/// What the real kernel says of a path.
+#[derive(Clone)]
+struct Facts {
+    /// After symbolic links. `None`: nothing is there, or neither a file nor a folder.
+    real: Option<Real>,
+    /// Of a symbolic link: its text, and where it leads in the end.
+    link: Option<(PathBuf, Option<PathBuf>)>,
+}
+
+thread_local! {
+    static KNOWN: RefCell<BTreeMap<OsString, Facts>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+impl Roots {
+    fn of(process: &Process) -> Self {
+        let own = match &process.program.code {
+            Code::Executable(path) => Some(path.clone()),
+            Code::Function(_) => std::env::current_exe().ok(),
+        };
+        // Each link or script on the way may be in an installation of its own, as in a virtual
+        // environment.
+        let next = |path: &PathBuf| match facts(path).link {
+            Some((text, _)) => Some(path.parent()?.join(text)),
+            None => fence::lifted(|| interpreter(path)),
+        };
+        let steps = std::iter::successors(own, next).take(8).filter(|path| path.is_absolute());
+        let programs = steps
+            .flat_map(|path| [Some(normal(&path)), fence::lifted(|| path.canonicalize().ok())]);
+        let mut installed: Vec<PathBuf> = SYSTEM.map(PathBuf::from).into();
+        for program in programs.flatten() {
+            let folder = program.parent().unwrap_or(&program);
+            let is_installed = folder.ends_with("bin") || folder.ends_with("sbin");
+            let names = ["lib"].iter().chain(INSTALLED.iter().filter(|_| is_installed));
+            for path in names.map(|name| folder.with_file_name(name)).chain([program.clone()]) {
+                let is_new = !installed.iter().any(|root| path.starts_with(root));
+                installed.extend((is_new && facts(&path).real.is_some()).then_some(path));
+            }
         }
-        _ => {}
+        Self {
+            installed,
+            given: process.program.host_paths.iter().map(|path| normal(path)).collect(),
+        }
     }
-    // A program that is installed in PREFIX/bin has its libraries in PREFIX/lib.
-    let libraries = process.executable.parent().map(|folder| folder.with_file_name("lib"));
-    let own = process.program.host_paths.iter().chain(&libraries).chain([&process.executable]);
-    if own.map(PathBuf::as_path).chain(REAL.map(Path::new)).any(|real| path.starts_with(real)) {
-        Place::Real
-    } else if !EMPTY.iter().any(|folder| path.starts_with(folder)) {
-        Place::Disk
-    } else if process.program.files.keys().any(|file| file.starts_with(path)) {
-        Place::Folder
-    } else {
-        Place::Missing
+
+    fn all(&self) -> impl Iterator<Item = &Path> {
+        self.installed.iter().chain(&self.given).map(PathBuf::as_path)
+    }
+
+    fn hold(&self, path: &Path) -> bool {
+        self.all().any(|root| is_within(path, root))
     }
 }
 
-fn hosts() -> String {
-    let lines =
-        system::hosts().into_iter().map(|(ip, names)| format!("{ip} {}\n", names.join(" ")));
-    std::iter::once("127.0.0.1 localhost\n".to_owned()).chain(lines).collect()
+/// The interpreter of the real script at `path`.
+fn interpreter(path: &Path) -> Option<PathBuf> {
+    let mut head = [0; 256];
+    let len = File::open(path).ok()?.read_at(&mut head, 0).ok()?;
+    let line = String::from_utf8_lossy(head[..len].strip_prefix(b"#!")?);
+    line.split_ascii_whitespace().next().map(PathBuf::from)
 }
 
-pub(super) fn real_status(path: &Path) -> Result<Status> {
-    let found = fence::lifted(|| std::fs::metadata(path))?;
-    let kind = if found.is_dir() { libc::S_IFDIR } else { libc::S_IFREG };
-    Ok(Status {
-        mode: kind | 0o555,
-        device: found.dev() + 2,
-        inode: found.ino(),
-        len: found.len(),
-        links: 1,
+/// A quick [`Path::starts_with`] for normal paths.
+fn is_within(path: &Path, root: &Path) -> bool {
+    let [path, root] = [path, root].map(|path| path.as_os_str().as_encoded_bytes());
+    path.strip_prefix(root).is_some_and(|rest| matches!(rest, [] | [b'/', ..]) || root == b"/")
+}
+
+fn roots(process: &Process) -> &Roots {
+    process.calls.files.roots.get_or_init(|| Rc::new(Roots::of(process)))
+}
+
+/// `path` without `.` and `..`.
+fn normal(path: &Path) -> PathBuf {
+    let mut normal = PathBuf::new();
+    for part in path.components() {
+        if part == Component::ParentDir {
+            normal.pop();
+        } else {
+            normal.push(part);
+        }
+    }
+    normal
+}
+
+fn facts(path: &Path) -> Facts {
+    let ask = || {
+        let link = std::fs::read_link(path).ok().map(|text| (text, path.canonicalize().ok()));
+        let found = std::fs::metadata(path).ok().filter(|found| found.is_dir() || found.is_file());
+        let real = found.map(|found| match found.is_dir() {
+            true => Real { mode: S_IFDIR | 0o555, len: 4_096, modified_ns: status::START_NS },
+            false => Real {
+                mode: S_IFREG | if found.mode() & 0o111 == 0 { 0o444 } else { 0o555 },
+                len: found.len(),
+                modified_ns: i128::from(found.mtime()) * 1_000_000_000,
+            },
+        });
+        Facts { real, link }
+    };
+    KNOWN.with_borrow_mut(|known| {
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.entry(path.into()).or_insert_with(|| fence::lifted(ask)).clone()
     })
 }
 
-/// A real file, or a text.
+/// What is at `path`. A symbolic link that leads out of sight looks like what it leads to.
+pub(super) fn find(process: &Process, path: &Path) -> Option<Node> {
+    let roots = roots(process);
+    let Facts { real, link } = roots.hold(path).then(|| facts(path))?;
+    if let Some((text, end)) = link {
+        let next = normal(&path.parent()?.join(&text));
+        let is_same = || fence::lifted(|| next.canonicalize().ok()) == end;
+        if roots.hold(&next) && (!text.starts_with("..") || is_same()) {
+            return Some(Node::Link(text));
+        } else if let Some(end) = end.filter(|end| roots.hold(end)) {
+            return Some(Node::Link(end));
+        }
+    }
+    let is_installed = roots.installed.iter().any(|root| is_within(path, root));
+    let real = real?;
+    Some(Node::Real(if is_installed {
+        real
+    } else {
+        Real { modified_ns: status::START_NS, ..real }
+    }))
+}
+
+/// True for a folder above something that the process can read.
+pub(super) fn is_above(process: &Process, path: &Path) -> bool {
+    roots(process).all().any(|root| root != path && is_within(root, path))
+}
+
+/// The names that `folder` may have, in any order.
+pub(super) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
+    let roots = roots(process);
+    let mut names: Vec<OsString> = paths::next_names(folder, roots.all()).collect();
+    if roots.hold(folder) {
+        let entries = fence::lifted(|| std::fs::read_dir(folder)).into_iter().flatten().flatten();
+        names.extend(entries.map(|entry| entry.file_name()));
+    }
+    names
+}
+
+/// The executable at the guest's path `text`, as a file of the real kernel, and its canonical path.
+/// What the test itself names as a program or as a text needs no permission.
+pub(in super::super) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBuf)> {
+    let found = paths::resolve(process, &At::here(text))?;
+    let node = found.existing()?;
+    require(node.kind() == S_IFREG, libc::EACCES)?;
+    let is_own = matches!(&process.program.code, Code::Executable(own) if own.as_os_str().as_encoded_bytes() == text);
+    if !is_own && !matches!(node, Node::Text(_)) {
+        node.allow(libc::X_OK)?;
+    }
+    let file = if let Node::Text(bytes) = node {
+        pages::unnamed(bytes)?
+    } else if let Some(stored) = node.stored() {
+        let handle = stored.open()?;
+        stored.volume.with(|disk| pages::unnamed(disk.contents(handle.id)?))??
+    } else {
+        fence::lifted(|| File::open(&found.path))?
+    };
+    Ok((file, found.path))
+}
+
+/// An open real file, or a text.
 pub(super) struct ReadOnly {
     pub(super) contents: Contents,
+    pub(super) path: PathBuf,
     pub(super) status: Status,
     pub(super) position: Cell<u64>,
 }
 
 pub(super) enum Contents {
-    Real(File, PathBuf),
-    Text(Vec<u8>),
+    Real(Arc<HostFile>),
+    Text(Rc<[u8]>),
 }
 
 impl ReadOnly {
-    pub(super) fn real(path: PathBuf) -> Result<Self> {
-        let (status, file) = (real_status(&path)?, fence::lifted(|| File::open(&path))?);
-        Ok(Self { contents: Contents::Real(file, path), status, position: Cell::new(0) })
-    }
-
-    pub(super) fn text(bytes: Vec<u8>) -> Self {
-        let status = Status { len: bytes.len() as u64, ..Status::of(libc::S_IFREG) };
-        Self { contents: Contents::Text(bytes), status, position: Cell::new(0) }
+    pub(super) fn new(node: &Node, path: PathBuf) -> Result<Self> {
+        let status = Status::of_node(node, &path)?;
+        let contents = match node {
+            Node::Text(bytes) => Contents::Text(Rc::clone(bytes)),
+            Node::Real(_) => {
+                Contents::Real(HostFile::open(status.len, || fence::lifted(|| File::open(&path)))?)
+            }
+            Node::Stored(..)
+            | Node::Device(_)
+            | Node::Link(_)
+            | Node::Descriptor(_)
+            | Node::Implied => {
+                return errno(libc::EINVAL);
+            }
+        };
+        Ok(Self { contents, path, status, position: Cell::new(0) })
     }
 
     pub(super) fn read(&self, offset: Option<u64>, len: usize) -> Result<Vec<u8>> {
@@ -117,7 +253,7 @@ impl ReadOnly {
         let mut bytes = vec![0; len.min((self.status.len - at) as usize)];
         let len = bytes.len();
         match &self.contents {
-            Contents::Real(file, _) => file.read_exact_at(&mut bytes, at)?,
+            Contents::Real(file) => file.read(at, &mut bytes)?,
             Contents::Text(text) => bytes.copy_from_slice(&text[at as usize..][..len]),
         }
         self.position.set(self.position.get() + if offset.is_none() { len as u64 } else { 0 });
@@ -127,7 +263,7 @@ impl ReadOnly {
 
 impl Device for ReadOnly {
     fn mode(&self) -> u32 {
-        self.status.mode & libc::S_IFMT
+        S_IFREG
     }
 }
 
@@ -135,6 +271,7 @@ impl Device for ReadOnly {
 pub(in super::super) enum Special {
     Null,
     Zero,
+    Full,
     Random,
 }
 
@@ -146,12 +283,12 @@ impl Device for Special {
     fn receive(&self, limit: usize, _: bool) -> Result<Received> {
         match self {
             Self::Null => Ok((Vec::new(), None)),
-            Self::Zero => Ok((vec![0; limit], None)),
+            Self::Zero | Self::Full => Ok((vec![0; limit], None)),
             Self::Random => errno(libc::EINVAL),
         }
     }
 
     fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
-        Ok(bytes.len())
+        require(!matches!(self, Self::Full), libc::ENOSPC).map(|()| bytes.len())
     }
 }

@@ -1,207 +1,150 @@
-//! `mmap` and its relatives.
-//!
-//! A mapping of a file on the disk is a copy. A shared one sees each `write` at once. What the
-//! guest stores in it reaches the file at the next read, sync or `munmap`, and is lost with the
-//! process before that.
+//! `mmap` and its relatives. A mapping of a file on the disk shows its [page cache](super::page_cache).
 
-use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
-use libc::{EINVAL, MAP_FIXED, MAP_SHARED, PROT_READ, PROT_WRITE};
-use starling_world::fs::File;
-use starling_world::system;
+use libc::{EACCES, EINVAL, ENOMEM, MAP_FIXED, MAP_FIXED_NOREPLACE, MAP_SHARED, PROT_WRITE};
 
-use super::super::memory::{PAGE, pages};
+use super::super::descriptor::Open;
+use super::super::memory::{PAGE, Region, pages};
+use super::super::pages::{HostFile, Pages};
 use super::super::thread::Thread;
-use super::super::{Result, errno, require};
-use super::files::{DiskFile, Inode};
+use super::super::{Error, Result, errno, require};
+use super::files::DiskFile;
 use super::host::{Contents, ReadOnly, Special};
+use super::page_cache::PageCache;
 
-#[derive(Default)]
-pub(super) struct State {
-    shared: RefCell<Vec<Rc<Shared>>>,
+/// What a mapping of a file on the disk keeps alive.
+struct MappedFile {
+    cache: Rc<PageCache>,
+    open: Rc<Open>,
 }
 
-/// A shared mapping of a file on the disk.
-struct Shared {
-    addresses: Range<u64>,
-    offset: u64,
-    file: File,
-    inode: Rc<Inode>,
-    /// What the file has of the mapped bytes. Beyond its end that is zeros.
-    stored: RefCell<Vec<u8>>,
+/// The file that `region` shares, and the bytes of it.
+fn shared_file(region: &Region) -> Option<(&MappedFile, Range<u64>)> {
+    let (pages, offset) = region.pages.as_ref().filter(|_| region.is_shared)?;
+    let len = region.addresses.end - region.addresses.start;
+    Some((pages.owner.downcast_ref()?, *offset..offset + len))
 }
 
-impl Shared {
-    fn len(&self) -> u64 {
-        self.addresses.end - self.addresses.start
-    }
-
-    fn overlaps(&self, at: u64, len: u64) -> bool {
-        self.addresses.start < at.saturating_add(pages(len)) && at < self.addresses.end
-    }
-
-    /// The part of it that is at these `addresses`.
-    fn part(&self, addresses: Range<u64>) -> Option<Rc<Self>> {
-        let addresses =
-            addresses.start.max(self.addresses.start)..addresses.end.min(self.addresses.end);
-        let skipped = addresses.start - self.addresses.start;
-        let len = addresses.end.checked_sub(addresses.start).filter(|len| *len > 0)? as usize;
-        let stored =
-            self.stored.borrow().iter().skip(skipped as usize).take(len).copied().collect();
-        let (file, inode) = (self.file.clone(), Rc::clone(&self.inode));
-        Some(Rc::new(Self {
-            addresses,
-            offset: self.offset + skipped,
-            file,
-            inode,
-            stored: RefCell::new(stored),
-        }))
-    }
+/// What is mapped in the pages with these bytes.
+fn regions(t: &Thread, at: u64, len: u64) -> Result<Vec<Region>> {
+    require(at.is_multiple_of(PAGE), EINVAL)?;
+    Ok(t.process.memory.regions(at..at.saturating_add(pages(len))))
 }
 
-fn shared(t: &Thread, is_wanted: impl Fn(&Shared) -> bool) -> Vec<Rc<Shared>> {
-    t.process.calls.mappings.shared.borrow().iter().filter(|one| is_wanted(one)).cloned().collect()
-}
-
-pub(super) async fn map(
-    t: &Thread,
-    [at, len, protection, flags, number, offset]: [u64; 6],
-) -> Result {
+pub(super) fn map(t: &Thread, [at, len, protection, flags, number, offset]: [u64; 6]) -> Result {
     let (memory, protection, flags) = (&t.process.memory, protection as i32, flags as i32);
-    require(len > 0 && offset.is_multiple_of(PAGE), EINVAL)?;
-    require(flags & (libc::MAP_HUGETLB | libc::MAP_32BIT) == 0, libc::ENOMEM)?;
-    require(flags & libc::MAP_FIXED_NOREPLACE == 0, libc::EEXIST)?;
-    let at = (flags & MAP_FIXED != 0).then_some(at);
-    if let Some(at) = at {
-        forget(t, at, len).await?;
-    }
+    require(len > 0 && offset.is_multiple_of(PAGE) && flags & libc::MAP_TYPE != 0, EINVAL)?;
+    require(flags & (libc::MAP_HUGETLB | libc::MAP_32BIT) == 0, ENOMEM)?;
+    require(flags & MAP_FIXED_NOREPLACE == 0 || memory.is_free(at, len), libc::EEXIST)?;
+    let at = (flags & (MAP_FIXED | MAP_FIXED_NOREPLACE) != 0).then_some(at);
+    let is_shared = flags & MAP_SHARED != 0;
+    let zeros = || match is_shared {
+        true => {
+            let zeros = Pages::new(pages(len)).map_err(|_| Error::Errno(ENOMEM))?;
+            memory.map_pages(at, len, protection, &zeros, 0, true)
+        }
+        false => memory.map(at, len, protection, None),
+    };
     if flags & libc::MAP_ANONYMOUS != 0 {
-        return memory.map(at, len, protection, None);
+        return zeros();
     }
-    let (open, is_shared) = (t.process.descriptors.get(number)?, flags & MAP_SHARED != 0);
-    require(
-        open.is_readable() && (open.is_writable() || !is_shared || protection & PROT_WRITE == 0),
-        libc::EACCES,
-    )?;
-    let bytes = match (open.get::<DiskFile>(), open.get::<ReadOnly>()) {
-        (Some(file), _) => file.read(t, Some(offset), pages(len) as usize).await?,
-        (_, Some(ReadOnly { contents: Contents::Real(file, path), .. })) => {
-            let start = memory.map(at, len, protection, Some((file, offset)))?;
+    let open = t.process.descriptors.get(number)?;
+    let stores = is_shared && protection & PROT_WRITE != 0;
+    require(open.is_readable() && (open.is_writable() || !stores), EACCES)?;
+    require(offset.checked_add(pages(len)).is_some_and(|end| end as i64 >= 0), libc::EOVERFLOW)?;
+    match (open.get::<DiskFile>(), open.get::<ReadOnly>()) {
+        (Some(file), _) => {
+            let cache = PageCache::of(&file.inode)?;
+            if stores {
+                cache.allow_stores(offset..offset + pages(len))?;
+            }
+            let host = cache.host.clone();
+            let pages = Pages { host, owner: Box::new(MappedFile { cache, open }) };
+            memory.map_pages(at, len, protection, &Rc::new(pages), offset, is_shared)
+        }
+        (_, Some(ReadOnly { contents: Contents::Real(file), path, .. })) => {
+            let start = memory.map(at, len, protection, Some((&file.file(), offset)))?;
             if offset == 0 && memory.read(start) == Ok(*b"\x7fELF") {
                 t.process.note_image(start, len, path);
             }
-            return Ok(start);
+            Ok(start)
         }
-        (_, Some(text)) => text.read(Some(offset), pages(len) as usize)?,
-        _ if matches!(open.get(), Some(Special::Zero)) => Vec::new(),
-        _ => return errno(libc::ENODEV),
-    };
-    let start = memory.map(at, len, PROT_READ | PROT_WRITE, None)?;
-    memory.write_bytes(start, &bytes)?;
-    memory.protect(start, len, protection)?;
-    if let Some(DiskFile { file, inode, .. }) = open.get().filter(|_| is_shared) {
-        let (addresses, file, inode) = (start..start + pages(len), file.clone(), Rc::clone(inode));
-        let mapping = Shared { addresses, offset, file, inode, stored: bytes.into() };
-        t.process.calls.mappings.shared.borrow_mut().push(Rc::new(mapping));
+        (_, Some(ReadOnly { contents: Contents::Text(bytes), .. })) => {
+            let pages = Pages { host: HostFile::holding(bytes)?, owner: Box::new(()) };
+            memory.map_pages(at, len, protection, &Rc::new(pages), offset, false)
+        }
+        _ if matches!(open.get(), Some(Special::Zero)) => zeros(),
+        _ => errno(libc::ENODEV),
+    }
+}
+
+pub(super) fn unmap(t: &Thread, at: u64, len: u64) -> Result {
+    t.process.memory.unmap(at, len).map(|()| 0)
+}
+
+pub(super) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result {
+    if len == 0 {
+        return require(at.is_multiple_of(PAGE), EINVAL).map(|()| 0);
+    }
+    if protection & PROT_WRITE != 0 {
+        for (file, bytes) in regions(t, at, len)?.iter().filter_map(shared_file) {
+            require(file.open.is_writable(), EACCES)?;
+            file.cache.allow_stores(bytes)?;
+        }
+    }
+    t.process.memory.protect(at, len, protection).map(|()| 0)
+}
+
+/// `mremap`. It cannot keep the old addresses mapped.
+pub(super) fn remap(t: &Thread, [from, len, new_len, flags, to, _]: [u64; 6]) -> Result {
+    const MOVES_TO: i32 = libc::MREMAP_MAYMOVE | libc::MREMAP_FIXED;
+    let remap = |to| t.process.memory.remap(from, len, to, new_len);
+    let start = match flags as i32 {
+        0 => remap(Some(from)),
+        libc::MREMAP_MAYMOVE => remap(Some(from)).or_else(|_| remap(None)),
+        MOVES_TO if to != from => remap(Some(to)),
+        _ => errno(EINVAL),
+    }?;
+    for region in regions(t, start, new_len)?.iter().filter(|one| one.protection & PROT_WRITE != 0)
+    {
+        shared_file(region).map(|(file, bytes)| file.cache.allow_stores(bytes)).transpose()?;
     }
     Ok(start)
 }
 
-pub(super) async fn unmap(t: &Thread, at: u64, len: u64) -> Result {
-    forget(t, at, len).await?;
-    t.process.memory.unmap(at, len).map(|()| 0)
-}
-
-/// Writes back the shared mappings at these addresses, and ends them there.
-async fn forget(t: &Thread, at: u64, len: u64) -> Result<()> {
-    require(at.is_multiple_of(PAGE), EINVAL)?;
-    for mapping in shared(t, |one| one.overlaps(at, len)) {
-        // `munmap` has no way to tell of an error of the disk.
-        store(t, &mapping).await.ok();
-        let all = &mut *t.process.calls.mappings.shared.borrow_mut();
-        all.retain(|one| !Rc::ptr_eq(one, &mapping));
-        all.extend(
-            [0..at, at.saturating_add(pages(len))..u64::MAX]
-                .into_iter()
-                .filter_map(|rest| mapping.part(rest)),
-        );
-    }
-    Ok(())
-}
-
+/// `msync`. It makes only these pages durable.
 pub(super) async fn sync(t: &Thread, at: u64, len: u64, flags: i32) -> Result {
-    require(at.is_multiple_of(PAGE), EINVAL)?;
-    for mapping in shared(t, |one| one.overlaps(at, len)) {
-        store(t, &mapping).await?;
-        if flags & libc::MS_SYNC != 0 {
-            mapping.file.sync_data().await?;
+    let kind = flags & !libc::MS_INVALIDATE;
+    require([0, libc::MS_ASYNC, libc::MS_SYNC].contains(&kind), EINVAL)?;
+    let regions = regions(t, at, len)?;
+    for (mapped, bytes) in regions.iter().filter_map(shared_file) {
+        mapped.cache.collect_stores(bytes.clone())?;
+        if kind == libc::MS_SYNC && mapped.open.is_writable() {
+            mapped.open.expect::<DiskFile>(EINVAL)?.sync(Some(bytes)).await?;
         }
     }
-    Ok(0)
+    require(mapped_bytes(&regions) == pages(len), ENOMEM).map(|()| 0)
+}
+
+fn mapped_bytes(regions: &[Region]) -> u64 {
+    regions.iter().map(|region| region.addresses.end - region.addresses.start).sum()
 }
 
 /// Only the advice that frees pages has an effect.
 pub(super) fn advise(t: &Thread, at: u64, len: u64, advice: i32) -> Result {
-    let frees = [libc::MADV_DONTNEED, libc::MADV_FREE].contains(&advice) && len > 0;
-    if frees && shared(t, |one| one.overlaps(at, len)).is_empty() {
+    require(at.is_multiple_of(PAGE) && advice >= 0, EINVAL)?;
+    // Callers rely on these if they succeed. An older kernel does not know them.
+    require(![libc::MADV_WIPEONFORK, libc::MADV_REMOVE].contains(&advice), EINVAL)?;
+    if [libc::MADV_DONTNEED, libc::MADV_FREE].contains(&advice) && len > 0 {
         t.process.memory.discard(at, len)?;
     }
     Ok(0)
 }
 
-/// Writes to the file what the guest has stored in its mappings.
-pub(super) async fn write_back(t: &Thread, inode: &Rc<Inode>) -> Result<()> {
-    for mapping in shared(t, |one| Rc::ptr_eq(&one.inode, inode)) {
-        store(t, &mapping).await?;
-    }
-    Ok(())
-}
-
-async fn store(t: &Thread, mapping: &Shared) -> Result<()> {
-    let len =
-        system::file_metadata(&mapping.file)?.len.saturating_sub(mapping.offset).min(mapping.len())
-            as usize;
-    mapping.stored.borrow_mut().resize(len, 0);
-    for start in (0..len).step_by(PAGE as usize) {
-        let page = start..len.min(start + PAGE as usize);
-        let changed = |now: &[u8]| {
-            (mapping.stored.borrow().get(page.clone()) != Some(now)).then(|| now.to_vec())
-        };
-        if let Ok(Some(bytes)) =
-            t.process.memory.with(mapping.addresses.start + start as u64, page.len(), changed)
-        {
-            show(t, &mapping.inode, mapping.offset + start as u64, &bytes);
-            mapping.file.write_all_at(mapping.offset + start as u64, bytes.into()).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Shows in the mappings of a file that it has `bytes` at `offset`.
-pub(super) fn show(t: &Thread, inode: &Rc<Inode>, offset: u64, bytes: &[u8]) {
-    for mapping in shared(t, |one| Rc::ptr_eq(&one.inode, inode)) {
-        let start = offset.max(mapping.offset);
-        let end = (offset + bytes.len() as u64).min(mapping.offset + mapping.len());
-        if start < end && end <= starling_world::disk::FILE_BYTES_MAX {
-            let part = &bytes[(start - offset) as usize..(end - offset) as usize];
-            let (within, mut stored) =
-                ((start - mapping.offset) as usize, mapping.stored.borrow_mut());
-            let len = stored.len().max(within + part.len());
-            stored.resize(len, 0);
-            stored[within..][..part.len()].copy_from_slice(part);
-            t.process.memory.force(mapping.addresses.start + within as u64, part).ok();
-        }
-    }
-}
-
-/// Shows in the mappings of a file that it ends after `len` bytes.
-pub(super) fn cut(t: &Thread, inode: &Rc<Inode>, len: u64) {
-    for mapping in shared(t, |one| Rc::ptr_eq(&one.inode, inode)) {
-        let (kept, mut stored) = (len.saturating_sub(mapping.offset), mapping.stored.borrow_mut());
-        let zeros = vec![0; stored.len().saturating_sub(kept as usize)];
-        t.process.memory.force(mapping.addresses.start + kept, &zeros).ok();
-        stored.truncate(kept as usize);
-    }
+/// `mincore`. Every page that is mapped is in memory.
+pub(super) fn residency(t: &Thread, at: u64, len: u64, to: u64) -> Result {
+    require(mapped_bytes(&regions(t, at, len)?) == pages(len), ENOMEM)?;
+    t.process.memory.write_bytes(to, &vec![1; (pages(len) / PAGE) as usize]).map(|()| 0)
 }

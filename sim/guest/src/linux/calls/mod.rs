@@ -1,8 +1,11 @@
 //! The table of system calls. Each family has its module. A call that is not here ends the run.
 
 pub(super) mod address;
+mod attributes;
+mod builtin;
 pub(super) mod channel;
 pub(super) mod clocks;
+mod copies;
 mod descriptors;
 mod epoll;
 mod files;
@@ -12,16 +15,22 @@ pub(super) mod host;
 mod inet;
 mod locks;
 mod mappings;
+pub(super) mod names;
 pub(super) mod output;
+mod page_cache;
+mod paths;
 mod pipes;
 mod poll;
+mod proc;
 pub(super) mod signals;
 mod sockets;
+mod status;
 pub(super) mod system;
 mod threads;
 mod timers;
 mod transfer;
 mod unix;
+mod volume;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -32,6 +41,8 @@ use syscalls::Sysno;
 use super::thread::Thread;
 use super::{Result, errno, function, unsupported};
 use crate::program::Code;
+use paths::At;
+use status::Subject;
 use transfer::Buffers;
 
 /// What the families keep for all processes of a machine.
@@ -45,7 +56,6 @@ pub(super) struct Shared {
 pub(super) struct State {
     files: files::State,
     futexes: futex::State,
-    mappings: mappings::State,
     output: output::State,
     signals: signals::State,
     timers: timers::State,
@@ -86,14 +96,14 @@ macro_rules! calls {
 
 calls! { t, a;
     // Memory.
-    mmap => mappings::map(t, a).await,
-    munmap => mappings::unmap(t, a[0], a[1]).await,
+    mmap => mappings::map(t, a),
+    munmap => mappings::unmap(t, a[0], a[1]),
     msync => mappings::sync(t, a[0], a[1], a[2] as i32).await,
-    mprotect => t.process.memory.protect(a[0], a[1], a[2] as i32).map(|()| 0),
+    mprotect => mappings::protect(t, a[0], a[1], a[2] as i32),
     madvise => mappings::advise(t, a[0], a[1], a[2] as i32),
     brk => Ok(t.process.memory.set_heap_end(a[0])),
-    // `realloc` then copies.
-    mremap => errno(libc::ENOMEM),
+    mremap => mappings::remap(t, a),
+    mincore => mappings::residency(t, a[0], a[1], a[2]),
 
     // Threads.
     clone => threads::clone(t, a),
@@ -154,11 +164,11 @@ calls! { t, a;
     prlimit64 => system::limit(t, a[1] as u32, a[3]),
     sched_getaffinity => system::processors(t, a[1], a[2]),
     getcpu => system::processor(t, a[0], a[1]),
-    umask => Ok(0o077),
+    umask => files::set_mask(t, a[0]),
     // Wishes that change nothing in a simulation.
-    set_robust_list | sched_setaffinity | setpriority | fadvise64 | mlock | munlock => Ok(0),
+    set_robust_list | sched_setaffinity | setpriority | mlock | munlock => Ok(0),
     // libc and Rust do without these, as on an old kernel.
-    clone3 | rseq | statx | faccessat2 | membarrier | io_uring_setup | copy_file_range | sendfile
+    clone3 | rseq | statx | membarrier | io_uring_setup
         | splice | epoll_pwait2 | openat2 => errno(libc::ENOSYS),
 
     // Descriptors.
@@ -212,40 +222,77 @@ calls! { t, a;
     sendmsg => transfer::send_message(t, a[0], a[1], a[2] as i32).await,
 
     // Files.
-    open => files::open(t, HERE, a[0], a[1] as i32).await,
-    creat => files::open(t, HERE, a[0], O_CREAT | O_WRONLY | O_TRUNC).await,
-    openat => files::open(t, a[0], a[1], a[2] as i32).await,
+    open => files::open(t, HERE, a[0], a[1] as i32, a[2]).await,
+    creat => files::open(t, HERE, a[0], O_CREAT | O_WRONLY | O_TRUNC, a[1]).await,
+    openat => files::open(t, a[0], a[1], a[2] as i32, a[3]).await,
+    memfd_create => files::open_unnamed(t, a[0], a[1] as u32),
     lseek => files::seek(t, a[0], a[1] as i64, a[2] as i32),
     fsync | fdatasync => files::sync(t, a[0]).await,
+    sync => files::sync_all(t, None).await,
+    syncfs => files::sync_all(t, Some(a[0])).await,
+    truncate => files::truncate_path(t, a[0], a[1]).await,
     ftruncate => files::truncate(t, a[0], a[1]).await,
-    fallocate => files::allocate(t, a[0], a[1] as i32, a[2].saturating_add(a[3])).await,
+    fallocate => files::allocate(t, a[0], a[1] as i32, a[2] as i64, a[3] as i64).await,
+    fadvise64 | readahead | sync_file_range => files::advise(t, a[0]),
     flock => locks::whole_file(t, a[0], a[1] as i32).await,
-    // The disk has no owners, rights or times, and writes back when it likes.
-    fchmod | fchown | sync_file_range => t.process.descriptors.get(a[0]).map(|_| 0),
-    chmod | access => folders::exists(t, HERE, a[0]).await,
-    fchmodat | faccessat | utimensat => folders::exists(t, a[0], a[1]).await,
+    sendfile => copies::send_file(t, a).await,
+    copy_file_range => copies::copy_range(t, a).await,
+
+    // The status of files.
+    stat => status::status(t, Subject::path(a[0]), a[1]).await,
+    lstat => status::status(t, Subject::link(a[0]), a[1]).await,
+    fstat => status::status(t, Subject::Descriptor(a[0]), a[1]).await,
+    newfstatat => status::status(t, Subject::Path(a[0], a[1], a[3] as i32), a[2]).await,
+    statfs => status::space(t, Subject::path(a[0]), a[1]).await,
+    fstatfs => status::space(t, Subject::Descriptor(a[0]), a[1]).await,
+    access => status::access(t, Subject::path(a[0]), a[1] as i32).await,
+    faccessat => status::access(t, Subject::Path(a[0], a[1], 0), a[2] as i32).await,
+    faccessat2 => status::access(t, Subject::Path(a[0], a[1], a[3] as i32), a[2] as i32).await,
+    readlink => status::read_link(t, At::name(t, HERE, a[0])?, a[1], a[2] as i32).await,
+    readlinkat => status::read_link(t, At::name(t, a[0], a[1])?, a[2], a[3] as i32).await,
+    chmod => attributes::set_mode(t, Subject::path(a[0]), a[1] as u32).await,
+    fchmod => attributes::set_mode(t, Subject::Descriptor(a[0]), a[1] as u32).await,
+    fchmodat => attributes::set_mode(t, Subject::Path(a[0], a[1], 0), a[2] as u32).await,
+    chown => attributes::set_owner(t, Subject::path(a[0]), a[1], a[2]).await,
+    lchown => attributes::set_owner(t, Subject::link(a[0]), a[1], a[2]).await,
+    fchown => attributes::set_owner(t, Subject::Descriptor(a[0]), a[1], a[2]).await,
+    fchownat => attributes::set_owner(t, Subject::Path(a[0], a[1], a[4] as i32), a[2], a[3]).await,
+    utime => attributes::set_seconds(t, Subject::path(a[0]), a[1]).await,
+    utimes => attributes::set_coarse_times(t, Subject::path(a[0]), a[1]).await,
+    futimesat => attributes::set_coarse_times(t, Subject::Path(a[0], a[1], 0), a[2]).await,
+    utimensat => attributes::set_times(t, a).await,
+    setxattr => attributes::set_extended(t, Subject::path(a[0]), a).await,
+    lsetxattr => attributes::set_extended(t, Subject::link(a[0]), a).await,
+    fsetxattr => attributes::set_extended(t, Subject::Descriptor(a[0]), a).await,
+    getxattr => attributes::get_extended(t, Subject::path(a[0]), a).await,
+    lgetxattr => attributes::get_extended(t, Subject::link(a[0]), a).await,
+    fgetxattr => attributes::get_extended(t, Subject::Descriptor(a[0]), a).await,
+    listxattr => attributes::list_extended(t, Subject::path(a[0]), a[1], a[2]).await,
+    llistxattr => attributes::list_extended(t, Subject::link(a[0]), a[1], a[2]).await,
+    flistxattr => attributes::list_extended(t, Subject::Descriptor(a[0]), a[1], a[2]).await,
+    removexattr => attributes::remove_extended(t, Subject::path(a[0]), a[1]).await,
+    lremovexattr => attributes::remove_extended(t, Subject::link(a[0]), a[1]).await,
+    fremovexattr => attributes::remove_extended(t, Subject::Descriptor(a[0]), a[1]).await,
 
     // Folders and names.
-    stat | lstat => folders::status(t, HERE, a[0], a[1], 0).await,
-    fstat => folders::status(t, a[0], 0, a[1], libc::AT_EMPTY_PATH).await,
-    newfstatat => folders::status(t, a[0], a[1], a[2], a[3] as i32).await,
-    statfs => folders::space(t, HERE, a[0], a[1]).await,
-    fstatfs => folders::space(t, a[0], 0, a[1]).await,
     getdents64 => folders::entries(t, a[0], a[1], a[2] as u32 as usize).await,
     getcwd => folders::working(t, a[0], a[1]),
     chdir => folders::change(t, a[0]).await,
-    mkdir => folders::create(t, HERE, a[0]).await,
-    mkdirat => folders::create(t, a[0], a[1]).await,
-    rmdir => folders::remove(t, HERE, a[0], AT_REMOVEDIR).await,
-    unlink => folders::remove(t, HERE, a[0], 0).await,
-    unlinkat => folders::remove(t, a[0], a[1], a[2] as i32).await,
-    rename => folders::rename(t, [HERE, a[0], HERE, a[1]], 0).await,
-    renameat => folders::rename(t, [a[0], a[1], a[2], a[3]], 0).await,
-    renameat2 => folders::rename(t, [a[0], a[1], a[2], a[3]], a[4] as u32).await,
-    link => folders::link(t, [HERE, a[0], HERE, a[1]]).await,
-    linkat => folders::link(t, [a[0], a[1], a[2], a[3]]).await,
-    readlink => folders::read_link(t, HERE, a[0], a[1], a[2]).await,
-    readlinkat => folders::read_link(t, a[0], a[1], a[2], a[3]).await,
+    fchdir => folders::change_to_open(t, a[0]),
+    mkdir => names::create_folder(t, At::name(t, HERE, a[0])?, a[1] as u32).await,
+    mkdirat => names::create_folder(t, At::name(t, a[0], a[1])?, a[2] as u32).await,
+    mknod => names::create_node(t, At::name(t, HERE, a[0])?, a[1] as u32).await,
+    mknodat => names::create_node(t, At::name(t, a[0], a[1])?, a[2] as u32).await,
+    symlink => names::create_link(t, a[0], At::name(t, HERE, a[1])?).await,
+    symlinkat => names::create_link(t, a[0], At::name(t, a[1], a[2])?).await,
+    rmdir => names::remove(t, At::name(t, HERE, a[0])?, AT_REMOVEDIR).await,
+    unlink => names::remove(t, At::name(t, HERE, a[0])?, 0).await,
+    unlinkat => names::remove(t, At::name(t, a[0], a[1])?, a[2] as i32).await,
+    rename => names::rename(t, At::pair(t, [HERE, a[0], HERE, a[1]])?, 0).await,
+    renameat => names::rename(t, At::pair(t, [a[0], a[1], a[2], a[3]])?, 0).await,
+    renameat2 => names::rename(t, At::pair(t, [a[0], a[1], a[2], a[3]])?, a[4] as u32).await,
+    link => names::link(t, At::pair(t, [HERE, a[0], HERE, a[1]])?, 0).await,
+    linkat => names::link(t, At::pair(t, [a[0], a[1], a[2], a[3]])?, a[4] as i32).await,
 }
 
 /// Answers the call `number`.

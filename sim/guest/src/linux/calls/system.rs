@@ -9,7 +9,7 @@ use super::super::{Result, cpu, loader, require};
 /// The id of the one user, and of the group.
 pub(in super::super) const USER: u64 = 1_000;
 pub(super) const PROCESSORS: u32 = 2;
-const MEMORY_BYTES: u64 = 4 << 30;
+pub(super) const MEMORY_BYTES: u64 = 4 << 30;
 const RANDOM_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) fn random_bytes(t: &Thread, len: u64) -> Vec<u8> {

@@ -79,7 +79,8 @@ pub(super) async fn read(t: &Thread, number: u64, buffers: Buffers, offset: Opti
     require(offset.is_none_or(|offset| offset as i64 >= 0), EINVAL)?;
     let scatter = |bytes: &[u8]| buffers.scatter(t, 0, bytes).map(|len| len as u64);
     if let Some(file) = open.get::<DiskFile>() {
-        return scatter(&file.read(t, offset, buffers.len()).await?);
+        file.check_alignment(&open, offset, &buffers.0)?;
+        return scatter(&file.read(offset, buffers.len()).await?);
     } else if let Some(file) = open.get::<ReadOnly>() {
         return scatter(&file.read(offset, buffers.len())?);
     } else if let Some(Special::Random) = open.get() {
@@ -112,7 +113,8 @@ pub(super) async fn write(
     if let Some(file) = open.get::<DiskFile>() {
         let appends = open.has(libc::O_APPEND) || flags & libc::RWF_APPEND != 0;
         let syncs = open.has(libc::O_DSYNC) || flags & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0;
-        return file.write(t, offset, buffers.gather(t, 0, buffers.len())?, (appends, syncs)).await;
+        file.check_alignment(&open, offset.filter(|_| !appends), &buffers.0)?;
+        return file.write(offset, &buffers.gather(t, 0, buffers.len())?, (appends, syncs)).await;
     }
     require(offset.is_none(), libc::ESPIPE)?;
     if let Some(output) = open.get::<Output>() {
@@ -200,6 +202,12 @@ async fn send(
             return Ok(done as u64);
         }
     }
+}
+
+/// Hands `bytes` to a socket or a pipe. It waits only until some of them fit.
+pub(super) async fn send_bytes(t: &Thread, open: &Open, bytes: &[u8]) -> Result {
+    let attempt = || open.device.send(bytes, None);
+    Ok(blocking(t, open, (0, libc::SO_SNDTIMEO), attempt).await? as u64)
 }
 
 fn socket(t: &Thread, number: u64) -> Result<std::rc::Rc<Open>> {

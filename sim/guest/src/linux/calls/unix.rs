@@ -2,24 +2,22 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
-use std::os::unix::ffi::OsStrExt as _;
 use std::rc::{Rc, Weak};
 
 use libc::{EADDRINUSE, EAGAIN, EINVAL, ENOTCONN, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP};
-use starling_world::fs::{File, OpenMode};
 
 use super::super::descriptor::{Bell, Device, Open, Received};
 use super::super::thread::Thread;
 use super::super::{Error, Result, errno, require, unsupported};
 use super::address::Address;
 use super::pipes::{Queue, events};
-use super::{HERE, folders, sockets};
+use super::sockets;
 
 const BACKLOG: usize = 1_024;
 
 #[derive(Default)]
 pub(super) struct State {
-    /// The bound sockets, by absolute path or abstract name.
+    /// The bound sockets, by file or abstract name.
     names: RefCell<BTreeMap<Vec<u8>, Weak<Open>>>,
 }
 
@@ -36,13 +34,14 @@ enum Role {
     Connected { incoming: Rc<Queue>, outgoing: Rc<Queue>, peer: Vec<u8> },
 }
 
-/// The key of `name` among the bound sockets, and its path if it has one.
-fn key(t: &Thread, name: &[u8]) -> Result<(Vec<u8>, Option<std::path::PathBuf>)> {
-    if name.first().is_none_or(|first| *first == 0) {
-        return Ok((name.to_vec(), None));
-    }
-    let path = folders::absolute(t, HERE, name)?;
-    Ok((path.as_os_str().as_bytes().to_vec(), Some(path)))
+/// False for an abstract name.
+fn is_path(name: &[u8]) -> bool {
+    name.first().is_some_and(|first| *first != 0)
+}
+
+/// The key among the bound sockets of the file with this `number`.
+fn key_of_file(number: u64) -> Vec<u8> {
+    number.to_string().into()
 }
 
 impl Unix {
@@ -73,18 +72,12 @@ impl Unix {
         if self.kind == libc::SOCK_DGRAM {
             return unsupported(" of a Unix datagram socket");
         }
-        let (names, (key, path)) = (&t.process.machine.calls.unix.names, key(t, &name)?);
-        match path {
-            Some(path) => match File::open(&path, OpenMode::CreateNew).await {
-                Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-                    return errno(EADDRINUSE);
-                }
-                created => drop(created?),
-            },
-            None => {
-                require(names.borrow().get(&key).and_then(Weak::upgrade).is_none(), EADDRINUSE)?
-            }
-        }
+        let names = &t.process.machine.calls.unix.names;
+        let key = match is_path(&name) {
+            true => key_of_file(super::names::create_socket(t, &name).await?),
+            false => name.clone(),
+        };
+        require(names.borrow().get(&key).and_then(Weak::upgrade).is_none(), EADDRINUSE)?;
         names.borrow_mut().insert(key, own);
         self.name.replace(name);
         Ok(())
@@ -106,10 +99,10 @@ impl Unix {
 
     pub(super) async fn connect(&self, t: &Thread, address: Address) -> Result<()> {
         let Address::Unix(name) = address else { return errno(EINVAL) };
-        let (key, path) = key(t, &name)?;
-        if let Some(path) = path {
-            folders::find(t, &path).await?;
-        }
+        let key = match is_path(&name) {
+            true => key_of_file(super::names::find_socket(t, &name).await?),
+            false => name,
+        };
         require(matches!(*self.role.borrow(), Role::New), libc::EISCONN)?;
         let open = t.process.machine.calls.unix.names.borrow().get(&key).and_then(Weak::upgrade);
         let listener: &Self =

@@ -1,0 +1,86 @@
+//! `sendfile` and `copy_file_range`. Each is one read and one write, and may be short.
+
+use libc::{EBADF, EINVAL};
+
+use super::super::descriptor::Open;
+use super::super::thread::Thread;
+use super::super::{Error, Result, errno, require};
+use super::files::DiskFile;
+use super::host::ReadOnly;
+use super::output::Output;
+use super::transfer;
+
+/// The most bytes that one call copies.
+const STEP_BYTES_MAX: u64 = 1 << 20;
+
+/// A place in a file: the offset at an address of the guest, or else the file's own position.
+struct Place<'a> {
+    address: u64,
+    position: &'a std::cell::Cell<u64>,
+    at: u64,
+}
+
+impl<'a> Place<'a> {
+    fn of(t: &Thread, open: &'a Open, address: u64) -> Result<Self> {
+        require(open.device.mode() != libc::S_IFDIR, libc::EISDIR)?;
+        let position = open.get::<DiskFile>().map(|file| &file.position);
+        let position = position.or(open.get::<ReadOnly>().map(|file| &file.position));
+        let position = position.ok_or(Error::Errno(EINVAL))?;
+        let at = t.process.memory.read_optional(address)?.unwrap_or(position.get());
+        require(at as i64 >= 0, EINVAL).map(|()| Self { address, position, at })
+    }
+
+    fn advance(&self, t: &Thread, len: u64) -> Result {
+        match self.address {
+            0 => self.position.set(self.at + len),
+            address => t.process.memory.write(address, &(self.at + len))?,
+        }
+        Ok(len)
+    }
+}
+
+async fn read(source: &Open, at: u64, len: u64) -> Result<Vec<u8>> {
+    let len = len.min(STEP_BYTES_MAX) as usize;
+    match source.get::<DiskFile>() {
+        Some(file) => file.read(Some(at), len).await,
+        None => source.expect::<ReadOnly>(EINVAL)?.read(Some(at), len),
+    }
+}
+
+pub(super) async fn send_file(t: &Thread, [to, from, offset, len, ..]: [u64; 6]) -> Result {
+    let (source, target) = (t.process.descriptors.get(from)?, t.process.descriptors.get(to)?);
+    require(source.is_readable() && target.is_writable(), EBADF)?;
+    require(!target.has(libc::O_APPEND) && len as i64 >= 0, EINVAL)?;
+    let place = Place::of(t, &source, offset)?;
+    let bytes = read(&source, place.at, len).await?;
+    let sent = if bytes.is_empty() {
+        0
+    } else if let Some(file) = target.get::<DiskFile>() {
+        file.write(None, &bytes, (false, target.has(libc::O_DSYNC))).await?
+    } else if let Some(output) = target.get::<Output>() {
+        output.write(t, &bytes);
+        bytes.len() as u64
+    } else {
+        transfer::send_bytes(t, &target, &bytes).await?
+    };
+    place.advance(t, sent)
+}
+
+pub(super) async fn copy_range(
+    t: &Thread,
+    [from, from_offset, to, to_offset, len, flags]: [u64; 6],
+) -> Result {
+    let (source, target) = (t.process.descriptors.get(from)?, t.process.descriptors.get(to)?);
+    require(flags as u32 == 0, EINVAL)?;
+    let (start, end) = (Place::of(t, &source, from_offset)?, Place::of(t, &target, to_offset)?);
+    require(source.is_readable() && target.is_writable() && !target.has(libc::O_APPEND), EBADF)?;
+    let file: &DiskFile = target.expect(EINVAL)?;
+    let Some(origin) = source.get::<DiskFile>().filter(|own| own.volume() == file.volume()) else {
+        return errno(libc::EXDEV);
+    };
+    let len = len.min(origin.len()?.saturating_sub(start.at));
+    require(origin.inode.stored != file.inode.stored || start.at.abs_diff(end.at) >= len, EINVAL)?;
+    let bytes = read(&source, start.at, len).await?;
+    let copied = file.write(Some(end.at), &bytes, (false, target.has(libc::O_DSYNC))).await?;
+    start.advance(t, copied).and(end.advance(t, copied))
+}
