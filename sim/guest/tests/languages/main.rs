@@ -48,7 +48,9 @@ fn find(name: &str, package: &str) -> Option<PathBuf> {
     let folders = format!("/usr/bin:{}", std::env::var("PATH").unwrap_or_default());
     let found = std::env::split_paths(&folders).map(|folder| folder.join(name)).find(is_elf);
     if found.is_none() {
-        writeln!(std::io::stderr(), "SKIPPED: no {name}. Install the package {package}.").unwrap();
+        // The test runner would capture `eprintln!`.
+        let why = format!("SKIPPED: no {name}. Install the package {package}.\n");
+        std::io::stderr().write_all(why.as_bytes()).unwrap();
     }
     found
 }
