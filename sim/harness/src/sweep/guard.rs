@@ -8,6 +8,9 @@ use starling_world::failure;
 
 use crate::report::{Report, Verdict};
 
+/// A run with this event has ended at a limit of the simulation. Its program is not to blame.
+const NOT_SIMULATED: &str = "not_simulated";
+
 /// Runs `run`. Turns the first panic of any of its tasks into the verdict `crash`, with its message
 /// and place, even if the panic was caught.
 ///
@@ -41,7 +44,9 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
         (Ok((report, more)), None) => (report, Some(more)),
         (Ok((report, more)), Some(panicked)) => {
             let explanation = format!("{panicked}\n\n{}", report.explanation).trim_end().to_owned();
-            (Report { verdict: Verdict::Crash, explanation, ..report }, Some(more))
+            let is_ours = report.events.contains_key(NOT_SIMULATED);
+            let verdict = if is_ours { Verdict::Harness } else { Verdict::Crash };
+            (Report { verdict, explanation, ..report }, Some(more))
         }
         (Err(_), panicked) => {
             let panicked = panicked.unwrap_or_else(|| "a panic without a message".to_owned());

@@ -146,6 +146,10 @@ impl Summary {
         faults.sort_by_key(|(_, fault)| std::cmp::Reverse(fault.times));
         let faults = faults.iter().map(|(name, fault)| format!("{} {name}", fault.times));
         put_list(&mut page, "faults", faults);
+        let named = |prefix| self.events.keys().filter_map(move |kind| kind.strip_prefix(prefix));
+        // Calls that guests did without, and what they saw of the real machine.
+        put_list(&mut page, "probed", named("probed_").map(str::to_owned));
+        put_list(&mut page, "host leaks", named("leaked_").map(str::to_owned));
         let never = |all: &BTreeMap<String, Counter>| all.values().filter(|c| c.times == 0).count();
         let (faults, events) = (never(&self.faults), never(&self.events));
         if faults + events > 0 {
