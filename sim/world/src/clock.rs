@@ -4,12 +4,14 @@
 //! the run's start, plus the monotonic clock, plus all steps so far.
 
 use crate::process::MachineId;
-use crate::world;
+use crate::world::{self, Waiters};
 
 /// Changes a machine's wall clock by `delta_ms`, as an administrator or NTP would.
 pub fn step(machine: MachineId, delta_ms: i64) {
     world::with(|w| {
-        w.machines[machine.0 as usize].clock.offset_ms += delta_ms;
+        let clock = &mut w.machines[machine.0 as usize].clock;
+        clock.offset_ms += delta_ms;
+        clock.step_waiters.wake(&mut w.wake);
         w.emit_of_machine(machine, "clock_step", delta_ms.cast_unsigned(), 0);
     });
 }
@@ -34,11 +36,20 @@ pub(crate) struct Clock {
     /// Simulated time of the last change of drift, and the monotonic clock at that time.
     since: (u64, u64),
     offset_ms: i64,
+    /// The monotonic clock when the power last came on.
+    pub(crate) booted_reading: u64,
+    pub(crate) step_waiters: Waiters,
 }
 
 impl Clock {
-    pub(crate) const fn new() -> Self {
-        Self { ppm: 0, since: (0, 0), offset_ms: 0 }
+    pub(crate) fn new() -> Self {
+        Self {
+            ppm: 0,
+            since: (0, 0),
+            offset_ms: 0,
+            booted_reading: 0,
+            step_waiters: Waiters::default(),
+        }
     }
 
     /// Returns the monotonic clock at simulated time `now`, in nanoseconds.

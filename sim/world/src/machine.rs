@@ -250,6 +250,10 @@ impl World {
     fn process_starts(&mut self, id: MachineId, node: NodeId) -> ProcessId {
         let now = self.now();
         let machine = self.machine_mut(id);
+        if !machine.powered {
+            machine.clock.booted_reading = machine.clock.monotonic(now);
+        }
+        machine.clock.step_waiters = Waiters::default();
         machine.powered = true;
         machine.exited = false;
         machine.epoch += 1;

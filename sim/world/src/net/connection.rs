@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use super::address::errno::EPIPE;
 use super::listener::ListenerId;
+use super::tuning::{Silence, Tuning};
 use crate::process::{MachineId, ProcessId};
 use crate::slab::Id;
 
@@ -78,6 +79,8 @@ pub(crate) struct Connection {
     pub(crate) writer: Option<Waker>,
     pub(crate) out: Outgoing,
     pub(crate) incoming: Incoming,
+    pub(crate) tuning: Tuning,
+    pub(crate) silence: Silence,
 }
 
 pub(crate) struct Outgoing {
@@ -103,7 +106,7 @@ pub(crate) struct Incoming {
     expected: u64,
     early: BTreeMap<u64, Segment>,
     pub(crate) fin: bool,
-    window: usize,
+    pub(crate) window: usize,
     announced_ack: u64,
     announced_edge: u64,
     pub(crate) retry_armed: bool,

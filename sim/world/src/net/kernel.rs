@@ -76,6 +76,8 @@ pub(crate) enum NetEvent {
     AckRetry(ConnId, u32),
     /// A closed connection stops waiting for its peer.
     Expire(ConnId),
+    /// A connection checks how long its peer has been silent. It was scheduled for this time.
+    Keepalive(ConnId, u64),
 }
 
 #[derive(Clone, Debug)]
@@ -97,6 +99,8 @@ pub(crate) enum Packet {
     Data { to: ConnId, from: ConnId, segment: Segment, ack: u64, edge: u64 },
     /// Says that bytes up to `ack` were received, and that there is room up to `edge`.
     Ack { to: ConnId, from: ConnId, ack: u64, edge: u64 },
+    /// Asks for an acknowledgement.
+    Keepalive { to: ConnId, from: ConnId },
     /// Says that there is no such connection.
     Reset { to: ConnId },
     /// Carries a datagram.
@@ -120,6 +124,7 @@ impl Packet {
             Packet::Syn { .. }
             | Packet::SynAck { .. }
             | Packet::Ack { .. }
+            | Packet::Keepalive { .. }
             | Packet::Reset { .. } => 0,
         }
     }
@@ -133,6 +138,7 @@ impl Packet {
             Packet::Ack { ack, .. } => (4, *ack),
             Packet::Reset { .. } => (5, 0),
             Packet::Datagram { target, .. } => (6, u64::from(target.port())),
+            Packet::Keepalive { .. } => (4, 0),
         };
         kind << 56 | (number & 0x00ff_ffff_ffff_ffff)
     }
@@ -181,6 +187,7 @@ impl World {
             NetEvent::Probe(id) => self.probe(id),
             NetEvent::AckRetry(id, retry) => self.retry_ack(id, retry),
             NetEvent::Expire(id) => self.forget(id),
+            NetEvent::Keepalive(id, due_ns) => self.check_silence(id, due_ns),
         }
     }
 
@@ -207,6 +214,9 @@ impl World {
             }
             Packet::Ack { to: id, from: peer, ack, edge } => {
                 self.ack_arrives((from, to), (peer, id), (ack, edge));
+            }
+            Packet::Keepalive { to: id, from: peer } => {
+                self.keepalive_arrives((from, to), (peer, id))
             }
             Packet::Reset { to: id } => self.reset_arrives(id),
             Packet::Datagram { source, target, data } => {

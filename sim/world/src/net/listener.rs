@@ -9,6 +9,7 @@ use std::task::Poll;
 use super::address::{ToSocketAddrs, conflicts, errno, free_port, os_error};
 use super::connection::ConnId;
 use super::stream::TcpStream;
+use super::tuning::Tuning;
 use crate::process::{ProcessId, when_alive};
 use crate::slab::Id;
 use crate::world::{self, Waiters, World};
@@ -24,6 +25,7 @@ pub(crate) struct Listener {
     /// Number of connections that the client has not confirmed yet.
     pub(crate) half_open: usize,
     pub(crate) waiters: Waiters,
+    pub(crate) tuning: Tuning,
 }
 
 /// A socket that accepts connections. Dropping it resets connections that were not accepted.
@@ -117,6 +119,7 @@ impl World {
             queue: VecDeque::new(),
             half_open: 0,
             waiters: Waiters::default(),
+            tuning: Tuning::default(),
         });
         on_port.push(id);
         Ok((id, local))

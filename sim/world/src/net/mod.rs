@@ -9,6 +9,7 @@ pub(crate) mod kernel;
 pub(crate) mod listener;
 pub(crate) mod stream;
 pub(crate) mod tcp;
+pub(crate) mod tuning;
 pub(crate) mod udp;
 
 pub use address::{ToSocketAddrs, lookup_host};

@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::address::{ToSocketAddrs, errno, free_port, os_error};
 use super::connection::{ConnId, Connection, Incoming, Outgoing, State};
+use super::tuning::{Silence, Tuning};
 use crate::process::{MachineId, ProcessId, when_alive};
 use crate::world::{self, World};
 
@@ -44,7 +45,8 @@ impl TcpStream {
         let mut last = io::Error::new(io::ErrorKind::InvalidInput, "no address to connect to");
         for address in addr.target().resolve().await? {
             // Dropping this future closes the connection.
-            let stream = TcpStream { end: when_alive(|w, owner| w.open(owner, address)).await? };
+            let open = |w: &mut World, owner| w.open(owner, address, None, Tuning::default());
+            let stream = TcpStream { end: when_alive(open).await? };
             match poll_fn(|cx| stream.end.poll_connected(cx)).await {
                 Ok(()) => return Ok(stream),
                 Err(e) => last = e,
@@ -228,8 +230,8 @@ impl End {
         let wanted = bufs.iter().map(|buf| buf.len()).sum::<usize>();
         world::with(|w| {
             let limit = w.cut_short(wanted);
-            let buffer = w.net.tcp.send_buffer_bytes;
             let Some(c) = w.net.connections.get_mut(self.id) else { return Poll::Pending };
+            let buffer = c.tuning.send_buffer(&w.net.tcp);
             if let Err(error) = c.check_writable() {
                 return Poll::Ready(Err(os_error(error)));
             }
@@ -261,8 +263,14 @@ fn gather(bufs: &[io::IoSlice<'_>], len: usize) -> Bytes {
 }
 
 impl World {
-    /// Sends the first SYN to `remote`. Returns the new end of the connection.
-    pub(crate) fn open(&mut self, owner: ProcessId, remote: SocketAddr) -> io::Result<End> {
+    /// Sends the first SYN to `remote`, from the port `bound` or a free one. Returns the new end.
+    pub(crate) fn open(
+        &mut self,
+        owner: ProcessId,
+        remote: SocketAddr,
+        bound: Option<u16>,
+        tuning: Tuning,
+    ) -> io::Result<End> {
         if owner == ProcessId::HARNESS {
             return Err(os_error(errno::ENETUNREACH));
         }
@@ -273,11 +281,15 @@ impl World {
         }
         let there = self.machine_at(owner.machine, remote.ip());
         let host = &mut self.net.hosts[owner.machine.0 as usize];
-        let mut port = host.last_tcp_port;
-        let taken = |port| host.active.contains(&port) || host.listeners.contains_key(&port);
-        free_port(&mut port, taken)?;
-        host.last_tcp_port = port;
-        host.active.insert(port);
+        let mut port = bound.unwrap_or(host.last_tcp_port);
+        if bound.is_none() {
+            let taken = |port| host.active.contains(&port) || host.listeners.contains_key(&port);
+            free_port(&mut port, taken)?;
+            host.last_tcp_port = port;
+        }
+        if !host.active.insert(port) {
+            return Err(os_error(errno::EADDRINUSE));
+        }
         let local = SocketAddr::new(source, port);
         let id = self.net.connections.insert(Connection {
             owner: Some(owner),
@@ -293,7 +305,9 @@ impl World {
             reader: None,
             writer: None,
             out: Outgoing::new(0),
-            incoming: Incoming::new(self.net.tcp.receive_window_bytes),
+            incoming: Incoming::new(tuning.window(&self.net.tcp)),
+            tuning: Tuning { keepalive: None, ..tuning },
+            silence: Silence::default(),
         });
         self.send_syn(id, 0);
         Ok(End { id, local, remote })

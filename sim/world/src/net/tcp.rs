@@ -17,6 +17,7 @@ use std::net::SocketAddr;
 use super::address::{errno, serves};
 use super::connection::{ConnId, Connection, Fin, Incoming, Outgoing, Segment, State};
 use super::kernel::{InFlight, NetEvent, Packet, Sent};
+use super::tuning::{Silence, Tuning};
 use crate::process::MachineId;
 use crate::world::{Scheduled, World};
 
@@ -43,7 +44,7 @@ impl World {
         let (from, to) = (c.here, c.there);
         let (_, edge) = c.incoming.announce();
         let packet = Packet::Syn { source: c.local, target: c.remote, client: id, edge };
-        let deadline = c.opened_at + nanos(self.net.tcp.give_up_after);
+        let deadline = c.opened_at + c.tuning.connect_ns(&self.net.tcp);
         self.transmit(InFlight { from, to, packet });
         let at_ns = (self.now() + backoff(HANDSHAKE_NS, retry)).min(deadline);
         self.schedule(at_ns, Scheduled::Net(NetEvent::HandshakeRetry(id, retry + 1)));
@@ -61,8 +62,8 @@ impl World {
 
     pub(crate) fn retry_handshake(&mut self, id: ConnId, retry: u32) {
         let now = self.now();
-        let give_up = nanos(self.net.tcp.give_up_after);
         let Some(c) = self.net.connections.get(id) else { return };
+        let give_up = c.tuning.connect_ns(&self.net.tcp);
         match c.state {
             State::SynSent if now >= c.opened_at + give_up => self.time_out(id),
             State::SynSent => self.send_syn(id, retry),
@@ -95,7 +96,7 @@ impl World {
         }
         let listeners = self.net.host(to).listeners.get(&target.port()).cloned();
         let listener = listeners.unwrap_or_default().into_iter().find(|id| {
-            let listener = self.net.listeners.get(*id);
+            let listener = self.net.listeners.get(*id).filter(|one| one.tuning.backlog != Some(0));
             listener.is_some_and(|listener| serves(listener.local.ip(), target.ip()))
         });
         let Some(listener_id) = listener else {
@@ -105,7 +106,12 @@ impl World {
         };
         let backlog = self.net.tcp.backlog;
         let listener = self.net.listeners.get_mut(listener_id).expect("found just now");
-        if listener.queue.len() + listener.half_open >= backlog {
+        let (tuning, waiting) = (listener.tuning, listener.queue.len());
+        let is_full = match tuning.backlog {
+            Some(own) => waiting >= own || listener.half_open >= backlog,
+            None => waiting + listener.half_open >= backlog,
+        };
+        if is_full {
             self.emit_of_machine(to, "tcp_backlog_full", u64::from(target.port()), 0);
             return;
         }
@@ -124,7 +130,9 @@ impl World {
             reader: None,
             writer: None,
             out: Outgoing::new(edge),
-            incoming: Incoming::new(self.net.tcp.receive_window_bytes),
+            incoming: Incoming::new(tuning.window(&self.net.tcp)),
+            tuning: Tuning { keepalive: None, ..tuning },
+            silence: Silence::default(),
         };
         let id = self.net.connections.insert(connection);
         self.net.host(to).passive.insert(key, id);
@@ -241,9 +249,12 @@ impl World {
 
     /// Sends an acknowledgement if enough buffer space has become free.
     pub(crate) fn announce_if_useful(&mut self, id: ConnId) {
-        let buffer = self.net.tcp.send_buffer_bytes;
-        let useful =
-            |c: &Connection| c.state == State::Established && c.incoming.should_announce(buffer);
+        let useful = |c: &Connection| {
+            let peer = c.peer.and_then(|peer| self.net.connections.get(peer));
+            let buffer = peer.and_then(|peer| peer.tuning.send_buffer_bytes);
+            let buffer = buffer.unwrap_or(self.net.tcp.send_buffer_bytes);
+            c.state == State::Established && c.incoming.should_announce(buffer)
+        };
         if self.net.connections.get(id).is_some_and(useful) {
             self.send_ack(id, 0);
         }
@@ -297,8 +308,10 @@ impl World {
     }
 
     fn apply_ack(&mut self, id: ConnId, ack: (u64, u64)) {
-        let limit = self.net.tcp.send_buffer_bytes;
+        let now = self.now();
         let Some(c) = self.net.connections.get_mut(id) else { return };
+        let limit = c.tuning.send_buffer(&self.net.tcp);
+        c.hear(now);
         if !c.out.apply_ack(ack) {
             return;
         }
@@ -365,9 +378,9 @@ impl World {
     }
 
     fn arm_retransmission(&mut self, id: ConnId) {
-        let give_up = nanos(self.net.tcp.give_up_after);
         let now = self.now();
         let Some(c) = self.net.connections.get_mut(id) else { return };
+        let give_up = c.tuning.data_ns(&self.net.tcp);
         if c.out.timer_armed || c.out.lost.is_empty() {
             return;
         }
@@ -378,9 +391,9 @@ impl World {
     }
 
     pub(crate) fn retransmit(&mut self, id: ConnId) {
-        let give_up = nanos(self.net.tcp.give_up_after);
         let now = self.now();
         let Some(c) = self.net.connections.get_mut(id) else { return };
+        let give_up = c.tuning.data_ns(&self.net.tcp);
         c.out.timer_armed = false;
         if c.out.stalled_since.is_some_and(|since| now >= since + give_up) {
             self.time_out(id);
@@ -401,7 +414,7 @@ impl World {
         self.send_segment(id, segment);
     }
 
-    fn time_out(&mut self, id: ConnId) {
+    pub(super) fn time_out(&mut self, id: ConnId) {
         let Some(c) = self.net.connections.get_mut(id) else { return };
         let (here, there) = (c.here, c.there);
         let orphan = c.owner.is_none();
@@ -486,6 +499,6 @@ fn backoff(base: u64, retries: u32) -> u64 {
     base.saturating_mul(1 << retries.min(16)).min(RETRY_MAX_NS)
 }
 
-fn nanos(duration: std::time::Duration) -> u64 {
+pub(super) fn nanos(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX >> 2)
 }

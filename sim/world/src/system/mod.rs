@@ -9,10 +9,11 @@ use std::future::Future;
 pub use files::{change_disk, sync_disk, wait_for_disk, with_disk};
 pub use files::{create_dir, file_metadata, metadata, remove_dir, sync_new_paths};
 pub use sockets::{
-    StreamState, begin_connect, has_waiting, hosts, peek, peek_datagram, reset, source_ip,
-    stream_state, take_error,
+    StreamState, begin_connect, begin_tuned, has_waiting, hosts, peek, peek_datagram, reset,
+    source_ip, stream_state, take_error, tune_listener, tune_stream,
 };
 
+pub use crate::net::tuning::Tuning;
 use crate::world::{self, Failure};
 
 /// The most lines of output that a run keeps.
@@ -36,6 +37,24 @@ pub fn wall_clock_ns() -> u64 {
         let ms = clock.wall_ms(w.now(), w.wall_start_ms);
         ms.saturating_mul(1_000_000).saturating_add(clock.monotonic(w.now()) % 1_000_000)
     })
+}
+
+/// Returns the monotonic clock of the machine in nanoseconds. It starts when the power comes on.
+pub fn uptime_ns() -> u64 {
+    /// The time that a machine takes to boot.
+    const BOOT_NS: u64 = 10_000_000_000;
+    world::with(|w| {
+        let machine = &w.machines[w.current().machine.0 as usize];
+        BOOT_NS + machine.clock.monotonic(w.now()) - machine.clock.booted_reading
+    })
+}
+
+/// Wakes `cx` at the next step of the machine's wall clock.
+pub fn wake_at_clock_step(cx: &std::task::Context<'_>) {
+    world::with(|w| {
+        let machine = w.current().machine;
+        w.machines[machine.0 as usize].clock.step_waiters.add(cx);
+    });
 }
 
 /// Adds a line of output as an event of `kind`. Its text is not part of the digest.

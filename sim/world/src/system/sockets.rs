@@ -7,6 +7,7 @@ use std::task::Context;
 use bytes::Bytes;
 
 use crate::net::connection::{Fin, State};
+use crate::net::tuning::Tuning;
 use crate::net::{TcpListener, TcpStream, UdpSocket};
 use crate::process::when_alive;
 use crate::world;
@@ -34,16 +35,41 @@ pub struct StreamState {
 /// # Errors
 /// `AddrInUse` if no port is free.
 pub async fn begin_connect(address: SocketAddr) -> io::Result<TcpStream> {
-    Ok(TcpStream { end: when_alive(|w, owner| w.open(owner, address)).await? })
+    begin_tuned(address, None, Tuning::default()).await
+}
+
+/// Like [`begin_connect`], with settings, and from `port` if there is one.
+///
+/// # Errors
+/// `AddrInUse` if that port has a connection, or no port is free.
+pub async fn begin_tuned(
+    address: SocketAddr,
+    port: Option<u16>,
+    tuning: Tuning,
+) -> io::Result<TcpStream> {
+    let stream =
+        TcpStream { end: when_alive(|w, owner| w.open(owner, address, port, tuning)).await? };
+    tune_stream(&stream, tuning);
+    Ok(stream)
+}
+
+/// Replaces the settings of `stream`.
+pub fn tune_stream(stream: &TcpStream, tuning: Tuning) {
+    world::with(|w| w.tune(stream.end.id, tuning));
+}
+
+/// Replaces the settings of `listener`. Keepalive of a connection begins with [`tune_stream`].
+pub fn tune_listener(listener: &TcpListener, tuning: Tuning) {
+    world::with(|w| w.net.listeners.get_mut(listener.id).map(|listener| listener.tuning = tuning));
 }
 
 /// The state of `stream`. `cx` is woken when more arrives, and when it becomes writable.
 pub fn stream_state(stream: &TcpStream, cx: &Context<'_>) -> StreamState {
     world::with(|w| {
-        let buffer = w.net.tcp.send_buffer_bytes;
         let Some(c) = w.net.connections.get_mut(stream.end.id) else {
             return StreamState::default();
         };
+        let buffer = c.tuning.send_buffer(&w.net.tcp);
         let (is_broken, is_shut) = (c.state == State::Broken, c.out.fin != Fin::Open);
         let is_connecting = !is_broken && c.state != State::Established;
         let is_writable = !is_connecting && (is_broken || is_shut || c.out.room(buffer) > 0);

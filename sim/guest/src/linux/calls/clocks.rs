@@ -53,7 +53,7 @@ impl Base {
     fn now(self) -> Duration {
         Duration::from_nanos(match self {
             Self::Wall => system::wall_clock_ns(),
-            Self::Machine => time::now().as_nanos(),
+            Self::Machine => system::uptime_ns(),
             Self::Program => time::now().as_nanos(),
         })
     }
@@ -95,7 +95,7 @@ impl Deadline {
     }
 }
 
-/// Wakes a task at a deadline.
+/// Wakes a task at a deadline, also if a step of the wall clock moves it.
 #[derive(Default)]
 pub(in super::super) struct Alarm {
     sleep: Option<Pin<Box<dyn Future<Output = ()>>>>,
@@ -108,6 +108,9 @@ impl Alarm {
             let left = deadline.left();
             if left.is_zero() {
                 return Poll::Ready(());
+            }
+            if deadline.base == Base::Wall {
+                system::wake_at_clock_step(cx);
             }
             let end = time::now() + left;
             if std::mem::replace(&mut self.end, end) != end {

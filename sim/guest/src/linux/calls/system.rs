@@ -33,7 +33,7 @@ pub(super) fn names(t: &Thread, to: u64) -> Result {
 
 /// `sysinfo`, as words: uptime, three loads, all and free memory, and at last the unit.
 pub(super) fn memory(t: &Thread, to: u64) -> Result {
-    let uptime_s = starling_world::time::now().as_nanos() / 1_000_000_000;
+    let uptime_s = starling_world::system::uptime_ns() / 1_000_000_000;
     let words = [uptime_s, 0, 0, 0, MEMORY_BYTES, MEMORY_BYTES / 2, 0, 0, 0, 0, 1, 0, 0, 1];
     t.process.memory.write(to, &words).map(|()| 0)
 }
