@@ -22,6 +22,8 @@ pub struct Program {
     pub(crate) has_strict_sync: bool,
     pub(crate) has_garbage: bool,
     pub(crate) prints_calls: bool,
+    pub(crate) is_preempted: bool,
+    pub(crate) tcp_timeout: Option<Duration>,
     pub(crate) spin_limit: Duration,
 }
 
@@ -57,6 +59,8 @@ impl Program {
             has_strict_sync: false,
             has_garbage: false,
             prints_calls: false,
+            is_preempted: true,
+            tcp_timeout: None,
             spin_limit: Duration::from_secs(10),
         }
     }
@@ -121,8 +125,22 @@ impl Program {
         self
     }
 
-    /// Sets the real processor time without a system call after which a thread counts as spinning.
-    /// The default is 10 s.
+    /// Lets each thread run until it waits. Without this, the seed also switches and stalls threads
+    /// at system calls and between them, to find races.
+    pub const fn without_preemption(mut self) -> Self {
+        self.is_preempted = false;
+        self
+    }
+
+    /// Sets the time without an answer after which TCP gives up. The defaults are those of Linux:
+    /// 127 s to connect, and 924 s for data.
+    pub const fn tcp_timeout(mut self, limit: Duration) -> Self {
+        self.tcp_timeout = Some(limit);
+        self
+    }
+
+    /// Sets the time without a system call after which a thread counts as spinning: real processor
+    /// time if it computes, and simulated time if it waits in a loop. The default is 10 s.
     pub const fn spin_limit(mut self, limit: Duration) -> Self {
         self.spin_limit = limit;
         self

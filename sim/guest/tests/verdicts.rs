@@ -4,6 +4,8 @@
 #![expect(clippy::print_stdout, reason = "the output of guests is tested")]
 
 mod common;
+#[path = "verdicts/races.rs"]
+mod races;
 #[path = "../../../tests/releases/8b81fa9f/guest.rs"]
 mod release_8b81fa9f;
 
@@ -30,7 +32,7 @@ const MISTAKES: [&str; 12] = [
     "spin",
     "segfault",
     "overflow",
-    "child",
+    "unsimulated",
     "missing",
     "not-elf",
 ];
@@ -113,8 +115,9 @@ fn misbehave() {
         unsafe { std::hint::black_box(8 as *mut u8).write_volatile(1) };
     } else if is_mistake("overflow") {
         descend(0);
-    } else if is_mistake("child") {
-        std::process::Command::new("/usr/bin/true").status().unwrap();
+    } else if is_mistake("unsimulated") {
+        // SAFETY: it takes no pointer.
+        unsafe { libc::syscall(libc::SYS_msgget, 0, 0) };
     }
 }
 
@@ -187,7 +190,6 @@ fn each_failure_is_named_with_its_place() {
         ("spin", &["counter-1 spins", "misbehave"]),
         ("segfault", &["counter-1 crashes with SIGSEGV at the address 0x8.", "misbehave"]),
         ("overflow", &["its stack overflows", "descend"]),
-        ("child", &["not simulated: clone for a child process", "thread 1002"]),
         ("missing", &["counter-1 cannot start: /no/such/program: No such file"]),
         ("not-elf", &["Cargo.toml: it is no ELF executable"]),
     ] {
@@ -195,6 +197,15 @@ fn each_failure_is_named_with_its_place() {
         let is_told = parts.iter().chain(&["crash", " failure"]).all(|part| text.contains(part));
         assert!(!passed && is_told, "{mistake}: {text}");
     }
+}
+
+#[test]
+fn a_call_that_is_not_simulated_is_no_crash_of_the_program() {
+    let (text, passed) = command("sweep --seeds 1..2 --mutant unsimulated");
+    assert!(
+        !passed && text.contains("not simulated: msgget") && text.contains("1 harness"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -80,7 +80,10 @@ impl Drop for Running<'_> {
 fn start(function: Function) -> Arc<Client> {
     let ((requests, incoming), (outgoing, replies)) =
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-    Process::start(Program::of(Code::Function(function)), Some(Channel::new(incoming, outgoing)));
+    Process::start(
+        Program::of(Code::Function(function)).without_preemption(),
+        Some(Channel::new(incoming, outgoing)),
+    );
     Arc::new(Client { requests, replies: Mutex::new((replies, 0)) })
 }
 

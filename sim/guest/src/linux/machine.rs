@@ -9,12 +9,14 @@ use starling_world::process::MachineId;
 
 use super::calls;
 use super::process::Process;
+use super::schedule::Scheduler;
 
 /// The ids of processes and threads. Linux has the same upper end.
 const IDS: Range<i32> = 1_000..1 << 22;
 
 pub(super) struct Machine {
     pub(super) calls: calls::Shared,
+    pub(super) scheduler: Scheduler,
     processes: RefCell<BTreeMap<i32, Weak<Process>>>,
     /// It goes on after a restart, so the id in a stale pid file is no living process.
     last_id: Rc<Cell<i32>>,
@@ -27,7 +29,12 @@ impl Machine {
         }
         let own = starling_world::process::current().machine;
         let last_id = LAST_IDS.with_borrow_mut(|all| Rc::clone(all.entry(own).or_default()));
-        Rc::new(Self { calls: calls::Shared::default(), processes: RefCell::default(), last_id })
+        Rc::new(Self {
+            calls: calls::Shared::default(),
+            scheduler: Scheduler::new(),
+            processes: RefCell::default(),
+            last_id,
+        })
     }
 
     /// An id for a new process or thread.

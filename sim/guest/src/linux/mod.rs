@@ -13,6 +13,7 @@
 //! | `function` | calls from one copy of the executable into another. Unsafe |
 //! | `executable`, `loader`, `backtrace` | the start of a program; where a thread is |
 //! | `machine`, `process`, `thread` | their state, their loops, and how they end |
+//! | `schedule`, `spin` | where a thread is preempted, and when it spins |
 //! | `descriptor`, `calls` | open files; one module for each family of system calls |
 //! | `client` | the guest that performs a client's operations |
 
@@ -33,6 +34,8 @@ mod memory;
 #[expect(unsafe_code, reason = "it makes files without a name")]
 mod pages;
 mod process;
+mod schedule;
+mod spin;
 mod thread;
 
 use std::io;

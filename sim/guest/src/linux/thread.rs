@@ -1,7 +1,7 @@
 //! A guest thread: one task of the world, which runs it from call to call.
 //!
-//! Nothing preempts a thread. Another one runs when it waits, wakes a futex, yields, or has made
-//! many calls without waiting. The seed decides which.
+//! Another thread runs when it waits, wakes a futex, yields, has made many calls without waiting,
+//! spins, or is preempted. The seed decides which.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -14,9 +14,9 @@ use starling_world::{system, time};
 
 use super::calls::clocks::{self, Alarm, Deadline};
 use super::calls::{self, futex, output, signals};
-use super::cpu::{Context, Cpu, Fault, Stop};
+use super::cpu::{Context, Cpu, Fault, Pace, Stop};
 use super::process::Process;
-use super::{Error, Result, backtrace, errno};
+use super::{Error, Result, backtrace, errno, schedule, spin};
 
 /// Calls without a wait after which a thread pauses, so that time passes for one that polls.
 const CALLS_BEFORE_PAUSE: u32 = 256;
@@ -34,6 +34,7 @@ pub(super) struct Thread {
     pub(super) context: RefCell<Box<Context>>,
     pub(super) name: Cell<[u8; 16]>,
     pub(super) signals: signals::OfThread,
+    pub(super) schedule: schedule::OfThread,
     pub(super) futex: Cell<Option<futex::Wait>>,
     /// The word that is cleared and woken when it ends.
     pub(super) id_address: Cell<u64>,
@@ -53,6 +54,7 @@ impl Thread {
             context: RefCell::new(context),
             name: Cell::default(),
             signals: signals::OfThread::default(),
+            schedule: process.machine.scheduler.admit(),
             futex: Cell::new(None),
             id_address: Cell::new(0),
             has_ended: Cell::new(false),
@@ -81,16 +83,22 @@ impl Thread {
     }
 
     /// Runs guest code. No other function does.
-    fn enter(&self) -> Stop {
+    pub(super) fn enter(&self, pace: Pace) -> Stop {
         let memory = &self.process.memory;
         loop {
             memory.enter();
-            match Cpu::run(&mut self.context.borrow_mut(), self.process.program.spin_limit) {
+            match Cpu::run(&mut self.context.borrow_mut(), pace) {
                 Stop::Fault(Fault { signal: libc::SIGSEGV, address, .. })
                     if memory.resolve_write(address) => {}
-                stop @ (Stop::Call(_) | Stop::Fault(_) | Stop::Spin) => return stop,
+                stop @ (Stop::Call(_) | Stop::Fault(_) | Stop::Step | Stop::Tick) => return stop,
             }
         }
+    }
+
+    /// False if it has ended, or its process is stopped.
+    pub(super) fn may_run(&self) -> bool {
+        let process = &self.process;
+        !self.has_ended.get() && !process.has_ended() && signals::stopped_by(process).is_none()
     }
 
     async fn run(&self) {
@@ -102,17 +110,15 @@ impl Thread {
                 signals::deliver(self);
                 continue;
             }
-            let stop = self.enter();
+            let stop = match schedule::run_window(self).await {
+                None => spin::run(self).await,
+                stop => stop,
+            };
             self.calls.set(self.calls.get() + 1);
             match stop {
-                Stop::Call(has_trapped) => self.call(has_trapped).await,
-                Stop::Fault(fault) => self.fault(fault),
-                Stop::Spin => self.fail(&format!(
-                    "spins: a thread has computed for {:?} without a system call. Nothing preempts \
-                     a thread, so a loop that waits for another one must yield. If the work is \
-                     real, raise `Program::spin_limit`.",
-                    process.program.spin_limit
-                )),
+                Some(Stop::Call(has_trapped)) => self.call(has_trapped).await,
+                Some(Stop::Fault(fault)) => self.fault(fault).await,
+                Some(Stop::Step | Stop::Tick) | None => {}
             }
         }
     }
@@ -128,7 +134,16 @@ impl Thread {
         if self.calls.get() > limit {
             self.pause().await;
         }
-        if self.process.has_ended() {
+        if let Some(length) = schedule::at_call(self, number, None) {
+            self.stand_aside(length).await;
+            // The signal has come before the call, so it does not interrupt it.
+            if signals::is_pending(self) && self.context.borrow().follows_call(&self.process.memory)
+            {
+                self.context.borrow_mut().repeat(number);
+                return signals::deliver(self);
+            }
+        }
+        if self.process.has_ended() || self.has_ended.get() {
             return;
         }
         let answer = calls::answer(self, number, arguments).await;
@@ -143,23 +158,46 @@ impl Thread {
         let result = match answer {
             Ok(result) => result,
             Err(Error::Errno(number)) => i64::from(-number).cast_unsigned(),
-            Err(Error::Unsupported(form)) => self.fail(&format!(
-                "made a system call that is not simulated: {}{form}. Turn off the feature that needs \
-                 it, or add the call to starling-guest (sim/docs/guests.md says how).",
-                calls::name(number)
-            )),
+            Err(Error::Unsupported(form)) => {
+                // The harness knows this event, and does not blame the program.
+                system::count("not_simulated");
+                self.fail(&format!(
+                    "made a system call that is not simulated: {}{form}. Turn off the feature that \
+                     needs it, or add the call to starling-guest (sim/docs/guests.md says how).",
+                    calls::name(number)
+                ))
+            }
         };
         self.context.borrow_mut().set_result(result);
         signals::after_call(self, number, arguments, result);
+        if let Some(length) = schedule::at_call(self, number, Some(result)) {
+            self.stand_aside(length).await;
+            signals::deliver(self);
+        }
     }
 
-    fn fault(&self, fault: Fault) {
-        let now = || clocks::reading(libc::CLOCK_MONOTONIC).as_nanos() as u64;
-        let is_emulated = fault.signal == libc::SIGSEGV
-            && self.context.borrow_mut().emulate_counter(&self.process.memory, now);
+    async fn fault(&self, fault: Fault) {
+        let (memory, now) = (&self.process.memory, || clocks::reading(libc::CLOCK_MONOTONIC));
+        let is_emulated = fault.signal == libc::SIGSEGV && {
+            let context = &mut *self.context.borrow_mut();
+            context.emulate_identity(memory)
+                || context.emulate_counter(memory, || now().as_nanos() as u64)
+        };
         if !is_emulated {
             signals::fault(self, fault);
         }
+        // A loop may wait for the time stamp counter.
+        if self.calls.get() > CALLS_BEFORE_PAUSE {
+            self.pause().await;
+            signals::deliver(self);
+        }
+    }
+
+    /// Lets others run for `length`. That is no wait: a thread that polls still comes to its pause.
+    pub(super) async fn stand_aside(&self, length: Duration) {
+        let calls = self.calls.get();
+        time::sleep(length).await;
+        self.calls.set(calls);
     }
 
     /// Lets a microsecond pass, and up to a millisecond if the thread never waits for anything.

@@ -15,6 +15,7 @@ macro_rules! call {
 mod common;
 mod contents;
 mod files;
+mod machine;
 mod paths;
 mod process;
 mod readiness;
@@ -45,6 +46,7 @@ fn rows() {
     let start = std::env::current_dir().unwrap();
     let all = [
         process::ROWS,
+        machine::ROWS,
         signals::ROWS,
         readiness::ROWS,
         sockets::ROWS,
@@ -84,7 +86,8 @@ fn rows_pass_in_the_world(sim: &mut Sim) {
         let done = std::net::TcpListener::bind("0.0.0.0:9").unwrap();
         done.incoming().for_each(drop);
     }
-    sim.program("rows", 1, |_| Program::call(main)).ready_on(9);
+    sim.program("rows", 1, |_| Program::call(main).env("HAS_VSYSCALL", machine::has_vsyscall()))
+        .ready_on(9);
     sim.faults(Faults::none());
 }
 

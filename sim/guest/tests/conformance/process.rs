@@ -72,6 +72,7 @@ pub(crate) const ROWS: &[Row] = &[
     }),
     ("a loop that yields or reads the clock lets others run and time pass", || {
         static FLAG: AtomicU32 = AtomicU32::new(0);
+        thread::yield_now();
         thread::spawn(|| FLAG.store(1, SeqCst));
         while FLAG.load(SeqCst) == 0 {
             thread::yield_now();

@@ -1,4 +1,4 @@
-//! The table of system calls. Each family has its module. A call that is not here ends the run.
+//! The table of system calls. Each family has its module. `probes` has all other calls.
 
 pub(super) mod address;
 mod attributes;
@@ -21,6 +21,8 @@ mod page_cache;
 mod paths;
 mod pipes;
 mod poll;
+mod priorities;
+mod probes;
 mod proc;
 pub(super) mod signals;
 mod sockets;
@@ -39,7 +41,7 @@ use libc::{AT_FDCWD, AT_REMOVEDIR, O_CLOEXEC, O_CREAT, O_TRUNC, O_WRONLY};
 use syscalls::Sysno;
 
 use super::thread::Thread;
-use super::{Result, errno, function, unsupported};
+use super::{Result, function, require};
 use crate::program::Code;
 use paths::At;
 use status::Subject;
@@ -57,6 +59,7 @@ pub(super) struct State {
     files: files::State,
     futexes: futex::State,
     output: output::State,
+    priorities: priorities::State,
     signals: signals::State,
     timers: timers::State,
     /// How often each call has trapped since one of its sites was patched.
@@ -88,7 +91,7 @@ macro_rules! calls {
             }
             match call {
                 $($(Sysno::$name)|+ => $answer,)*
-                _ => unsupported(""),
+                _ => probes::answer(call as u64),
             }
         }
     };
@@ -166,10 +169,22 @@ calls! { t, a;
     getcpu => system::processor(t, a[0], a[1]),
     umask => files::set_mask(t, a[0]),
     // Wishes that change nothing in a simulation.
-    set_robust_list | sched_setaffinity | setpriority | mlock | munlock => Ok(0),
-    // libc and Rust do without these, as on an old kernel.
-    clone3 | rseq | statx | membarrier | io_uring_setup
-        | splice | epoll_pwait2 | openat2 => errno(libc::ENOSYS),
+    set_robust_list | sched_setaffinity | mlock | munlock | munlockall | ioprio_set | ioprio_get
+        | personality => Ok(0),
+    mlockall => require(a[0] != 0, libc::EINVAL).map(|()| 0),
+    times => system::ticks(t, a[0]),
+
+    // Priorities.
+    getpriority => priorities::nice(t),
+    setpriority => priorities::set_nice(t, a[2] as i32),
+    sched_getscheduler => priorities::policy(t, a[0] as i32),
+    sched_setscheduler => priorities::set_policy(t, Some(a[1] as i32), a[2]),
+    sched_getparam => t.process.memory.write(a[1], &0i32).map(|()| 0),
+    sched_setparam => priorities::set_policy(t, None, a[1]),
+    sched_get_priority_min => priorities::limit(a[0] as i32, 1),
+    sched_get_priority_max => priorities::limit(a[0] as i32, 99),
+    sched_rr_get_interval => t.process.memory.write(a[1], &[0u64, 4_000_000]).map(|()| 0),
+    capget => priorities::capabilities(t, a[0], a[1]),
 
     // Descriptors.
     close => t.process.descriptors.close(a[0]),
@@ -304,7 +319,7 @@ pub(super) async fn answer(thread: &Thread, number: u64, arguments: [u64; 6]) ->
             let is_function = matches!(thread.process.program.code, Code::Function(_));
             function::observed(is_function, arguments[0], &json)
         }
-        None => unsupported(""),
+        None => probes::answer(number),
     }
 }
 

@@ -106,6 +106,11 @@ pub(in super::super) fn last_lines(process: &Process) -> String {
     if lines.is_empty() { lines } else { format!("its last output:{lines}") }
 }
 
+/// True while a panic is being printed. The call of another thread would cut it short.
+pub(in super::super) fn is_panicking(process: &Process) -> bool {
+    process.calls.output.panic.borrow().is_some()
+}
+
 /// Acts on a panic once it is printed: at the first call that is no write.
 pub(in super::super) fn end_panic(t: &Thread, number: u64) {
     if number as i64 == libc::SYS_write || super::maps_memory(number) {

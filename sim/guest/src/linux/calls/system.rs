@@ -57,3 +57,9 @@ pub(super) fn processor(t: &Thread, processor: u64, node: u64) -> Result {
     t.process.memory.write_optional(processor, &(t.id as u32 % PROCESSORS))?;
     t.process.memory.write_optional(node, &0u32).map(|()| 0)
 }
+
+/// `times`. Computing takes no time.
+pub(super) fn ticks(t: &Thread, to: u64) -> Result {
+    t.process.memory.write_optional(to, &[0u64; 4])?;
+    Ok(starling_world::system::uptime_ns() / 10_000_000)
+}

@@ -8,7 +8,7 @@ use libc::{REG_EFL, REG_RAX, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
 
 use super::super::memory::Memory;
 use super::super::{Result, require};
-use super::{Context, DEFAULT_MXCSR, VECTOR_BYTES, vector_bits};
+use super::{Context, DEFAULT_MXCSR, USER_FLAGS, VECTOR_BYTES, vector_bits};
 
 /// The bytes below the stack pointer that a function may use.
 const RED_ZONE: u64 = 128;
@@ -21,8 +21,6 @@ const SEGMENTS: usize = 23;
 const VECTORS: usize = 28;
 const MASK: usize = 37;
 
-/// The flags that a program may change: carry, parity, adjust, zero, sign, direction, overflow.
-const USER_FLAGS: u64 = 0xcd5;
 const DIRECTION_FLAG: u64 = 0x400;
 
 /// Places in an `xsave` area. The kernel describes the area in the part that is left to software.

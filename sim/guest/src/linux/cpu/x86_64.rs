@@ -1,28 +1,33 @@
 //! Runs guest code on the world's thread until it makes a system call. A port to another processor
-//! replaces this file, and the calls that only x86-64 has.
+//! replaces this folder, and the calls that only x86-64 has.
 //!
 //! While a guest runs, syscall user dispatch turns each system call into SIGSYS. The handler saves
-//! the guest's registers and returns from [`Cpu::run`], not from the signal. Faults and the timer
-//! that finds spin loops take the same way. No Rust code runs on a guest's stack or thread-locals.
+//! the guest's registers and returns from [`Cpu::run`], not from the signal. Faults, single steps
+//! and the timer take the same way. No Rust code runs on a guest's stack or thread-locals.
 //!
 //! A signal costs ten times the rest of a call. So a call site of a known shape is patched when it
 //! first traps, and from then on jumps to `starling_guest_fast`.
 
-#[path = "frame.rs"]
+mod decode;
 mod frame;
+mod identity;
 
 use std::arch::{global_asm, naked_asm};
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::mem::offset_of;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use libc::{REG_RAX, REG_RBP, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
+use starling_world::system;
 
 use super::memory::Memory;
+pub(super) use decode::{Access, Kind};
 pub(super) use frame::Frame;
+pub(super) use identity::hardware_capabilities;
 
 /// `e_machine` of the executables that can run.
 pub(super) const MACHINE: u16 = libc::EM_X86_64;
@@ -31,7 +36,7 @@ pub(super) const NAME: &str = "x86_64";
 /// The DWARF numbers of the stack pointer and the frame pointer.
 pub(super) const DWARF_POINTERS: [u16; 2] = [7, 6];
 
-const TICK: Duration = Duration::from_millis(100);
+const TICK: Duration = Duration::from_millis(5);
 const SIGNALS: [c_int; 7] = [
     libc::SIGSYS,
     libc::SIGSEGV,
@@ -50,6 +55,12 @@ const DEFAULT_MXCSR: u32 = 0x1f80;
 const SYSCALL: [u8; 2] = [0x0f, 0x05];
 const RDTSC: [u8; 2] = [0x0f, 0x31];
 const RDTSCP: [u8; 3] = [0x0f, 0x01, 0xf9];
+const CPUID: [u8; 2] = [0x0f, 0xa2];
+const TRAP_FLAG: u64 = 0x100;
+/// The flags that a program may change: carry, parity, adjust, zero, sign, direction, overflow.
+const USER_FLAGS: u64 = 0xcd5;
+/// A program flips this flag to learn that there is `cpuid`.
+const ID_FLAG: u64 = 1 << 21;
 const SET_SYSCALL_USER_DISPATCH: c_int = 59;
 
 /// The registers of a guest thread.
@@ -69,8 +80,18 @@ pub(super) enum Stop {
     Call(bool),
     /// An instruction has failed.
     Fault(Fault),
-    /// It has run for longer than its limit.
-    Spin,
+    /// It has run one instruction.
+    Step,
+    /// The timer has interrupted it.
+    Tick,
+}
+
+/// How far a guest may run.
+#[derive(Clone, Copy)]
+pub(super) enum Pace {
+    Step,
+    /// Until the timer has found it running this often.
+    Ticks(u64),
 }
 
 /// The signal for an instruction, with `si_code` and `si_addr`.
@@ -100,7 +121,8 @@ struct Shared {
 static mut SHARED: Shared = Shared { mxcsr: DEFAULT_MXCSR, ..unsafe { std::mem::zeroed() } };
 /// The handler of SIGSYS from before, which is the fence's.
 static FENCE: AtomicUsize = AtomicUsize::new(0);
-static TRAPS_TSC: AtomicBool = AtomicBool::new(false);
+/// True while `rdtsc` faults, and `cpuid` if the host can do that.
+static TRAPS: AtomicBool = AtomicBool::new(false);
 
 global_asm!(
     ".macro STARLING_SAVE name, index; mov [r11 + {registers} + 8 * \\index], \\name; .endm",
@@ -108,7 +130,7 @@ global_asm!(
     ".macro STARLING_EACH do",
     "\\do r8, 0; \\do r9, 1; \\do r10, 2; \\do r12, 4; \\do r13, 5; \\do r14, 6; \\do r15, 7",
     "\\do rdi, 8; \\do rsi, 9; \\do rbp, 10; \\do rbx, 11; \\do rdx, 12; \\do rax, 13",
-    "\\do rcx, 14; \\do rsp, 15",
+    "\\do rcx, 14",
     ".endm",
     ".pushsection .text",
     ".globl starling_guest_enter, starling_guest_fast, starling_guest_signal",
@@ -121,15 +143,22 @@ global_asm!(
     "mov r11, [rip + {shared} + {context}]",
     "mov eax, {vector_bits}; xor edx, edx; xrstor64 [r11]",
     "mov rax, [r11 + {pointer}]; wrfsbase rax",
+    "test qword ptr [r11 + {registers} + 8 * 17], {trap_flag}; jz 5f",
+    // After `iretq` the trap flag acts on the guest's first instruction, not on one of these.
+    "mov eax, ss; push rax; STARLING_LOAD rax, 15; push rax; STARLING_LOAD rax, 17; push rax",
+    "mov eax, cs; push rax; STARLING_LOAD rax, 16; push rax",
+    "mov byte ptr [rip + {shared}], 1",
+    "STARLING_EACH STARLING_LOAD; STARLING_LOAD r11, 3; iretq",
+    "5:",
     "STARLING_LOAD rax, 16; mov [rip + {shared} + {target}], rax",
     "push qword ptr [r11 + {registers} + 8 * 17]; popfq",
     "mov byte ptr [rip + {shared}], 1",
-    "STARLING_EACH STARLING_LOAD; STARLING_LOAD r11, 3",
+    "STARLING_EACH STARLING_LOAD; STARLING_LOAD rsp, 15; STARLING_LOAD r11, 3",
     "jmp qword ptr [rip + {shared} + {target}]",
     // A patched call. As after `syscall`, rcx has the address to go on at, and r11 is free.
     "starling_guest_fast:",
     "mov r11, [rip + {shared} + {context}]",
-    "STARLING_EACH STARLING_SAVE; STARLING_SAVE rcx, 16",
+    "STARLING_EACH STARLING_SAVE; STARLING_SAVE rsp, 15; STARLING_SAVE rcx, 16",
     "mov rsp, [rip + {shared} + {host_stack}]",
     "pushfq; pop qword ptr [r11 + {registers} + 8 * 17]",
     "mov eax, {vector_bits}; xor edx, edx; xsave64 [r11]",
@@ -144,6 +173,11 @@ global_asm!(
     "starling_guest_signal:",
     "cmp edi, {tick}; jne 3f",
     "cmp byte ptr [rip + {shared}], 0; je 4f",
+    // A tick in the middle of this assembly does not count.
+    "mov rax, [rdx + {signal_registers} + 8 * 16]",
+    "lea rcx, [rip + starling_guest_enter]; cmp rax, rcx; jb 6f",
+    "lea rcx, [rip + 7f]; cmp rax, rcx; jb 4f",
+    "6:",
     "dec qword ptr [rip + {shared} + {ticks_left}]; jnz 4f",
     "3:",
     "cmp byte ptr [rip + {shared}], 0; je {host_signal}",
@@ -158,6 +192,7 @@ global_asm!(
     // The one system call that reaches the kernel while a guest runs.
     "starling_guest_restore:",
     "mov rax, 15; syscall; ud2",
+    "7:",
     ".popsection",
     shared = sym SHARED,
     host_signal = sym host_signal,
@@ -175,6 +210,7 @@ global_asm!(
     signal_vectors = const offset_of!(libc::ucontext_t, uc_mcontext.fpregs),
     vector_bits = const VECTOR_BITS,
     vector_bytes = const VECTOR_BYTES,
+    trap_flag = const TRAP_FLAG,
     tick = const libc::SIGVTALRM,
 );
 
@@ -207,14 +243,63 @@ extern "C" fn host_signal(signal: c_int, info: *mut libc::siginfo_t, context: *m
     unsafe {
         if signal == libc::SIGSYS && fence > libc::SIG_IGN {
             std::mem::transmute::<usize, Handler>(fence)(signal, info, context);
-        } else if signal == libc::SIGSEGV && TRAPS_TSC.swap(false, Ordering::Relaxed) {
-            // It may have read the time stamp counter. If not, it faults again.
-            libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_ENABLE as u64);
+        } else if signal == libc::SIGSEGV && TRAPS.load(Ordering::Relaxed) {
+            // It may have been `rdtsc` or `cpuid`. If not, it faults again.
+            set_traps(false);
         } else {
             libc::signal(signal, libc::SIG_DFL);
             libc::raise(signal);
         }
     }
+}
+
+/// Makes `rdtsc` and `cpuid` fault on this thread, or not. False: `cpuid` cannot fault here.
+fn set_traps(are_on: bool) -> bool {
+    const ARCH_SET_CPUID: u64 = 0x1012;
+    TRAPS.store(are_on, Ordering::Relaxed);
+    let counter = if are_on { libc::PR_TSC_SIGSEGV } else { libc::PR_TSC_ENABLE };
+    // SAFETY: the calls take no pointers, and `host_signal` handles the faults of our own code.
+    unsafe {
+        libc::prctl(libc::PR_SET_TSC, counter as u64);
+        libc::syscall(libc::SYS_arch_prctl, ARCH_SET_CPUID, u64::from(!are_on)) == 0
+    }
+}
+
+/// Turns the calls through the vsyscall page into SIGSYS, which syscall user dispatch does not.
+fn trap_vsyscalls() {
+    let step = |code: u32, k: u32, jf: u8| libc::sock_filter { code: code as u16, jt: 0, jf, k };
+    let high_half = offset_of!(libc::seccomp_data, instruction_pointer) as u32 + 4;
+    let mut steps = [
+        step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, high_half, 0),
+        step(libc::BPF_JMP | libc::BPF_JEQ, u32::MAX, 1),
+        step(libc::BPF_RET, libc::SECCOMP_RET_TRAP, 0),
+        step(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0),
+    ];
+    let filter = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
+    // SAFETY: the kernel copies the filter during the call. It ends with this thread.
+    let is_set = unsafe {
+        libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1u64, 0u64, 0u64, 0u64);
+        let mode = u64::from(libc::SECCOMP_MODE_FILTER);
+        libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const filter) == 0
+    };
+    if !is_set {
+        system::count("leaked_vsyscall");
+    }
+}
+
+/// The real processor time of this thread.
+pub(super) fn time() -> Duration {
+    let mut time = [0u64; 2];
+    // SAFETY: the kernel writes a `timespec`. libc's function would give the simulated time.
+    unsafe {
+        libc::syscall(libc::SYS_clock_gettime, libc::CLOCK_THREAD_CPUTIME_ID, time.as_mut_ptr())
+    };
+    Duration::new(time[0], time[1] as u32)
+}
+
+/// The ticks that last at least `time`.
+pub(super) fn ticks(time: Duration) -> u64 {
+    time.as_millis() as u64 / TICK.as_millis() as u64 + 2
 }
 
 /// The kernel's `sigaction`: handler, flags, restorer, mask.
@@ -244,7 +329,9 @@ impl Cpu {
         const HAS_FSGSBASE: u64 = 2;
         const SA_RESTORER: usize = 0x0400_0000;
         let _only = ONLY.lock().unwrap_or_else(PoisonError::into_inner);
-        if hardware_capabilities()[1] & HAS_FSGSBASE == 0 || !is_x86_feature_detected!("xsave") {
+        // SAFETY: it only reads a number.
+        let capabilities = unsafe { libc::getauxval(libc::AT_HWCAP2) };
+        if capabilities & HAS_FSGSBASE == 0 || !is_x86_feature_detected!("xsave") {
             return Err("guests need a processor and a kernel with FSGSBASE and XSAVE".to_owned());
         }
         // The handler copies a whole `xsave` area, which may reach beyond a smaller one.
@@ -282,28 +369,45 @@ impl Cpu {
                 "guests need Linux 5.11 or later, for syscall user dispatch: {error}"
             ));
         }
+        trap_vsyscalls();
+        if !identity::is_whole() || !set_traps(true) {
+            system::count("leaked_cpuid");
+        }
         Ok(cpu)
     }
 
-    /// Runs the thread until it stops, for `limit` of processor time at most.
-    pub(super) fn run(context: &mut Context, limit: Duration) -> Stop {
+    /// Runs the thread until it stops. Nothing in its registers tells at which pace it has run.
+    pub(super) fn run(context: &mut Context, pace: Pace) -> Stop {
         assert!(CURRENT.with(Result::is_ok), "the thread is set up");
+        if !TRAPS.load(Ordering::Relaxed) {
+            set_traps(true);
+        }
+        let (flag, ticks) = match pace {
+            Pace::Step => (TRAP_FLAG, u64::MAX),
+            Pace::Ticks(ticks) => (0, ticks),
+        };
+        context.set(libc::REG_EFL, context.get(libc::REG_EFL) | flag);
         // SAFETY: this thread holds the lock of `SHARED`. The assembly keeps all that the C calling
         // convention demands. Guest code is trusted to touch only its own memory.
         let (signal, code, address) = unsafe {
-            if !TRAPS_TSC.load(Ordering::Relaxed) {
-                TRAPS_TSC.store(true, Ordering::Relaxed);
-                libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV as u64);
-            }
-            SHARED.context = context;
-            SHARED.ticks_left = limit.as_millis() as u64 / TICK.as_millis() as u64 + 2;
+            (SHARED.context, SHARED.ticks_left) = (&raw mut *context, ticks);
             (starling_guest_enter(), SHARED.fault_code, SHARED.fault_address)
         };
-        match signal {
-            0 | libc::SIGSYS => Stop::Call(signal != 0),
-            libc::SIGVTALRM => Stop::Spin,
-            _ => Stop::Fault(Fault { signal, code, address }),
-        }
+        context.set(libc::REG_EFL, context.get(libc::REG_EFL) & (USER_FLAGS | ID_FLAG));
+        let has_trapped = match signal {
+            0 | libc::SIGSYS => signal != 0,
+            libc::SIGVTALRM => return Stop::Tick,
+            libc::SIGTRAP if code == libc::TRAP_TRACE => {
+                if context.get(REG_RIP) != starling_guest_fast as *const () as u64 {
+                    return Stop::Step;
+                }
+                context.set(REG_RIP, context.get(libc::REG_RCX));
+                false
+            }
+            _ => return Stop::Fault(Fault { signal, code, address }),
+        };
+        context.set(libc::REG_R11, 0);
+        Stop::Call(has_trapped)
     }
 }
 
@@ -312,13 +416,12 @@ impl Drop for Cpu {
         // SAFETY: these undo what `new` did, with the values from before.
         unsafe {
             libc::prctl(SET_SYSCALL_USER_DISPATCH, 0u64, 0u64, 0u64, 0u64);
-            libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_ENABLE as u64);
             if let Some(timer) = self.timer.take() {
                 libc::timer_delete(timer);
             }
             libc::sigaltstack(&raw const self.signal_stack.0, std::ptr::null_mut());
         }
-        TRAPS_TSC.store(false, Ordering::Relaxed);
+        set_traps(false);
         for (signal, action) in SIGNALS.into_iter().zip(&self.actions) {
             set_action(signal, action);
         }
@@ -340,12 +443,6 @@ fn vector_bits() -> u64 {
     static BITS: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
     // SAFETY: no guest runs on a processor without XSAVE.
     *BITS.get_or_init(|| unsafe { std::arch::x86_64::_xgetbv(0) } & u64::from(VECTOR_BITS))
-}
-
-/// `AT_HWCAP` and `AT_HWCAP2` of this machine.
-pub(super) fn hardware_capabilities() -> [u64; 2] {
-    // SAFETY: it only reads a number.
-    [libc::AT_HWCAP, libc::AT_HWCAP2].map(|kind| unsafe { libc::getauxval(kind) })
 }
 
 impl Context {
@@ -377,6 +474,11 @@ impl Context {
         self.set(REG_RAX, result);
     }
 
+    /// False after a call through the vsyscall page, which cannot be repeated.
+    pub(super) fn follows_call(&self, memory: &Memory) -> bool {
+        memory.read(self.get(REG_RIP).wrapping_sub(SYSCALL.len() as u64)) == Ok(SYSCALL)
+    }
+
     /// Makes the thread repeat the call `number`, at which it stopped.
     pub(super) fn repeat(&mut self, number: u64) {
         self.set(REG_RAX, number);
@@ -390,6 +492,26 @@ impl Context {
     /// The instruction pointer, the stack pointer and the frame pointer.
     pub(super) fn pointers(&self) -> [u64; 3] {
         [REG_RIP, REG_RSP, REG_RBP].map(|register| self.get(register))
+    }
+
+    /// A hash of the registers, without the flags, and of `more`.
+    pub(super) fn hash_with(&self, more: &impl Hash) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.registers[..libc::REG_EFL as usize], &self.plain_vectors()[..832], more)
+            .hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// If the thread has faulted on `cpuid`, it gets the answer of the model. True if so.
+    pub(super) fn emulate_identity(&mut self, memory: &Memory) -> bool {
+        if memory.read(self.get(REG_RIP)) != Ok(CPUID) {
+            return false;
+        }
+        let answer = identity::answer(self.get(REG_RAX) as u32, self.get(libc::REG_RCX) as u32);
+        let registers = [REG_RAX, libc::REG_RBX, libc::REG_RCX, REG_RDX];
+        registers.into_iter().zip(answer).for_each(|(to, value)| self.set(to, value.into()));
+        self.set(REG_RIP, self.get(REG_RIP) + CPUID.len() as u64);
+        true
     }
 
     /// If the thread has faulted on reading the time stamp counter, it reads `now` instead.

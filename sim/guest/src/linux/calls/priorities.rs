@@ -1,0 +1,67 @@
+//! Policies, priorities and capabilities, as a user without privileges has them. They are kept, and
+//! change nothing: the seed decides which thread runs.
+
+use std::cell::Cell;
+
+use libc::{EINVAL, EPERM, SCHED_BATCH, SCHED_FIFO, SCHED_IDLE, SCHED_OTHER, SCHED_RR};
+
+use super::super::thread::Thread;
+use super::super::{Result, errno, require};
+
+#[derive(Default)]
+pub(super) struct State {
+    nice: Cell<i32>,
+    policy: Cell<i32>,
+}
+
+/// `getpriority`.
+pub(super) fn nice(t: &Thread) -> Result {
+    Ok((20 - t.process.calls.priorities.nice.get()) as u64)
+}
+
+/// `setpriority`.
+pub(super) fn set_nice(t: &Thread, nice: i32) -> Result {
+    t.process.calls.priorities.nice.set(nice.clamp(-20, 19));
+    Ok(0)
+}
+
+/// `sched_getscheduler`.
+pub(super) fn policy(t: &Thread, id: i32) -> Result {
+    require(id >= 0, EINVAL).map(|()| t.process.calls.priorities.policy.get() as u64)
+}
+
+/// `sched_setscheduler`, and `sched_setparam` if there is no `policy`.
+pub(super) fn set_policy(t: &Thread, policy: Option<i32>, parameter: u64) -> Result {
+    let own = &t.process.calls.priorities.policy;
+    let policy = policy.map_or(own.get(), |policy| policy & !libc::SCHED_RESET_ON_FORK);
+    let (least, most) = (limit(policy, 1)? as i32, limit(policy, 99)? as i32);
+    require(parameter != 0, EINVAL)?;
+    require((least..=most).contains(&t.process.memory.read(parameter)?), EINVAL)?;
+    require(most == 0, EPERM)?;
+    own.set(policy);
+    Ok(0)
+}
+
+/// `sched_get_priority_min` and `_max`, which is `of_real_time` for those policies.
+pub(super) const fn limit(policy: i32, of_real_time: u64) -> Result {
+    match policy {
+        SCHED_OTHER | SCHED_BATCH | SCHED_IDLE => Ok(0),
+        SCHED_FIFO | SCHED_RR => Ok(of_real_time),
+        _ => errno(EINVAL),
+    }
+}
+
+/// `capget`. All sets are empty.
+pub(super) fn capabilities(t: &Thread, header: u64, to: u64) -> Result {
+    const VERSIONS: [u32; 3] = [0x1998_0330, 0x2007_1026, 0x2008_0522];
+    let version: u32 = t.process.memory.read(header)?;
+    if !VERSIONS.contains(&version) {
+        t.process.memory.write(header, &VERSIONS[2])?;
+        require(to == 0, EINVAL)?;
+    } else if to != 0 {
+        t.process
+            .memory
+            .write_bytes(to, &[0; 24][..if version == VERSIONS[0] { 12 } else { 24 }])?;
+    }
+    Ok(0)
+}

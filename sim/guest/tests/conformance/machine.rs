@@ -1,0 +1,69 @@
+//! Priorities, capabilities, the processor, and the calls that programs only probe.
+
+use std::arch::x86_64::__cpuid_count;
+use std::time::SystemTime;
+
+use libc::*;
+
+use crate::{Row, error};
+
+fn is_guest() -> bool {
+    std::env::var("HOSTNAME").is_ok_and(|name| name == "rows-1")
+}
+
+pub(crate) const ROWS: &[Row] = &[
+    ("a thread has the usual policy, and may lower its priority", || {
+        let (mut priority, mut times) = (9, [0u64; 4]);
+        assert_eq!((call!(SYS_sched_getparam, 0, &raw mut priority), priority), (0, 0));
+        assert_eq!(call!(SYS_sched_setparam, 0, [5].as_ptr()), error(EINVAL));
+        assert_eq!(call!(SYS_sched_setscheduler, 0, SCHED_BATCH, [0].as_ptr()), 0);
+        assert_eq!(call!(SYS_sched_getscheduler, 0), i64::from(SCHED_BATCH));
+        assert_eq!(call!(SYS_sched_get_priority_min, SCHED_FIFO), 1);
+        assert_eq!(call!(SYS_sched_get_priority_max, SCHED_FIFO), 99);
+        assert_eq!(call!(SYS_sched_get_priority_max, 77), error(EINVAL));
+        assert_eq!(call!(SYS_sched_rr_get_interval, 0, times.as_mut_ptr()), 0);
+        assert_eq!(call!(SYS_setpriority, PRIO_PROCESS, 0, 19), 0);
+        assert_eq!(call!(SYS_getpriority, PRIO_PROCESS, 0), 1);
+        assert_eq!(call!(SYS_ioprio_set, 1, 0, 2 << 13 | 7), 0);
+        assert!(call!(SYS_ioprio_get, 1, 0) >= 0 && call!(SYS_times, times.as_mut_ptr()) > 0);
+        assert!(call!(SYS_personality, u32::MAX) >= 0);
+        assert_eq!([call!(SYS_munlockall), call!(SYS_mlockall, 0)], [0, error(EINVAL)]);
+    }),
+    ("capget names its version", || {
+        let (mut header, mut sets) = ([0u32; 2], [7u32; 6]);
+        assert_eq!((call!(SYS_capget, header.as_mut_ptr(), 0), header[0]), (0, 0x2008_0522));
+        assert_eq!(call!(SYS_capget, header.as_mut_ptr(), sets.as_mut_ptr()), 0);
+        assert!(!is_guest() || sets == [0; 6]);
+    }),
+    ("a guest learns nothing of the host's processor or clock", || {
+        if !is_guest() {
+            return;
+        }
+        assert_eq!(call!(SYS_get_mempolicy, 0, 0, 0, 0, 0), error(ENOSYS));
+        assert_eq!(call!(SYS_chroot, 0), error(EPERM));
+        // SAFETY: it only reads numbers.
+        assert_eq!(unsafe { getauxval(AT_HWCAP2) }, 0);
+        // On a host that cannot trap `cpuid`, the summary names the leak.
+        if __cpuid_count(0x8000_0002, 0).eax == u32::from_le_bytes(*b"Star") {
+            assert!(!is_x86_feature_detected!("rdrand") && !is_x86_feature_detected!("rdseed"));
+        }
+        if std::env::var("HAS_VSYSCALL").unwrap() == "true" {
+            // SAFETY: the kernel has `time` at this address.
+            let time: extern "C" fn(usize) -> u64 =
+                unsafe { std::mem::transmute(0xffff_ffff_ff60_0400usize) };
+            assert!(time(0).abs_diff(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()) < 5);
+        }
+    }),
+];
+
+/// For the simulator: true if the kernel has the vsyscall page.
+pub(crate) fn has_vsyscall() -> bool {
+    std::fs::read_to_string("/proc/self/maps").unwrap().contains("[vsyscall]")
+}
+
+#[test]
+fn the_summary_lists_the_probed_calls() {
+    let (text, _) = crate::common::command("rows_pass_in_the_world", "sweep --seeds 1..2");
+    let list = text.split_once("\nprobed ").expect(&text).1;
+    assert!(list.contains("chroot") && list.contains("get_mempolicy"), "{text}");
+}
