@@ -25,6 +25,8 @@ pub struct Program {
     pub(crate) is_preempted: bool,
     pub(crate) tcp_timeout: Option<Duration>,
     pub(crate) spin_limit: Duration,
+    pub(crate) open_files_limit: u32,
+    pub(crate) memory_limit: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -62,6 +64,8 @@ impl Program {
             is_preempted: true,
             tcp_timeout: None,
             spin_limit: Duration::from_secs(10),
+            open_files_limit: 65_536,
+            memory_limit: 4 << 30,
         }
     }
 
@@ -122,6 +126,20 @@ impl Program {
     /// Adds each system call and its result to the guest's output, as `strace` does.
     pub const fn print_calls(mut self) -> Self {
         self.prints_calls = true;
+        self
+    }
+
+    /// Sets the number of descriptors that each process can have, as `ulimit -n` does. The default
+    /// is 65,536, which is also the most.
+    pub const fn open_files_limit(mut self, limit: u32) -> Self {
+        self.open_files_limit = limit;
+        self
+    }
+
+    /// Sets the bytes of memory that all processes of the machine may touch. More fails the run.
+    /// The default is 4 GiB.
+    pub const fn memory_limit(mut self, bytes: u64) -> Self {
+        self.memory_limit = bytes;
         self
     }
 

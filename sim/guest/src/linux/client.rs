@@ -15,6 +15,7 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::calls::channel::Channel;
 use super::function::{self, Function};
+use super::machine::Machine;
 use super::process::Process;
 use crate::program::Code;
 use crate::{Data, Program};
@@ -80,10 +81,11 @@ impl Drop for Running<'_> {
 fn start(function: Function) -> Arc<Client> {
     let ((requests, incoming), (outgoing, replies)) =
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-    Process::start(
+    let (program, channel) = (
         Program::of(Code::Function(function)).without_preemption(),
-        Some(Channel::new(incoming, outgoing)),
+        Channel::new(incoming, outgoing),
     );
+    Process::start(&Machine::new(false), program, Some(channel));
     Arc::new(Client { requests, replies: Mutex::new((replies, 0)) })
 }
 

@@ -12,6 +12,7 @@ use libc::{EBADF, EINVAL, O_ACCMODE, O_CLOEXEC, O_RDONLY, O_RDWR, O_WRONLY};
 use super::calls::address::Address;
 use super::calls::channel::Channel;
 use super::calls::host::Special;
+use super::calls::locks;
 use super::calls::output::Output;
 use super::{Error, Result, errno, require};
 
@@ -98,15 +99,58 @@ impl Open {
 type Entry = (Rc<Open>, bool);
 
 /// The descriptors of a process.
-pub(super) struct Table(RefCell<Vec<Option<Entry>>>);
+pub(super) struct Table {
+    entries: RefCell<Vec<Option<Entry>>>,
+    /// The id of the process. Its locks on a file end when it closes any descriptor of the file.
+    owner: i32,
+    /// `RLIMIT_NOFILE`, soft and hard.
+    pub(super) limit: Cell<[u64; 2]>,
+}
 
 impl Table {
     /// An empty stdin, stdout and stderr, then `channel`.
-    pub(super) fn standard(channel: Option<Channel>) -> Self {
+    pub(super) fn standard(owner: i32, limit: u32, channel: Option<Channel>) -> Self {
         let output = |kind| Open::new(Output::new(kind), O_WRONLY);
         let all = [Open::new(Special::Null, O_RDONLY), output("stdout"), output("stderr")];
         let channel = channel.map(|channel| Open::new(channel, O_RDWR | libc::O_NONBLOCK));
-        Self(RefCell::new(all.into_iter().chain(channel).map(|open| Some((open, false))).collect()))
+        let entries = all.into_iter().chain(channel).map(|open| Some((open, false))).collect();
+        let limit = Cell::new([u64::from(limit).min(DESCRIPTORS_MAX as u64); 2]);
+        Self { entries: RefCell::new(entries), owner, limit }
+    }
+
+    /// A table with the same limit and no descriptors.
+    pub(super) fn empty(&self, owner: i32) -> Self {
+        Self { entries: RefCell::default(), owner, limit: self.limit.clone() }
+    }
+
+    /// For `fork`: gets duplicates of all descriptors of `parent`.
+    pub(super) fn copy_from(&self, parent: &Self) {
+        self.entries.replace(parent.entries.borrow().clone());
+    }
+
+    /// For `execve`: takes the descriptors of `old`, and closes those with `FD_CLOEXEC`.
+    pub(super) fn take_over(&self, old: &Self) {
+        self.entries.swap(&old.entries);
+        for number in self.numbers() {
+            if self.entry(number).is_ok_and(|(_, closes_on_exec)| closes_on_exec) {
+                self.replace(number as usize, None);
+            }
+        }
+    }
+
+    /// The descriptors that are open.
+    pub(super) fn numbers(&self) -> Vec<u64> {
+        let entries = self.entries.borrow();
+        (0..)
+            .zip(&*entries)
+            .filter(|(_, entry)| entry.is_some())
+            .map(|(number, _)| number)
+            .collect()
+    }
+
+    /// The lowest number that a new descriptor cannot have.
+    pub(super) fn end(&self) -> usize {
+        self.limit.get()[0] as usize
     }
 
     /// Opens `device` under the lowest free number.
@@ -116,36 +160,56 @@ impl Table {
 
     /// Gives `open` the lowest free number from `least` on.
     pub(super) fn add(&self, open: Rc<Open>, least: usize, closes_on_exec: bool) -> Result {
-        let is_free = |number: &usize| self.0.borrow().get(*number).is_none_or(Option::is_none);
-        let number = (least..DESCRIPTORS_MAX).find(is_free).ok_or(Error::Errno(libc::EMFILE))?;
+        let is_free = |at: &usize| self.entries.borrow().get(*at).is_none_or(Option::is_none);
+        let number = (least..self.end()).find(is_free).ok_or(Error::Errno(libc::EMFILE))?;
         self.put(number as u64, open, closes_on_exec)
     }
 
     /// Gives `open` this number, and closes what had it.
     pub(super) fn put(&self, number: u64, open: Rc<Open>, closes_on_exec: bool) -> Result {
-        let (table, index) = (&mut *self.0.borrow_mut(), number as u32 as usize);
-        require(index < DESCRIPTORS_MAX, EBADF)?;
-        table.resize(table.len().max(index + 1), None);
-        table[index] = Some((open, closes_on_exec));
+        let index = number as u32 as usize;
+        require(index < self.end(), EBADF)?;
+        let len = self.entries.borrow().len().max(index + 1);
+        self.entries.borrow_mut().resize(len, None);
+        self.replace(index, Some((open, closes_on_exec)));
         Ok(index as u64)
     }
 
+    pub(super) fn set_closes_on_exec(&self, number: u64, closes_on_exec: bool) -> Result {
+        let mut entries = self.entries.borrow_mut();
+        let entry = entries.get_mut(number as u32 as usize).and_then(Option::as_mut);
+        entry.ok_or(Error::Errno(EBADF))?.1 = closes_on_exec;
+        Ok(0)
+    }
+
     pub(super) fn entry(&self, number: u64) -> Result<Entry> {
-        self.0.borrow().get(number as u32 as usize).cloned().flatten().ok_or(Error::Errno(EBADF))
+        let entry = self.entries.borrow().get(number as u32 as usize).cloned();
+        entry.flatten().ok_or(Error::Errno(EBADF))
     }
 
     pub(super) fn get(&self, number: u64) -> Result<Rc<Open>> {
         Ok(self.entry(number)?.0)
     }
 
-    /// The numbers that are open.
-    pub(super) fn numbers(&self) -> Vec<usize> {
-        self.0.borrow().iter().enumerate().filter(|own| own.1.is_some()).map(|own| own.0).collect()
+    pub(super) fn close(&self, number: u64) -> Result {
+        self.entry(number)?;
+        self.replace(number as u32 as usize, None);
+        Ok(0)
     }
 
-    pub(super) fn close(&self, number: u64) -> Result {
-        let closed = self.0.borrow_mut().get_mut(number as u32 as usize).and_then(Option::take);
-        closed.map_or(errno(EBADF), |_| Ok(0))
+    pub(super) fn close_all(&self) {
+        self.numbers().into_iter().for_each(|number| self.replace(number as usize, None));
+    }
+
+    fn replace(&self, index: usize, new: Option<Entry>) {
+        let old = std::mem::replace(&mut self.entries.borrow_mut()[index], new);
+        old.inspect(|(open, _)| locks::release_for_process(open, self.owner));
+    }
+}
+
+impl Drop for Table {
+    fn drop(&mut self) {
+        self.close_all();
     }
 }
 

@@ -12,6 +12,7 @@ mod mapping;
 mod view;
 
 use std::cell::{Cell, OnceCell, Ref};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -70,12 +71,19 @@ pub(super) struct Region {
     pub(super) is_shared: bool,
 }
 
+/// The bytes of real memory that these processes have together, without those of real files.
+pub(super) fn used_bytes<'a>(all: impl Iterator<Item = &'a Memory>) -> u64 {
+    let views = all.flat_map(|memory| memory.low.get().into_iter().chain([&memory.own]));
+    let mappings: BTreeMap<_, _> =
+        views.flat_map(View::mappings).map(|one| (Rc::as_ptr(&one), one)).collect();
+    mappings.values().map(|one| one.used_bytes()).sum()
+}
+
 /// Rounds up to whole pages.
 pub(super) const fn pages(bytes: u64) -> u64 {
     bytes.saturating_add(PAGE - 1) & !(PAGE - 1)
 }
 
-#[allow(dead_code, reason = "mapped files and child processes will use it")]
 impl Memory {
     /// Takes the first free range.
     pub(super) fn new() -> io::Result<Self> {

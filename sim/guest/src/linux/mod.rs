@@ -9,15 +9,18 @@
 //! |---|---|
 //! | `cpu` | running guest code; all that depends on the processor. Unsafe |
 //! | `memory` | the range of one process, and checked access to it. Unsafe |
+//! | `budget` | the limit on the memory of a machine |
 //! | `pages` | memory that mappings share. Unsafe |
 //! | `function` | calls from one copy of the executable into another. Unsafe |
 //! | `executable`, `loader`, `backtrace` | the start of a program; where a thread is |
+//! | `supervisor` | the start and the stop of a machine's program |
 //! | `machine`, `process`, `thread` | their state, their loops, and how they end |
 //! | `schedule`, `spin` | where a thread is preempted, and when it spins |
 //! | `descriptor`, `calls` | open files; one module for each family of system calls |
 //! | `client` | the guest that performs a client's operations |
 
 mod backtrace;
+mod budget;
 mod calls;
 mod client;
 #[expect(unsafe_code, reason = "it switches between the simulator and guest code")]
@@ -36,6 +39,7 @@ mod pages;
 mod process;
 mod schedule;
 mod spin;
+mod supervisor;
 mod thread;
 
 use std::io;
@@ -43,8 +47,8 @@ use std::io;
 pub use calls::CALLS;
 pub(crate) use client::perform;
 pub(crate) use function::{Function, observe};
-pub(crate) use process::serve;
 pub(crate) use starling_world::mutant::mutant;
+pub(crate) use supervisor::serve;
 
 /// Why a system call has no result.
 #[derive(Debug, PartialEq, Eq)]

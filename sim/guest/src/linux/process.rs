@@ -1,4 +1,6 @@
 //! A guest process: what its threads share, and how it ends.
+//!
+//! A [`Process`] runs one program. `execve` puts a new one in its place, with the same [`Entry`].
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,46 +10,57 @@ use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
-use std::time::Duration;
 
-use starling_world::{machine, rng, signal, system, time};
-use tokio::sync::{Notify, oneshot};
+use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
+use starling_world::{machine, rng, system};
 
 use super::calls::channel::Channel;
 use super::calls::{self, output, signals};
 use super::cpu::{Context, Cpu};
 use super::descriptor::Table;
 use super::executable::{self, Command};
-use super::machine::Machine;
+use super::machine::{Entry, Machine};
 use super::memory::Memory;
 use super::thread::Thread;
 use super::{Error, Result, function, loader};
 use crate::program::Program;
 
-/// The time from SIGTERM until the process is killed.
-const STOP_WITHIN: Duration = Duration::from_secs(10);
+/// The signals by which a program ends because of its own mistake.
+const CRASHES: [i32; 7] = [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP];
 
 pub(super) struct Process {
     pub(super) id: i32,
+    pub(super) entry: Rc<Entry>,
     pub(super) machine: Rc<Machine>,
+    /// What the machine has started. This process may be a descendant of it.
     pub(super) program: Rc<Program>,
     /// The name of its machine.
     pub(super) name: String,
     pub(super) executable: PathBuf,
+    /// It runs a function of the simulator's executable.
+    pub(super) is_function: bool,
     pub(super) memory: Rc<Memory>,
     pub(super) images: RefCell<Vec<Image>>,
     pub(super) threads: RefCell<BTreeMap<i32, Weak<Thread>>>,
     pub(super) rng: RefCell<rng::Rng>,
     pub(super) descriptors: Table,
     pub(super) calls: calls::State,
-    /// The room that is left for stubs.
+    /// The room that is left for stubs. Forks have it in common.
     pub(super) stubs: Rc<RefCell<Vec<Range<u64>>>>,
-    is_stopping: Cell<bool>,
-    end: Cell<Option<End>>,
-    ended: Notify,
+    stage: Cell<Stage>,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    Running,
+    /// Its threads have yet to leave their calls.
+    Ending(End),
+    /// It has ended, or another program has its place.
+    Gone,
 }
 
 /// A real file that is mapped from its first byte.
+#[derive(Clone)]
 pub(super) struct Image {
     pub(super) addresses: Range<u64>,
     pub(super) path: PathBuf,
@@ -79,32 +92,9 @@ impl fmt::Debug for End {
     }
 }
 
-/// Runs `program` as the process of the current machine.
-pub(crate) async fn serve(program: Program) -> End {
-    system::sync_new_paths(!program.has_strict_sync);
-    let (send, ended) = oneshot::channel();
-    system::spawn_local(async move {
-        let process = Process::start(program, None);
-        let stop = async {
-            signal::shutdown().await.ok();
-            process.is_stopping.set(true);
-            signals::send(&process, libc::SIGTERM);
-            time::sleep(STOP_WITHIN).await;
-            process.set_end(End::Signal(libc::SIGKILL));
-        };
-        tokio::select! {
-            biased;
-            () = process.ended.notified() => {}
-            () = stop => {}
-        }
-        send.send(process.end.get()).ok();
-    });
-    ended.await.ok().flatten().expect("the task ends with the process")
-}
-
 impl Process {
-    /// Loads `program` and starts its first thread. A client gets `channel` as descriptor 3.
-    pub(super) fn start(mut program: Program, channel: Option<Channel>) -> Rc<Self> {
+    /// Starts `program` as the first process of `machine`. A client gets `channel` as descriptor 3.
+    pub(super) fn start(machine: &Rc<Machine>, mut program: Program, channel: Option<Channel>) {
         let name = machine::name(starling_world::process::current().machine);
         let refuse = |why: String| -> ! { system::fail(format!("{name} cannot start: {why}.")) };
         Cpu::prepare().unwrap_or_else(|why| refuse(why));
@@ -112,40 +102,92 @@ impl Process {
         calls::names::prepare(&program).unwrap_or_else(|why| refuse(why));
         let command = Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
         let memory = Memory::new().unwrap_or_else(|error| refuse(format!("no addresses: {error}")));
-        let (machine, path) = (Machine::new(), String::from_utf8_lossy(&command.path).into_owned());
+        let path = String::from_utf8_lossy(&command.path).into_owned();
+        let entry = machine.add(None, libc::SIGCHLD);
         let empty = Self {
-            id: machine.next_id(),
-            machine,
+            id: entry.id,
+            descriptors: Table::standard(entry.id, program.open_files_limit, channel),
+            entry,
+            machine: Rc::clone(machine),
             program: Rc::new(program),
             name: name.clone(),
             executable: PathBuf::new(),
+            is_function: false,
             memory: Rc::new(memory),
             images: RefCell::default(),
             threads: RefCell::default(),
             rng: RefCell::new(rng::fork("guest")),
-            descriptors: Table::standard(channel),
             calls: calls::State::default(),
             stubs: Rc::default(),
-            is_stopping: Cell::new(false),
-            end: Cell::new(None),
-            ended: Notify::new(),
+            stage: Cell::new(Stage::Running),
         };
-        empty.load(command).unwrap_or_else(|error| match error {
-            Error::Errno(number) => {
+        match empty.load(command, |_| {}) {
+            Ok(_first) => {}
+            Err(Error::Errno(number)) => {
                 refuse(format!("{path}: {}", std::io::Error::from_raw_os_error(number)))
             }
-            Error::Unsupported(why) => refuse(format!("{path}: {why}")),
+            Err(Error::Unsupported(why)) => refuse(format!("{path}: {why}")),
+        }
+    }
+
+    /// A process like this one, without threads and without descriptors.
+    fn copy(&self, entry: Rc<Entry>, memory: Rc<Memory>, calls: calls::State) -> Self {
+        Self {
+            id: entry.id,
+            descriptors: self.descriptors.empty(entry.id),
+            entry,
+            machine: Rc::clone(&self.machine),
+            program: Rc::clone(&self.program),
+            name: self.name.clone(),
+            executable: self.executable.clone(),
+            is_function: self.is_function,
+            memory,
+            images: self.images.clone(),
+            threads: RefCell::default(),
+            rng: RefCell::new(rng::fork("guest")),
+            calls,
+            stubs: Rc::clone(&self.stubs),
+            stage: Cell::new(Stage::Running),
+        }
+    }
+
+    /// Makes a child, which still needs its thread.
+    pub(super) fn fork(&self, shares_memory: bool, exit_signal: i32) -> Rc<Self> {
+        let memory =
+            if shares_memory { Rc::clone(&self.memory) } else { self.memory.fork().into() };
+        let entry = self.machine.add(Some(&self.entry), exit_signal);
+        let child = Rc::new(self.copy(entry, memory, self.calls.inherited()));
+        child.descriptors.copy_from(&self.descriptors);
+        child.entry.process.replace(Rc::downgrade(&child));
+        child
+    }
+
+    /// Puts another program in the place of this one, and returns its thread. After an error
+    /// nothing has changed.
+    pub(super) fn execute(&self, command: Command) -> Result<Rc<Thread>> {
+        let memory = Rc::new(Memory::new().map_err(|_| Error::Errno(libc::ENOMEM))?);
+        let copy = self.copy(Rc::clone(&self.entry), memory, self.calls.inherited());
+        let empty = Self { images: RefCell::default(), stubs: Rc::default(), ..copy };
+        empty.load(command, |new| {
+            output::flush(self);
+            new.descriptors.take_over(&self.descriptors);
+            self.stage.set(Stage::Gone);
+            self.threads().iter().for_each(|thread| thread.wake());
+            self.entry.has_executed.set(true);
+            self.machine.changed.ring();
         })
     }
 
-    fn load(mut self, mut command: Command) -> Result<Rc<Self>> {
+    /// Loads a program into this empty process, and starts it after `prepare`.
+    fn load(mut self, mut command: Command, prepare: impl FnOnce(&Self)) -> Result<Rc<Thread>> {
         let file;
         (file, self.executable) = command.open(&self)?;
+        self.is_function = command.function.is_some();
         let context = loader::load(&self, &file, &command)?;
+        prepare(&self);
         let process = Rc::new(self);
-        process.machine.add(&process);
-        Thread::spawn(&process, process.id, context);
-        Ok(process)
+        process.entry.process.replace(Rc::downgrade(&process));
+        Ok(Thread::spawn(&process, process.id, context))
     }
 
     /// The threads, in the order of their ids.
@@ -154,30 +196,79 @@ impl Process {
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.end.get().is_some()
+        !matches!(self.stage.get(), Stage::Running)
+    }
+
+    pub(super) fn is_main(&self) -> bool {
+        self.id == self.machine.main_id()
     }
 
     /// Ends the process. That fails the run, unless it may end now. `place` says where it was.
     pub(super) fn end(&self, end: End, place: impl FnOnce() -> String) {
         output::flush(self);
-        let is_asked = self.is_stopping.get() && !matches!(end, End::Signal(libc::SIGABRT));
-        if !is_asked && !self.program.may_exit {
+        let machine = &self.machine;
+        let is_crash = matches!(end, End::Signal(signal) if CRASHES.contains(&signal));
+        let is_expected = !self.is_main()
+            || machine.is_stopping.get()
+            || starling_world::now() < machine.may_end_until_ns.get()
+            || machine.heir(end).is_some();
+        if machine.is_set_up && self.is_main() {
+            if end != End::Exit(0) {
+                self.fail(&format!("cannot be set up: the command ends with {end:?}."), &place());
+            }
+        } else if (is_crash || !is_expected) && !self.program.may_exit {
             let advice = "If it may end by itself, say so with `Program::may_exit`.";
             self.fail(&format!("ends with {end:?}. {advice}"), &place());
         }
         self.set_end(end);
     }
 
-    pub(super) fn set_end(&self, end: End) {
-        self.end.set(self.end.get().or(Some(end)));
-        self.ended.notify_one();
+    /// True for a child whose crash is its parent's business.
+    pub(super) fn may_crash(&self) -> bool {
+        self.program.may_exit && !self.is_main()
     }
 
-    /// Ends the run. `what` goes on after the name of the machine.
+    /// Ends the process, whether it may or not.
+    pub(super) fn set_end(&self, end: End) {
+        if !self.has_ended() {
+            self.stage.set(Stage::Ending(end));
+            self.threads().iter().for_each(|thread| thread.wake());
+            if self.is_main() {
+                self.machine.main_ends(end);
+            }
+        }
+    }
+
+    /// Notes that the task of a thread is over. After the last one, the process lets go of all
+    /// that it has, and only then its parent can see that it has ended.
+    pub(super) fn forget_thread(&self, id: i32) {
+        self.threads.borrow_mut().remove(&id);
+        calls::robust::release(self, id);
+        if let Stage::Ending(end) = self.stage.get()
+            && self.threads.borrow().is_empty()
+        {
+            self.stage.set(Stage::Gone);
+            output::flush(self);
+            self.descriptors.close_all();
+            calls::release(self);
+            self.machine.bury(&self.entry, end);
+        }
+    }
+
+    /// Its machine, or for a child its id, its executable and its machine.
+    pub(super) fn title(&self) -> String {
+        if self.is_main() {
+            return self.name.clone();
+        }
+        let file = self.executable.file_name().unwrap_or_default().to_string_lossy();
+        format!("process {} ({}) of {}", self.id, file.escape_debug(), self.name)
+    }
+
+    /// Ends the run. `what` goes on after the title.
     pub(super) fn fail(&self, what: &str, place: &str) -> ! {
         output::flush(self);
         let paragraphs =
-            [format!("{} {what}", self.name), output::last_lines(self), place.to_owned()];
+            [format!("{} {what}", self.title()), output::last_lines(self), place.to_owned()];
         let paragraphs: Vec<String> =
             paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
         system::fail(paragraphs.join("\n\n"))

@@ -5,7 +5,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
-use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::task::{self, Poll, Waker};
 use std::time::Duration;
@@ -65,14 +64,19 @@ impl Thread {
         process.threads.borrow_mut().insert(thread.id, Rc::downgrade(&thread));
         let own = Rc::clone(&thread);
         system::spawn_local(async move {
-            let mut running = pin!(own.run());
+            let mut running = Box::pin(own.run());
             poll_fn(|cx| {
+                if own.process.has_ended() {
+                    return Poll::Ready(());
+                }
                 CURRENT.set(Rc::downgrade(&own));
                 own.calls.set(0);
                 own.waker.borrow_mut().clone_from(cx.waker());
                 running.as_mut().poll(cx)
             })
             .await;
+            drop(running);
+            own.process.forget_thread(own.id);
         });
         thread
     }
@@ -129,6 +133,7 @@ impl Thread {
             self.process.patch(&self.context.borrow());
         }
         output::end_panic(self, number);
+        super::budget::check(self, number);
         // malloc may hold a spin lock while it maps memory.
         let limit = CALLS_BEFORE_PAUSE * if calls::maps_memory(number) { 256 } else { 1 };
         if self.calls.get() > limit {

@@ -11,6 +11,7 @@ macro_rules! call {
     };
 }
 
+mod children;
 #[path = "../common/mod.rs"]
 mod common;
 mod contents;
@@ -47,6 +48,7 @@ fn rows() {
     let all = [
         process::ROWS,
         machine::ROWS,
+        children::ROWS,
         signals::ROWS,
         readiness::ROWS,
         sockets::ROWS,
@@ -95,7 +97,6 @@ fn rows_pass_in_the_world(sim: &mut Sim) {
 fn rows_reach_every_call() {
     let (text, passed) = common::command("rows_pass_in_the_world", "sweep --seeds 1..2 -v");
     let is_missing = |name: &&&str| !text.contains(&format!(" call_{name} "));
-    // The rows of the world's process do not end it. `verdicts.rs` has that call.
     let missing: Vec<_> = starling_guest::CALLS.iter().filter(is_missing).collect();
-    assert!(passed && missing == [&"exit_group"], "{missing:?}\n{text}");
+    assert!(passed && missing.is_empty(), "{missing:?}\n{text}");
 }

@@ -4,17 +4,35 @@ use libc::{F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_SETFD, F_SETFL, O_APPEN
 use libc::{F_GETLK, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETLK, F_SETLKW};
 
 use super::super::thread::Thread;
-use super::super::{Result, errno, unsupported};
+use super::super::{Result, errno, require, unsupported};
 use super::{locks, pipes};
 
 pub(super) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: bool) -> Result {
     let table = &t.process.descriptors;
-    table.add(table.get(number)?, least as u32 as usize, closes_on_exec)
+    let (open, least) = (table.get(number)?, least as u32 as usize);
+    require(least == 0 || least < table.end(), libc::EINVAL)?;
+    table.add(open, least, closes_on_exec)
 }
 
-pub(super) fn replace(t: &Thread, number: u64, target: u64, closes_on_exec: bool) -> Result {
+/// `dup3`, or without `flags` `dup2`.
+pub(super) fn replace(t: &Thread, number: u64, target: u64, flags: Option<i32>) -> Result {
+    let (table, is_same) = (&t.process.descriptors, number as u32 == target as u32);
+    require(flags.is_none_or(|flags| !is_same && flags & !libc::O_CLOEXEC == 0), libc::EINVAL)?;
+    let open = table.get(number)?;
+    if is_same { Ok(u64::from(target as u32)) } else { table.put(target, open, flags > Some(0)) }
+}
+
+pub(super) fn close_range(t: &Thread, first: u32, last: u32, flags: u32) -> Result {
     let table = &t.process.descriptors;
-    table.put(target, table.get(number)?, closes_on_exec)
+    let known = libc::CLOSE_RANGE_CLOEXEC | libc::CLOSE_RANGE_UNSHARE;
+    require(first <= last && flags & !known == 0, libc::EINVAL)?;
+    for number in table.numbers().into_iter().filter(|at| (first..=last).contains(&(*at as u32))) {
+        match flags & libc::CLOSE_RANGE_CLOEXEC {
+            0 => table.close(number)?,
+            _ => table.set_closes_on_exec(number, true)?,
+        };
+    }
+    Ok(0)
 }
 
 pub(super) async fn control(t: &Thread, number: u64, command: i32, argument: u64) -> Result {
@@ -22,7 +40,7 @@ pub(super) async fn control(t: &Thread, number: u64, command: i32, argument: u64
     match command {
         F_DUPFD | F_DUPFD_CLOEXEC => duplicate(t, number, argument, command == F_DUPFD_CLOEXEC),
         F_GETFD => Ok(closes_on_exec.into()),
-        F_SETFD => t.process.descriptors.put(number, open, argument & 1 != 0).map(|_| 0),
+        F_SETFD => t.process.descriptors.set_closes_on_exec(number, argument & 1 != 0),
         F_GETFL => Ok(open.flags.get() as u64),
         F_SETFL => {
             let changeable = O_APPEND | O_NONBLOCK | libc::O_DIRECT;
@@ -46,7 +64,9 @@ pub(super) fn device_control(t: &Thread, number: u64, request: u32, argument: u6
             open.flags.set(open.flags.get() & !O_NONBLOCK | flag);
         }
         libc::FIONREAD => t.process.memory.write(argument, &(open.device.unread() as i32))?,
-        libc::FIOCLEX => drop(t.process.descriptors.put(number, open, true)?),
+        request @ (libc::FIOCLEX | libc::FIONCLEX) => {
+            t.process.descriptors.set_closes_on_exec(number, request == libc::FIOCLEX)?;
+        }
         _ => return errno(libc::ENOTTY),
     }
     Ok(0)

@@ -1,9 +1,13 @@
 //! Futexes, and the deadlock in which all threads wait on them.
 
 use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
 
 use libc::{FUTEX_WAIT, FUTEX_WAIT_BITSET, FUTEX_WAKE, FUTEX_WAKE_BITSET};
 
+use super::super::memory::Memory;
+use super::super::pages::HostFile;
 use super::super::process::Process;
 use super::super::thread::Thread;
 use super::super::{Result, errno, require, unsupported};
@@ -21,17 +25,42 @@ pub(super) struct State {
 /// What a thread waits on.
 #[derive(Clone, Copy)]
 pub(in super::super) struct Wait {
-    address: u64,
+    key: Key,
     bits: u32,
     /// The lowest is woken first.
     ticket: u64,
     has_limit: bool,
 }
 
+/// Which word a futex is. Only the same key wakes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Key {
+    /// An address in the memory of a process.
+    Private(*const Memory, u64),
+    /// An offset in shared memory.
+    Shared(*const HostFile, u64),
+}
+
+impl Key {
+    fn of(process: &Process, address: u64, is_private: bool) -> Self {
+        let find = || process.memory.regions(address..address.saturating_add(1)).pop();
+        match (!is_private)
+            .then(find)
+            .flatten()
+            .filter(|found| found.is_shared)
+            .and_then(|found| found.pages)
+        {
+            Some((pages, offset)) => Self::Shared(Arc::as_ptr(&pages.host), offset),
+            None => Self::Private(Rc::as_ptr(&process.memory), address),
+        }
+    }
+}
+
 pub(super) async fn futex(
     t: &Thread,
     [address, operation, value, limit, _, bits]: [u64; 6],
 ) -> Result {
+    let key = Key::of(&t.process, address, operation as i32 & libc::FUTEX_PRIVATE_FLAG != 0);
     let is_wall = operation as i32 & libc::FUTEX_CLOCK_REALTIME != 0;
     let clock = if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
     let (limit, bits) = match operation as i32 & libc::FUTEX_CMD_MASK {
@@ -41,7 +70,7 @@ pub(super) async fn futex(
         }
         operation @ (FUTEX_WAKE | FUTEX_WAKE_BITSET) => {
             let bits = if operation == FUTEX_WAKE { u32::MAX } else { bits as u32 };
-            let woken = wake(&t.process, address, value as u32 as usize, bits);
+            let woken = wake_key(&t.process, key, value as u32 as usize, bits);
             if woken > 0 {
                 starling_world::task::yield_now().await;
             }
@@ -50,9 +79,9 @@ pub(super) async fn futex(
         operation => return unsupported(format!(" with the operation {operation}")),
     };
     require(t.process.memory.read::<u32>(address)? == value as u32, libc::EAGAIN)?;
-    let tickets = &t.process.calls.futexes.tickets;
+    let tickets = &t.process.machine.calls.futexes.tickets;
     let ticket = tickets.replace(tickets.get() + 1);
-    t.futex.set(Some(Wait { address, bits, ticket, has_limit: limit.is_some() }));
+    t.futex.set(Some(Wait { key, bits, ticket, has_limit: limit.is_some() }));
     check_deadlock(&t.process);
     let woken = t.wait_until(limit, |_| t.futex.get().is_none().then_some(0)).await;
     t.futex.set(None);
@@ -61,10 +90,17 @@ pub(super) async fn futex(
 
 /// Wakes up to `most` threads. Returns their number.
 pub(super) fn wake(process: &Process, address: u64, most: usize, bits: u32) -> usize {
-    let mut threads = process.threads();
-    threads.retain(|t| {
-        t.futex.get().is_some_and(|wait| wait.address == address && wait.bits & bits != 0)
-    });
+    wake_key(process, Key::of(process, address, false), most, bits)
+}
+
+fn wake_key(process: &Process, key: Key, most: usize, bits: u32) -> usize {
+    let mut threads: Vec<_> = match key {
+        Key::Private(..) if Rc::strong_count(&process.memory) == 1 => process.threads(),
+        Key::Private(..) | Key::Shared(..) => {
+            process.machine.processes().iter().flat_map(|one| one.threads()).collect()
+        }
+    };
+    threads.retain(|t| t.futex.get().is_some_and(|wait| wait.key == key && wait.bits & bits != 0));
     threads.sort_by_key(|thread| thread.futex.get().map(|wait| wait.ticket));
     threads.truncate(most);
     for thread in &threads {
@@ -74,7 +110,8 @@ pub(super) fn wake(process: &Process, address: u64, most: usize, bits: u32) -> u
     threads.len()
 }
 
-/// Ends the run if nothing can wake any thread. A handler of SIGTERM or a timer could.
+/// Ends the run if nothing can wake any thread. A handler of SIGTERM, a timer or another process
+/// could.
 pub(super) fn check_deadlock(process: &Process) {
     let is_stuck = |thread: &std::rc::Weak<Thread>| {
         thread
@@ -84,6 +121,7 @@ pub(super) fn check_deadlock(process: &Process) {
     if process.threads.borrow().values().all(is_stuck)
         && !signals::has_handler(process, libc::SIGTERM)
         && !timers::is_any_set(process)
+        && process.machine.entries().len() == 1
     {
         let places: Vec<String> =
             process.threads().iter().take(SHOWN_MAX).map(|thread| thread.place()).collect();

@@ -4,6 +4,7 @@ pub(super) mod address;
 mod attributes;
 mod builtin;
 pub(super) mod channel;
+pub(super) mod children;
 pub(super) mod clocks;
 mod copies;
 mod descriptors;
@@ -11,9 +12,12 @@ mod epoll;
 mod files;
 mod folders;
 pub(super) mod futex;
+mod groups;
 pub(super) mod host;
 mod inet;
-mod locks;
+mod ipc;
+mod limits;
+pub(super) mod locks;
 mod mappings;
 pub(super) mod names;
 pub(super) mod output;
@@ -24,6 +28,10 @@ mod poll;
 mod priorities;
 mod probes;
 mod proc;
+mod processes;
+pub(super) mod robust;
+mod segments;
+mod semaphores;
 pub(super) mod signals;
 mod sockets;
 mod status;
@@ -32,17 +40,18 @@ mod threads;
 mod timers;
 mod transfer;
 mod unix;
+mod users;
 mod volume;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use libc::{AT_FDCWD, AT_REMOVEDIR, O_CLOEXEC, O_CREAT, O_TRUNC, O_WRONLY};
+use libc::{AT_FDCWD, AT_REMOVEDIR, O_CREAT, O_TRUNC, O_WRONLY};
 use syscalls::Sysno;
 
+use super::process::Process;
 use super::thread::Thread;
 use super::{Result, function, require};
-use crate::program::Code;
 use paths::At;
 use status::Subject;
 use transfer::Buffers;
@@ -50,6 +59,11 @@ use transfer::Buffers;
 /// What the families keep for all processes of a machine.
 #[derive(Default)]
 pub(super) struct Shared {
+    futexes: futex::State,
+    locks: locks::Shared,
+    output: output::Shared,
+    segments: segments::Shared,
+    semaphores: semaphores::Shared,
     unix: unix::State,
 }
 
@@ -57,16 +71,28 @@ pub(super) struct Shared {
 #[derive(Default)]
 pub(super) struct State {
     files: files::State,
-    futexes: futex::State,
+    limits: limits::State,
     output: output::State,
     priorities: priorities::State,
+    robust: robust::State,
     signals: signals::State,
     timers: timers::State,
     /// How often each call has trapped since one of its sites was patched.
     traps: RefCell<BTreeMap<u64, u8>>,
 }
 
+/// Lets go of what a process that has ended holds, besides its descriptors and its memory.
+pub(super) fn release(process: &Process) {
+    semaphores::undo(process);
+}
+
 impl State {
+    /// The state of a forked child, or of the next program of the process.
+    pub(super) fn inherited(&self) -> Self {
+        let (files, limits) = (self.files.clone(), self.limits.clone());
+        Self { files, limits, priorities: self.priorities.clone(), ..Self::default() }
+    }
+
     /// Counts a trap. The count starts again after 16.
     pub(super) fn count_trap(&self, number: u64) -> u8 {
         let mut traps = self.traps.borrow_mut();
@@ -109,7 +135,6 @@ calls! { t, a;
     mincore => mappings::residency(t, a[0], a[1], a[2]),
 
     // Threads.
-    clone => threads::clone(t, a),
     exit => threads::exit(t, a[0] as i32),
     exit_group => threads::exit_group(t, a[0] as i32),
     arch_prctl => threads::set_pointer(t, a[0], a[1]),
@@ -117,7 +142,42 @@ calls! { t, a;
     prctl => threads::control(t, a[0] as i32, a[1]),
     gettid => Ok(t.id as u64),
     sched_yield => threads::give_way(t).await,
+    set_robust_list => robust::set_list(t, a[0], a[1]),
     futex => futex::futex(t, a).await,
+
+    // Processes.
+    clone => processes::clone(t, a).await,
+    fork => processes::clone(t, [processes::FORK, 0, 0, 0, 0, 0]).await,
+    vfork => processes::clone(t, [processes::VFORK, 0, 0, 0, 0, 0]).await,
+    execve => processes::execute(t, a[0], a[1], a[2]),
+    wait4 => children::wait(t, a[0] as i32, a[1], a[2] as i32, a[3]).await,
+    waitid => children::wait_for(t, a).await,
+    getpid => Ok(t.process.id as u64),
+    getppid => Ok(t.process.entry.parent.get() as u64),
+    getpgid => groups::group(t, a[0] as i32),
+    getpgrp => groups::group(t, 0),
+    setpgid => groups::set_group(t, a[0] as i32, a[1] as i32),
+    getsid => groups::session(t, a[0] as i32),
+    setsid => groups::new_session(t),
+    prlimit64 => limits::exchange(t, a[0] as i32, a[1] as u32, a[2], a[3]),
+    getrlimit => limits::exchange(t, 0, a[0] as u32, 0, a[1]),
+    setrlimit => limits::exchange(t, 0, a[0] as u32, a[1], 0),
+    getresuid | getresgid => users::get(t, &a[..3]),
+    getgroups => users::groups(t, a[0] as i32, a[1]),
+    setuid | setgid => users::set(&a[..1]),
+    setreuid | setregid => users::set(&a[..2]),
+    setresuid | setresgid => users::set(&a[..3]),
+    setgroups => super::errno(libc::EPERM),
+
+    // System V.
+    shmget => segments::get(t, a[0] as i32, a[1], a[2] as i32),
+    shmat => segments::attach(t, a[0] as i32, a[1], a[2] as i32),
+    shmdt => segments::detach(t, a[0]),
+    shmctl => segments::control(t, a[0] as i32, a[1] as i32, a[2]),
+    semget => semaphores::get(t, a[0] as i32, a[1] as i32, a[2] as i32),
+    semop => semaphores::operate(t, a[0] as i32, a[1], a[2], 0).await,
+    semtimedop => semaphores::operate(t, a[0] as i32, a[1], a[2], a[3]).await,
+    semctl => semaphores::control(t, a[0] as i32, a[1] as i32, a[2] as i32, a[3]),
 
     // Signals.
     rt_sigaction => signals::action(t, a[0] as i32, a[1], a[2]),
@@ -157,19 +217,16 @@ calls! { t, a;
     timerfd_gettime => timers::descriptor(t, a[0], None, a[1]),
 
     // The machine.
-    getpid => Ok(t.process.id as u64),
-    getppid => Ok(1),
     getuid | geteuid | getgid | getegid => Ok(system::USER),
     getrandom => system::random(t, a[0], a[1]),
     uname => system::names(t, a[0]),
     sysinfo => system::memory(t, a[0]),
     getrusage => t.process.memory.write(a[1], &[0u64; 18]).map(|()| 0),
-    prlimit64 => system::limit(t, a[1] as u32, a[3]),
     sched_getaffinity => system::processors(t, a[1], a[2]),
     getcpu => system::processor(t, a[0], a[1]),
     umask => files::set_mask(t, a[0]),
     // Wishes that change nothing in a simulation.
-    set_robust_list | sched_setaffinity | mlock | munlock | munlockall | ioprio_set | ioprio_get
+    sched_setaffinity | mlock | munlock | munlockall | ioprio_set | ioprio_get
         | personality => Ok(0),
     mlockall => require(a[0] != 0, libc::EINVAL).map(|()| 0),
     times => system::ticks(t, a[0]),
@@ -189,8 +246,9 @@ calls! { t, a;
     // Descriptors.
     close => t.process.descriptors.close(a[0]),
     dup => descriptors::duplicate(t, a[0], 0, false),
-    dup2 => descriptors::replace(t, a[0], a[1], false),
-    dup3 => descriptors::replace(t, a[0], a[1], a[2] as i32 & O_CLOEXEC != 0),
+    dup2 => descriptors::replace(t, a[0], a[1], None),
+    dup3 => descriptors::replace(t, a[0], a[1], Some(a[2] as i32)),
+    close_range => descriptors::close_range(t, a[0] as u32, a[1] as u32, a[2] as u32),
     fcntl => descriptors::control(t, a[0], a[1] as i32, a[2]).await,
     ioctl => descriptors::device_control(t, a[0], a[1] as u32, a[2]),
     read => transfer::read(t, a[0], Buffers::one(a[1], a[2]), None).await,
@@ -316,8 +374,7 @@ pub(super) async fn answer(thread: &Thread, number: u64, arguments: [u64; 6]) ->
         Some(call) => known(thread, call, arguments).await,
         None if number == function::OBSERVE => {
             let json = thread.process.memory.bytes(arguments[1], arguments[2] as usize)?;
-            let is_function = matches!(thread.process.program.code, Code::Function(_));
-            function::observed(is_function, arguments[0], &json)
+            function::observed(thread.process.is_function, arguments[0], &json)
         }
         None => probes::answer(number),
     }

@@ -13,11 +13,14 @@ use super::super::thread::Thread;
 const LINE_BYTES_MAX: usize = 4_096;
 const LAST_LINES: usize = 10;
 
+/// The last lines of all processes.
+#[derive(Default)]
+pub(super) struct Shared(RefCell<VecDeque<String>>);
+
 #[derive(Default)]
 pub(super) struct State {
     /// The unfinished line of stdout and of stderr.
     partial: [RefCell<Vec<u8>>; 2],
-    last: RefCell<VecDeque<String>>,
     /// The place and the message of a panic that is being printed.
     panic: RefCell<Option<String>>,
     /// The backtrace of that panic.
@@ -64,7 +67,7 @@ fn line(process: &Process, kind: &'static str, bytes: &[u8]) {
         (Some(text), _) if text.len() < LINE_BYTES_MAX => *text += &format!(" {line}"),
         _ if line.is_empty() => {}
         _ => {
-            let mut last = state.last.borrow_mut();
+            let mut last = process.machine.calls.output.0.borrow_mut();
             last.push_back(line);
             if last.len() > LAST_LINES {
                 last.pop_front();
@@ -101,7 +104,7 @@ pub(in super::super) fn flush(process: &Process) {
 
 /// A paragraph with the last lines. Empty if there are none.
 pub(in super::super) fn last_lines(process: &Process) -> String {
-    let last = process.calls.output.last.borrow();
+    let last = process.machine.calls.output.0.borrow();
     let lines: String = last.iter().map(|line| format!("\n    {line}")).collect();
     if lines.is_empty() { lines } else { format!("its last output:{lines}") }
 }
@@ -121,7 +124,7 @@ pub(in super::super) fn end_panic(t: &Thread, number: u64) {
         return t.process.set_end(End::Panic);
     }
     let place = t.process.calls.output.place.take();
-    system::fail(format!("{panic}\n\non {}, {place}", t.process.name));
+    system::fail(format!("{panic}\n\non {}, {place}", t.process.title()));
 }
 
 #[cfg(test)]

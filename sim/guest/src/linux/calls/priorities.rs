@@ -8,7 +8,7 @@ use libc::{EINVAL, EPERM, SCHED_BATCH, SCHED_FIFO, SCHED_IDLE, SCHED_OTHER, SCHE
 use super::super::thread::Thread;
 use super::super::{Result, errno, require};
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct State {
     nice: Cell<i32>,
     policy: Cell<i32>,

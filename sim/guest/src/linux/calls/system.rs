@@ -2,9 +2,8 @@
 
 use rand::RngCore as _;
 
-use super::super::descriptor::DESCRIPTORS_MAX;
 use super::super::thread::Thread;
-use super::super::{Result, cpu, loader, require};
+use super::super::{Result, cpu, require};
 
 /// The id of the one user, and of the group.
 pub(in super::super) const USER: u64 = 1_000;
@@ -36,16 +35,6 @@ pub(super) fn memory(t: &Thread, to: u64) -> Result {
     let uptime_s = starling_world::system::uptime_ns() / 1_000_000_000;
     let words = [uptime_s, 0, 0, 0, MEMORY_BYTES, MEMORY_BYTES / 2, 0, 0, 0, 0, 1, 0, 0, 1];
     t.process.memory.write(to, &words).map(|()| 0)
-}
-
-/// `prlimit64`. A new limit is accepted, and changes nothing.
-pub(super) fn limit(t: &Thread, resource: u32, old: u64) -> Result {
-    let limit = match resource {
-        libc::RLIMIT_NOFILE => DESCRIPTORS_MAX as u64,
-        libc::RLIMIT_STACK => loader::STACK_BYTES,
-        _ => libc::RLIM_INFINITY,
-    };
-    t.process.memory.write_optional(old, &[limit; 2]).map(|()| 0)
 }
 
 pub(super) fn processors(t: &Thread, len: u64, to: u64) -> Result {

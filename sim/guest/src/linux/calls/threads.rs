@@ -4,7 +4,7 @@ use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_
 
 use super::super::process::End;
 use super::super::thread::Thread;
-use super::super::{Result, errno, require, unsupported};
+use super::super::{Result, errno, require};
 use super::futex;
 
 const THREADS_MAX: usize = 2_048;
@@ -14,9 +14,6 @@ pub(super) fn clone(
     [flags, stack, parent_word, child_word, pointer, _]: [u64; 6],
 ) -> Result {
     let has = |flag: i32| flags & flag as u64 != 0;
-    if !has(libc::CLONE_THREAD) {
-        return unsupported(" for a child process");
-    }
     require(t.process.threads.borrow().len() < THREADS_MAX, libc::EAGAIN)?;
     let mut context = t.context.borrow().clone();
     context.set_result(0);
@@ -76,6 +73,9 @@ pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
                 .zip(t.process.memory.text(address)?)
                 .for_each(|(to, byte)| *to = byte);
             t.name.set(name);
+        }
+        libc::PR_SET_PDEATHSIG if address <= 64 => {
+            t.process.entry.orphan_signal.set(address as i32)
         }
         libc::PR_GET_NAME => t.process.memory.write(address, &t.name.get())?,
         _ => return errno(libc::EINVAL),

@@ -145,6 +145,10 @@ impl Mapping {
         self.spot.get().filter(|_| self.is_parked.get()).map_or(self.start, |spot| spot.at)
     }
 
+    pub(super) fn used_bytes(&self) -> u64 {
+        touched(self.now_at(), self.len(), self.is_shared()).len() as u64 * PAGE
+    }
+
     /// Moves the pages away from their addresses, or back.
     pub(super) fn set_parked(&self, is_parked: bool) {
         if self.is_parked.get() != is_parked {
@@ -165,7 +169,7 @@ impl Mapping {
                 return must(Self::new(addresses, self.protection, self.source.clone(), None));
             }
             Source::Zeros | Source::Pages { .. } => {
-                (self.source.clone(), touched(from, self.len()))
+                (self.source.clone(), touched(from, self.len(), false))
             }
             // The file is closed by now.
             Source::File(_) => (
@@ -244,7 +248,7 @@ fn in_parts(
 }
 
 /// The offsets of the pages that the guest may have stored to.
-fn touched(at: u64, len: u64) -> Vec<u64> {
+fn touched(at: u64, len: u64, is_shared: bool) -> Vec<u64> {
     /// The bits of a page that is in memory or in swap space, as proc_pid_pagemap(5) has them.
     const IS_THERE: u64 = 3 << 62;
     const IS_OF_FILE: u64 = 1 << 61;
@@ -257,11 +261,12 @@ fn touched(at: u64, len: u64) -> Vec<u64> {
         let mut entries = vec![0; (STEP_BYTES.min(len - first) / PAGE * 8) as usize];
         let read = |file: &File| file.read_exact_at(&mut entries, (at + first) / PAGE * 8).ok();
         if PAGEMAP.with(|file| file.as_ref().and_then(read)).is_none() {
-            system::fail("a guest that forks needs /proc/self/pagemap on the real machine.".into());
+            system::fail("guests need /proc/self/pagemap on the real machine.".into());
         }
         let entries = entries.as_chunks().0.iter().map(|entry| u64::from_ne_bytes(*entry));
         let all = (first..).step_by(PAGE as usize).zip(entries);
-        let own = all.filter(|(_, entry)| entry & IS_THERE != 0 && entry & IS_OF_FILE == 0);
+        let own = all
+            .filter(|(_, entry)| entry & IS_THERE != 0 && (is_shared || entry & IS_OF_FILE == 0));
         offsets.extend(own.map(|(offset, _)| offset));
     }
     offsets

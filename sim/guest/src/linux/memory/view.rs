@@ -34,7 +34,7 @@ impl Drop for Area {
     }
 }
 
-/// The mappings of one process in one area. Each method first puts them in place.
+/// The mappings of one process in one area. Using them puts them in place.
 pub(super) struct View {
     table: Rc<RefCell<Table>>,
     pub(super) area: Rc<Area>,
@@ -73,6 +73,11 @@ impl View {
     pub(super) fn table(&self) -> Ref<'_, Table> {
         self.enter();
         self.table.borrow()
+    }
+
+    /// Its mappings, wherever they are now.
+    pub(super) fn mappings(&self) -> Vec<Rc<Mapping>> {
+        self.table.borrow().values().cloned().collect()
     }
 
     pub(super) fn at(&self, at: u64) -> Option<Ref<'_, Mapping>> {

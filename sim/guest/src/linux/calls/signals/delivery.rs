@@ -90,12 +90,15 @@ pub(in super::super::super) fn fault(t: &Thread, Fault { signal, code, address }
     let is_handled =
         action_of(&t.process, signal).is_handler() && t.signals.mask.get() & bit(signal) == 0;
     if !is_handled || enter_handler(t, Info::new(signal, code, [address, 0])).is_err() {
-        crash(t, signal, address);
+        return crash(t, signal, address);
     }
     t.signals.last_fault.set(Some((signal, address)));
 }
 
-fn crash(t: &Thread, signal: i32, address: u64) -> ! {
+fn crash(t: &Thread, signal: i32, address: u64) {
+    if t.process.may_crash() {
+        return t.process.set_end(End::Signal(signal));
+    }
     let is_overflow = stack_pointer(t).abs_diff(address) < 64 << 10;
     let cause = if is_overflow { ": its stack overflows" } else { "" };
     t.fail(&format!("crashes with {} at the address {address:#x}{cause}.", name(signal)))

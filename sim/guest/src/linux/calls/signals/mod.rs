@@ -19,7 +19,6 @@ use super::super::{Result, errno, require};
 use super::timers;
 pub(in super::super) use delivery::{after_call, deliver, fault};
 pub(super) use delivery::{alternate_stack, return_from_handler};
-#[allow(unused_imports, reason = "for child processes")]
 pub(in super::super) use sending::{Info, send, send_info, send_to_thread};
 pub(super) use sending::{kill, kill_thread, queue};
 pub(super) use waiting::{descriptor, mask_during_call, suspend, wait};
@@ -115,10 +114,14 @@ pub(super) fn has_handler(process: &Process, signal: i32) -> bool {
 }
 
 /// True if children that end leave no zombie.
-#[allow(dead_code, reason = "for child processes")]
 pub(in super::super) fn discards_children(process: &Process) -> bool {
     let action = action_of(process, SIGCHLD);
     action.handler == libc::SIG_IGN as u64 || action.has(libc::SA_NOCLDWAIT)
+}
+
+/// True if a child that stops or goes on sends SIGCHLD.
+pub(super) fn hears_of_stops(process: &Process) -> bool {
+    !action_of(process, SIGCHLD).has(libc::SA_NOCLDSTOP)
 }
 
 /// The signal that has stopped the process, until it gets SIGCONT.
@@ -127,7 +130,6 @@ pub(in super::super) fn stopped_by(process: &Process) -> Option<i32> {
 }
 
 /// Gives the first thread of a new process what `fork` copies.
-#[allow(dead_code, reason = "for child processes")]
 pub(in super::super) fn after_fork(parent: &Thread, child: &Thread) {
     let actions = parent.process.calls.signals.actions.borrow().clone();
     child.process.calls.signals.actions.replace(actions);
@@ -136,7 +138,6 @@ pub(in super::super) fn after_fork(parent: &Thread, child: &Thread) {
 }
 
 /// Gives the first thread of a new program what `execve` keeps. Both may be of one process.
-#[allow(dead_code, reason = "for child processes")]
 pub(in super::super) fn after_exec(old: &Thread, new: &Thread) {
     let (from, to) = (&old.process.calls.signals, &new.process.calls.signals);
     let mut actions = from.actions.borrow().clone();
@@ -235,6 +236,7 @@ pub(in super::super) fn is_pending(t: &Thread) -> bool {
         let action = action_of(&t.process, signal);
         if action.is_default() && STOPPING.contains(&signal) {
             t.process.calls.signals.stopped_by.set(Some(signal));
+            super::children::tell_of_change(&t.process, libc::CLD_STOPPED, signal);
         } else if !action.ignores(signal) {
             return true;
         }

@@ -1,13 +1,12 @@
 //! Sends signals, with what `siginfo_t` says about them.
 
-use std::rc::Rc;
-
 use libc::{EINVAL, ESRCH, SIGCONT, SIGKILL};
 
 use super::super::super::process::{End, Process};
 use super::super::super::thread::Thread;
 use super::super::super::{Error, Result, require};
 use super::super::system::USER;
+use super::super::{children, groups};
 use super::{FIRST_REAL_TIME, Pending, STOPPING, action_of, bit, discard};
 
 /// The most signals that wait for a process, or for a thread: `RLIMIT_SIGPENDING`.
@@ -33,9 +32,12 @@ impl Info {
     }
 
     /// SIGCHLD. `code` is one such as `CLD_EXITED`, and `status` the exit code or the signal.
-    #[allow(dead_code, reason = "for child processes")]
     pub(in super::super::super) const fn child(code: i32, child: i32, status: i32) -> Self {
         Self::new(libc::SIGCHLD, code, [child as u64 | USER << 32, status as u64])
+    }
+
+    pub(in super::super) const fn with_signal(self, signal: i32) -> Self {
+        Self { signal, ..self }
     }
 
     /// The `siginfo_t`.
@@ -73,7 +75,9 @@ where
         process.end(End::Signal(SIGKILL), String::new);
     } else if signal == SIGCONT {
         discard(process, STOPPING.into_iter().map(bit).sum());
-        state.stopped_by.set(None);
+        if state.stopped_by.take().is_some() {
+            children::tell_of_change(process, libc::CLD_CONTINUED, SIGCONT);
+        }
         process.threads().iter().for_each(|thread| thread.wake());
     } else if STOPPING.contains(&signal) {
         discard(process, bit(SIGCONT));
@@ -118,16 +122,11 @@ impl Info {
     }
 }
 
-/// The processes that `kill` means by `id`.
-pub(in super::super) fn targets(t: &Thread, id: i32) -> Vec<Rc<Process>> {
-    t.process.machine.process(if id == 0 { t.process.id } else { id }).into_iter().collect()
-}
-
 pub(in super::super) fn kill(t: &Thread, id: i32, signal: i32) -> Result {
-    let targets = targets(t, id);
+    let targets = groups::targets(t, id);
     require(!targets.is_empty(), ESRCH)?;
     require((0..=64).contains(&signal), EINVAL)?;
-    for target in targets {
+    for target in targets.iter().filter_map(|entry| entry.process()) {
         send_info(&target, Info::user(signal, t.process.id));
     }
     Ok(0)
@@ -153,7 +152,7 @@ pub(in super::super) fn queue(
 
 fn send_to_one(t: &Thread, id: i32, thread: Option<i32>, info: Info) -> Result {
     require(id > 0 && thread.is_none_or(|id| id > 0) && (0..=64).contains(&info.signal), EINVAL)?;
-    let target = targets(t, id).pop().ok_or(Error::Errno(ESRCH))?;
+    let target = t.process.machine.process(id).ok_or(Error::Errno(ESRCH))?;
     let has_room = match thread {
         None => send_info(&target, info),
         Some(id) => {
