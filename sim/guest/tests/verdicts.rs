@@ -4,6 +4,8 @@
 #![expect(clippy::print_stdout, reason = "the output of guests is tested")]
 
 mod common;
+#[path = "verdicts/disks.rs"]
+mod disks;
 #[path = "verdicts/races.rs"]
 mod races;
 #[path = "../../../tests/releases/8b81fa9f/guest.rs"]
