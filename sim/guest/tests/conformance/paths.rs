@@ -69,6 +69,22 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(names, [("l".into(), false), ("s".into(), true), (odd.into(), false)]);
         assert_eq!(number(fs::metadata("n".repeat(256))), ENAMETOOLONG);
     }),
+    ("a named pipe joins its readers and writers", || {
+        let name = c"p".as_ptr();
+        assert_eq!(call!(SYS_mknod, name, S_IFIFO | 0o600, 0), 0);
+        assert_eq!(call!(SYS_open, name, O_WRONLY | O_NONBLOCK), error(ENXIO));
+        let writer = std::thread::spawn(|| fs::write("p", "abc").unwrap());
+        assert_eq!((fs::read("p").unwrap(), writer.join().unwrap()), (b"abc".into(), ()));
+        let reader = call!(SYS_open, name, O_RDONLY | O_NONBLOCK) as i32;
+        let events = || {
+            let mut entry = pollfd { fd: reader, events: POLLIN, revents: 0 };
+            call!(SYS_poll, &raw mut entry, 1, 0);
+            entry.revents
+        };
+        assert_eq!(events(), 0);
+        drop(File::create("p").unwrap());
+        assert_eq!((events(), call!(SYS_close, reader)), (POLLHUP, 0));
+    }),
     ("modes follow the umask, and hold for all but root", || {
         let before = call!(SYS_umask, 0o027);
         fs::write("f", "").and_then(|()| fs::create_dir("d")).unwrap();

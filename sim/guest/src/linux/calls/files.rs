@@ -15,9 +15,9 @@ use super::super::thread::Thread;
 use super::super::{Error, Result, errno, require};
 use super::folders::Folder;
 use super::host::{ReadOnly, Roots, Special};
-use super::names;
 use super::paths::{self, At, Found, Location, Node};
 use super::volume::{self, Handle, Inode, Stored, Volume};
+use super::{fifos, names};
 
 /// What a process hands down to its children.
 #[derive(Clone)]
@@ -225,6 +225,7 @@ async fn open_node(t: &Thread, node: &Node, path: PathBuf, flags: i32) -> Result
             }
             table.open(file, flags)
         }
+        (libc::S_IFIFO, Node::Stored(stored, _)) => fifos::open(t, stored, flags).await,
         (S_IFREG, _) => table.open(ReadOnly::new(node, path)?, flags),
         _ => errno(libc::ENXIO),
     }

@@ -9,6 +9,7 @@ pub(super) mod clocks;
 mod copies;
 mod descriptors;
 mod epoll;
+mod fifos;
 mod files;
 mod folders;
 pub(super) mod futex;

@@ -7,7 +7,7 @@ use libc::{EEXIST, EINVAL, ENOENT, EROFS, S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, S_I
 use starling_world::disk::{Disk, OpenMode, ROOT_INODE};
 
 use super::super::thread::Thread;
-use super::super::{Error, Result, errno, require, unsupported};
+use super::super::{Error, Result, errno, require};
 use super::builtin;
 use super::paths::{self, At, Found, Node};
 use super::volume::{self, Stored, Volume, encode_path};
@@ -128,8 +128,7 @@ pub(super) async fn create_link(t: &Thread, target: u64, at: At) -> Result {
 pub(super) async fn create_node(t: &Thread, at: At, mode: u32) -> Result {
     let kind = match mode & S_IFMT {
         0 => S_IFREG,
-        kind @ (S_IFREG | S_IFSOCK) => kind,
-        libc::S_IFIFO => return unsupported(" for a named pipe"),
+        kind @ (S_IFREG | S_IFSOCK | libc::S_IFIFO) => kind,
         libc::S_IFCHR | libc::S_IFBLK | S_IFDIR => return errno(libc::EPERM),
         _ => return errno(EINVAL),
     };

@@ -102,6 +102,8 @@ fn node_of(open: &Open) -> Option<(Node, PathBuf)> {
         Some((paths::stored(file.inode.stored.clone())?, file.path.clone()))
     } else if let Some(folder) = open.get::<Folder>() {
         Some((folder.node(), folder.location.path.clone()))
+    } else if let Some(end) = open.get::<super::fifos::End>() {
+        Some((paths::stored(end.inode.stored.clone())?, PathBuf::new()))
     } else if let Some(name) = open.get::<files::Name>() {
         Some((name.node.clone(), name.path.clone()))
     } else {

@@ -17,6 +17,7 @@ use starling_world::process::{self, MachineId, ProcessId};
 use starling_world::system;
 
 use super::super::{Error, Result};
+use super::fifos::Fifo;
 use super::locks;
 use super::page_cache::PageCache;
 
@@ -55,6 +56,7 @@ pub(super) struct Inode {
     pub(super) turn: tokio::sync::Mutex<()>,
     pub(super) locks: locks::Locks,
     pub(super) page_cache: RefCell<Weak<PageCache>>,
+    pub(super) fifo: RefCell<Weak<Fifo>>,
 }
 
 /// An inode of a volume.
@@ -192,6 +194,7 @@ impl Stored {
                 turn: tokio::sync::Mutex::default(),
                 locks: locks::Locks::default(),
                 page_cache: RefCell::default(),
+                fifo: RefCell::default(),
             });
             inodes.insert(key, Rc::downgrade(&inode));
             inode
