@@ -10,6 +10,8 @@ mod disks;
 mod races;
 #[path = "../../../tests/releases/8b81fa9f/guest.rs"]
 mod release_8b81fa9f;
+#[path = "verdicts/time.rs"]
+mod time;
 
 use std::collections::HashMap;
 use std::io::{self, Write as _};

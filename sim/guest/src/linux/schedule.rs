@@ -31,7 +31,7 @@ pub(super) const STALL_MAX: Duration = Duration::from_millis(512);
 /// instruction, and another store. The C library counts as correct, so its updates are others.
 const STALL_AT_CALL: f64 = 0.125;
 const STALL_AT_UPDATE: f64 = 0.7;
-const STALL_AT_ATOMIC: f64 = 0.25;
+const STALL_AT_ATOMIC: f64 = 0.5;
 const STALL_AT_STORE: f64 = 0.02;
 
 /// The longest window. Others are shorter by a power of two.
@@ -293,7 +293,7 @@ fn probability(t: &Thread, access: Access, read: &mut BTreeSet<u64>) -> f64 {
             0.0
         }
         Kind::Store if !read.contains(&access.address) => STALL_AT_STORE,
-        Kind::Atomic => STALL_AT_ATOMIC / if is_in_libc() { 2.0 } else { 1.0 },
+        Kind::Atomic => STALL_AT_ATOMIC / if is_in_libc() { 4.0 } else { 1.0 },
         Kind::Store | Kind::Update(_) if is_in_libc() => STALL_AT_STORE,
         Kind::Store | Kind::Update(_) => STALL_AT_UPDATE,
     }

@@ -17,6 +17,7 @@ mod common;
 mod contents;
 mod files;
 mod machine;
+mod messages;
 mod paths;
 mod process;
 mod readiness;
@@ -48,6 +49,7 @@ fn rows() {
     let all = [
         process::ROWS,
         machine::ROWS,
+        messages::ROWS,
         children::ROWS,
         signals::ROWS,
         readiness::ROWS,

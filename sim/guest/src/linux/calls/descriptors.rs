@@ -5,7 +5,7 @@ use libc::{F_GETLK, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETLK, F_SETLKW};
 
 use super::super::thread::Thread;
 use super::super::{Result, errno, require, unsupported};
-use super::{locks, pipes};
+use super::{locks, notices, pipes};
 
 pub(super) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: bool) -> Result {
     let table = &t.process.descriptors;
@@ -43,10 +43,12 @@ pub(super) async fn control(t: &Thread, number: u64, command: i32, argument: u64
         F_SETFD => t.process.descriptors.set_closes_on_exec(number, argument & 1 != 0),
         F_GETFL => Ok(open.flags.get() as u64),
         F_SETFL => {
-            let changeable = O_APPEND | O_NONBLOCK | libc::O_DIRECT;
+            let changeable = O_APPEND | O_NONBLOCK | libc::O_DIRECT | libc::O_ASYNC;
             open.flags.set(open.flags.get() & !changeable | argument as i32 & changeable);
             Ok(0)
         }
+        libc::F_GETOWN => Ok(notices::owner(&open) as u64),
+        libc::F_SETOWN => notices::set_owner(t, &open, argument as i32),
         libc::F_GETPIPE_SZ | libc::F_SETPIPE_SZ => Ok(pipes::CAPACITY as u64),
         F_GETLK | F_SETLK | F_SETLKW | F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => {
             locks::range(t, &open, command, argument).await
@@ -59,9 +61,10 @@ pub(super) async fn control(t: &Thread, number: u64, command: i32, argument: u64
 pub(super) fn device_control(t: &Thread, number: u64, request: u32, argument: u64) -> Result {
     let open = t.process.descriptors.get(number)?;
     match u64::from(request) {
-        libc::FIONBIO => {
-            let flag = if t.process.memory.read::<i32>(argument)? == 0 { 0 } else { O_NONBLOCK };
-            open.flags.set(open.flags.get() & !O_NONBLOCK | flag);
+        request @ (libc::FIONBIO | libc::FIOASYNC) => {
+            let flag = if request == libc::FIONBIO { O_NONBLOCK } else { libc::O_ASYNC };
+            let value = if t.process.memory.read::<i32>(argument)? == 0 { 0 } else { flag };
+            open.flags.set(open.flags.get() & !flag | value);
         }
         libc::FIONREAD => t.process.memory.write(argument, &(open.device.unread() as i32))?,
         request @ (libc::FIOCLEX | libc::FIONCLEX) => {

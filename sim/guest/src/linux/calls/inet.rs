@@ -12,7 +12,7 @@ use std::task::Poll;
 
 use libc::{EAGAIN, EINVAL, ENOTCONN, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP};
 use starling_world::net::{TcpListener, TcpStream, UdpSocket};
-use starling_world::system::{self, StreamState};
+use starling_world::system::{self, StreamState, Tuning};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use super::super::descriptor::{Bell, Device, Received};
@@ -26,15 +26,19 @@ pub(super) struct Inet {
     /// True if closing it resets the connection.
     pub(super) resets: Cell<bool>,
     is_read_shut: Cell<bool>,
+    /// True until `connect` has returned the outcome of an attempt.
+    is_untold: Cell<bool>,
+    tuning: Cell<Tuning>,
     state: RefCell<State>,
     bell: Bell,
 }
 
 enum State {
     New,
-    /// The world has no socket that is only bound, so this one holds the port.
+    /// A listener without a backlog holds the port.
     Bound(TcpListener),
-    Listening(TcpListener),
+    /// With its backlog.
+    Listening(TcpListener, usize),
     Connected(TcpStream),
     /// With its peer, if it is connected.
     Datagrams(UdpSocket, Option<SocketAddr>),
@@ -42,8 +46,38 @@ enum State {
 
 impl Inet {
     pub(super) fn new(family: i32, kind: i32) -> Self {
-        let (resets, is_read_shut, bell) = Default::default();
-        Self { family, kind, resets, is_read_shut, state: State::New.into(), bell }
+        let (resets, is_read_shut, is_untold, tuning, bell) = Default::default();
+        Self {
+            family,
+            kind,
+            resets,
+            is_read_shut,
+            is_untold,
+            tuning,
+            state: State::New.into(),
+            bell,
+        }
+    }
+
+    pub(super) fn tune(&self, tuning: Tuning) {
+        self.tuning.set(tuning);
+        self.changed();
+    }
+
+    /// Tells the world and those who wait of a new state or new settings.
+    fn changed(&self) {
+        let with = |backlog| {
+            let mut tuning = self.tuning.get();
+            tuning.backlog = Some(backlog);
+            tuning
+        };
+        match &*self.state.borrow() {
+            State::Bound(listener) => system::tune_listener(listener, with(0)),
+            State::Listening(listener, backlog) => system::tune_listener(listener, with(*backlog)),
+            State::Connected(stream) => system::tune_stream(stream, self.tuning.get()),
+            State::New | State::Datagrams(..) => {}
+        }
+        self.bell.ring();
     }
 
     /// The result of a call of the world, or EAGAIN if it would wait.
@@ -86,7 +120,7 @@ impl Inet {
             libc::SOCK_STREAM => State::Bound(self.now(TcpListener::bind(address))?),
             _ => State::Datagrams(self.now(UdpSocket::bind(address))?, None),
         });
-        self.bell.ring();
+        self.changed();
         Ok(())
     }
 
@@ -95,28 +129,46 @@ impl Inet {
         if is_new { self.bind(&self.any(), false) } else { Ok(()) }
     }
 
-    pub(super) fn listen(&self) -> Result<()> {
+    pub(super) fn listen(&self, backlog: usize) -> Result<()> {
         require(self.kind == libc::SOCK_STREAM, libc::EOPNOTSUPP)?;
         self.bind_if_new()?;
-        let state = &mut *self.state.borrow_mut();
-        require(!matches!(state, State::Connected(_)), EINVAL)?;
-        if let State::Bound(listener) | State::Listening(listener) =
-            std::mem::replace(state, State::New)
+        require(!matches!(*self.state.borrow(), State::Connected(_)), EINVAL)?;
+        if let State::Bound(listener) | State::Listening(listener, _) =
+            self.state.replace(State::New)
         {
-            *state = State::Listening(listener);
+            self.state.replace(State::Listening(listener, backlog));
         }
-        self.bell.ring();
+        self.changed();
         Ok(())
     }
 
+    pub(super) fn is_listening(&self) -> bool {
+        matches!(*self.state.borrow(), State::Listening(..))
+    }
+
+    /// `tcpi_state`: established, SYN sent, closed, waiting to be closed, or listening.
+    pub(super) fn tcp_state(&self) -> u8 {
+        match &*self.state.borrow() {
+            State::Connected(stream) => match self.of(stream) {
+                StreamState { is_connecting: true, .. } => 2,
+                StreamState { is_closed: true, .. } => 7,
+                StreamState { is_ended: true, .. } => 8,
+                _ => 1,
+            },
+            State::Listening(..) => 10,
+            State::New | State::Bound(_) | State::Datagrams(..) => 7,
+        }
+    }
+
     pub(super) fn accept(&self) -> Result<Self> {
-        let State::Listening(listener) = &*self.state.borrow() else { return errno(EINVAL) };
+        require(self.kind == libc::SOCK_STREAM, libc::EOPNOTSUPP)?;
+        let State::Listening(listener, _) = &*self.state.borrow() else { return errno(EINVAL) };
         let accepted = Self::new(self.family, self.kind);
         accepted.state.replace(State::Connected(self.now(listener.accept())?.0));
         Ok(accepted)
     }
 
-    /// Begins to connect. A TCP socket gets a new port, also if it was bound.
+    /// Begins to connect.
     pub(super) fn connect(&self, address: &Address) -> Result<()> {
         if self.kind == libc::SOCK_DGRAM {
             self.bind_if_new()?;
@@ -127,12 +179,17 @@ impl Inet {
             State::Connected(stream) if self.of(stream).is_connecting => {
                 return errno(libc::EALREADY);
             }
-            State::Connected(stream) => {
-                return errno(system::take_error(stream).unwrap_or(libc::EISCONN));
-            }
-            State::Listening(_) => return errno(libc::EISCONN),
+            State::Connected(_) => return require(self.is_untold.get(), libc::EISCONN),
+            State::Listening(..) => return errno(libc::EISCONN),
             state @ (State::New | State::Bound(_)) => {
-                *state = State::Connected(self.now(system::begin_connect(self.inward(address)?))?);
+                let port = if let State::Bound(own) = state {
+                    Some(own.local_addr()?.port())
+                } else {
+                    None
+                };
+                let begun = system::begin_tuned(self.inward(address)?, port, self.tuning.get());
+                *state = State::Connected(self.now(begun)?);
+                self.is_untold.set(true);
             }
         }
         self.bell.ring();
@@ -144,7 +201,9 @@ impl Inet {
         let state = &mut *self.state.borrow_mut();
         let State::Connected(stream) = state else { return Ok(()) };
         require(!self.of(stream).is_connecting, EAGAIN)?;
-        let Some(error) = system::take_error(stream) else { return Ok(()) };
+        self.is_untold.set(false);
+        let aborted = || self.of(stream).is_closed.then_some(libc::ECONNABORTED);
+        let Some(error) = system::take_error(stream).or_else(aborted) else { return Ok(()) };
         *state = State::New;
         errno(error)
     }
@@ -155,8 +214,17 @@ impl Inet {
     }
 
     pub(super) fn shutdown(&self, reads: bool, writes: bool) -> Result<()> {
-        let State::Connected(stream) = &mut *self.state.borrow_mut() else {
-            return errno(ENOTCONN);
+        if self.is_listening() {
+            reads.then(|| self.stop_listening());
+            return Ok(());
+        }
+        let state = &mut *self.state.borrow_mut();
+        let State::Connected(stream) = state else {
+            // A datagram socket wakes its reader even if the call fails.
+            self.is_read_shut
+                .set(self.kind == libc::SOCK_DGRAM && (reads || self.is_read_shut.get()));
+            self.bell.ring();
+            return require(matches!(state, State::Datagrams(_, Some(_))), ENOTCONN);
         };
         self.is_read_shut.set(self.is_read_shut.get() || reads);
         if writes {
@@ -166,6 +234,17 @@ impl Inet {
         Ok(())
     }
 
+    /// Resets the connections that wait. `accept` then fails.
+    fn stop_listening(&self) {
+        while let Ok(waiting) = self.accept() {
+            waiting.resets.set(true);
+        }
+        if let State::Listening(listener, _) = self.state.replace(State::New) {
+            self.state.replace(State::Bound(listener));
+        }
+        self.changed();
+    }
+
     pub(super) fn address(&self, of_peer: bool) -> Result<Address> {
         let is_open = |state: StreamState| !state.is_connecting && !state.has_error;
         Ok(self.outward(match (&*self.state.borrow(), of_peer) {
@@ -173,7 +252,7 @@ impl Inet {
             (State::Datagrams(_, Some(peer)), true) => *peer,
             (_, true) => return errno(ENOTCONN),
             (State::New, false) => return Ok(self.any()),
-            (State::Bound(listener) | State::Listening(listener), false) => {
+            (State::Bound(listener) | State::Listening(listener, _), false) => {
                 listener.local_addr()?
             }
             (State::Connected(stream), false) => stream.local_addr()?,
@@ -222,12 +301,13 @@ impl Device for Inet {
             State::New | State::Bound(_) => {
                 events([(true, EPOLLOUT), (self.kind == libc::SOCK_STREAM, EPOLLHUP)])
             }
-            State::Listening(listener) => {
+            State::Listening(listener, _) => {
                 events([(system::has_waiting(listener, &self.bell.context()), EPOLLIN)])
             }
-            State::Datagrams(socket, peer) => {
-                events([(true, EPOLLOUT), (self.next(socket, *peer).is_some(), EPOLLIN)])
-            }
+            State::Datagrams(socket, peer) => events([
+                (true, EPOLLOUT),
+                (self.next(socket, *peer).is_some() || self.is_read_shut.get(), EPOLLIN),
+            ]),
             State::Connected(stream) => {
                 let state = self.of(stream);
                 events([
@@ -247,7 +327,7 @@ impl Device for Inet {
             State::Datagrams(socket, peer) => {
                 self.next(socket, *peer).map_or(0, |next| next.1.len())
             }
-            State::New | State::Bound(_) | State::Listening(_) => 0,
+            State::New | State::Bound(_) | State::Listening(..) => 0,
         }
     }
 
@@ -266,14 +346,16 @@ impl Device for Inet {
                 Ok((bytes, None))
             }
             State::Datagrams(socket, peer) => {
-                let (from, bytes) = self.next(socket, *peer).ok_or(Error::Errno(EAGAIN))?;
+                let Some((from, bytes)) = self.next(socket, *peer) else {
+                    return require(self.is_read_shut.get(), EAGAIN).map(|()| Received::default());
+                };
                 if !peek {
                     self.now(socket.recv_from(&mut []))?;
                 }
                 Ok((bytes, Some(self.outward(from))))
             }
             State::New if self.kind == libc::SOCK_DGRAM => errno(EAGAIN),
-            State::New | State::Bound(_) | State::Listening(_) => errno(ENOTCONN),
+            State::New | State::Bound(_) | State::Listening(..) => errno(ENOTCONN),
         }
     }
 
@@ -290,7 +372,7 @@ impl Device for Inet {
                 let to = to.map(|to| self.inward(to)).transpose()?.or(*peer);
                 self.now(socket.send_to(bytes, to.ok_or(Error::Errno(libc::EDESTADDRREQ))?))
             }
-            State::New | State::Bound(_) | State::Listening(_) => errno(libc::EPIPE),
+            State::New | State::Bound(_) | State::Listening(..) => errno(libc::EPIPE),
         }
     }
 }

@@ -6,6 +6,7 @@ mod builtin;
 pub(super) mod channel;
 pub(super) mod children;
 pub(super) mod clocks;
+mod control;
 mod copies;
 mod descriptors;
 mod epoll;
@@ -20,7 +21,10 @@ mod ipc;
 mod limits;
 pub(super) mod locks;
 mod mappings;
+mod messages;
 pub(super) mod names;
+mod notices;
+mod options;
 pub(super) mod output;
 mod page_cache;
 mod paths;
@@ -281,19 +285,21 @@ calls! { t, a;
     socket => sockets::create(t, a[0] as i32, a[1] as i32, a[2] as i32),
     socketpair => unix::pair(t, a[0] as i32, a[1] as i32, a[3]),
     bind => sockets::bind(t, a[0], a[1], a[2]).await,
-    listen => sockets::listen(t, a[0]),
+    listen => sockets::listen(t, a[0], a[1] as u32),
     accept => sockets::accept(t, a[0], a[1], a[2], 0).await,
     accept4 => sockets::accept(t, a[0], a[1], a[2], a[3] as i32).await,
     connect => sockets::connect(t, a[0], a[1], a[2]).await,
     shutdown => sockets::shutdown(t, a[0], a[1] as i32),
     getsockname => sockets::name(t, a[0], a[1], a[2], false),
     getpeername => sockets::name(t, a[0], a[1], a[2], true),
-    getsockopt => sockets::option(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
-    setsockopt => sockets::set_option(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
-    recvfrom => transfer::receive_from(t, a).await,
-    recvmsg => transfer::receive_message(t, a[0], a[1], a[2] as i32).await,
-    sendto => transfer::send_to(t, a).await,
-    sendmsg => transfer::send_message(t, a[0], a[1], a[2] as i32).await,
+    getsockopt => options::get(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
+    setsockopt => options::set(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
+    recvfrom => messages::receive_from(t, a).await,
+    recvmsg => messages::receive_message(t, a[0], a[1], a[2] as i32).await,
+    sendto => messages::send_to(t, a).await,
+    recvmmsg => messages::many(t, a, true).await,
+    sendmmsg => messages::many(t, a, false).await,
+    sendmsg => messages::send_message(t, a[0], a[1], a[2] as i32).await,
 
     // Files.
     open => files::open(t, HERE, a[0], a[1] as i32, a[2]).await,

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use libc::{EAGAIN, EBADF, EINVAL, ENOTSOCK, MSG_DONTWAIT, MSG_PEEK, MSG_TRUNC, MSG_WAITALL};
+use libc::{EAGAIN, EBADF, EINVAL, MSG_DONTWAIT};
 
 use super::super::descriptor::Open;
 use super::super::thread::Thread;
-use super::super::{Error, Result, errno, require, unsupported};
-use super::address::Address;
+use super::super::{Error, Result, errno, require};
+use super::control::Control;
 use super::files::DiskFile;
 use super::host::{ReadOnly, Special};
+use super::messages::{receive, send};
 use super::output::Output;
 use super::{folders, system};
 
-/// The most bytes that one call moves, and that it hands to a socket or pipe at a time.
+/// The most bytes that one call moves.
 const CALL_BYTES_MAX: usize = 64 << 20;
-const STEP_BYTES_MAX: usize = 256 << 10;
 
 /// Parts of a guest's memory: address and length.
 pub(super) struct Buffers(Vec<[u64; 2]>);
@@ -32,7 +32,7 @@ impl Buffers {
         Ok(Self((0..count).map(part).collect::<Result<_>>()?))
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0
             .iter()
             .fold(0usize, |sum, part| sum.saturating_add(part[1] as usize))
@@ -49,7 +49,7 @@ impl Buffers {
         })
     }
 
-    fn gather(&self, t: &Thread, skipped: usize, len: usize) -> Result<Vec<u8>> {
+    pub(super) fn gather(&self, t: &Thread, skipped: usize, len: usize) -> Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(len);
         for (address, len) in self.parts(skipped, len) {
             t.process.memory.with(address, len, |part| bytes.extend_from_slice(part))?;
@@ -58,7 +58,7 @@ impl Buffers {
     }
 
     /// Returns the number of bytes that fit.
-    fn scatter(&self, t: &Thread, skipped: usize, bytes: &[u8]) -> Result<usize> {
+    pub(super) fn scatter(&self, t: &Thread, skipped: usize, bytes: &[u8]) -> Result<usize> {
         let mut done = 0;
         for (address, len) in self.parts(skipped, bytes.len()) {
             t.process.memory.write_bytes(address, &bytes[done..done + len])?;
@@ -121,7 +121,7 @@ pub(super) async fn write(
         output.write(t, &buffers.gather(t, 0, buffers.len())?);
         return Ok(buffers.len() as u64);
     }
-    send(t, &open, &buffers, 0, None).await
+    send(t, &open, &buffers, 0, (None, Control::of(t))).await
 }
 
 /// The time limit that the socket option `name` sets.
@@ -155,107 +155,8 @@ pub(super) async fn blocking<T>(
     t.wait(limit(open, option), ready).await?.unwrap_or(errno(EAGAIN))
 }
 
-#[derive(Default)]
-struct Got {
-    copied: usize,
-    /// More than `copied` if a message did not fit.
-    whole: usize,
-    from: Option<Address>,
-}
-
-async fn receive(t: &Thread, open: &Open, buffers: &Buffers, flags: i32) -> Result<Got> {
-    if flags & (libc::MSG_OOB | libc::MSG_ERRQUEUE) != 0 {
-        return errno(EAGAIN);
-    }
-    let (mut got, peek) = (Got::default(), flags & MSG_PEEK != 0);
-    loop {
-        let attempt = || open.device.receive(buffers.len() - got.copied, peek);
-        let (bytes, from) = match blocking(t, open, (flags, libc::SO_RCVTIMEO), attempt).await {
-            Err(_) if got.copied > 0 => return Ok(got),
-            received => received?,
-        };
-        let copied = got.copied + buffers.scatter(t, got.copied, &bytes)?;
-        got = Got { copied, whole: got.whole + bytes.len(), from };
-        let wants_more = flags & MSG_WAITALL != 0 && !peek && got.from.is_none();
-        if !wants_more || bytes.is_empty() || copied == buffers.len() {
-            return Ok(got);
-        }
-    }
-}
-
-async fn send(
-    t: &Thread,
-    open: &Open,
-    buffers: &Buffers,
-    flags: i32,
-    to: Option<Address>,
-) -> Result {
-    let (mut done, len) = (0, buffers.len());
-    loop {
-        let bytes = buffers.gather(t, done, (len - done).min(STEP_BYTES_MAX))?;
-        let attempt = || open.device.send(&bytes, to.as_ref());
-        done += match blocking(t, open, (flags, libc::SO_SNDTIMEO), attempt).await {
-            Err(_) if done > 0 => return Ok(done as u64),
-            sent => sent?,
-        };
-        if done == len {
-            return Ok(done as u64);
-        }
-    }
-}
-
 /// Hands `bytes` to a socket or a pipe. It waits only until some of them fit.
 pub(super) async fn send_bytes(t: &Thread, open: &Open, bytes: &[u8]) -> Result {
     let attempt = || open.device.send(bytes, None);
     Ok(blocking(t, open, (0, libc::SO_SNDTIMEO), attempt).await? as u64)
-}
-
-fn socket(t: &Thread, number: u64) -> Result<std::rc::Rc<Open>> {
-    let open = t.process.descriptors.get(number)?;
-    require(open.device.mode() == libc::S_IFSOCK, ENOTSOCK).map(|()| open)
-}
-
-impl Got {
-    fn result(&self, flags: i32) -> u64 {
-        (if flags & MSG_TRUNC == 0 { self.copied } else { self.whole }) as u64
-    }
-}
-
-pub(super) async fn receive_from(
-    t: &Thread,
-    [number, at, len, flags, from, from_len]: [u64; 6],
-) -> Result {
-    let got = receive(t, &*socket(t, number)?, &Buffers::one(at, len), flags as i32).await?;
-    Address::write(got.from.as_ref(), t, from, from_len)?;
-    Ok(got.result(flags as i32))
-}
-
-pub(super) async fn receive_message(t: &Thread, number: u64, at: u64, flags: i32) -> Result {
-    let (memory, open) = (&t.process.memory, socket(t, number)?);
-    let header: libc::msghdr = memory.read(at)?;
-    let buffers = Buffers::list(t, header.msg_iov as u64, header.msg_iovlen as u64)?;
-    let got = receive(t, &open, &buffers, flags).await?;
-    let field = |offset: usize| at + offset as u64;
-    let name_len = field(std::mem::offset_of!(libc::msghdr, msg_namelen));
-    Address::write(got.from.as_ref(), t, header.msg_name as u64, name_len)?;
-    memory.write(field(std::mem::offset_of!(libc::msghdr, msg_controllen)), &0u64)?;
-    let result_flags = if got.whole > got.copied { MSG_TRUNC } else { 0 };
-    memory.write(field(std::mem::offset_of!(libc::msghdr, msg_flags)), &result_flags)?;
-    Ok(got.result(flags))
-}
-
-pub(super) async fn send_to(t: &Thread, [number, at, len, flags, to, to_len]: [u64; 6]) -> Result {
-    let to = (to != 0).then(|| Address::read(t, to, to_len)).transpose()?;
-    send(t, &*socket(t, number)?, &Buffers::one(at, len), flags as i32, to).await
-}
-
-pub(super) async fn send_message(t: &Thread, number: u64, at: u64, flags: i32) -> Result {
-    let header: libc::msghdr = t.process.memory.read(at)?;
-    if header.msg_controllen > 0 {
-        return unsupported(" with control messages");
-    }
-    let (to, to_len) = (header.msg_name as u64, u64::from(header.msg_namelen));
-    let to = (to != 0 && to_len > 0).then(|| Address::read(t, to, to_len)).transpose()?;
-    let buffers = Buffers::list(t, header.msg_iov as u64, header.msg_iovlen as u64)?;
-    send(t, &*socket(t, number)?, &buffers, flags, to).await
 }
