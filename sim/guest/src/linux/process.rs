@@ -37,6 +37,8 @@ pub(super) struct Process {
     /// The name of its machine.
     pub(super) name: String,
     pub(super) executable: PathBuf,
+    /// Its arguments, each with a zero at its end.
+    pub(super) command_line: Rc<[u8]>,
     /// It runs a function of the simulator's executable.
     pub(super) is_function: bool,
     pub(super) memory: Rc<Memory>,
@@ -112,6 +114,7 @@ impl Process {
             program: Rc::new(program),
             name: name.clone(),
             executable: PathBuf::new(),
+            command_line: Rc::default(),
             is_function: false,
             memory: Rc::new(memory),
             images: RefCell::default(),
@@ -140,6 +143,7 @@ impl Process {
             program: Rc::clone(&self.program),
             name: self.name.clone(),
             executable: self.executable.clone(),
+            command_line: Rc::clone(&self.command_line),
             is_function: self.is_function,
             memory,
             images: self.images.clone(),
@@ -182,6 +186,8 @@ impl Process {
     fn load(mut self, mut command: Command, prepare: impl FnOnce(&Self)) -> Result<Rc<Thread>> {
         let file;
         (file, self.executable) = command.open(&self)?;
+        self.command_line =
+            command.arguments.iter().flat_map(|one| one.iter().chain(&[0])).copied().collect();
         self.is_function = command.function.is_some();
         let context = loader::load(&self, &file, &command)?;
         prepare(&self);

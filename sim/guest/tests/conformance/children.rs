@@ -299,14 +299,17 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(children.map(wait).iter().sum::<i32>(), 1 << 8);
     }),
     ("a child keeps the flock of its parent's descriptor", || {
-        let (file, other) = (File::create("file").unwrap(), File::open("file").unwrap());
-        let take = |file: &File| call!(SYS_flock, file.as_raw_fd(), LOCK_EX | LOCK_NB);
-        assert_eq!(take(&file), 0);
-        let child = sleeper();
-        drop(file);
-        assert_eq!(take(&other), error(EAGAIN));
-        end(child);
-        assert_eq!(take(&other), 0);
+        File::create("file").unwrap();
+        for name in ["file", "."] {
+            let [file, other] = [name; 2].map(|name| File::open(name).unwrap());
+            let take = |file: &File| call!(SYS_flock, file.as_raw_fd(), LOCK_EX | LOCK_NB);
+            assert_eq!(take(&file), 0);
+            let child = sleeper();
+            drop(file);
+            assert_eq!(take(&other), error(EAGAIN));
+            end(child);
+            assert_eq!(take(&other), 0);
+        }
     }),
     ("a futex in shared memory wakes another process, and one in private memory does not", || {
         for flags in [MAP_SHARED, MAP_PRIVATE] {
@@ -379,6 +382,14 @@ pub(crate) const ROWS: &[Row] = &[
                 && wait(fork(inherits)) == 0
         };
         assert_eq!(wait(fork(works)), 0);
+    }),
+    ("/proc tells the parent and the arguments of a process", || {
+        let mut child = shell("read line").arg("zero").stdin(Stdio::piped()).spawn().unwrap();
+        let read = |name| std::fs::read_to_string(format!("/proc/{}/{name}", child.id())).unwrap();
+        until(|| read("cmdline") == "/bin/sh\0-c\0read line\0zero\0");
+        let ids = format!(" {} {} ", call!(SYS_getpid), call!(SYS_getpgrp));
+        assert!(read("stat").contains(&ids), "{}", read("stat"));
+        child.wait().unwrap();
     }),
     ("a user can stay who it is", || {
         let (user, group, mut ids) = (call!(SYS_getuid), call!(SYS_getgid), [0u32; 3]);

@@ -41,19 +41,11 @@ pub(super) struct DiskFile {
     /// Its path when it was opened.
     pub(super) path: PathBuf,
     pub(super) position: Cell<u64>,
-    /// Its locks end with it.
-    pub(super) owner: Rc<()>,
 }
 
 impl Device for DiskFile {
     fn mode(&self) -> u32 {
         S_IFREG
-    }
-}
-
-impl Drop for DiskFile {
-    fn drop(&mut self) {
-        self.inode.locks.release(&self.owner);
     }
 }
 
@@ -77,7 +69,7 @@ impl Device for Name {
 impl DiskFile {
     fn new(stored: &Stored, path: PathBuf) -> Result<Self> {
         let (handle, inode) = (stored.open()?, stored.inode());
-        Ok(Self { handle, inode, path, position: Cell::new(0), owner: Rc::new(()) })
+        Ok(Self { handle, inode, path, position: Cell::new(0) })
     }
 
     pub(super) fn volume(&self) -> &Volume {

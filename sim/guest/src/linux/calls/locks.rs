@@ -4,7 +4,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::rc::Rc;
 
 use libc::{EINVAL, F_GETLK, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_RDLCK, F_UNLCK, F_WRLCK};
 
@@ -12,6 +11,7 @@ use super::super::descriptor::{Bell, Open};
 use super::super::thread::Thread;
 use super::super::{Error, Result, errno, require};
 use super::files::DiskFile;
+use super::folders::Folder;
 
 /// The range of `flock`. It is beyond all bytes, since the two kinds do not see each other.
 const WHOLE_FILE: Range<u64> = u64::MAX - 1..u64::MAX;
@@ -38,17 +38,11 @@ struct Lock {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
-    /// The description with this token.
-    Description(*const ()),
+    Description(*const Open),
     Process(i32),
 }
 
 impl Locks {
-    /// Ends the locks of an open file description.
-    pub(super) fn release(&self, owner: &Rc<()>) {
-        self.release_all(Owner::Description(Rc::as_ptr(owner)));
-    }
-
     fn release_all(&self, owner: Owner) {
         if self.held.borrow().iter().any(|lock| lock.owner == owner) {
             self.set(Lock { owner, bytes: 0..u64::MAX, kind: F_UNLCK });
@@ -119,10 +113,21 @@ fn waits_for(t: &Thread, from: i32, to: i32) -> bool {
 
 /// Ends the locks that the process `id` has on the file of `open`.
 pub(in super::super) fn release_for_process(open: &Open, id: i32) {
-    open.get::<DiskFile>().inspect(|file| file.inode.locks.release_all(Owner::Process(id)));
+    locks_of(open).inspect(|locks| locks.release_all(Owner::Process(id)));
 }
 
-/// `flock`. On a folder it always succeeds.
+impl Drop for Open {
+    fn drop(&mut self) {
+        locks_of(self).inspect(|locks| locks.release_all(Owner::Description(self)));
+    }
+}
+
+fn locks_of(open: &Open) -> Option<&Locks> {
+    let of_folder = || open.get::<Folder>()?.held.as_ref().map(|(_, inode)| &inode.locks);
+    open.get::<DiskFile>().map(|file| &file.inode.locks).or_else(of_folder)
+}
+
+/// `flock`. On what is not on the disk it always succeeds.
 pub(super) async fn whole_file(t: &Thread, number: u64, operation: i32) -> Result {
     let open = t.process.descriptors.get(number)?;
     let kind = match operation & !libc::LOCK_NB {
@@ -131,9 +136,8 @@ pub(super) async fn whole_file(t: &Thread, number: u64, operation: i32) -> Resul
         libc::LOCK_UN => F_UNLCK,
         _ => return errno(EINVAL),
     };
-    let Some(file) = open.get::<DiskFile>() else { return Ok(0) };
-    let owner = Owner::Description(Rc::as_ptr(&file.owner));
-    let (locks, wanted) = (&file.inode.locks, Lock { owner, bytes: WHOLE_FILE, kind });
+    let Some(locks) = locks_of(&open) else { return Ok(0) };
+    let wanted = Lock { owner: Owner::Description(&raw const *open), bytes: WHOLE_FILE, kind };
     // Linux drops the old lock first, so two holders that both convert theirs do not block.
     if locks.conflict(&wanted).is_some() {
         locks.set(Lock { kind: F_UNLCK, ..wanted.clone() });
@@ -156,7 +160,7 @@ pub(super) async fn range(t: &Thread, open: &Open, command: i32, at: u64) -> Res
     let bytes =
         if asked.l_len == 0 { start..END } else { start.min(other)..start.max(other).min(END) };
     let owner = match command {
-        F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => Owner::Description(Rc::as_ptr(&file.owner)),
+        F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => Owner::Description(open),
         _ => Owner::Process(t.process.id),
     };
     let wanted = Lock { owner, bytes, kind: asked.l_type.into() };

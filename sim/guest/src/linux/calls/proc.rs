@@ -1,5 +1,6 @@
 //! The parts of `/proc` that runtimes read. Figures of load and memory are constants.
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
@@ -67,6 +68,7 @@ const OF_THE_MACHINE: &[Row] = &[
 /// The files in `/proc/PID`.
 const OF_A_PROCESS: &[Row] = &[
     ("cgroup", |_| text("0::/\n")),
+    ("cmdline", |process| text(&*process.command_line)),
     ("comm", |process| text(format!("{}\n", command(process)))),
     ("cwd", |process| {
         link(process.calls.files.working.borrow().current_path().unwrap_or_default())
@@ -82,9 +84,11 @@ const OF_A_PROCESS: &[Row] = &[
     ("stat", |process| {
         let (id, name, threads) = (process.id, command(process), process.threads().len());
         let (size, resident, rest) = (size(process), RESIDENT_BYTES / PAGE, " 0".repeat(28));
+        let entry = &process.entry;
+        let [parent, group, session] = [&entry.parent, &entry.group, &entry.session].map(Cell::get);
         text(format!(
-            "{id} ({name}) R 1 {id} {id} 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 0 {size} \
-             {resident}{rest}\n"
+            "{id} ({name}) R {parent} {group} {session} 0 -1 0 0 0 0 0 0 0 0 0 20 0 \
+             {threads} 0 0 {size} {resident}{rest}\n"
         ))
     }),
     ("statm", |process| {
@@ -93,10 +97,10 @@ const OF_A_PROCESS: &[Row] = &[
     ("status", |process| {
         let (id, name, threads) = (process.id, command(process), process.threads().len());
         let (size, resident) = (size(process) >> 10, RESIDENT_BYTES >> 10);
-        let ids = format!("\t{USER}").repeat(4);
+        let (ids, parent) = (format!("\t{USER}").repeat(4), process.entry.parent.get());
         text(format!(
-            "Name:\t{name}\nState:\tR (running)\nTgid:\t{id}\nPid:\t{id}\nTracerPid:\t0\n\
-             Uid:{ids}\nGid:{ids}\nVmSize:\t{size} kB\nVmHWM:\t{resident} kB\n\
+            "Name:\t{name}\nState:\tR (running)\nTgid:\t{id}\nPid:\t{id}\nPPid:\t{parent}\n\
+             TracerPid:\t0\nUid:{ids}\nGid:{ids}\nVmSize:\t{size} kB\nVmHWM:\t{resident} kB\n\
              VmRSS:\t{resident} kB\nThreads:\t{threads}\n"
         ))
     }),
