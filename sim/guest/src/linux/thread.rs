@@ -156,9 +156,8 @@ impl Thread {
             return self.has_ended.set(true);
         }
         if self.process.program.prints_calls {
-            let line =
-                || format!("[{}] {}{arguments:x?} = {answer:?}", self.id, calls::name(number));
-            system::print("stderr", line);
+            let line = calls::printing::line(self, number, arguments, &answer);
+            system::print("stderr", || line);
         }
         let result = match answer {
             Ok(result) => result,

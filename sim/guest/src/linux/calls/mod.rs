@@ -30,6 +30,7 @@ mod page_cache;
 mod paths;
 mod pipes;
 mod poll;
+pub(super) mod printing;
 mod priorities;
 mod probes;
 mod proc;
