@@ -11,8 +11,29 @@ mod common;
 #[path = "../common/programs.rs"]
 mod programs;
 
+mod go;
+mod java;
 mod node;
 mod python;
 mod shell;
 
+use std::path::{Path, PathBuf};
+
 use programs::{assert_replays, find, serve_registers};
+
+/// Compiles a source file, unless that was done before. Returns the folder with the result.
+fn built((name, text): (&str, &str), compiler: &Path, arguments: &[&str]) -> PathBuf {
+    use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((text, compiler));
+    let all = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let folder = all.join(format!("{name}-{hash:x}"));
+    if !folder.exists() {
+        // Another test may do the same meanwhile. The first rename counts.
+        let own = tempfile::tempdir_in(all).unwrap();
+        std::fs::write(own.path().join(name), text).unwrap();
+        let mut command = std::process::Command::new(compiler);
+        assert!(command.args(arguments).arg(name).current_dir(&own).status().unwrap().success());
+        std::fs::rename(&own, &folder).ok();
+    }
+    folder
+}
