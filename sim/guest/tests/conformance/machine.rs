@@ -1,6 +1,7 @@
-//! Priorities, capabilities, the processor, and the calls that programs only probe.
+//! Rare futex calls, priorities, the processor, and the calls that programs only probe.
 
 use std::arch::x86_64::__cpuid_count;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::SystemTime;
 
 use libc::*;
@@ -28,6 +29,21 @@ pub(crate) const ROWS: &[Row] = &[
         assert!(call!(SYS_ioprio_get, 1, 0) >= 0 && call!(SYS_times, times.as_mut_ptr()) > 0);
         assert!(call!(SYS_personality, u32::MAX) >= 0);
         assert_eq!([call!(SYS_munlockall), call!(SYS_mlockall, 0)], [0, error(EINVAL)]);
+    }),
+    ("waiters move to another futex, and one call changes a word and wakes them", || {
+        static WORDS: [AtomicU32; 2] = [const { AtomicU32::new(0) }; 2];
+        let [first, second] = WORDS.each_ref().map(|word| word.as_ptr() as usize);
+        let waiter = std::thread::spawn(move || call!(SYS_futex, first, FUTEX_WAIT, 0, 0));
+        let requeue =
+            |expected: u32| call!(SYS_futex, first, FUTEX_CMP_REQUEUE, 0, 1, second, expected);
+        assert_eq!(requeue(1), error(EAGAIN));
+        while requeue(0) == 0 {
+            std::thread::yield_now();
+        }
+        assert_eq!(call!(SYS_futex, first, FUTEX_WAKE, 1), 0);
+        let add_five = FUTEX_OP(FUTEX_OP_ADD, 5, FUTEX_OP_CMP_EQ, 0);
+        assert_eq!(call!(SYS_futex, first, FUTEX_WAKE_OP, 1, 1, second, add_five), 1);
+        assert_eq!((waiter.join().unwrap(), WORDS[1].load(Ordering::SeqCst)), (0, 5));
     }),
     ("capget names its version", || {
         let (mut header, mut sets) = ([0u32; 2], [7u32; 6]);

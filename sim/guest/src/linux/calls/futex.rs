@@ -10,9 +10,9 @@ use super::super::memory::Memory;
 use super::super::pages::HostFile;
 use super::super::process::Process;
 use super::super::thread::Thread;
-use super::super::{Result, errno, require, unsupported};
+use super::super::{Result, errno, require};
 use super::clocks::{self, Deadline};
-use super::{signals, timers};
+use super::{probes, signals, timers};
 
 /// The threads whose backtraces a deadlock shows.
 const SHOWN_MAX: usize = 8;
@@ -58,9 +58,11 @@ impl Key {
 
 pub(super) async fn futex(
     t: &Thread,
-    [address, operation, value, limit, _, bits]: [u64; 6],
+    [address, operation, value, limit, second, bits]: [u64; 6],
 ) -> Result {
-    let key = Key::of(&t.process, address, operation as i32 & libc::FUTEX_PRIVATE_FLAG != 0);
+    let key_of = |at| Key::of(&t.process, at, operation as i32 & libc::FUTEX_PRIVATE_FLAG != 0);
+    let (key, counts) = (key_of(address), [value, limit].map(|count| count as u32 as usize));
+    require(address.is_multiple_of(4), libc::EINVAL)?;
     let is_wall = operation as i32 & libc::FUTEX_CLOCK_REALTIME != 0;
     let clock = if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
     let (limit, bits) = match operation as i32 & libc::FUTEX_CMD_MASK {
@@ -76,7 +78,25 @@ pub(super) async fn futex(
             }
             return Ok(woken as u64);
         }
-        operation => return unsupported(format!(" with the operation {operation}")),
+        operation @ (libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE) => {
+            let is_same = t.process.memory.read::<u32>(address)? == bits as u32;
+            require(is_same || operation == libc::FUTEX_REQUEUE, libc::EAGAIN)?;
+            let woken = wake_key(&t.process, key, counts[0], u32::MAX);
+            let moved = waiting(&t.process, key, counts[1], u32::MAX);
+            for thread in &moved {
+                thread
+                    .futex
+                    .set(thread.futex.get().map(|wait| Wait { key: key_of(second), ..wait }));
+            }
+            return Ok((woken + moved.len()) as u64);
+        }
+        libc::FUTEX_WAKE_OP => {
+            let most = if operate(t, second, bits as u32)? { counts[1] } else { 0 };
+            let woken = wake_key(&t.process, key, counts[0], u32::MAX);
+            return Ok((woken + wake_key(&t.process, key_of(second), most, u32::MAX)) as u64);
+        }
+        // Kernels can be built without priority inheritance, and libc asks.
+        _ => return probes::refuse("futex_pi".to_owned(), libc::ENOSYS),
     };
     require(t.process.memory.read::<u32>(address)? == value as u32, libc::EAGAIN)?;
     let tickets = &t.process.machine.calls.futexes.tickets;
@@ -88,12 +108,26 @@ pub(super) async fn futex(
     woken?.map_or(errno(libc::ETIMEDOUT), Ok)
 }
 
+/// Changes the word at `address` as `code` of `FUTEX_WAKE_OP` says. True if its comparison holds.
+fn operate(t: &Thread, address: u64, code: u32) -> Result<bool> {
+    let (old, signed) =
+        (t.process.memory.read::<i32>(address)?, |bits: u32| (bits << 20) as i32 >> 20);
+    let (operand, other) = (signed(code >> 12), signed(code));
+    let operand = if code >> 31 == 0 { operand } else { 1 << (operand & 31) };
+    let new = [operand, old.wrapping_add(operand), old | operand, old & !operand, old ^ operand];
+    let holds = [old == other, old != other, old < other, old <= other, old > other, old >= other];
+    let chosen = new.get((code >> 28 & 7) as usize).zip(holds.get((code >> 24 & 15) as usize));
+    let Some((new, holds)) = chosen else { return errno(libc::ENOSYS) };
+    t.process.memory.write(address, new).map(|()| *holds)
+}
+
 /// Wakes up to `most` threads. Returns their number.
 pub(super) fn wake(process: &Process, address: u64, most: usize, bits: u32) -> usize {
     wake_key(process, Key::of(process, address, false), most, bits)
 }
 
-fn wake_key(process: &Process, key: Key, most: usize, bits: u32) -> usize {
+/// The threads that wait for `key`, longest first.
+fn waiting(process: &Process, key: Key, most: usize, bits: u32) -> Vec<Rc<Thread>> {
     let mut threads: Vec<_> = match key {
         Key::Private(..) if Rc::strong_count(&process.memory) == 1 => process.threads(),
         Key::Private(..) | Key::Shared(..) => {
@@ -103,6 +137,11 @@ fn wake_key(process: &Process, key: Key, most: usize, bits: u32) -> usize {
     threads.retain(|t| t.futex.get().is_some_and(|wait| wait.key == key && wait.bits & bits != 0));
     threads.sort_by_key(|thread| thread.futex.get().map(|wait| wait.ticket));
     threads.truncate(most);
+    threads
+}
+
+fn wake_key(process: &Process, key: Key, most: usize, bits: u32) -> usize {
+    let threads = waiting(process, key, most, bits);
     for thread in &threads {
         thread.futex.set(None);
         thread.wake();

@@ -4,7 +4,7 @@ use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_
 
 use super::super::process::End;
 use super::super::thread::Thread;
-use super::super::{Result, errno, require};
+use super::super::{Result, require};
 use super::futex;
 
 const THREADS_MAX: usize = 2_048;
@@ -52,6 +52,10 @@ pub(super) fn exit_group(t: &Thread, code: i32) -> Result {
 
 pub(super) fn set_pointer(t: &Thread, operation: u64, pointer: u64) -> Result {
     const SET_FS: u64 = 0x1002;
+    const GET_FS: u64 = 0x1003;
+    if operation == GET_FS {
+        return t.process.memory.write(pointer, &t.context.borrow().thread_pointer).map(|()| 0);
+    }
     require(operation == SET_FS, libc::EINVAL)?;
     require(pointer < 1 << 47, libc::EPERM)?;
     t.context.borrow_mut().thread_pointer = pointer;
@@ -63,7 +67,7 @@ pub(super) fn set_id_address(t: &Thread, address: u64) -> Result {
     Ok(t.id as u64)
 }
 
-/// `prctl`: the name of the thread. All else fails, as on a kernel that does not know it.
+/// `prctl`. What is not here fails, as on a kernel that does not know it.
 pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
     match operation {
         libc::PR_SET_NAME => {
@@ -78,7 +82,14 @@ pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
             t.process.entry.orphan_signal.set(address as i32)
         }
         libc::PR_GET_NAME => t.process.memory.write(address, &t.name.get())?,
-        _ => return errno(libc::EINVAL),
+        libc::PR_GET_DUMPABLE => return Ok(1),
+        libc::PR_SET_DUMPABLE | libc::PR_SET_TIMERSLACK | libc::PR_SET_NO_NEW_PRIVS => {}
+        _ => {
+            return super::probes::refuse(
+                format!("prctl {}", operation.clamp(0, 255)),
+                libc::EINVAL,
+            );
+        }
     }
     Ok(0)
 }
