@@ -6,8 +6,8 @@ end
 set follow-fork-mode child
 set breakpoint pending on
 set confirm off
-# The simulator gets system calls, reads of the time stamp counter and its timer as signals.
-handle SIGSYS SIGSEGV SIGVTALRM nostop noprint pass
+# The simulator gets system calls, `rdtsc`, `cpuid`, single steps and its timer as signals.
+handle SIGSYS SIGSEGV SIGTRAP SIGVTALRM nostop noprint pass
 break starling_guest_mapped
 commands
   silent

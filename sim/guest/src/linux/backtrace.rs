@@ -1,4 +1,5 @@
-//! Says where a guest thread is. It unwinds the stack by the `.eh_frame` of the guest's files.
+//! Says where a guest thread is. It unwinds the stack by the `.eh_frame` of the guest's files,
+//! and by frame pointers where there is none, as in Go.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,9 @@ pub(super) fn backtrace(process: &Process, context: &Context) -> String {
             lines.push(format!("    {file} + {offset:#x}"));
         }
         lines.extend(names.into_iter().map(|name| format!("    {name}")));
-        let Some(next) = caller(process, image, at, pointers) else { break };
+        let chained =
+            || by_frame_pointer(process, pointers).filter(|_| !has_tables(process, image));
+        let Some(next) = caller(process, image, at, pointers).or_else(chained) else { break };
         pointers = next;
     }
     lines.join("\n")
@@ -49,6 +52,17 @@ fn names(loader: &Loader, offset: u64) -> Vec<String> {
         names.extend(symbol.map(|name| addr2line::demangle_auto(name.into(), None).into_owned()));
     }
     names
+}
+
+fn has_tables(process: &Process, image: &Image) -> bool {
+    let segments = loader::headers(&process.memory, image.addresses.start).map(|all| all.1);
+    segments.unwrap_or_default().iter().any(|segment| segment.p_type == libc::PT_GNU_EH_FRAME)
+}
+
+/// The pointers of the caller, in code that keeps a chain of frames.
+fn by_frame_pointer(process: &Process, [_, _, frame]: [u64; 3]) -> Option<[u64; 3]> {
+    let [outer, back] = process.memory.read::<[u64; 2]>(frame).ok()?;
+    Some([back, frame + 16, outer])
 }
 
 /// The pointers of the frame that has called the one at `at`.

@@ -13,14 +13,25 @@ fn server() -> Option<PathBuf> {
 
 simulation!(keeps_registers, seeds = 2, server(), |sim: &mut Sim, server: &'static Path| {
     crate::serve_registers(sim, move || {
-        Program::new(server).args(mutant("no-sync").then_some("no-sync"))
+        Program::new(server).args(["no-sync", "panic"].into_iter().find(|name| mutant(name)))
     });
     sim.mutant("no-sync", "nothing is synced");
+    sim.mutant("panic", "a goroutine panics");
 });
 
 #[test]
 fn replays() {
     if server().is_some() {
         crate::assert_replays("go::keeps_registers");
+    }
+}
+
+#[test]
+fn a_panic_is_shown_with_its_cause_and_its_whole_stack() {
+    if server().is_some() {
+        let (text, passed) =
+            crate::common::command("go::keeps_registers", "replay 1 --mutant panic");
+        let parts = ["panic: the counter is gone", "main.descend(", "created by main.serve"];
+        assert!(!passed && parts.iter().all(|part| text.contains(part)), "{text}");
     }
 }

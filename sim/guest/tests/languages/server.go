@@ -33,9 +33,19 @@ func recovers(pointer *int) (recovered bool) {
 	return false
 }
 
+func descend(depth int) {
+	if depth == 0 {
+		panic("the counter is gone")
+	}
+	descend(depth - 1)
+}
+
 func serve(response http.ResponseWriter, request *http.Request) {
 	if !recovers(nil) {
 		log.Fatal("a nil pointer is writable")
+	}
+	if len(os.Args) > 1 && os.Args[1] == "panic" {
+		go descend(20)
 	}
 	turn.Lock()
 	defer turn.Unlock()

@@ -13,6 +13,10 @@ use super::super::thread::Thread;
 const LINE_BYTES_MAX: usize = 4_096;
 const LAST_LINES: usize = 10;
 
+/// Go prints the cause of a crash first, and then the stacks. So these lines are kept too.
+const GO_CRASHES: [&str; 2] = ["panic: ", "fatal error: "];
+const GO_CRASH_LINES: usize = 100;
+
 /// The last lines of all processes.
 #[derive(Default)]
 pub(super) struct Shared(RefCell<VecDeque<String>>);
@@ -69,8 +73,11 @@ fn line(process: &Process, kind: &'static str, bytes: &[u8]) {
         _ => {
             let mut last = process.machine.calls.output.0.borrow_mut();
             last.push_back(line);
-            if last.len() > LAST_LINES {
+            if !GO_CRASHES.iter().any(|start| last[0].starts_with(start)) && last.len() > LAST_LINES
+            {
                 last.pop_front();
+            } else if last.len() > GO_CRASH_LINES + LAST_LINES {
+                last.remove(GO_CRASH_LINES);
             }
         }
     }
