@@ -8,5 +8,6 @@ mod common;
 #[path = "../common/programs.rs"]
 mod programs;
 
+mod etcd;
 mod nginx;
 mod valkey;
