@@ -51,6 +51,22 @@ pub(crate) const ROWS: &[Row] = &[
             assert_eq!(call!(SYS_sync), 0);
         }
     }),
+    ("bytes are spliced through a pipe", || {
+        let (file, (reader, writer)) = (holding("f", b"abcd"), std::io::pipe().unwrap());
+        let (near, far) = std::os::unix::net::UnixStream::pair().unwrap();
+        let [file, reader, writer, near, far] = [
+            file.as_raw_fd(),
+            reader.as_raw_fd(),
+            writer.as_raw_fd(),
+            near.as_raw_fd(),
+            far.as_raw_fd(),
+        ];
+        let splice = |from: i32, to: i32| call!(SYS_splice, from, 0, to, 0, 3, SPLICE_F_NONBLOCK);
+        assert_eq!([splice(file, near), splice(reader, near)], [error(EINVAL), error(EAGAIN)]);
+        let steps = [(file, writer), (reader, near), (far, writer), (reader, file)];
+        assert_eq!(steps.map(|(from, to)| splice(from, to)), [3; 4]);
+        assert_eq!(fs::read("f").unwrap(), b"abcabc");
+    }),
     ("a hole takes no space until it is filled", || {
         let file = holding("f", b"");
         let kib = || file.metadata().unwrap().blocks() / 2;
@@ -103,6 +119,22 @@ pub(crate) const ROWS: &[Row] = &[
             [0, 0]
         );
         assert_eq!(load(one + 1), 2);
+    }),
+    ("a child shares the mappings of a file, and its stores outlast it", || {
+        let file = holding("f", &[0; 3]);
+        let (shared, private) = (map(&file, 1, MAP_SHARED), map(&file, 1, MAP_PRIVATE));
+        store(private, 1);
+        // SAFETY: the child only makes system calls and stores.
+        let child = unsafe { fork() };
+        if child == 0 {
+            store(shared, 2);
+            store(private + 1, 3);
+            store(map(&file, 1, MAP_SHARED) + 2, 4);
+            call!(SYS_kill, call!(SYS_getpid), SIGKILL);
+        }
+        assert_eq!(call!(SYS_wait4, child, 0, 0, 0), i64::from(child));
+        assert_eq!([shared, shared + 2, private, private + 1].map(load), [2, 4, 1, 0]);
+        assert_eq!(fs::read("f").unwrap(), [2, 0, 4]);
     }),
     ("a private mapping shows its file until it is changed, and again once it is freed", || {
         let file = holding("f", b"ab");

@@ -165,6 +165,20 @@ pub(crate) const ROWS: &[Row] = &[
         assert!(inodes[0] == inodes[1] && inodes[1] != inodes[2]);
         assert!(fs::read_dir("/usr/bin").unwrap().count() > 10);
     }),
+    ("a program runs from the disk, and by its descriptor", || {
+        fs::copy("/bin/sh", "sh").unwrap();
+        let exits = |path: &str| {
+            std::process::Command::new(path).args(["-c", "exit 3"]).status().map(|end| end.code())
+        };
+        let files = ["sh", "/bin/sh"].map(|path| File::open(path).unwrap());
+        assert_eq!(exits("./sh").unwrap(), Some(3));
+        fs::remove_file("sh").unwrap();
+        for file in &files {
+            assert_eq!(exits(&format!("/proc/self/fd/{}", file.as_raw_fd())).unwrap(), Some(3));
+        }
+        fs::write("plain", "#!/bin/sh").unwrap();
+        assert_eq!(number(exits("./plain")), EACCES);
+    }),
     ("the kernel tells of the process", || {
         let file = File::create("f").unwrap();
         let link = format!("/proc/self/fd/{}", file.as_raw_fd());
@@ -187,6 +201,9 @@ pub(crate) const ROWS: &[Row] = &[
             (ends.next().unwrap()..ends.next().unwrap()).contains(&(&raw const link as usize))
         };
         assert!(fs::read_to_string("/proc/self/maps").unwrap().lines().any(holds_the_stack));
+        let arguments: String = std::env::args().map(|argument| argument + "\0").collect();
+        assert_eq!(fs::read_to_string("/proc/self/cmdline").unwrap(), arguments);
+        assert_eq!(status.split(' ').nth(3).unwrap(), call!(SYS_getppid).to_string());
         assert!(fs::read_to_string("/proc/meminfo").unwrap().starts_with("MemTotal:"));
         assert_eq!(number(fs::write("/dev/full", "x")), ENOSPC);
     }),

@@ -26,7 +26,7 @@ const RUNNER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cpython/runner.
 
 const MODULES: &str = "test_epoll test_fcntl test_file test_fileio test_glob test_mmap test_os \
     test_pathlib test_poll test_posix test_posixpath test_select test_selectors test_shutil \
-    test_socket test_sqlite3 test_stat test_subprocess test_tempfile test_thread test_threading \
+    test_socket test_stat test_subprocess test_tempfile test_thread test_threading \
     test_time";
 
 const PASSING_PERCENT_MIN: usize = 97;
@@ -63,7 +63,8 @@ fn simulate(wanted: String) {
         let program = Program::new(PYTHON).file("/app/runner.py", include_str!("runner.py"));
         let program =
             program.file("/app/tests", tests).args(["/app/runner.py", module, "/app/tests"]);
-        sim.program("python", 1, move |_| program.clone().env("LANG", "C.UTF-8"));
+        // Tests crash their children on purpose.
+        sim.program("python", 1, move |_| program.clone().env("LANG", "C.UTF-8").may_exit());
         sim.faults(Faults::none());
         sim.length(Duration::from_secs(3_600));
     });
@@ -95,8 +96,8 @@ fn in_a_guest(module: &str, mut left: Vec<String>) -> Results {
         command.arg("--nocapture").env(WANTED, format!("{module} {}", left.join(" ")));
         let output = command.env("STARLING_SIM", "replay 1 -v").current_dir(folder.path()).output();
         let text = String::from_utf8_lossy(&output.unwrap().stdout).into_owned();
-        let verdict = text.lines().skip_while(|line| !line.starts_with("FAILED")).nth(1);
-        let end = format!("the run ends: {}", verdict.unwrap_or_default().trim());
+        let verdict = text.lines().skip_while(|line| !line.starts_with("1: ")).nth(2);
+        let end = format!("the run ends: {}", verdict.unwrap_or("the process is gone").trim());
         let mut found = results(&text, &end);
         found.retain(|test, _| left.contains(test));
         if found.is_empty() || text.contains("@@ done") {

@@ -13,6 +13,7 @@ import os
 import socket
 import struct
 import sys
+import time
 import unittest
 from collections.abc import Iterator
 from pathlib import Path
@@ -85,6 +86,11 @@ def isolate(module: str) -> None:
 
 
 def run(module: str, listing: str | None = None) -> None:
+    if listing is not None:
+        # The simulator starts a program again when it has ended.
+        if Path("/run/started").exists():
+            time.sleep(1e6)
+        Path("/run/started").touch()
     sys.addaudithook(stay_on_loopback)
     from test import support
 

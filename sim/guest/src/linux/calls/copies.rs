@@ -1,6 +1,6 @@
-//! `sendfile` and `copy_file_range`. Each is one read and one write, and may be short.
+//! `sendfile`, `splice` and `copy_file_range`. Each is one read and one write, and may be short.
 
-use libc::{EBADF, EINVAL};
+use libc::{EBADF, EINVAL, S_IFIFO, S_IFREG};
 
 use super::super::descriptor::Open;
 use super::super::thread::Thread;
@@ -53,17 +53,61 @@ pub(super) async fn send_file(t: &Thread, [to, from, offset, len, ..]: [u64; 6])
     require(!target.has(libc::O_APPEND) && len as i64 >= 0, EINVAL)?;
     let place = Place::of(t, &source, offset)?;
     let bytes = read(&source, place.at, len).await?;
-    let sent = if bytes.is_empty() {
-        0
-    } else if let Some(file) = target.get::<DiskFile>() {
-        file.write(None, &bytes, (false, target.has(libc::O_DSYNC))).await?
-    } else if let Some(output) = target.get::<Output>() {
-        output.write(t, &bytes);
-        bytes.len() as u64
-    } else {
-        transfer::send_bytes(t, &target, &bytes).await?
+    let sent = match target.get::<DiskFile>() {
+        Some(file) => file.write(None, &bytes, (false, target.has(libc::O_DSYNC))).await?,
+        None => send(t, &target, &bytes, 0).await?,
     };
     place.advance(t, sent)
+}
+
+/// Moves bytes between a pipe and a file, a socket or another pipe.
+pub(super) async fn splice(
+    t: &Thread,
+    [from, from_offset, to, to_offset, len, flags]: [u64; 6],
+) -> Result {
+    let (source, target) = (t.process.descriptors.get(from)?, t.process.descriptors.get(to)?);
+    require(source.is_readable() && target.is_writable(), EBADF)?;
+    let [source_kind, target_kind] = [&source, &target].map(|open| open.device.mode());
+    require([source_kind, target_kind].contains(&S_IFIFO) && !target.has(libc::O_APPEND), EINVAL)?;
+    require(source_kind == S_IFREG || from_offset == 0, libc::ESPIPE)?;
+    require(target_kind == S_IFREG || to_offset == 0, libc::ESPIPE)?;
+    let limit = len.min(STEP_BYTES_MAX) as usize;
+    let waits = if flags as u32 & libc::SPLICE_F_NONBLOCK == 0 { 0 } else { libc::MSG_DONTWAIT };
+    // What the target does not take stays in the source.
+    let peek = || {
+        transfer::blocking(t, &source, (waits, libc::SO_RCVTIMEO), || {
+            source.device.receive(limit, true)
+        })
+    };
+    let consume = |len| source.device.receive(len, false).map(|_| len as u64);
+    if len == 0 {
+        Ok(0)
+    } else if source_kind == S_IFREG {
+        let place = Place::of(t, &source, from_offset)?;
+        let bytes = read(&source, place.at, len).await?;
+        place.advance(t, send(t, &target, &bytes, waits).await?)
+    } else if let Some(file) = target.get::<DiskFile>() {
+        let (place, bytes) = (Place::of(t, &target, to_offset)?, peek().await?.0);
+        let written =
+            file.write(Some(place.at), &bytes, (false, target.has(libc::O_DSYNC))).await?;
+        consume(written as usize).ok();
+        place.advance(t, written)
+    } else {
+        let sent = send(t, &target, &peek().await?.0, waits).await?;
+        consume(sent as usize).ok();
+        Ok(sent)
+    }
+}
+
+/// Hands `bytes` to a socket, a pipe or the output. It waits only until some of them fit.
+async fn send(t: &Thread, target: &Open, bytes: &[u8], flags: i32) -> Result {
+    if let Some(output) = target.get::<Output>() {
+        output.write(t, bytes);
+    } else if !bytes.is_empty() {
+        let attempt = || target.device.send(bytes, None);
+        return Ok(transfer::blocking(t, target, (flags, libc::SO_SNDTIMEO), attempt).await? as u64);
+    }
+    Ok(bytes.len() as u64)
 }
 
 pub(super) async fn copy_range(

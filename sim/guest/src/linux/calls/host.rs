@@ -23,7 +23,8 @@ use super::super::pages::{self, HostFile};
 use super::super::process::Process;
 use super::super::{Result, errno, require};
 use super::address::Address;
-use super::paths::{self, At, Node};
+use super::files::DiskFile;
+use super::paths::{self, At, Found, Node};
 use super::status::{self, Status};
 use crate::program::Code;
 
@@ -198,7 +199,14 @@ pub(super) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
 /// The executable at the guest's path `text`, as a file of the real kernel, and its canonical path.
 /// What the test itself names as a program or as a text needs no permission.
 pub(in super::super) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBuf)> {
-    let found = paths::resolve(process, &At::here(text))?;
+    let mut found = paths::resolve(process, &At::here(text))?;
+    if let Some(open) = found.existing()?.descriptor().cloned() {
+        let path = super::proc::describe(&open);
+        found = match open.get::<DiskFile>() {
+            Some(file) => Found { path, node: paths::stored(file.inode.stored.clone()), ..found },
+            None => paths::resolve(process, &At::here(path.as_os_str().as_encoded_bytes()))?,
+        };
+    }
     let node = found.existing()?;
     require(node.kind() == S_IFREG, libc::EACCES)?;
     let is_own = matches!(&process.program.code, Code::Executable(own) if own.as_os_str().as_encoded_bytes() == text);

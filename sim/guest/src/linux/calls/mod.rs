@@ -317,6 +317,7 @@ calls! { t, a;
     fadvise64 | readahead | sync_file_range => files::advise(t, a[0]),
     flock => locks::whole_file(t, a[0], a[1] as i32).await,
     sendfile => copies::send_file(t, a).await,
+    splice => copies::splice(t, a).await,
     copy_file_range => copies::copy_range(t, a).await,
 
     // The status of files.

@@ -29,7 +29,6 @@ const OPTIONAL: &[Sysno] = &[
     kcmp,
     process_vm_readv,
     process_vm_writev,
-    splice,
     tee,
     vmsplice,
     modify_ldt,

@@ -184,7 +184,8 @@ pub(super) async fn space(t: &Thread, subject: Subject, to: u64) -> Result {
         space.free = space.size.saturating_sub(Volume::memory().with(|disk| disk.used())?);
     }
     (status.f_bsize, status.f_frsize) = (BLOCK_BYTES as i64, BLOCK_BYTES as i64);
-    status.f_blocks = space.size / BLOCK_BYTES;
+    // The root folder takes a block too.
+    status.f_blocks = space.size / BLOCK_BYTES + 1;
     (status.f_bfree, status.f_bavail) = (space.free / BLOCK_BYTES, space.free / BLOCK_BYTES);
     (status.f_files, status.f_ffree) = (UNLIMITED_BYTES >> 14, UNLIMITED_BYTES >> 15);
     t.process.memory.write(to, &status).map(|()| 0)

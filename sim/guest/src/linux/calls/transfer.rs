@@ -154,9 +154,3 @@ pub(super) async fn blocking<T>(
     };
     t.wait(limit(open, option), ready).await?.unwrap_or(errno(EAGAIN))
 }
-
-/// Hands `bytes` to a socket or a pipe. It waits only until some of them fit.
-pub(super) async fn send_bytes(t: &Thread, open: &Open, bytes: &[u8]) -> Result {
-    let attempt = || open.device.send(bytes, None);
-    Ok(blocking(t, open, (0, libc::SO_SNDTIMEO), attempt).await? as u64)
-}
