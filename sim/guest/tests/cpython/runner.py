@@ -25,6 +25,8 @@ FAMILIES = {-1, socket.AF_UNIX, socket.AF_INET, socket.AF_INET6}
 
 def stay_on_loopback(event: str, arguments: tuple[Any, ...]) -> None:
     """Fails a test that names another host, or another family of sockets."""
+    if event == "open" and arguments[0] == "/dev/vsock":
+        raise OSError(errno.ENOENT, "the tests stay on loopback")
     if not event.startswith("socket."):
         return
     host = None
