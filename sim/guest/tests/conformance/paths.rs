@@ -172,6 +172,7 @@ pub(crate) const ROWS: &[Row] = &[
         };
         let files = ["sh", "/bin/sh"].map(|path| File::open(path).unwrap());
         assert_eq!(exits("./sh").unwrap(), Some(3));
+        assert_eq!(mode("sh"), S_IFREG | 0o755);
         fs::remove_file("sh").unwrap();
         for file in &files {
             assert_eq!(exits(&format!("/proc/self/fd/{}", file.as_raw_fd())).unwrap(), Some(3));

@@ -93,9 +93,22 @@ pub(super) async fn splice(
         consume(written as usize).ok();
         place.advance(t, written)
     } else {
-        let sent = send(t, &target, &peek().await?.0, waits).await?;
-        consume(sent as usize).ok();
-        Ok(sent)
+        loop {
+            let bytes = peek().await?.0;
+            if bytes.is_empty() || target.get::<Output>().is_some() {
+                return consume(send(t, &target, &bytes, waits).await? as usize);
+            }
+            // Another reader may take them while this one waits for room.
+            let attempt = || match source.device.receive(limit, true) {
+                Ok((bytes, _)) => consume(target.device.send(&bytes, None)?).map(Some),
+                Err(_) => Ok(None),
+            };
+            if let Some(moved) =
+                transfer::blocking(t, &target, (waits, libc::SO_SNDTIMEO), attempt).await?
+            {
+                return Ok(moved);
+            }
+        }
     }
 }
 

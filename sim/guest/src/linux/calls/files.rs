@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use libc::{EINVAL, EISDIR, O_ACCMODE, O_CREAT, O_EXCL, O_PATH, O_RDONLY, O_TRUNC, O_WRONLY};
 use libc::{S_IFDIR, S_IFLNK, S_IFREG};
-use starling_world::disk::{SECTOR_BYTES, Synced, Work};
+use starling_world::disk::{Disk, SECTOR_BYTES, Synced, Work};
 
 use super::super::descriptor::{Device, Open};
 use super::super::thread::Thread;
@@ -108,7 +108,7 @@ impl DiskFile {
         let _turn = self.inode.turn.lock().await;
         self.volume().wait(Work::Write(bytes.len())).await;
         let at = if appends { self.len()? } else { offset.unwrap_or(self.position.get()) };
-        self.make_room(at.saturating_add(bytes.len() as u64))?;
+        self.make_room(at..at.saturating_add(bytes.len() as u64))?;
         let event = Some(("disk_write", at, bytes.len() as u64));
         let len = self
             .volume()
@@ -130,20 +130,20 @@ impl DiskFile {
     async fn set_len(&self, len: u64) -> Result {
         let _turn = self.inode.turn.lock().await;
         self.volume().wait(Work::Name).await;
-        self.make_room(len)?;
+        self.make_room(len..len)?;
         let event = Some(("disk_set_len", len, 0));
         self.volume().change(event, &[], |disk| disk.resize(self.handle.id, len))?;
         self.inode.stored.touch();
         Ok(0)
     }
 
-    /// Fails if the simulator has no memory for the file to end at `end`.
-    fn make_room(&self, end: u64) -> Result<()> {
-        let more = end.min(starling_world::disk::FILE_BYTES_MAX).saturating_sub(self.len()?);
-        // Adding up all lengths is slow, and small steps make no holes.
-        let held =
-            self.volume().with(|disk| if more < 8_192 { disk.used() } else { disk.lengths() })?;
-        require(more == 0 || held + more <= volume::BYTES_MAX, libc::ENOSPC)
+    /// Fails if the simulator has no memory for the file to have these `bytes`, and a hole before.
+    fn make_room(&self, bytes: Range<u64>) -> Result<()> {
+        let len = self.len()?;
+        let more = bytes.end.min(starling_world::disk::FILE_BYTES_MAX).saturating_sub(len);
+        // Adding up all lengths is slow, so only a new hole does it.
+        let held = |disk: &mut Disk| if bytes.start > len { disk.lengths() } else { disk.used() };
+        require(more == 0 || self.volume().with(held)? + more <= volume::BYTES_MAX, libc::ENOSPC)
     }
 
     /// With `O_DIRECT`, the place in the file and each of the `buffers` must be whole sectors.
@@ -280,7 +280,7 @@ pub(super) async fn sync(t: &Thread, number: u64) -> Result {
 /// `sync`, and `syncfs` with its descriptor. No fault makes them fail.
 pub(super) async fn sync_all(t: &Thread, number: Option<u64>) -> Result {
     number.map(|number| t.process.descriptors.get(number)).transpose()?;
-    let sync = |disk: &mut starling_world::disk::Disk| {
+    let sync = |disk: &mut Disk| {
         disk.sync_everything();
         Ok(Synced::Done(0))
     };
@@ -318,7 +318,7 @@ pub(super) async fn allocate(t: &Thread, number: u64, mode: i32, at: i64, len: i
     require(mode == 0, libc::EOPNOTSUPP)?;
     let (_turn, end) = (file.inode.turn.lock().await, at as u64 + len as u64);
     file.volume().wait(Work::Name).await;
-    file.make_room(end)?;
+    file.make_room(at as u64..end)?;
     let event = Some(("disk_set_len", end.max(file.len()?), 0));
     file.volume().change(event, &[], |disk| disk.allocate(file.handle.id, at as u64..end))?;
     file.inode.stored.touch();

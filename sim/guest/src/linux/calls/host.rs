@@ -141,9 +141,9 @@ fn facts(path: &Path) -> Facts {
         let link = std::fs::read_link(path).ok().map(|text| (text, path.canonicalize().ok()));
         let found = std::fs::metadata(path).ok().filter(|found| found.is_dir() || found.is_file());
         let real = found.map(|found| match found.is_dir() {
-            true => Real { mode: S_IFDIR | 0o555, len: 4_096, modified_ns: status::START_NS },
+            true => Real { mode: S_IFDIR | 0o755, len: 4_096, modified_ns: status::START_NS },
             false => Real {
-                mode: S_IFREG | if found.mode() & 0o111 == 0 { 0o444 } else { 0o555 },
+                mode: S_IFREG | if found.mode() & 0o111 == 0 { 0o644 } else { 0o755 },
                 len: found.len(),
                 modified_ns: i128::from(found.mtime()) * 1_000_000_000,
             },

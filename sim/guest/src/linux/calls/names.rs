@@ -74,6 +74,8 @@ fn install_folder(disk: &mut Disk, path: &Path) -> io::Result<u64> {
 
 /// The folder of `found`, if the user may change it.
 fn changeable_folder(found: &Found) -> Result<Stored> {
+    // This bounds the depth of folders.
+    require(found.path.as_os_str().len() < 2 * libc::PATH_MAX as usize, libc::ENAMETOOLONG)?;
     require(found.node.as_ref().is_none_or(|node| node.stored().is_some()), EROFS)?;
     found.parent.allow(libc::W_OK)?;
     if let Some(folder) = found.parent.stored() {
