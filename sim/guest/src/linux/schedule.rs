@@ -1,7 +1,7 @@
 //! Preemption: where a thread lets others run although it need not wait, and for how long.
 //!
 //! Each start of a machine draws a [`Style`], as rr's chaos mode does. Before and after each call a
-//! thread may be *switched* out for microseconds, or *stalled* for up to half a second. With
+//! thread may be *switched* out while others can run, or *stalled* for up to half a second. With
 //! priorities, as in PCT, some threads lag behind the others at every call.
 //!
 //! Between calls there is no counter of instructions to rely on. So after some calls a thread runs
@@ -10,7 +10,7 @@
 //! window has met an *update*, a store to an address that it has read, gets more windows.
 //!
 //! Frequent places are chosen less often, so that idle loops do not use up the [`Budgets`]. These
-//! bound the processor time for steps, and keep a machine at four fifths of its speed or more.
+//! bound the processor time for steps, and keep a machine at nine tenths of its speed or more.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use rand::Rng as _;
 use starling_world::process::{self, MachineId};
-use starling_world::{event, rng, system};
+use starling_world::{event, rng, system, task, time};
 
 use super::calls::{self, output, signals};
 use super::cpu::{Access, Kind, Pace, Stop};
@@ -92,7 +92,6 @@ impl Budget {
 
 /// What a machine may spend. A restart does not renew it.
 struct Budgets {
-    switch_us: Budget,
     stall_us: Budget,
     steps: Budget,
 }
@@ -103,6 +102,8 @@ pub(super) struct Scheduler {
     style: Style,
     budgets: Rc<Budgets>,
     places: RefCell<BTreeMap<u64, Place>>,
+    /// The number of calls so far.
+    calls: Cell<u64>,
     /// Each thread holds a clone.
     threads: Rc<()>,
 }
@@ -113,7 +114,6 @@ impl Scheduler {
             static BUDGETS: RefCell<BTreeMap<MachineId, Rc<Budgets>>> = RefCell::default();
         }
         let fresh = || Budgets {
-            switch_us: Budget::new(100_000, 100_000),
             stall_us: Budget::new(100_000, 300_000),
             // A step costs about 7 µs of real time.
             steps: Budget::new(400, 4_000),
@@ -130,13 +130,20 @@ impl Scheduler {
             stall_us: stalls[rng.random_range(if has_windows { 2..5 } else { 0..4 })],
             has_windows,
         };
-        Self { rng: rng.into(), style, budgets, places: RefCell::default(), threads: Rc::default() }
+        Self {
+            rng: rng.into(),
+            style,
+            budgets,
+            places: RefCell::default(),
+            calls: Cell::new(0),
+            threads: Rc::default(),
+        }
     }
 
     /// The state for a new thread.
     pub(super) fn admit(&self) -> OfThread {
         let _counted = Rc::clone(&self.threads);
-        OfThread { lag_us: self.lag_us().into(), window: Cell::new(None), _counted }
+        OfThread { lag: self.lag().into(), window: Cell::new(None), _counted }
     }
 
     /// True if the machine has more than one thread.
@@ -155,7 +162,7 @@ impl Scheduler {
         rng.random_range(high / 2..=high)
     }
 
-    fn lag_us(&self) -> u64 {
+    fn lag(&self) -> u64 {
         if self.style.has_priorities { 8 * self.rng.borrow_mut().random_range(0..4) } else { 0 }
     }
 
@@ -183,19 +190,39 @@ impl Scheduler {
     }
 
     /// The length of a stall, if the style has them and the budget allows one.
-    fn stall(&self, t: &Thread) -> Option<Duration> {
+    fn stall(&self, t: &Thread) -> Option<Preemption> {
         let length_us = (self.style.stall_us > 0).then(|| self.spread(self.style.stall_us, 3))?;
         self.budgets.stall_us.take(length_us).then(|| {
             event::note("thread_stalled", t.id as u64, length_us);
-            Duration::from_micros(length_us)
+            Preemption::Stall(Duration::from_micros(length_us))
         })
     }
+}
 
-    fn switch(&self, length_us: u64) -> Option<Duration> {
-        (length_us > 0 && self.budgets.switch_us.take(length_us)).then(|| {
-            system::count("thread_switched");
-            Duration::from_micros(length_us)
-        })
+/// How a thread lets others run.
+#[derive(Clone, Copy)]
+pub(super) enum Preemption {
+    /// For up to this many turns of the executor, while other threads of the machine make calls.
+    Switch(u64),
+    Stall(Duration),
+}
+
+impl Preemption {
+    pub(super) async fn of(self, t: &Thread) {
+        let turns = match self {
+            Self::Stall(length) => return t.stand_aside(time::sleep(length)).await,
+            Self::Switch(turns) => turns,
+        };
+        let (calls, mut idle) = (&t.process.machine.scheduler.calls, 0);
+        for _ in 0..turns {
+            let before = calls.get();
+            t.stand_aside(task::yield_now()).await;
+            // The executor picks at random, so one turn may miss a thread that can run.
+            idle = if calls.get() == before { idle + 1 } else { 0 };
+            if idle == 2 {
+                break;
+            }
+        }
     }
 }
 
@@ -207,8 +234,8 @@ struct Window {
 }
 
 pub(super) struct OfThread {
-    /// Its priority: the time for which others may run after each of its calls.
-    lag_us: Cell<u64>,
+    /// Its priority: the turns for which others may run after each of its calls.
+    lag: Cell<u64>,
     window: Cell<Option<Window>>,
     _counted: Rc<()>,
 }
@@ -220,22 +247,23 @@ fn scheduler(t: &Thread) -> Option<&Scheduler> {
     (scheduler.has_rivals() && !is_exempt && !t.has_ended.get()).then_some(scheduler)
 }
 
-/// For how long `t` is preempted at the call `number`: before it, or after it has ended with
+/// How `t` is preempted at the call `number`: before it, or after it has ended with
 /// `result`. It may also get a window.
-pub(super) fn at_call(t: &Thread, number: u64, result: Option<u64>) -> Option<Duration> {
+pub(super) fn at_call(t: &Thread, number: u64, result: Option<u64>) -> Option<Preemption> {
     let scheduler = scheduler(t)?;
+    scheduler.calls.set(scheduler.calls.get() + 1);
     let (style, own) = (&scheduler.style, &t.schedule);
     // The depth of the stack tells the callers of one function of libc apart.
     let [at, stack, _] = t.context.borrow().pointers();
     let outcome = result.map_or(0, |result| result.cast_signed().signum() + 2).cast_unsigned();
     let key = at ^ (stack & 0xfff) << 48 ^ number << 36 ^ outcome << 60;
     let novelty = scheduler.novelty(key);
-    let mut switch_us = if scheduler.happens(style.switches) { scheduler.spread(32, 5) } else { 0 };
+    let mut turns = if scheduler.happens(style.switches) { scheduler.spread(32, 5) } else { 0 };
     if result.is_some() {
         if style.has_priorities && scheduler.happens(f64::from(CALLS_OF_PRIORITY).recip()) {
-            own.lag_us.set(scheduler.lag_us());
+            own.lag.set(scheduler.lag());
         }
-        switch_us += own.lag_us.get();
+        turns += own.lag.get();
         own.window.set(style.has_windows.then(|| scheduler.window(key, novelty)).flatten());
     }
     // malloc may hold a spin lock while it maps memory, and finding a spin costs real time.
@@ -244,7 +272,7 @@ pub(super) fn at_call(t: &Thread, number: u64, result: Option<u64>) -> Option<Du
     }
     let may_stall = !style.has_windows && scheduler.happens(STALL_AT_CALL * novelty);
     let stall = may_stall.then(|| scheduler.stall(t)).flatten();
-    stall.or_else(|| scheduler.switch(switch_us))
+    stall.or_else(|| (turns > 0).then_some(Preemption::Switch(turns)))
 }
 
 /// Runs the window of `t`, if it has one. Returns why it stopped, unless the window is over.
@@ -257,18 +285,18 @@ pub(super) async fn run_window(t: &Thread) -> Option<Stop> {
         if probability > STALL_AT_STORE {
             scheduler.place(key, |place| place.update_steps = place.update_steps.max(step));
         }
-        let length = preemption(t, probability);
-        let stop = match (access.map(|access| (access.address, access.kind)), length) {
-            (Some((address, Kind::Update(len))), Some(length)) => {
-                split(t, address, len, length).await
+        let chosen = preemption(t, probability);
+        let stop = match (access.map(|access| (access.address, access.kind)), chosen) {
+            (Some((address, Kind::Update(len))), Some(preemption)) => {
+                split(t, address, len, preemption).await
             }
-            (_, Some(length)) => {
-                t.stand_aside(length).await;
+            (_, Some(preemption)) => {
+                preemption.of(t).await;
                 t.may_run().then(|| t.enter(Pace::Step))?
             }
             (_, None) => t.enter(Pace::Step),
         };
-        if stop == Stop::Step && length.is_some() {
+        if stop == Stop::Step && chosen.is_some() {
             signals::deliver(t);
         }
         if stop != Stop::Step || !t.may_run() {
@@ -299,23 +327,23 @@ fn probability(t: &Thread, access: Access, read: &mut BTreeSet<u64>) -> f64 {
     }
 }
 
-/// For how long `t` is preempted at its next instruction.
-fn preemption(t: &Thread, probability: f64) -> Option<Duration> {
+/// How `t` is preempted at its next instruction.
+fn preemption(t: &Thread, probability: f64) -> Option<Preemption> {
     let scheduler = scheduler(t).filter(|_| probability > 0.0)?;
     let novelty = scheduler.novelty(t.context.borrow().pointers()[0]);
     scheduler.happens(probability * novelty).then_some(())?;
     system::count("thread_preempted");
-    scheduler.stall(t).or_else(|| scheduler.switch(scheduler.spread(32, 5)))
+    scheduler.stall(t).or_else(|| Some(Preemption::Switch(scheduler.spread(32, 5))))
 }
 
-/// Runs an instruction that updates `len` bytes, and holds its store back for `length`.
-async fn split(t: &Thread, address: u64, len: usize, length: Duration) -> Stop {
+/// Runs an instruction that updates `len` bytes, and holds its store back meanwhile.
+async fn split(t: &Thread, address: u64, len: usize, preemption: Preemption) -> Stop {
     let memory = &t.process.memory;
     let (before, stop) = (memory.bytes(address, len), t.enter(Pace::Step));
     if let (Ok(before), Stop::Step, Ok(after)) = (before, stop, memory.bytes(address, len))
         && memory.write_bytes(address, &before).is_ok()
     {
-        t.stand_aside(length).await;
+        preemption.of(t).await;
         // Another thread may have unmapped it.
         memory.write_bytes(address, &after).ok();
     }

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use starling_world::system;
+use starling_world::{system, time};
 
 use super::calls::signals;
 use super::cpu::{self, Pace, Stop};
@@ -74,7 +74,7 @@ pub(super) async fn run(t: &Thread) -> Option<Stop> {
             Ok(_) if !has_had_chance && t.process.machine.scheduler.has_rivals() => {
                 system::count("leaked_spin_count");
                 has_had_chance = true;
-                t.stand_aside(2 * STALL_MAX).await;
+                t.stand_aside(time::sleep(2 * STALL_MAX)).await;
             }
             Ok(_) => fail(t, "computed"),
         }
@@ -91,7 +91,7 @@ async fn wait(t: &Thread, waited: &mut Duration, most: Duration) {
     system::count("thread_spun");
     let length = (*waited).clamp(Duration::from_micros(4), most);
     *waited += length;
-    t.stand_aside(length).await;
+    t.stand_aside(time::sleep(length)).await;
     signals::deliver(t);
 }
 

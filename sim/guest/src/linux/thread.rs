@@ -139,8 +139,8 @@ impl Thread {
         if self.calls.get() > limit {
             self.pause().await;
         }
-        if let Some(length) = schedule::at_call(self, number, None) {
-            self.stand_aside(length).await;
+        if let Some(preemption) = schedule::at_call(self, number, None) {
+            preemption.of(self).await;
             // The signal has come before the call, so it does not interrupt it.
             if signals::is_pending(self) && self.context.borrow().follows_call(&self.process.memory)
             {
@@ -174,8 +174,8 @@ impl Thread {
         };
         self.context.borrow_mut().set_result(result);
         signals::after_call(self, number, arguments, result);
-        if let Some(length) = schedule::at_call(self, number, Some(result)) {
-            self.stand_aside(length).await;
+        if let Some(preemption) = schedule::at_call(self, number, Some(result)) {
+            preemption.of(self).await;
             signals::deliver(self);
         }
     }
@@ -197,10 +197,10 @@ impl Thread {
         }
     }
 
-    /// Lets others run for `length`. That is no wait: a thread that polls still comes to its pause.
-    pub(super) async fn stand_aside(&self, length: Duration) {
+    /// Lets others run meanwhile. That is no wait: a thread that polls still comes to its pause.
+    pub(super) async fn stand_aside(&self, waiting: impl Future<Output = ()>) {
         let calls = self.calls.get();
-        time::sleep(length).await;
+        waiting.await;
         self.calls.set(calls);
     }
 
