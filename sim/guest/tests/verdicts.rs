@@ -246,7 +246,7 @@ fn memory_is_bounded_over_a_thousand_restarts(sim: &mut Sim) {
             .join()
             .unwrap();
     }
-    sim.program("brief", 1, |_| Program::call(main).may_exit());
+    sim.program("brief", 1, |_| Program::call(main).may_exit().without_preemption());
     sim.role("watch", 1, async |_| {
         for _ in 0..101 {
             starling_world::time::sleep(Duration::from_secs(10)).await;
