@@ -22,6 +22,7 @@ use crate::clock::Clock;
 use crate::disk::Disk;
 use crate::process::{MachineId, ProcessId};
 use crate::rng::{self, Rng};
+use crate::system::kills::{self, Kills};
 use crate::world::{self, Waiters, World};
 
 /// Adds a machine. It has no power until its first [`start`].
@@ -170,6 +171,7 @@ pub(crate) struct Process {
     paused: bool,
     pub(crate) stop_asked: bool,
     pub(crate) stop_waiters: Waiters,
+    pub(crate) kills: Kills,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -206,7 +208,9 @@ impl Machine {
 
 fn end_current(machine: MachineId, how: End) {
     let epoch = epoch(machine);
-    end(ProcessId { machine, epoch }, how);
+    if !kills::is_intercepted(machine, how == End::PowerLoss) {
+        end(ProcessId { machine, epoch }, how);
+    }
 }
 
 fn end(process: ProcessId, how: End) {
@@ -263,6 +267,7 @@ impl World {
             paused: false,
             stop_asked: false,
             stop_waiters: Waiters::default(),
+            kills: Kills::default(),
         });
         machine.forks.clear();
         let process = ProcessId { machine: id, epoch: machine.epoch };

@@ -35,13 +35,14 @@ const WORLD: [(&str, usize); 14] = [
 ];
 
 /// The events of processes that are steps of the story.
-const STEPS: [(&str, &str); 9] = [
+const STEPS: [(&str, &str); 10] = [
     ("escape", "tries to leave the simulation"),
     ("failure", "fails"),
     ("panic", "panics"),
     ("power_loss", "loses its power"),
     ("process_exit", "its process ends"),
     ("process_kill", "its process is killed"),
+    ("process_kill_child", "one of its child processes is killed"),
     ("process_pause", "is paused"),
     ("process_resume", "is resumed"),
     ("process_start", "its process starts"),

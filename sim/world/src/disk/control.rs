@@ -8,6 +8,7 @@ use rand::Rng;
 
 use super::{Counters, Disk, DumpEntry, Rotten, Snapshot, Unit};
 use crate::process::MachineId;
+use crate::system::kills;
 use crate::world;
 
 fn on<T>(machine: MachineId, work: impl FnOnce(&mut Disk) -> T) -> T {
@@ -108,6 +109,7 @@ pub fn used(machine: MachineId) -> u64 {
 
 /// Replaces the machine's disk by an empty one. Handles of a running process become invalid.
 pub fn wipe(machine: MachineId) {
+    kills::finish_kill(machine);
     on(machine, Disk::wipe);
     note(machine, "disk_wipe", 0, 0);
 }
@@ -119,6 +121,7 @@ pub fn snapshot(machine: MachineId) -> Snapshot {
 
 /// Restores a copy. Handles of a running process become invalid.
 pub fn restore(machine: MachineId, snapshot: &Snapshot) {
+    kills::finish_kill(machine);
     on(machine, |disk| disk.restore(snapshot));
     note(machine, "disk_restore", 0, 0);
 }

@@ -86,6 +86,8 @@ pub(super) struct Faults {
     reads: u64,
     writes: u64,
     lost_writes: u64,
+    /// The faults that wait until [`Disk::defer_faults`] ends.
+    deferred: Option<Box<Faults>>,
 }
 
 #[derive(Clone, Copy)]
@@ -108,6 +110,15 @@ impl Faults {
             reads: 0,
             writes: 0,
             lost_writes: 0,
+            deferred: None,
+        }
+    }
+
+    /// Where a new fault goes.
+    fn asked(&mut self) -> &mut Self {
+        match self.deferred {
+            Some(ref mut deferred) => deferred,
+            None => self,
         }
     }
 
@@ -184,29 +195,41 @@ impl Disk {
     /// no later sync writes them. (Rebello et al., "Can Applications Recover from fsync Failures?",
     /// ATC 2020.)
     pub fn fail_syncs(&mut self, times: u64) {
-        self.faults.syncs = times;
+        self.faults.asked().syncs = times;
     }
 
     /// Makes the next `times` reads fail with EIO (`u64::MAX`: until changed).
     pub fn fail_reads(&mut self, times: u64) {
-        self.faults.reads = times;
+        self.faults.asked().reads = times;
     }
 
     /// Makes the next `times` writes fail with EIO, some after a part of their bytes (`u64::MAX`:
     /// until changed).
     pub fn fail_writes(&mut self, times: u64) {
-        self.faults.writes = times;
+        self.faults.asked().writes = times;
     }
 
     /// Makes the device confirm the next `times` writes and their syncs without storing them
     /// (`u64::MAX`: until changed).
     pub fn lose_writes(&mut self, times: u64) {
-        self.faults.lost_writes = times;
+        self.faults.asked().lost_writes = times;
     }
 
     /// Limits the sum of the lengths of all files, in bytes. Existing files stay.
     pub fn limit_capacity(&mut self, bytes: Option<u64>) {
-        self.faults.capacity = bytes;
+        self.faults.asked().capacity = bytes;
+    }
+
+    /// While it is on, no call fails by a fault. Those that are set meanwhile begin afterwards.
+    #[doc(hidden)]
+    pub fn defer_faults(&mut self, is_on: bool) {
+        if let Some(deferred) = self.faults.deferred.take() {
+            self.faults = *deferred;
+        }
+        if is_on {
+            let none = Faults::new(self.faults.seed);
+            self.faults.deferred = Some(Box::new(std::mem::replace(&mut self.faults, none)));
+        }
     }
 
     /// Ends all faults. Lost and rotten data stays as it is.

@@ -1,6 +1,7 @@
 //! What a layer of system calls needs beyond the facade. `starling-guest` is such a layer.
 
 mod files;
+pub(crate) mod kills;
 mod sockets;
 
 use std::future::Future;
@@ -8,6 +9,8 @@ use std::future::Future;
 #[doc(hidden)]
 pub use files::{change_disk, sync_disk, wait_for_disk, with_disk};
 pub use files::{create_dir, file_metadata, metadata, remove_dir, sync_new_paths};
+#[doc(hidden)]
+pub use kills::intercept_kills;
 pub use sockets::{
     StreamState, begin_connect, begin_tuned, has_waiting, hosts, peek, peek_datagram, reset,
     source_ip, stream_state, take_error, tune_listener, tune_stream,
