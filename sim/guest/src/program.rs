@@ -18,7 +18,9 @@ pub struct Program {
     pub(crate) files: BTreeMap<PathBuf, Vec<u8>>,
     pub(crate) initial_files: BTreeMap<PathBuf, Vec<u8>>,
     pub(crate) host_paths: Vec<PathBuf>,
+    pub(crate) set_up: Vec<Program>,
     pub(crate) may_exit: bool,
+    pub(crate) is_killed_together: bool,
     pub(crate) has_strict_sync: bool,
     pub(crate) has_garbage: bool,
     pub(crate) prints_calls: bool,
@@ -57,7 +59,9 @@ impl Program {
             files: BTreeMap::new(),
             initial_files: BTreeMap::new(),
             host_paths: Vec::new(),
+            set_up: Vec::new(),
             may_exit: false,
+            is_killed_together: false,
             has_strict_sync: false,
             has_garbage: false,
             prints_calls: false,
@@ -99,6 +103,36 @@ impl Program {
     /// executable and the system's libraries.
     pub fn host_path(mut self, path: impl Into<PathBuf>) -> Self {
         self.host_paths.push(path.into());
+        self
+    }
+
+    /// Adds a command, such as `initdb`, that prepares a new disk before the program first starts.
+    /// It must exit with code 0. No fault interrupts it, and all that it writes is durable.
+    ///
+    /// It has the variables, files and settings of this program, with its own variables and files
+    /// on top. Several commands run in their order.
+    pub fn set_up(mut self, command: Self) -> Self {
+        self.set_up.push(command);
+        self
+    }
+
+    /// This program, with the set-up `command` in the place of its own.
+    #[allow(dead_code, reason = "it is called only where guests can run")]
+    pub(crate) fn surrounding(&self, command: &Self) -> Self {
+        let (mut all, own) = (self.clone(), command.clone());
+        (all.code, all.arguments) = (own.code, own.arguments);
+        all.environment.extend(own.environment);
+        all.files.extend(own.files);
+        all.initial_files.extend(own.initial_files);
+        all.host_paths.extend(own.host_paths);
+        all.prints_calls |= own.prints_calls;
+        all
+    }
+
+    /// A fault that kills the program always kills all of its processes. Without this, half of
+    /// those faults kill only one child process, if there is one.
+    pub const fn killed_together(mut self) -> Self {
+        self.is_killed_together = true;
         self
     }
 

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::Poll;
 
 use starling_world::process::MachineId;
@@ -39,6 +41,8 @@ pub(super) struct Machine {
     pub(super) is_stopping: Cell<bool>,
     /// The main process may end until this time of the run, since a fault has killed another one.
     pub(super) may_end_until_ns: Cell<u64>,
+    /// The number of living processes, for a fault that comes from outside of the machine.
+    pub(super) count: Arc<AtomicUsize>,
     main: Cell<i32>,
     /// How the last main process ended.
     end: Cell<Option<End>>,
@@ -82,6 +86,7 @@ impl Machine {
             Default::default();
         Rc::new(Self {
             calls,
+            count: Arc::default(),
             budget: Budget::default(),
             changed,
             is_set_up,
@@ -125,6 +130,7 @@ impl Machine {
         if parent.is_none() {
             self.main.set(id);
         }
+        self.count.fetch_add(1, Relaxed);
         self.entries.borrow_mut().insert(id, Rc::clone(&entry));
         entry
     }
@@ -185,6 +191,7 @@ impl Machine {
 
     /// Makes a process a zombie, once it has let go of all that it had.
     pub(super) fn bury(&self, entry: &Entry, end: End) {
+        self.count.fetch_sub(1, Relaxed);
         entry.end.set(Some(end));
         for child in self.entries().iter().filter(|child| child.parent.get() == entry.id) {
             child.parent.set(INIT);

@@ -214,10 +214,12 @@ impl Process {
         output::flush(self);
         let machine = &self.machine;
         let is_crash = matches!(end, End::Signal(signal) if CRASHES.contains(&signal));
-        let is_expected = !self.is_main()
-            || machine.is_stopping.get()
-            || starling_world::now() < machine.may_end_until_ns.get()
-            || machine.heir(end).is_some();
+        let mut is_expected =
+            !self.is_main() || machine.is_stopping.get() || machine.heir(end).is_some();
+        if !is_expected && starling_world::now() < machine.may_end_until_ns.get() {
+            system::count("process_exit_after_kill");
+            is_expected = true;
+        }
         if machine.is_set_up && self.is_main() {
             if end != End::Exit(0) {
                 self.fail(&format!("cannot be set up: the command ends with {end:?}."), &place());

@@ -1,30 +1,45 @@
-//! Starts the program of a machine, and passes the harness's requests on to its processes.
+//! Starts the program of a machine, and passes the harness's requests and faults on to its
+//! processes.
 
+use std::convert::Infallible;
+use std::io;
+use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use starling_world::{signal, system, time};
-use tokio::sync::oneshot;
+use rand::Rng as _;
+use starling_world::disk::Disk;
+use starling_world::{disk, machine, process, rng, signal, system, time, trace};
+use tokio::sync::{mpsc, oneshot};
 
 use super::calls::signals;
 use super::machine::Machine;
 use super::process::{End, Process};
 use crate::program::Program;
 
-/// The time from SIGTERM until the processes are killed.
+/// The time from SIGTERM until the processes are killed. The main process also has this time to
+/// give up after a fault has killed another one.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
+
+/// These files tell how far the set-up of a disk is. So they are wiped and rolled back with it.
+const SET_UP_BEGUN: &str = "/.set-up-begun";
+const SET_UP_DONE: &str = "/.set-up-done";
 
 /// Runs `program` on the current machine.
 pub(crate) async fn serve(program: Program) -> End {
     system::sync_new_paths(!program.has_strict_sync);
     let (send, ended) = oneshot::channel();
     system::spawn_local(async move {
-        let machine = Machine::new(false);
+        set_up(&program).await;
+        let (machine, kills_one) = (Machine::new(false), !program.is_killed_together);
         Process::start(&machine, program, None);
         let end = tokio::select! {
             biased;
             end = machine.ended() => end,
             end = stop_when_asked(&machine) => end,
+            never = kill_single_processes(&machine), if kills_one => match never {},
         };
         send.send(end).ok();
     });
@@ -38,4 +53,72 @@ async fn stop_when_asked(machine: &Rc<Machine>) -> End {
     time::sleep(STOP_WITHIN).await;
     machine.kill(End::Signal(libc::SIGKILL));
     machine.ended().await
+}
+
+/// While the machine has several processes, half of the kills hit only one that is not the main.
+async fn kill_single_processes(machine: &Rc<Machine>) -> Infallible {
+    let (count, mut rng) = (Arc::clone(&machine.count), rng::fork("guest kills"));
+    let (send, mut picks) = mpsc::unbounded_channel();
+    system::intercept_kills(move |is_power_loss| {
+        let hits_one = !is_power_loss && count.load(Relaxed) > 1 && rng.random_bool(0.5);
+        hits_one && send.send(rng.random::<u32>()).is_ok()
+    });
+    while let Some(pick) = picks.recv().await {
+        let mut others = machine.processes();
+        others.retain(|process| !process.is_main());
+        let Some(index) = (pick as usize).checked_rem(others.len()) else { continue };
+        let victim = &others[index];
+        trace::emit("process_kill_child", victim.id as u64, 0);
+        system::print("stderr", || format!("(the fault kills only {})", victim.title()));
+        machine.may_end_until_ns.set(starling_world::now() + STOP_WITHIN.as_nanos() as u64);
+        victim.set_end(End::Signal(libc::SIGKILL));
+    }
+    std::future::pending().await
+}
+
+/// Runs the set-up commands, unless the disk has their result.
+async fn set_up(program: &Program) {
+    let has = |path: &str| on_disk(|disk| disk.metadata(Path::new(path))).is_ok();
+    defer_disk_faults(false);
+    if program.set_up.is_empty() || has(SET_UP_DONE) {
+        return;
+    }
+    if has(SET_UP_BEGUN) {
+        // A fault has put back a copy that was taken during the set-up.
+        disk::wipe(process::current().machine);
+    }
+    system::intercept_kills(|_| true);
+    defer_disk_faults(true);
+    mark(SET_UP_BEGUN);
+    for command in &program.set_up {
+        let machine = Machine::new(true);
+        Process::start(&machine, program.surrounding(command), None);
+        machine.ended().await;
+    }
+    mark(SET_UP_DONE);
+    defer_disk_faults(false);
+    system::intercept_kills(|_| false);
+    trace::emit("process_set_up", 0, 0);
+}
+
+/// Makes all of the disk durable, with a file at `path`.
+fn mark(path: &str) {
+    let marked = on_disk(|disk| {
+        disk.create_dir_all(Path::new("/data"))?;
+        disk.install(Path::new(path), Some(&[])).map(|_| disk.sync_everything())
+    });
+    if let Err(error) = marked
+        && system::is_alive()
+    {
+        let name = machine::name(process::current().machine);
+        system::fail(format!("{name} cannot be set up: {path}: {error}."));
+    }
+}
+
+fn defer_disk_faults(is_on: bool) {
+    system::with_disk(process::current(), |disk| disk.defer_faults(is_on));
+}
+
+fn on_disk<T>(access: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
+    system::with_disk(process::current(), access).unwrap_or(Err(io::ErrorKind::Interrupted.into()))
 }
