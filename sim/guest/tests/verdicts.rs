@@ -6,6 +6,8 @@
 mod common;
 #[path = "verdicts/disks.rs"]
 mod disks;
+#[path = "verdicts/processes.rs"]
+mod processes;
 #[path = "verdicts/races.rs"]
 mod races;
 #[path = "../../../tests/releases/8b81fa9f/guest.rs"]
