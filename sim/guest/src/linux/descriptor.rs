@@ -14,6 +14,7 @@ use super::calls::channel::Channel;
 use super::calls::host::Special;
 use super::calls::locks;
 use super::calls::output::Output;
+use super::calls::pipes::Queue;
 use super::{Error, Result, errno, require};
 
 pub(super) const DESCRIPTORS_MAX: usize = 65_536;
@@ -31,6 +32,11 @@ pub(super) trait Device: Any {
     /// The `EPOLL` events that hold now. Its bell rings when more may hold.
     fn events(&self) -> i32 {
         libc::EPOLLIN | libc::EPOLLOUT
+    }
+
+    /// Its bytes, if it is an end of a pipe.
+    fn pipe(&self) -> Option<&Queue> {
+        None
     }
 
     /// The bytes that a read would get.

@@ -265,6 +265,16 @@ pub(crate) const ROWS: &[Row] = &[
         file.write_all(b"b").unwrap();
         assert_eq!(std::fs::read("file").unwrap(), b"ab");
     }),
+    ("a pipe holds as much as it is told to", || {
+        let (_reader, mut writer) = std::io::pipe().unwrap();
+        let number = writer.as_raw_fd();
+        assert_eq!(call!(SYS_fcntl, number, F_SETPIPE_SZ, 5_000), 8_192);
+        call!(SYS_fcntl, number, F_SETFL, O_NONBLOCK);
+        assert_eq!(writer.write(&[0; 10_000]).unwrap(), 8_192);
+        assert_eq!(call!(SYS_fcntl, number, F_SETPIPE_SZ, 1), error(EBUSY));
+        assert_eq!(call!(SYS_fcntl, number, F_GETPIPE_SZ), 8_192);
+        assert_eq!(call!(SYS_fcntl, number, F_GET_SEALS), error(EINVAL));
+    }),
     ("a lock of a process is not inherited, and ends with any descriptor of its file", || {
         let file = File::options().read(true).write(true).create_new(true).open("file").unwrap();
         let own = call!(SYS_getpid);

@@ -5,7 +5,7 @@ use libc::{F_GETLK, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETLK, F_SETLKW};
 
 use super::super::thread::Thread;
 use super::super::{Result, errno, require, unsupported};
-use super::{locks, notices, pipes};
+use super::{locks, notices};
 
 pub(super) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: bool) -> Result {
     let table = &t.process.descriptors;
@@ -49,7 +49,14 @@ pub(super) async fn control(t: &Thread, number: u64, command: i32, argument: u64
         }
         libc::F_GETOWN => Ok(notices::owner(&open) as u64),
         libc::F_SETOWN => notices::set_owner(t, &open, argument as i32),
-        libc::F_GETPIPE_SZ | libc::F_SETPIPE_SZ => Ok(pipes::CAPACITY as u64),
+        libc::F_GETPIPE_SZ | libc::F_SETPIPE_SZ => {
+            let wanted = (command == libc::F_SETPIPE_SZ).then_some(argument as u32);
+            open.device.pipe().map_or(errno(libc::EBADF), |pipe| pipe.size(wanted))
+        }
+        // As on a kernel that was built without them.
+        libc::F_NOTIFY | libc::F_SETLEASE | libc::F_ADD_SEALS | libc::F_GET_SEALS => {
+            errno(libc::EINVAL)
+        }
         F_GETLK | F_SETLK | F_SETLKW | F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => {
             locks::range(t, &open, command, argument).await
         }

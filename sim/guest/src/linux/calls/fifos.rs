@@ -42,7 +42,7 @@ pub(super) async fn open(t: &Thread, stored: &Stored, flags: i32) -> Result {
     let (inode, _handle, bell) = (stored.inode(), stored.open()?, Bell::default());
     let known = inode.fifo.borrow().upgrade();
     let fifo = known.unwrap_or_else(|| {
-        let (queue, (readers, writers)) = (Queue::new(&bell, &bell, false), Default::default());
+        let (queue, (readers, writers)) = (Queue::new(&bell, &bell), Default::default());
         Rc::new(Fifo { queue, bell, readers, writers })
     });
     inode.fifo.replace(Rc::downgrade(&fifo));
@@ -77,6 +77,10 @@ impl End {
 impl Device for End {
     fn mode(&self) -> u32 {
         libc::S_IFIFO
+    }
+
+    fn pipe(&self) -> Option<&Queue> {
+        Some(&self.fifo.queue)
     }
 
     fn bell(&self) -> Option<&Bell> {

@@ -28,7 +28,7 @@ mod options;
 pub(super) mod output;
 mod page_cache;
 mod paths;
-mod pipes;
+pub(super) mod pipes;
 mod poll;
 pub(super) mod printing;
 mod priorities;

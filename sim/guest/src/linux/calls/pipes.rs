@@ -1,4 +1,4 @@
-//! Pipes and event counters. A connection of Unix sockets is two pipes.
+//! Pipes and event counters.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -8,16 +8,17 @@ use libc::{EAGAIN, EINVAL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT};
 
 use super::super::descriptor::{Bell, Device, Received};
 use super::super::thread::Thread;
-use super::super::{Result, errno, require};
+use super::super::{Result, require};
 use super::address::Address;
 
-pub(super) const CAPACITY: usize = 64 << 10;
+/// The bytes that a new pipe holds, and the most that a user can ask for.
+const CAPACITY: usize = 64 << 10;
+const CAPACITY_MAX: usize = 1 << 20;
 
-/// One direction.
-pub(super) struct Queue {
+/// The bytes in a pipe.
+pub(in super::super) struct Queue {
     bytes: RefCell<VecDeque<u8>>,
-    /// The lengths of the messages. `None`: it is a stream.
-    messages: Option<RefCell<VecDeque<usize>>>,
+    capacity: Cell<usize>,
     pub(super) is_read_shut: Cell<bool>,
     pub(super) is_write_shut: Cell<bool>,
     reader: Bell,
@@ -25,11 +26,10 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(reader: &Bell, writer: &Bell, has_messages: bool) -> Rc<Self> {
+    pub(super) fn new(reader: &Bell, writer: &Bell) -> Rc<Self> {
         let (is_read_shut, is_write_shut, bytes) = Default::default();
-        let (reader, writer, messages) =
-            (reader.clone(), writer.clone(), has_messages.then(RefCell::default));
-        Rc::new(Self { bytes, messages, is_read_shut, is_write_shut, reader, writer })
+        let (reader, writer, capacity) = (reader.clone(), writer.clone(), CAPACITY.into());
+        Rc::new(Self { bytes, capacity, is_read_shut, is_write_shut, reader, writer })
     }
 
     pub(super) fn len(&self) -> usize {
@@ -37,13 +37,28 @@ impl Queue {
     }
 
     pub(super) fn has_data(&self) -> bool {
-        self.messages.as_ref().map_or(self.len() > 0, |messages| !messages.borrow().is_empty())
+        self.len() > 0
+    }
+
+    fn room(&self) -> usize {
+        self.capacity.get() - self.len()
     }
 
     /// True if a write of up to `PIPE_BUF` would not wait.
     pub(super) fn has_room(&self) -> bool {
-        let messages = self.messages.as_ref().map_or(0, |messages| messages.borrow().len());
-        self.len() + libc::PIPE_BUF <= CAPACITY && messages < 512
+        self.room() >= libc::PIPE_BUF
+    }
+
+    /// `F_GETPIPE_SZ`, or with the `wanted` size `F_SETPIPE_SZ`.
+    pub(super) fn size(&self, wanted: Option<u32>) -> Result {
+        if let Some(wanted) = wanted {
+            let capacity = (wanted as usize).max(libc::PIPE_BUF).next_power_of_two();
+            require(capacity <= CAPACITY_MAX, libc::EPERM)?;
+            require(capacity >= self.len(), libc::EBUSY)?;
+            self.capacity.set(capacity);
+            self.writer.ring();
+        }
+        Ok(self.capacity.get() as u64)
     }
 
     pub(super) fn is_shut(&self) -> bool {
@@ -59,31 +74,22 @@ impl Queue {
 
     pub(super) fn read(&self, limit: usize, peek: bool) -> Result<Received> {
         require(self.has_data() || self.is_shut(), EAGAIN)?;
-        let message =
-            self.messages.as_ref().and_then(|messages| messages.borrow().front().copied());
-        let (len, was_full) = (message.unwrap_or(limit.min(self.len())), !self.has_room());
+        let (len, was_full) = (limit.min(self.len()), !self.has_room());
         let bytes = self.bytes.borrow().range(..len).copied().collect();
         if !peek {
             self.bytes.borrow_mut().drain(..len);
-            self.messages.as_ref().map(|messages| messages.borrow_mut().pop_front());
         }
         if was_full {
             self.writer.ring();
         }
-        Ok((bytes, message.map(|_| Address::Unix(Vec::new()))))
+        Ok((bytes, None))
     }
 
+    /// Up to `PIPE_BUF` bytes are written whole, so that writers do not mix.
     pub(super) fn write(&self, bytes: &[u8]) -> Result<usize> {
         require(!self.is_shut(), libc::EPIPE)?;
-        require(self.has_room(), EAGAIN)?;
-        let len = match &self.messages {
-            Some(_) if bytes.len() > 3 * CAPACITY => return errno(libc::EMSGSIZE),
-            Some(messages) => {
-                messages.borrow_mut().push_back(bytes.len());
-                bytes.len()
-            }
-            None => bytes.len().min(CAPACITY - self.len()),
-        };
+        require(self.room() >= bytes.len().min(libc::PIPE_BUF), EAGAIN)?;
+        let len = bytes.len().min(self.room());
         self.bytes.borrow_mut().extend(&bytes[..len]);
         self.reader.ring();
         Ok(len)
@@ -99,6 +105,10 @@ struct End {
 impl Device for End {
     fn mode(&self) -> u32 {
         libc::S_IFIFO
+    }
+
+    fn pipe(&self) -> Option<&Queue> {
+        Some(&self.queue)
     }
 
     fn bell(&self) -> Option<&Bell> {
@@ -139,8 +149,7 @@ pub(super) fn events<const N: usize>(all: [(bool, i32); N]) -> i32 {
 }
 
 pub(super) fn pipe(t: &Thread, to: u64, flags: i32) -> Result {
-    let (table, queue) =
-        (&t.process.descriptors, Queue::new(&Bell::default(), &Bell::default(), false));
+    let (table, queue) = (&t.process.descriptors, Queue::new(&Bell::default(), &Bell::default()));
     let reader = table.open(End { queue: Rc::clone(&queue), is_reader: true }, flags)?;
     let writer = table.open(End { queue, is_reader: false }, flags | libc::O_WRONLY)?;
     t.process.memory.write(to, &[reader as i32, writer as i32]).map(|()| 0)
