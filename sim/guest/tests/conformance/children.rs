@@ -397,6 +397,8 @@ pub(crate) const ROWS: &[Row] = &[
         let mut child = shell("read line").arg("zero").stdin(Stdio::piped()).spawn().unwrap();
         let read = |name| std::fs::read_to_string(format!("/proc/{}/{name}", child.id())).unwrap();
         until(|| read("cmdline") == "/bin/sh\0-c\0read line\0zero\0");
+        let mut listed = std::fs::read_dir("/proc").unwrap().flatten();
+        assert!(listed.any(|entry| entry.file_name() == *child.id().to_string()));
         let ids = format!(" {} {} ", call!(SYS_getpid), call!(SYS_getpgrp));
         assert!(read("stat").contains(&ids), "{}", read("stat"));
         child.wait().unwrap();

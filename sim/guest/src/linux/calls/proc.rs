@@ -170,11 +170,13 @@ pub(super) fn find(process: &Process, path: &Path) -> Option<Node> {
     }
 }
 
-/// The names in `folder`. `/proc` itself lists no other process.
+/// The names in `folder`.
 pub(super) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
     let Some((owner, names)) = owner(process, folder) else {
-        let own = PathBuf::from(format!("/proc/{}", process.id));
-        let all = OF_THE_MACHINE.iter().map(|row| Path::new(row.0)).chain([own.as_path()]);
+        let processes = process.machine.processes().into_iter();
+        let own: Vec<String> = processes.map(|one| format!("/proc/{}", one.id)).collect();
+        let all =
+            OF_THE_MACHINE.iter().map(|row| Path::new(row.0)).chain(own.iter().map(Path::new));
         return paths::next_names(folder, all).collect();
     };
     match names[..] {
