@@ -155,7 +155,7 @@ calls! { t, a;
     clone => processes::clone(t, a).await,
     fork => processes::clone(t, [processes::FORK, 0, 0, 0, 0, 0]).await,
     vfork => processes::clone(t, [processes::VFORK, 0, 0, 0, 0, 0]).await,
-    execve => processes::execute(t, a[0], a[1], a[2]),
+    execve => processes::execute(t, a[0], a[1], a[2]).await,
     wait4 => children::wait(t, a[0] as i32, a[1], a[2] as i32, a[3]).await,
     waitid => children::wait_for(t, a).await,
     getpid => Ok(t.process.id as u64),

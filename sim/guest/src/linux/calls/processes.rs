@@ -1,7 +1,11 @@
 //! The start of processes and programs: `fork` and its relatives, and `execve`.
 
+use std::rc::Rc;
+use std::time::Duration;
+
 use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS};
 use libc::{CLONE_VFORK, CLONE_VM, CSIGNAL, E2BIG};
+use starling_world::{task, time};
 
 use super::super::executable::Command;
 use super::super::loader::TEXT_BYTES_MAX;
@@ -31,6 +35,9 @@ const NAMESPACES: i32 = libc::CLONE_NEWNS
     | libc::CLONE_NEWPID
     | libc::CLONE_NEWNET;
 
+/// The simulated time of each call. A loop that starts processes then lets time pass.
+const START_TIME: Duration = Duration::from_micros(400);
+
 /// The longest argument or variable, as on Linux.
 const STRING_BYTES_MAX: u64 = 32 * PAGE;
 
@@ -47,6 +54,7 @@ pub(super) async fn clone(t: &Thread, arguments: [u64; 6]) -> Result {
     }
     let (machine, exit_signal) = (&t.process.machine, flags as i32 & CSIGNAL);
     require(exit_signal <= 64, libc::EINVAL)?;
+    t.stand_aside(time::sleep(START_TIME)).await;
     require(machine.entries().len() < PROCESSES_MAX, libc::EAGAIN)?;
     let mut context = t.context.borrow().clone();
     context.set_result(0);
@@ -69,20 +77,21 @@ pub(super) async fn clone(t: &Thread, arguments: [u64; 6]) -> Result {
         if has(CLONE_CHILD_SETTID) {
             child.memory.write(child_word, &child.id).ok();
         }
-        std::rc::Rc::clone(&child.entry)
+        Rc::clone(&child.entry)
     };
     if has(CLONE_VFORK) {
         let is_free = || entry.has_executed.get() || entry.end.get().is_some();
         machine.until(|| is_free().then_some(())).await;
     } else {
         // Either of the two may run first.
-        starling_world::task::yield_now().await;
+        task::yield_now().await;
     }
     Ok(entry.id as u64)
 }
 
 /// `execve`. It ends all threads of the process if it succeeds.
-pub(super) fn execute(t: &Thread, path: u64, arguments: u64, environment: u64) -> Result {
+pub(super) async fn execute(t: &Thread, path: u64, arguments: u64, environment: u64) -> Result {
+    t.stand_aside(time::sleep(START_TIME)).await;
     let (memory, mut room) = (&t.process.memory, TEXT_BYTES_MAX);
     let path = memory.text(path)?;
     let mut arguments = strings(memory, arguments, &mut room)?;
