@@ -10,4 +10,5 @@ mod programs;
 
 mod etcd;
 mod nginx;
+mod postgresql;
 mod valkey;
