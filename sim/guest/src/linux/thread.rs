@@ -34,6 +34,8 @@ pub(super) struct Thread {
     pub(super) name: Cell<[u8; 16]>,
     pub(super) signals: signals::OfThread,
     pub(super) schedule: schedule::OfThread,
+    /// Its clock of processor time.
+    pub(super) computed: Cell<Duration>,
     pub(super) futex: Cell<Option<futex::Wait>>,
     /// The word that is cleared and woken when it ends.
     pub(super) id_address: Cell<u64>,
@@ -54,6 +56,7 @@ impl Thread {
             name: Cell::default(),
             signals: signals::OfThread::default(),
             schedule: process.machine.scheduler.admit(),
+            computed: Cell::default(),
             futex: Cell::new(None),
             id_address: Cell::new(0),
             has_ended: Cell::new(false),
@@ -151,6 +154,7 @@ impl Thread {
         if self.process.has_ended() || self.has_ended.get() {
             return;
         }
+        clocks::charge(self);
         let answer = calls::answer(self, number, arguments).await;
         if !system::is_alive() {
             return self.has_ended.set(true);

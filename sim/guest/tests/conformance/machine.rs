@@ -45,6 +45,18 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(call!(SYS_futex, first, FUTEX_WAKE_OP, 1, 1, second, add_five), 1);
         assert_eq!((waiter.join().unwrap(), WORDS[1].load(Ordering::SeqCst)), (0, 5));
     }),
+    ("processor time stands still in a sleep, and an empty set of processors is refused", || {
+        let computed_ns = || {
+            let mut time = [0u64; 2];
+            call!(SYS_clock_gettime, CLOCK_THREAD_CPUTIME_ID, time.as_mut_ptr());
+            time[0] * 1_000_000_000 + time[1]
+        };
+        let before = computed_ns();
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        assert!((1..40_000_000).contains(&(computed_ns() - before)));
+        assert_eq!(call!(SYS_sched_setaffinity, 0, 8, [0u64].as_ptr()), error(EINVAL));
+        assert_eq!(call!(SYS_sched_getaffinity, -1i32, 512, [0u64; 64].as_mut_ptr()), error(ESRCH));
+    }),
     ("capget names its version", || {
         let (mut header, mut sets) = ([0u32; 2], [7u32; 6]);
         assert_eq!((call!(SYS_capget, header.as_mut_ptr(), 0), header[0]), (0, 0x2008_0522));

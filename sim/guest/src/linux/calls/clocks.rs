@@ -1,6 +1,6 @@
 //! Clocks, deadlines and sleeps. They follow the machine's clock, with its faults.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,6 +15,21 @@ use super::super::{Result, require};
 
 /// Longer times would overflow the clock of the world.
 const SECONDS_MAX: i64 = 1 << 32;
+
+/// The processor time that each call counts as. Computing takes no time of the world.
+const CALL_COST: Duration = Duration::from_micros(1);
+
+#[derive(Default)]
+pub(super) struct State {
+    computed: Cell<Duration>,
+}
+
+/// Advances the clocks of processor time by one call.
+pub(in super::super) fn charge(t: &Thread) {
+    for computed in [&t.computed, &t.process.calls.clocks.computed] {
+        computed.set(computed.get() + CALL_COST);
+    }
+}
 
 thread_local! {
     /// The last [`reading`] on each machine.
@@ -32,20 +47,17 @@ fn lead() -> u64 {
     })
 }
 
-/// What a clock follows.
+/// What a clock follows. Timers on processor time follow the monotonic clock.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Base {
     Wall,
     Machine,
-    /// Processor time runs like the monotonic clock, from the start of the program.
-    Program,
 }
 
 impl Base {
     const fn of(clock: i32) -> Self {
         match clock {
             CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_REALTIME_ALARM | CLOCK_TAI => Self::Wall,
-            ..0 | libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID => Self::Program,
             _ => Self::Machine,
         }
     }
@@ -54,7 +66,6 @@ impl Base {
         Duration::from_nanos(match self {
             Self::Wall => system::wall_clock_ns(),
             Self::Machine => system::uptime_ns(),
-            Self::Program => time::now().as_nanos(),
         })
     }
 }
@@ -160,7 +171,12 @@ pub(super) fn timeval(time: Duration) -> [u64; 2] {
 
 pub(super) fn get(t: &Thread, clock: i32, to: u64) -> Result {
     check(clock)?;
-    t.process.memory.write(to, &timespec(reading(clock))).map(|()| 0)
+    let now = match clock {
+        libc::CLOCK_THREAD_CPUTIME_ID => t.computed.get(),
+        ..0 | libc::CLOCK_PROCESS_CPUTIME_ID => t.process.calls.clocks.computed.get(),
+        _ => reading(clock),
+    };
+    t.process.memory.write(to, &timespec(now)).map(|()| 0)
 }
 
 pub(super) fn resolution(t: &Thread, clock: i32, to: u64) -> Result {

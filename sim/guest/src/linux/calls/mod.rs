@@ -79,6 +79,7 @@ pub(super) struct State {
     files: files::State,
     limits: limits::State,
     output: output::State,
+    clocks: clocks::State,
     priorities: priorities::State,
     robust: robust::State,
     signals: signals::State,
@@ -228,11 +229,12 @@ calls! { t, a;
     uname => system::names(t, a[0]),
     sysinfo => system::memory(t, a[0]),
     getrusage => t.process.memory.write(a[1], &[0u64; 18]).map(|()| 0),
-    sched_getaffinity => system::processors(t, a[1], a[2]),
+    sched_getaffinity => priorities::processors(t, a[0] as i32, a[1], a[2]),
+    sched_setaffinity => priorities::set_processors(t, a[0] as i32, a[2]),
     getcpu => system::processor(t, a[0], a[1]),
     umask => files::set_mask(t, a[0]),
     // Wishes that change nothing in a simulation.
-    sched_setaffinity | mlock | munlock | munlockall | ioprio_set | ioprio_get
+    mlock | munlock | munlockall | ioprio_set | ioprio_get
         | personality => Ok(0),
     mlockall => require(a[0] != 0, libc::EINVAL).map(|()| 0),
     times => system::ticks(t, a[0]),
@@ -242,7 +244,7 @@ calls! { t, a;
     setpriority => priorities::set_nice(t, a[2] as i32),
     sched_getscheduler => priorities::policy(t, a[0] as i32),
     sched_setscheduler => priorities::set_policy(t, Some(a[1] as i32), a[2]),
-    sched_getparam => t.process.memory.write(a[1], &0i32).map(|()| 0),
+    sched_getparam => priorities::parameter(t, a[0] as i32, a[1]),
     sched_setparam => priorities::set_policy(t, None, a[1]),
     sched_get_priority_min => priorities::limit(a[0] as i32, 1),
     sched_get_priority_max => priorities::limit(a[0] as i32, 99),

@@ -7,11 +7,16 @@ use libc::{EINVAL, EPERM, SCHED_BATCH, SCHED_FIFO, SCHED_IDLE, SCHED_OTHER, SCHE
 
 use super::super::thread::Thread;
 use super::super::{Result, errno, require};
+use super::system::PROCESSORS;
+
+const ALL_PROCESSORS: u8 = (1 << PROCESSORS) - 1;
 
 #[derive(Clone, Default)]
 pub(super) struct State {
     nice: Cell<i32>,
     policy: Cell<i32>,
+    /// The processors that it has asked not to run on.
+    avoided: Cell<u8>,
 }
 
 /// `getpriority`.
@@ -39,6 +44,31 @@ pub(super) fn set_policy(t: &Thread, policy: Option<i32>, parameter: u64) -> Res
     require((least..=most).contains(&t.process.memory.read(parameter)?), EINVAL)?;
     require(most == 0, EPERM)?;
     own.set(policy);
+    Ok(0)
+}
+
+/// `sched_getparam`.
+pub(super) fn parameter(t: &Thread, id: i32, to: u64) -> Result {
+    require(id >= 0 && to != 0, EINVAL)?;
+    t.process.memory.write(to, &0i32).map(|()| 0)
+}
+
+/// `sched_getaffinity`.
+pub(super) fn processors(t: &Thread, id: i32, len: u64, to: u64) -> Result {
+    require(len >= 8, EINVAL)?;
+    require(id >= 0, libc::ESRCH)?;
+    let set = ALL_PROCESSORS & !t.process.calls.priorities.avoided.get();
+    t.process.memory.write(to, &u64::from(set)).map(|()| 8)
+}
+
+/// `sched_setaffinity`. It is kept only for the first thread, which stands for the process.
+pub(super) fn set_processors(t: &Thread, id: i32, from: u64) -> Result {
+    let set = t.process.memory.read::<u8>(from)? & ALL_PROCESSORS;
+    require(id >= 0, libc::ESRCH)?;
+    require(set != 0, EINVAL)?;
+    if t.process.id == if id == 0 { t.id } else { id } {
+        t.process.calls.priorities.avoided.set(!set);
+    }
     Ok(0)
 }
 

@@ -3,7 +3,7 @@
 use rand::RngCore as _;
 
 use super::super::thread::Thread;
-use super::super::{Result, cpu, require};
+use super::super::{Result, cpu};
 
 /// The id of the one user, and of the group.
 pub(in super::super) const USER: u64 = 1_000;
@@ -35,11 +35,6 @@ pub(super) fn memory(t: &Thread, to: u64) -> Result {
     let uptime_s = starling_world::system::uptime_ns() / 1_000_000_000;
     let words = [uptime_s, 0, 0, 0, MEMORY_BYTES, MEMORY_BYTES / 2, 0, 0, 0, 0, 1, 0, 0, 1];
     t.process.memory.write(to, &words).map(|()| 0)
-}
-
-pub(super) fn processors(t: &Thread, len: u64, to: u64) -> Result {
-    require(len >= 8, libc::EINVAL)?;
-    t.process.memory.write(to, &((1u64 << PROCESSORS) - 1)).map(|()| 8)
 }
 
 pub(super) fn processor(t: &Thread, processor: u64, node: u64) -> Result {
