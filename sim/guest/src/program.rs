@@ -16,11 +16,19 @@ pub struct Program {
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: BTreeMap<String, String>,
     pub(crate) files: BTreeMap<PathBuf, Vec<u8>>,
+    pub(crate) initial_files: BTreeMap<PathBuf, Vec<u8>>,
     pub(crate) host_paths: Vec<PathBuf>,
+    pub(crate) set_up: Vec<Program>,
     pub(crate) may_exit: bool,
+    pub(crate) is_killed_together: bool,
     pub(crate) has_strict_sync: bool,
+    pub(crate) has_garbage: bool,
     pub(crate) prints_calls: bool,
+    pub(crate) is_preempted: bool,
+    pub(crate) tcp_timeout: Option<Duration>,
     pub(crate) spin_limit: Duration,
+    pub(crate) open_files_limit: u32,
+    pub(crate) memory_limit: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -31,8 +39,8 @@ pub(crate) enum Code {
 }
 
 impl Program {
-    /// The executable at `path` on the real disk, in any language. It must be position-independent,
-    /// as those of rustc and of Linux distributions are.
+    /// The executable at `path` on the real disk, in any language, or a script that begins with
+    /// `#!`. A bare name is looked for on `PATH`.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self::of(Code::Executable(path.into()))
     }
@@ -49,11 +57,19 @@ impl Program {
             arguments: Vec::new(),
             environment: BTreeMap::new(),
             files: BTreeMap::new(),
+            initial_files: BTreeMap::new(),
             host_paths: Vec::new(),
+            set_up: Vec::new(),
             may_exit: false,
+            is_killed_together: false,
             has_strict_sync: false,
+            has_garbage: false,
             prints_calls: false,
+            is_preempted: true,
+            tcp_timeout: None,
             spin_limit: Duration::from_secs(10),
+            open_files_limit: 65_536,
+            memory_limit: 4 << 30,
         }
     }
 
@@ -63,7 +79,8 @@ impl Program {
         self
     }
 
-    /// Sets a variable. A guest inherits none: it has only these, `HOME` and `HOSTNAME`.
+    /// Sets a variable. A guest inherits none: it has only these, `HOME`, `HOSTNAME` and
+    /// `PATH`.
     pub fn env(mut self, name: &str, value: impl ToString) -> Self {
         self.environment.insert(name.to_owned(), value.to_string());
         self
@@ -75,10 +92,47 @@ impl Program {
         self
     }
 
+    /// Puts a file on each new disk, with the folders above it. The program may change it, and
+    /// faults may too. A relative `path` is below `/data`. A script or an ELF file is executable.
+    pub fn initial_file(mut self, path: impl Into<PathBuf>, contents: impl Into<Vec<u8>>) -> Self {
+        self.initial_files.insert(path.into(), contents.into());
+        self
+    }
+
     /// Lets the guest read the real files at and below the absolute `path`. It can always read its
     /// executable and the system's libraries.
     pub fn host_path(mut self, path: impl Into<PathBuf>) -> Self {
         self.host_paths.push(path.into());
+        self
+    }
+
+    /// Adds a command, such as `initdb`, that prepares a new disk before the program first starts.
+    /// It must exit with code 0. No fault interrupts it, and all that it writes is durable.
+    ///
+    /// It has the variables, files and settings of this program, with its own variables and files
+    /// on top. Several commands run in their order.
+    pub fn set_up(mut self, command: Self) -> Self {
+        self.set_up.push(command);
+        self
+    }
+
+    /// This program, with the set-up `command` in the place of its own.
+    #[allow(dead_code, reason = "it is called only where guests can run")]
+    pub(crate) fn surrounding(&self, command: &Self) -> Self {
+        let (mut all, own) = (self.clone(), command.clone());
+        (all.code, all.arguments) = (own.code, own.arguments);
+        all.environment.extend(own.environment);
+        all.files.extend(own.files);
+        all.initial_files.extend(own.initial_files);
+        all.host_paths.extend(own.host_paths);
+        all.prints_calls |= own.prints_calls;
+        all
+    }
+
+    /// A fault that kills the program always kills all of its processes. Without this, half of
+    /// those faults kill only one child process, if there is one.
+    pub const fn killed_together(mut self) -> Self {
+        self.is_killed_together = true;
         self
     }
 
@@ -96,14 +150,49 @@ impl Program {
         self
     }
 
+    /// After a power loss, the new blocks of an unsynced append may hold garbage, as on ext4 with
+    /// `data=writeback`. Without this they hold zeros, as on ext4 and XFS by default.
+    pub const fn garbage_in_torn_appends(mut self) -> Self {
+        self.has_garbage = true;
+        self
+    }
+
     /// Adds each system call and its result to the guest's output, as `strace` does.
     pub const fn print_calls(mut self) -> Self {
         self.prints_calls = true;
         self
     }
 
-    /// Sets the real processor time without a system call after which a thread counts as spinning.
-    /// The default is 10 s.
+    /// Sets the number of descriptors that each process can have, as `ulimit -n` does. The default
+    /// is 65,536, which is also the most.
+    pub const fn open_files_limit(mut self, limit: u32) -> Self {
+        self.open_files_limit = limit;
+        self
+    }
+
+    /// Sets the bytes of memory that all processes of the machine may touch. More fails the run.
+    /// The default is 4 GiB.
+    pub const fn memory_limit(mut self, bytes: u64) -> Self {
+        self.memory_limit = bytes;
+        self
+    }
+
+    /// Lets each thread run until it waits. Without this, the seed also switches and stalls threads
+    /// at system calls and between them, to find races.
+    pub const fn without_preemption(mut self) -> Self {
+        self.is_preempted = false;
+        self
+    }
+
+    /// Sets the time without an answer after which TCP gives up. The defaults are those of Linux:
+    /// 127 s to connect, and 924 s for data.
+    pub const fn tcp_timeout(mut self, limit: Duration) -> Self {
+        self.tcp_timeout = Some(limit);
+        self
+    }
+
+    /// Sets the time without a system call after which a thread counts as spinning: real processor
+    /// time if it computes, and simulated time if it waits in a loop. The default is 10 s.
     pub const fn spin_limit(mut self, limit: Duration) -> Self {
         self.spin_limit = limit;
         self

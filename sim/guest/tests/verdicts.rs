@@ -4,10 +4,18 @@
 #![expect(clippy::print_stdout, reason = "the output of guests is tested")]
 
 mod common;
+#[path = "verdicts/disks.rs"]
+mod disks;
+#[path = "verdicts/processes.rs"]
+mod processes;
+#[path = "verdicts/races.rs"]
+mod races;
 #[path = "../../../tests/releases/8b81fa9f/guest.rs"]
 mod release_8b81fa9f;
 #[path = "verdicts/short_io.rs"]
 mod short_io;
+#[path = "verdicts/time.rs"]
+mod time;
 
 use std::collections::HashMap;
 use std::io::{self, Write as _};
@@ -32,7 +40,7 @@ const MISTAKES: [&str; 12] = [
     "spin",
     "segfault",
     "overflow",
-    "child",
+    "unsimulated",
     "missing",
     "not-elf",
 ];
@@ -115,8 +123,9 @@ fn misbehave() {
         unsafe { std::hint::black_box(8 as *mut u8).write_volatile(1) };
     } else if is_mistake("overflow") {
         descend(0);
-    } else if is_mistake("child") {
-        std::process::Command::new("/usr/bin/true").status().unwrap();
+    } else if is_mistake("unsimulated") {
+        // SAFETY: it takes no pointer.
+        unsafe { libc::syscall(libc::SYS_msgget, 0, 0) };
     }
 }
 
@@ -189,7 +198,6 @@ fn each_failure_is_named_with_its_place() {
         ("spin", &["counter-1 spins", "misbehave"]),
         ("segfault", &["counter-1 crashes with SIGSEGV at the address 0x8.", "misbehave"]),
         ("overflow", &["its stack overflows", "descend"]),
-        ("child", &["not simulated: clone for a child process", "thread 1002"]),
         ("missing", &["counter-1 cannot start: /no/such/program: No such file"]),
         ("not-elf", &["Cargo.toml: it is no ELF executable"]),
     ] {
@@ -197,6 +205,15 @@ fn each_failure_is_named_with_its_place() {
         let is_told = parts.iter().chain(&["crash", " failure"]).all(|part| text.contains(part));
         assert!(!passed && is_told, "{mistake}: {text}");
     }
+}
+
+#[test]
+fn a_call_that_is_not_simulated_is_no_crash_of_the_program() {
+    let (text, passed) = command("sweep --seeds 1..2 --mutant unsimulated");
+    assert!(
+        !passed && text.contains("not simulated: msgget") && text.contains("1 harness"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -233,7 +250,7 @@ fn memory_is_bounded_over_a_thousand_restarts(sim: &mut Sim) {
             .join()
             .unwrap();
     }
-    sim.program("brief", 1, |_| Program::call(main).may_exit());
+    sim.program("brief", 1, |_| Program::call(main).may_exit().without_preemption());
     sim.role("watch", 1, async |_| {
         for _ in 0..101 {
             starling_world::time::sleep(Duration::from_secs(10)).await;

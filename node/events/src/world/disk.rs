@@ -25,6 +25,7 @@ crate::events! {
     DiskRot { offset: u64, bit: u32 } "a bit flips on its disk";
     DiskLostFile "its disk loses a file";
     DiskCutFile { bytes: u64 } "its disk loses the end of a file";
+    DiskEdit "an operator changes files on its disk";
     DiskWipe "its disk is wiped";
     DiskRestore "its disk is rolled back";
 }

@@ -47,5 +47,7 @@ crate::events! {
     TcpBacklogFull { port: u16 } "ignores a connection: the backlog of port {port} is full";
     TcpReset { peer: u32, errno: u32 } "its connection is reset";
     TcpRetransmit { to: u32, seq: u64 } "sends a segment again";
+    TcpShortRead { bytes: usize, possible: usize } "reads {bytes} of {possible} bytes";
+    TcpShortWrite { bytes: usize, possible: usize } "writes {bytes} of {possible} bytes";
     TcpTimeout { peer: u32 } "its connection times out";
 }

@@ -14,6 +14,9 @@ crate::events! {
     ProcessResume "is resumed";
     ProcessExit "its process ends";
     ProcessKill "its process is killed";
+    ProcessKillChild { pid: u32 } "its child process {pid} is killed";
+    ProcessSetUp "its set-up command has ended";
+    ThreadStalled { thread: u32, us: u64 } "its thread {thread} stalls for {us} µs";
     PowerLoss "loses its power";
     DiskLostPending { lost: u64, kept: u64 }
         "its disk loses {lost} changes that were not synced, and keeps {kept}";

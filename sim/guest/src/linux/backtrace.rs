@@ -1,4 +1,5 @@
-//! Says where a guest thread is. It unwinds the stack by the `.eh_frame` of the guest's files.
+//! Says where a guest thread is. It unwinds the stack by the `.eh_frame` of the guest's files,
+//! and by frame pointers where there is none, as in Go.
 
 use std::collections::BTreeMap;
 
@@ -22,14 +23,16 @@ pub(super) fn backtrace(process: &Process, context: &Context) -> String {
         let Some(image) = images.iter().rfind(|image| image.addresses.contains(&at)) else { break };
         let open = || starling_world::fence::lifted(|| Loader::new(&image.path).ok());
         let loader = loaders.entry(&image.path).or_insert_with(open);
-        let offset = at - image.addresses.start;
+        let offset = at - image.shift();
         let names = loader.as_ref().map(|loader| names(loader, offset)).unwrap_or_default();
         if names.is_empty() {
             let file = image.path.file_name().unwrap_or_default().to_string_lossy();
             lines.push(format!("    {file} + {offset:#x}"));
         }
         lines.extend(names.into_iter().map(|name| format!("    {name}")));
-        let Some(next) = caller(process, image, at, pointers) else { break };
+        let chained =
+            || by_frame_pointer(process, pointers).filter(|_| !has_tables(process, image));
+        let Some(next) = caller(process, image, at, pointers).or_else(chained) else { break };
         pointers = next;
     }
     lines.join("\n")
@@ -51,6 +54,17 @@ fn names(loader: &Loader, offset: u64) -> Vec<String> {
     names
 }
 
+fn has_tables(process: &Process, image: &Image) -> bool {
+    let segments = loader::headers(&process.memory, image.addresses.start).map(|all| all.1);
+    segments.unwrap_or_default().iter().any(|segment| segment.p_type == libc::PT_GNU_EH_FRAME)
+}
+
+/// The pointers of the caller, in code that keeps a chain of frames.
+fn by_frame_pointer(process: &Process, [_, _, frame]: [u64; 3]) -> Option<[u64; 3]> {
+    let [outer, back] = process.memory.read::<[u64; 2]>(frame).ok()?;
+    Some([back, frame + 16, outer])
+}
+
 /// The pointers of the frame that has called the one at `at`.
 fn caller(
     process: &Process,
@@ -61,7 +75,7 @@ fn caller(
     let memory = &process.memory;
     let (_, segments) = loader::headers(memory, image.addresses.start).ok()?;
     let index = segments.iter().find(|segment| segment.p_type == libc::PT_GNU_EH_FRAME)?;
-    let index_at = image.addresses.start + index.p_vaddr;
+    let index_at = image.shift() + index.p_vaddr;
     let index = memory.bytes(index_at, index.p_memsz as usize).ok()?;
     let bases = gimli::BaseAddresses::default().set_eh_frame_hdr(index_at);
     let index = gimli::EhFrameHdr::new(&index, gimli::NativeEndian).parse(&bases, 8).ok()?;

@@ -1,21 +1,21 @@
 //! A guest thread: one task of the world, which runs it from call to call.
 //!
-//! Nothing preempts a thread. Another one runs when it waits, wakes a futex, yields, or has made
-//! many calls without waiting. The seed decides which.
+//! Another thread runs when it waits, wakes a futex, yields, has made many calls without waiting,
+//! spins, or is preempted. The seed decides which.
 
 use std::cell::{Cell, RefCell};
-use std::future::{Future as _, poll_fn};
-use std::pin::pin;
-use std::rc::Rc;
+use std::future::poll_fn;
+use std::rc::{Rc, Weak};
 use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
 use starling_world::{system, time};
 
-use super::calls::{self, clocks, futex, output, signals};
-use super::cpu::{Context, Cpu, Stop};
+use super::calls::clocks::{self, Alarm, Deadline};
+use super::calls::{self, futex, output, signals};
+use super::cpu::{Context, Cpu, Fault, Pace, Stop};
 use super::process::Process;
-use super::{Error, Result, backtrace, errno};
+use super::{Error, Result, backtrace, errno, schedule, spin};
 
 /// Calls without a wait after which a thread pauses, so that time passes for one that polls.
 const CALLS_BEFORE_PAUSE: u32 = 256;
@@ -23,12 +23,19 @@ const CALLS_BEFORE_PAUSE: u32 = 256;
 /// A patch costs as much as a few signals, so only a call that has trapped this often gets one.
 const TRAPS_BEFORE_PATCH: u8 = 8;
 
+thread_local! {
+    static CURRENT: RefCell<Weak<Thread>> = const { RefCell::new(Weak::new()) };
+}
+
 pub(super) struct Thread {
     pub(super) process: Rc<Process>,
     pub(super) id: i32,
     pub(super) context: RefCell<Box<Context>>,
     pub(super) name: Cell<[u8; 16]>,
     pub(super) signals: signals::OfThread,
+    pub(super) schedule: schedule::OfThread,
+    /// Its clock of processor time.
+    pub(super) computed: Cell<Duration>,
     pub(super) futex: Cell<Option<futex::Wait>>,
     /// The word that is cleared and woken when it ends.
     pub(super) id_address: Cell<u64>,
@@ -41,14 +48,15 @@ pub(super) struct Thread {
 }
 
 impl Thread {
-    pub(super) fn spawn(process: &Rc<Process>, context: Box<Context>) -> Rc<Self> {
-        process.last_id.set(process.last_id.get() + 1);
+    pub(super) fn spawn(process: &Rc<Process>, id: i32, context: Box<Context>) -> Rc<Self> {
         let thread = Rc::new(Self {
             process: Rc::clone(process),
-            id: process.last_id.get(),
+            id,
             context: RefCell::new(context),
             name: Cell::default(),
             signals: signals::OfThread::default(),
+            schedule: process.machine.scheduler.admit(),
+            computed: Cell::default(),
             futex: Cell::new(None),
             id_address: Cell::new(0),
             has_ended: Cell::new(false),
@@ -59,31 +67,65 @@ impl Thread {
         process.threads.borrow_mut().insert(thread.id, Rc::downgrade(&thread));
         let own = Rc::clone(&thread);
         system::spawn_local(async move {
-            let mut running = pin!(own.run());
+            let mut running = Box::pin(own.run());
             poll_fn(|cx| {
+                if own.process.has_ended() {
+                    return Poll::Ready(());
+                }
+                CURRENT.set(Rc::downgrade(&own));
                 own.calls.set(0);
                 own.waker.borrow_mut().clone_from(cx.waker());
                 running.as_mut().poll(cx)
             })
             .await;
+            drop(running);
+            own.process.forget_thread(own.id);
         });
         thread
+    }
+
+    /// The thread whose call is being answered.
+    pub(super) fn current() -> Option<Rc<Self>> {
+        CURRENT.with_borrow(Weak::upgrade)
+    }
+
+    /// Runs guest code. No other function does.
+    pub(super) fn enter(&self, pace: Pace) -> Stop {
+        let memory = &self.process.memory;
+        loop {
+            memory.enter();
+            match Cpu::run(&mut self.context.borrow_mut(), pace) {
+                Stop::Fault(Fault { signal: libc::SIGSEGV, address, .. })
+                    if memory.resolve_write(address) => {}
+                stop @ (Stop::Call(_) | Stop::Fault(_) | Stop::Step | Stop::Tick) => return stop,
+            }
+        }
+    }
+
+    /// False if it has ended, or its process is stopped.
+    pub(super) fn may_run(&self) -> bool {
+        let process = &self.process;
+        !self.has_ended.get() && !process.has_ended() && signals::stopped_by(process).is_none()
     }
 
     async fn run(&self) {
         let process = &*self.process;
         while !self.has_ended.get() && !process.has_ended() {
-            let stop = Cpu::run(&mut self.context.borrow_mut(), process.program.spin_limit);
+            if signals::stopped_by(process).is_some() {
+                let is_over = || signals::stopped_by(process).is_none() || process.has_ended();
+                poll_fn(|_| if is_over() { Poll::Ready(()) } else { Poll::Pending }).await;
+                signals::deliver(self);
+                continue;
+            }
+            let stop = match schedule::run_window(self).await {
+                None => spin::run(self).await,
+                stop => stop,
+            };
             self.calls.set(self.calls.get() + 1);
             match stop {
-                Stop::Call(has_trapped) => self.call(has_trapped).await,
-                Stop::Fault(signal, address) => self.fault(signal, address),
-                Stop::Spin => self.fail(&format!(
-                    "spins: a thread has computed for {:?} without a system call. Nothing preempts \
-                     a thread, so a loop that waits for another one must yield. If the work is \
-                     real, raise `Program::spin_limit`.",
-                    process.program.spin_limit
-                )),
+                Some(Stop::Call(has_trapped)) => self.call(has_trapped).await,
+                Some(Stop::Fault(fault)) => self.fault(fault).await,
+                Some(Stop::Step | Stop::Tick) | None => {}
             }
         }
     }
@@ -94,48 +136,76 @@ impl Thread {
             self.process.patch(&self.context.borrow());
         }
         output::end_panic(self, number);
+        super::budget::check(self, number);
         // malloc may hold a spin lock while it maps memory.
         let limit = CALLS_BEFORE_PAUSE * if calls::maps_memory(number) { 256 } else { 1 };
         if self.calls.get() > limit {
             self.pause().await;
         }
-        if self.process.has_ended() {
+        if let Some(preemption) = schedule::at_call(self, number, None) {
+            preemption.of(self).await;
+            // The signal has come before the call, so it does not interrupt it.
+            if signals::is_pending(self) && self.context.borrow().follows_call(&self.process.memory)
+            {
+                self.context.borrow_mut().repeat(number);
+                return signals::deliver(self);
+            }
+        }
+        if self.process.has_ended() || self.has_ended.get() {
             return;
         }
+        clocks::charge(self);
         let answer = calls::answer(self, number, arguments).await;
         if !system::is_alive() {
             return self.has_ended.set(true);
         }
         if self.process.program.prints_calls {
-            let line =
-                || format!("[{}] {}{arguments:x?} = {answer:?}", self.id, calls::name(number));
-            system::print("stderr", line);
+            let line = calls::printing::line(self, number, arguments, &answer);
+            system::print("stderr", || line);
         }
         let result = match answer {
             Ok(result) => result,
             Err(Error::Errno(number)) => i64::from(-number).cast_unsigned(),
-            Err(Error::Unsupported(form)) => self.fail(&format!(
-                "made a system call that is not simulated: {}{form}. Turn off the feature that needs \
-                 it, or add the call to starling-guest (sim/docs/guests.md says how).",
-                calls::name(number)
-            )),
+            Err(Error::Unsupported(form)) => {
+                // The harness knows this event, and does not blame the program.
+                system::count("not_simulated");
+                self.fail(&format!(
+                    "made a system call that is not simulated: {}{form}. Turn off the feature that \
+                     needs it, or add the call to starling-guest (sim/docs/guests.md says how).",
+                    calls::name(number)
+                ))
+            }
         };
         self.context.borrow_mut().set_result(result);
-        signals::deliver(self, (number, arguments), result);
+        signals::after_call(self, number, arguments, result);
+        if let Some(preemption) = schedule::at_call(self, number, Some(result)) {
+            preemption.of(self).await;
+            signals::deliver(self);
+        }
     }
 
-    fn fault(&self, signal: i32, address: u64) {
-        let now = || clocks::monotonic_ns(&self.process);
-        let is_emulated = signal == libc::SIGSEGV
-            && self.context.borrow_mut().emulate_counter(&self.process.memory, now);
+    async fn fault(&self, fault: Fault) {
+        let (memory, now) = (&self.process.memory, || clocks::reading(libc::CLOCK_MONOTONIC));
+        let is_emulated = fault.signal == libc::SIGSEGV && {
+            let context = &mut *self.context.borrow_mut();
+            context.emulate_identity(memory)
+                || context.emulate_counter(memory, || now().as_nanos() as u64)
+        };
         if !is_emulated {
-            let is_overflow = self.context.borrow().pointers()[1].abs_diff(address) < 64 << 10;
-            let cause = if is_overflow { ": its stack overflows" } else { "" };
-            self.fail(&format!(
-                "crashes with {} at the address {address:#x}{cause}.",
-                signals::name(signal)
-            ));
+            signals::fault(self, fault);
         }
+        // A loop may wait for the time stamp counter.
+        if self.calls.get() > CALLS_BEFORE_PAUSE {
+            self.pause().await;
+            signals::deliver(self);
+        }
+    }
+
+    /// Lets others run meanwhile. That is no wait: a thread that polls still comes to its pause.
+    pub(super) async fn stand_aside(&self, waiting: impl Future<Output = ()>) {
+        let calls = self.calls.get();
+        waiting.await;
+        self.calls.set(calls);
     }
 
     /// Lets a microsecond pass, and up to a millisecond if the thread never waits for anything.
@@ -148,9 +218,20 @@ impl Thread {
     pub(super) async fn wait<T>(
         &self,
         limit: Option<Duration>,
+        ready: impl FnMut(&Waker) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let end =
+            |limit: Duration| if limit.is_zero() { Deadline::PAST } else { Deadline::after(limit) };
+        self.wait_until(limit.map(end), ready).await
+    }
+
+    /// Like [`wait`](Self::wait), until a clock has some reading.
+    pub(super) async fn wait_until<T>(
+        &self,
+        end: Option<Deadline>,
         mut ready: impl FnMut(&Waker) -> Option<T>,
     ) -> Result<Option<T>> {
-        let mut timer = pin!(time::sleep(limit.unwrap_or_default()));
+        let mut alarm = Alarm::default();
         poll_fn(|cx: &mut task::Context<'_>| {
             if let Some(value) = ready(cx.waker()) {
                 return Poll::Ready(Ok(Some(value)));
@@ -158,7 +239,7 @@ impl Thread {
             if signals::is_pending(self) {
                 return Poll::Ready(errno(libc::EINTR));
             }
-            if limit.is_some_and(|limit| limit.is_zero() || timer.as_mut().poll(cx).is_ready()) {
+            if end.is_some_and(|end| alarm.poll(end, cx).is_ready()) {
                 return Poll::Ready(Ok(None));
             }
             self.pauses.set(0);

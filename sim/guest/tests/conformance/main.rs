@@ -11,11 +11,17 @@ macro_rules! call {
     };
 }
 
+mod children;
 #[path = "../common/mod.rs"]
 mod common;
+mod contents;
 mod files;
+mod machine;
+mod messages;
+mod paths;
 mod process;
 mod readiness;
+mod signals;
 mod sockets;
 
 use starling_guest::{Guests as _, Program};
@@ -40,7 +46,19 @@ const fn error(number: i32) -> i64 {
 /// Runs each row in an empty folder of its own.
 fn rows() {
     let start = std::env::current_dir().unwrap();
-    let all = [process::ROWS, readiness::ROWS, sockets::ROWS, files::ROWS].concat();
+    let all = [
+        process::ROWS,
+        machine::ROWS,
+        messages::ROWS,
+        children::ROWS,
+        signals::ROWS,
+        readiness::ROWS,
+        sockets::ROWS,
+        files::ROWS,
+        paths::ROWS,
+        contents::ROWS,
+    ]
+    .concat();
     for (number, (name, row)) in all.into_iter().enumerate() {
         println!("{name}");
         let folder = start.join(number.to_string());
@@ -72,7 +90,8 @@ fn rows_pass_in_the_world(sim: &mut Sim) {
         let done = std::net::TcpListener::bind("0.0.0.0:9").unwrap();
         done.incoming().for_each(drop);
     }
-    sim.program("rows", 1, |_| Program::call(main)).ready_on(9);
+    sim.program("rows", 1, |_| Program::call(main).env("HAS_VSYSCALL", machine::has_vsyscall()))
+        .ready_on(9);
     sim.faults(Faults::none());
 }
 
@@ -80,7 +99,6 @@ fn rows_pass_in_the_world(sim: &mut Sim) {
 fn rows_reach_every_call() {
     let (text, passed) = common::command("rows_pass_in_the_world", "sweep --seeds 1..2 -v");
     let is_missing = |name: &&&str| !text.contains(&format!(" call_{name} "));
-    // The rows of the world's process do not end it. `verdicts.rs` has that call.
     let missing: Vec<_> = starling_guest::CALLS.iter().filter(is_missing).collect();
-    assert!(passed && missing == [&"exit_group"], "{missing:?}\n{text}");
+    assert!(passed && missing.is_empty(), "{missing:?}\n{text}");
 }

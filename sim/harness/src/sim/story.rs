@@ -36,13 +36,14 @@ const WORLD: [(&str, usize); 14] = [
 ];
 
 /// The events of processes that are steps of the story.
-const STEPS: [(&str, &str); 9] = [
+const STEPS: [(&str, &str); 10] = [
     (world::Escape::NAME, "tries to leave the simulation"),
     (world::Failure::NAME, "fails"),
     (world::Panic::NAME, "panics"),
     (world::PowerLoss::NAME, "loses its power"),
     (world::ProcessExit::NAME, "its process ends"),
     (world::ProcessKill::NAME, "its process is killed"),
+    (world::ProcessKillChild::NAME, "one of its child processes is killed"),
     (world::ProcessPause::NAME, "is paused"),
     (world::ProcessResume::NAME, "is resumed"),
     (world::ProcessStart::NAME, "its process starts"),

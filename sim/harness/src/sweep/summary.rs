@@ -168,6 +168,10 @@ impl Summary {
         if let (met @ 1.., all) = self.overlaps.counts() {
             put(&mut page, &format!("overlaps   {met} of {all} pairs of kinds; -v names the rest"));
         }
+        let named = |prefix| self.events.keys().filter_map(move |kind| kind.strip_prefix(prefix));
+        // Calls that guests did without, and what they saw of the real machine.
+        put_list(&mut page, "probed", named("probed_").map(str::to_owned));
+        put_list(&mut page, "host leaks", named("leaked_").map(str::to_owned));
         let never = |all: &BTreeMap<String, Counter>| all.values().filter(|c| c.times == 0).count();
         let (faults, events) = (never(&self.faults), never(&self.events));
         if faults + events > 0 {

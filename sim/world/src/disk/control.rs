@@ -9,6 +9,7 @@ use starling_events::{Packed, world as events};
 
 use super::{Counters, Disk, DumpEntry, Rotten, Snapshot, Unit};
 use crate::process::MachineId;
+use crate::system::kills;
 use crate::world;
 
 fn on<T>(machine: MachineId, work: impl FnOnce(&mut Disk) -> T) -> T {
@@ -109,6 +110,7 @@ pub fn used(machine: MachineId) -> u64 {
 
 /// Replaces the machine's disk by an empty one. Handles of a running process become invalid.
 pub fn wipe(machine: MachineId) {
+    kills::finish_kill(machine);
     on(machine, Disk::wipe);
     note(machine, events::DiskWipe.pack());
 }
@@ -122,7 +124,7 @@ pub fn edit<T>(machine: MachineId, change: impl FnOnce(&mut Disk) -> T) -> T {
         disk.faults = faults;
         result
     });
-    note(machine, "disk_edit", 0, 0);
+    note(machine, events::DiskEdit.pack());
     result
 }
 
@@ -133,6 +135,7 @@ pub fn snapshot(machine: MachineId) -> Snapshot {
 
 /// Restores a copy. Handles of a running process become invalid.
 pub fn restore(machine: MachineId, snapshot: &Snapshot) {
+    kills::finish_kill(machine);
     on(machine, |disk| disk.restore(snapshot));
     note(machine, events::DiskRestore.pack());
 }

@@ -77,6 +77,8 @@ pub(crate) enum NetEvent {
     AckRetry(ConnId, u32),
     /// A closed connection stops waiting for its peer.
     Expire(ConnId),
+    /// A connection checks how long its peer has been silent. It was scheduled for this time.
+    Keepalive(ConnId, u64),
 }
 
 #[derive(Clone, Debug)]
@@ -98,6 +100,8 @@ pub(crate) enum Packet {
     Data { to: ConnId, from: ConnId, segment: Segment, ack: u64, edge: u64 },
     /// Says that bytes up to `ack` were received, and that there is room up to `edge`.
     Ack { to: ConnId, from: ConnId, ack: u64, edge: u64 },
+    /// Asks for an acknowledgement.
+    Keepalive { to: ConnId, from: ConnId },
     /// Says that there is no such connection.
     Reset { to: ConnId },
     /// Carries a datagram.
@@ -121,6 +125,7 @@ impl Packet {
             Packet::Syn { .. }
             | Packet::SynAck { .. }
             | Packet::Ack { .. }
+            | Packet::Keepalive { .. }
             | Packet::Reset { .. } => 0,
         }
     }
@@ -132,6 +137,7 @@ impl Packet {
             Packet::SynAck { .. } => (Label::SYN_ACK, 0),
             Packet::Data { segment, .. } => (Label::DATA, segment.seq),
             Packet::Ack { ack, .. } => (Label::ACK, *ack),
+            Packet::Keepalive { .. } => (Label::ACK, 0),
             Packet::Reset { .. } => (Label::RESET, 0),
             Packet::Datagram { target, .. } => (Label::DATAGRAM, u64::from(target.port())),
         };
@@ -186,6 +192,7 @@ impl World {
             NetEvent::Probe(id) => self.probe(id),
             NetEvent::AckRetry(id, retry) => self.retry_ack(id, retry),
             NetEvent::Expire(id) => self.forget(id),
+            NetEvent::Keepalive(id, due_ns) => self.check_silence(id, due_ns),
         }
     }
 
@@ -215,6 +222,9 @@ impl World {
             }
             Packet::Ack { to: id, from: peer, ack, edge } => {
                 self.ack_arrives((from, to), (peer, id), (ack, edge));
+            }
+            Packet::Keepalive { to: id, from: peer } => {
+                self.keepalive_arrives((from, to), (peer, id))
             }
             Packet::Reset { to: id } => self.reset_arrives(id),
             Packet::Datagram { source, target, data } => {

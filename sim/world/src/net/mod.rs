@@ -10,6 +10,7 @@ pub(crate) mod listener;
 mod short;
 pub(crate) mod stream;
 pub(crate) mod tcp;
+pub(crate) mod tuning;
 pub(crate) mod udp;
 
 pub use address::{ToSocketAddrs, lookup_host};

@@ -6,6 +6,7 @@
 use std::task::Context;
 
 use rand::Rng as _;
+use starling_events::{Packed, world as events};
 
 use super::connection::{ConnId, Fin, State};
 use crate::world::World;
@@ -15,21 +16,23 @@ impl World {
     pub(super) fn read_limit(&mut self, id: ConnId, len: usize, cx: &Context<'_>) -> usize {
         let open = self.net.connections.get(id).filter(|c| c.state == State::Established);
         let possible = open.filter(|c| !c.incoming.fin).map_or(0, |c| c.incoming.unread());
-        self.cut_short("tcp_short_read", possible.min(len), cx).unwrap_or(len)
+        let event = |bytes, possible| events::TcpShortRead { bytes, possible }.pack();
+        self.cut_short(event, possible.min(len), cx).unwrap_or(len)
     }
 
     /// Returns how many of `len` bytes a write may give now.
     pub(super) fn write_limit(&mut self, id: ConnId, len: usize, cx: &Context<'_>) -> usize {
-        let buffer = self.net.tcp.send_buffer_bytes;
         let open = self.net.connections.get(id).filter(|c| c.state == State::Established);
-        let possible = open.filter(|c| c.out.fin == Fin::Open).map_or(0, |c| c.out.room(buffer));
-        self.cut_short("tcp_short_write", possible.min(len), cx).unwrap_or(len)
+        let open = open.filter(|c| c.out.fin == Fin::Open);
+        let possible = open.map_or(0, |c| c.out.room(c.tuning.send_buffer(&self.net.tcp)));
+        let event = |bytes, possible| events::TcpShortWrite { bytes, possible }.pack();
+        self.cut_short(event, possible.min(len), cx).unwrap_or(len)
     }
 
     /// Fewer than the `possible` bytes, if this call is to be short.
     fn cut_short(
         &mut self,
-        event: &'static str,
+        event: fn(usize, usize) -> Packed<'static>,
         possible: usize,
         cx: &Context<'_>,
     ) -> Option<usize> {
@@ -38,7 +41,7 @@ impl World {
             return None;
         }
         let moved = self.net.rng.random_range(1..possible);
-        self.emit(self.current(), event, moved as u64, possible as u64);
+        self.emit(self.current(), event(moved, possible));
         self.wake.push(cx.waker().clone());
         Some(moved)
     }

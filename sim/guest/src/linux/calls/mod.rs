@@ -1,53 +1,105 @@
-//! The table of system calls. Each family has its module. A call that is not here ends the run.
+//! The table of system calls. Each family has its module. `probes` has all other calls.
 
 pub(super) mod address;
+mod attributes;
+mod builtin;
 pub(super) mod channel;
+pub(super) mod children;
 pub(super) mod clocks;
+mod control;
+mod copies;
 mod descriptors;
 mod epoll;
+mod fifos;
 mod files;
 mod folders;
 pub(super) mod futex;
+mod groups;
 pub(super) mod host;
 mod inet;
-mod locks;
+mod ipc;
+mod limits;
+pub(super) mod locks;
 mod mappings;
+mod messages;
+pub(super) mod names;
+mod notices;
+mod options;
 pub(super) mod output;
-mod pipes;
+mod page_cache;
+mod paths;
+pub(super) mod pipes;
 mod poll;
+pub(super) mod printing;
+mod priorities;
+mod probes;
+mod proc;
+mod processes;
+pub(super) mod robust;
+mod segments;
+mod semaphores;
 pub(super) mod signals;
 mod sockets;
+mod status;
 pub(super) mod system;
 mod threads;
+mod timers;
 mod transfer;
 mod unix;
+mod users;
+mod volume;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use libc::{AT_FDCWD, AT_REMOVEDIR, O_CLOEXEC, O_CREAT, O_TRUNC, O_WRONLY};
+use libc::{AT_FDCWD, AT_REMOVEDIR, O_CREAT, O_TRUNC, O_WRONLY};
 use syscalls::Sysno;
 
+use super::process::Process;
 use super::thread::Thread;
-use super::{Result, errno, function, process, unsupported};
-use crate::program::Code;
+use super::{Result, function, require};
+use paths::At;
+use status::Subject;
 use transfer::Buffers;
+
+/// What the families keep for all processes of a machine.
+#[derive(Default)]
+pub(super) struct Shared {
+    futexes: futex::State,
+    locks: locks::Shared,
+    output: output::Shared,
+    segments: segments::Shared,
+    semaphores: semaphores::Shared,
+    unix: unix::State,
+}
 
 /// What the families keep for one process.
 #[derive(Default)]
 pub(super) struct State {
-    clocks: clocks::State,
     files: files::State,
-    futexes: futex::State,
-    mappings: mappings::State,
+    limits: limits::State,
     output: output::State,
+    clocks: clocks::State,
+    priorities: priorities::State,
+    robust: robust::State,
     signals: signals::State,
-    unix: unix::State,
+    timers: timers::State,
     /// How often each call has trapped since one of its sites was patched.
     traps: RefCell<BTreeMap<u64, u8>>,
 }
 
+/// Lets go of what a process that has ended holds, besides its descriptors and its memory.
+pub(super) fn release(process: &Process) {
+    semaphores::undo(process);
+}
+
 impl State {
+    /// The state of a forked child, or of the next program of the process.
+    pub(super) fn inherited(&self) -> Self {
+        let (files, limits) = (self.files.clone(), self.limits.clone());
+        Self { files, limits, priorities: self.priorities.clone(), ..Self::default() }
+    }
+
     /// Counts a trap. The count starts again after 16.
     pub(super) fn count_trap(&self, number: u64) -> u8 {
         let mut traps = self.traps.borrow_mut();
@@ -72,7 +124,7 @@ macro_rules! calls {
             }
             match call {
                 $($(Sysno::$name)|+ => $answer,)*
-                _ => unsupported(""),
+                _ => probes::answer(call as u64),
             }
         }
     };
@@ -80,17 +132,16 @@ macro_rules! calls {
 
 calls! { t, a;
     // Memory.
-    mmap => mappings::map(t, a).await,
-    munmap => mappings::unmap(t, a[0], a[1]).await,
+    mmap => mappings::map(t, a),
+    munmap => mappings::unmap(t, a[0], a[1]),
     msync => mappings::sync(t, a[0], a[1], a[2] as i32).await,
-    mprotect => t.process.memory.protect(a[0], a[1], a[2] as i32).map(|()| 0),
+    mprotect => mappings::protect(t, a[0], a[1], a[2] as i32),
     madvise => mappings::advise(t, a[0], a[1], a[2] as i32),
     brk => Ok(t.process.memory.set_heap_end(a[0])),
-    // `realloc` then copies.
-    mremap => errno(libc::ENOMEM),
+    mremap => mappings::remap(t, a),
+    mincore => mappings::residency(t, a[0], a[1], a[2]),
 
     // Threads.
-    clone => threads::clone(t, a),
     exit => threads::exit(t, a[0] as i32),
     exit_group => threads::exit_group(t, a[0] as i32),
     arch_prctl => threads::set_pointer(t, a[0], a[1]),
@@ -98,52 +149,114 @@ calls! { t, a;
     prctl => threads::control(t, a[0] as i32, a[1]),
     gettid => Ok(t.id as u64),
     sched_yield => threads::give_way(t).await,
+    set_robust_list => robust::set_list(t, a[0], a[1]),
     futex => futex::futex(t, a).await,
+
+    // Processes.
+    clone => processes::clone(t, a).await,
+    fork => processes::clone(t, [processes::FORK, 0, 0, 0, 0, 0]).await,
+    vfork => processes::clone(t, [processes::VFORK, 0, 0, 0, 0, 0]).await,
+    execve => processes::execute(t, a[0], a[1], a[2]).await,
+    wait4 => children::wait(t, a[0] as i32, a[1], a[2] as i32, a[3]).await,
+    waitid => children::wait_for(t, a).await,
+    getpid => Ok(t.process.id as u64),
+    getppid => Ok(t.process.entry.parent.get() as u64),
+    getpgid => groups::group(t, a[0] as i32),
+    getpgrp => groups::group(t, 0),
+    setpgid => groups::set_group(t, a[0] as i32, a[1] as i32),
+    getsid => groups::session(t, a[0] as i32),
+    setsid => groups::new_session(t),
+    prlimit64 => limits::exchange(t, a[0] as i32, a[1] as u32, a[2], a[3]),
+    getrlimit => limits::exchange(t, 0, a[0] as u32, 0, a[1]),
+    setrlimit => limits::exchange(t, 0, a[0] as u32, a[1], 0),
+    getresuid | getresgid => users::get(t, &a[..3]),
+    getgroups => users::groups(t, a[0] as i32, a[1]),
+    setuid | setgid => users::set(&a[..1]),
+    setreuid | setregid => users::set(&a[..2]),
+    setresuid | setresgid => users::set(&a[..3]),
+    setgroups => super::errno(libc::EPERM),
+
+    // System V.
+    shmget => segments::get(t, a[0] as i32, a[1], a[2] as i32),
+    shmat => segments::attach(t, a[0] as i32, a[1], a[2] as i32),
+    shmdt => segments::detach(t, a[0]),
+    shmctl => segments::control(t, a[0] as i32, a[1] as i32, a[2]),
+    semget => semaphores::get(t, a[0] as i32, a[1] as i32, a[2] as i32),
+    semop => semaphores::operate(t, a[0] as i32, a[1], a[2], 0).await,
+    semtimedop => semaphores::operate(t, a[0] as i32, a[1], a[2], a[3]).await,
+    semctl => semaphores::control(t, a[0] as i32, a[1] as i32, a[2] as i32, a[3]),
 
     // Signals.
     rt_sigaction => signals::action(t, a[0] as i32, a[1], a[2]),
     rt_sigprocmask => signals::mask(t, a[0] as i32, a[1], a[2]),
     rt_sigreturn => signals::return_from_handler(t),
     rt_sigtimedwait => signals::wait(t, a[0], a[1], a[2]).await,
-    sigaltstack => t.process.memory.write_optional(a[1], &[0, libc::SS_DISABLE as u64, 0]).map(|()| 0),
-    pause => t.wait(None, |_| None).await.map(|never| never.unwrap_or(0)),
-    kill => signals::kill(t, a[0] as i32, None, a[1] as i32),
-    tgkill => signals::kill(t, a[0] as i32, Some(a[1] as i32), a[2] as i32),
+    rt_sigsuspend => signals::suspend(t, a[0]).await,
+    pause => signals::suspend(t, 0).await,
+    rt_sigpending => signals::blocked(t, a[0]),
+    sigaltstack => signals::alternate_stack(t, a[0], a[1]),
+    signalfd4 => signals::descriptor(t, a[0], a[1], a[3] as i32),
+    kill => signals::kill(t, a[0] as i32, a[1] as i32),
+    tkill => signals::kill_thread(t, None, a[0] as i32, a[1] as i32),
+    tgkill => signals::kill_thread(t, Some(a[0] as i32), a[1] as i32, a[2] as i32),
+    rt_sigqueueinfo => signals::queue(t, a[0] as i32, None, a[1] as i32, a[2]),
+    rt_tgsigqueueinfo => signals::queue(t, a[0] as i32, Some(a[1] as i32), a[2] as i32, a[3]),
 
     // Clocks.
     clock_gettime => clocks::get(t, a[0] as i32, a[1]),
-    clock_getres => t.process.memory.write_optional(a[1], &[0u64, 1]).map(|()| 0),
+    clock_getres => clocks::resolution(t, a[0] as i32, a[1]),
     gettimeofday => clocks::time_of_day(t, a[0]),
     time => clocks::seconds(t, a[0]),
     nanosleep => clocks::sleep(t, libc::CLOCK_MONOTONIC, 0, a[0], a[1]).await,
     clock_nanosleep => clocks::sleep(t, a[0] as i32, a[1] as i32, a[2], a[3]).await,
-    setitimer => clocks::disarm(t, a[1], a[2]),
-    timerfd_create => clocks::create_timer(t, a[0] as i32, a[1] as i32),
-    timerfd_settime => clocks::set_timer(t, a[0], a[1] as i32, a[2], a[3]),
+
+    // Timers.
+    alarm => timers::alarm(t, a[0] as u32),
+    setitimer => timers::interval(t, a[0], Some(a[1]), a[2]),
+    getitimer => timers::interval(t, a[0], None, a[1]),
+    timer_create => timers::create(t, a[0] as i32, a[1], a[2]),
+    timer_settime => timers::posix(t, a[0], Some([a[1], a[2]]), a[3]),
+    timer_gettime => timers::posix(t, a[0], None, a[1]),
+    timer_getoverrun => timers::overruns(t, a[0]),
+    timer_delete => timers::delete(t, a[0]),
+    timerfd_create => timers::create_descriptor(t, a[0] as i32, a[1] as i32),
+    timerfd_settime => timers::descriptor(t, a[0], Some([a[1], a[2]]), a[3]),
+    timerfd_gettime => timers::descriptor(t, a[0], None, a[1]),
 
     // The machine.
-    getpid => Ok(process::ID as u64),
-    getppid => Ok(1),
     getuid | geteuid | getgid | getegid => Ok(system::USER),
     getrandom => system::random(t, a[0], a[1]),
     uname => system::names(t, a[0]),
     sysinfo => system::memory(t, a[0]),
     getrusage => t.process.memory.write(a[1], &[0u64; 18]).map(|()| 0),
-    prlimit64 => system::limit(t, a[1] as u32, a[3]),
-    sched_getaffinity => system::processors(t, a[1], a[2]),
+    sched_getaffinity => priorities::processors(t, a[0] as i32, a[1], a[2]),
+    sched_setaffinity => priorities::set_processors(t, a[0] as i32, a[2]),
     getcpu => system::processor(t, a[0], a[1]),
-    umask => Ok(0o077),
+    umask => files::set_mask(t, a[0]),
     // Wishes that change nothing in a simulation.
-    set_robust_list | sched_setaffinity | setpriority | fadvise64 | mlock | munlock => Ok(0),
-    // libc and Rust do without these, as on an old kernel.
-    clone3 | rseq | statx | faccessat2 | membarrier | io_uring_setup | copy_file_range | sendfile
-        | splice | epoll_pwait2 | openat2 => errno(libc::ENOSYS),
+    mlock | munlock | munlockall | ioprio_set | ioprio_get
+        | personality => Ok(0),
+    mlockall => require(a[0] != 0, libc::EINVAL).map(|()| 0),
+    times => system::ticks(t, a[0]),
+
+    // Priorities.
+    getpriority => priorities::nice(t),
+    setpriority => priorities::set_nice(t, a[2] as i32),
+    sched_getscheduler => priorities::policy(t, a[0] as i32),
+    sched_setscheduler => priorities::set_policy(t, Some(a[1] as i32), a[2]),
+    sched_getparam => priorities::parameter(t, a[0] as i32, a[1]),
+    sched_setparam => priorities::set_policy(t, None, a[1]),
+    sched_get_priority_min => priorities::limit(a[0] as i32, 1),
+    sched_get_priority_max => priorities::limit(a[0] as i32, 99),
+    sched_rr_get_interval => t.process.memory.write(a[1], &[0u64, 4_000_000]).map(|()| 0),
+    capget => priorities::capabilities(t, a[0], a[1]),
 
     // Descriptors.
     close => t.process.descriptors.close(a[0]),
     dup => descriptors::duplicate(t, a[0], 0, false),
-    dup2 => descriptors::replace(t, a[0], a[1], false),
-    dup3 => descriptors::replace(t, a[0], a[1], a[2] as i32 & O_CLOEXEC != 0),
+    dup2 => descriptors::replace(t, a[0], a[1], None),
+    dup3 => descriptors::replace(t, a[0], a[1], Some(a[2] as i32)),
+    close_range => descriptors::close_range(t, a[0] as u32, a[1] as u32, a[2] as u32),
     fcntl => descriptors::control(t, a[0], a[1] as i32, a[2]).await,
     ioctl => descriptors::device_control(t, a[0], a[1] as u32, a[2]),
     read => transfer::read(t, a[0], Buffers::one(a[1], a[2]), None).await,
@@ -162,66 +275,108 @@ calls! { t, a;
     pipe2 => pipes::pipe(t, a[0], a[1] as i32),
     eventfd2 => pipes::counter(t, a[0] as u32, a[1] as i32),
     poll => poll::poll(t, a[0], a[1], clocks::milliseconds(a[2])).await,
-    ppoll => poll::poll(t, a[0], a[1], clocks::limit(t, poll::unmasked(a[2], a[3])?)?).await,
+    ppoll => poll::poll_masked(t, a).await,
+    select => poll::select(t, a).await,
+    pselect6 => poll::select_masked(t, a).await,
     epoll_create => epoll::create(t, 0),
     epoll_create1 => epoll::create(t, a[0] as i32),
     epoll_ctl => epoll::control(t, a[0], a[1] as i32, a[2], a[3]),
-    epoll_wait => epoll::wait(t, a[0], a[1], a[2] as i32, a[3]).await,
-    epoll_pwait => epoll::wait(t, a[0], a[1], a[2] as i32, poll::unmasked(a[3], a[4])?).await,
+    epoll_wait => epoll::wait(t, [a[0], a[1], a[2], a[3]], 0).await,
+    epoll_pwait => epoll::wait(t, [a[0], a[1], a[2], a[3]], a[4]).await,
 
     // Sockets.
     socket => sockets::create(t, a[0] as i32, a[1] as i32, a[2] as i32),
     socketpair => unix::pair(t, a[0] as i32, a[1] as i32, a[3]),
     bind => sockets::bind(t, a[0], a[1], a[2]).await,
-    listen => sockets::listen(t, a[0]),
+    listen => sockets::listen(t, a[0], a[1] as u32),
     accept => sockets::accept(t, a[0], a[1], a[2], 0).await,
     accept4 => sockets::accept(t, a[0], a[1], a[2], a[3] as i32).await,
     connect => sockets::connect(t, a[0], a[1], a[2]).await,
     shutdown => sockets::shutdown(t, a[0], a[1] as i32),
     getsockname => sockets::name(t, a[0], a[1], a[2], false),
     getpeername => sockets::name(t, a[0], a[1], a[2], true),
-    getsockopt => sockets::option(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
-    setsockopt => sockets::set_option(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
-    recvfrom => transfer::receive_from(t, a).await,
-    recvmsg => transfer::receive_message(t, a[0], a[1], a[2] as i32).await,
-    sendto => transfer::send_to(t, a).await,
-    sendmsg => transfer::send_message(t, a[0], a[1], a[2] as i32).await,
+    getsockopt => options::get(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
+    setsockopt => options::set(t, a[0], (a[1] as i32, a[2] as i32), a[3], a[4]),
+    recvfrom => messages::receive_from(t, a).await,
+    recvmsg => messages::receive_message(t, a[0], a[1], a[2] as i32).await,
+    sendto => messages::send_to(t, a).await,
+    recvmmsg => messages::many(t, a, true).await,
+    sendmmsg => messages::many(t, a, false).await,
+    sendmsg => messages::send_message(t, a[0], a[1], a[2] as i32).await,
 
     // Files.
-    open => files::open(t, HERE, a[0], a[1] as i32).await,
-    creat => files::open(t, HERE, a[0], O_CREAT | O_WRONLY | O_TRUNC).await,
-    openat => files::open(t, a[0], a[1], a[2] as i32).await,
+    open => files::open(t, HERE, a[0], a[1] as i32, a[2]).await,
+    creat => files::open(t, HERE, a[0], O_CREAT | O_WRONLY | O_TRUNC, a[1]).await,
+    openat => files::open(t, a[0], a[1], a[2] as i32, a[3]).await,
+    memfd_create => files::open_unnamed(t, a[0], a[1] as u32),
     lseek => files::seek(t, a[0], a[1] as i64, a[2] as i32),
     fsync | fdatasync => files::sync(t, a[0]).await,
+    sync => files::sync_all(t, None).await,
+    syncfs => files::sync_all(t, Some(a[0])).await,
+    truncate => files::truncate_path(t, a[0], a[1]).await,
     ftruncate => files::truncate(t, a[0], a[1]).await,
-    fallocate => files::allocate(t, a[0], a[1] as i32, a[2].saturating_add(a[3])).await,
+    fallocate => files::allocate(t, a[0], a[1] as i32, a[2] as i64, a[3] as i64).await,
+    fadvise64 | readahead | sync_file_range => files::advise(t, a[0]),
     flock => locks::whole_file(t, a[0], a[1] as i32).await,
-    // The disk has no owners, rights or times, and writes back when it likes.
-    fchmod | fchown | sync_file_range => t.process.descriptors.get(a[0]).map(|_| 0),
-    chmod | access => folders::exists(t, HERE, a[0]).await,
-    fchmodat | faccessat | utimensat => folders::exists(t, a[0], a[1]).await,
+    sendfile => copies::send_file(t, a).await,
+    splice => copies::splice(t, a).await,
+    copy_file_range => copies::copy_range(t, a).await,
+
+    // The status of files.
+    stat => status::status(t, Subject::path(a[0]), a[1]).await,
+    lstat => status::status(t, Subject::link(a[0]), a[1]).await,
+    fstat => status::status(t, Subject::Descriptor(a[0]), a[1]).await,
+    newfstatat => status::status(t, Subject::Path(a[0], a[1], a[3] as i32), a[2]).await,
+    statfs => status::space(t, Subject::path(a[0]), a[1]).await,
+    fstatfs => status::space(t, Subject::Descriptor(a[0]), a[1]).await,
+    access => status::access(t, Subject::path(a[0]), a[1] as i32).await,
+    faccessat => status::access(t, Subject::Path(a[0], a[1], 0), a[2] as i32).await,
+    faccessat2 => status::access(t, Subject::Path(a[0], a[1], a[3] as i32), a[2] as i32).await,
+    readlink => status::read_link(t, At::name(t, HERE, a[0])?, a[1], a[2] as i32).await,
+    readlinkat => status::read_link(t, At::name(t, a[0], a[1])?, a[2], a[3] as i32).await,
+    chmod => attributes::set_mode(t, Subject::path(a[0]), a[1] as u32).await,
+    fchmod => attributes::set_mode(t, Subject::Descriptor(a[0]), a[1] as u32).await,
+    fchmodat => attributes::set_mode(t, Subject::Path(a[0], a[1], 0), a[2] as u32).await,
+    chown => attributes::set_owner(t, Subject::path(a[0]), a[1], a[2]).await,
+    lchown => attributes::set_owner(t, Subject::link(a[0]), a[1], a[2]).await,
+    fchown => attributes::set_owner(t, Subject::Descriptor(a[0]), a[1], a[2]).await,
+    fchownat => attributes::set_owner(t, Subject::Path(a[0], a[1], a[4] as i32), a[2], a[3]).await,
+    utime => attributes::set_seconds(t, Subject::path(a[0]), a[1]).await,
+    utimes => attributes::set_coarse_times(t, Subject::path(a[0]), a[1]).await,
+    futimesat => attributes::set_coarse_times(t, Subject::Path(a[0], a[1], 0), a[2]).await,
+    utimensat => attributes::set_times(t, a).await,
+    setxattr => attributes::set_extended(t, Subject::path(a[0]), a).await,
+    lsetxattr => attributes::set_extended(t, Subject::link(a[0]), a).await,
+    fsetxattr => attributes::set_extended(t, Subject::Descriptor(a[0]), a).await,
+    getxattr => attributes::get_extended(t, Subject::path(a[0]), a).await,
+    lgetxattr => attributes::get_extended(t, Subject::link(a[0]), a).await,
+    fgetxattr => attributes::get_extended(t, Subject::Descriptor(a[0]), a).await,
+    listxattr => attributes::list_extended(t, Subject::path(a[0]), a[1], a[2]).await,
+    llistxattr => attributes::list_extended(t, Subject::link(a[0]), a[1], a[2]).await,
+    flistxattr => attributes::list_extended(t, Subject::Descriptor(a[0]), a[1], a[2]).await,
+    removexattr => attributes::remove_extended(t, Subject::path(a[0]), a[1]).await,
+    lremovexattr => attributes::remove_extended(t, Subject::link(a[0]), a[1]).await,
+    fremovexattr => attributes::remove_extended(t, Subject::Descriptor(a[0]), a[1]).await,
 
     // Folders and names.
-    stat | lstat => folders::status(t, HERE, a[0], a[1], 0).await,
-    fstat => folders::status(t, a[0], 0, a[1], libc::AT_EMPTY_PATH).await,
-    newfstatat => folders::status(t, a[0], a[1], a[2], a[3] as i32).await,
-    statfs => folders::space(t, HERE, a[0], a[1]).await,
-    fstatfs => folders::space(t, a[0], 0, a[1]).await,
     getdents64 => folders::entries(t, a[0], a[1], a[2] as u32 as usize).await,
     getcwd => folders::working(t, a[0], a[1]),
     chdir => folders::change(t, a[0]).await,
-    mkdir => folders::create(t, HERE, a[0]).await,
-    mkdirat => folders::create(t, a[0], a[1]).await,
-    rmdir => folders::remove(t, HERE, a[0], AT_REMOVEDIR).await,
-    unlink => folders::remove(t, HERE, a[0], 0).await,
-    unlinkat => folders::remove(t, a[0], a[1], a[2] as i32).await,
-    rename => folders::rename(t, [HERE, a[0], HERE, a[1]], 0).await,
-    renameat => folders::rename(t, [a[0], a[1], a[2], a[3]], 0).await,
-    renameat2 => folders::rename(t, [a[0], a[1], a[2], a[3]], a[4] as u32).await,
-    link => folders::link(t, [HERE, a[0], HERE, a[1]]).await,
-    linkat => folders::link(t, [a[0], a[1], a[2], a[3]]).await,
-    readlink => folders::read_link(t, HERE, a[0], a[1], a[2]).await,
-    readlinkat => folders::read_link(t, a[0], a[1], a[2], a[3]).await,
+    fchdir => folders::change_to_open(t, a[0]),
+    mkdir => names::create_folder(t, At::name(t, HERE, a[0])?, a[1] as u32).await,
+    mkdirat => names::create_folder(t, At::name(t, a[0], a[1])?, a[2] as u32).await,
+    mknod => names::create_node(t, At::name(t, HERE, a[0])?, a[1] as u32).await,
+    mknodat => names::create_node(t, At::name(t, a[0], a[1])?, a[2] as u32).await,
+    symlink => names::create_link(t, a[0], At::name(t, HERE, a[1])?).await,
+    symlinkat => names::create_link(t, a[0], At::name(t, a[1], a[2])?).await,
+    rmdir => names::remove(t, At::name(t, HERE, a[0])?, AT_REMOVEDIR).await,
+    unlink => names::remove(t, At::name(t, HERE, a[0])?, 0).await,
+    unlinkat => names::remove(t, At::name(t, a[0], a[1])?, a[2] as i32).await,
+    rename => names::rename(t, At::pair(t, [HERE, a[0], HERE, a[1]])?, 0).await,
+    renameat => names::rename(t, At::pair(t, [a[0], a[1], a[2], a[3]])?, 0).await,
+    renameat2 => names::rename(t, At::pair(t, [a[0], a[1], a[2], a[3]])?, a[4] as u32).await,
+    link => names::link(t, At::pair(t, [HERE, a[0], HERE, a[1]])?, 0).await,
+    linkat => names::link(t, At::pair(t, [a[0], a[1], a[2], a[3]])?, a[4] as i32).await,
 }
 
 /// Answers the call `number`.
@@ -230,10 +385,9 @@ pub(super) async fn answer(thread: &Thread, number: u64, arguments: [u64; 6]) ->
         Some(call) => known(thread, call, arguments).await,
         None if number == function::OBSERVE => {
             let json = thread.process.memory.bytes(arguments[1], arguments[2] as usize)?;
-            let is_function = matches!(thread.process.program.code, Code::Function(_));
-            function::observed(is_function, arguments[0], &json)
+            function::observed(thread.process.is_function, arguments[0], &json)
         }
-        None => unsupported(""),
+        None => probes::answer(number),
     }
 }
 

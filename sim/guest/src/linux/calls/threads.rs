@@ -4,7 +4,7 @@ use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_
 
 use super::super::process::End;
 use super::super::thread::Thread;
-use super::super::{Result, errno, require, unsupported};
+use super::super::{Result, require};
 use super::futex;
 
 const THREADS_MAX: usize = 2_048;
@@ -14,9 +14,6 @@ pub(super) fn clone(
     [flags, stack, parent_word, child_word, pointer, _]: [u64; 6],
 ) -> Result {
     let has = |flag: i32| flags & flag as u64 != 0;
-    if !has(libc::CLONE_THREAD) {
-        return unsupported(" for a child process");
-    }
     require(t.process.threads.borrow().len() < THREADS_MAX, libc::EAGAIN)?;
     let mut context = t.context.borrow().clone();
     context.set_result(0);
@@ -24,7 +21,7 @@ pub(super) fn clone(
     if has(CLONE_SETTLS) {
         context.thread_pointer = pointer;
     }
-    let child = Thread::spawn(&t.process, context);
+    let child = Thread::spawn(&t.process, t.process.machine.next_id(), context);
     child.name.set(t.name.get());
     child.signals.mask.set(t.signals.mask.get());
     child.id_address.set(if has(CLONE_CHILD_CLEARTID) { child_word } else { 0 });
@@ -43,6 +40,7 @@ pub(super) fn exit(t: &Thread, code: i32) -> Result {
     if t.process.memory.write(t.id_address.get(), &0i32).is_ok() {
         futex::wake(&t.process, t.id_address.get(), 1, u32::MAX);
     }
+    super::signals::pass_on(&t.process);
     futex::check_deadlock(&t.process);
     Ok(0)
 }
@@ -54,6 +52,10 @@ pub(super) fn exit_group(t: &Thread, code: i32) -> Result {
 
 pub(super) fn set_pointer(t: &Thread, operation: u64, pointer: u64) -> Result {
     const SET_FS: u64 = 0x1002;
+    const GET_FS: u64 = 0x1003;
+    if operation == GET_FS {
+        return t.process.memory.write(pointer, &t.context.borrow().thread_pointer).map(|()| 0);
+    }
     require(operation == SET_FS, libc::EINVAL)?;
     require(pointer < 1 << 47, libc::EPERM)?;
     t.context.borrow_mut().thread_pointer = pointer;
@@ -65,7 +67,7 @@ pub(super) fn set_id_address(t: &Thread, address: u64) -> Result {
     Ok(t.id as u64)
 }
 
-/// `prctl`: the name of the thread. All else fails, as on a kernel that does not know it.
+/// `prctl`. What is not here fails, as on a kernel that does not know it.
 pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
     match operation {
         libc::PR_SET_NAME => {
@@ -76,8 +78,18 @@ pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
                 .for_each(|(to, byte)| *to = byte);
             t.name.set(name);
         }
+        libc::PR_SET_PDEATHSIG if address <= 64 => {
+            t.process.entry.orphan_signal.set(address as i32)
+        }
         libc::PR_GET_NAME => t.process.memory.write(address, &t.name.get())?,
-        _ => return errno(libc::EINVAL),
+        libc::PR_GET_DUMPABLE => return Ok(1),
+        libc::PR_SET_DUMPABLE | libc::PR_SET_TIMERSLACK | libc::PR_SET_NO_NEW_PRIVS => {}
+        _ => {
+            return super::probes::refuse(
+                format!("prctl {}", operation.clamp(0, 255)),
+                libc::EINVAL,
+            );
+        }
     }
     Ok(0)
 }
