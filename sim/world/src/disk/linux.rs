@@ -334,7 +334,7 @@ impl Disk {
             file.write(seq, page * BLOCK, bytes, true);
             file.extras.mirror = mirror;
         });
-        debug_assert!(stored.is_ok(), "only a file has pages");
+        assert!(stored.is_ok(), "only a file has pages");
     }
 
     /// Replaces the pages that a failed sync has lost by what the device has.

@@ -27,7 +27,7 @@ pub(super) const MEMORY_FOLDER: &str = "/dev/shm";
 /// The most bytes that the files of one volume hold, holes included. They are all in real memory.
 pub(super) const BYTES_MAX: u64 = 4 << 30;
 
-/// An event of the trace: its kind and two numbers.
+/// An event of the trace.
 pub(super) type Event = starling_events::Packed<'static>;
 
 #[derive(Clone)]
@@ -161,7 +161,7 @@ impl Volume {
         })
     }
 
-    /// Waits for a sync, which is the event `kind`.
+    /// Waits for a sync. `done` makes its event from the number of changes.
     pub(super) async fn sync(
         &self,
         done: fn(u64) -> Event,
