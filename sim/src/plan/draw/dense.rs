@@ -13,9 +13,9 @@ use crate::dice::{Dice, Die};
 use crate::machine::{Machine, NodeNo};
 
 /// Of a hundred plans with faults, how many get a burst.
-const BURST_PERCENT: u64 = 15;
+const BURST_PERCENT: u64 = 7;
 /// Of a hundred plans with faults, how many get second strikes.
-const STRIKE_PERCENT: u64 = 25;
+const STRIKE_PERCENT: u64 = 15;
 
 /// The faults of a burst begin within this time.
 const BURST_MS: u64 = 1_000;
