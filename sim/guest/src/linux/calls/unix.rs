@@ -84,8 +84,8 @@ impl Unix {
         Ok(Self(Rc::new(End { kind, buffer_bytes: BUFFER_BYTES.into(), ..End::default() })))
     }
 
-    /// Connects this socket to a new one called `name`, and returns that. `ids` are of the processes
-    /// that this one and the new one see as their peers.
+    /// Connects this socket to a new one called `name`, and returns that. `ids` are of the
+    /// processes that this one and the new one see as their peers.
     fn join(&self, name: Vec<u8>, ids: [i32; 2]) -> Result<Self> {
         let other = Self::new(self.0.kind)?;
         other.0.name.replace(name);
