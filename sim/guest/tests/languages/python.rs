@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use starling_guest::{Program, mutant};
-use starling_harness::Sim;
+use starling_harness::{Fault, Faults, Sim};
 
 /// `STARLING_PYTHON` names another build.
 fn python() -> Option<PathBuf> {
@@ -20,6 +20,15 @@ simulation!(keeps_registers, seeds = 2, python(), |sim: &mut Sim, python: &'stat
             .args(["/app/server.py", synchronous])
     });
     sim.mutant("no-sync", "SQLite does not sync its log");
+});
+
+simulation!(bears_a_failing_disk, seeds = 2, python(), |sim: &mut Sim, python: &'static Path| {
+    crate::serve_registers(sim, move || {
+        let program = Program::new(python).file("/app/server.py", include_str!("server.py"));
+        program.args(["/app/server.py", "FULL"]).garbage_in_torn_appends().may_exit()
+    });
+    let faults = [Fault::PowerLoss, Fault::DiskFull, Fault::FailingReads, Fault::FailingWrites];
+    sim.faults(faults.into_iter().fold(Faults::none(), Faults::with));
 });
 
 #[test]
@@ -56,6 +65,6 @@ simulation!(
 listener = socket.create_server(('', only_here.PORT))
 time.sleep(3600)";
         sim.program("server", 1, move |_| Program::new(python).args(["-c", script])).ready_on(9);
-        sim.faults(starling_harness::Faults::none());
+        sim.faults(Faults::none());
     }
 );
