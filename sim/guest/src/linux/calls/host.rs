@@ -209,7 +209,10 @@ pub(in super::super) fn executable(process: &Process, text: &[u8]) -> Result<(Fi
     }
     let node = found.existing()?;
     require(node.kind() == S_IFREG, libc::EACCES)?;
-    let is_own = matches!(&process.program.code, Code::Executable(own) if own.as_os_str().as_encoded_bytes() == text);
+    let is_own = match &process.program.code {
+        Code::Executable(own) => own.as_os_str().as_encoded_bytes() == text,
+        Code::Function(_) => false,
+    };
     if !is_own && !matches!(node, Node::Text(_)) {
         node.allow(libc::X_OK)?;
     }

@@ -1,4 +1,5 @@
-//! `mmap` and its relatives. A mapping of a file on the disk shows its [page cache](super::page_cache).
+//! `mmap` and its relatives. A mapping of a file on the disk shows its
+//! [page cache](super::page_cache).
 
 use std::ops::Range;
 use std::rc::Rc;

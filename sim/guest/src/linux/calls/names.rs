@@ -44,6 +44,9 @@ pub(in super::super) fn prepare(program: &Program) -> std::result::Result<(), St
         for (path, contents, mode) in folders.chain(files) {
             failed = path;
             let path = encode_path(&Path::new("/data").join(path));
+            if builtin::is_of_the_kernel(&path) {
+                return Err(io::Error::other("/dev, /proc and /sys are not on the disk"));
+            }
             let number = match contents {
                 Some(_) => install_folder(disk, path.parent().unwrap_or(&path))
                     .and_then(|_| disk.install(&path, contents))?,

@@ -43,7 +43,8 @@ impl PageCache {
         Ok(self.volume().with(|disk| disk.allow_stores(self.handle.id, bytes))??)
     }
 
-    /// Counts the stores to these `bytes` as written now, so that this state can reach the disk too.
+    /// Counts the stores to these `bytes` as written now, so that they can reach the disk as they
+    /// are.
     pub(super) fn collect_stores(&self, bytes: Range<u64>) -> Result<()> {
         Ok(self.volume().with(|disk| disk.collect_stores(self.handle.id, bytes))??)
     }

@@ -46,7 +46,7 @@ struct Mounts {
 
 thread_local! {
     /// Each run has its own thread.
-    static MOUNTS: RefCell<BTreeMap<MachineId, Rc<Mounts>>> = const { RefCell::new(BTreeMap::new()) };
+    static MOUNTS: RefCell<BTreeMap<MachineId, Rc<Mounts>>> = RefCell::default();
 }
 
 /// What all descriptions and mappings of one file share, in all processes.
