@@ -27,6 +27,12 @@ enum Seen {
     /// A write has failed after it has made the file longer.
     FailedAppend,
     FullHole,
+    /// After a failed sync: whether another descriptor has heard of it, and whether the page that
+    /// was readable at first has been evicted.
+    FailedSync {
+        is_shared: bool,
+        is_evicted: bool,
+    },
 }
 
 /// Runs `program` with that of its `mistakes` which is switched on. No confirmed state may be lost.
@@ -117,11 +123,7 @@ fn main_with_log() {
     let names: Vec<_> =
         fs::read_dir("/").unwrap().map(|entry| entry.unwrap().file_name()).collect();
     observe(&Seen::Listed { is_sorted: names.is_sorted() });
-    let (mut log, sparse) = (
-        File::options().append(true).open("state/log").unwrap(),
-        File::create("state/sparse").unwrap(),
-    );
-    let bytes = fs::read("state/log").unwrap();
+    let (sparse, bytes) = (File::create("state/sparse").unwrap(), fs::read("state/log").unwrap());
     let is_damaged = bytes.iter().any(|byte| *byte > 1);
     assert!(!is_damaged || !is_mistake("trusts-tail"), "a torn append holds only zeros");
     let mut state = bytes.chunks(PAGE).take_while(|page| **page == [1; PAGE]).count() as u64;
@@ -134,11 +136,21 @@ fn main_with_log() {
         {
             observe(&Seen::FullHole);
         }
+        let (mut log, other) =
+            (File::options().append(true).open("state/log")?, File::open("state/log")?);
         log.set_len(state * PAGE as u64)?;
         match log.write(&[1; PAGE]) {
             Ok(PAGE) => {
                 work();
-                log.sync_data()?;
+                if let Err(error) = log.sync_data() {
+                    let reads = || fs::read("state/log");
+                    let (first, last) = (reads()?, (0..4).try_fold(Vec::new(), |_, _| reads())?);
+                    observe(&Seen::FailedSync {
+                        is_shared: other.sync_data().is_err(),
+                        is_evicted: first != last,
+                    });
+                    if is_mistake("retries-sync") { log.sync_data()? } else { return Err(error) }
+                }
                 state += 1;
                 return Ok(state - 1);
             }
@@ -150,7 +162,7 @@ fn main_with_log() {
     });
 }
 
-#[starling_harness::test(seeds = 10)]
+#[starling_harness::test(seeds = 30)]
 fn a_log_bears_a_failing_disk(sim: &mut Sim) {
     let program = || {
         Program::call(main_with_log)
@@ -158,12 +170,22 @@ fn a_log_bears_a_failing_disk(sim: &mut Sim) {
             .initial_file("state/sparse", "")
             .garbage_in_torn_appends()
     };
-    describe(sim, program, &["trusts-tail"]);
+    describe(sim, program, &["trusts-tail", "retries-sync"]);
     sim.faults(
-        Faults::none().with(Fault::PowerLoss).with(Fault::FailingWrites).with(Fault::DiskFull),
+        Faults::none()
+            .with(Fault::PowerLoss)
+            .with(Fault::FailingWrites)
+            .with(Fault::DiskFull)
+            .with(Fault::FailingFsync),
     );
     sim.always("a failed write appends nothing", |seen: &[Seen]| {
         !matches!(seen, [.., Seen::FailedAppend])
+    });
+    sim.always("each descriptor hears of a failed sync", |seen: &[Seen]| {
+        !matches!(seen, [.., Seen::FailedSync { is_shared: false, .. }])
+    });
+    sim.sometimes("a lost page is evicted", |seen: &[Seen]| {
+        matches!(seen, [.., Seen::FailedSync { is_evicted: true, .. }])
     });
     sim.sometimes("a write is short", |seen: &[Seen]| matches!(seen, [.., Seen::ShortWrite]));
     sim.sometimes("a hole cannot be filled", |seen: &[Seen]| matches!(seen, [.., Seen::FullHole]));
@@ -178,6 +200,7 @@ fn each_mistake_is_found() {
         ("a_mapped_file_is_durable_after_a_sync", "store-order", "nothing is lost"),
         ("a_mapped_file_is_durable_after_a_sync", "in-memory", "nothing is lost"),
         ("a_log_bears_a_failing_disk", "trusts-tail", "holds only zeros"),
+        ("a_log_bears_a_failing_disk", "retries-sync", "nothing is lost"),
     ] {
         let line = format!("sweep --seeds 1..300 --mutant {mistake}");
         let (text, passed) = common::command(&format!("disks::{test}"), &line);

@@ -101,7 +101,8 @@ fn pages_of_a_failed_sync_are_evicted_unless_they_are_written_again() {
         let first = content(&disk, "/f").unwrap();
         disk.write_some(file, 1, &[3]).unwrap();
         assert!(syncs(&mut disk, file));
-        let last = (0..600).map(|_| disk.read_some(file, 0, 2 * PAGE).unwrap()).last().unwrap();
+        (0..600).for_each(|_| drop(disk.read_some(file, 0, 1)));
+        let last = disk.read_some(file, 0, 2 * PAGE).unwrap();
         assert!(last == durable(&disk, "/f") && last == *mapped.0.lock().unwrap());
         assert!(last[2..PAGE] == first[2..PAGE]);
         stories.insert((first[PAGE], last[PAGE]));
