@@ -147,7 +147,18 @@ fn steps() -> Vec<Step> {
             Check::Succeeds,
         )),
         step("docs", "rustdoc, every link", "doc -q --workspace --no-deps", Check::Succeeds),
-        step("test", "unit tests, real sockets and files", "test --workspace", Check::CountsTests),
+        step(
+            "test",
+            "unit tests, real sockets and files",
+            "test --workspace --exclude starling-sim",
+            Check::CountsTests,
+        ),
+        step(
+            "no-world",
+            "the simulator, built without its world",
+            "test --workspace --test command",
+            Check::CountsTests,
+        ),
         step(
             "aws-lc",
             "encryption with the other cryptography",

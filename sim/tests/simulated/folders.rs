@@ -1,7 +1,6 @@
 //! One data folder on a simulated disk: of another node, used twice, or on a device in trouble.
 //! Each case ends with a typed error or with all that was confirmed. `sim/docs/faults.md` says
 //! what random runs cover.
-#![cfg(madsim)]
 
 use std::future::Future;
 use std::path::{Path, PathBuf};

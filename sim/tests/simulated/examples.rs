@@ -1,5 +1,4 @@
 //! The examples as their readers run them: other servers than Starling, in the simulator.
-#![cfg(madsim)]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::{Path, PathBuf};

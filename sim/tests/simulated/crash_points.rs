@@ -1,5 +1,4 @@
 //! The storage engine survives a crash at every point; see `starling_sim::crash`.
-#![cfg(madsim)]
 
 use starling_sim::crash::{Tally, explore};
 

@@ -1,6 +1,5 @@
 //! Small clusters of whole nodes over simulated links, request by request. Random runs draw such
 //! cases and judge them afterwards; here each has its exact answer.
-#![cfg(madsim)]
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

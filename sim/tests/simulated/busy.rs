@@ -1,5 +1,4 @@
 //! The ring changes while clients write all the time.
-#![cfg(madsim)]
 
 use starling_sim::machine::{ClientNo, NodeNo};
 use starling_sim::plan::{Action, ClientPlan, Length, NodePlan, Operation, Plan, RingChange, draw};
