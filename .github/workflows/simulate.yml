@@ -112,3 +112,26 @@ jobs:
       - run: cargo build --release -p starling-node
       - run: STARLING_SIM="sweep --count 500" cargo programs --workspace
       - run: STARLING_SIM=demo cargo programs --workspace
+
+  # Servers as Debian ships them, and CPython's own tests, as guests.
+  servers:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      # CPython's tests on the real kernel get a network namespace of their own.
+      options: --cap-add SYS_ADMIN
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    env:
+      RUSTFLAGS: --cfg madsim
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - run: |
+          sed -i 's/bookworm-updates/& bookworm-backports/' /etc/apt/sources.list.d/debian.sources
+          apt-get update
+          apt-get install -y --no-install-recommends etcd-server valkey-server nginx postgresql \
+            python3-psycopg2 libpython3.11-testsuite
+      - run: cargo test --profile sim -p starling-guest --test servers --test cpython -- --nocapture
