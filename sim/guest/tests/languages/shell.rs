@@ -2,9 +2,10 @@
 //! server in the background and exits. The server starts another script for each connection.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use starling_guest::{Guests as _, Program, mutant};
-use starling_harness::Sim;
+use starling_harness::{Fault, Faults, Sim};
 
 const START: &str = "#!/bin/sh
 busybox nc -ll -p 8080 -e /app/serve.sh &";
@@ -32,7 +33,7 @@ fn busybox() -> Option<PathBuf> {
     crate::find("busybox", "busybox-static")
 }
 
-simulation!(keeps_registers, seeds = 3, busybox(), |sim: &mut Sim, busybox: &'static Path| {
+simulation!(keeps_registers, seeds = 2, busybox(), |sim: &mut Sim, busybox: &'static Path| {
     crate::serve_registers(sim, move || {
         Program::new("/app/start.sh")
             .file("/app/start.sh", START)
@@ -41,7 +42,10 @@ simulation!(keeps_registers, seeds = 3, busybox(), |sim: &mut Sim, busybox: &'st
     });
     // These take turns with the server at the addresses of the executable.
     let idle = ["sh", "-c", "while sleep 5; do :; done"];
-    sim.program("idle", 2, move |_| Program::new(busybox).args(idle));
+    sim.program("idle", 2, move |_| Program::new(busybox).args(idle).without_preemption());
+    let faults = [Fault::PowerLoss, Fault::Crash];
+    sim.faults(faults.into_iter().fold(Faults::none(), |all, fault| all.on("server", fault)));
+    sim.length(Duration::from_secs(20));
     sim.mutant("no-sync", "the script does not sync");
 });
 
