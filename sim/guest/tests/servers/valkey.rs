@@ -24,8 +24,9 @@ simulation!(keeps_snapshots, seeds = 20, valkey(), |sim: &mut Sim, valkey: &'sta
     let server = move || Program::new(valkey).args(["--protected-mode", "no", "--save", "1 1"]);
     let folder = || if mutant("in-memory") { "/dev/shm" } else { "/data" };
     sim.program("primary", 1, move |_| server().args(["--dir", folder()])).ready_on(6379);
-    sim.program("replica", 1, move |_| server().args(["--replicaof", "primary", "6379"]))
-        .ready_on(6379);
+    // Otherwise a replica aborts on purpose when a fault has killed the child of its snapshot.
+    let replica = ["--replicaof", "primary", "6379", "--replica-ignore-disk-write-errors", "yes"];
+    sim.program("replica", 1, move |_| server().args(replica)).ready_on(6379);
     sim.tokio_clients(2, Op::draw, call).per_second(2);
     sim.check(linearizable(Register::default()).by_key(Op::key));
     sim.sometimes("the replica has a write", |seen: &[bool]| seen.last() == Some(&true));
