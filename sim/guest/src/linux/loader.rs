@@ -143,6 +143,7 @@ fn stack(process: &Process, command: &Command, mut entries: Vec<[u64; 2]>) -> Re
     let guard = memory.map(None, PAGE * 64 + STACK_BYTES, PROT_NONE, None)?;
     memory.protect(guard + PAGE * 64, STACK_BYTES, PROT_READ | PROT_WRITE)?;
     let top = guard + PAGE * 64 + STACK_BYTES;
+    memory.stack.set(top - 1);
     let mut texts = vec![0; 16];
     process.rng.borrow_mut().fill_bytes(&mut texts);
     let all = || command.arguments.iter().chain(&command.environment).chain([&command.path]);

@@ -60,6 +60,8 @@ pub(super) struct Memory {
     /// An executable that is linked for fixed addresses.
     low: OnceCell<View>,
     heap_end: Cell<u64>,
+    /// An address in the stack of the first thread.
+    pub(super) stack: Cell<u64>,
 }
 
 /// A mapping, or a part of one.
@@ -90,13 +92,18 @@ impl Memory {
         let start = addresses::take_range()?;
         let own = View::new(Area::new(start..start + RANGE_BYTES));
         let heap_end = Cell::new(start + RANGE_BYTES - HEAP_BYTES);
-        Ok(Self { own, low: OnceCell::new(), heap_end })
+        Ok(Self { own, low: OnceCell::new(), heap_end, stack: Cell::new(0) })
     }
 
     /// The memory of a forked child. Private mappings are copied when one of the two changes them.
     pub(super) fn fork(&self) -> Self {
         let low = self.low.get().map_or_else(OnceCell::new, |low| low.fork().into());
-        Self { own: self.own.fork(), low, heap_end: self.heap_end.clone() }
+        Self {
+            own: self.own.fork(),
+            low,
+            heap_end: self.heap_end.clone(),
+            stack: self.stack.clone(),
+        }
     }
 
     /// Lets the process have these `addresses` of an executable, which are outside of its range.

@@ -393,7 +393,7 @@ pub(crate) const ROWS: &[Row] = &[
         };
         assert_eq!(wait(fork(works)), 0);
     }),
-    ("/proc tells the parent and the arguments of a process", || {
+    ("/proc tells the parent, the arguments and the stack of a process", || {
         let mut child = shell("read line").arg("zero").stdin(Stdio::piped()).spawn().unwrap();
         let read = |name| std::fs::read_to_string(format!("/proc/{}/{name}", child.id())).unwrap();
         until(|| read("cmdline") == "/bin/sh\0-c\0read line\0zero\0");
@@ -401,6 +401,7 @@ pub(crate) const ROWS: &[Row] = &[
         assert!(listed.any(|entry| entry.file_name() == *child.id().to_string()));
         let ids = format!(" {} {} ", call!(SYS_getpid), call!(SYS_getpgrp));
         assert!(read("stat").contains(&ids), "{}", read("stat"));
+        assert_eq!(read("maps").matches(" [stack]\n").count(), 1);
         child.wait().unwrap();
     }),
     ("a user can stay who it is", || {

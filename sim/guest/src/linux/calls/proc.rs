@@ -140,8 +140,9 @@ fn maps(process: &Process) -> Node {
         let images = process.images.borrow();
         let image = images.iter().rfind(|image| image.addresses.contains(&addresses.start));
         let offset = image.map_or(0, |image| addresses.start - image.addresses.start);
-        let file =
-            image.map_or("00:00 0".to_owned(), |image| format!("00:02 1 {}", image.path.display()));
+        let label = if addresses.contains(&process.memory.stack.get()) { " [stack]" } else { "" };
+        let file = image
+            .map_or(format!("00:00 0{label}"), |image| format!("00:02 1 {}", image.path.display()));
         let kind = if is_shared { 's' } else { 'p' };
         format!("{:08x}-{:08x} {flags}{kind} {offset:08x} {file}\n", addresses.start, addresses.end)
     };
