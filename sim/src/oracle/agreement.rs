@@ -88,7 +88,7 @@ fn is_from_image(evidence: &Observed, held: &Held) -> bool {
 
 /// True if the node took this replica while it could not know of the present ring, and has let go.
 fn is_from_old_ring(evidence: &Observed, held: &Held) -> bool {
-    held.to_ns.is_some() && is_unaware(evidence, held.node, held.from_ns)
+    held.to_ns.is_some() && is_unaware(evidence, held)
 }
 
 /// Two nodes that held the same replica at the same time. A removed node does until it hears of it.

@@ -1,7 +1,7 @@
 //! When a node cannot know that the ring has changed: it is on a replaced directory, and hears no
 //! node that has a newer ring. It then acts on the ring that it knows, or on the first one.
 
-use crate::history::{Disturbance, Effect};
+use crate::history::{Disturbance, Effect, Held};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 
@@ -13,9 +13,14 @@ const GOSSIP_NS: u64 = 3_000_000_000;
 /// A node that starts tells its ring at once, so within this time.
 const START_NS: u64 = 200_000_000;
 
-/// True if, at `at_ns`, `node` was on a replaced directory and had an outdated ring, and a fault
+/// True if the node took this replica on a replaced directory and by an outdated ring, and a fault
 /// was between it and each node with a newer one.
-pub(super) fn is_unaware(evidence: &Observed, node: NodeNo, at_ns: u64) -> bool {
+pub(super) fn is_unaware(evidence: &Observed, held: &Held) -> bool {
+    let Held { node, from_ns, to_ns, .. } = *held;
+    // A replica of the first ring counts from the start of the process, which first listens.
+    let first = evidence.rings.taken.iter().filter(|t| t.node == node && t.number == FIRST_RING);
+    let at_ns = first.map(|t| t.at_ns).find(|ns| (from_ns..to_ns.unwrap_or(0)).contains(ns));
+    let at_ns = at_ns.unwrap_or(from_ns);
     let Some(replaced_ns) = replaced_ns(evidence, node, at_ns) else { return false };
     // When it took its ring, if it had none in the directory.
     let taken = evidence.rings.taken.iter().filter(|taken| taken.node == node);

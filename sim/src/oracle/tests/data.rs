@@ -356,6 +356,9 @@ fn an_empty_directory_holds_a_moved_replica_only_if_it_hears_no_newer_ring() {
         run.disturbances.truncate(1);
         run.disturbances.extend([2, 3].map(|at| during(60, 99, Effect::Down.on(node(at)))));
         assert_eq!(verdict(&run, "one-holder"), "violation", "both were up in time");
+        run.disturbances.extend([2, 3].map(|at| during(60, 150, Effect::Down.on(node(at)))));
+        run.rings.taken.push(RingTaken { number: 1, at_ns: 351 * MS, ..taken(1) });
+        assert_eq!(verdict(&run, "one-holder"), "violation", "both came up while it listened");
     }
 }
 
