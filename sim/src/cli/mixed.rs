@@ -142,14 +142,14 @@ fn build(root: &Path, folder: &Path) -> Result<PathBuf, CommandError> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(folder).env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
-    command.args(["build", "--quiet", "--profile", "sim"]);
+    command.args(["build", "--quiet", "--profile", "sim-test"]);
     command.args(["--config", "build.rustflags=['--cfg','madsim']", "--target-dir"]).arg(&target);
     let status = command.status().map_err(CommandError::System)?;
     if !status.success() {
         let why = io::Error::other("the node of that version does not build beside today's");
         return Err(CommandError::System(why));
     }
-    Ok(target.join("sim/starling-mixed"))
+    Ok(target.join("sim-test/starling-mixed"))
 }
 
 #[cfg(test)]
