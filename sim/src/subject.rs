@@ -78,6 +78,10 @@ impl Subject for Store {
         plan.into()
     }
 
+    fn draw_mild(&self, seed: u64) -> Scenario {
+        Scenario::draw_mild(seed)
+    }
+
     fn read(&self, text: &str) -> Result<Scenario, PlanError> {
         Scenario::from_json(text)
     }

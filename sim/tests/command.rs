@@ -172,6 +172,52 @@ fn the_corpus_checks_guards_both_ways() {
     assert!(code == 0 && told.contains("1 guard a mutant"), "{told}");
 }
 
+#[cfg(madsim)]
+#[test]
+fn a_known_failure_must_fail_as_it_says_and_excuses_no_other_run() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, plan: &str| std::fs::write(folder.path().join(name), plan).unwrap();
+    let expect = |arguments: &str, code: i32, told: &str| {
+        let output =
+            sim(&Vec::from_iter(arguments.split(' '))).current_dir(&folder).output().unwrap();
+        assert!(text(&output).contains(told), "{arguments}: {}", text(&output));
+        assert_eq!(output.status.code(), Some(code), "{arguments}: {}", text(&output));
+    };
+    let bug = r#""mutant": "ack-before-sync","#;
+    let failing = include_str!("../src/run/canonical.json").replacen('{', &format!("{{{bug}"), 1);
+    write("plan.json", &failing);
+    expect("minimize plan.json --keep open/early", 1, "seeds/open/early.json");
+    let file = "seeds/open/early.json";
+    let known = std::fs::read_to_string(folder.path().join(file)).unwrap();
+    for command in ["corpus", "corpus seeds/open", "sweep --corpus --count 0"] {
+        expect(command, 0, "known      seeds/open/early.json: ");
+    }
+    expect("replay seeds/open/early.json", 1, "known failure, as recorded");
+
+    write(file, &known.replace(bug, ""));
+    expect("corpus", 4, "the plan passes");
+    write(file, &known.replace("ack-before-sync", "write-answers-one-ack-early"));
+    expect("corpus", 1, "fails in another way");
+    write(file, &failing);
+    expect("corpus", 4, "must say what is wrong");
+    write(file, &known);
+    write("seeds/alike.json", &failing);
+    expect("corpus", 1, "FAILED  seeds/alike.json");
+}
+
+#[cfg(madsim)]
+#[test]
+fn harder_plans_do_not_move_the_floors() {
+    let lines = |flags: &[&str], start: &str| {
+        let output = sim(&["sweep", "--seeds", "3"]).args(flags).output().unwrap();
+        Vec::from_iter(text(&output).lines().filter(|l| l.starts_with(start)).map(str::to_owned))
+    };
+    let missed = lines(&["--floors"], "FAILED");
+    assert!(missed.iter().any(|line| line.contains("below its floor")), "{missed:?}");
+    assert_eq!(lines(&["--floors", "--dense"], "FAILED"), missed);
+    assert_eq!(lines(&["--floors", "--dense"], "digest"), lines(&["--dense"], "digest"));
+}
+
 /// The plan of a seed, cut to a tenth of its length.
 #[cfg(madsim)]
 fn short_plan(seed: u64) -> starling_sim::plan::Plan {

@@ -28,6 +28,12 @@ pub trait Subject: Sync {
     /// The plan of `seed`.
     fn draw(&self, seed: u64) -> Self::Plan;
 
+    /// The plan of `seed` on which [floors](Self::missed_floors) are measured. It stays as it is
+    /// when [`draw`](Self::draw) gets harder, so that a share falls only if a check exempts more.
+    fn draw_mild(&self, seed: u64) -> Self::Plan {
+        self.draw(seed)
+    }
+
     /// Reads a plan file and checks that it can run.
     ///
     /// # Errors

@@ -75,9 +75,7 @@ impl Test {
 
     /// This test alone, in a process of its own.
     fn alone(self, program: &Program) -> io::Result<Command> {
-        let has_plans = std::fs::read_dir(program.corpus()).is_ok_and(|files| {
-            files.flatten().any(|file| file.path().extension().is_some_and(|end| end == "json"))
-        });
+        let has_plans = cli::case::plan_files(&program.corpus()).is_ok_and(|all| !all.is_empty());
         let corpus = if has_plans { " --corpus" } else { "" };
         let sweep = format!("sweep --base 1 --count {}{corpus}", self.seeds);
         let mut command = program.process(&std::env::var(ARGUMENTS).unwrap_or(sweep))?;

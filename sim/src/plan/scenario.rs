@@ -34,14 +34,18 @@ pub struct Scenario {
 impl Scenario {
     /// The scenario of `seed`.
     pub fn draw(seed: u64) -> Self {
+        let mut scenario = Self::draw_mild(seed);
+        scenario.thicken_some();
+        scenario
+    }
+
+    /// The same before it is made harder. Floors are measured on it, so a test pins its faults.
+    pub(crate) fn draw_mild(seed: u64) -> Self {
         let mut plan = super::draw(seed);
         super::draw::races::aim(&mut plan);
         let extras = Extras::draw(&mut plan);
         plan.form_batches();
-        let mut scenario =
-            Self { extras, later: short_io(&plan).into_iter().collect(), ..plan.into() };
-        scenario.thicken_some();
-        scenario
+        Self { extras, later: short_io(&plan).into_iter().collect(), ..plan.into() }
     }
 
     /// Reads a plan file and checks that it can run.

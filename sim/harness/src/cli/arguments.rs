@@ -24,6 +24,8 @@ pub(super) enum Command<F: clap::Args> {
     /// Minimizes a failing seed or plan file, and writes a page that explains the failure.
     Report(ReportArguments),
     /// Replays every plan in seeds/, and checks that each still reaches what it guards.
+    ///
+    /// The plans in seeds/open/ are known failures. Each must still fail as it says.
     Corpus {
         /// Where the plans are; default: seeds.
         folder: Option<PathBuf>,
@@ -46,7 +48,7 @@ pub(super) enum Command<F: clap::Args> {
         #[arg(long, short)]
         jobs: Option<usize>,
         /// Keeps the result as seeds/NAME.json, with its story, as a test for when the bug is
-        /// fixed.
+        /// fixed. With open/NAME, it is a known failure until then.
         #[arg(long, value_name = "NAME")]
         keep: Option<String>,
         /// Ends the search after about so many runs.
@@ -122,6 +124,8 @@ pub(super) struct SweepArguments<F: clap::Args> {
     #[arg(long, default_value = "1/1", value_parser = parse_shard)]
     pub(super) shard: Shard,
     /// Fails if a check exempts more of its cases than its floor allows. Needs 200 seeds or more.
+    ///
+    /// Floors are measured on mild plans. A seed with a harder plan runs in both forms.
     #[arg(long)]
     pub(super) floors: bool,
     #[command(flatten)]

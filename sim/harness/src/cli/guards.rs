@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::case::Corpus;
 use super::{Cli, CommandError};
 use crate::output;
 use crate::plan::Plan;
@@ -54,14 +55,22 @@ pub(super) fn check_mutated(plan: &impl Plan, report: Report) -> Report {
 
 impl<S: Subject> Cli<'_, S> {
     /// Gives each plan in `folder` that misses its target the next seed with which it does not.
+    /// The target of a known failure is to fail.
     ///
     /// The search also stops at a seed that fails without a mutant, so that it hides no bug.
     pub(super) fn reseed(&self, folder: &Path, jobs: usize) -> Result<(), CommandError> {
-        for (file, mut plan) in self.plans_in(folder)? {
+        let Corpus { passing, known } = self.plans_in(folder)?;
+        let first_known = passing.len();
+        for (at, (file, mut plan)) in passing.into_iter().chain(known).enumerate() {
             let first = plan.header().seed;
             for seed in (0..SEEDS_MAX).map(|step| first.wrapping_add(step)) {
                 plan = plan.with(|header| header.seed = seed);
-                if self.is_lost(&plan, jobs)? {
+                let is_lost = if at < first_known {
+                    self.is_lost(&plan, jobs)?
+                } else {
+                    self.run_all(vec![plan.clone()], jobs)?[0].verdict == Verdict::Ok
+                };
+                if is_lost {
                     continue;
                 }
                 if seed != first {

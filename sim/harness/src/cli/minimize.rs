@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::sweep::{RUN_LIMIT, jobs};
-use super::{Cli, CommandError, guards, save, save_failure};
+use super::{Cli, CommandError, guards, known, save, save_failure};
 use crate::output::{self, Status};
 use crate::plan::{Expect, Plan};
 use crate::report::{Report, Verdict};
@@ -68,17 +68,24 @@ impl<S: Subject> Cli<'_, S> {
         ));
         output::line(&format!("again      {}", self.replay_line(&small.file)));
         if let Some(name) = kept_as {
+            let is_known = Path::new(&name).parent() == Some(Path::new(known::FOLDER));
+            if is_known && small.report.verdict == Verdict::Ok {
+                return Err(CommandError::NoFailure(what.to_owned()));
+            }
             let file = self.program.corpus().join(name).with_extension("json");
             let kept = small.plan.clone().with(|header| {
                 if header.about.is_empty() {
                     header.about = about(&small);
                 }
-                header.guards.mutant = header.mutant.take().or(header.guards.mutant.take());
-                header.expect = None;
+                header.expect = is_known.then(|| known::expect(&small.report));
+                if !is_known {
+                    header.guards.mutant = header.mutant.take().or(header.guards.mutant.take());
+                }
             });
             save(&file, &kept.to_json())
                 .map_err(|error| CommandError::Output(file.clone(), error))?;
-            let todo = if kept.header().guards.is_empty() { ", and add its `guards`" } else { "" };
+            let needs_guards = !is_known && kept.header().guards.is_empty();
+            let todo = if needs_guards { ", and add its `guards`" } else { "" };
             output::line(&format!("kept       {}: check its `about`{todo}", file.display()));
         }
         Ok(small.report.verdict.exit_code())

@@ -5,8 +5,10 @@
 //! command line.
 
 mod arguments;
+pub(crate) mod case;
 mod demo;
 mod guards;
+mod known;
 mod minimize;
 mod mutants;
 pub(crate) mod program;

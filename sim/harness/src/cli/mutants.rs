@@ -111,7 +111,7 @@ impl<S: Subject> Cli<'_, S> {
     fn sources(&self, arguments: &MutantArguments) -> Result<Vec<Source<S::Plan>>, CommandError> {
         let mut sources = Vec::new();
         if arguments.corpus {
-            let plans = self.plans_in(&self.program.corpus())?.into_iter();
+            let plans = self.plans_in(&self.program.corpus())?.passing.into_iter();
             sources.extend(plans.map(|(path, plan)| Source::File(path, plan)));
         }
         let base = arguments.base;

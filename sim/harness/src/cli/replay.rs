@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::arguments::OutputArguments;
-use super::{Cli, CommandError};
+use super::{Cli, CommandError, known};
 use crate::output;
 use crate::plan::Plan;
 use crate::report::Report;
@@ -54,7 +54,9 @@ impl<S: Subject> Cli<'_, S> {
 /// Says whether the run is the one that the plan's file recorded.
 fn recorded_line(plan: &impl Plan, report: &Report) -> Option<String> {
     let expect = plan.header().expect?;
-    if expect.verdict != report.verdict.name() {
+    if expect.verdict == known::expect(report).verdict {
+        return Some(format!("known failure, as recorded: {}", expect.verdict));
+    } else if expect.verdict != report.verdict.name() {
         let now = report.verdict.name();
         return Some(format!("verdict {now}: it was {} when this was recorded", expect.verdict));
     }

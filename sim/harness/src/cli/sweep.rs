@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::arguments::{OutputArguments, Shard, SweepArguments};
+use super::case::Case;
 use super::minimize::Effort;
-use super::{Cli, CommandError, guards, save_failure};
+use super::{Cli, CommandError, guards, known, save_failure};
 use crate::output::{self, Status};
 use crate::plan::{Expect, Plan};
 use crate::report::{Report, Verdict};
@@ -19,41 +20,8 @@ pub(super) const RUN_LIMIT: Duration = Duration::from_secs(120);
 /// The most groups of a sweep of which a failure is minimized. Each takes up to a minute.
 const MINIMIZED_MAX: usize = 5;
 
-/// One run of a sweep.
-enum Case<'a, P> {
-    /// A seed, and what makes its plan.
-    Seed(u64, &'a dyn Fn(u64) -> P),
-    File(PathBuf, P),
-    /// A plan with the mutant that it guards. It must fail.
-    Mutated(PathBuf, P),
-}
-
-impl<P: Plan> Case<'_, P> {
-    /// The runs of plan files: two for one that guards a mutant.
-    fn of_files(plans: Vec<(PathBuf, P)>) -> Vec<Self> {
-        let runs = plans.into_iter().flat_map(|(file, plan)| {
-            let mutated = guards::mutated(&plan).map(|plan| Case::Mutated(file.clone(), plan));
-            std::iter::once(Case::File(file, plan)).chain(mutated)
-        });
-        runs.collect()
-    }
-
-    /// The arguments of `replay` that run it.
-    fn words(&self) -> Vec<String> {
-        match self {
-            Case::Seed(seed, _) => vec![seed.to_string()],
-            Case::File(path, _) => vec![path.display().to_string()],
-            Case::Mutated(path, plan) => {
-                let mutant = plan.header().mutant.unwrap_or_default();
-                vec![path.display().to_string(), "--mutant".to_owned(), mutant]
-            }
-        }
-    }
-
-    fn name(&self) -> String {
-        self.words().join(" ")
-    }
-}
+/// The most seeds of a sweep on which floors are measured. Each may cost a second run.
+const FLOOR_SEEDS_MAX: usize = 1_000;
 
 impl<S: Subject> Cli<'_, S> {
     /// Runs the seeds that `arguments` name. Before them come the regression plans, if asked for.
@@ -65,8 +33,8 @@ impl<S: Subject> Cli<'_, S> {
         let base = arguments.base.unwrap_or_else(base_from_clock);
         let seeds = arguments.seeds.clone().unwrap_or(base..base.saturating_add(arguments.count));
         let corpus = self.program.corpus();
-        let plans = if arguments.corpus { self.plans_in(&corpus)? } else { Vec::new() };
-        let before = match plans.len() {
+        let plans = arguments.corpus.then(|| self.plans_in(&corpus)).transpose()?;
+        let before = match plans.as_ref().map_or(0, |all| all.passing.len() + all.known.len()) {
             0 => String::new(),
             files => format!("the {files} plans in {}/, then ", corpus.display()),
         };
@@ -82,18 +50,32 @@ impl<S: Subject> Cli<'_, S> {
             case_limit: arguments.seed_limit,
             keep_going: arguments.keep_going,
         };
+        let planted =
+            |plan: S::Plan| plan.with(|header| header.mutant.clone_from(&arguments.mutant));
         let draw = |seed| {
             let mut plan = self.subject.draw(seed);
             self.subject.adjust(&mut plan, &arguments.own);
-            plan.with(|header| header.mutant.clone_from(&arguments.mutant))
+            planted(plan)
         };
-        let files = Case::of_files(plans);
+        let files = plans.map(|plans| self.cases_of(plans, options.jobs)).transpose()?;
+        let files = files.unwrap_or_default();
         let all = files.len() as u64 + (seeds.end - seeds.start);
         let cases = files.into_iter().chain(seeds.map(|seed| Case::Seed(seed, &draw)));
         let is_ours = |at: &u64| at % of == number - 1;
         let cases = (0..all).zip(cases).filter(|(at, _)| is_ours(at)).map(|(_, case)| case);
+        let mut for_floors = 0..if arguments.floors { FLOOR_SEEDS_MAX } else { 0 };
+        let cases = cases.flat_map(|case| {
+            if let Case::Seed(seed, _) = case
+                && for_floors.next().is_some()
+            {
+                let plan = planted(self.subject.draw_mild(seed));
+                let is_extra = plan != draw(seed);
+                return [is_extra.then_some(case), Some(Case::Mild { plan, is_extra })];
+            }
+            [Some(case), None]
+        });
         let total = (all + of - number) / of;
-        let (summary, of_seeds) = self.go(cases, total, options, &arguments.outputs)?;
+        let (summary, of_mild) = self.go(cases.flatten(), total, options, &arguments.outputs)?;
         if summary.verdict() != Verdict::Ok {
             return Ok(summary.verdict().exit_code());
         }
@@ -101,7 +83,7 @@ impl<S: Subject> Cli<'_, S> {
         let mut missed: Vec<String> =
             unmet.map(|event| format!("no run reached {event}")).collect();
         if arguments.floors {
-            missed.extend(self.subject.missed_floors(&of_seeds).into_iter().flatten());
+            missed.extend(self.subject.missed_floors(&of_mild).into_iter().flatten());
             if missed.is_empty() {
                 output::line("floors     all met");
             }
@@ -117,7 +99,8 @@ impl<S: Subject> Cli<'_, S> {
         wanted_jobs: Option<usize>,
         outputs: &OutputArguments,
     ) -> Result<u8, CommandError> {
-        let plans = self.plans_in(folder)?;
+        let corpus = self.plans_in(folder)?;
+        let plans = &corpus.passing;
         let mutants =
             plans.iter().filter(|(_, plan)| plan.header().guards.mutant.is_some()).count();
         let nothing = plans.iter().filter(|(_, plan)| plan.header().guards.is_empty()).count();
@@ -125,7 +108,7 @@ impl<S: Subject> Cli<'_, S> {
         output::line(&format!(
             "plans      {all}: {mutants} guard a mutant, {events} only events, {nothing} nothing"
         ));
-        let cases = Case::of_files(plans);
+        let cases = self.cases_of(corpus, jobs(wanted_jobs))?;
         let options = Options {
             jobs: jobs(wanted_jobs),
             time_budget: None,
@@ -136,23 +119,8 @@ impl<S: Subject> Cli<'_, S> {
         Ok(self.go(cases, total, options, outputs)?.0.verdict().exit_code())
     }
 
-    /// Reads all plans in `folder`, in the order of their names.
-    pub(super) fn plans_in(&self, folder: &Path) -> Result<Vec<(PathBuf, S::Plan)>, CommandError> {
-        let entries = std::fs::read_dir(folder)
-            .map_err(|error| CommandError::NotFound(folder.display().to_string(), error))?;
-        let mut files: Vec<PathBuf> = entries
-            .filter_map(|entry| entry.ok().map(|e| e.path()))
-            .filter(|path| path.extension().is_some_and(|e| e == "json"))
-            .collect();
-        files.sort();
-        if files.is_empty() {
-            return Err(CommandError::NoPlans(folder.to_owned()));
-        }
-        files.into_iter().map(|file| self.read_plan(&file).map(|plan| (file, plan))).collect()
-    }
-
     /// Runs `cases`, writes the plans of those that fail, and prints the summary. Returns it, and
-    /// the counts of the seeds alone: floors do not apply to plan files.
+    /// the counts of the mild plans, to which floors apply.
     fn go<'c>(
         &self,
         cases: impl IntoIterator<Item = Case<'c, S::Plan>>,
@@ -167,21 +135,28 @@ impl<S: Subject> Cli<'_, S> {
         let status = std::cell::RefCell::new(Status::default());
         let (mut summary, mut figures) =
             (Summary::expecting(&self.catalog), self.subject.figures());
-        let mut of_seeds = Checks::default();
+        let mut of_mild = Checks::default();
+        let extra = std::cell::Cell::new(0);
         let mut written = Ok(());
         let mut findings = Findings::default();
         let plain = |plan: &S::Plan| self.run(plan, Keeping::Nothing).0;
         let run = |case: &Case<'_, S::Plan>| match case {
             Case::Seed(seed, draw) => plain(&draw(*seed)),
+            Case::Mild { plan, .. } => plain(plan),
+            Case::Known(_, report) => Report::clone(report),
             Case::File(_, plan) => guards::check_plain(plan, plain(plan)),
             Case::Mutated(_, plan) => guards::check_mutated(plan, plain(plan)),
         };
         let ended = |case: &Case<'_, S::Plan>, report: &Report| {
+            if let Case::Mild { is_extra, .. } = case {
+                of_mild.add(report);
+                extra.set(extra.get() + u64::from(*is_extra));
+                if *is_extra && report.verdict == Verdict::Ok {
+                    return;
+                }
+            }
             summary.add(&case.name(), report);
             figures.iter_mut().for_each(|figures| figures.add(report));
-            if matches!(case, Case::Seed(..)) {
-                of_seeds.add(report);
-            }
             if report.verdict == Verdict::Ok {
                 findings.passed.insert(case.name(), Duration::from_millis(report.real_ms));
                 return;
@@ -193,7 +168,10 @@ impl<S: Subject> Cli<'_, S> {
                 Err(error) => written = Err(error),
             }
         };
-        let progress = |at: Progress| status.borrow_mut().update(|| status_line(at, total));
+        let progress = |at: Progress| {
+            let at = Progress { done: at.done - extra.get(), ..at };
+            status.borrow_mut().update(|| status_line(at, total));
+        };
         let took =
             sweep::sweep(cases, options, run, ended, progress).map_err(CommandError::System)?;
         status.borrow_mut().clear();
@@ -218,7 +196,7 @@ impl<S: Subject> Cli<'_, S> {
             output::line(&format!("failed     {} like this: {}", runs.len(), runs[0].title()));
             output::line(&format!("again      {again}    (its plan: {})", plan.display()));
         }
-        Ok((summary, of_seeds))
+        Ok((summary, of_mild))
     }
 
     /// Minimizes the first failure of each group.
@@ -229,8 +207,10 @@ impl<S: Subject> Cli<'_, S> {
         folder: &Path,
     ) -> Result<(), CommandError> {
         let mut first: Vec<usize> = findings.groups().iter().map(|runs| runs[0]).collect();
-        // A plan that lost its guard has no failure to shrink.
-        first.retain(|at| !findings.failed[*at].report.explanation.starts_with(guards::LOST));
+        // A plan that lost its guard has no failure to shrink, and a known failure is small.
+        for start in [guards::LOST, known::OUTDATED] {
+            first.retain(|at| !findings.failed[*at].report.explanation.starts_with(start));
+        }
         for at in first.into_iter().take(MINIMIZED_MAX) {
             let finding = &mut findings.failed[at];
             let file = folder.join(finding.plan.file_name().unwrap_or_default());
@@ -252,16 +232,19 @@ impl<S: Subject> Cli<'_, S> {
         folder: &Path,
     ) -> Result<Finding, CommandError> {
         let mut words = case.words();
-        let file = match case {
-            Case::File(path, _) | Case::Mutated(path, _) => path.clone(),
-            Case::Seed(seed, draw) => {
-                let (file, plan) = (folder.join(format!("{seed}.json")), draw(*seed));
-                if plan != self.subject.draw(*seed) {
-                    words = vec![file.display().to_string()];
-                }
-                save_failure(&file, &plan.with(|header| header.expect = Some(Expect::of(report))))?;
-                file
+        let mut save = |plan: S::Plan| {
+            let file = folder.join(format!("{}.json", case.name()));
+            let is_extra = matches!(case, Case::Mild { is_extra: true, .. });
+            if is_extra || plan != self.subject.draw(plan.header().seed) {
+                words = vec![file.display().to_string()];
             }
+            let plan = plan.with(|header| header.expect = Some(Expect::of(report)));
+            save_failure(&file, &plan).map(|()| file)
+        };
+        let file = match case {
+            Case::File(path, _) | Case::Mutated(path, _) | Case::Known(path, _) => path.clone(),
+            Case::Seed(seed, draw) => save(draw(*seed))?,
+            Case::Mild { plan, .. } => save(plan.clone())?,
         };
         let words: Vec<&str> =
             ["replay"].into_iter().chain(words.iter().map(String::as_str)).collect();

@@ -92,7 +92,8 @@ impl Guards {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expect {
-    /// The verdict's name: `ok`, `safety`, `liveness`, `crash`.
+    /// The verdict's name: `ok`, `safety`, `liveness`, `crash`. A known failure adds what was
+    /// found: `safety: stale-read`.
     pub verdict: String,
     /// The trace's digest; `None`: the run did not end. Plans in `seeds/` leave it out, since every
     /// change of the node's code changes it.

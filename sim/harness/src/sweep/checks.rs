@@ -31,6 +31,8 @@ pub struct Cases {
     exempt: BTreeMap<String, u64>,
     /// The runs that had cases, and checked none of them.
     pub blind_runs: u64,
+    /// The runs that checked a case.
+    checked_runs: u64,
 }
 
 impl Cases {
@@ -54,7 +56,7 @@ impl Cases {
         let (checked, exempt) = (self.checked, self.exempt());
         let share =
             if checked + exempt == 0 { "-".to_owned() } else { format!("{:.1} %", self.percent()) };
-        format!("{checked:>11} {exempt:>11} {share:>8}")
+        format!("{checked:>11} {exempt:>11} {share:>8} {:>8}", self.checked_runs)
     }
 }
 
@@ -73,6 +75,7 @@ impl Checks {
         }
         for (check, cases) in &mut self.0 {
             cases.blind_runs += u64::from(is_checked.get(check.as_str()) == Some(&false));
+            cases.checked_runs += u64::from(is_checked.get(check.as_str()) == Some(&true));
         }
     }
 
@@ -107,25 +110,27 @@ impl Checks {
 
     /// The counts, for other programs.
     pub(crate) fn json(&self, invariants: &[String]) -> Value {
-        let checks = self.0.iter().map(|(label, Cases { checked, exempt, blind_runs })| {
-            let invariant = label.split('/').next();
-            let point =
-                invariants.iter().position(|name| name == label || Some(&**name) == invariant);
-            let point = point.map(|at| at + 1);
-            let counts = json!({
-                "point": point,
-                "checked": checked,
-                "exempt": exempt,
-                "runs_all_exempt": blind_runs,
+        let checks =
+            self.0.iter().map(|(label, Cases { checked, exempt, blind_runs, checked_runs })| {
+                let invariant = label.split('/').next();
+                let point =
+                    invariants.iter().position(|name| name == label || Some(&**name) == invariant);
+                let point = point.map(|at| at + 1);
+                let counts = json!({
+                    "point": point,
+                    "checked": checked,
+                    "exempt": exempt,
+                    "runs_all_exempt": blind_runs,
+                    "runs_checked": checked_runs,
+                });
+                (label.as_str(), counts)
             });
-            (label.as_str(), counts)
-        });
         checks.collect()
     }
 }
 
 /// The heads of [`Cases::cells`].
-const HEAD: &str = "    checked      exempt    share";
+const HEAD: &str = "    checked      exempt    share  in runs";
 
 #[cfg(test)]
 mod tests {
@@ -155,6 +160,7 @@ mod tests {
     fn counts_of_runs_add_up() {
         let expected = json!({ "availability": {
             "point": 2, "checked": 6, "exempt": { "node-down": 4 }, "runs_all_exempt": 1,
+            "runs_checked": 1,
         }});
         assert_eq!(availability(&[(6, 1), (0, 3), (0, 0)]).json(&invariants()), expected);
     }
@@ -164,7 +170,7 @@ mod tests {
         let lines = availability(&[(99_999, 1)]).brief(&invariants());
         assert_eq!(lines.len(), 3);
         let words = |at: usize| lines[at].split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(words(1), "lost-write 0 0 -");
-        assert_eq!(words(2), "availability 99999 1 99.9 % node-down");
+        assert_eq!(words(1), "lost-write 0 0 - 0");
+        assert_eq!(words(2), "availability 99999 1 99.9 % 1 node-down");
     }
 }

@@ -1,0 +1,103 @@
+//! The runs of a sweep: seeds, and the plans of a folder.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::{Cli, CommandError, guards, known};
+use crate::output;
+use crate::plan::Plan;
+use crate::report::{Report, Verdict};
+use crate::subject::Subject;
+
+/// One run of a sweep.
+pub(super) enum Case<'a, P> {
+    /// A seed, and what makes its plan.
+    Seed(u64, &'a dyn Fn(u64) -> P),
+    /// The [mild](Subject::draw_mild) plan of a seed. Only its counts go into the floors.
+    Mild {
+        plan: P,
+        /// True if the seed has another plan in this sweep.
+        is_extra: bool,
+    },
+    File(PathBuf, P),
+    /// A plan with the mutant that it guards. It must fail.
+    Mutated(PathBuf, P),
+    /// A known failure. It has run already, since it may kill its process.
+    Known(PathBuf, Box<Report>),
+}
+
+impl<P: Plan> Case<'_, P> {
+    /// The arguments of `replay` that run it, unless a seed has another plan than its own.
+    pub(super) fn words(&self) -> Vec<String> {
+        match self {
+            Case::Seed(seed, _) => vec![seed.to_string()],
+            Case::Mild { plan, is_extra } => {
+                vec![format!("{}{}", plan.header().seed, if *is_extra { "-mild" } else { "" })]
+            }
+            Case::File(path, _) | Case::Known(path, _) => vec![path.display().to_string()],
+            Case::Mutated(path, plan) => {
+                let mutant = plan.header().mutant.unwrap_or_default();
+                vec![path.display().to_string(), "--mutant".to_owned(), mutant]
+            }
+        }
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.words().join(" ")
+    }
+}
+
+/// The plans of a folder, in the order of their names.
+pub(super) struct Corpus<P> {
+    pub(super) passing: Vec<(PathBuf, P)>,
+    pub(super) known: Vec<(PathBuf, P)>,
+}
+
+/// The plan files in `folder` and among its known failures.
+pub(crate) fn plan_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let open = folder.join(known::FOLDER);
+    let open = open.is_dir().then(|| std::fs::read_dir(open)).transpose()?;
+    let entries = std::fs::read_dir(folder)?.chain(open.into_iter().flatten());
+    let mut files = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    files.retain(|path| path.extension().is_some_and(|end| end == "json"));
+    files.sort();
+    Ok(files)
+}
+
+impl<S: Subject> Cli<'_, S> {
+    /// Reads all plans in `folder`.
+    pub(super) fn plans_in(&self, folder: &Path) -> Result<Corpus<S::Plan>, CommandError> {
+        let files = plan_files(folder)
+            .map_err(|error| CommandError::NotFound(folder.display().to_string(), error))?;
+        if files.is_empty() {
+            return Err(CommandError::NoPlans(folder.to_owned()));
+        }
+        let plans = files.into_iter().map(|file| self.read_plan(&file).map(|plan| (file, plan)));
+        let plans = plans.collect::<Result<Vec<_>, _>>()?.into_iter();
+        let (known, passing) = plans.partition(|(file, plan)| known::is_known(folder, file, plan));
+        Ok(Corpus { passing, known })
+    }
+
+    /// The runs of `corpus`: two for a plan that guards a mutant. Prints the known failures.
+    pub(super) fn cases_of<'c>(
+        &self,
+        corpus: Corpus<S::Plan>,
+        jobs: usize,
+    ) -> Result<Vec<Case<'c, S::Plan>>, CommandError> {
+        let mut cases = Vec::new();
+        let plans = corpus.known.iter().map(|(_, plan)| plan.clone()).collect();
+        for ((file, plan), report) in corpus.known.into_iter().zip(self.run_all(plans, jobs)?) {
+            let report = known::check(&plan, report);
+            if report.verdict == Verdict::Ok {
+                let about = plan.header().about.replace(char::is_control, " ");
+                output::line(&format!("known      {}: {about}", file.display()));
+            }
+            cases.push(Case::Known(file, Box::new(report)));
+        }
+        for (file, plan) in corpus.passing {
+            let mutated = guards::mutated(&plan).map(|plan| Case::Mutated(file.clone(), plan));
+            cases.extend(std::iter::once(Case::File(file, plan)).chain(mutated));
+        }
+        Ok(cases)
+    }
+}
