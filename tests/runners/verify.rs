@@ -2,7 +2,7 @@
 //!
 //! CI runs it, and developers do before a commit. Each step is a cargo command. A failing step
 //! prints its command and its output. `cargo verify NAME …` runs only these steps, and `cargo
-//! verify --list` lists all steps.
+//! verify --list` lists all steps. With `--keep-going`, a failing step does not end the run.
 //!
 //! A test that lacks a program prints `SKIPPED: ` and what to install. Each step lists these, and
 //! with `CI=true` it fails.
@@ -41,6 +41,17 @@ struct Step {
 }
 
 impl Step {
+    /// Makes its command report all failures, not only the first.
+    fn keep_going(&mut self) {
+        let (at, flag) = match (self.cargo[0].as_str(), self.name) {
+            ("test" | "programs", _) => (1, "--no-fail-fast"),
+            ("clippy" | "check" | "doc", _) => (1, "--keep-going"),
+            (_, "sweep") => (self.cargo.len(), "--keep-going"),
+            _ => return,
+        };
+        self.cargo.insert(at, flag.to_owned());
+    }
+
     /// The command that builds for this step and runs nothing. `None` if it has nothing of its own
     /// to build, or builds in the usual folder, whose lock other steps need.
     fn build(&self) -> Option<Vec<String>> {
@@ -194,7 +205,8 @@ fn steps() -> Vec<Step> {
 }
 
 fn main() -> ExitCode {
-    let names: Vec<String> = std::env::args().skip(1).collect();
+    let mut names: Vec<String> = std::env::args().skip(1).collect();
+    let keep_going = names.extract_if(.., |name| name == "--keep-going").count() > 0;
     let all = steps();
     if names.iter().any(|name| name == "--list") {
         for step in &all {
@@ -206,28 +218,44 @@ fn main() -> ExitCode {
         println!("there is no step {unknown}: see cargo verify --list");
         return ExitCode::from(64);
     }
-    let chosen: Vec<Step> =
+    let mut chosen: Vec<Step> =
         all.into_iter().filter(|s| names.is_empty() || names.iter().any(|n| n == s.name)).collect();
+    if keep_going {
+        chosen.iter_mut().for_each(Step::keep_going);
+    }
     let started = Instant::now();
-    let mut passed = 0;
+    let (passed, failed) = run_all(&chosen, keep_going);
+    println!();
+    for step in &failed {
+        println!("{} failed. By hand: cargo {}", step.name, quoted(&step.cargo));
+    }
+    if failed.is_empty() {
+        println!("verified in {} s", started.elapsed().as_secs());
+    }
+    println!("{passed} passed, {} failed", failed.len());
+    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Runs the steps. Returns the number of tests that passed, and the steps that failed.
+fn run_all(steps: &[Step], keep_going: bool) -> (u64, Vec<&Step>) {
+    let (mut passed, mut failed) = (0, Vec::new());
     let mut _ahead = None;
-    for (at, step) in chosen.iter().enumerate() {
+    for (at, step) in steps.iter().enumerate() {
         if step.name == BUILD_AHEAD_FROM {
-            _ahead = Some(Background::start(chosen[at..].iter().filter_map(Step::build).collect()));
+            _ahead = Some(Background::start(steps[at..].iter().filter_map(Step::build).collect()));
         }
-        match run(step, at + 1, chosen.len()) {
+        match run(step, at + 1, steps.len()) {
             Ok(tests) => passed += tests,
             Err(report) => {
                 println!("{report}");
-                println!("\n{} failed. By hand: cargo {}", step.name, quoted(&step.cargo));
-                println!("{passed} passed, 1 failed");
-                return ExitCode::FAILURE;
+                failed.push(step);
+                if !keep_going {
+                    break;
+                }
             }
         }
     }
-    println!("\nverified in {} s", started.elapsed().as_secs());
-    println!("{passed} passed, 0 failed");
-    ExitCode::SUCCESS
+    (passed, failed)
 }
 
 fn quoted(words: &[String]) -> String {
@@ -470,6 +498,20 @@ mod tests {
         for words in builds.values() {
             assert!(words[0] == "check" || words.ends_with(&["--no-run".to_owned()]), "{words:?}");
         }
+    }
+
+    #[test]
+    fn keep_going_reports_each_failing_step() {
+        let steps = ["--wrong", "--version", "--wrong-too"].map(|name| Step {
+            name,
+            what: "",
+            cargo: vec![name.to_owned()],
+            check: Check::Succeeds,
+        });
+        let failed =
+            |keep_going| Vec::from_iter(run_all(&steps, keep_going).1.iter().map(|s| s.name));
+        assert_eq!(failed(false), ["--wrong"]);
+        assert_eq!(failed(true), ["--wrong", "--wrong-too"]);
     }
 
     #[test]
