@@ -246,6 +246,7 @@ const MEMBERSHIP: &[Bug] = &[
 ];
 
 const RINGS: &[Bug] = &[
+    ("restored-voters-never-close-the-ring", "a change stays open if most voters lose their disks"),
     ("may-stop-ignores-down-nodes", "`may-stop` counts the replicas of nodes that are down"),
     ("may-stop-ignores-full-disks", "`may-stop` counts the replicas of nodes that take no writes"),
     ("replace-keeps-the-old-node", "`--replace` only lets the new node join"),
@@ -321,6 +322,10 @@ const HTTP: &[Bug] = &[
 ];
 
 const LIVENESS: &[Bug] = &[
+    ("silence-limit-is-tripled", "a silent member is probed three times as late"),
+    ("each-suspicion-slows-detection", "each suspicion delays all later probes by an interval"),
+    ("hints-wait-five-times-as-long", "a node looks for hints to deliver a fifth as often"),
+    ("repair-period-is-tripled", "replicas are compared a third as often"),
     ("late-reply-ends-another-call", "the reply to a call that was given up answers the next one"),
     (
         "connected-peer-stays-down",

@@ -471,6 +471,7 @@ impl Schedule {
     fn reschedule(&self, comparison: &mut Comparison, now: Instant, ended: Ended) {
         comparison.running = false;
         let pause = match ended.outcome {
+            Outcome::Equal if mutant("repair-period-is-tripled") => self.period * 9 / 4,
             Outcome::Equal => self.period * 3 / 4,
             Outcome::Partial => (self.period * 3 / 4).min(RECENT * 2),
             Outcome::Failed => {

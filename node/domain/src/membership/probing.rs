@@ -103,7 +103,12 @@ impl Machine {
         match entry.probe {
             Probe::Idle if matches!(entry.health, Health::Stopped | Health::Unreachable) => None,
             Probe::Idle => {
-                let limit = entry.silence_limit(&self.detector);
+                let mut limit = entry.silence_limit(&self.detector);
+                if mutant("silence-limit-is-tripled") {
+                    limit *= 3;
+                } else if mutant("each-suspicion-slows-detection") {
+                    limit += self.options.interval * self.counters.suspicions.min(6) as u32;
+                }
                 Some((entry.arrivals.last + limit).max(self.recovering_until))
             }
             Probe::Direct { until } | Probe::Indirect { until } => Some(until),

@@ -26,7 +26,7 @@
 //! If most voters have lost their promises, as after a restore of the whole cluster, no record can
 //! be decided like that. An operator's change then *begins anew*: all voters must be there and
 //! agree, also those with new folders. The record gets a new [era](RingNumber), so it counts more
-//! than any that the disks have forgotten.
+//! than any that the disks have forgotten. The steps that finish an open change do the same.
 //!
 //! The value of a vote is a record together with its [catalog](crate::catalog). Released types have
 //! no place for that, so it goes beside them.

@@ -142,7 +142,7 @@ impl Delivery {
 
     fn next_check(&self) -> Instant {
         let wait = if self.has_changed { CHECK_PAUSE } else { self.options.check_interval };
-        self.checked_at + wait
+        self.checked_at + if mutant("hints-wait-five-times-as-long") { wait * 5 } else { wait }
     }
 
     /// Time of the next work that no event announces.

@@ -221,8 +221,8 @@ impl RingKeeper {
     /// Has the voters decide the successor of the present ring, and takes it. Returns the record
     /// that was decided, and whether it is this one: another one may have come first.
     ///
-    /// `may_begin_anew`: an operator wants the change, so it may [begin
-    /// anew](crate::domain::ring::vote) where most voters have lost their promises.
+    /// `may_begin_anew`: the change may [begin anew](crate::domain::ring::vote) where most voters
+    /// have lost their promises.
     async fn decide(
         &self,
         record: RingRecord,
@@ -295,7 +295,11 @@ impl RingKeeper {
                 begins_anew = true;
                 record.number.era += 1;
                 // They vote by their names, until a later record names their folders.
-                record.voters.iter_mut().for_each(|voter| voter.folder = None);
+                for voter in &mut record.voters {
+                    let name = &record.members[usize::from(voter.node.0)].name;
+                    let present = self.gossip.live(name).map(|info| info.node);
+                    voter.folder = voter.folder.filter(|folder| Some(*folder) == present);
+                }
                 continue;
             }
             if let Some(proposal) = election.proposal(&record) {
@@ -375,14 +379,15 @@ impl RingKeeper {
             if let Some(((record, catalog), since)) = &undecided
                 && time::now().since(*since) >= UNDECIDED_MAX
             {
-                let ended = self.decide_with(record.clone(), Some(catalog.clone()), false).await;
+                let anew = self.may_begin_anew();
+                let ended = self.decide_with(record.clone(), Some(catalog.clone()), anew).await;
                 tracing::debug!(is_decided = ended.is_ok(), "ended the vote of another node");
                 continue;
             }
             if self.is_first_voter()
                 && let Some(next) = self.next_step().await
             {
-                match self.decide(next, false).await {
+                match self.decide(next, self.may_begin_anew()).await {
                     Ok((record, _)) if !record.is_closed() => {
                         event::ResizeStep {
                             ring: record.number,
@@ -399,6 +404,21 @@ impl RingKeeper {
                 }
             }
         }
+    }
+
+    /// True if a step that no operator has asked for may begin a new era. That outranks all rings
+    /// that the voters have forgotten, so no member may have one: none is heard to, and none is
+    /// away that may have joined since.
+    fn may_begin_anew(&self) -> bool {
+        let view = self.view();
+        let may_have_joined = self.gossip.members().iter().any(|member| {
+            let is_spare =
+                member.info.vnodes > 0 && view.ring().index_of(&member.info.name).is_none();
+            is_spare && member.health != Health::Up
+        });
+        !may_have_joined
+            && self.gossip.newest_ring().is_none_or(|(newest, _)| newest <= view.ring().number())
+            && !mutant("restored-voters-never-close-the-ring")
     }
 
     pub(crate) fn is_first_voter(&self) -> bool {
