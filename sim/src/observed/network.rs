@@ -61,6 +61,10 @@ pub(crate) enum Incident {
     Behind(NodeNo, KeyIndex),
     /// The node found damage, or a request there met an unverified copy.
     Unverified(NodeNo),
+    /// A process of the node ran, and did not serve yet.
+    Starting(NodeNo),
+    /// An operator's request was at the node. The history has only those of clients.
+    OperatorRequest(NodeNo),
 }
 
 /// Intervals in the order of their starts.
@@ -93,7 +97,8 @@ impl Network {
         covered_ns
     }
 
-    fn overlapping(
+    /// Such incidents that overlap this time.
+    pub(crate) fn overlapping(
         &self,
         incident: Incident,
         from_ns: u64,

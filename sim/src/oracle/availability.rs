@@ -151,5 +151,7 @@ fn may_be_full(evidence: &Observed, op: &Operation) -> bool {
     let begun = evidence.history.ops.iter().take_while(|other| other.start_ns <= op.end_ns);
     let requests: BTreeSet<_> =
         begun.filter(is_there).map(|other| (other.client, other.start_ns)).collect();
-    requests.len() as u64 > evidence.rules.in_flight_max
+    let of_operators =
+        evidence.network.overlapping(Incident::OperatorRequest(op.node), op.start_ns, op.end_ns);
+    (requests.len() + of_operators.count()) as u64 > evidence.rules.in_flight_max
 }

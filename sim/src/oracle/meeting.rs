@@ -160,8 +160,9 @@ impl<'a> Replies<'a> {
         let losses = acks.losses(end_ns);
         let home_acks = usize::from(acks.received.saturating_sub(acks.hinted));
         let last_of_all = losses.get(home_acks.saturating_sub(1));
+        let last_of_fewer = || view.copies.last_after_resize(write, losses, end_ns);
         let last_silent = losses.iter().filter(|loss| loss.is_silent).nth(overlap - 1);
-        if let Some(loss) = last_of_all.or(last_silent) {
+        if let Some(loss) = last_of_all.or(last_silent).or_else(last_of_fewer) {
             return Some(loss.reason);
         }
         if losses.len() < overlap {

@@ -59,14 +59,16 @@ pub(super) fn check(
         let more = missed.count();
         let others =
             if more > 0 { format!(" ({more} other writes as well)") } else { String::new() };
+        let replicas = match evidence.rules.n_changes {
+            true => format!("the replicas of its ring (N changes, and is {} at most)", asked.n),
+            false => format!("{} of {} replicas", asked.need, asked.n),
+        };
         let explanation = format!(
-            "the {} read {} asked {} of {} replicas and missed the write {} ({}){others}, \
+            "the {} read {} asked {replicas} and missed the write {} ({}){others}, \
              which {} home replicas had acked before the read began. It showed {}, and nothing of \
              that can have superseded the write.",
             if asked.sloppy { "sloppy" } else { "strict" },
             reading.op.id,
-            asked.need,
-            asked.n,
             first.op.id,
             list(&[first.item]),
             first.home_acks,

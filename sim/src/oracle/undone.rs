@@ -130,6 +130,28 @@ impl<'a> Copies<'a> {
         replicas.min().and_then(|count| count.try_into().ok()).unwrap_or(u8::MAX)
     }
 
+    /// The loss that took the last copy of `op` that a lower N had left by `at_ns`. The copies that
+    /// are given up repair nothing from the moment when a node has that ring.
+    pub(super) fn last_after_resize<'l>(
+        &self,
+        op: &Operation,
+        losses: &'l [Loss],
+        at_ns: u64,
+    ) -> Option<&'l Loss> {
+        let rings = &self.evidence.rings;
+        if !self.evidence.rules.n_changes || losses.is_empty() {
+            return None;
+        }
+        rings.seen.iter().find_map(|ring| {
+            let first = rings.taken.iter().find(|taken| taken.number == ring.number)?;
+            let holders = &ring.holders[op.key.0 as usize];
+            let mut kept =
+                losses.iter().filter(|loss| holders.iter().any(|at| at.contains(&loss.node)));
+            let last = kept.nth(holders.len().checked_sub(1)?);
+            last.filter(|_| (op.start_ns..=at_ns).contains(&first.at_ns))
+        })
+    }
+
     /// The home replicas that `op` has reached, that stayed in place and kept all their data. Each
     /// comes with the time from which on it surely had the write.
     fn intact(&self, op: &Operation) -> Vec<(NodeNo, u64)> {

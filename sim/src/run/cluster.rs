@@ -46,6 +46,8 @@ pub(super) struct Cluster {
     /// The machines from which the ring is changed.
     ring_operators: Vec<MachineId>,
     samples: Mutex<Vec<Sample>>,
+    /// The requests of those who cause faults: the node, and from when until when it may have them.
+    pub(super) operator_requests: Mutex<Vec<(NodeNo, u64, u64)>>,
     pub(super) founding: Mutex<Founding>,
 }
 
@@ -77,6 +79,7 @@ impl Cluster {
             operators: Mutex::default(),
             ring_operators,
             samples: Mutex::default(),
+            operator_requests: Mutex::default(),
             founding: Mutex::default(),
         });
         task::spawn(sample(Arc::clone(&cluster)));

@@ -1,5 +1,7 @@
 //! Operators who change the ring while clients use it, and what the harness sees of each ring.
 
+pub(super) mod progress;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -294,8 +296,8 @@ async fn progress_at(cluster: &Cluster, node: NodeNo) -> String {
         tell.send(ask(&mut client(&plan, address), request).await).ok();
     });
     match told.await {
-        Ok(Ok(progress)) => progress.to_string(),
-        Ok(Err(error)) => error,
+        Ok(Ok(progress)) => progress::in_words(&progress),
+        Ok(Err(error)) => progress::refusal(&error),
         Err(_) => "no answer".to_owned(),
     }
 }
@@ -361,7 +363,7 @@ async fn insist(
             Ok(ring) => return ring,
             Err(why) => {
                 refused_up += u32::from(IS_UP.iter().any(|words| why.contains(words)));
-                *lock(heard) = format!("{address} said: {why}");
+                *lock(heard) = format!("{address} said: {}", progress::refusal(&why));
             }
         }
         let now_ns = starling_world::now();
@@ -580,8 +582,17 @@ impl Cluster {
 
     /// The ring of `node`, if its number is higher than `known`.
     async fn ring(&self, node: NodeNo, known: u64) -> Result<Option<Ring>, String> {
+        self.ring_of(Arc::clone(&self.keys), node, known).await
+    }
+
+    /// The same with the holders of other `keys` than those of the plan.
+    pub(super) async fn ring_of(
+        &self,
+        keys: Arc<[String]>,
+        node: NodeNo,
+        known: u64,
+    ) -> Result<Option<Ring>, String> {
         let (answer, answered) = oneshot::channel();
-        let keys = Arc::clone(&self.keys);
         self.ask(node, Question::Ring { known, keys, answer }, answered).await
     }
 }

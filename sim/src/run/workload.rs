@@ -12,11 +12,12 @@ use super::nodes::Abilities;
 use super::processes::Processes;
 use super::recorder::Recorder;
 use super::ring::Changes;
-use super::{Driven, buckets, budget, client, extras, film, outsiders, policies, registers};
+use super::{Driven, buckets, budget, client, extras, film, lock, outsiders, policies, registers};
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
 use crate::observed::Observed;
+use crate::observed::network::Incident;
 use crate::observed::operator::BucketProbe;
 use crate::plan::Scenario;
 
@@ -161,6 +162,9 @@ impl run::Workload for Workload {
             ..Evidence::default()
         };
         let mut evidence = Observed::from(evidence);
+        for (node, from_ns, to_ns) in lock(&cluster.operator_requests).drain(..) {
+            evidence.network.add(Incident::OperatorRequest(node), from_ns, to_ns);
+        }
         evidence.operator.buckets = buckets;
         evidence.registers = registers.map(registers::Workload::evidence).unwrap_or_default();
         evidence.policies = policies.map(policies::Workload::evidence).unwrap_or_default();

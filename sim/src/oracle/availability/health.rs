@@ -90,9 +90,7 @@ impl<'a> Faults<'a> {
     fn recovery_ns(&self, fault: &Disturbance) -> Option<u64> {
         let is_traced = self.evidence.network.layout.is_some();
         let bound_ns = match fault.fault.what {
-            Effect::Down if fault.end_ns > 0 && self.replaces_directory(fault) => {
-                self.with_interruptions(fault, GOSSIP_NS)
-            }
+            Effect::Down if fault.end_ns > 0 && self.replaces_directory(fault) => GOSSIP_NS,
             Effect::Down if fault.end_ns == 0 => self.ready_ns() + START_NS,
             Effect::Down | Effect::Paused => RESTART_NS,
             Effect::PowerLoss | Effect::Isolated | Effect::LinkCut | Effect::LinkBad => {
@@ -117,20 +115,6 @@ impl<'a> Faults<'a> {
     fn with_gossip(&self, bound_ns: u64) -> u64 {
         let interval_ns = self.evidence.membership.as_ref().map_or(0, |all| all.interval_ns);
         bound_ns.saturating_mul(interval_ns.div_ceil(SECOND).max(1))
-    }
-
-    /// A bound for gossip after `down`. It begins anew after a pause or isolation within it.
-    fn with_interruptions(&self, down: &Disturbance, bound_ns: u64) -> u64 {
-        let Target::Machine(machine) = down.fault.at else { return bound_ns };
-        let mut since_ns = down.end_ns;
-        let interrupts =
-            |d: &&Disturbance| matches!(d.fault.what, Effect::Paused | Effect::Isolated);
-        for fault in self.of_link(machine, machine).filter(interrupts) {
-            if fault.start_ns <= since_ns.saturating_add(bound_ns) {
-                since_ns = since_ns.max(fault.end_ns);
-            }
-        }
-        (since_ns - down.end_ns).saturating_add(bound_ns)
     }
 
     fn ready_ns(&self) -> u64 {
@@ -224,32 +208,36 @@ impl Health<'_> {
         faults.any(|d| d.fault.what == Effect::Damaged && d.overlaps(from_ns, self.to_ns))
     }
 
-    /// True if `node` has lost its data, and a broken link or its own outages may have kept it from
-    /// comparing its copies with another replica.
-    pub(super) fn is_kept_unverified(self, node: NodeNo) -> bool {
-        let from_ns = self.from_ns.saturating_sub(self.evidence.rules.recovery_ns);
-        let is_loss =
-            |d: &Disturbance| d.fault.what == Effect::RolledBack && d.end_ns <= self.to_ns;
-        let is_broken = |other: NodeNo| {
-            let mut faults = self.faults.of_link(node.into(), other.into());
-            faults.any(|d| d.fault.broken_link().is_some() && d.overlaps(from_ns, self.to_ns))
+    /// True if `node` has lost its data, and faults have not left it the time to recover since: its
+    /// own, those of its links, and those of the nodes that it `needs`.
+    pub(super) fn is_recovering(self, node: NodeNo, needs: impl Fn(NodeNo) -> bool) -> bool {
+        let bound_ns = self.evidence.rules.recovery_ns;
+        let interrupts = |d: &&Disturbance| match d.fault.at {
+            Target::Machine(at @ Machine::Node(other)) => {
+                d.fault.hits(at) && (other == node || needs(other))
+            }
+            Target::Link { from: Machine::Node(from), to: Machine::Node(to) } => {
+                d.fault.broken_link().is_some() && [from, to].contains(&node)
+            }
+            Target::Machine(_) | Target::Link { .. } => false,
         };
-        let was_interrupted = |loss: &Disturbance| {
+        let is_loss = |d: &&Disturbance| {
+            matches!(d.fault.what, Effect::RolledBack | Effect::SilentLoss)
+                && d.end_ns <= self.to_ns
+        };
+        self.faults.of_node(node).filter(is_loss).any(|loss| {
             // The outage in which the data was lost interrupts nothing.
             let (mut back_ns, mut since_ns) = (loss.end_ns, loss.end_ns);
-            for outage in self.faults.of_node(node).filter(|d| d.fault.silences(node.into())) {
-                if outage.start_ns <= since_ns.saturating_add(self.evidence.rules.recovery_ns) {
-                    since_ns = since_ns.max(outage.end_ns);
+            for fault in self.evidence.disturbances.iter().filter(interrupts) {
+                if fault.start_ns <= since_ns.saturating_add(bound_ns).min(self.to_ns) {
+                    since_ns = since_ns.max(fault.end_ns);
                 }
-                if outage.start_ns <= back_ns {
-                    back_ns = back_ns.max(outage.end_ns);
+                if fault.start_ns <= loss.end_ns && fault.fault == Effect::Down.on(node) {
+                    back_ns = back_ns.max(fault.end_ns);
                 }
             }
-            since_ns > back_ns && since_ns >= from_ns
-        };
-        let has_broken_link = NodeNo::first(self.evidence.datacenters.len()).any(is_broken);
-        let mut losses = self.faults.of_node(node).filter(|d| is_loss(d));
-        losses.any(|loss| has_broken_link || was_interrupted(loss))
+            since_ns > back_ns && since_ns.saturating_add(bound_ns) >= self.from_ns
+        })
     }
 
     /// True if `to` has been silent for so long that `from` sends it no request.
@@ -366,28 +354,14 @@ impl Health<'_> {
     }
 
     /// Fails for a node that was just removed from the ring, and for one that has lost data and
-    /// must wait for a remote datacenter, which alone may still have it.
+    /// could not claim its name and get the ring yet.
     fn has_rejoined(self, node: NodeNo) -> Result<(), Exemption> {
         let evidence = self.evidence;
         let mut removals = evidence.rings.removed.iter().filter(|removed| removed.node == node);
         if removals.any(|r| r.from_ns <= self.to_ns && r.heard_ns + GOSSIP_NS >= self.from_ns) {
             return Err("removed-node");
         }
-        let has_lost = self.faults.of_node(node).any(|d| {
-            (d.fault.what == Effect::Damaged && d.start_ns <= self.to_ns)
-                || (d.fault.what == Effect::RolledBack && d.end_ns <= self.to_ns)
-        });
-        let from_ns = self.from_ns.saturating_sub(evidence.rules.recovery_ns);
-        let is_apart = |other: NodeNo| {
-            let link = self.faults.of_link(node.into(), other.into());
-            let mut faults = link.chain(self.faults.of_node(other));
-            faults.any(|d| {
-                d.overlaps(from_ns, self.to_ns)
-                    && (d.fault.broken_link().is_some() || d.fault.silences(other.into()))
-            })
-        };
-        let all = NodeNo::first(evidence.datacenters.len());
-        let mut remote = all.filter(|other| !evidence.are_near(node, *other));
-        if has_lost && remote.any(is_apart) { Err("unverified") } else { Ok(()) }
+        let is_starting = self.earlier(RESTART_NS).may_have(Incident::Starting(node));
+        if is_starting && self.is_recovering(node, |_| true) { Err("recovery") } else { Ok(()) }
     }
 }

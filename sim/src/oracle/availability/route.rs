@@ -287,8 +287,14 @@ impl Route<'_> {
 
     fn read_in(&self, site: &Site, need: usize) -> Replies {
         let may_be_unverified = |node| {
+            // It waits for other datacenters, and for at least one other replica.
+            let health = self.health.earlier(self.evidence.rules.recovery_ns);
+            let is_alone = || {
+                site.holders().into_iter().all(|at| at == node || health.call(node, at).is_err())
+            };
+            let needs = |other| !self.evidence.are_near(node, other) || is_alone();
             let mut witnesses = [self.op.node, node].into_iter().map(Incident::Unverified);
-            (self.health.is_damaged(node) || self.health.is_kept_unverified(node))
+            (self.health.is_damaged(node) || self.health.is_recovering(node, needs))
                 && (self.op.asked.lists_bucket()
                     || self.is_behind()
                     || witnesses.any(|incident| self.health.may_have(incident)))

@@ -193,13 +193,41 @@ fn each_kind_of_fault_has_its_recovery_time() {
     let wiped = during(0, 1, Effect::RolledBack.on(node(2)));
     ended("get r3", Effect::Down.on(node(2)), 10_000).fault(wiped).is("recovery");
     ended("get r3", Effect::Down.on(node(2)), 10_001).fault(wiped).is(VIOLATION);
-    for (from_ms, to_ms, expected) in
-        [(1_000, 10_000, "recovery"), (1_000, 9_900, VIOLATION), (14_000, 15_000, VIOLATION)]
-    {
-        let paused = during(from_ms, to_ms, Effect::Paused.on(node(2)));
-        let down = during(1, 2_000, Effect::Down.on(node(2)));
-        failed("get r3").fault(wiped).fault(down).fault(paused).is(expected);
+}
+
+#[test]
+fn a_fault_delays_the_start_on_a_replaced_directory() {
+    let wiped = during(0, 1, Effect::RolledBack.on(node(1)));
+    for fault in [
+        Effect::Paused.on(node(1)),
+        Effect::Down.on(node(1)),
+        Effect::Down.on(node(2)),
+        Effect::LinkCut.on_link(node(1), node(2)),
+    ] {
+        let write = |from_ms, to_ms, started_ms| {
+            failed("put 1 w1")
+                .with(|observed| observed.rules.recovery_ns = 11_000 * MS)
+                .fault(during(from_ms, to_ms, fault))
+                .incident(Incident::Starting(NodeNo(1)), 1, started_ms)
+        };
+        write(1_000, 9_000, 17_000).fault(wiped).is("recovery");
+        write(1_000, 9_000, 16_999).fault(wiped).is(VIOLATION);
+        write(1_000, 8_999, 17_000).fault(wiped).is(VIOLATION);
+        write(11_002, 12_000, 17_000).fault(wiped).is(VIOLATION);
+        write(1_000, 9_000, 17_000).is(VIOLATION);
     }
+}
+
+#[test]
+fn the_request_of_an_operator_takes_a_place_too() {
+    let shed = |at, to_ms| {
+        run("a: get @20000-20050 => refused 503")
+            .with(|observed| observed.rules.in_flight_max = 1)
+            .incident(Incident::OperatorRequest(NodeNo(at)), 19_000, to_ms)
+    };
+    shed(1, 20_000).is("overload");
+    shed(1, 19_999).is(VIOLATION);
+    shed(2, 20_000).is(VIOLATION);
 }
 
 #[test]
@@ -275,6 +303,13 @@ fn an_unverified_copy_counts_only_after_damage_and_if_the_read_met_it() {
     met().fault(wiped).fault(down(8_000, 8_999)).is(VIOLATION);
     met().fault(wiped).fault(down(1, 9_500)).is(VIOLATION);
     read().fault(wiped).fault(down(11_001, 12_000)).is(VIOLATION);
+    let of = |need| {
+        met()
+            .fault(during(0, 1, Effect::RolledBack.on(node(1))))
+            .with(|all| all.history.ops[0].asked.need = need)
+    };
+    of(1).down(2).down(3).is("unverified");
+    of(2).down(2).is(VIOLATION);
 }
 
 #[test]

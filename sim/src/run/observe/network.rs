@@ -30,6 +30,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let words = Words::new(plan, &observed.history.keys);
     let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
+    let mut starting = BTreeMap::new();
     for event in trace.events() {
         let Some(at) = machine(plan, event.process.machine.number()) else { continue };
         let at_ns = event.at_ns;
@@ -45,6 +46,16 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                 let Some(to) = machine(plan, to) else { continue };
                 add_loss(network, &layout, (at, to), at_ns, label);
             },
+            world::ProcessStart => {
+                let Machine::Node(node) = at else { continue };
+                starting.entry(node).or_insert(at_ns);
+            },
+            // This is the last step of a start.
+            node::EpochsReserved => {
+                let Machine::Node(node) = at else { continue };
+                let Some(from_ns) = starting.remove(&node) else { continue };
+                network.add(Incident::Starting(node), from_ns, at_ns);
+            },
             _ => {
                 let Machine::Node(node) = at else { continue };
                 for incident in incidents(plan, &words, node, event) {
@@ -52,6 +63,10 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                 }
             },
         });
+    }
+    let end_ns = trace.events().last().map_or(0, |event| event.at_ns);
+    for (node, from_ns) in starting {
+        network.add(Incident::Starting(node), from_ns, end_ns);
     }
     network.layout = Some(layout);
 }
