@@ -15,7 +15,7 @@ use super::date::rfc3339;
 use super::problem::Problem;
 use super::query::{self, Conflicts, page_token};
 use crate::domain::key::misleads;
-use crate::domain::membership::{Health, View};
+use crate::domain::membership::View;
 use crate::domain::ring::{NodeIndex, PartitionId, Ring};
 use crate::runtime::time;
 use crate::service::conflicts;
@@ -72,7 +72,7 @@ pub async fn members(State(app): State<Arc<App>>) -> Json {
         if !views.iter().any(|view| *view.info.name == *listed.name) {
             members.push(api::Member {
                 name: listed.name.clone(),
-                status: Health::Unknown.word().to_owned(),
+                status: app.gossip.health(&listed.name).word().to_owned(),
                 zone: listed.zone.clone(),
                 datacenter: listed.datacenter.clone(),
                 vnodes: listed.vnodes.into(),

@@ -137,7 +137,7 @@ pub(super) fn health_of_members(app: &App) -> Vec<Health> {
     let cluster = app.coordinator.cluster().view();
     let ring = cluster.ring();
     let is_needed = |name: &str| ring.index_of(name).is_some_and(|node| ring.is_owner(node));
-    let mut views = app.gossip.members();
+    let mut views = app.gossip.members_and_placeholders();
     views.retain(|view| view.health == Health::Up || is_needed(&view.info.name));
     views.iter().map(|view| view.health).collect()
 }

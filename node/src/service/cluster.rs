@@ -210,6 +210,10 @@ impl Cluster {
 }
 
 impl Owners for Cluster {
+    fn is_own(&self, owner: &str) -> bool {
+        owner == self.name() && !crate::runtime::mutant("own-hint-waits-for-all-replicas")
+    }
+
     fn is_member(&self, owner: &str) -> bool {
         let view = self.view();
         if let Some(datacenter) = view.datacenter_called(owner) {

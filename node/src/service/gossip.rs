@@ -249,7 +249,12 @@ impl Gossip {
 
     /// Passes the health and the address of all members on: the ring may have new ones.
     pub fn tell_health(&self) {
-        let members = self.members();
+        if let Some((cluster, _)) = self.inner.subscribers.get() {
+            let view = cluster.view();
+            let owners = view.owners().into_iter().map(|node| view.ring().member(node));
+            self.inner.lock().machine.expect_members(owners, time::now());
+        }
+        let members = self.members_and_placeholders();
         members.iter().filter(|view| !view.is_self).for_each(|view| self.inner.publish(view));
     }
 
@@ -266,6 +271,11 @@ impl Gossip {
         move |name| Some(inner.upgrade()?.view(name)?.info.rpc.to_string())
     }
 
+    /// The health of the member called `name`, even if only the ring knows it.
+    pub(crate) fn health(&self, name: &str) -> Health {
+        self.inner.lock().machine.health(name)
+    }
+
     /// True if a member called `name` was heard of.
     pub fn knows(&self, name: &str) -> bool {
         self.inner.view(name).is_some()
@@ -278,6 +288,13 @@ impl Gossip {
 
     /// All members that this node knows, itself included, sorted by name.
     pub fn members(&self) -> Vec<View> {
+        let mut members = self.members_and_placeholders();
+        members.retain(|view| !view.info.is_placeholder());
+        members
+    }
+
+    /// The same with the storage nodes that only the ring knows.
+    pub(crate) fn members_and_placeholders(&self) -> Vec<View> {
         self.inner.lock().machine.members(time::now())
     }
 
@@ -500,8 +517,12 @@ impl Inner {
             | Event::Unreachable(name)
             | Event::Down(name)
             | Event::Stopped(name) => {
-                if let Some(view) = self.view(name) {
+                let view = self.lock().machine.view_or_placeholder(name, time::now());
+                if let Some(view) = view {
                     log_member(event, &view);
+                    if view.info.is_placeholder() {
+                        event::PlaceholderSilent { member: event::Member::named(name) }.note();
+                    }
                     if event::ARE_READ && matches!(event, Event::Suspected(_)) {
                         self.note_unhelped(&view);
                     }
@@ -531,7 +552,7 @@ impl Inner {
         if view.health == Health::Unknown {
             return;
         }
-        if let Some(peer) = peers.get(&view.info.name) {
+        if let Some(peer) = peers.get(&view.info.name).filter(|_| !view.info.is_placeholder()) {
             peer.set_address(&view.info.rpc);
         }
         cluster.set_health(&view.info.name, view.health);

@@ -53,6 +53,11 @@ pub trait Owners: Send + Sync + 'static {
     /// members.
     fn is_member(&self, owner: &str) -> bool;
 
+    /// True if `owner` is this node.
+    fn is_own(&self, _owner: &str) -> bool {
+        false
+    }
+
     /// The connection to a member; `None`: it is down or cannot be reached.
     fn live_peer(&self, owner: &str) -> Option<Peer>;
 

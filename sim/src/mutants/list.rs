@@ -160,6 +160,10 @@ const EXPIRY: &[Bug] = &[
 ];
 
 const HINTS: &[Bug] = &[
+    (
+        "own-hint-waits-for-all-replicas",
+        "a hint for its own holder stays while any replica is down",
+    ),
     ("hint-is-acked-before-its-sync", "a hint is acked before it is synced"),
     (
         "delivered-hint-is-acked-before-its-sync",
@@ -232,6 +236,7 @@ const TOMBSTONES: &[Bug] = &[
 ];
 
 const MEMBERSHIP: &[Bug] = &[
+    ("unheard-owner-is-never-down", "a node that lost `members.json` ignores one that stays dead"),
     ("name-is-taken-from-a-beating-process", "a copy takes the name after two of three heartbeats"),
     ("one-report-means-down", "one member is enough to declare another one down"),
     ("reports-outweigh-heartbeats", "a member is declared down though its heartbeat just came"),
@@ -323,7 +328,10 @@ const HTTP: &[Bug] = &[
 
 const LIVENESS: &[Bug] = &[
     ("silence-limit-is-tripled", "a silent member is probed three times as late"),
-    ("each-suspicion-slows-detection", "each suspicion delays all later probes by an interval"),
+    (
+        "each-suspicion-slows-detection",
+        "a node waits twice as long after one suspicion, then thrice",
+    ),
     ("hints-wait-five-times-as-long", "a node looks for hints to deliver a fifth as often"),
     ("repair-period-is-tripled", "replicas are compared a third as often"),
     ("late-reply-ends-another-call", "the reply to a call that was given up answers the next one"),

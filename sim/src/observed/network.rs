@@ -61,6 +61,8 @@ pub(crate) enum Incident {
     Behind(NodeNo, KeyIndex),
     /// The node found damage, or a request there met an unverified copy.
     Unverified(NodeNo),
+    /// The first node changed its belief about the second, of which it had no record.
+    Unheard(NodeNo, NodeNo),
     /// A process of the node ran, and did not serve yet.
     Starting(NodeNo),
     /// An operator's request was at the node. The history has only those of clients.

@@ -20,6 +20,7 @@ events! {
         "outbids an earlier process of its name";
 
     [Step]
+    PlaceholderSilent { member: Member } "misses {member}, which only its ring names";
     GoodbyeToAbsent { _, members: usize } "says goodbye while members are not up: {members}";
     OldSuspicionsIgnored { _, suspicions: usize } "ignores suspicions from before its pause";
     OwnerSavedEarly { unknown: usize } "saves the address of an owner at once";

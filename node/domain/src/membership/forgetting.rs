@@ -67,12 +67,18 @@ impl Machine {
         };
         let gone: Vec<u64> = self.members.range(..).filter(is_gone).map(|(hash, _)| hash).collect();
         for hash in gone {
-            let Some(entry) = self.members.remove(hash) else { continue };
-            self.checks.remove(&(entry.next_check, hash));
-            self.suspects.remove(&hash);
-            self.probing.remove(&hash);
+            let Some(entry) = self.remove_member(hash) else { continue };
             self.forgotten.insert(hash, entry.record.version);
             event::MemberForgotten { member: event::Member(hash) }.note();
         }
+    }
+
+    /// Removes a member, and all that is under way about it.
+    pub(super) fn remove_member(&mut self, hash: u64) -> Option<Entry> {
+        let entry = self.members.remove(hash)?;
+        self.checks.remove(&(entry.next_check, hash));
+        self.suspects.remove(&hash);
+        self.probing.remove(&hash);
+        Some(entry)
     }
 }

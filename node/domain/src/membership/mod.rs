@@ -64,13 +64,14 @@ mod round;
 mod seal;
 mod suspicion;
 mod types;
+mod unheard;
 mod view;
 mod wire;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,6 +157,8 @@ pub struct Machine {
     recovering_until: Instant,
     /// Number of own pauses lately. Each gives probed members one more interval to answer.
     recent_pauses: u32,
+    /// The storage nodes that had no record when the ring last changed, and since when.
+    unheard: BTreeMap<u64, (MemberInfo, Instant)>,
     counters: Counters,
 }
 
@@ -200,6 +203,7 @@ impl Machine {
             learning_until: now,
             recovering_until: now,
             recent_pauses: 0,
+            unheard: BTreeMap::new(),
             counters: Counters::default(),
         }
     }
@@ -474,6 +478,9 @@ impl Machine {
     }
 
     fn send(&mut self, to: SocketAddr, message: &Message, out: &mut Effects) {
+        if to == unheard::NOWHERE {
+            return;
+        }
         let announced = self.is_member();
         let header = Header {
             sender: self.own_hash,

@@ -107,7 +107,7 @@ impl Machine {
                 if mutant("silence-limit-is-tripled") {
                     limit *= 3;
                 } else if mutant("each-suspicion-slows-detection") {
-                    limit += self.options.interval * self.counters.suspicions.min(6) as u32;
+                    limit *= 1 + self.counters.suspicions.min(2) as u32;
                 }
                 Some((entry.arrivals.last + limit).max(self.recovering_until))
             }
@@ -232,6 +232,7 @@ impl Machine {
         now: Instant,
         out: &mut Effects,
     ) {
+        self.drop_placeholder(target);
         self.receive_version(target, version, now, out);
         let to = self.members.get(origin).map(|entry| entry.record.info.gossip);
         if let Some(to) = to.filter(|_| origin != target) {

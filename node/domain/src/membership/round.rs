@@ -85,6 +85,7 @@ impl Machine {
         }
         self.expire_reports(now, out);
         self.forget_proxies(now);
+        self.add_placeholders(now);
         let mut partners = self.partners(rng);
         let mut summaries = vec![self.summary(now, rng)];
         if now < self.learning_until && summaries[0].is_partial() {
@@ -110,6 +111,7 @@ impl Machine {
         let mut far: Vec<Slot> = Vec::new();
         for (slot, entry) in self.members.slots() {
             match entry.health {
+                _ if entry.record.info.is_placeholder() => {}
                 Health::Down | Health::Stopped => gone.push(slot),
                 Health::Unknown | Health::Up | Health::Suspect | Health::Unreachable => {
                     if entry.is_far { far.push(slot) } else { alive.push(slot) }

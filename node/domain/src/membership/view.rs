@@ -50,6 +50,12 @@ impl Machine {
         if name == &*self.own.info.name {
             return Some(self.own_view(now));
         }
+        self.view_or_placeholder(name, now).filter(|view| !view.info.is_placeholder())
+    }
+
+    /// The other member called `name`, even if only the ring knows it.
+    #[doc(hidden)]
+    pub fn view_or_placeholder(&self, name: &str, now: Instant) -> Option<View> {
         self.members.get(hash_of(name)).map(|entry| self.view_of(entry, now))
     }
 
@@ -70,10 +76,12 @@ impl Machine {
             !matches!(entry.health, Health::Down | Health::Stopped)
                 || owners.contains(&&*entry.record.info.name)
         };
-        if self.members.values().filter(is_older).any(counts) {
+        let has_level = |entry: &&Entry| !entry.record.info.is_placeholder();
+        if self.members.values().filter(has_level).filter(is_older).any(counts) {
             return Support::Partial;
         }
-        let is_known = |hash| hash == self.own_hash || self.members.get(hash).is_some();
+        let is_known =
+            |hash| hash == self.own_hash || self.members.get(hash).filter(has_level).is_some();
         let unknown = owners.iter().find(|name| !is_known(hash_of(name)));
         unknown.map_or(Support::All, |name| Support::Unknown((*name).to_owned()))
     }

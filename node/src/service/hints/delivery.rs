@@ -275,12 +275,16 @@ impl Delivery {
     fn send(&mut self, owner: &Arc<str>, hint: Hint, sent: Sent, now: Instant) {
         let mut homes = self.owners.homes(&hint.key);
         let route = self.sessions.get(owner).map_or(Route::Homes, |session| session.route);
+        let is_own =
+            self.owners.is_own(owner) && homes.iter().any(|home| matches!(home, Home::Here));
         let route = match route {
+            _ if is_own => Route::Owner,
             Route::Owner if homes.iter().any(|home| home.is(owner)) => Route::Owner,
             Route::Others => Route::Others,
             Route::Owner | Route::Homes | Route::Waiting => Route::Homes,
         };
         homes.retain(|home| match route {
+            Route::Owner if is_own => matches!(home, Home::Here),
             Route::Owner => home.is(owner),
             Route::Others => !home.is(owner),
             Route::Homes | Route::Waiting => true,

@@ -4,6 +4,7 @@
 //! the owner is up             to the owner
 //! it is away                  they wait; those older than `hints.age_s` go to the other replicas
 //! it has left the ring        to the home replicas that their keys have now
+//! it is this node             to its own replica if it has one, else as if it had left
 //! ```
 
 use std::time::Duration;
@@ -38,7 +39,7 @@ impl Session {
     ) {
         if !owners.is_member(owner) {
             let since = *self.absent_since.get_or_insert(now);
-            let has_left = now.since(since) >= options.absent_for;
+            let has_left = now.since(since) >= options.absent_for || owners.is_own(owner);
             self.route = if has_left { Route::Homes } else { Route::Waiting };
             return;
         }

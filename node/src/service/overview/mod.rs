@@ -207,7 +207,7 @@ impl Observer {
     pub fn report(&self) -> Report {
         let now = time::now();
         let wall_ms = time::wall_clock_ms();
-        let members = self.gossip.members();
+        let members = self.gossip.members_and_placeholders();
         let doubted = members.iter().filter(|member| member.health != Health::Up);
         let doubts = doubted.take(DOUBTS_MAX).map(|member| {
             let for_ms = now.since(member.since).as_millis() as u64;
@@ -327,7 +327,7 @@ impl Observer {
     fn nodes(&self, view: &View) -> Vec<Node> {
         let now = time::now();
         let mut nodes = Vec::new();
-        let members = self.gossip.members();
+        let members = self.gossip.members_and_placeholders();
         let holders = view.owners();
         for member in &members {
             let node = view.ring().index_of(&member.info.name);

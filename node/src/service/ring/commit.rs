@@ -117,7 +117,7 @@ impl RingKeeper {
     }
 
     fn changes(&self, asked: &Asked, present: &RingRecord, refused: &mut Vec<String>) -> Changes {
-        let heard = self.gossip.members();
+        let heard = self.gossip.members_and_placeholders();
         let is_owner = |name: &str| present.owners().any(|owner| owner == name);
         let mut join = Vec::new();
         for name in &asked.join {

@@ -191,7 +191,9 @@ impl Health<'_> {
         let since = self.started_ns(node)..self.from_ns;
         let beliefs = self.evidence.membership.iter().flat_map(|members| &members.beliefs);
         let of_both = beliefs.filter(|belief| (belief.observer, belief.subject) == (node, other));
-        of_both.map(|belief| belief.at_ns).find(|at_ns| since.contains(at_ns))
+        let has_record =
+            |at_ns| !self.evidence.network.has(Incident::Unheard(node, other), at_ns, at_ns);
+        of_both.map(|belief| belief.at_ns).find(|at_ns| since.contains(at_ns) && has_record(*at_ns))
     }
 
     /// When the last process of `node` started, up to the end of this window.

@@ -19,9 +19,9 @@ const CHECKED: &str = "checked";
 /// A traced history with timeouts of 1 s. n1 to n3 are home replicas, n4 and n5 fallbacks, and n6
 /// is a proxy. Links take 1 ms.
 #[derive(Clone)]
-struct Run(Observed);
+pub(super) struct Run(pub(super) Observed);
 
-fn run(text: &str) -> Run {
+pub(super) fn run(text: &str) -> Run {
     let mut observed = Observed::from(parse(text));
     observed.history.ops.iter_mut().for_each(|op| op.asked.timeout_ns = 1_000 * MS);
     observed.history.keys.iter_mut().for_each(|key| key.fallbacks = vec![NodeNo(4), NodeNo(5)]);
@@ -308,7 +308,7 @@ fn an_unverified_copy_counts_only_after_damage_and_if_the_read_met_it() {
             .fault(during(0, 1, Effect::RolledBack.on(node(1))))
             .with(|all| all.history.ops[0].asked.need = need)
     };
-    of(1).down(2).down(3).is("unverified");
+    of(1).down(2).down(3).is("replica-fault");
     of(2).down(2).is(VIOLATION);
 }
 
@@ -335,9 +335,11 @@ fn a_patch_needs_an_unreachable_owner_only_until_it_was_heard() {
     let refused = run("a: patch t500 * @20000-20050 => refused 503");
     refused.is(VIOLATION);
     refused.clone().down(5).is("release-unknown");
-    let heard = Belief { observer: NodeNo(1), subject: NodeNo(5), at_ns: 1, state: Health::Up };
+    let heard = Belief { observer: NodeNo(1), subject: NodeNo(5), at_ns: MS, state: Health::Down };
     let membership = Membership { beliefs: vec![heard], ..Membership::default() };
-    refused.down(5).with(|observed| observed.membership = Some(membership)).is(VIOLATION);
+    let refused = refused.down(5).with(|observed| observed.membership = Some(membership));
+    refused.is(VIOLATION);
+    refused.incident(Incident::Unheard(NodeNo(1), NodeNo(5)), 1, 1).is("release-unknown");
 }
 
 #[test]

@@ -108,6 +108,9 @@ fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Inc
         node::HttpConnectionTimedOut if limits.http_idle_ms.is_some() => {
             vec![Incident::IdleTimeout(node)]
         },
+        node::PlaceholderSilent { member } => {
+            Vec::from_iter(words.nodes.get(&member.0).map(|other| Incident::Unheard(node, *other)))
+        },
         node::RareBackgroundFull => vec![Incident::Background(node)],
         node::ReadBehind { key } => {
             let keys = words.sharing.get(&key.0).into_iter().flatten();

@@ -2,8 +2,10 @@
 
 use rand::Rng;
 
-use super::net::Net;
+use super::net::{Net, info};
+use crate::formats::{FormatLevel, Support};
 use crate::membership::{Event, Health, Rule};
+use crate::ring::Member;
 
 /// Crashes a node at a random time. Returns the ms until the last of the others knew.
 fn crash_found_after_ms(net: &mut Net, victim: usize, within_ms: u64) -> u64 {
@@ -157,4 +159,35 @@ fn last_of_three_nodes_only_suspects_the_second_crash() {
     assert_eq!(view.suspected_by.len(), 1);
     assert!(view.phi > 8.0);
     assert!(view.reasons.contains("down when 2 live members suspect it"), "{}", view.reasons);
+}
+
+#[test]
+fn a_storage_node_that_only_the_ring_knows_is_found_down() {
+    let mut net = Net::settled(2, 1);
+    let late = info(2, 2, 1);
+    let owner = Member {
+        name: late.name.to_string(),
+        zone: late.zone.to_string(),
+        datacenter: late.datacenter.to_string(),
+        vnodes: 8,
+    };
+    let gone = Member { name: "gone".to_owned(), ..owner.clone() };
+    let now = net.now();
+    net.nodes
+        .iter_mut()
+        .for_each(|node| node.machine.expect_members([&owner, &gone].into_iter(), now));
+    net.run_ms(9_000);
+    let now = net.now();
+    for node in &mut net.nodes {
+        assert_eq!(node.machine.health("gone"), Health::Down);
+        node.machine.expect_members([&owner].into_iter(), now);
+        assert_eq!(node.machine.health("gone"), Health::Unknown);
+        assert_eq!(node.machine.health(&owner.name), Health::Down);
+        assert!(node.machine.view(&owner.name, now).is_none(), "it has no address to call");
+        let support = node.machine.support(FormatLevel::RENEWALS, &[&owner.name]);
+        assert_ne!(support, Support::All);
+    }
+    net.start(late);
+    net.run_ms(5_000);
+    assert_eq!([net.health(0, 2), net.health(1, 2)], [Health::Up; 2]);
 }

@@ -1,0 +1,90 @@
+//! Storage nodes that the ring names, and of which gossip brings no record.
+//!
+//! Records are passed on only once they were heard. So if a node is dead while all others restart,
+//! those that have lost `members.json` never learn of it. They could neither report it nor take it
+//! for down. A *placeholder* without an address lets the usual probe find that out.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use super::members::Entry;
+use super::types::{MEMBERS_MAX, MemberInfo};
+use super::wire::{Record, Version};
+use super::{Machine, hash_of};
+use crate::causality::NodeId;
+use crate::ring::Member;
+use starling_runtime::mutant;
+use starling_runtime::time::Instant;
+
+/// The address of a placeholder. Nothing is sent there.
+pub(super) const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// The intervals in which gossip normally brings a record.
+const RECORD_INTERVALS: u32 = 4;
+
+impl MemberInfo {
+    /// True if only the ring knows this member. It has no addresses and no id then.
+    #[doc(hidden)]
+    pub fn is_placeholder(&self) -> bool {
+        self.gossip == NOWHERE && self.rpc.is_empty()
+    }
+}
+
+impl Machine {
+    /// Sets the storage nodes of the ring.
+    #[doc(hidden)]
+    pub fn expect_members<'a>(&mut self, owners: impl Iterator<Item = &'a Member>, now: Instant) {
+        let mut before = std::mem::take(&mut self.unheard);
+        for owner in owners.filter(|_| !mutant("unheard-owner-is-never-down")) {
+            let hash = hash_of(&owner.name);
+            let is_heard =
+                self.members.get(hash).is_some_and(|entry| !entry.record.info.is_placeholder());
+            if hash != self.own_hash && !is_heard {
+                self.unheard.insert(
+                    hash,
+                    before.remove(&hash).unwrap_or_else(|| (placeholder(owner), now)),
+                );
+            }
+        }
+        before.into_keys().for_each(|hash| self.drop_placeholder(hash));
+    }
+
+    /// Adds a placeholder for each record that is overdue, unless records still come in.
+    pub(super) fn add_placeholders(&mut self, now: Instant) {
+        for (&hash, (info, since)) in &self.unheard {
+            let due = self.learning_until.max(*since + self.options.interval * RECORD_INTERVALS);
+            if now >= due && self.members.get(hash).is_none() && self.members.len() < MEMBERS_MAX {
+                let record =
+                    Record { info: info.clone(), version: Version::default(), started_ms: 0 };
+                let mut entry = Entry::new(record, *since);
+                entry.note_datacenter(&self.own.info, self.options.wide_factor);
+                self.members.insert(hash, entry);
+                self.checks.insert((*since, hash));
+            }
+        }
+    }
+
+    /// Stops watching a placeholder: its node has left the ring, or answers a helper.
+    pub(super) fn drop_placeholder(&mut self, hash: u64) {
+        self.unheard.remove(&hash);
+        if self.members.get(hash).is_some_and(|entry| entry.record.info.is_placeholder()) {
+            self.remove_member(hash);
+        }
+    }
+}
+
+fn placeholder(owner: &Member) -> MemberInfo {
+    MemberInfo {
+        name: owner.name.as_str().into(),
+        node: NodeId(0),
+        generation: 0,
+        process: 0,
+        gossip: NOWHERE,
+        rpc: "".into(),
+        http: "".into(),
+        zone: owner.zone.as_str().into(),
+        datacenter: owner.datacenter.as_str().into(),
+        // One that leaves has none, and must not be forgotten like a proxy.
+        vnodes: owner.vnodes.max(1),
+        load: 0,
+    }
+}
