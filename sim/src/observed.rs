@@ -4,6 +4,7 @@
 //! [`judge`](crate::oracle::judge) without the parts here. So the default of each part means
 //! "unknown", and leads to no violation.
 
+pub(crate) mod core;
 pub(crate) mod data;
 pub(crate) mod network;
 pub(crate) mod operator;
@@ -20,6 +21,8 @@ use crate::history::Evidence;
 pub(crate) struct Observed {
     pub(crate) evidence: Evidence,
     pub(crate) network: network::Network,
+    /// `None`: the plan has no outages.
+    pub(crate) core: Option<core::Core>,
     pub(crate) data: data::Data,
     pub(crate) protocol: protocol::Protocol,
     pub(crate) operator: operator::Operator,

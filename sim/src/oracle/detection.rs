@@ -26,6 +26,8 @@
 //! their own links and through other nodes, and a report expires within the bound. Wrong clocks
 //! excuse nothing: the bound leaves room for a clock that is a tenth too slow.
 
+mod outages;
+
 use std::collections::BTreeSet;
 
 use super::Violation;
@@ -36,6 +38,7 @@ use crate::history::{
 };
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
+use crate::observed::core::Core;
 use crate::oracle::{Check, Ledger};
 
 const FOUND: Check = Check::liveness(8, "failure-detection");
@@ -51,7 +54,9 @@ const CASE_NS: usize = 1_000_000_000;
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
-    let watch = Watch { membership, disturbances: &evidence.disturbances };
+    let watch =
+        Watch { membership, disturbances: &evidence.disturbances, core: evidence.core.as_ref() };
+    watch.judge_outages(evidence, found);
     for node in watch.nodes() {
         watch.judge_deaths(node, found);
     }
@@ -70,6 +75,7 @@ const fn is_gone(state: Health) -> bool {
 struct Watch<'a> {
     membership: &'a Membership,
     disturbances: &'a [Disturbance],
+    core: Option<&'a Core>,
 }
 
 /// A stretch of time, both ends included.
@@ -89,6 +95,11 @@ impl Watch<'_> {
         let processes: Vec<&Process> = self.processes_of(node).collect();
         for (place, process) in processes.iter().enumerate() {
             let Some((died_ns, _)) = process.end else { continue };
+            if self.core.is_some_and(|core| core.from_ns == died_ns && core.outside.contains(&node))
+            {
+                // That is an outage, which has a rule of its own.
+                continue;
+            }
             let back = processes.get(place + 1).map(|next| next.start_ns);
             let dead = Span { from_ns: died_ns, to_ns: back.unwrap_or(self.membership.end_ns) };
             let mut unaware = BTreeSet::new();
@@ -255,6 +266,14 @@ impl Watch<'_> {
         let mut hidden = self.hidden_from(belief.subject, before);
         if is_unreachable {
             hidden.extend(self.hidden_from(belief.observer, before));
+        }
+        if let Some(core) = self.core
+            && core.from_ns + self.membership.late_ns < before.from_ns
+            && at_ns < core.until_ns
+            && [belief.observer, belief.subject].iter().all(|node| core.nodes.contains(node))
+        {
+            // No report from outside reaches the core.
+            hidden.clear();
         }
         let needed = if self.membership.members > 2 && !is_unreachable { 2 } else { 1 };
         if hidden.len() >= needed { Err("link-fault") } else { Ok(hidden) }

@@ -25,6 +25,7 @@
 //! | 9 | k acks mean k home replicas with the write, once hints are delivered | `copies` |
 //! | 9 | a hint is kept until its owner has it; none is left after healing | `handoff` |
 //! | 10 | one ring of a number, one holder of a replica, one list of members | `agreement` |
+//! | 3, 7 to 9 | a healthy core serves, repairs and delivers hints in time | `core` |
 //! | 12 | gauges stay within their bounds | `bounds` |
 //! | 1 to 11 | a node leaves no step out on its way to an answer | `steps/` |
 //! | 12 | a write is refused for its siblings only if there can be so many | `siblings` |
@@ -69,6 +70,7 @@ mod buckets;
 mod clocks;
 mod convergence;
 mod copies;
+mod core;
 mod detection;
 mod etag_floor;
 mod expiry;
@@ -223,6 +225,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     refusals::check(evidence, &story, &mut found);
     counted.timed_answers = latency::check(evidence, &story, &mut found);
     detection::check(evidence, &mut found);
+    core::check(evidence, &mut found);
     handoff::check(evidence, &mut found);
     agreement::check(evidence, &mut found);
     steps::check(evidence, &story, &mut found);

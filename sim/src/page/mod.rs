@@ -110,7 +110,11 @@ fn released_story(plan: &Plan, record: &Record) -> Story {
 
 /// The run of `plan` that left `report` and `record`, in words.
 pub(crate) fn story(plan: &Scenario, report: Report, record: &Record) -> Story {
-    let names = &Names::new(plan, record);
+    let mut with_outages = plan.plan.clone();
+    with_outages
+        .faults
+        .extend(plan.outage_faults().iter().filter_map(crate::plan::Fault::of_common));
+    let names = &Names::new(&with_outages, record);
     let focus = &Focus::new(names);
     let events = record.events.iter().map(|event| told(names, event)).collect();
     let mut story = Story::new(plan, report, events);

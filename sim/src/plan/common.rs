@@ -20,10 +20,11 @@ impl common::Plan for Scenario {
     }
 
     fn faults(&self) -> Vec<common::Fault<Cause>> {
-        let later = self.later.iter().cloned().map(|common::Fault { id, at, for_ms, what }| {
-            common::Fault { id, at, for_ms, what: Cause::Common(what) }
-        });
-        self.plan.causes().into_iter().chain(later).collect()
+        self.plan.causes().into_iter().chain(self.later.iter().cloned().map(with_cause)).collect()
+    }
+
+    fn outages(&self) -> Vec<common::Fault<Cause>> {
+        self.outage_faults().into_iter().map(with_cause).collect()
     }
 
     fn operations(&self) -> Vec<(u64, String)> {
@@ -45,6 +46,10 @@ impl common::Plan for Scenario {
     fn to_json(&self) -> String {
         Self::to_json(self)
     }
+}
+
+fn with_cause(common::Fault { id, at, for_ms, what }: common::Fault) -> common::Fault<Cause> {
+    common::Fault { id, at, for_ms, what: Cause::Common(what) }
 }
 
 impl Plan {

@@ -17,6 +17,7 @@ mod forgetful;
 mod founding;
 mod odd;
 mod other;
+mod outages;
 pub(super) mod races;
 mod recovery;
 mod renewals;

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::access::Access;
+use super::outage::{self, Outage};
 use super::{Plan, RingChange};
 use crate::machine::{ClientNo, NodeNo};
 
@@ -26,6 +27,8 @@ pub(crate) struct Extras {
     pub(crate) formed_batches: bool,
     /// The clients that send level `global` in place of `each`, for plain reads and writes.
     pub(crate) global_clients: Vec<ClientNo>,
+    /// The faults that stay for a last phase, when all others end.
+    pub(crate) outages: Vec<Outage>,
     /// Listings of a bucket whose `limit` is a multiple of 3 ask for the prefix `k1`.
     pub(crate) prefix_listings: bool,
     /// Further clients use the keys of a linearizable bucket.
@@ -171,6 +174,7 @@ impl Extras {
                 );
             }
         }
+        outage::check(&self.outages, plan)?;
         self.check_options(plan)
     }
 
@@ -241,6 +245,9 @@ mod tests {
         for (extra, expected) in [
             (r#""access":{"expire_s":1}"#, "needs a cluster secret"),
             (r#""registers":{"clients":0,"keys":1,"every_ms":9}"#, "needs 1 to 16 clients"),
+            (r#""outages":[{"node":"n9","how":"crash"}]"#, "there is no node n9"),
+            (r#""outages":[{"node":"n1","how":"crash"},{"node":"n1","how":"pause"}]"#, "n1 twice"),
+            (r#""outages":[{"node":"n1","how":"crash"},{"node":"n2","how":"pause"}]"#, "leave 2"),
             (r#""autojoin_s":0"#, "use 1 to 10"),
             (r#""autojoin_s":1"#, "needs a first ring change"),
             (r#""global_clients":["c9"]"#, "there is no client c9"),

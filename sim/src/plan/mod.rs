@@ -27,6 +27,7 @@ pub(crate) mod extras;
 mod fault;
 mod json;
 mod operation;
+pub(crate) mod outage;
 pub(crate) mod restore;
 mod ring;
 pub(crate) mod scenario;

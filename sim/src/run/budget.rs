@@ -89,13 +89,56 @@ pub(super) fn period_ms(plan: &Plan) -> u64 {
 /// The longest time until replicas are equal after every node is ready. Each pair compares each
 /// partition once in a period, after trees are built and hints are delivered.
 pub(super) fn converge_ms(plan: &Plan) -> u64 {
+    repair_steps(plan) * period_ms(plan) + DRAIN_MS
+}
+
+/// The longest time until a write that one replica has is on all that are up. An exchange skips the
+/// writes of the last 2 s, and a node looks at its schedule once a second.
+pub(super) fn repair_ns(plan: &Plan) -> u64 {
+    repair_steps(plan) * ((period_ms(plan) + 3_000) * 1_000_000 + links_ns(plan))
+}
+
+/// The longest time until `count` hints have reached owners that are up and connected. Their holder
+/// looks once a second. It then sends at least one for each round trip, or 200 a second.
+pub(super) fn hints_ns(plan: &Plan, count: u64) -> u64 {
+    1_250_000_000 + links_ns(plan) + count * (2 * slowest_us(plan) * 1_000 + work_ns(plan))
+}
+
+/// The longest time until a node is connected to one that it sees as up: an attempt that was under
+/// way fails, and the next one follows a pause. A hint that needs several nodes has failed while
+/// one was down, and pauses for up to 5 s.
+pub(super) fn resume_ns(plan: &Plan) -> u64 {
+    if plan.changes.is_empty() && repair_steps(plan) == 1 { 3_000_000_000 } else { 8_000_000_000 }
+}
+
+/// The longest time in which a request to a healthy core may fail, however often it is repeated.
+pub(super) fn response_ns(plan: &Plan) -> u64 {
+    2_000_000_000 + links_ns(plan)
+}
+
+/// The time after the last fault in which a core recovers, and finds the other nodes down.
+pub(super) fn settle_ns(plan: &Plan) -> u64 {
+    calm_ns(plan).max(RECOVERY_NS + held_up_ms(plan) * 1_000_000 + links_ns(plan))
+}
+
+/// The time after the last fault from which on all beliefs about members must be right.
+pub(super) fn calm_ns(plan: &Plan) -> u64 {
+    down_within_ns(plan) + held_up_ms(plan) * 1_000_000 + links_ns(plan)
+}
+
+/// The time that a new connection and a few calls spend on links.
+fn links_ns(plan: &Plan) -> u64 {
+    20 * slowest_us(plan) * 1_000
+}
+
+/// The number of exchanges in a row that bring a write to all replicas.
+fn repair_steps(plan: &Plan) -> u64 {
     // With several datacenters: inside one, to the next, and inside that.
     let joined = plan.changes.iter().flat_map(|change| change.join.iter().copied());
     let nodes = plan.owners().into_iter().chain(joined);
     let datacenters: BTreeSet<u32> =
         nodes.map(|node| plan.nodes[node.index()].datacenter).collect();
-    let steps = if datacenters.len() > 1 { 3 } else { 1 };
-    steps * period_ms(plan) + DRAIN_MS
+    if datacenters.len() > 1 { 3 } else { 1 }
 }
 
 /// The longest time that a client of the plan waits. Nodes let no request take longer, so the quiet
@@ -203,7 +246,8 @@ fn fewest_siblings_too_large(plan: &Plan) -> u32 {
 /// needs the suspicion of a node elsewhere, which probes it much later.
 pub(super) fn down_within_ns(plan: &Plan) -> u64 {
     let interval_ms = plan.settings.gossip_interval_ms.unwrap_or(GOSSIP_INTERVAL_MS);
-    let factor = if plan.links.across_datacenters.is_some() { 3 } else { 1 };
+    let has_far = plan.nodes.iter().any(|node| node.datacenter != plan.nodes[0].datacenter);
+    let factor = if has_far || plan.links.across_datacenters.is_some() { 3 } else { 1 };
     15 * factor * interval_ms * 1_000_000 + 10 * slowest_us(plan) * 1_000
 }
 

@@ -11,8 +11,8 @@ use starling_world::trace::{Event, Trace};
 
 use crate::events::{Words, match_event, node, world};
 use crate::history::{
-    Belief, Cleared, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex, KeyInfo, Process,
-    Pruned, Removed, RingTaken,
+    Belief, Cleared, Effect, Ending, Evidence, Health, Held, HintChange, HintNote, Kept, KeyIndex,
+    KeyInfo, Process, Pruned, Removed, RingTaken,
 };
 use crate::machine::NodeNo;
 use crate::plan::Plan;
@@ -53,6 +53,25 @@ impl Claims {
         claims.minted = actors.minted(&words);
         claims.pruned = actors.pruned(&words);
         claims
+    }
+
+    /// Adds the removal of `node` if its directory was replaced before it heard of that. It starts
+    /// with the new ring then, and notes nothing.
+    pub(super) fn add_unnoted_removal(&mut self, node: NodeNo, evidence: &Evidence) {
+        let mut rings = evidence.rings.seen.iter().skip_while(|ring| !ring.owners.contains(&node));
+        let Some(without) = rings.find(|ring| !ring.owners.contains(&node)) else { return };
+        let taken = || self.rings.iter().filter(|taken| taken.number >= without.number);
+        let Some((first, own)) = taken().next().zip(taken().find(|taken| taken.node == node))
+        else {
+            return;
+        };
+        let (from_ns, heard_ns) = (first.at_ns, own.at_ns);
+        let is_replaced = evidence.disturbances.iter().any(|d| {
+            d.fault == Effect::RolledBack.on(node) && (from_ns..=heard_ns).contains(&d.end_ns)
+        });
+        if is_replaced && self.removed.iter().all(|removed| removed.node != node) {
+            self.removed.push(Removed { node, from_ns, heard_ns });
+        }
     }
 
     fn take(&mut self, words: &Words, node: NodeNo, event: &Event) {
@@ -193,4 +212,33 @@ fn hint_change(event: &Event) -> Option<(Token, node::Member, HintChange)> {
         node::HintReresolved { key, owner } => (key, owner, HintChange::Reresolved),
         _ => return None,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::{Disturbance, Ring};
+
+    #[test]
+    fn a_removal_needs_no_note_only_if_the_directory_was_replaced_meanwhile() {
+        let ring = |number, nodes| Ring {
+            number,
+            is_closed: true,
+            owners: NodeNo::first(nodes).collect(),
+            holders: Vec::new(),
+        };
+        let taken = |node, at_ns| RingTaken { node: NodeNo(node), number: 2, digest: 0, at_ns };
+        for (end_ns, removals) in [(9, 0), (10, 1), (20, 1), (21, 0)] {
+            let fault = Effect::RolledBack.on(NodeNo(2));
+            let mut evidence = Evidence {
+                disturbances: vec![Disturbance { fault, start_ns: 0, end_ns }],
+                ..Evidence::default()
+            };
+            evidence.rings.seen = vec![ring(1, 2), ring(2, 1)];
+            let mut claims =
+                Claims { rings: vec![taken(1, 10), taken(2, 20)], ..Claims::default() };
+            claims.add_unnoted_removal(NodeNo(2), &evidence);
+            assert_eq!(claims.removed.len(), removals, "replaced at {end_ns}");
+        }
+    }
 }

@@ -134,9 +134,10 @@ pub(super) async fn join_all(
         }
     };
     let patience = plan.clients.iter().map(|c| c.patience_ms).max().unwrap_or(0);
-    // An update is two requests.
+    // An update is two requests. Those of a pipeline are answered one after the other.
+    let requests = plan.clients.iter().filter_map(|c| c.pipeline_max).fold(2, u32::max);
     let waits = plan.operations.iter().filter_map(|operation| operation.after_ms).max();
-    let limit = 2 * budget::give_up_ms(patience) + 1_000 + waits.unwrap_or(0);
+    let limit = u64::from(requests) * budget::give_up_ms(patience) + 1_000 + waits.unwrap_or(0);
     let limit = Duration::from_millis(limit);
     time::timeout(limit, all).await.ok();
     let late = |client| format!("client {client} has not finished its last operation");

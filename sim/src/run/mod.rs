@@ -5,6 +5,7 @@
 //! machines on, every node ready          t = 0 for the plan's times
 //!   faults begin and end, clients do their operations
 //! faults_ms: every fault ends, what is down starts, clients finish what they began
+//!   with outages: the core works alone   in time, or the oracle accuses
 //!   every node ready again               in time, or the run is stuck
 //!   the ring changed, its data moved     in time, or the run is stuck
 //!   all home replicas of a key equal     in time, or the oracle accuses
@@ -28,6 +29,7 @@ mod budget;
 mod claims;
 mod client;
 pub(crate) mod cluster;
+mod core;
 mod credentials;
 mod encryption;
 mod extras;
@@ -272,7 +274,11 @@ fn describe(event: &Event) -> Option<String> {
 /// Adds to the evidence what nodes noted, as far as it has a place for it.
 fn take_claims(plan: &Plan, driven: &mut Driven, trace: &Trace) {
     let Driven { evidence: Observed { evidence, .. }, values, tells_steps, .. } = driven;
-    let claims = Claims::read(plan, &evidence.history.keys, trace);
+    let mut claims = Claims::read(plan, &evidence.history.keys, trace);
+    if !trace.events().any(|event| event.kind == events::SkippedRemoval::NAME) {
+        let removed = plan.changes.iter().flat_map(|change| &change.remove);
+        removed.for_each(|node| claims.add_unnoted_removal(*node, evidence));
+    }
     let most_siblings = samples::most_siblings(plan, &evidence.history, &claims.found);
     evidence.samples.extend(most_siblings);
     if *tells_steps {

@@ -10,10 +10,13 @@ use starling::config::{
     Member, Replication, Ring, Storage, Sync, Timeouts,
 };
 use starling::domain;
+use starling::domain::causality::CausalContext;
 use starling::domain::key::Key;
 use starling::domain::membership;
+use starling::domain::object::Content;
 use starling::domain::quorum;
 use starling::node::Node;
+use starling::service::replica::Intent;
 use starling::storage::Engine;
 use starling_world::signal;
 use tokio::sync::mpsc;
@@ -287,6 +290,10 @@ async fn answer(node: &Node, question: Question) {
             film::add(node);
             answer.send(samples::gauges(node)).ok();
         }
+        Question::Plant(name, owner, answer) => {
+            plant(node, &key(&name), owner).await;
+            answer.send(()).ok();
+        }
         Question::Id(answer) => {
             answer.send(node.storage().identity().node).ok();
         }
@@ -299,6 +306,19 @@ async fn answer(node: &Node, question: Question) {
         Question::Copies(keys, answer) => {
             answer.send(copies(&node.storage(), &keys).await).ok();
         }
+    }
+}
+
+/// Stores a write without replicating it. One that is refused leaves nothing to wait for.
+async fn plant(node: &Node, key: &Key, owner: Option<NodeNo>) {
+    let (seen, content) = (CausalContext::new(), Content::Value("0".into()));
+    let intent = Intent { seen, newest_ms: 0, content, expires_at_ms: None };
+    let minted = match owner {
+        Some(owner) => node.app().replica.write_hinted(key, &intent, &owner.to_string()).await,
+        None => node.app().replica.write(key, &intent).await,
+    };
+    if let Ok(minted) = minted {
+        minted.ticket.durable().await.ok();
     }
 }
 

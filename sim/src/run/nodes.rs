@@ -62,6 +62,9 @@ pub(super) enum Question {
     Homes(Vec<String>, oneshot::Sender<Vec<Vec<NodeNo>>>),
     /// What the node holds for each of these keys, encoded.
     Copies(Vec<String>, oneshot::Sender<Vec<Option<Vec<u8>>>>),
+    /// Stores a write of this key on this node alone, as if its copies were lost on the way. With
+    /// an owner, it is a hint for that one. The answer comes once it is stored or refused.
+    Plant(String, Option<NodeNo>, oneshot::Sender<()>),
     /// The id of the node.
     Id(oneshot::Sender<NodeId>),
     /// Is some of what it holds unverified? Only for nodes that heal.

@@ -102,6 +102,7 @@ async fn answer_questions(
             | Question::View(_)
             | Question::HintsLeft(_)
             | Question::Trees(_)
+            | Question::Plant(..)
             | Question::Id(_) => {}
             Question::UnverifiedRanges(answer) => {
                 answer.send(false).ok();

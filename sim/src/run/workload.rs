@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future;
 use starling_harness::run::{self, OwnFaults};
 use tokio::sync::mpsc;
 
@@ -12,11 +13,14 @@ use super::nodes::Abilities;
 use super::processes::Processes;
 use super::recorder::Recorder;
 use super::ring::Changes;
-use super::{Driven, buckets, budget, client, extras, film, lock, outsiders, policies, registers};
+use super::{
+    Driven, buckets, budget, client, core, extras, film, lock, outsiders, policies, registers,
+};
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
 use crate::observed::Observed;
+use crate::observed::core::Core;
 use crate::observed::network::Incident;
 use crate::observed::operator::BucketProbe;
 use crate::plan::Scenario;
@@ -33,6 +37,9 @@ pub(super) struct Workload {
     changes: Option<Changes>,
     /// A sentence, if a change of the ring took too long without any fault.
     late: Option<String>,
+    /// Sentences about clients that have not finished.
+    unfinished: Vec<String>,
+    core: Option<Core>,
     healed: Healed,
     rings: Vec<Ring>,
     buckets: Option<BucketProbe>,
@@ -61,12 +68,26 @@ impl Workload {
             clients: None,
             changes: None,
             late: None,
+            unfinished: Vec::new(),
+            core: None,
             healed: Healed::default(),
             buckets: None,
             registers: None,
             policies: None,
             rings: Vec::new(),
             wrong: Vec::new(),
+        }
+    }
+
+    /// Waits until all clients have ended, unless they have before.
+    async fn join_clients(&mut self) {
+        let Some(clients) = self.clients.take() else { return };
+        self.unfinished = client::join_all(clients, &self.plan).await;
+        if let Some(registers) = &mut self.registers {
+            registers.join().await;
+        }
+        if let Some(policies) = &mut self.policies {
+            policies.join().await;
         }
     }
 }
@@ -105,19 +126,23 @@ impl run::Workload for Workload {
         }
     }
 
+    async fn with_core(&mut self) {
+        let from_ns = starling_world::now();
+        self.join_clients().await;
+        self.core = Some(core::run(&self.cluster, from_ns).await);
+    }
+
     async fn heal(&mut self) -> Vec<String> {
+        self.join_clients().await;
         let Self { plan, cluster, recorder, abilities, changes, .. } = self;
-        let clients = self.clients.take().expect("the clients have begun");
-        let mut stuck = client::join_all(clients, plan).await;
-        if let Some(registers) = &mut self.registers {
-            registers.join().await;
-        }
-        if let Some(policies) = &mut self.policies {
-            policies.join().await;
-        }
+        let mut stuck = std::mem::take(&mut self.unfinished);
         cluster.upgrade().await;
         stuck.extend(self.late.take());
-        self.healed = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck).await;
+        let healing = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck);
+        self.healed = match &mut self.core {
+            Some(core) => future::join(healing, core::reunite(cluster, core)).await.0,
+            None => healing.await,
+        };
         self.rings = changes.take().map(|changes| changes.take()).unwrap_or_default();
         if let Some(registers) = self.registers.as_mut().filter(|_| stuck.is_empty()) {
             stuck.extend(registers.finish().await.err());
@@ -146,6 +171,7 @@ impl run::Workload for Workload {
             buckets,
             registers,
             policies,
+            core,
             ..
         } = self;
         let evidence = Evidence {
@@ -165,6 +191,7 @@ impl run::Workload for Workload {
         for (node, from_ns, to_ns) in lock(&cluster.operator_requests).drain(..) {
             evidence.network.add(Incident::OperatorRequest(node), from_ns, to_ns);
         }
+        evidence.core = core;
         evidence.operator.buckets = buckets;
         evidence.registers = registers.map(registers::Workload::evidence).unwrap_or_default();
         evidence.policies = policies.map(policies::Workload::evidence).unwrap_or_default();

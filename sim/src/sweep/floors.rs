@@ -4,8 +4,8 @@
 
 use starling_harness::sweep::Checks;
 
-/// The floors, in percent. Each is a little below what sweeps of 200 seeds reach. A check with the
-/// floor 0 has too few cases in such a sweep.
+/// The floors, in percent. Each is a little below what the mild plans of 200 seeds reach. A check
+/// with the floor 0 has too few cases in such a sweep.
 const FLOORS: &[(&str, u8)] = &[
     ("access-control", 95),
     ("agreement", 100),
@@ -23,6 +23,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("agreement/sync-before-vote", 100),
     ("availability", 55),
     ("availability/copy-or-hint", 39),
+    ("availability/core-serves", 90),
     ("availability/holder-found", 6),
     ("availability/latency", 68),
     ("availability/may-stop", 0),
@@ -47,23 +48,27 @@ const FLOORS: &[(&str, u8)] = &[
     ("convergence/healed-in-time", 84),
     ("convergence/read-repair", 40),
     ("convergence/registers-collected", 100),
+    ("convergence/repair-time", 75),
     ("convergence/tombstones-collected", 40),
     ("durability", 98),
     ("durability/sync-before-ack", 99),
     ("durability/sync-interval", 99),
     ("durability/sync-new-segment", 100),
-    ("failure-detection", 5),
-    ("failure-detection/false-positive", 64),
+    ("failure-detection", 25),
+    ("failure-detection/core-up", 93),
+    ("failure-detection/false-positive", 59),
     ("failure-detection/goodbye-heard", 31),
     ("failure-detection/indirect-ping", 100),
     ("failure-detection/own-pause-noticed", 24),
     ("failure-detection/silent-before-down", 100),
+    ("failure-detection/split-ends", 95),
     ("failure-detection/up-after-healing", 89),
     ("hinted-handoff", 92),
     ("hinted-handoff/deliver-before-drop", 100),
     ("hinted-handoff/hint-age", 98),
     ("hinted-handoff/hint-in-log", 100),
     ("hinted-handoff/hint-kept", 94),
+    ("hinted-handoff/hint-time", 85),
     ("hinted-handoff/hints-drained", 100),
     ("linearizability", 88),
     ("linearizability/enough-helpers", 100),
@@ -166,6 +171,19 @@ mod tests {
         assert!(missed(&[(599, 401)]).contains("59.9 % of its cases, below its floor of 60 %"));
         assert!(missed(&[(900, 0), (0, 1)]).contains("nothing in 1 of the runs"));
         assert!(missed(&[]).contains("had no case"));
+    }
+
+    #[test]
+    fn mild_plans_stay_as_hard_as_they_are() {
+        let plans: Vec<_> = (1..=200).map(crate::plan::Scenario::draw_mild).collect();
+        let faults = || plans.iter().flat_map(|plan| &plan.faults);
+        let seconds = faults().map(|fault| fault.for_ms).sum::<u64>() / 1_000;
+        let outages: usize = plans.iter().map(|plan| plan.extras.outages.len()).sum();
+        assert_eq!(
+            (faults().count(), seconds, outages),
+            (1_133, 7_973, 320),
+            "a harder draw belongs in sim/src/plan/draw/dense.rs"
+        );
     }
 
     #[test]

@@ -293,12 +293,16 @@ impl<S: Subject> Search<'_, S> {
 
 /// The numbers of nodes, faults and requests. `and` comes before the last.
 pub(super) fn size(plan: &impl Plan, and: &str) -> String {
-    let (nodes, faults) = (plan.stage().nodes.len(), plan.faults().len());
+    let (nodes, faults) = (plan.stage().nodes.len(), plan.faults().len() + plan.outages().len());
     format!("{nodes} nodes, {faults} faults{and} {} requests", plan.operations().len())
 }
 
 fn faults_in_words(plan: &impl Plan) -> Vec<String> {
-    plan.faults().iter().map(|fault| fault.what.words(&plan.stage())).collect()
+    plan.faults()
+        .iter()
+        .chain(&plan.outages())
+        .map(|fault| fault.what.words(&plan.stage()))
+        .collect()
 }
 
 /// What failed, and which faults it took.

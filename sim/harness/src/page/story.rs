@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use starling_events::Packed;
-use starling_events::world::{FaultBegins, FaultId};
+use starling_events::world::{FaultBegins, FaultEnds, FaultId};
 
 use super::{Step, seconds, split};
 use crate::effect::Disturbance;
@@ -162,7 +162,15 @@ impl Story {
         let fault = |fault: &Fault<Cause>| {
             (fault.what.words(&stage), begins(fault, &stage, &events), fault.for_ms as f64 / 1e3)
         };
-        let faults = plan.faults().iter().map(fault).collect();
+        let at_ms = |packed| {
+            Some(events.iter().find(|told| told.event.packed() == packed)?.event.at_ns / 1_000_000)
+        };
+        let outages = plan.outages().into_iter().map(|outage| {
+            let fault = FaultId(outage.id);
+            let span = at_ms(FaultBegins { fault }.pack()).zip(at_ms(FaultEnds { fault }.pack()));
+            Fault { for_ms: span.map_or(0, |(from_ms, to_ms)| to_ms - from_ms), ..outage }
+        });
+        let faults = plan.faults().into_iter().chain(outages).map(|one| fault(&one)).collect();
         let machines = 0..=(stage.nodes.len() + stage.clients + 1) as u32;
         let timeline = Timeline {
             machines: machines.map(|number| stage.machine_name(number)).collect(),

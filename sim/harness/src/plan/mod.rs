@@ -38,6 +38,12 @@ pub trait Plan: Clone + PartialEq {
     /// The faults, in the order of the list `faults` in the file.
     fn faults(&self) -> Vec<Fault<Cause>>;
 
+    /// The faults that begin when all others end, and stay while the system runs
+    /// with the other nodes: its core. Their times are ignored.
+    fn outages(&self) -> Vec<Fault<Cause>> {
+        Vec::new()
+    }
+
     /// The time and the kind of each element of the list `operations` in the file.
     fn operations(&self) -> Vec<(u64, String)>;
 

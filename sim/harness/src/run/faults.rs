@@ -36,6 +36,8 @@ pub trait OwnFaults: Send + Sync + 'static {
 /// The faults of a run.
 pub struct Faults {
     planned: Vec<Fault<Cause>>,
+    /// The place from which on they are outages.
+    first_outage: usize,
     cluster: Arc<Cluster>,
     state: Mutex<State>,
 }
@@ -118,8 +120,17 @@ impl Injection {
 }
 
 impl Faults {
-    pub(super) fn new(planned: Vec<Fault<Cause>>, cluster: &Arc<Cluster>) -> Arc<Self> {
-        Arc::new(Self { planned, cluster: Arc::clone(cluster), state: Mutex::default() })
+    pub(super) fn new(
+        planned: Vec<Fault<Cause>>,
+        first_outage: usize,
+        cluster: &Arc<Cluster>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            planned,
+            first_outage,
+            cluster: Arc::clone(cluster),
+            state: Mutex::default(),
+        })
     }
 
     /// Logs an effect of a fault.

@@ -4,6 +4,7 @@
 //! machines on, every node ready          t = 0 for the plan's times
 //!   faults begin and end, clients do their operations
 //! faults_ms: every fault ends, and what is down starts
+//!   if the plan has outages: they begin, the core works alone, they end
 //!   the system heals                     in time, or the run is stuck
 //! total_ms: the evidence is collected
 //! ```
@@ -71,6 +72,12 @@ pub trait Workload: Send + 'static {
         std::future::ready(())
     }
 
+    /// Runs while the plan's [outages](Plan::outages) are the only faults, if it has any. They end
+    /// when this returns.
+    fn with_core(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
     /// Waits for the clients, and until the system has recovered.
     fn heal(&mut self) -> impl Future<Output = Vec<String>> + Send;
 
@@ -108,7 +115,9 @@ pub fn run<W: Workload>(
     (keeping, kinds): (Keeping, &'static [&'static str]),
     workload: impl FnOnce(&Arc<Cluster>, &Arc<Faults>) -> W + Send + 'static,
 ) -> Run<W::Evidence> {
-    let (header, stage, planned) = (plan.header(), plan.stage(), plan.faults());
+    let (header, stage, mut planned) = (plan.header(), plan.stage(), plan.faults());
+    let first_outage = planned.len();
+    planned.extend(plan.outages());
     let logs = (keeping == Keeping::TraceAndLogs).then(logs::capture);
     let keep_trace = match keeping {
         Keeping::Nothing | Keeping::Mutants => Keep::Kinds(kinds),
@@ -126,7 +135,7 @@ pub fn run<W: Workload>(
             starling_world::mutant::note_all();
         }
         let cluster = Cluster::build(stage, servers);
-        let faults = injector.get_or_init(|| Faults::new(planned, &cluster));
+        let faults = injector.get_or_init(|| Faults::new(planned, first_outage, &cluster));
         let mut workload = workload(&cluster, faults);
         let stuck = drive(&mut workload, &cluster, faults).await;
         faults.close_log();
@@ -173,7 +182,10 @@ async fn drive(
         workload.begin(start_ns);
         time::sleep(Duration::from_millis(length.faults_ms)).await;
         workload.before_healing().await;
-        scheduled.end_all();
+        if scheduled.leave_only_outages() {
+            workload.with_core().await;
+        }
+        scheduled.end_outages();
         stuck = workload.heal().await;
     }
     sleep_until(start_ns + length.total_ms * 1_000_000).await;

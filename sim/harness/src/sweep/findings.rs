@@ -31,8 +31,12 @@ pub struct Finding {
 impl Finding {
     /// The kinds of faults and requests in `plan`, for [`needs`](Self::needs).
     pub fn kinds_in(plan: &impl Plan) -> String {
-        let faults: BTreeSet<String> =
-            plan.faults().iter().map(|fault| fault.what.name().to_owned()).collect();
+        let faults: BTreeSet<String> = plan
+            .faults()
+            .iter()
+            .chain(&plan.outages())
+            .map(|fault| fault.what.name().to_owned())
+            .collect();
         let requests: BTreeSet<String> = plan.operations().into_iter().map(|op| op.1).collect();
         faults.into_iter().chain(requests).collect::<Vec<_>>().join(" + ")
     }

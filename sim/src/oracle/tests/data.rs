@@ -16,7 +16,7 @@ fn observed(text: &str) -> Observed {
 }
 
 /// "violation", or the exemption of a case of the check `name`, or "ok", or "no case".
-fn verdict(observed: &Observed, name: &str) -> &'static str {
+pub(super) fn verdict(observed: &Observed, name: &str) -> &'static str {
     let (ledger, _) = judge_observed(observed).unwrap();
     if ledger.violations.iter().any(|(check, _)| check.name == name) {
         return "violation";
@@ -326,6 +326,11 @@ fn a_lower_replication_factor_leaves_fewer_copies_to_lose() {
         run.rings.taken =
             vec![RingTaken { node: NodeNo(1), number: 2, digest: 0, at_ns: 200 * MS }];
         assert_eq!(verdict(&run, "lost-write"), expected, "{homes:?}");
+        assert_eq!(verdict(&run, "stale-read"), expected, "{homes:?}");
+        run.rings.taken[0].at_ns = 611 * MS;
+        assert_eq!(verdict(&run, "stale-read"), "violation", "N falls after the read");
+        (run.rings.taken[0].at_ns, run.rings.seen[1]) = (200 * MS, ring(2, &[2]));
+        assert_eq!(verdict(&run, "stale-read"), "violation", "the copy that stays is intact");
     }
 }
 

@@ -12,7 +12,7 @@ const NONE: [u8; 0] = [];
 
 /// What nodes believe, in a short notation, a belief a word: `1>2:down@500` says that from 500 ms
 /// on n1 takes n2 for down. At the start every node takes every other for alive.
-fn cluster(nodes: u32, processes: &[(u32, u64, Option<u64>)], notes: &str) -> Evidence {
+pub(super) fn cluster(nodes: u32, processes: &[(u32, u64, Option<u64>)], notes: &str) -> Evidence {
     let mut beliefs = Vec::new();
     for observer in NodeNo::first(nodes as usize) {
         for subject in NodeNo::first(nodes as usize).filter(|subject| *subject != observer) {

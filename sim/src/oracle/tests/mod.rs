@@ -4,6 +4,7 @@
 mod after;
 mod availability;
 mod copies;
+mod core;
 mod data;
 mod faults;
 mod gone;

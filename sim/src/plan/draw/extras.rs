@@ -5,7 +5,7 @@ use super::super::access::Access;
 use super::super::extras::{Adjustment, ChangeOption, Extras, Registers, Stop};
 use super::super::{At, Fault, FaultKind, Level, NodePlan, Plan, RingChange};
 use super::size::Size;
-use super::{FAULTS_MS, Shape, creations, dead_ends, draw_shape, draw_sized, recovery};
+use super::{FAULTS_MS, Shape, creations, dead_ends, draw_shape, draw_sized, outages, recovery};
 use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 
@@ -57,6 +57,7 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         creations: creations::draw(dice, plan, &stops),
         formed_batches: plan.clients.iter().any(|client| client.together_max() > 1),
         global_clients: draw_global_clients(dice, plan),
+        outages: outages::draw(dice, plan),
         prefix_listings: dice.stream("prefix listings", 0, 0).chance(50),
         registers: draw_registers(dice, plan),
         stops,

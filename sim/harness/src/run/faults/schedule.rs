@@ -4,6 +4,7 @@
 //! and cannot change the run until then. One task waits for all of them, even if there is none.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ impl Faults {
     ) -> Scheduled {
         let injection = Injection { faults: Arc::clone(self), own };
         let (mut agenda, (tell, triggered)) = (BTreeSet::new(), mpsc::unbounded_channel());
-        for (place, fault) in self.planned.iter().enumerate() {
+        for (place, fault) in self.planned[..self.first_outage].iter().enumerate() {
             match &fault.at {
                 _ if !self.has_target(place) => {}
                 At::Ms(ms) => {
@@ -122,16 +123,22 @@ impl Injection {
 }
 
 impl Scheduled {
-    /// Ends all faults, and prevents those that have not begun.
-    pub(in crate::run) fn end_all(self) {
+    /// Begins the outages, ends all other faults, and prevents those that have not begun. In this
+    /// order, a node that is down already stays down. Returns true if there are outages.
+    pub(in crate::run) fn leave_only_outages(&self) -> bool {
         lock(&self.tasks).drain(..).for_each(|task| task.abort());
-        let active: Vec<usize> = {
-            let mut state = lock(&self.injection.faults.state);
-            state.over = true;
-            state.active.keys().copied().collect()
-        };
-        for place in active {
-            self.injection.end(place);
-        }
+        self.outages().for_each(|place| self.injection.begin(place));
+        lock(&self.injection.faults.state).over = true;
+        (0..self.outages().start).for_each(|place| self.injection.end(place));
+        !self.outages().is_empty()
+    }
+
+    /// Ends the last faults.
+    pub(in crate::run) fn end_outages(self) {
+        self.outages().for_each(|place| self.injection.end(place));
+    }
+
+    fn outages(&self) -> Range<usize> {
+        self.injection.faults.first_outage..self.injection.faults.planned.len()
     }
 }

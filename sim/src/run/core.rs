@@ -1,0 +1,203 @@
+//! The phase with a healthy core, after the liveness mode of TigerBeetle's VOPR.
+//!
+//! ```text
+//! outages begin, all other faults end
+//!   the core recovers, and marks the other nodes down
+//!   each of its nodes serves requests whose quorums are in the core
+//!   planted hints are delivered, planted writes are repaired, all keys converge
+//! outages end
+//!   all nodes see each other as up, then get their hints and the planted writes
+//! ```
+//!
+//! It writes only keys of its own, so it repairs nothing that the nodes must repair. The
+//! [oracle](crate::oracle) compares each wait with its bound.
+
+mod goal;
+mod requests;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future;
+use starling_world::time;
+use tokio::sync::oneshot;
+
+use self::goal::Goal;
+use super::budget;
+use super::cluster::Cluster;
+use super::nodes::Question;
+use crate::history::Ring;
+use crate::machine::NodeNo;
+use crate::observed::core::{Awaited, Core, LOSS_NS_MAX, Wait};
+
+/// The bucket of the phase's keys.
+const BUCKET: &str = "core";
+
+/// The number of planted writes, and of planted hints. Partitions take turns, so with this many
+/// some write has to wait for most of a period.
+const PLANTED: usize = 8;
+
+/// How often the harness looks within one bound.
+const LOOKS: u64 = 20;
+
+/// Runs the phase, which began at `from_ns`.
+pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
+    let (plan, nodes) = (&cluster.plan, cluster.plan.core());
+    sleep_until(from_ns + budget::settle_ns(plan)).await;
+    // If a hint's owner has given the key away, all its replicas must take it.
+    let has_redirected = !plan.changes.is_empty()
+        && goal::hints(cluster, &nodes).await.is_ok_and(|left| !left.is_empty());
+    let mut waits = requests::send(cluster, &nodes).await;
+    // The second hints come right after a turn of their holders, and so wait for a whole one.
+    plant_hints(cluster, &nodes, planted("early")).await;
+    let [early, _] = catch_up(cluster, &nodes, Vec::new(), 0).await;
+    plant_hints(cluster, &nodes, planted("hint")).await;
+    if plan.settings.has_anti_entropy() {
+        plant_writes(cluster, &nodes, planted("write")).await;
+    }
+    let [hints, repair] =
+        catch_up(cluster, &nodes, [plan.keys(), planted("write")].concat(), 0).await;
+    let redirected = has_redirected.then_some("ring-change");
+    waits
+        .extend([early, hints].map(|wait| Wait { obstacle: wait.obstacle.or(redirected), ..wait }));
+    waits.push(repair);
+    let outside = plan.extras.outages.iter().map(|outage| outage.node).collect();
+    Core { nodes, outside, from_ns, until_ns: starling_world::now(), waits }
+}
+
+/// Watches the nodes outside the `core` come back.
+pub(super) async fn reunite(cluster: &Cluster, core: &mut Core) {
+    let (plan, nodes) = (&cluster.plan, cluster.plan.node_numbers());
+    core.waits.push(Goal::AllUp.wait(cluster, &nodes, budget::down_within_ns(plan)).await);
+    core.waits.extend(catch_up(cluster, &nodes, planted("write"), budget::resume_ns(plan)).await);
+    // They must stay up, too.
+    sleep_until(core.until_ns + budget::calm_ns(plan)).await;
+}
+
+/// Sleeps until this time of the run.
+async fn sleep_until(at_ns: u64) {
+    time::sleep(Duration::from_nanos(at_ns.saturating_sub(starling_world::now()))).await;
+}
+
+fn planted(kind: &str) -> Vec<String> {
+    (0..PLANTED).map(|number| format!("{BUCKET}/{kind}{number}")).collect()
+}
+
+/// Gives nodes of the `core` hints for each other. They go out at their holders' next turns.
+async fn plant_hints(cluster: &Cluster, core: &[NodeNo], keys: Vec<String>) {
+    let Some(ring) = settled_ring(cluster, core, &keys).await else { return };
+    for (at, (key, holders)) in keys.into_iter().zip(&ring.holders).enumerate() {
+        let Some(home) = among(holders, core).into_iter().cycle().nth(at) else { continue };
+        let is_holder = |node: &&NodeNo| {
+            **node != home && core.contains(node) && are_near(cluster, home, **node)
+        };
+        let Some(holder) = ring.owners.iter().filter(is_holder).cycle().nth(at) else { continue };
+        plant(cluster, *holder, key, Some(home)).await;
+    }
+}
+
+/// Gives single replicas in the `core` writes that only anti-entropy can spread.
+async fn plant_writes(cluster: &Cluster, core: &[NodeNo], keys: Vec<String>) {
+    let Some(ring) = settled_ring(cluster, core, &keys).await else { return };
+    for (at, (key, holders)) in keys.into_iter().zip(&ring.holders).enumerate() {
+        let Some(home) = among(holders, core).into_iter().cycle().nth(at) else { continue };
+        plant(cluster, home, key, None).await;
+    }
+}
+
+async fn plant(cluster: &Cluster, node: NodeNo, key: String, owner: Option<NodeNo>) {
+    let (answer, answered) = oneshot::channel();
+    // A node that does not answer is found by the next look.
+    cluster.ask(node, Question::Plant(key, owner, answer), answered).await.ok();
+}
+
+/// Waits until `nodes` have no hints for each other, and equal copies of `keys`.
+async fn catch_up(
+    cluster: &Cluster,
+    nodes: &[NodeNo],
+    keys: Vec<String>,
+    resume_ns: u64,
+) -> [Wait; 2] {
+    let (plan, ring) = (&cluster.plan, settled_ring(cluster, nodes, &keys).await);
+    let wait = |goal: Goal, bound_ns: u64, obstacle: Option<&'static str>| {
+        let (ring, keys) = (&ring, &keys);
+        async move {
+            if let Some(why) = obstacle.or(ring.is_none().then_some("ring-change")) {
+                return exempt(goal.awaited(), why);
+            }
+            let wait = goal.wait(cluster, nodes, resume_ns + bound_ns).await;
+            let has_changed = settled_ring(cluster, nodes, keys).await != *ring;
+            Wait { obstacle: has_changed.then_some("ring-change"), ..wait }
+        }
+    };
+    let hints = goal::hints(cluster, nodes).await.unwrap_or_default();
+    let of_holder =
+        |node: &NodeNo| hints.iter().filter(|row| row.holder == *node).map(|row| row.count).sum();
+    let hints_ns = budget::hints_ns(plan, nodes.iter().map(of_holder).max().unwrap_or(0));
+    let homes = ring.iter().flat_map(|ring| &ring.holders).map(|holders| among(holders, nodes));
+    let equal = Goal::Equal(keys.iter().cloned().zip(homes).collect());
+    let mut holders = ring.iter().flat_map(|ring| &ring.holders);
+    let is_apart = holders.any(|holders| lacks_a_datacenter(cluster, nodes, holders));
+    let obstacle = match plan.settings.has_anti_entropy() {
+        true => (is_apart && any_unverified(cluster, nodes).await).then_some("unverified"),
+        false => Some("no-anti-entropy"),
+    };
+    future::join(
+        wait(Goal::NoHints, hints_ns, None),
+        wait(equal, budget::repair_ns(plan), obstacle),
+    )
+    .await
+    .into()
+}
+
+/// The one closed ring that all `nodes` have which serve; `None`: it is being changed.
+async fn settled_ring(cluster: &Cluster, nodes: &[NodeNo], keys: &[String]) -> Option<Ring> {
+    let mut rings = Vec::new();
+    for node in nodes {
+        let ring = cluster.ring_of(keys.into(), *node, 0).await.ok().flatten();
+        // A new bucket raises the number, and moves nothing.
+        rings.extend(ring.map(|ring| Ring { number: 0, ..ring }));
+    }
+    rings.dedup();
+    rings.pop().filter(|ring| ring.is_closed && rings.is_empty())
+}
+
+/// The home replicas of a key that are among `nodes`.
+fn among(holders: &[Vec<NodeNo>], nodes: &[NodeNo]) -> Vec<NodeNo> {
+    holders.iter().flatten().copied().filter(|home| nodes.contains(home)).collect()
+}
+
+/// True if a datacenter of these `holders` has none of `nodes`. Copies that lost data wait for it.
+fn lacks_a_datacenter(cluster: &Cluster, nodes: &[NodeNo], holders: &[Vec<NodeNo>]) -> bool {
+    holders.iter().flatten().any(|home| !nodes.iter().any(|node| are_near(cluster, *node, *home)))
+}
+
+async fn any_unverified(cluster: &Cluster, nodes: &[NodeNo]) -> bool {
+    future::join_all(nodes.iter().map(|node| cluster.has_unverified(*node)))
+        .await
+        .contains(&Ok(true))
+}
+
+fn are_near(cluster: &Cluster, one: NodeNo, other: NodeNo) -> bool {
+    cluster.plan.nodes[one.index()].datacenter == cluster.plan.nodes[other.index()].datacenter
+}
+
+/// A wait that begins now.
+fn begin(what: Awaited, nodes: &[NodeNo], bound_ns: u64) -> Wait {
+    let (nodes, from_ns) = (nodes.to_vec(), starling_world::now());
+    Wait { what, nodes, from_ns, bound_ns, undone: None, obstacle: None }
+}
+
+/// A wait that would make no sense.
+fn exempt(what: Awaited, why: &'static str) -> Wait {
+    Wait { obstacle: Some(why), ..begin(what, &[], 0) }
+}
+
+/// Notes what was `missing` at `at_ns`, and pauses. Returns false if it is too late by any measure.
+async fn goes_on(wait: &mut Wait, at_ns: u64, missing: String) -> bool {
+    wait.undone = Some((at_ns, missing));
+    time::sleep(Duration::from_nanos(wait.bound_ns / LOOKS)).await;
+    at_ns <= wait.from_ns + wait.bound_ns + LOSS_NS_MAX
+}

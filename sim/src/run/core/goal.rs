@@ -1,0 +1,93 @@
+//! States that nodes must reach by themselves. The harness looks into them, and sends no request.
+
+use super::super::cluster::Cluster;
+use super::{are_near, begin, goes_on};
+use crate::history::{Health, HintsLeft};
+use crate::machine::NodeNo;
+use crate::observed::core::{Awaited, Wait};
+
+/// A state of some nodes.
+pub(super) enum Goal {
+    /// Each sees all others as up.
+    AllUp,
+    /// None has a hint for another one.
+    NoHints,
+    /// Each of these keys has been equal on these replicas.
+    Equal(Vec<(String, Vec<NodeNo>)>),
+}
+
+impl Goal {
+    pub(super) const fn awaited(&self) -> Awaited {
+        match self {
+            Self::AllUp => Awaited::Reunion,
+            Self::NoHints => Awaited::Hints,
+            Self::Equal(_) => Awaited::Repair,
+        }
+    }
+
+    /// Waits until `nodes` have reached it, or it is too late.
+    pub(super) async fn wait(mut self, cluster: &Cluster, nodes: &[NodeNo], bound_ns: u64) -> Wait {
+        let mut wait = begin(self.awaited(), nodes, bound_ns);
+        loop {
+            let at_ns = starling_world::now();
+            let Err(missing) = self.look(cluster, nodes).await else { return wait };
+            if !goes_on(&mut wait, at_ns, missing).await {
+                return wait;
+            }
+        }
+    }
+
+    /// Says what is missing.
+    async fn look(&mut self, cluster: &Cluster, nodes: &[NodeNo]) -> Result<(), String> {
+        match self {
+            Self::AllUp => {
+                for node in nodes {
+                    let mut up = cluster.view(*node).await?.members;
+                    up.retain(|member| member.health == Health::Up);
+                    let is_missing =
+                        |other: &&NodeNo| up.iter().all(|member| member.name != other.to_string());
+                    if let Some(other) = nodes.iter().find(is_missing) {
+                        return Err(format!("{node} does not see {other} as up"));
+                    }
+                }
+            }
+            Self::NoHints => {
+                if let Some(HintsLeft { holder, owner, count }) =
+                    hints(cluster, nodes).await?.first()
+                {
+                    return Err(format!("{holder} has {count} hints for {owner}, which is up"));
+                }
+            }
+            Self::Equal(keys) => {
+                while let Some((key, homes)) = keys.last() {
+                    let mut first = None;
+                    for home in homes {
+                        let copy = cluster.copies(*home, vec![key.clone()]).await?;
+                        if *first.get_or_insert_with(|| copy.clone()) != copy {
+                            return Err(format!("{} and {home} differ in {key}", homes[0]));
+                        }
+                    }
+                    keys.pop();
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The hints that `nodes` have for each other. Those for a remote datacenter are for all its nodes.
+pub(super) async fn hints(cluster: &Cluster, nodes: &[NodeNo]) -> Result<Vec<HintsLeft>, String> {
+    let mut left = Vec::new();
+    for node in nodes {
+        left.extend(cluster.hints_left(*node).await?);
+    }
+    left.retain(|row| {
+        let is_needed = |node: &NodeNo| match are_near(cluster, row.holder, row.owner) {
+            true => *node == row.owner,
+            false => are_near(cluster, *node, row.owner),
+        };
+        let mut needed = cluster.plan.node_numbers().into_iter().filter(is_needed);
+        row.count > 0 && needed.all(|node| nodes.contains(&node))
+    });
+    Ok(left)
+}

@@ -1,0 +1,128 @@
+//! The requests to a healthy core. Each asks for the highest level that the core can meet.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::Method;
+use starling::client::Request;
+use starling_world::time;
+
+use super::super::cluster::{Cluster, add_machine};
+use super::super::encryption::{Caller, client};
+use super::super::ring::progress;
+use super::super::{budget, registers};
+use super::{
+    BUCKET, among, any_unverified, are_near, begin, exempt, goes_on, lacks_a_datacenter,
+    settled_ring,
+};
+use crate::machine::NodeNo;
+use crate::observed::core::{Awaited, Wait};
+
+/// The number of the client's machine.
+const MACHINE: u32 = 3;
+
+/// Writes and reads two keys, and writes a register, at each node of the `core`.
+pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
+    let (cluster, core) = (Arc::clone(cluster), core.to_vec());
+    let work = async move {
+        let buckets = [BUCKET, BUCKET]
+            .into_iter()
+            .chain(cluster.plan.extras.registers.map(|_| registers::BUCKET));
+        let buckets = buckets.flat_map(|bucket| std::iter::repeat_n(bucket, core.len()));
+        let keys: Vec<String> =
+            (0..).zip(buckets).map(|(at, bucket)| format!("{bucket}/key{at}")).collect();
+        let Some(ring) = settled_ring(&cluster, &core, &keys).await else {
+            return vec![exempt(Awaited::Response, "ring-change"); keys.len()];
+        };
+        let mut waits = Vec::new();
+        for ((key, holders), &node) in keys.iter().zip(&ring.holders).zip(core.iter().cycle()) {
+            let caller = client(&cluster.plan, cluster.http_address(node));
+            let mut user = User { cluster: &cluster, core: &core, node, caller };
+            if key.starts_with(BUCKET) {
+                waits.extend(user.use_key(key, holders, &ring.owners).await);
+            } else if 2 * among(holders, &core).len() > holders.len() {
+                let wait = user.insist(Method::PUT, format!("{key}?sloppy=false")).await;
+                waits.push(Wait { what: Awaited::Vote, ..wait });
+            }
+        }
+        if settled_ring(&cluster, &core, &keys).await != Some(ring) {
+            waits.iter_mut().for_each(|wait| wait.obstacle = Some("ring-change"));
+        }
+        waits
+    };
+    let done = registers::start(add_machine("core client", MACHINE), work);
+    done.await.expect("its machine is never stopped")
+}
+
+/// A client of one node.
+struct User<'a> {
+    cluster: &'a Cluster,
+    core: &'a [NodeNo],
+    node: NodeNo,
+    caller: Caller,
+}
+
+impl User<'_> {
+    /// Sends a strict write, a read and a sloppy write. Levels count the node's own datacenter.
+    async fn use_key(
+        &mut self,
+        key: &str,
+        holders: &[Vec<NodeNo>],
+        owners: &[NodeNo],
+    ) -> Vec<Wait> {
+        let Self { cluster, core, node, .. } = *self;
+        let local: Vec<NodeNo> =
+            owners.iter().copied().filter(|at| are_near(cluster, node, *at)).collect();
+        let healthy: Vec<NodeNo> = local.iter().copied().filter(|at| core.contains(at)).collect();
+        let homes = among(holders, &healthy);
+        let (strict, sloppy) = (homes.len(), among(holders, &local).len().min(healthy.len()));
+        let mut waits = Vec::new();
+        if strict > 0 {
+            waits.push(self.insist(Method::PUT, format!("{key}?w={strict}&sloppy=false")).await);
+            // One storage node alone cannot confirm the ring for a strict read.
+            let read = format!("{key}?r={strict}&sloppy={}", healthy.len() < 2);
+            let mut read = self.insist(Method::GET, read).await;
+            // A copy that lost data needs another one to compare with.
+            let is_alone = holders.len() > 1 && among(holders, core).len() == 1;
+            if (is_alone || lacks_a_datacenter(cluster, core, holders))
+                && any_unverified(cluster, &homes).await
+            {
+                read.obstacle = Some("unverified");
+            }
+            waits.push(read);
+        }
+        if sloppy > strict {
+            waits.push(self.insist(Method::PUT, format!("{key}?w={sloppy}")).await);
+        }
+        waits
+    }
+
+    /// Repeats a request until it succeeds, or it is too late.
+    async fn insist(&mut self, method: Method, target: String) -> Wait {
+        let plan = &self.cluster.plan;
+        let timeout_ms = budget::request_max_ms(plan);
+        let body = if method == Method::PUT { "0" } else { "" };
+        let request =
+            Request::new(method.clone(), format!("/v1/kv/{target}&timeout_ms={timeout_ms}"));
+        let mut request = Request { body: body.into(), ..request };
+        let mut wait = begin(Awaited::Response, self.core, budget::response_ns(plan));
+        loop {
+            let at_ns = starling_world::now();
+            let deadline = time::now() + Duration::from_millis(2 * timeout_ms);
+            let heard = match self.caller.send(request.clone(), deadline).await {
+                Ok(response) if matches!(response.status, 200 | 300) => return wait,
+                Ok(response) => {
+                    // Each attempt may have left a sibling. A 409 has the context to replace them.
+                    request.context = response.context.filter(|_| response.status == 409);
+                    let why = progress::refusal(&String::from_utf8_lossy(&response.body));
+                    format!("{}, {why}", response.status)
+                }
+                Err(error) => error.to_string(),
+            };
+            let missing = format!("{method} {target} fails at {} ({heard})", self.node);
+            if !goes_on(&mut wait, at_ns, missing).await {
+                return wait;
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The phase with real nodes: what it checks, and both sides of what it exempts.
+
+use serde_json::{Value, json};
+use starling_harness::report::{Report, Verdict};
+
+use crate::plan::Scenario;
+use crate::run::{Keeping, run_version};
+
+/// Runs the canonical plan with a dead n3, no requests, and `fields`.
+fn run(replicas: u32, fields: &Value) -> Report {
+    let mut plan: Value = serde_json::from_str(include_str!("../canonical.json")).unwrap();
+    (plan["faults"], plan["operations"]) = (json!([]), json!([]));
+    plan["outages"] = json!([{"node": "n3", "how": "crash"}]);
+    plan["settings"]["replicas"] = replicas.into();
+    plan["settings"]["anti_entropy_ms"] = 10_000.into();
+    plan.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    run_version(&Scenario::from_json(&plan.to_string()).unwrap(), Keeping::Nothing, None).report
+}
+
+/// The exemptions of the phase's checks in a run that passes.
+fn exemptions(report: &Report) -> Vec<&str> {
+    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
+    let exempt =
+        report.events.keys().filter_map(|name| name.strip_prefix("exempt:")?.split('/').nth(1));
+    let checks = ["core-", "hint-time", "repair-time", "split-ends"];
+    exempt.filter(|name| checks.iter().any(|check| name.starts_with(check))).collect()
+}
+
+#[test]
+fn each_kind_of_outage_is_checked_without_an_exemption() {
+    for how in ["crash", "power_loss", "pause", "partition", "one_way"] {
+        let report = run(3, &json!({"outages": [{"node": "n3", "how": how}]}));
+        assert_eq!(exemptions(&report), [""; 0], "{how}");
+        assert_eq!(report.events["checked:failure-detection"], 1, "{how}");
+        assert_eq!(report.events["checked:availability/core-serves"], 8, "{how}");
+    }
+}
+
+#[test]
+fn a_slower_node_misses_its_bound() {
+    let earlier = json!([{"id": 0, "at": {"ms": 0}, "for_ms": 9_000, "what": {"pause": {"node": "n3"}}},
+        {"id": 1, "at": {"ms": 12_000}, "for_ms": 15_000, "what": {"pause": {"node": "n3"}}}]);
+    for (mutant, check) in [
+        ("silence-limit-is-tripled", "[failure-detection]"),
+        ("each-suspicion-slows-detection", "[failure-detection]"),
+        ("repair-period-is-tripled", "/repair-time]"),
+        ("hints-wait-five-times-as-long", "/hint-time]"),
+        ("down-members-stay-down", "/split-ends]"),
+        ("reconnects-after-a-minute", "/hint-time]"),
+    ] {
+        // A rare turn may happen to come just in time.
+        let is_found = [40_000, 47_000, 54_000].into_iter().any(|ms| {
+            let length = json!({"faults_ms": ms, "total_ms": ms});
+            let report = run(3, &json!({"mutant": mutant, "faults": earlier, "length": length}));
+            report.explanation.contains(check)
+        });
+        assert!(is_found, "{mutant}");
+    }
+}
+
+#[test]
+fn an_emptied_copy_is_exempt_only_without_its_source() {
+    let wiped = json!([{"id": 0, "at": {"ms": 3_900}, "for_ms": 9, "what": {"wiped_disk": {"node": "n1"}}}]);
+    assert_eq!(exemptions(&run(3, &json!({"faults": wiped}))), [""; 0]);
+    assert_eq!(exemptions(&run(2, &json!({}))), [""; 0]);
+    assert_eq!(exemptions(&run(2, &json!({"faults": wiped}))), ["core-serves:unverified"]);
+    let nodes = json!([{"zone": 1}, {"zone": 1}, {"zone": 1, "datacenter": 2}]);
+    assert_eq!(exemptions(&run(1, &json!({"nodes": nodes}))), [""; 0]);
+    let report = run(1, &json!({"nodes": nodes, "faults": wiped}));
+    assert!(exemptions(&report).contains(&"repair-time:unverified"));
+}
+
+#[test]
+fn a_ring_change_is_exempt_only_while_it_is_open() {
+    let with_leave = |at_ms: u64| {
+        let away = json!([{"id": 0, "at": {"ms": 10_000}, "for_ms": 9_000, "what": {"crash": {"node": "n3"}}}]);
+        let changes = json!([{"at_ms": at_ms, "asked": ["n1"], "leave": ["n2"]}]);
+        let length = json!({"faults_ms": 15_000, "total_ms": 15_000});
+        run(2, &json!({"changes": changes, "faults": away, "length": length}))
+    };
+    assert_eq!(exemptions(&with_leave(1_000)), [""; 0]);
+    assert!(exemptions(&with_leave(12_000)).contains(&"core-serves:ring-change"));
+}
