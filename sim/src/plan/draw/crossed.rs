@@ -25,7 +25,12 @@ impl Scenario {
         // They take the most time to check, and do not matter here.
         let operations = std::mem::take(&mut self.operations);
         for fault in faults {
-            let id = self.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(0);
+            let ids = self
+                .faults
+                .iter()
+                .map(|fault| fault.id)
+                .chain(self.later.iter().map(|fault| fault.id));
+            let id = ids.max().map_or(0, |id| id + 1);
             self.faults.push(Fault { id, ..fault });
             if self.check().is_err() {
                 self.faults.pop();

@@ -13,9 +13,9 @@ use crate::dice::{Dice, Die};
 use crate::machine::{Machine, NodeNo};
 
 /// Of a hundred plans with faults, how many get a burst.
-const BURST_PERCENT: u64 = 7;
+const BURST_PERCENT: u64 = 15;
 /// Of a hundred plans with faults, how many get second strikes.
-const STRIKE_PERCENT: u64 = 15;
+const STRIKE_PERCENT: u64 = 30;
 
 /// The faults of a burst begin within this time.
 const BURST_MS: u64 = 1_000;
@@ -176,7 +176,9 @@ mod tests {
         let mut met = [0; 4];
         for seed in 0..150 {
             let mut plan = Scenario::draw(seed);
+            let before = plan.faults.len();
             plan.thicken();
+            assert!(plan.faults.len() > before, "seed {seed} got no fault");
             plan.check().unwrap_or_else(|error| panic!("seed {seed}: {error}"));
             let rotates = plan.extras.access.is_some_and(|access| access.rotate_ms.is_some());
             let strikes = |f: &Fault| matches!(&f.at, At::On(on) if on.event == Moment::SALVAGED);
