@@ -17,6 +17,10 @@ fn run(replicas: u32, fields: &Value) -> Report {
     run_version(&Scenario::from_json(&plan.to_string()).unwrap(), Keeping::Nothing, None).report
 }
 
+fn fault(at_ms: u64, for_ms: u64, kind: &str, node: &str) -> Value {
+    json!({"id": at_ms, "at": {"ms": at_ms}, "for_ms": for_ms, "what": {kind: {"node": node}}})
+}
+
 /// The exemptions of the phase's checks in a run that passes.
 fn exemptions(report: &Report) -> Vec<&str> {
     assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
@@ -38,8 +42,7 @@ fn each_kind_of_outage_is_checked_without_an_exemption() {
 
 #[test]
 fn a_slower_node_misses_its_bound() {
-    let earlier = json!([{"id": 0, "at": {"ms": 0}, "for_ms": 9_000, "what": {"pause": {"node": "n3"}}},
-        {"id": 1, "at": {"ms": 12_000}, "for_ms": 15_000, "what": {"pause": {"node": "n3"}}}]);
+    let earlier = [fault(0, 9_000, "pause", "n3"), fault(12_000, 15_000, "pause", "n3")];
     for (mutant, check) in [
         ("silence-limit-is-tripled", "[failure-detection]"),
         ("each-suspicion-slows-detection", "[failure-detection]"),
@@ -60,7 +63,7 @@ fn a_slower_node_misses_its_bound() {
 
 #[test]
 fn an_emptied_copy_is_exempt_only_without_its_source() {
-    let wiped = json!([{"id": 0, "at": {"ms": 3_900}, "for_ms": 9, "what": {"wiped_disk": {"node": "n1"}}}]);
+    let wiped = [fault(3_900, 9, "wiped_disk", "n1")];
     assert_eq!(exemptions(&run(3, &json!({"faults": wiped}))), [""; 0]);
     assert_eq!(exemptions(&run(2, &json!({}))), [""; 0]);
     assert_eq!(exemptions(&run(2, &json!({"faults": wiped}))), ["core-serves:unverified"]);
@@ -73,7 +76,7 @@ fn an_emptied_copy_is_exempt_only_without_its_source() {
 #[test]
 fn a_ring_change_is_exempt_only_while_it_is_open() {
     let with_leave = |at_ms: u64| {
-        let away = json!([{"id": 0, "at": {"ms": 10_000}, "for_ms": 9_000, "what": {"crash": {"node": "n3"}}}]);
+        let away = [fault(10_000, 9_000, "crash", "n3")];
         let changes = json!([{"at_ms": at_ms, "asked": ["n1"], "leave": ["n2"]}]);
         let length = json!({"faults_ms": 15_000, "total_ms": 15_000});
         run(2, &json!({"changes": changes, "faults": away, "length": length}))
