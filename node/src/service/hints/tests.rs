@@ -331,7 +331,7 @@ fn hints_are_removed_once_their_owner_has_them() {
         assert!(owner.holds(&key(3), &both));
         assert_eq!(owner.received.load(Ordering::SeqCst), 500, "each was sent once");
         assert_eq!(stage.metrics.hints_stored.get(), 501);
-        assert_eq!(stage.metrics.hints_delivered.get(), 500);
+        until("counted", || stage.metrics.hints_delivered.get() == 500).await;
 
         assert!(handoff.stats().is_empty());
         handoff.stop().await;
@@ -433,7 +433,7 @@ fn hints_of_a_removed_member_go_to_every_home_replica() {
             let held = stage.replica.read(&key(n)).await.unwrap();
             assert_eq!(held.into_unchecked(), Some(object(7, &n.to_string())));
         }
-        assert_eq!(stage.metrics.hints_reresolved.get(), 40);
+        until("counted", || stage.metrics.hints_reresolved.get() == 40).await;
         handoff.stop().await;
     });
 }

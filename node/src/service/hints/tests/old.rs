@@ -32,14 +32,14 @@ fn old_hints_are_removed_once_all_other_home_replicas_hold_the_write() {
         assert!(
             second.holds(&key(1), &object(7, "old")) && third.holds(&key(2), &object(7, "old"))
         );
-        assert_eq!(stage.metrics.hints_expired.get(), 2);
+        until("counted", || stage.metrics.hints_expired.get() == 2).await;
         let oldest_ms = time::wall_clock_ms() - handoff.stats()[0].oldest_ms;
         assert!((7_100_000..7_170_000).contains(&oldest_ms), "{oldest_ms}");
         stage.comes_up("n2");
         until("the others delivered", || stage.kept() == 0).await;
         assert!(owner.holds(&key(3), &object(7, "old")));
         assert_eq!(owner.count(), 2);
-        assert_eq!(stage.metrics.hints_expired.get(), 2);
+        until("counted", || stage.metrics.hints_expired.get() == 2).await;
         handoff.stop().await;
     });
 }
