@@ -10,6 +10,8 @@
 //! durably and it has not grown since. A crash before that delivers it again, which changes nothing
 //! there.
 //!
+//! A hint that a home replica keeps for itself goes to its own copy.
+//!
 //! Some hints do not go to their owner:
 //!
 //! - The owner left the ring, or is no longer a home replica of the key. The hint goes to every

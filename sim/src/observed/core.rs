@@ -31,7 +31,7 @@ pub(crate) struct Wait {
 
 /// What must happen in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(madsim), allow(dead_code, reason = "only a run waits"))]
+#[cfg_attr(not(madsim), expect(dead_code, reason = "only a run waits"))]
 pub(crate) enum Awaited {
     /// A request succeeds whose quorum is in the core.
     Response,

@@ -20,6 +20,8 @@
 //! 3. **In the end.** *Accuses* a node that does not take another for up at the end of the run, if
 //!    both have run for the bound and nothing was wrong in that time.
 //!
+//! The phase with a healthy core has stricter rules, in `outages`.
+//!
 //! Why rule 1 is right: only news of a heartbeat clears a suspicion. Old heartbeats
 //! of a dead node can wait only in nodes that were cut off or paused, or on slow links, and arrive
 //! within the bound after that. Why rule 2 is right: both reporters must miss the heartbeats on
