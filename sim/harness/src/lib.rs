@@ -29,6 +29,7 @@
 //! | module | what it is |
 //! |---|---|
 //! | [`Sim`] | a system that is described by roles, clients and checks |
+//! | [`register`], [`set`], [`counter`], [`lock`], [`queue`] | operations and their checks |
 //! | [`subject`] | what the command line needs of a system. `Sim` is one; Starling is another |
 //! | [`plan`] | the parts that all plans have: machines, links, faults |
 //! | `run` | the driver: machines, supervision, fault injection (simulated world only) |
@@ -44,6 +45,7 @@ pub mod dice;
 pub mod effect;
 mod linearizability;
 pub mod machine;
+mod models;
 pub mod mutants;
 pub mod output;
 pub mod page;
@@ -61,6 +63,7 @@ pub mod twins;
 
 pub use dice::Die as Rng;
 pub use linearizability::{Linearizable, Model, linearizable, register};
+pub use models::{counter, lock, queue, set};
 pub use sim::Sim;
 pub use sim::check::{Call, Check, Checked, Outcome, Violation, invariant};
 pub use sim::clients::{Client, Clients, client};
@@ -68,6 +71,15 @@ pub use sim::faults::{Fault, Faults};
 pub use sim::role::{Count, Role, Server};
 pub use sim::script::Script;
 pub use starling_macros::test;
+
+/// What `starling-test` needs beyond the public interface.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::sim::clients::explain;
+    pub use crate::sim::job::Job;
+    pub use crate::sim::role::{address_of, check_name};
+    pub use crate::sim::stated::{Demand, Stated};
+}
 
 /// Runs the command line for the simulation that `describe` sets up. For a program; a test uses
 /// [`macro@test`].

@@ -7,6 +7,11 @@ use serde::{Deserialize, Serialize};
 /// How the events begin that count the faults of a plan that did not begin: `KIND:REASON` follows.
 pub(crate) const NOT_INJECTED: &str = "not_injected:";
 
+/// How the events begin that add to the catalog during a run. The name of an invariant follows the
+/// first, and an event without which a sweep fails follows the second.
+pub(crate) const INVARIANT: &str = "invariant:";
+pub(crate) const REQUIRED: &str = "required:";
+
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -7,7 +7,7 @@ use crate::mutants::Mutant;
 use crate::page::Story;
 use crate::plan::{Plan, PlanError};
 use crate::report::Report;
-use crate::sweep::{Checks, Figures};
+use crate::sweep::{Checks, Figures, Summary};
 
 /// A system under test.
 pub trait Subject: Sync {
@@ -67,6 +67,12 @@ pub trait Subject: Sync {
 
     /// Sums up [`Report::figures`] for the page of a sweep.
     fn figures(&self) -> Option<Box<dyn Figures>> {
+        None
+    }
+
+    /// Why a sweep in which no run failed has tested nothing. `None`: it has tested something.
+    #[doc(hidden)]
+    fn untested(&self, _summary: &Summary) -> Option<String> {
         None
     }
 

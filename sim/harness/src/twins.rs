@@ -6,6 +6,9 @@
 //! [`LEAKS`] are planted to see that each is found. The world itself stops some: clocks, and the
 //! random keys of hash maps, follow from the seed.
 
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
 /// The variable that makes a process the second twin.
 pub const ELSEWHERE: &str = "STARLING_SIM_ELSEWHERE";
 /// The variable that names the leak that is planted.
@@ -22,11 +25,23 @@ pub const LEAKS: [(&str, bool); 7] = [
     ("thread", true),
 ];
 
+/// The folder that the second twin has left.
+static FIRST_FOLDER: OnceLock<PathBuf> = OnceLock::new();
+
+/// Where `path` leads from the folder in which the simulator was started.
+#[doc(hidden)]
+pub fn from_first_folder(path: &Path) -> PathBuf {
+    FIRST_FOLDER.get().map_or_else(|| path.to_owned(), |folder| folder.join(path))
+}
+
 /// Does `job` as the second twin does, if this process is one.
 pub(crate) fn perform<T: Send>(job: impl FnOnce() -> T + Send, warm_up: impl FnOnce()) -> T {
     if std::env::var_os(ELSEWHERE).is_none() {
         return job();
     }
+    // Only now, so that the description of the simulation could read its files.
+    FIRST_FOLDER.get_or_init(|| std::env::current_dir().unwrap_or_default());
+    std::env::set_current_dir("/").expect("every system has a root folder");
     warm_up();
     // Memory with holes, so that addresses have another order.
     let mut blocks: Vec<Option<Vec<u8>>> = (0..4_000).map(|at| Some(vec![1; at % 997])).collect();

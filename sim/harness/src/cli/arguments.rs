@@ -172,6 +172,9 @@ pub(super) struct TwinArguments {
     /// The seeds: A..B (without B), or one.
     #[arg(long, default_value = "0..20", value_parser = parse_range)]
     pub(super) seeds: std::ops::Range<u64>,
+    /// Parallel runs; default: one for each core.
+    #[arg(long, short)]
+    pub(super) jobs: Option<usize>,
 }
 
 /// The mutants, and the plans that are tried with each.

@@ -68,11 +68,19 @@ impl<F: clap::Args> Commands<F> {
         self.execute_as(subject, Program::Named(name.to_owned()))
     }
 
+    /// Like [`execute`](Self::execute), for a program that has read `subject` from the file after
+    /// `-f`. Plans and reports go beside that file.
+    #[doc(hidden)]
+    pub fn execute_file(self, subject: &impl Subject<Flags = F>, name: &str, file: &Path) -> u8 {
+        self.execute_as(subject, Program::File { name: name.to_owned(), file: file.to_owned() })
+    }
+
     fn execute_as(self, subject: &impl Subject<Flags = F>, program: Program) -> u8 {
         let Self::Any(command) = self;
         let cli = Cli { subject, catalog: subject.catalog(), program };
         cli.dispatch(command).unwrap_or_else(|error| {
-            let (Program::Named(name) | Program::Test(name)) = &cli.program;
+            let (Program::Named(name) | Program::Test(name) | Program::File { name, .. }) =
+                &cli.program;
             output::notice(&format!("{name}: {error}"));
             error.exit_code()
         })
@@ -212,6 +220,8 @@ enum CommandError {
     NoFloors,
     #[error("cannot run a sweep: {0}")]
     System(std::io::Error),
+    #[error("the {which} twin did not finish seed {seed}, so nothing was compared:\n{output}")]
+    NoTwin { which: &'static str, seed: u64, output: String },
     #[error("{0}")]
     Mutant(String),
     #[error("cannot write the table to {0}: {1}")]
@@ -236,6 +246,7 @@ impl CommandError {
             | CommandError::NoFailure(_) => USAGE,
             CommandError::System(_)
             | CommandError::WrongBuild
+            | CommandError::NoTwin { .. }
             | CommandError::Page(..)
             | CommandError::Failure(..)
             | CommandError::Output(..)

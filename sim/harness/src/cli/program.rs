@@ -13,6 +13,8 @@ pub(crate) enum Program {
     Named(String),
     /// As the test with this name.
     Test(String),
+    /// As a program that reads its simulation from a file. `name` has the `-f`, if it needs one.
+    File { name: String, file: PathBuf },
 }
 
 impl Program {
@@ -20,7 +22,7 @@ impl Program {
     pub(super) fn line(&self, arguments: &[&str]) -> String {
         let arguments = arguments.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
         match self {
-            Self::Named(name) => format!("{name} {arguments}"),
+            Self::Named(name) | Self::File { name, .. } => format!("{name} {arguments}"),
             Self::Test(name) => {
                 format!(
                     "{ARGUMENTS}={} cargo test -- --exact {name} --nocapture",
@@ -35,6 +37,7 @@ impl Program {
         let mut command = Command::new(std::env::current_exe()?);
         match self {
             Self::Named(_) => command.args(arguments.split(' ')),
+            Self::File { file, .. } => command.arg("-f").arg(file).args(arguments.split(' ')),
             Self::Test(name) => command
                 .args([
                     "--exact",
@@ -62,6 +65,11 @@ impl Program {
     fn within(&self, folder: &str) -> PathBuf {
         match self {
             Self::Named(_) => folder.into(),
+            // Several files in one folder cannot run each other's plans.
+            Self::File { file, .. } => match file.file_stem().filter(|stem| *stem != "starling") {
+                Some(stem) => file.with_file_name(folder).join(stem),
+                None => file.with_file_name(folder),
+            },
             Self::Test(name) => Path::new(folder).join(name.replace("::", "-")),
         }
     }

@@ -75,21 +75,17 @@ impl<S: Subject> Cli<'_, S> {
             [Some(case), None]
         });
         let total = (all + of - number) / of;
-        let (summary, of_mild) = self.go(cases.flatten(), total, options, &arguments.outputs)?;
-        if summary.verdict() != Verdict::Ok {
-            return Ok(summary.verdict().exit_code());
+        let missed = |summary: &Summary, of_mild: &Checks| {
+            let unmet = summary.unmet().map(|event| format!("no run reached {event}"));
+            let floors = arguments.floors.then(|| self.subject.missed_floors(of_mild)).flatten();
+            let untested = self.subject.untested(summary).into_iter();
+            untested.chain(unmet).chain(floors.unwrap_or_default()).collect()
+        };
+        let verdict = self.go(cases.flatten(), total, options, &arguments.outputs, missed)?;
+        if arguments.floors && verdict == Verdict::Ok {
+            output::line("floors     all met");
         }
-        let unmet = self.catalog.required.iter().filter(|event| !summary.has_met(event));
-        let mut missed: Vec<String> =
-            unmet.map(|event| format!("no run reached {event}")).collect();
-        if arguments.floors {
-            missed.extend(self.subject.missed_floors(&of_mild).into_iter().flatten());
-            if missed.is_empty() {
-                output::line("floors     all met");
-            }
-        }
-        missed.iter().for_each(|sentence| output::line(&format!("FAILED     {sentence}")));
-        Ok(if missed.is_empty() { 0 } else { Verdict::Harness.exit_code() })
+        Ok(verdict.exit_code())
     }
 
     /// Replays all plans in `folder`.
@@ -116,18 +112,19 @@ impl<S: Subject> Cli<'_, S> {
             keep_going: true,
         };
         let total = cases.len() as u64;
-        Ok(self.go(cases, total, options, outputs)?.0.verdict().exit_code())
+        Ok(self.go(cases, total, options, outputs, |_, _| Vec::new())?.exit_code())
     }
 
-    /// Runs `cases`, writes the plans of those that fail, and prints the summary. Returns it, and
-    /// the counts of the mild plans, to which floors apply.
+    /// Runs `cases`, writes the plans of those that fail, and prints the summary. If none fails,
+    /// `missed` says what they lack together. It also gets the counts of the mild plans.
     fn go<'c>(
         &self,
         cases: impl IntoIterator<Item = Case<'c, S::Plan>>,
         total: u64,
         options: Options,
         outputs: &OutputArguments,
-    ) -> Result<(Summary, Checks), CommandError>
+        missed: impl FnOnce(&Summary, &Checks) -> Vec<String>,
+    ) -> Result<Verdict, CommandError>
     where
         S::Plan: 'c,
     {
@@ -183,6 +180,13 @@ impl<S: Subject> Cli<'_, S> {
         if outputs.minimize {
             self.minimize_groups(&mut findings, options.jobs, &folder)?;
         }
+        let missed = if findings.failed.is_empty() { missed(&summary, &of_mild) } else { vec![] };
+        if !missed.is_empty() {
+            // Else the files for CI would show a green sweep.
+            let report = Report::broken(Verdict::Harness, missed.join("\n"));
+            let (run, again) = ("sweep".to_owned(), self.program.line(&["sweep"]));
+            findings.failed.push(Finding { run, plan: PathBuf::new(), again, report, needs: None });
+        }
         write(&findings, &summary, outputs)?;
         let page = if outputs.verbose {
             let figures = figures.map(|figures| figures.render()).unwrap_or_default();
@@ -191,12 +195,16 @@ impl<S: Subject> Cli<'_, S> {
             summary.render_brief(took, options.jobs)
         };
         output::line(page.trim_end());
+        if !missed.is_empty() {
+            missed.iter().for_each(|sentence| output::line(&format!("FAILED     {sentence}")));
+            return Ok(Verdict::Harness);
+        }
         for runs in findings.grouped() {
             let Finding { again, plan, .. } = runs[0];
             output::line(&format!("failed     {} like this: {}", runs.len(), runs[0].title()));
             output::line(&format!("again      {again}    (its plan: {})", plan.display()));
         }
-        Ok((summary, of_mild))
+        Ok(summary.verdict())
     }
 
     /// Minimizes the first failure of each group.

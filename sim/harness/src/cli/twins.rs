@@ -1,8 +1,7 @@
 //! The command `twins`: runs seeds twice, in different surroundings, and compares. See
 //! [`crate::twins`].
 
-use std::io;
-use std::process::Command;
+use std::process::Output;
 
 use crate::output;
 use crate::report::Verdict;
@@ -18,21 +17,21 @@ const BEFORE: usize = 5;
 /// Runs the seeds that `arguments` name twice. Returns the exit code.
 pub(super) fn twins(program: &Program, arguments: &TwinArguments) -> Result<u8, CommandError> {
     let seeds = &arguments.seeds;
-    let sweep = format!("sweep --seeds {}..{} --keep-going --digests", seeds.start, seeds.end);
-    let (one, other) = both(program, &sweep)?;
-    let digest = |text: &str, seed: u64| {
-        let line = text.lines().find(|line| line.starts_with(&format!("{seed} ")));
-        line.map(str::to_owned)
-    };
-    let differing: Vec<u64> =
-        seeds.clone().filter(|seed| digest(&one, *seed) != digest(&other, *seed)).collect();
+    let (range, jobs) = (format!("{}..{}", seeds.start, seeds.end), super::jobs(arguments.jobs));
+    let twins = both(program, &format!("sweep --seeds {range} --keep-going --digests -j {jobs}"))?;
+    let mut differing = Vec::new();
+    for seed in seeds.clone() {
+        if digest(&twins[0], "first", seed)? != digest(&twins[1], "second", seed)? {
+            differing.push(seed);
+        }
+    }
     let all = seeds.end - seeds.start;
     let Some(first) = differing.first() else {
         output::line(&format!("twins      {all} seeds: deterministic"));
         return Ok(0);
     };
-    let (one, other) = both(program, &format!("replay {first} -v"))?;
-    tell_difference(&one, &other);
+    let [one, other] = both(program, &format!("replay {first} -v"))?;
+    tell_difference(&String::from_utf8_lossy(&one.stdout), &String::from_utf8_lossy(&other.stdout));
     output::line(&format!(
         "twins      {} of {all} seeds differ, the first is {first}",
         differing.len()
@@ -41,17 +40,26 @@ pub(super) fn twins(program: &Program, arguments: &TwinArguments) -> Result<u8, 
 }
 
 /// What both twins print for one command line.
-fn both(program: &Program, line: &str) -> Result<(String, String), CommandError> {
+fn both(program: &Program, line: &str) -> Result<[Output; 2], CommandError> {
     let mut here = program.process(line).map_err(CommandError::System)?;
     let mut elsewhere = program.process(line).map_err(CommandError::System)?;
-    elsewhere.current_dir(std::env::temp_dir()).env(ELSEWHERE, "1").env("LANG", "tr_TR.UTF-8");
-    elsewhere.env("TZ", "Pacific/Apia").env_remove("HOME");
-    let run = |command: &mut Command| -> io::Result<String> {
-        let output = command.output()?;
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    };
-    let texts = run(&mut here).and_then(|here| Ok((here, run(&mut elsewhere)?)));
-    texts.map_err(CommandError::System)
+    elsewhere.env(ELSEWHERE, "1");
+    // A file may name any variable, and its guests inherit no other.
+    if !matches!(program, Program::File { .. }) {
+        elsewhere.env("LANG", "tr_TR.UTF-8").env("TZ", "Pacific/Apia").env_remove("HOME");
+    }
+    let outputs = here.output().and_then(|here| Ok([here, elsewhere.output()?]));
+    outputs.map_err(CommandError::System)
+}
+
+/// The digest of `seed` in the sweep of a twin. A run that did not begin or end has none.
+fn digest(twin: &Output, which: &'static str, seed: u64) -> Result<String, CommandError> {
+    let (text, start) = (String::from_utf8_lossy(&twin.stdout), format!("{seed} "));
+    let found = text.lines().find_map(|line| line.strip_prefix(&start));
+    found.filter(|digest| !digest.is_empty()).map(str::to_owned).ok_or_else(|| {
+        let output = format!("{text}{}", String::from_utf8_lossy(&twin.stderr));
+        CommandError::NoTwin { which, seed, output: output.trim().to_owned() }
+    })
 }
 
 /// Prints where two traces part, and what came before.
@@ -64,4 +72,20 @@ fn tell_difference(one: &str, other: &str) {
     one.lines().take(same).skip(same.saturating_sub(BEFORE)).for_each(output::line);
     output::line(&format!("one        {}", one.lines().nth(same).unwrap_or("ends")));
     output::line(&format!("the other  {}", other.lines().nth(same).unwrap_or("ends")));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_without_a_digest_is_not_compared() {
+        let (stdout, stderr) = (b"1 ab\n2 \n".to_vec(), b"no such file".to_vec());
+        let twin = Output { status: std::process::ExitStatus::default(), stdout, stderr };
+        assert_eq!(digest(&twin, "second", 1).unwrap(), "ab");
+        for seed in [2, 3] {
+            let error = digest(&twin, "second", seed).unwrap_err().to_string();
+            assert!(error.starts_with("the second twin") && error.ends_with("no such file"));
+        }
+    }
 }

@@ -40,6 +40,11 @@ pub trait Servers: Send + Sync + 'static {
         usual
     }
 
+    /// The time in which all nodes must be ready.
+    fn ready_within(&self) -> Duration {
+        Duration::from_millis(READY_MS)
+    }
+
     /// What finds out whether `node` is ready. It runs on the observer's machine.
     fn probe(&self, node: NodeNo) -> Box<dyn Probe>;
 }
@@ -240,8 +245,8 @@ impl Cluster {
         self.exits.send(node).ok();
     }
 
-    /// Waits until every node is ready, for [`READY_MS`] at most. Returns a sentence for each that
-    /// is late.
+    /// Waits until every node is ready, for [`Servers::ready_within`] at most. Returns a sentence
+    /// for each that is late.
     pub async fn all_ready(&self) -> Vec<String> {
         let (answer, answered) = oneshot::channel();
         let (servers, nodes) = (Arc::clone(&self.servers), self.stage.node_numbers());
@@ -279,7 +284,7 @@ async fn supervise(cluster: Arc<Cluster>, mut exited: mpsc::UnboundedReceiver<No
 /// Probes each node until it is ready. Returns the nodes that are not ready in time, each with its
 /// last response.
 async fn poll_ready(servers: &dyn Servers, nodes: Vec<NodeNo>) -> Vec<(NodeNo, String)> {
-    let deadline = time::now() + Duration::from_millis(READY_MS);
+    let deadline = time::now() + servers.ready_within();
     let mut late = Vec::new();
     for node in nodes {
         let mut probe = servers.probe(node);

@@ -20,7 +20,7 @@ pub enum Outcome<R> {
 /// One operation of a client, with its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call<Op, R> {
-    /// The operation's id in the plan. Only a last operation that is repeated shares it.
+    /// The operation's id in the plan. Its repetitions and the operations that follow it share it.
     pub id: u32,
     /// The client.
     pub client: ClientNo,

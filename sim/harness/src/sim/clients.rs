@@ -27,7 +27,11 @@ pub struct Clients {
     pub(super) timeout: Option<Duration>,
     pub(super) per_second: Option<u32>,
     pub(super) last: Option<Vec<Value>>,
+    pub(super) follow: Option<Follow>,
 }
+
+/// Gets a call that has ended. Returns a pause and the next operation, if there is one.
+type Follow = Arc<dyn Fn(&AnyCall) -> Option<(Duration, Value)> + Send + Sync>;
 
 impl Clients {
     pub(super) fn new<Op, R, F>(
@@ -47,6 +51,7 @@ impl Clients {
             timeout: Some(Duration::from_secs(5)),
             per_second: None,
             last: None,
+            follow: None,
         }
     }
 
@@ -87,6 +92,28 @@ impl Clients {
         self.last = Some(operations);
         self
     }
+
+    /// Lets an operation lead to another one, such as the release of a lock. `next` gets each
+    /// operation with its outcome, and returns a pause and what the same client does after it.
+    ///
+    /// # Panics
+    /// If the types are not those of the clients.
+    pub fn follow<Op: Serialize + DeserializeOwned + 'static, R: 'static>(
+        &mut self,
+        next: impl Fn(&Op, Outcome<&R>) -> Option<(Duration, Op)> + Send + Sync + 'static,
+    ) -> &mut Self {
+        let (made, wanted) = (self.operations.types(), types::<Op, R>());
+        assert!(made == wanted, "`follow` is for {}; clients make {}", wanted.1, made.1);
+        self.follow = Some(Arc::new(move |call| {
+            let outcome = match &call.outcome {
+                Outcome::Ok(response) => Outcome::Ok((&**response as &dyn Any).downcast_ref()?),
+                Outcome::Failed => Outcome::Failed,
+                Outcome::Unknown => Outcome::Unknown,
+            };
+            next(&from_json(&call.op), outcome).map(|(pause, op)| (pause, to_json(&op)))
+        }));
+        self
+    }
 }
 
 /// The operation that a client is performing.
@@ -101,6 +128,10 @@ pub struct Client {
     pub rng: Die,
     /// True if the faults are over and every node is ready.
     pub is_last: bool,
+    /// The seed of the run.
+    pub seed: u64,
+    /// Why the operation has not succeeded, if the client has said so.
+    pub(super) reason: Option<String>,
 }
 
 thread_local! {
@@ -113,12 +144,21 @@ thread_local! {
 /// # Panics
 /// If it is not called from an operation.
 pub fn client() -> Client {
+    with_client(|client| client.clone())
+}
+
+/// Says why the calling client's operation has not succeeded. A failure of `progress` shows it.
+pub fn explain(reason: String) {
+    with_client(|client| client.reason = Some(reason));
+}
+
+fn with_client<T>(access: impl FnOnce(&mut Client) -> T) -> T {
     #[cfg(madsim)]
     let machine = starling_world::process::current().machine.number();
     #[cfg(not(madsim))]
     let machine = 0;
-    let client = CLIENTS.with_borrow(|clients| clients.get(&machine).cloned());
-    client.expect("only an operation of a client may call `client()`")
+    let result = CLIENTS.with_borrow_mut(|clients| clients.get_mut(&machine).map(access));
+    result.expect("only an operation of a client may call `client()`")
 }
 
 /// A response of any type.

@@ -3,7 +3,7 @@
 use super::Sim;
 use super::clients::Clients;
 use super::role::Count;
-use super::script::{LastOperation, Node, Operation, Script};
+use super::script::{JobRun, LastOperation, Node, Operation, Script};
 use crate::dice::{Dice, Die};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::draw::Size;
@@ -29,10 +29,12 @@ pub(super) fn script(sim: &Sim, seed: u64) -> Script {
         faults: Vec::new(),
         operations: Vec::new(),
         last_operations: Vec::new(),
+        scripts: Vec::new(),
     };
     if let Some(clients) = &sim.clients {
         add_operations(&mut script, clients, dice);
     }
+    add_jobs(&mut script, sim, dice);
     let nodes_of = |role: Option<&str>| {
         let is_hit =
             |node: &NodeNo| role.is_none_or(|role| script.nodes[node.index()].role == role);
@@ -47,7 +49,7 @@ pub(super) fn script(sim: &Sim, seed: u64) -> Script {
 pub(super) fn largest(sim: &Sim) -> Size {
     let nodes = sim.roles.iter().map(|role| role.count.0.end()).sum();
     let clients = sim.clients.as_ref().map_or(0, |clients| *clients.count.0.end());
-    Size { nodes, clients, zones: ZONES_MAX }
+    Size { nodes, clients: clients + usize::from(!sim.jobs.is_empty()), zones: ZONES_MAX }
 }
 
 fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
@@ -84,6 +86,20 @@ fn add_operations(script: &mut Script, clients: &Clients, dice: Dice) {
     let drawn = || (all..).take(script.nodes.len()).map(op).collect();
     let last = clients.last.clone().unwrap_or_else(drawn);
     script.last_operations = (all..).zip(last).map(|(id, op)| LastOperation { id, op }).collect();
+}
+
+fn add_jobs(script: &mut Script, sim: &Sim, dice: Dice) {
+    if !sim.jobs.is_empty() {
+        script.clients.push(ClientNo(script.clients.len() as u32 + 1));
+    }
+    for (number, job) in (0..).zip(&sim.jobs) {
+        let mut die = dice.stream("job", number, 0);
+        for _ in 0..job.runs.map_or(1, |most| die.within(1, most.into())) {
+            let at_ms = job.runs.map(|_| die.within(0, script.length.faults_ms - 1));
+            script.scripts.push(JobRun { name: job.name.clone(), at_ms });
+        }
+    }
+    script.scripts.sort_by_key(|run| run.at_ms.unwrap_or(u64::MAX));
 }
 
 fn count(die: &mut Die, Count(range): &Count) -> usize {

@@ -5,12 +5,16 @@ pub(crate) mod check;
 pub(crate) mod clients;
 mod draw;
 pub(crate) mod faults;
+pub(crate) mod job;
 pub(crate) mod role;
 #[cfg(madsim)]
 mod run;
 pub(crate) mod script;
+pub(crate) mod stated;
 #[cfg(madsim)]
 mod story;
+#[cfg(madsim)]
+mod work;
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -25,11 +29,13 @@ use crate::page::Story;
 use crate::plan::PlanError;
 use crate::report::Report;
 use crate::subject::{Catalog, Keeping, NoFlags, Subject};
+use crate::sweep::Summary;
 
 use assertion::Assertion;
 use check::{AnyCheck, Check, Outcome};
 use clients::Clients;
 use faults::Faults;
+use job::Job;
 use role::{Count, Role, Server};
 use script::Script;
 
@@ -50,6 +56,9 @@ pub struct Sim {
     sometimes: Vec<Assertion>,
     mutants: Vec<Mutant>,
     length: Duration,
+    jobs: Vec<Job>,
+    settle: Duration,
+    ready_within: Option<Duration>,
 }
 
 impl Default for Sim {
@@ -63,6 +72,9 @@ impl Default for Sim {
             sometimes: Vec::new(),
             mutants: Vec::new(),
             length: Duration::from_secs(40),
+            jobs: Vec::new(),
+            settle: Duration::ZERO,
+            ready_within: None,
         }
     }
 }
@@ -83,6 +95,8 @@ impl Sim {
         F: Future<Output: Debug> + Send + 'static,
     {
         assert!(self.roles.iter().all(|role| role.name != name), "two roles are called {name}");
+        let others = self.roles.iter().map(|role| role.name.as_str());
+        role::check_name(name, others).unwrap_or_else(|why| panic!("the role {name:?} {why}"));
         self.roles.push(Role::new(name, count.into(), main));
         self.roles.last_mut().expect("it was just added")
     }
@@ -155,8 +169,26 @@ impl Sim {
         self.length = length;
     }
 
+    /// Waits this long before the last operations, so that replicas can converge.
+    pub fn settle(&mut self, time: Duration) {
+        self.settle = time;
+    }
+
+    /// Sets the time in which all nodes must be ready, at the start and after the faults. The
+    /// default is 30 s.
+    pub fn ready_within(&mut self, time: Duration) {
+        self.ready_within = Some(time);
+    }
+
+    /// Adds a job.
+    #[doc(hidden)]
+    pub fn job(&mut self, job: Job) {
+        self.jobs.push(job);
+    }
+
     /// The simulation that `describe` sets up. Panics if its parts do not fit together.
-    pub(crate) fn described(describe: impl FnOnce(&mut Self)) -> Self {
+    #[doc(hidden)]
+    pub fn described(describe: impl FnOnce(&mut Self)) -> Self {
         let mut sim = Self::default();
         describe(&mut sim);
         assert!(!sim.roles.is_empty(), "a simulation needs a `role`");
@@ -204,7 +236,7 @@ impl Subject for Sim {
             invariants: self.invariants(),
             faults: drawn.flatten().collect(),
             required: self.sometimes.iter().map(Assertion::event).collect(),
-            lists: vec!["last_operations"],
+            lists: vec!["last_operations", "scripts"],
             mutants: self.mutants.clone(),
             ..Catalog::default()
         }
@@ -240,6 +272,20 @@ impl Subject for Sim {
 
     fn details(&self, plan: &Script) -> Vec<String> {
         plan.details()
+    }
+
+    fn untested(&self, summary: &Summary) -> Option<String> {
+        let mut own = self.invariants();
+        own.retain(|name| name != PROGRESS);
+        if summary.checked(PROGRESS) == 0 {
+            Some("no seed has run".to_owned())
+        } else if self.clients.is_some() && summary.succeeded() == 0 {
+            Some("no operation succeeded".to_owned())
+        } else if !own.is_empty() && own.iter().all(|name| summary.checked(name) == 0) {
+            Some(format!("no run had a case for {}", own.join(" or ")))
+        } else {
+            None
+        }
     }
 }
 

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use super::job::Attempt;
+
 /// The most machines of one role, or clients.
 const COUNT_MAX: usize = 1_000;
 
@@ -55,6 +57,7 @@ pub struct Role {
     pub(super) count: Count,
     pub(super) main: Main,
     pub(super) port: Option<u16>,
+    pub(super) probe: Option<Arc<dyn Fn(usize) -> Attempt + Send + Sync>>,
     pub(super) stops_itself: bool,
 }
 
@@ -67,17 +70,11 @@ impl Role {
     where
         F: Future<Output: Debug> + Send + 'static,
     {
-        // A digit at the end would mix it up with a machine of another role, or with a client.
-        let is_host = name.starts_with(|c: char| c.is_ascii_lowercase())
-            && name.ends_with(|c: char| c.is_ascii_lowercase())
-            && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
-            && !["localhost", "observer"].contains(&name);
-        assert!(is_host, "the role {name:?} needs a host name that begins and ends with a-z");
         let main: Main = Arc::new(move |server| {
             let process = main(server);
             Box::pin(async move { format!("it returned {:?}", process.await) })
         });
-        Self { name: name.to_owned(), count, main, port: None, stops_itself: false }
+        Self { name: name.to_owned(), count, main, port: None, probe: None, stops_itself: false }
     }
 
     /// A machine counts as ready once it accepts TCP connections on `port`. Without this it is
@@ -87,10 +84,67 @@ impl Role {
         self
     }
 
+    /// The machine with an [index](Server::index) is ready once `probe` says so. That must end by
+    /// itself, and its error says what is missing.
+    #[doc(hidden)]
+    pub fn ready_when<F: Future<Output = Result<(), String>> + Send + 'static>(
+        &mut self,
+        probe: impl Fn(usize) -> F + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.probe = Some(Arc::new(move |index| Box::pin(probe(index))));
+        self
+    }
+
     /// The program waits for `starling_runtime::signal::shutdown`, and then ends by itself. Without
     /// this, the request to stop ends it at once, as an unhandled SIGTERM does.
     pub fn stops_itself(&mut self) -> &mut Self {
         self.stops_itself = true;
         self
+    }
+}
+
+/// Checks that DNS can tell a role from the `others`, their machines, and those of the harness.
+///
+/// # Errors
+/// The rest of a sentence that begins with the name.
+pub fn check_name<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
+    let is_numbered = |name: &str, start: &str| {
+        name.strip_prefix(start).is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+    let is_host = name.starts_with(|c: char| c.is_ascii_lowercase())
+        && name.ends_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c));
+    if !is_host {
+        return Err("needs a host name: begin with a-z, and go on with a-z, 0-9, - or _".to_owned());
+    } else if ["localhost", "observer"].contains(&name) || is_numbered(name, "c") {
+        return Err("is the name of another machine: localhost, observer, c1, c2, …".to_owned());
+    }
+    let clashes = |other: &&str| {
+        is_numbered(name, &format!("{other}-")) || is_numbered(other, &format!("{name}-"))
+    };
+    match others.into_iter().find(clashes) {
+        Some(other) => Err(format!("clashes with {other:?}: replicas are NAME-1, NAME-2, …")),
+        None => Ok(()),
+    }
+}
+
+/// The address of a node. Nodes count from 1, in the order of their roles.
+pub fn address_of(node: u16) -> IpAddr {
+    let [high, low] = node.to_be_bytes();
+    IpAddr::from([127, 1, high, low])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_role_has_the_name_of_a_machine() {
+        for name in ["db1", "my_app", "etcd-1", "c"] {
+            assert_eq!(check_name(name, ["db", "web-2"]), Ok(()), "{name}");
+        }
+        for name in ["db-1", "web", "c2", "observer", "1a", "a b", "a-", ""] {
+            assert!(check_name(name, ["db", "web-2"]).is_err(), "{name}");
+        }
     }
 }

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use serde_json::Value;
 use starling_events::world;
 use starling_world::net::TcpStream;
 use starling_world::process::MachineId;
@@ -15,26 +14,21 @@ use starling_world::{fs, machine, signal, time, trace};
 use tokio::sync::oneshot;
 
 use super::check::{Call, Outcome, Violation};
-use super::clients::{AnyCall, CLIENTS, Client, Clients};
+use super::clients::{AnyCall, Clients};
+use super::job::{Attempt, Job};
 use super::role::{Role, Server};
 use super::script::{Script, kind_of};
+use super::stated::Stated;
+use super::work::PROGRESS_WITHIN;
 use super::{PROGRESS, Sim};
-use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 use crate::page::seconds;
-use crate::plan::Plan as _;
 use crate::report::{Report, Verdict};
 use crate::run::{self, BoxFuture, Cluster, Probe, Run, Servers, Workload, address, lock};
 use crate::subject::Keeping;
 
 /// The folder of a server on its own disk.
 const FOLDER: &str = "/data";
-
-/// After the faults, the time for operations to end, and then for each last one to succeed.
-const PROGRESS_WITHIN: Duration = Duration::from_secs(20);
-
-/// The pause before a last operation is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The observations that are shown before one that violates an assertion.
 const OBSERVATIONS_SHOWN: usize = 8;
@@ -59,18 +53,32 @@ pub(super) struct Found {
 }
 
 /// What the machines of a run share. It outlives a panic.
-struct Shared {
-    plan: Script,
+pub(super) struct Shared {
+    pub(super) plan: Script,
     roles: Vec<Role>,
-    clients: Option<Clients>,
+    pub(super) clients: Option<Clients>,
+    pub(super) jobs: Vec<Job>,
+    settle: Duration,
+    ready_within: Duration,
+    /// Each run of a job, and whether it came to a result.
+    pub(super) attempts: Mutex<Vec<(String, bool)>>,
     /// `to_ns` is `u64::MAX` while a call is under way.
-    calls: Mutex<Vec<AnyCall>>,
+    pub(super) calls: Mutex<Vec<AnyCall>>,
 }
 
 /// Runs `plan`, and checks the run.
 pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
     let (roles, clients) = (sim.roles.clone(), sim.clients.clone());
-    let shared = Arc::new(Shared { plan: plan.clone(), roles, clients, calls: Mutex::default() });
+    let shared = Arc::new(Shared {
+        plan: plan.clone(),
+        roles,
+        clients,
+        jobs: sim.jobs.clone(),
+        settle: sim.settle,
+        ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
+        attempts: Mutex::default(),
+        calls: Mutex::default(),
+    });
     let inside = Arc::clone(&shared);
     let run = run::run(plan, shared.clone(), (keeping, &[]), move |cluster, _| {
         starling_world::fence::raise();
@@ -86,7 +94,11 @@ pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
     if let Some(clients) = &sim.clients {
         checked.check_history(sim, clients, calls);
     }
+    for (name, _) in lock(&shared.attempts).iter().filter(|(_, has_result)| !has_result) {
+        checked.run.report.count(name, Some("inconclusive"), 1);
+    }
     checked.check_observations(sim);
+    checked.check_stated(sim);
     checked.conclude(sim);
     checked
 }
@@ -173,6 +185,25 @@ impl Checked {
         }
     }
 
+    fn check_stated(&mut self, sim: &Sim) {
+        let mut names = sim.invariants();
+        let known = names.len();
+        for (place, seen) in self.run.trace.observations().iter().enumerate() {
+            let Some(stated) = seen.value.downcast_ref::<Stated>() else { continue };
+            stated.count(&mut self.run.report);
+            if stated.is_violation() && !names[known..].contains(&stated.name) {
+                names.push(stated.name.clone());
+                let who = self.run.machine_name(seen.process.machine.number());
+                self.found.push(Found {
+                    invariant: (u8::try_from(names.len()).unwrap_or(u8::MAX), stated.name.clone()),
+                    violation: format!("it fails on {who} at {}", seconds(seen.at_ns)).into(),
+                    proof: stated.details.lines().map(str::to_owned).collect(),
+                    observation: Some(place),
+                });
+            }
+        }
+    }
+
     /// Writes the verdict and the explanation into the report.
     fn conclude(&mut self, sim: &Sim) {
         let is_safe = self.found.is_empty();
@@ -221,76 +252,6 @@ impl Shared {
         let name = &self.plan.nodes[node.index()].role;
         self.roles.iter().find(|role| role.name == *name).expect("the plan was checked")
     }
-
-    /// Performs one operation, on the machine of its client. True if it succeeded.
-    async fn call(&self, (number, id): (ClientNo, u32), op: &Value, attempt: u64) -> bool {
-        let Some(clients) = &self.clients else { return false };
-        let rng = Dice::new(self.plan.seed).stream("call", attempt, id.into());
-        let is_last = number.index() == self.plan.clients.len();
-        let machine = starling_world::process::current().machine.number();
-        let client = Client { number, operation: id, rng, is_last };
-        CLIENTS.with_borrow_mut(|clients| clients.insert(machine, client));
-        let (from_ns, outcome) = (starling_world::now(), Outcome::Unknown);
-        let call = Call { id, client: number, op: op.clone(), outcome, from_ns, to_ns: u64::MAX };
-        let place = lock(&self.calls).len();
-        lock(&self.calls).push(call);
-        trace::add(world::ClientCalled { call: place }.pack());
-        let calling = clients.operations.call(op);
-        let outcome = match clients.timeout {
-            Some(timeout) => time::timeout(timeout, calling).await.unwrap_or(Outcome::Unknown),
-            None => calling.await,
-        };
-        let is_ok = matches!(outcome, Outcome::Ok(_));
-        {
-            let call = &mut lock(&self.calls)[place];
-            (call.outcome, call.to_ns) = (outcome, starling_world::now());
-        }
-        trace::add(world::ClientReturned { call: place, is_ok }.pack());
-        if is_ok {
-            // Plans can tie a fault to this.
-            trace::add(world::ClientAcked { op: id, siblings: 0 }.pack());
-        }
-        is_ok
-    }
-
-    /// Performs the operations of `client` until the faults end.
-    async fn work(self: Arc<Self>, client: ClientNo, start_ns: u64) {
-        let at_ns = |at_ms: u64| start_ns + at_ms.min(self.plan.length.faults_ms) * 1_000_000;
-        let mut own: Vec<_> =
-            self.plan.operations.iter().filter(|op| op.client == client).collect();
-        own.sort_by_key(|operation| operation.at_ms);
-        for operation in own {
-            run::sleep_until(at_ns(operation.at_ms)).await;
-            // Shrinking may end the faults at the very moment of the last operation.
-            if starling_world::now() > at_ns(u64::MAX) + 1_000_000 {
-                break;
-            }
-            self.call((client, operation.id), &operation.op, 0).await;
-        }
-        // If it ended now, the run up to a later operation would differ from one without it.
-        run::sleep_until(at_ns(u64::MAX)).await;
-    }
-
-    /// Repeats each last operation until it succeeds. Returns a sentence if one does not in time.
-    async fn work_last(self: Arc<Self>) -> Option<String> {
-        let observer = self.plan.stage().observer();
-        for last in &self.plan.last_operations {
-            let insist = async {
-                let mut attempt = 0;
-                while !self.call((observer, last.id), &last.op, attempt).await {
-                    attempt += 1;
-                    time::sleep(RETRY_PAUSE).await;
-                }
-            };
-            if time::timeout(PROGRESS_WITHIN, insist).await.is_err() {
-                let op = self.clients.as_ref()?.operations.describe(&last.op).unwrap_or_default();
-                return Some(format!(
-                    "after all faults, {op} does not succeed within {PROGRESS_WITHIN:?}"
-                ));
-            }
-        }
-        None
-    }
 }
 
 impl Servers for Shared {
@@ -322,7 +283,15 @@ impl Servers for Shared {
         IpAddr::from([127, network + 1, high, low])
     }
 
+    fn ready_within(&self) -> Duration {
+        self.ready_within
+    }
+
     fn probe(&self, node: NodeNo) -> Box<dyn Probe> {
+        if let Some(probe) = self.role(node).probe.clone() {
+            let index = self.plan.index_in_role(node.index());
+            return Box::new(Own(move || probe(index)));
+        }
         let ip = self.address(address(node));
         Box::new(Listening(self.role(node).port.map(|port| SocketAddr::new(ip, port))))
     }
@@ -332,6 +301,15 @@ impl Servers for Shared {
 async fn make_folder() -> std::io::Result<()> {
     fs::create_dir_all(Path::new(FOLDER)).await?;
     fs::sync_dir(Path::new("/")).await
+}
+
+/// A role's own probe, which has its own time limit.
+struct Own<F>(F);
+
+impl<F: Fn() -> Attempt + Send> Probe for Own<F> {
+    fn check(&mut self, _deadline: Instant) -> BoxFuture<'_, Result<(), String>> {
+        (self.0)()
+    }
 }
 
 /// Connects to the port of a node, if it has one.
@@ -371,6 +349,7 @@ impl Workload for Running {
     async fn heal(&mut self) -> Vec<String> {
         let mut stuck = self.cluster.all_ready().await;
         let timeout = self.shared.clients.as_ref().and_then(|clients| clients.timeout);
+        let timeout = timeout.max(self.shared.jobs.iter().map(|job| job.limit).max());
         let deadline = time::now() + PROGRESS_WITHIN + timeout.unwrap_or_default();
         for (client, done) in self.clients.drain(..) {
             if time::timeout_at(deadline, done).await.is_err() {
@@ -378,8 +357,17 @@ impl Workload for Running {
             }
         }
         if stuck.is_empty() {
+            if !self.shared.settle.is_zero() {
+                time::sleep(self.shared.settle).await;
+            }
             let last = start_on(self.cluster.observer(), Arc::clone(&self.shared).work_last());
-            stuck.extend(last.await.expect("the observer's machine is never stopped"));
+            stuck.extend(last.await.expect("the observer's machine is never stopped").err());
+        }
+        let has_jobs = stuck.is_empty() && !self.shared.jobs.is_empty();
+        if let Some(client) = self.shared.plan.clients.last().filter(|_| has_jobs) {
+            let jobs = Arc::clone(&self.shared).last_jobs();
+            let last = start_on(self.cluster.client_machine(*client), jobs);
+            stuck.extend(last.await.expect("a client's machine is never stopped").err());
         }
         stuck
     }

@@ -35,6 +35,18 @@ pub struct Script {
     pub(super) faults: Vec<Fault>,
     pub(super) operations: Vec<Operation>,
     pub(super) last_operations: Vec<LastOperation>,
+    #[serde(default)]
+    pub(super) scripts: Vec<JobRun>,
+}
+
+/// One run of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct JobRun {
+    pub(super) name: String,
+    /// `None`: after the last operations.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) at_ms: Option<u64>,
 }
 
 /// One machine of a role.
@@ -104,6 +116,13 @@ impl Script {
         for op in &self.operations {
             if !self.clients.contains(&op.client) {
                 return Err(format!("there is no client {}", op.client));
+            }
+        }
+        for JobRun { name, .. } in &self.scripts {
+            if sim.jobs.iter().all(|job| job.name != *name) {
+                return Err(format!("there is no script {name:?}"));
+            } else if self.clients.is_empty() {
+                return Err(format!("the script {name:?} needs a client"));
             }
         }
         let mut ids = BTreeSet::new();
@@ -201,7 +220,9 @@ impl Plan for Script {
     }
 
     fn operations(&self) -> Vec<(u64, String)> {
-        self.operations.iter().map(|one| (one.at_ms, kind_of(&one.op).to_owned())).collect()
+        let scripts = self.scripts.iter().filter_map(|one| Some((one.at_ms?, one.name.clone())));
+        let all = self.operations.iter().map(|one| (one.at_ms, kind_of(&one.op).to_owned()));
+        all.chain(scripts).collect()
     }
 
     fn to_json(&self) -> String {
@@ -215,6 +236,7 @@ impl Plan for Script {
             lines("operations", &self.operations),
             lines("last_operations", &self.last_operations),
         ]);
+        fields.extend((!self.scripts.is_empty()).then(|| lines("scripts", &self.scripts)));
         text::object(&fields)
     }
 }

@@ -87,6 +87,10 @@ pub(super) fn story(sim: &Sim, plan: &Script) -> Story {
     }
     let proofs = lead.map_or(&[][..], |lead| &lead.violation.calls);
     story.requests = requests(sim, plan);
+    story.requests.extend(plan.scripts.iter().take(OPERATIONS_MAX).map(|run| match run.at_ms {
+        Some(at_ms) => format!("at {at_ms} ms: the script {}", run.name),
+        None => format!("after the faults: the script {}", run.name),
+    }));
     let roles = sim.roles.iter().map(|role| format!("{} × {}", plan.count(&role.name), role.name));
     story.settings.extend(roles.chain(plan.mutant.iter().map(|name| format!("mutant {name}"))));
     story.about_steps = "What nodes and clients did.".to_owned();

@@ -190,14 +190,17 @@ impl Findings {
         for findings in self.grouped() {
             let first = findings[0];
             let title = first.title();
-            let plan = first.plan.display();
+            let plan = match first.plan.as_os_str().is_empty() {
+                true => String::new(),
+                false => format!(", or with its plan `{}`", first.plan.display()),
+            };
             let more = match findings.len() {
                 1 => String::new(),
                 all => format!(" ({all} runs)"),
             };
             let _infallible = write!(
                 text,
-                "\n### {title}{more}\n\n```\n{}\n```\n\nRun it again at this commit, or with its plan `{plan}`:\n\n```\n{}\n```\n",
+                "\n### {title}{more}\n\n```\n{}\n```\n\nRun it again at this commit{plan}:\n\n```\n{}\n```\n",
                 first.report.explanation.replace("```", "'''"),
                 first.again,
             );

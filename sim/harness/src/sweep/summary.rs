@@ -1,6 +1,6 @@
 //! Writes the summary page of a sweep.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::SKIPPED;
 use super::checks::{self, Checks};
 use super::overlaps::{self, Overlaps};
 use crate::dice::fnv1a;
-use crate::report::{NOT_INJECTED, Outcomes, Report, Verdict};
+use crate::report::{INVARIANT, NOT_INJECTED, Outcomes, REQUIRED, Report, Verdict};
 use crate::subject::Catalog;
 
 /// How many of the slowest runs are named.
@@ -29,6 +29,7 @@ pub struct Summary {
     verdicts: BTreeMap<Verdict, u64>,
     faults: BTreeMap<String, Counter>,
     events: BTreeMap<String, Counter>,
+    required: BTreeSet<String>,
     invariants: Vec<String>,
     checks: Checks,
     overlaps: Overlaps,
@@ -54,15 +55,28 @@ impl Summary {
         Self {
             faults: catalog.faults.iter().copied().map(zero).collect(),
             events: catalog.events.iter().chain(&catalog.required).map(|name| zero(name)).collect(),
+            required: catalog.required.iter().cloned().collect(),
             invariants: catalog.invariants.clone(),
             overlaps: Overlaps::expecting(&catalog.faults),
             ..Self::default()
         }
     }
 
-    /// True if some run had `event`.
-    pub(crate) fn has_met(&self, event: &str) -> bool {
-        self.events.get(event).is_some_and(|counter| counter.times > 0)
+    /// The required events that no run had.
+    pub(crate) fn unmet(&self) -> impl Iterator<Item = &String> {
+        self.required
+            .iter()
+            .filter(|event| self.events.get(*event).is_none_or(|one| one.times == 0))
+    }
+
+    /// The number of requests that succeeded.
+    pub(crate) fn succeeded(&self) -> u64 {
+        self.requests.values().map(|outcomes| outcomes.ok).sum()
+    }
+
+    /// The number of cases that `check` has checked.
+    pub(crate) fn checked(&self, check: &str) -> u64 {
+        self.checks.0.get(check).map_or(0, |cases| cases.checked)
     }
 
     /// The counts of all checks, for other programs.
@@ -85,6 +99,15 @@ impl Summary {
                 checks::parse(kind).is_none() && overlaps::parse(kind).is_none()
             });
             for (kind, times) in ordinary.filter(|(_, times)| **times > 0) {
+                if let Some(event) = kind.strip_prefix(REQUIRED) {
+                    counters.entry(event.to_owned()).or_default();
+                    self.required.insert(event.to_owned());
+                    continue;
+                } else if let Some(name) = kind.strip_prefix(INVARIANT).map(str::to_owned) {
+                    self.invariants
+                        .extend(Some(name).filter(|name| !self.invariants.contains(name)));
+                    continue;
+                }
                 let counter = counters.entry(kind.clone()).or_default();
                 counter.times += times;
                 counter.runs += 1;

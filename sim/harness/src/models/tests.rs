@@ -1,0 +1,134 @@
+//! Histories that each check must accept, and those that it must reject.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::Outcome::{Failed, Ok, Unknown};
+use crate::machine::ClientNo;
+use crate::{Call, Check, Outcome};
+
+/// The violation in calls with these times, or the numbers of checked and exempt cases.
+fn verdict<Op, R>(
+    check: impl Check<Op, R>,
+    calls: impl IntoIterator<Item = (Range<u64>, Op, Outcome<R>)>,
+) -> String {
+    let call = |(id, (time, op, outcome)): (u32, (Range<u64>, _, _))| Call {
+        id,
+        client: ClientNo(1),
+        op,
+        outcome,
+        from_ns: time.start,
+        to_ns: time.end,
+    };
+    let checked = check.check(&(0..).zip(calls).map(call).collect::<Vec<_>>());
+    let counts = format!("{} and {}", checked.cases, checked.exempt.values().sum::<u64>());
+    checked.violation.map_or(counts, |violation| violation.text)
+}
+
+#[test]
+fn a_set_keeps_what_was_acked_and_has_nothing_else() {
+    use crate::set::{Op::*, Response::*, Set};
+    let reading = |op, all: &[u64]| {
+        let adds = [(0..1, Add(1), Ok(Added)), (0..1, Add(2), Unknown), (0..1, Add(3), Failed)];
+        let read = (2..3, op, Ok(Elements(all.iter().copied().collect())));
+        verdict(Set, adds.into_iter().chain([read, (4..5, Add(4), Ok(Added))]))
+    };
+    assert_eq!(reading(LastRead, &[1]), "1 and 0");
+    assert_eq!(reading(LastRead, &[1, 2]), "1 and 0");
+    assert_eq!(reading(Read, &[]), "0 and 0");
+    assert_eq!(reading(LastRead, &[2]), "the set has lost 1 of 1 acked elements");
+    for invented in [3, 4, 5] {
+        assert!(reading(Read, &[1, invented]).starts_with(&format!("{invented} is invented")));
+    }
+}
+
+#[test]
+fn a_counter_stays_between_what_was_acked_and_what_was_tried() {
+    use crate::counter::{Counter, Op::*, Response::*};
+    let accepted = |check, op| {
+        let adds = [(0..1, Add(2), Ok(Added)), (0..1, Add(1), Unknown), (0..1, Add(4), Failed)];
+        let calls = |value| {
+            adds.iter().cloned().chain([(2..4, op, Ok(Value(value))), (3..5, Add(1), Ok(Added))])
+        };
+        Vec::from_iter((0..9).filter(|value| verdict(check, calls(*value)) == "1 and 0"))
+    };
+    assert_eq!(accepted(Counter::default(), Read), [2, 3, 4]);
+    assert_eq!(accepted(Counter::default().eventual(), Read), [0, 1, 2, 3, 4]);
+    assert_eq!(accepted(Counter::default().eventual(), LastRead), [2, 3, 4]);
+}
+
+#[test]
+fn an_unknown_addition_that_was_read_hides_no_lost_update() {
+    use crate::counter::{Counter, Op::*, Response::*};
+    let adding = |time| {
+        let calls = [
+            (0..1, Add(5), Unknown),
+            (2..4, Read, Ok(Value(5))),
+            (time, Add(5), Ok(Added)),
+            (7..8, Read, Ok(Value(5))),
+        ];
+        verdict(Counter::default(), calls)
+    };
+    assert_eq!(adding(5..6), "an update is lost: the counter is 5, and must be at least 10");
+    assert_eq!(adding(3..6), "1 and 0", "the first read may have seen this one");
+}
+
+#[test]
+fn a_lock_has_one_owner_until_its_release_or_its_lease_ends() {
+    use crate::lock::{Lock, Op::*, Response::*};
+    const TWO: &str = "two owners hold the lock at once";
+    let grant = |time, owner| (time, Acquire { owner, hold_ms: 1 }, Ok(Granted(None)));
+    let releasing = |time, owner, outcome| {
+        verdict(
+            Lock::default(),
+            [grant(0..1, 1), grant(2..5, 2), (time, Release { owner }, outcome)],
+        )
+    };
+    assert_eq!(releasing(4..9, 1, Ok(Released)), "1 and 0");
+    assert_eq!(releasing(3..4, 1, Unknown), "1 and 0");
+    assert_eq!(releasing(3..4, 1, Failed), TWO);
+    assert_eq!(releasing(3..4, 3, Ok(Released)), TWO);
+    assert_eq!(releasing(6..7, 1, Ok(Released)), TWO);
+
+    let leased = Lock::default().with_lease(Duration::from_nanos(100));
+    assert_eq!(verdict(leased, [grant(0..1, 1), grant(80..90, 2)]), "1 and 0");
+    assert_eq!(verdict(leased, [grant(0..1, 1), grant(80..89, 2)]), TWO);
+    assert_eq!(verdict(leased, [grant(0..91, 1), grant(80..81, 2)]), "0 and 1");
+    assert_eq!(verdict(leased, [grant(0..90, 1), grant(80..81, 2)]), TWO);
+}
+
+#[test]
+fn fencing_tokens_grow() {
+    use crate::lock::{Lock, Op::*, Response::*};
+    let is_wrong = |time, token| {
+        let grant =
+            |time, owner, token| (time, Acquire { owner, hold_ms: 1 }, Ok(Granted(Some(token))));
+        let calls = [grant(0..2, 1, 7), grant(time, 2, token)];
+        verdict(Lock::default().with_lease(Duration::ZERO), calls).starts_with("the fencing token")
+    };
+    assert!(is_wrong(3..4, 6) && is_wrong(3..4, 7) && is_wrong(1..4, 7));
+    assert!(!is_wrong(3..4, 8) && !is_wrong(1..4, 6));
+}
+
+#[test]
+fn a_queue_delivers_each_acked_message() {
+    use crate::queue::{Op::*, Queue, Response::*};
+    const LOST: &str = "the queue has lost 1 of 2 acked messages";
+    let getting = |check, outcomes: &[Outcome<_>], was_empty| {
+        let first = [(1, Ok(Done)), (2, Ok(Done)), (3, Failed), (4, Unknown)];
+        let first = first.map(|(value, outcome)| (0..1, Enqueue(value), outcome));
+        let then = outcomes.iter().map(|outcome| (2..3, Dequeue, outcome.clone()));
+        verdict(
+            check,
+            first.into_iter().chain(then).chain([(4..5, Drain { was_empty }, Ok(Message(None)))]),
+        )
+    };
+    let (plain, got) = (Queue::default(), |value| Ok(Message(Some(value))));
+    assert_eq!(getting(plain, &[2, 1, 1, 4].map(got), true), "2 and 0");
+    assert_eq!(getting(plain, &[got(1), Failed], true), LOST);
+    assert_eq!(getting(plain, &[got(1), Unknown], true), "1 and 1");
+    assert_eq!(getting(plain, &[Unknown], true), LOST, "one dequeue takes one message");
+    assert_eq!(getting(plain.with_acks(Duration::ZERO), &[got(1), Unknown], true), LOST);
+    assert_eq!(getting(plain, &[], false), "0 and 0", "a message may still come back");
+    assert!(getting(plain, &[1, 2, 3].map(got), true).starts_with("3 is invented"));
+}

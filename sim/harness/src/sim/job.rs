@@ -1,0 +1,34 @@
+//! Jobs: work beside the clients' operations, such as a script. All jobs run on the machine of the
+//! last client, which has no operations, so they share its disk.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// An attempt under way. The error says why it came to no result.
+pub(super) type Attempt = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+
+/// Work that runs at drawn times, or once after the faults.
+#[derive(Clone)]
+pub struct Job {
+    pub(super) name: String,
+    /// The most runs while faults go on. `None`: it runs after them, until it comes to a result.
+    pub(super) runs: Option<u32>,
+    /// `run` ends within this time.
+    pub(super) limit: Duration,
+    pub(super) run: Arc<dyn Fn() -> Attempt + Send + Sync>,
+}
+
+impl Job {
+    /// A job with 1 to `runs` runs at drawn times, or with `None` one after the last operations.
+    /// `run` must end within `limit`. It reports a failure as a [`Stated`](super::stated::Stated).
+    pub fn new<F: Future<Output = Result<(), String>> + Send + 'static>(
+        name: &str,
+        runs: Option<u32>,
+        limit: Duration,
+        run: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self { name: name.to_owned(), runs, limit, run: Arc::new(move || Box::pin(run())) }
+    }
+}

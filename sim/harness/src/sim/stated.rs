@@ -1,0 +1,66 @@
+//! Assertions that are stated while a run goes on, so that no description lists them.
+
+use std::fmt;
+
+use crate::report::{INVARIANT, REQUIRED, Report};
+
+/// One evaluation of an assertion. A run gets it as an observation.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Stated {
+    /// The name of the assertion.
+    pub name: String,
+    /// What it demands.
+    pub demand: Demand,
+    /// Its value. `None`: it is only declared.
+    pub holds: Option<bool>,
+    /// Lines that help to understand a violation.
+    pub details: String,
+}
+
+/// What an assertion demands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Demand {
+    /// It is never false.
+    NeverFalse,
+    /// It is never false, and true in some run of a sweep.
+    Always,
+    /// It is true in some run of a sweep.
+    Sometimes,
+}
+
+impl Stated {
+    /// An evaluation, or with `None` a declaration.
+    pub fn new(name: &str, demand: Demand, holds: Option<bool>, details: String) -> Self {
+        Self { name: name.to_owned(), demand, holds, details }
+    }
+
+    pub(super) fn is_violation(&self) -> bool {
+        self.demand != Demand::Sometimes && self.holds == Some(false)
+    }
+
+    /// Adds it to the counts of a run.
+    pub(super) fn count(&self, report: &mut Report) {
+        let Self { name, demand, holds, .. } = self;
+        if *demand != Demand::Sometimes {
+            report.events.insert(format!("{INVARIANT}{name}"), 1);
+            holds.inspect(|_| report.count(name, None, 1));
+        }
+        let event = match demand {
+            Demand::NeverFalse => return,
+            Demand::Always => format!("a result of: {name}"),
+            Demand::Sometimes => format!("sometimes: {name}"),
+        };
+        report.events.insert(format!("{REQUIRED}{event}"), 1);
+        report.events.extend((*holds == Some(true)).then_some((event, 1)));
+    }
+}
+
+impl fmt::Debug for Stated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state =
+            self.holds.map_or("is declared", |holds| if holds { "holds" } else { "is false" });
+        write!(f, "\"{}\" {state}", self.name)
+    }
+}

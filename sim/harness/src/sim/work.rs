@@ -1,0 +1,178 @@
+//! What the machines of clients do in a run: operations and jobs, under faults and after them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use starling_events::world;
+use starling_world::{task, time, trace};
+
+use super::check::{Call, Outcome};
+use super::clients::{CLIENTS, Client};
+use super::job::Job;
+use super::run::Shared;
+use super::script::LastOperation;
+use crate::dice::Dice;
+use crate::machine::ClientNo;
+use crate::plan::Plan as _;
+use crate::run::{self, lock};
+
+/// After the faults, the time for operations to end, and then for each last one to succeed.
+pub(super) const PROGRESS_WITHIN: Duration = Duration::from_secs(20);
+
+/// The pause before a last operation is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// What came of a call.
+#[derive(Default)]
+struct Called {
+    is_ok: bool,
+    /// A pause, and the operation that follows it.
+    next: Option<(Duration, Value)>,
+    reason: Option<String>,
+}
+
+impl Shared {
+    /// Performs one operation, on the machine of its client.
+    async fn call(&self, (number, id): (ClientNo, u32), op: &Value, attempt: u64) -> Called {
+        let Some(clients) = &self.clients else { return Called::default() };
+        let rng = Dice::new(self.plan.seed).stream("call", attempt, id.into());
+        let is_last = number.index() == self.plan.clients.len();
+        let machine = starling_world::process::current().machine.number();
+        let client =
+            Client { number, operation: id, rng, is_last, seed: self.plan.seed, reason: None };
+        CLIENTS.with_borrow_mut(|clients| clients.insert(machine, client));
+        let (from_ns, outcome) = (starling_world::now(), Outcome::Unknown);
+        let call = Call { id, client: number, op: op.clone(), outcome, from_ns, to_ns: u64::MAX };
+        let place = lock(&self.calls).len();
+        lock(&self.calls).push(call);
+        trace::add(world::ClientCalled { call: place }.pack());
+        let calling = clients.operations.call(op);
+        let outcome = match clients.timeout {
+            Some(timeout) => time::timeout(timeout, calling).await.unwrap_or(Outcome::Unknown),
+            None => calling.await,
+        };
+        let is_ok = matches!(outcome, Outcome::Ok(_));
+        {
+            let call = &mut lock(&self.calls)[place];
+            (call.outcome, call.to_ns) = (outcome, starling_world::now());
+        }
+        trace::add(world::ClientReturned { call: place, is_ok }.pack());
+        if is_ok {
+            // Plans can tie a fault to this.
+            trace::add(world::ClientAcked { op: id, siblings: 0 }.pack());
+        }
+        let next = clients.follow.as_ref().and_then(|follow| follow(&lock(&self.calls)[place]));
+        Called { is_ok, next, reason: crate::client().reason }
+    }
+
+    /// The most calls that one operation leads to. It is enough to drain a queue of all others.
+    fn calls_max(&self) -> u64 {
+        1_000 + 4 * self.plan.operations.len() as u64
+    }
+
+    /// Waits until this time of the plan. False if the faults are over.
+    async fn reach(&self, start_ns: u64, at_ms: u64) -> bool {
+        run::sleep_until(start_ns + at_ms.min(self.plan.length.faults_ms) * 1_000_000).await;
+        // Shrinking may end the faults at the very moment of the last operation.
+        starling_world::now() <= start_ns + (self.plan.length.faults_ms + 1) * 1_000_000
+    }
+
+    /// Performs the operations and jobs of `client` until the faults end.
+    pub(super) async fn work(self: Arc<Self>, client: ClientNo, start_ns: u64) {
+        let jobs = self.jobs.iter().filter(|_| self.plan.clients.last() == Some(&client));
+        let jobs: Vec<_> =
+            jobs.map(|job| task::spawn(Arc::clone(&self).repeat(job.clone(), start_ns))).collect();
+        let mut own: Vec<_> =
+            self.plan.operations.iter().filter(|op| op.client == client).collect();
+        own.sort_by_key(|operation| operation.at_ms);
+        'faults: for operation in own {
+            let (mut at_ms, mut op) = (operation.at_ms, operation.op.clone());
+            for attempt in 0..self.calls_max() {
+                if !self.reach(start_ns, at_ms).await {
+                    break 'faults;
+                }
+                let called = self.call((client, operation.id), &op, attempt).await;
+                let Some((pause, next)) = called.next else { break };
+                let passed = Duration::from_nanos(starling_world::now() - start_ns);
+                (at_ms, op) = ((passed + pause).as_millis() as u64, next);
+            }
+        }
+        // If it ended now, the run up to a later operation would differ from one without it.
+        self.reach(start_ns, u64::MAX).await;
+        for job in jobs {
+            job.await.ok();
+        }
+    }
+
+    /// Runs `job` at its times, but never twice at once.
+    async fn repeat(self: Arc<Self>, job: Job, start_ns: u64) {
+        let own = self.plan.scripts.iter().filter(|run| run.name == job.name);
+        for at_ms in own.filter_map(|run| run.at_ms) {
+            if self.reach(start_ns, at_ms).await {
+                self.attempt(&job).await.ok();
+            }
+        }
+    }
+
+    async fn attempt(&self, job: &Job) -> Result<(), String> {
+        let result = (job.run)().await;
+        lock(&self.attempts).push((job.name.clone(), result.is_ok()));
+        result
+    }
+
+    /// Repeats each last operation until it succeeds. The error says which does not in time.
+    pub(super) async fn work_last(self: Arc<Self>) -> Result<(), String> {
+        for last in &self.plan.last_operations {
+            self.insist(last).await?;
+        }
+        Ok(())
+    }
+
+    /// Performs `last` and the operations that follow it. Each success renews their time.
+    async fn insist(&self, last: &LastOperation) -> Result<(), String> {
+        let (who, mut op) = ((self.plan.stage().observer(), last.id), last.op.clone());
+        let (mut attempt, mut reason) = (0, None);
+        let stuck = |op: &Value, what: String, reason: Option<String>| {
+            let why = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+            let op = self.clients.as_ref().and_then(|all| all.operations.describe(op).ok());
+            Err(format!("after all faults, {} {what}{why}", op.unwrap_or_default()))
+        };
+        while attempt < self.calls_max() {
+            let succeed = async {
+                loop {
+                    let called = self.call(who, &op, attempt).await;
+                    attempt += 1;
+                    if called.is_ok {
+                        return called.next;
+                    }
+                    reason = called.reason;
+                    op = called.next.map_or(op.take(), |(_, next)| next);
+                    time::sleep(RETRY_PAUSE).await;
+                }
+            };
+            let Ok(next) = time::timeout(PROGRESS_WITHIN, succeed).await else {
+                return stuck(&op, format!("does not succeed within {PROGRESS_WITHIN:?}"), reason);
+            };
+            let Some((pause, next)) = next else { return Ok(()) };
+            time::sleep(pause).await;
+            op = next;
+        }
+        stuck(&last.op, format!("has not come to an end after {attempt} calls"), reason)
+    }
+
+    /// Repeats each last job until it comes to a result.
+    pub(super) async fn last_jobs(self: Arc<Self>) -> Result<(), String> {
+        let last = self.plan.scripts.iter().filter(|run| run.at_ms.is_none());
+        for job in last.filter_map(|run| self.jobs.iter().find(|job| job.name == run.name)) {
+            let deadline = time::now() + PROGRESS_WITHIN;
+            while let Err(why) = self.attempt(job).await {
+                if time::now() >= deadline {
+                    return Err(format!("after all faults, the script {} {why}", job.name));
+                }
+                time::sleep(4 * RETRY_PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+}
