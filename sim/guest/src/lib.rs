@@ -27,6 +27,8 @@
 //! builds, and a run says so. It is no security sandbox. The guide is `sim/docs/guests.md`.
 #![deny(unsafe_code)]
 
+#[doc(hidden)]
+pub mod internal;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 #[path = "linux/mod.rs"]
 mod platform;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::Termination;
 use std::time::Duration;
 
+use crate::internal::Extras;
 use crate::platform::Function;
 
 /// A program with its arguments and its environment.
@@ -29,6 +30,7 @@ pub struct Program {
     pub(crate) spin_limit: Duration,
     pub(crate) open_files_limit: u32,
     pub(crate) memory_limit: u64,
+    pub(crate) extras: Extras,
 }
 
 #[derive(Clone, Debug)]
@@ -70,6 +72,7 @@ impl Program {
             spin_limit: Duration::from_secs(10),
             open_files_limit: 65_536,
             memory_limit: 4 << 30,
+            extras: Extras::default(),
         }
     }
 

@@ -41,8 +41,9 @@ pub(super) fn check(t: &Thread, number: u64) {
     if used > limit {
         t.fail(&format!(
             "is out of memory: the processes of its machine use more than {} MiB. If they need \
-             that, raise `Program::memory_limit`.",
-            limit >> 20
+             that, raise {}.",
+            limit >> 20,
+            t.process.program.extras.setting("memory_limit")
         ));
     }
     safe_bytes.set(resident + (limit - used).max(limit / 16));

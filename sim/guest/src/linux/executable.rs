@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 
 use libc::ENOEXEC;
+use starling_harness::twins::from_first_folder;
 use starling_world::fence;
 
 use super::function::Function;
@@ -101,10 +102,13 @@ pub(super) fn locate(program: &mut Program) {
         std::env::var("PATH").map_or_else(|_| PATH.to_owned(), |own| format!("{own}:{PATH}"))
     });
     fence::lifted(|| {
-        let is_bare = !path.as_os_str().as_bytes().contains(&b'/') && !path.is_file();
+        let own = from_first_folder(path);
+        let is_bare = !path.as_os_str().as_bytes().contains(&b'/') && !own.is_file();
         let found = match is_bare {
-            true => std::env::split_paths(&folders).map(|folder| folder.join(&path)).find(can_run),
-            false => Some(path.clone()),
+            true => std::env::split_paths(&folders)
+                .map(|folder| from_first_folder(&folder.join(&path)))
+                .find(can_run),
+            false => Some(own),
         };
         if let Some(found) = found.and_then(|found| std::path::absolute(found).ok()) {
             *path = found;

@@ -17,6 +17,7 @@ use starling_world::process::MachineId;
 use super::budget::Budget;
 use super::calls::{self, children, signals};
 use super::descriptor::Bell;
+use super::job::Job;
 use super::process::{End, Process};
 use super::schedule::Scheduler;
 
@@ -41,7 +42,7 @@ pub(super) struct Machine {
     pub(super) is_stopping: Cell<bool>,
     /// The main process may end until this time of the run, since a fault has killed another one.
     pub(super) may_end_until_ns: Cell<u64>,
-    /// The number of living processes, for a fault that comes from outside of the machine.
+    /// The number of the program's living processes, for a fault from outside of the machine.
     pub(super) count: Arc<AtomicUsize>,
     main: Cell<i32>,
     /// How the last main process ended.
@@ -66,6 +67,8 @@ pub(super) struct Entry {
     /// `Some`: it is a zombie.
     pub(super) end: Cell<Option<End>>,
     pub(super) process: RefCell<Weak<Process>>,
+    /// `None`: it belongs to the machine's program.
+    pub(super) job: Option<Rc<Job>>,
 }
 
 impl Entry {
@@ -111,8 +114,13 @@ impl Machine {
         }
     }
 
-    /// Adds a child of `parent`, or the first process, which leads a session.
-    pub(super) fn add(&self, parent: Option<&Entry>, exit_signal: i32) -> Rc<Entry> {
+    /// Adds a child of `parent`, or the first process of the program or a job, which leads a session.
+    pub(super) fn add(
+        &self,
+        parent: Option<&Entry>,
+        exit_signal: i32,
+        job: Option<Rc<Job>>,
+    ) -> Rc<Entry> {
         let id = self.next_id();
         let (orphan_signal, has_executed, change, end, process) = Default::default();
         let entry = Rc::new(Entry {
@@ -126,11 +134,12 @@ impl Machine {
             change,
             end,
             process,
+            job,
         });
-        if parent.is_none() {
+        if parent.is_none() && entry.job.is_none() {
             self.main.set(id);
         }
-        self.count.fetch_add(1, Relaxed);
+        self.count.fetch_add(entry.job.is_none().into(), Relaxed);
         self.entries.borrow_mut().insert(id, Rc::clone(&entry));
         entry
     }
@@ -165,7 +174,14 @@ impl Machine {
     /// The process that becomes the main one if that has this `end`.
     pub(super) fn heir(&self, end: End) -> Option<Rc<Process>> {
         let goes_on = self.is_stopping.get() || end == End::Exit(0) && !self.is_set_up;
-        self.processes().into_iter().find(|process| goes_on && process.id != self.main.get())
+        self.others().into_iter().find(|_| goes_on)
+    }
+
+    /// The living processes of the program, without the main one.
+    pub(super) fn others(&self) -> Vec<Rc<Process>> {
+        let mut all = self.processes();
+        all.retain(|process| process.id != self.main.get() && process.entry.job.is_none());
+        all
     }
 
     /// Passes the part of the main process on, or ends all others.
@@ -191,7 +207,7 @@ impl Machine {
 
     /// Makes a process a zombie, once it has let go of all that it had.
     pub(super) fn bury(&self, entry: &Entry, end: End) {
-        self.count.fetch_sub(1, Relaxed);
+        self.count.fetch_sub(entry.job.is_none().into(), Relaxed);
         entry.end.set(Some(end));
         for child in self.entries().iter().filter(|child| child.parent.get() == entry.id) {
             child.parent.set(INIT);

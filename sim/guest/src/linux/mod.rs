@@ -18,6 +18,7 @@
 //! | `schedule`, `spin` | where a thread is preempted, and when it spins |
 //! | `descriptor`, `calls` | open files; one module for each family of system calls |
 //! | `client` | the guest that performs a client's operations |
+//! | `job` | commands beside a machine's program |
 
 mod backtrace;
 mod budget;
@@ -30,6 +31,7 @@ mod descriptor;
 mod executable;
 #[expect(unsafe_code, reason = "it calls functions by their addresses")]
 mod function;
+pub(crate) mod job;
 mod loader;
 mod machine;
 #[expect(unsafe_code, reason = "it maps memory and makes references to it")]

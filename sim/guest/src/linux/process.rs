@@ -19,6 +19,7 @@ use super::calls::{self, output, signals};
 use super::cpu::{Context, Cpu};
 use super::descriptor::Table;
 use super::executable::{self, Command};
+use super::job::Job;
 use super::machine::{Entry, Machine};
 use super::memory::Memory;
 use super::thread::Thread;
@@ -96,7 +97,17 @@ impl fmt::Debug for End {
 
 impl Process {
     /// Starts `program` as the first process of `machine`. A client gets `channel` as descriptor 3.
-    pub(super) fn start(machine: &Rc<Machine>, mut program: Program, channel: Option<Channel>) {
+    pub(super) fn start(machine: &Rc<Machine>, program: Program, channel: Option<Channel>) {
+        Self::start_in(machine, program, channel, None);
+    }
+
+    /// Like [`start`](Self::start), or with a `job` as the first process of that.
+    pub(super) fn start_in(
+        machine: &Rc<Machine>,
+        mut program: Program,
+        channel: Option<Channel>,
+        job: Option<Rc<Job>>,
+    ) -> Rc<Self> {
         let name = machine::name(starling_world::process::current().machine);
         let refuse = |why: String| -> ! { system::fail(format!("{name} cannot start: {why}.")) };
         Cpu::prepare().unwrap_or_else(|why| refuse(why));
@@ -105,7 +116,7 @@ impl Process {
         let command = Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
         let memory = Memory::new().unwrap_or_else(|error| refuse(format!("no addresses: {error}")));
         let path = String::from_utf8_lossy(&command.path).into_owned();
-        let entry = machine.add(None, libc::SIGCHLD);
+        let entry = machine.add(None, libc::SIGCHLD, job);
         let empty = Self {
             id: entry.id,
             descriptors: Table::standard(entry.id, program.open_files_limit, channel),
@@ -124,8 +135,9 @@ impl Process {
             stubs: Rc::default(),
             stage: Cell::new(Stage::Running),
         };
+        calls::names::enter_working_folder(&empty);
         match empty.load(command, |_| {}) {
-            Ok(_first) => {}
+            Ok(first) => Rc::clone(&first.process),
             Err(Error::Errno(number)) => {
                 refuse(format!("{path}: {}", std::io::Error::from_raw_os_error(number)))
             }
@@ -159,7 +171,7 @@ impl Process {
     pub(super) fn fork(&self, shares_memory: bool, exit_signal: i32) -> Rc<Self> {
         let memory =
             if shares_memory { Rc::clone(&self.memory) } else { self.memory.fork().into() };
-        let entry = self.machine.add(Some(&self.entry), exit_signal);
+        let entry = self.machine.add(Some(&self.entry), exit_signal, self.entry.job.clone());
         let child = Rc::new(self.copy(entry, memory, self.calls.inherited()));
         child.descriptors.copy_from(&self.descriptors);
         child.entry.process.replace(Rc::downgrade(&child));
@@ -225,7 +237,10 @@ impl Process {
                 self.fail(&format!("cannot be set up: the command ends with {end:?}."), &place());
             }
         } else if (is_crash || !is_expected) && !self.program.may_exit {
-            let advice = "If it may end by itself, say so with `Program::may_exit`.";
+            let advice = format!(
+                "If it may end by itself, say so with {}.",
+                self.program.extras.setting("may_exit")
+            );
             self.fail(&format!("ends with {end:?}. {advice}"), &place());
         }
         self.set_end(end);
@@ -283,6 +298,7 @@ impl Process {
     }
 
     pub(super) fn note_image(&self, start: u64, len: u64, path: &Path) {
+        let path = &*calls::host::real_path(self, path);
         let image = Image { addresses: start..start + len, path: path.into() };
         let [name, path] = [self.name.as_bytes(), path.as_os_str().as_bytes()]
             .map(|text| CString::new(text).unwrap_or_default());

@@ -98,8 +98,9 @@ async fn wait(t: &Thread, waited: &mut Duration, most: Duration) {
 fn fail(t: &Thread, verb: &str) -> ! {
     t.fail(&format!(
         "spins: a thread has {verb} for {:?} without a system call. If that is no bug, raise \
-         `Program::spin_limit`.",
-        t.process.program.spin_limit
+         {}.",
+        t.process.program.spin_limit,
+        t.process.program.extras.setting("spin_limit")
     ))
 }
 

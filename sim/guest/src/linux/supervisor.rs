@@ -16,6 +16,7 @@ use starling_world::{disk, machine, process, rng, signal, system, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
 use super::calls::signals;
+use super::job;
 use super::machine::Machine;
 use super::process::{End, Process};
 use crate::program::Program;
@@ -34,7 +35,8 @@ pub(crate) async fn serve(program: Program) -> End {
     let (send, ended) = oneshot::channel();
     system::spawn_local(async move {
         set_up(&program).await;
-        let (machine, kills_one) = (Machine::new(false), !program.is_killed_together);
+        let (machine, kills_one) =
+            (job::register(Machine::new(false)), !program.is_killed_together);
         Process::start(&machine, program, None);
         let end = tokio::select! {
             biased;
@@ -65,8 +67,7 @@ async fn kill_single_processes(machine: &Rc<Machine>) -> Infallible {
         hits_one && send.send(rng.random::<u32>()).is_ok()
     });
     while let Some(pick) = picks.recv().await {
-        let mut others = machine.processes();
-        others.retain(|process| !process.is_main());
+        let others = machine.others();
         let Some(index) = (pick as usize).checked_rem(others.len()) else { continue };
         let victim = &others[index];
         trace::add(events::ProcessKillChild { pid: victim.id.cast_unsigned() }.pack());
@@ -92,7 +93,7 @@ async fn set_up(program: &Program) {
     defer_disk_faults(true);
     mark(SET_UP_BEGUN);
     for command in &program.set_up {
-        let machine = Machine::new(true);
+        let machine = job::register(Machine::new(true));
         Process::start(&machine, program.surrounding(command), None);
         machine.ended().await;
     }

@@ -12,6 +12,7 @@ use super::address::Address;
 
 /// A stream of bytes for the guest. The harness gets what the guest writes line by line.
 pub(in super::super) struct Channel {
+    mode: u32,
     bell: Bell,
     incoming: RefCell<(UnboundedReceiver<Vec<u8>>, VecDeque<u8>)>,
     outgoing: RefCell<(UnboundedSender<Vec<u8>>, Vec<u8>)>,
@@ -24,13 +25,21 @@ impl Channel {
     ) -> Self {
         let (incoming, outgoing) =
             ((incoming, VecDeque::new()).into(), (outgoing, Vec::new()).into());
-        Self { bell: Bell::default(), incoming, outgoing }
+        Self { mode: libc::S_IFSOCK, bell: Bell::default(), incoming, outgoing }
+    }
+
+    /// A pipe from the harness.
+    pub(in super::super) fn input(incoming: UnboundedReceiver<Vec<u8>>) -> Self {
+        Self {
+            mode: libc::S_IFIFO,
+            ..Self::new(incoming, tokio::sync::mpsc::unbounded_channel().0)
+        }
     }
 }
 
 impl Device for Channel {
     fn mode(&self) -> u32 {
-        libc::S_IFSOCK
+        self.mode
     }
 
     fn bell(&self) -> Option<&Bell> {

@@ -16,6 +16,7 @@ use super::super::thread::Thread;
 use super::super::{Error, Result, errno, require};
 use super::folders::Folder;
 use super::host::{ReadOnly, Roots, Special};
+use super::lines::Lines;
 use super::paths::{self, At, Found, Location, Node};
 use super::volume::{self, Handle, Inode, Stored, Volume};
 use super::{fifos, names};
@@ -42,6 +43,8 @@ pub(super) struct DiskFile {
     /// Its path when it was opened.
     pub(super) path: PathBuf,
     pub(super) position: Cell<u64>,
+    /// What gets all that is written, in place of the disk.
+    tap: Option<Lines>,
 }
 
 impl Device for DiskFile {
@@ -70,7 +73,13 @@ impl Device for Name {
 impl DiskFile {
     fn new(stored: &Stored, path: PathBuf) -> Result<Self> {
         let (handle, inode) = (stored.open()?, stored.inode());
-        Ok(Self { handle, inode, path, position: Cell::new(0) })
+        Ok(Self { handle, inode, path, position: Cell::new(0), tap: None })
+    }
+
+    /// Adds the tap that the program of `t` has for this path, if any.
+    fn tapped(self, t: &Thread) -> Self {
+        let tap = t.process.program.extras.tap.as_ref().filter(|(path, _)| *path == self.path);
+        Self { tap: tap.map(|(_, deliver)| Lines::new(*deliver)), ..self }
     }
 
     pub(super) fn volume(&self) -> &Volume {
@@ -105,6 +114,8 @@ impl DiskFile {
     ) -> Result {
         if bytes.is_empty() {
             return Ok(0);
+        } else if let Some(tap) = &self.tap {
+            return tap.send(bytes, None).map(|len| len as u64);
         }
         let _turn = self.inode.turn.lock().await;
         self.volume().wait(Work::Write(bytes.len())).await;
@@ -183,7 +194,7 @@ pub(super) async fn open(t: &Thread, folder: u64, path: u64, mut flags: i32, mod
     if flags & O_CREAT != 0 && (found.node.is_none() || is_exclusive) {
         require(!at.text.ends_with(b"/"), EISDIR)?;
         let stored = names::create(t, &found, S_IFREG | mode as u32 & 0o7777, &[])?;
-        return t.process.descriptors.open(DiskFile::new(&stored, found.path)?, flags);
+        return t.process.descriptors.open(DiskFile::new(&stored, found.path)?.tapped(t), flags);
     }
     let node = found.existing()?;
     match node.descriptor().filter(|_| follows) {
@@ -217,14 +228,14 @@ async fn open_node(t: &Thread, node: &Node, path: PathBuf, flags: i32) -> Result
         (S_IFLNK, _) => errno(libc::ELOOP),
         (_, Node::Device(device)) => table.open(*device, flags),
         (S_IFREG, Node::Stored(stored, _)) => {
-            let file = DiskFile::new(stored, path)?;
+            let file = DiskFile::new(stored, path)?.tapped(t);
             if flags & O_TRUNC != 0 && file.len()? > 0 {
                 file.set_len(0).await?;
             }
             table.open(file, flags)
         }
         (libc::S_IFIFO, Node::Stored(stored, _)) => fifos::open(t, stored, flags).await,
-        (S_IFREG, _) => table.open(ReadOnly::new(node, path)?, flags),
+        (S_IFREG, _) => table.open(ReadOnly::new(&t.process, node, path)?, flags),
         _ => errno(libc::ENXIO),
     }
 }

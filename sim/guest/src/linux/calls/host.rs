@@ -6,6 +6,7 @@
 //! of compiled code depend on that. Those of [`Program::host_path`](crate::Program::host_path) do
 //! not, since a checkout sets their times.
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -26,6 +27,7 @@ use super::address::Address;
 use super::files::DiskFile;
 use super::paths::{self, At, Found, Node};
 use super::status::{self, Status};
+use crate::internal::Mount;
 use crate::program::Code;
 
 /// What every guest can read.
@@ -42,6 +44,7 @@ const KNOWN_MAX: usize = 1 << 16;
 pub(super) struct Roots {
     installed: Vec<PathBuf>,
     given: Vec<PathBuf>,
+    mounts: Vec<Mount>,
 }
 
 /// A real file or folder.
@@ -77,7 +80,12 @@ impl Roots {
             Some((text, _)) => Some(path.parent()?.join(text)),
             None => fence::lifted(|| interpreter(path)),
         };
-        let steps = std::iter::successors(own, next).take(8).filter(|path| path.is_absolute());
+        let extras = &process.program.extras;
+        let firsts = own.into_iter().chain(extras.installed.iter().cloned());
+        let firsts =
+            firsts.map(|path| mounted(&extras.mounts, &path).map_or(path, |(_, real)| real));
+        let steps = firsts.flat_map(|first| std::iter::successors(Some(first), next).take(8));
+        let steps = steps.filter(|path| path.is_absolute());
         let programs = steps
             .flat_map(|path| [Some(normal(&path)), fence::lifted(|| path.canonicalize().ok())]);
         let mut installed: Vec<PathBuf> = SYSTEM.map(PathBuf::from).into();
@@ -93,16 +101,33 @@ impl Roots {
         Self {
             installed,
             given: process.program.host_paths.iter().map(|path| normal(path)).collect(),
+            mounts: extras.mounts.clone(),
         }
     }
 
     fn all(&self) -> impl Iterator<Item = &Path> {
-        self.installed.iter().chain(&self.given).map(PathBuf::as_path)
+        let targets = self.mounts.iter().map(|mount| &mount.target);
+        self.installed.iter().chain(&self.given).chain(targets).map(PathBuf::as_path)
     }
 
-    fn hold(&self, path: &Path) -> bool {
-        self.all().any(|root| is_within(path, root))
+    /// The real path of a guest's `path`, if it may read that.
+    fn real<'a>(&self, path: &'a Path) -> Option<Cow<'a, Path>> {
+        let is_plain =
+            || self.installed.iter().chain(&self.given).any(|root| is_within(path, root));
+        let mounted = mounted(&self.mounts, path).map(|(_, real)| real.into());
+        mounted.or_else(|| is_plain().then_some(path.into()))
     }
+}
+
+/// The mount that has something at a guest's `path`, and the real path of that.
+fn mounted<'a>(mounts: &'a [Mount], path: &Path) -> Option<(&'a Mount, PathBuf)> {
+    mounts.iter().find(|mount| is_within(path, &mount.target))?;
+    Mount::resolve(mounts, path).filter(|(_, real)| facts(real).real.is_some())
+}
+
+/// Where the host has the real file that a guest has at `path`.
+pub(in super::super) fn real_path<'a>(process: &Process, path: &'a Path) -> Cow<'a, Path> {
+    roots(process).real(path).unwrap_or(path.into())
 }
 
 /// The interpreter of the real script at `path`.
@@ -161,18 +186,23 @@ fn facts(path: &Path) -> Facts {
 /// What is at `path`. A symbolic link that leads out of sight looks like what it leads to.
 pub(super) fn find(process: &Process, path: &Path) -> Option<Node> {
     let roots = roots(process);
-    let Facts { real, link } = roots.hold(path).then(|| facts(path))?;
+    let (on_host, mount) = (roots.real(path)?, mounted(&roots.mounts, path));
+    let Facts { real, link } = facts(&on_host);
     if let Some((text, end)) = link {
         let next = normal(&path.parent()?.join(&text));
-        let is_same = || fence::lifted(|| next.canonicalize().ok()) == end;
-        if roots.hold(&next) && (!text.starts_with("..") || is_same()) {
+        let is_same = |next: &Path| fence::lifted(|| next.canonicalize().ok()) == end;
+        let is_plain = mount.is_none() && !text.starts_with("..");
+        if roots.real(&next).is_some_and(|next| is_plain || is_same(&next)) {
             return Some(Node::Link(text));
-        } else if let Some(end) = end.filter(|end| roots.hold(end)) {
+        } else if let Some(end) = end.filter(|end| roots.real(end).as_deref() == Some(end)) {
             return Some(Node::Link(end));
         }
     }
-    let is_installed = roots.installed.iter().any(|root| is_within(path, root));
+    let is_installed = roots.installed.iter().any(|root| is_within(&on_host, root));
     let real = real?;
+    if real.mode & S_IFDIR != 0 && mount.is_some_and(|(mount, _)| mount.is_overlay) {
+        return Some(Node::Implied);
+    }
     Some(Node::Real(if is_installed {
         real
     } else {
@@ -189,9 +219,13 @@ pub(super) fn is_above(process: &Process, path: &Path) -> bool {
 pub(super) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
     let roots = roots(process);
     let mut names: Vec<OsString> = paths::next_names(folder, roots.all()).collect();
-    if roots.hold(folder) {
-        let entries = fence::lifted(|| std::fs::read_dir(folder)).into_iter().flatten().flatten();
+    if let Some(folder) = roots.real(folder) {
+        let entries = fence::lifted(|| std::fs::read_dir(&folder)).into_iter().flatten().flatten();
         names.extend(entries.map(|entry| entry.file_name()));
+        let unlisted = process.program.extras.unlisted.iter();
+        for path in unlisted.filter(|path| path.parent() == Some(&folder)) {
+            names.retain(|name| path.file_name() != Some(name));
+        }
     }
     names
 }
@@ -222,7 +256,8 @@ pub(in super::super) fn executable(process: &Process, text: &[u8]) -> Result<(Fi
         let handle = stored.open()?;
         stored.volume.with(|disk| pages::unnamed(disk.contents(handle.id)?))??
     } else {
-        fence::lifted(|| File::open(&found.path))?
+        let real = real_path(process, &found.path);
+        fence::lifted(|| File::open(real))?
     };
     Ok((file, found.path))
 }
@@ -241,12 +276,13 @@ pub(super) enum Contents {
 }
 
 impl ReadOnly {
-    pub(super) fn new(node: &Node, path: PathBuf) -> Result<Self> {
+    pub(super) fn new(process: &Process, node: &Node, path: PathBuf) -> Result<Self> {
         let status = Status::of_node(node, &path)?;
         let contents = match node {
             Node::Text(bytes) => Contents::Text(Rc::clone(bytes)),
             Node::Real(_) => {
-                Contents::Real(HostFile::open(status.len, || fence::lifted(|| File::open(&path)))?)
+                let real = real_path(process, &path);
+                Contents::Real(HostFile::open(status.len, || fence::lifted(|| File::open(&real)))?)
             }
             Node::Stored(..)
             | Node::Device(_)

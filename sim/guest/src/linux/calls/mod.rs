@@ -19,6 +19,7 @@ pub(super) mod host;
 mod inet;
 mod ipc;
 mod limits;
+pub(super) mod lines;
 pub(super) mod locks;
 mod mappings;
 mod messages;

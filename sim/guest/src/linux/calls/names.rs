@@ -34,6 +34,8 @@ pub(in super::super) fn prepare(program: &Program) -> std::result::Result<(), St
         }
         let folders = [("/", 0o755)].iter().chain(&FOLDERS);
         let folders = folders.map(|(path, mode)| (Path::new(path), None, S_IFDIR | mode));
+        let more = program.extras.initial_folders.iter();
+        let folders = folders.chain(more.map(|path| (path.as_path(), None, S_IFDIR | 0o755)));
         let files = program.initial_files.iter().map(|(path, bytes)| {
             let is_program = bytes.starts_with(b"#!") || bytes.starts_with(b"\x7fELF");
             (
@@ -61,6 +63,13 @@ pub(in super::super) fn prepare(program: &Program) -> std::result::Result<(), St
     };
     let installed = Volume::disk().with(install).unwrap_or(Ok(()));
     installed.map_err(|error| format!("its initial file {}: {error}", failed.display()))
+}
+
+/// Moves a new process to the working folder of its program, if that has one.
+pub(in super::super) fn enter_working_folder(process: &super::super::process::Process) {
+    if let Some(path) = process.program.extras.working_folder.clone() {
+        process.calls.files.working.replace(paths::Location { path, stored: None });
+    }
 }
 
 /// Makes sure that the disk has this folder, whatever faults are active. Returns its inode.

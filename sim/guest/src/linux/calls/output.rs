@@ -3,10 +3,12 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use starling_world::system;
 
 use super::super::descriptor::Device;
+use super::super::machine::Machine;
 use super::super::process::{End, Process};
 use super::super::thread::Thread;
 
@@ -17,9 +19,61 @@ const LAST_LINES: usize = 10;
 const GO_CRASHES: [&str; 2] = ["panic: ", "fatal error: "];
 const GO_CRASH_LINES: usize = 100;
 
-/// The last lines of all processes.
-#[derive(Default)]
-pub(super) struct Shared(RefCell<VecDeque<String>>);
+/// The last lines of all processes, but those of jobs.
+pub(super) struct Shared(Arc<LastLines>);
+
+impl Default for Shared {
+    fn default() -> Self {
+        Self(Arc::new(LastLines::new(LAST_LINES)))
+    }
+}
+
+/// The last lines of some processes. The lock is here because the harness's futures are `Send`.
+pub(in super::super) struct LastLines {
+    lines: Mutex<VecDeque<String>>,
+    most: usize,
+}
+
+impl LastLines {
+    pub(in super::super) fn new(most: usize) -> Self {
+        Self { lines: Mutex::default(), most }
+    }
+
+    /// Adds a line of stdout here and to the run.
+    pub(in super::super) fn print(&self, bytes: &[u8]) {
+        let line = plain(&bytes[..bytes.len().min(LINE_BYTES_MAX)]);
+        system::print("stdout", || line.clone());
+        self.add(line);
+    }
+
+    fn add(&self, line: String) {
+        if line.is_empty() {
+            return;
+        }
+        let mut last = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        last.push_back(line);
+        if !GO_CRASHES.iter().any(|start| last[0].starts_with(start)) && last.len() > self.most {
+            last.pop_front();
+        } else if last.len() > GO_CRASH_LINES + self.most {
+            last.remove(GO_CRASH_LINES);
+        }
+    }
+
+    /// Empty if there are no lines.
+    pub(in super::super) fn paragraph(&self) -> String {
+        let last = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let lines: String = last.iter().map(|line| format!("\n    {line}")).collect();
+        if lines.is_empty() { lines } else { format!("its last output:{lines}") }
+    }
+}
+
+pub(in super::super) fn of_machine(machine: &Machine) -> Arc<LastLines> {
+    Arc::clone(&machine.calls.output.0)
+}
+
+fn of_process(process: &Process) -> &LastLines {
+    process.entry.job.as_ref().map_or(&process.machine.calls.output.0, |job| &job.output)
+}
 
 #[derive(Default)]
 pub(super) struct State {
@@ -65,21 +119,12 @@ fn line(process: &Process, kind: &'static str, bytes: &[u8]) {
     system::print(kind, || line.clone());
     let mut panic = state.panic.borrow_mut();
     let place = line.strip_prefix("thread '").and_then(|rest| rest.split_once(" panicked at "));
-    match (&mut *panic, place) {
+    // A job may catch panics, as a test runner does. Its exit code tells.
+    match (&mut *panic, place.filter(|_| process.entry.job.is_none())) {
         (None, Some((_, place))) if kind == "stderr" => *panic = Some(format!("panic at {place}")),
         (Some(_), _) if line.starts_with("note: run with") => {}
         (Some(text), _) if text.len() < LINE_BYTES_MAX => *text += &format!(" {line}"),
-        _ if line.is_empty() => {}
-        _ => {
-            let mut last = process.machine.calls.output.0.borrow_mut();
-            last.push_back(line);
-            if !GO_CRASHES.iter().any(|start| last[0].starts_with(start)) && last.len() > LAST_LINES
-            {
-                last.pop_front();
-            } else if last.len() > GO_CRASH_LINES + LAST_LINES {
-                last.remove(GO_CRASH_LINES);
-            }
-        }
+        _ => of_process(process).add(line),
     }
 }
 
@@ -111,9 +156,7 @@ pub(in super::super) fn flush(process: &Process) {
 
 /// A paragraph with the last lines. Empty if there are none.
 pub(in super::super) fn last_lines(process: &Process) -> String {
-    let last = process.machine.calls.output.0.borrow();
-    let lines: String = last.iter().map(|line| format!("\n    {line}")).collect();
-    if lines.is_empty() { lines } else { format!("its last output:{lines}") }
+    of_process(process).paragraph()
 }
 
 /// True while a panic is being printed. The call of another thread would cut it short.

@@ -1,0 +1,70 @@
+//! What `starling-test` needs beyond the public interface.
+
+use std::path::PathBuf;
+
+use crate::Program;
+#[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+pub use crate::platform::job::{Child, Exit, has_started, last_output, serve};
+
+/// More settings of a [`Program`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Extras {
+    /// The folder in which it starts, in place of `/data`.
+    pub working_folder: Option<PathBuf>,
+    /// Real files at other paths. Of two with the same path, the later one counts.
+    pub mounts: Vec<Mount>,
+    /// Real paths that no folder lists, since they come and go between runs.
+    pub unlisted: Vec<PathBuf>,
+    /// More executables whose installations it can read.
+    pub installed: Vec<PathBuf>,
+    /// Folders that each new disk has.
+    pub initial_folders: Vec<PathBuf>,
+    /// A file whose lines go to a function, and are not stored.
+    pub tap: Option<(PathBuf, Tap)>,
+    /// What messages call a setting, by the name of its method.
+    pub setting_names: &'static [(&'static str, &'static str)],
+}
+
+/// Gets a line without its line break.
+pub type Tap = fn(Vec<u8>);
+
+/// A real file or folder that a guest can read at a path of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Mount {
+    /// The absolute path on the host, without symbolic links.
+    pub source: PathBuf,
+    /// The absolute path in the guest.
+    pub target: PathBuf,
+    /// New files can be made in its folders. They go to the machine's disk.
+    pub is_overlay: bool,
+}
+
+impl Mount {
+    /// Shows `source` at `target`.
+    pub const fn new(source: PathBuf, target: PathBuf, is_overlay: bool) -> Self {
+        Self { source, target, is_overlay }
+    }
+
+    /// The innermost of `mounts` that has the guest's `path`, and the real path of that.
+    pub fn resolve<'a>(mounts: &'a [Self], path: &std::path::Path) -> Option<(&'a Self, PathBuf)> {
+        let within =
+            mounts.iter().filter_map(|one| Some((one, path.strip_prefix(&one.target).ok()?)));
+        let (mount, rest) = within.max_by_key(|(one, _)| one.target.as_os_str().len())?;
+        Some((mount, mount.source.components().chain(rest.components()).collect()))
+    }
+}
+
+impl Extras {
+    /// Those of `program`.
+    pub const fn of(program: &mut Program) -> &mut Self {
+        &mut program.extras
+    }
+
+    /// What a message calls the setting with this `method`.
+    pub fn setting(&self, method: &str) -> String {
+        let own = self.setting_names.iter().find(|(known, _)| *known == method);
+        own.map_or_else(|| format!("`Program::{method}`"), |(_, name)| format!("`{name}`"))
+    }
+}

@@ -1,0 +1,165 @@
+//! Jobs: commands that the harness runs on a machine, as `docker exec` does in a container.
+//!
+//! A job shares the disk, the sockets and the process table of the machine's program, if there is
+//! one. It is never the main process, no fault picks it, and its end is only its caller's business.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use libc::{O_RDONLY, O_WRONLY};
+use starling_world::process::{self, ProcessId};
+use starling_world::system;
+use tokio::sync::{mpsc, oneshot};
+
+use super::calls::channel::Channel;
+use super::calls::lines::Lines;
+use super::calls::output::{self, LastLines};
+use super::descriptor::Open;
+use super::machine::{Entry, Machine};
+use super::process::{End, Process};
+use crate::Program;
+
+/// The lines of output that are kept of a job. Test runners print much after the cause.
+const LAST_LINES: usize = 40;
+
+/// The most lines that wait for a caller who is not reading. More are dropped.
+const UNREAD_MAX: usize = 1_024;
+
+thread_local! {
+    /// The machines of the run on this thread.
+    static MACHINES: RefCell<BTreeMap<ProcessId, Known>> = RefCell::default();
+}
+
+/// A machine, and its output, which outlasts it.
+type Known = (Weak<Machine>, Arc<LastLines>);
+
+/// What the processes of one job share.
+pub(super) struct Job {
+    pub(super) output: Arc<LastLines>,
+}
+
+/// How a program ended.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Exit {
+    /// `None`: by a signal or a panic.
+    pub code: Option<i32>,
+    /// Such as "exit code 1".
+    pub words: String,
+}
+
+impl Exit {
+    fn of(end: End) -> Self {
+        let code = if let End::Exit(code) = end { Some(code) } else { None };
+        Self { code, words: format!("{end:?}") }
+    }
+}
+
+/// A job. All its processes are killed when the first one ends, or this is dropped.
+pub struct Child {
+    input: mpsc::UnboundedSender<Vec<u8>>,
+    lines: mpsc::Receiver<Vec<u8>>,
+    exit: oneshot::Receiver<Exit>,
+    output: Arc<LastLines>,
+}
+
+impl Child {
+    /// Starts `program` on the current machine. With `is_reply` it has an input, and the lines of
+    /// its stdout that this picks come from [`next`](Self::next).
+    pub fn start(program: Program, is_reply: Option<fn(&[u8]) -> bool>) -> Self {
+        let ((input, incoming), (outgoing, lines)) =
+            (mpsc::unbounded_channel(), mpsc::channel(UNREAD_MAX));
+        let ((mut ended, exit), output) =
+            (oneshot::channel(), Arc::new(LastLines::new(LAST_LINES)));
+        let machine = current().unwrap_or_else(|| {
+            system::sync_new_paths(true);
+            register(Machine::new(false))
+        });
+        let job = Rc::new(Job { output: Arc::clone(&output) });
+        let first = Process::start_in(&machine, program.may_exit(), None, Some(Rc::clone(&job)));
+        if let Some(is_reply) = is_reply {
+            let output = Arc::clone(&output);
+            let stdout = Lines::new(move |line| match is_reply(&line) {
+                true => drop(outgoing.try_send(line)),
+                false => output.print(&line),
+            });
+            let pipes =
+                [Open::new(Channel::input(incoming), O_RDONLY), Open::new(stdout, O_WRONLY)];
+            for (number, pipe) in (0..).zip(pipes) {
+                first.descriptors.put(number, pipe, false).ok();
+            }
+        }
+        let entry = Rc::clone(&first.entry);
+        system::spawn_local(async move {
+            let end = tokio::select! {
+                biased;
+                end = machine.until(|| entry.end.get()) => end,
+                () = ended.closed() => End::Signal(libc::SIGKILL),
+            };
+            let is_own = |one: &Entry| one.job.as_ref().is_some_and(|its| Rc::ptr_eq(its, &job));
+            for process in machine.processes().iter().filter(|process| is_own(&process.entry)) {
+                process.set_end(End::Signal(libc::SIGKILL));
+            }
+            ended.send(Exit::of(end)).ok();
+        });
+        Self { input, lines, exit, output }
+    }
+
+    /// Writes to its stdin.
+    pub fn send(&self, bytes: Vec<u8>) {
+        // An error says that it has closed its input. Its caller then waits in vain.
+        self.input.send(bytes).ok();
+    }
+
+    /// Waits for its next reply.
+    ///
+    /// # Errors
+    /// It has ended. After that, neither this nor [`wait`](Self::wait) may be called.
+    pub async fn next(&mut self) -> Result<Vec<u8>, Exit> {
+        match self.lines.recv().await {
+            Some(line) => Ok(line),
+            None => Err(self.wait().await),
+        }
+    }
+
+    /// Waits for its end.
+    pub async fn wait(&mut self) -> Exit {
+        (&mut self.exit).await.unwrap_or_else(|_| Exit::of(End::Signal(libc::SIGKILL)))
+    }
+
+    /// A paragraph with its last lines. Empty if there are none.
+    pub fn last_output(&self) -> String {
+        self.output.paragraph()
+    }
+}
+
+/// Makes `machine` the one on which jobs of the current process run.
+pub(super) fn register(machine: Rc<Machine>) -> Rc<Machine> {
+    let known = (Rc::downgrade(&machine), output::of_machine(&machine));
+    MACHINES.with_borrow_mut(|all| all.insert(process::current(), known));
+    machine
+}
+
+fn current() -> Option<Rc<Machine>> {
+    MACHINES.with_borrow(|all| all.get(&process::current())?.0.upgrade())
+}
+
+/// Runs `program` as the program of the current machine.
+pub async fn serve(program: Program) -> Exit {
+    Exit::of(super::serve(program).await)
+}
+
+/// True if the program of the current machine runs, so that its set-up is over.
+pub fn has_started() -> bool {
+    current()
+        .is_some_and(|machine| !machine.is_set_up && machine.process(machine.main_id()).is_some())
+}
+
+/// A paragraph with the last lines of the current machine's program or set-up, even after its end.
+pub fn last_output() -> String {
+    MACHINES
+        .with_borrow(|all| Some(all.get(&process::current())?.1.paragraph()))
+        .unwrap_or_default()
+}
