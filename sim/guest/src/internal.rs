@@ -20,6 +20,8 @@ pub struct Extras {
     pub installed: Vec<PathBuf>,
     /// Folders that each new disk has.
     pub initial_folders: Vec<PathBuf>,
+    /// A power loss cuts an unsynced append short, and leaves no zeros in it.
+    pub orders_appends: bool,
     /// A file whose lines go to a function, and are not stored.
     pub tap: Option<(PathBuf, Tap)>,
     /// What messages call a setting, by the name of its method.

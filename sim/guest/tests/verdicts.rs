@@ -238,6 +238,23 @@ fn runs_are_the_same_in_other_surroundings() {
     assert!(passed && text.contains("10 seeds: deterministic"), "{text}");
 }
 
+/// Its executable has a relative path, and its description has read from the working folder.
+#[starling_harness::test(seeds = 1)]
+fn paths_are_relative(sim: &mut Sim) {
+    let script = "tests/verdicts/idle.sh";
+    assert!(std::path::Path::new(script).exists());
+    sim.program("app", 1, move |_| Program::new(script));
+}
+
+#[test]
+fn twins_agree_on_relative_paths() {
+    let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+    test.args(["--exact", "paths_are_relative", "--nocapture"]);
+    let output = test.env("STARLING_SIM", "check-determinism --seeds 1 -j 1").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("1 seeds: deterministic"), "{text}");
+}
+
 /// The resident memory of the simulator, in pages.
 #[derive(Clone, Debug)]
 struct Resident(u64);

@@ -111,7 +111,7 @@ impl Disk {
                 let keep = |op, part| keep(Unit { op, part });
                 fate.add(match &mut garbage {
                     Some(rng) => file.resolve_with_garbage(rng, keep),
-                    None => file.resolve(keep),
+                    None => file.resolve_appends(self.orders_appends, keep),
                 });
             }
         }

@@ -213,7 +213,16 @@ impl FileBody {
 
     /// Applies to the durable bytes the pending units that `keep` chooses, without those that
     /// depend on a lost unit. Drops the others. The page cache stays as it is.
-    pub(super) fn resolve(&mut self, mut keep: impl FnMut(u64, Part) -> bool) -> Fate {
+    pub(super) fn resolve(&mut self, keep: impl FnMut(u64, Part) -> bool) -> Fate {
+        self.resolve_appends(false, keep)
+    }
+
+    /// Like [`Self::resolve`]. If appends `are_ordered`, the file ends at their first lost byte.
+    pub(super) fn resolve_appends(
+        &mut self,
+        are_ordered: bool,
+        mut keep: impl FnMut(u64, Part) -> bool,
+    ) -> Fate {
         let mut fate = Fate::default();
         let mut lengths_survive = true;
         let mut lost_cut = usize::MAX;
@@ -232,7 +241,7 @@ impl FileBody {
                 }
                 Change::Grow(_) => {}
                 Change::Write { offset, data, grows } => {
-                    let end = offset + data.len();
+                    let (end, len_before) = (offset + data.len(), self.durable.len());
                     if grows && lengths_survive {
                         self.durable.resize(self.durable.len().max(end), 0);
                     }
@@ -251,6 +260,10 @@ impl FileBody {
                             }
                         } else {
                             lost_sectors.insert(sector);
+                            if are_ordered && grows && to > len_before {
+                                self.durable.truncate(from.max(len_before));
+                                lengths_survive = false;
+                            }
                         }
                     }
                 }
@@ -351,4 +364,23 @@ fn pages(range: &Range<usize>) -> Range<usize> {
     }
     let page = PAGE_BYTES as usize;
     range.start / page..range.end.div_ceil(page)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ordered_appends_leave_a_prefix_with_all_that_was_synced() {
+        let mut lengths = BTreeSet::new();
+        for kept in 0..1u32 << 6 {
+            let (mut file, mut units) = (FileBody::holding(&[1; 100]), 0..6);
+            file.write(1, 100, vec![2; 500].into(), true);
+            file.write(2, 600, vec![3; 500].into(), true);
+            file.resolve_appends(true, |_, _| kept >> units.next().unwrap() & 1 == 1);
+            assert!(file.cached.starts_with(&file.durable), "{kept:b}");
+            lengths.insert(file.durable.len());
+        }
+        assert_eq!(Vec::from_iter(lengths), [100, 512, 600, 1_024, 1_100]);
+    }
 }

@@ -280,6 +280,12 @@ impl Disk {
     pub fn expose_garbage(&mut self, is_on: bool) {
         self.exposes_garbage = is_on;
     }
+
+    /// Sets whether a torn append is cut short, so that the file has no zeros in place of its data.
+    #[doc(hidden)]
+    pub fn order_appends(&mut self, is_on: bool) {
+        self.orders_appends = is_on;
+    }
 }
 
 static ZEROS: [u8; COMPARED_BYTES] = [0; COMPARED_BYTES];

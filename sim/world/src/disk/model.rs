@@ -53,6 +53,7 @@ pub struct Disk {
     /// A sync of a new file or folder makes its path durable too.
     pub(crate) syncs_new_paths: bool,
     pub(super) exposes_garbage: bool,
+    pub(super) orders_appends: bool,
 }
 
 impl Disk {
@@ -71,6 +72,7 @@ impl Disk {
             counters: Counters::default(),
             syncs_new_paths: false,
             exposes_garbage: false,
+            orders_appends: false,
         };
         disk.wipe();
         disk

@@ -29,6 +29,7 @@ pub(in super::super) fn prepare(program: &Program) -> std::result::Result<(), St
     let mut failed = Path::new("/");
     let install = |disk: &mut Disk| {
         disk.expose_garbage(program.has_garbage);
+        disk.order_appends(program.extras.orders_appends);
         if disk.attributes(ROOT_INODE).is_some() {
             return Ok(());
         }
