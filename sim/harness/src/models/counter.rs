@@ -128,7 +128,9 @@ impl Check<Op, Response> for Counter {
 
 /// The read that gave the floor, the last additions after it, and the wrong read at `place`.
 fn proof(history: &[Call<Op, Response>], floor: Floor, place: usize) -> Vec<usize> {
-    let is_addition = |at: &usize| matches!(history[*at].op, Op::Add(_));
+    let is_addition = |at: &usize| {
+        matches!(history[*at].op, Op::Add(_)) && history[*at].outcome != Outcome::Failed
+    };
     let additions = (floor.read.unwrap_or(0)..place).rev().filter(is_addition).take(SHOWN_MAX);
     let mut places: Vec<usize> = additions.chain(floor.read).chain([place]).collect();
     places.sort_unstable();

@@ -48,9 +48,10 @@ impl Focus {
     }
 }
 
-/// The highest time like `12.345s` in `text`. It counts from the start of the run, so it is later
-/// than the same moment in the plan.
+/// The highest time like `12.345s` or `12.345 s` in `text`. It counts from the start of the run, so
+/// it is later than the same moment in the plan.
 fn last_time_ms(text: &str) -> Option<u64> {
+    let text = format!("{text} ").replace('\n', " ").replace(" s ", "s ");
     let words = text.split(|letter: char| letter.is_whitespace() || ",:;()".contains(letter));
     let seconds = words.filter_map(|word| word.trim_end_matches('.').strip_suffix('s'));
     let times = seconds.filter(|number| number.contains('.')).filter_map(|n| n.parse::<f64>().ok());

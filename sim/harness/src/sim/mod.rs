@@ -274,6 +274,16 @@ impl Subject for Sim {
         plan.details()
     }
 
+    /// Keeps the operations that the violation names, as `#17`.
+    fn focus(&self, plan: &Script, failure: &Report) -> Option<Script> {
+        let words = failure.explanation.split_whitespace();
+        let named: Vec<u32> =
+            words.filter_map(|word| word.strip_prefix('#')?.parse().ok()).collect();
+        let mut smaller = plan.clone();
+        smaller.operations.retain(|operation| named.contains(&operation.id));
+        Some(smaller)
+    }
+
     fn untested(&self, summary: &Summary) -> Option<String> {
         let mut own = self.invariants();
         own.retain(|name| name != PROGRESS);
