@@ -135,3 +135,4 @@ jobs:
           apt-get install -y --no-install-recommends etcd-server valkey-server nginx postgresql \
             python3-psycopg2 libpython3.11-testsuite
       - run: cargo test --profile sim -p starling-guest --test servers --test cpython -- --nocapture
+      - run: cargo test --profile sim -p starling-test --test examples -- --test-threads 1

@@ -141,7 +141,7 @@ fn steps() -> Vec<Step> {
         step(
             "harness",
             "the harness holds no code of the store",
-            "tree -p starling-harness -p starling-guest -e normal --prefix none \
+            "tree -p starling-harness -p starling-guest -p starling-test -e normal --prefix none \
              --config build.rustflags=['--cfg','madsim']",
             Check::NamesNoneOf(STORE),
         ),
@@ -181,7 +181,7 @@ fn steps() -> Vec<Step> {
             "test-sim",
             "tests in the simulated world",
             "test -p starling-world -p starling-harness -p starling-guest -p starling-sim \
-             -p starling-tests",
+             -p starling-test -p starling-tests",
             Check::CountsTests,
         )),
         step("corpus", "regression plans in seeds/", "sim corpus", Check::Shows),

@@ -27,7 +27,8 @@ fn shell_lines(page: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn readme_commands_print_what_it_says() {
     let readme = read("README.md");
-    let mut lines = shell_lines(&readme).filter(|line| !line.starts_with("cargo "));
+    let (_, store) = readme.split_once("\n## The store\n").unwrap();
+    let mut lines = shell_lines(store).filter(|line| !line.starts_with("cargo "));
     assert!(lines.next().unwrap().starts_with("starling dev "));
 
     let (folder, port) = (tempfile::tempdir().unwrap(), free_row(3));
@@ -67,6 +68,7 @@ fn readme_commands_print_what_it_says() {
 fn cargo_commands_of_the_readme_exist() {
     let aliases = read(".cargo/config.toml");
     for line in shell_lines(&read("README.md")) {
+        let line = line.trim_start_matches("RUSTFLAGS=\"--cfg madsim\"");
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["cargo", "install", "--locked", "--path", package, ..] => {
                 assert!(path(package).join("src/main.rs").exists(), "{line}");

@@ -1,0 +1,63 @@
+//! Lists of faults, such as `[usual, disk_full, -power_loss]`.
+
+use starling_harness::{Fault, Faults};
+
+use super::Read;
+use super::node::Node;
+use super::shape::choices;
+
+/// The usual faults by what they hit. All others of them are `network`.
+const GROUPS: [(&str, &str); 4] = [
+    ("restarts", "crash power_loss away crash_minority rolling_restart full_restart"),
+    ("pauses", "pause long_pause pause_many"),
+    ("clocks", "clock_drift clock_step"),
+    ("slow_disk", "slow_disk"),
+];
+
+pub(super) fn usual() -> Vec<Fault> {
+    let is_usual = |fault: &Fault| Faults::usual().without(*fault) != Faults::usual();
+    Fault::ALL.iter().copied().filter(is_usual).collect()
+}
+
+/// The kinds in a list. One that only removes kinds begins with `inherited`.
+pub(super) fn read(list: &Node, inherited: &[Fault]) -> Read<Vec<Fault>> {
+    let (removals, additions): (Vec<_>, Vec<_>) =
+        list.items().iter().partition(|item| item.text().starts_with('-'));
+    let mut all =
+        if additions.is_empty() && !removals.is_empty() { inherited.to_vec() } else { Vec::new() };
+    for item in additions {
+        all.extend(kinds(item)?);
+    }
+    for item in &removals {
+        let removed = kinds(item)?;
+        all.retain(|fault| !removed.contains(fault));
+    }
+    for item in removals {
+        let general = name(item).strip_prefix("client_").map(str::to_owned).unwrap_or_default();
+        if all.iter().any(|fault| fault.name() == general) {
+            return item.refuse(format!("`{general}` also hits the clients' links: remove that"));
+        }
+    }
+    Ok(all)
+}
+
+fn name(item: &Node) -> String {
+    item.text().trim_start_matches('-').trim().replace('-', "_")
+}
+
+fn kinds(item: &Node) -> Read<Vec<Fault>> {
+    let name = name(item);
+    let group = |fault: &Fault| {
+        let found = GROUPS.iter().find(|(_, all)| all.split(' ').any(|one| one == fault.name()));
+        found.map_or("network", |(group, _)| group)
+    };
+    let mut found = usual();
+    found.retain(|fault| name == "usual" || name == group(fault));
+    found.extend(Fault::ALL.iter().filter(|fault| fault.name() == name));
+    if found.is_empty() && name != "none" {
+        let groups = ["usual", "none", "network", "restarts", "pauses", "clocks"].into_iter();
+        let advice = choices(&name, groups.chain(Fault::ALL.iter().map(|fault| fault.name())));
+        return item.refuse(format!("there is no fault `{name}`. {advice}"));
+    }
+    Ok(found)
+}

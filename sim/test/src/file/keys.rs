@@ -1,0 +1,273 @@
+//! All keys of the file. The JSON Schema and the tables of the reference are made from these.
+
+use super::shape::Key;
+use super::shape::Shape::{self, Either, Keys, List, Named, Text, Word};
+
+/// One text, or a list of them.
+const TEXTS: Shape = Either(&[Text, List(&Text)]);
+const VARIABLES: Shape = Either(&[Named(&Text), List(&Text)]);
+const HOOKS: Shape = Either(&[Text, List(&Either(&[Text, List(&Text), Keys(&[HOOK])]))]);
+const RESTART: Shape = Word(&["no", "always", "on-failure", "unless-stopped"]);
+
+pub(super) const FILE: Shape = Keys(&[TOP]);
+
+pub(super) const TOP: &[Key] = &[
+    (
+        "services",
+        Named(&Keys(&[PROGRAM, SERVICE])),
+        "The programs under test, by their host names.",
+    ),
+    ("workload", Keys(&[WORKLOAD, PROGRAM]), "The operations of the clients, and what must hold."),
+    (
+        "scripts",
+        Named(&Either(&[Text, List(&Text), Keys(&[PROGRAM, SCRIPT])])),
+        "Commands that fail the run by their exit codes, by name.",
+    ),
+    ("faults", TEXTS, "The faults of each service that names none. Default: `[usual]`."),
+    ("duration", Text, "The simulated time of faults and operations, 20s to 1h. Default: 40s."),
+    (
+        "ready_timeout",
+        Text,
+        "The time in which all services must be ready, at the start and after the faults. \
+         Default: 30s, and what each `healthcheck` adds.",
+    ),
+    ("settle", Text, "A pause before the last operations and scripts, for replicas to converge."),
+    (
+        "mutants",
+        Named(&Named(&Text)),
+        "Planted bugs by name, each with the variables that switch it on in a service. For \
+         `demo`, `mutants` and `--mutant`.",
+    ),
+    (
+        "volumes",
+        Named(&Keys(&[&[("name", Text, "Has no effect.")]])),
+        "Named volumes, as in Compose. They need no declaration.",
+    ),
+    ("name", Text, "Has no effect."),
+    ("version", Text, "Has no effect."),
+];
+
+pub(super) const PROGRAM: &[Key] = &[
+    (
+        "command",
+        TEXTS,
+        "The program and its arguments. A text is split into words, but no shell runs it.",
+    ),
+    ("entrypoint", TEXTS, "Words before those of `command`."),
+    (
+        "environment",
+        VARIABLES,
+        "Variables, as a map or as a list of `NAME=value`. One without a value comes from your \
+         shell.",
+    ),
+    ("env_file", TEXTS, "Files with lines of `NAME=value`. `environment` goes before them."),
+    ("working_dir", Text, "The folder in which it starts. Default: `/app`."),
+    (
+        "volumes",
+        List(&Either(&[Text, Keys(&[VOLUME])])),
+        "`./source:/target:ro` shows real files. Without `:ro`, each new disk gets a copy. \
+         `name:/target` is an empty folder.",
+    ),
+    (
+        "files",
+        Named(&Text),
+        "Texts by path. Each new disk has them, and the program may change them.",
+    ),
+    ("mem_limit", Text, "More memory fails the run. Default: 4GiB."),
+    (
+        "spin_limit",
+        Text,
+        "A thread that makes no system call for longer fails the run. Default: 10s.",
+    ),
+];
+
+pub(super) const SERVICE: &[Key] = &[
+    ("replicas", Text, "The number of machines, up to 100. Default: 1."),
+    ("scale", Text, "The same as `replicas`."),
+    ("deploy", Keys(&[&[("replicas", Text, "The number of machines.")]]), "Only with `replicas`."),
+    (
+        "ready",
+        Either(&[Text, Keys(&[READY])]),
+        "A port, a URL such as `http://localhost:8080/health`, or `{ command: … }`. Default: \
+         the port of the workload's `target`, or else at once.",
+    ),
+    ("healthcheck", Keys(&[HEALTHCHECK]), "A command for readiness, as Compose writes it."),
+    (
+        "depends_on",
+        Either(&[Text, List(&Text), Named(&Keys(&[DEPENDENCY]))]),
+        "Services that start before its first start. With `condition: service_healthy` they are \
+         ready by then. With `service_completed_successfully` they run once, and have ended.",
+    ),
+    (
+        "pre_start",
+        HOOKS,
+        "Commands that prepare each replica's new disk, such as `initdb`. No fault hits them, \
+         and what they write is durable.",
+    ),
+    (
+        "post_ready",
+        HOOKS,
+        "Commands that run once on the first replica when all are ready, such as for a schema. \
+         Only then is the service healthy.",
+    ),
+    (
+        "restart",
+        RESTART,
+        "With `no`, the default, a program that ends by itself fails the run. With `always`, \
+         `unless-stopped` or `on-failure` it starts again after 1 s. After a fault it always \
+         does.",
+    ),
+    ("faults", TEXTS, "Its faults, in place of those of the file."),
+    (
+        "torn_appends",
+        Word(&["cut", "zeros", "garbage"]),
+        "What a power loss leaves of an unsynced append. `cut`, the default: a part from its \
+         start. `zeros`: also zeros in place of data. `garbage`: also random bytes.",
+    ),
+    (
+        "kill",
+        Word(&["any", "all"]),
+        "With `any`, the default, half of the kills take only one child process. With `all`, \
+         each takes all processes.",
+    ),
+];
+
+pub(super) const WORKLOAD: &[Key] = &[
+    (
+        "model",
+        Word(&["register", "set", "counter", "lock", "queue"]),
+        "`register`, `set`, `counter`, `lock` or `queue`. Without one, no response is checked.",
+    ),
+    (
+        "protocol",
+        Word(&["resp", "http", "command"]),
+        "`resp` or `http`. Leave it out for a `command`.",
+    ),
+    ("target", TEXTS, "`service:port` for all replicas, `service-1:port` for one, or a list."),
+    (
+        "requests",
+        Named(&Either(&[Text, List(&Text), Keys(&[REQUEST])])),
+        "A template for each operation.",
+    ),
+    (
+        "operations",
+        List(&Text),
+        "The operations that are drawn. Default: those with a template; for a `command`, those \
+         that the model needs.",
+    ),
+    (
+        "no_effect",
+        TEXTS,
+        "The HTTP statuses or RESP error codes after which a request has certainly had no \
+         effect. After other errors that is unknown.",
+    ),
+    ("headers", Named(&Text), "Headers of each HTTP request."),
+    ("encoding", Word(&["base64"]), "With `base64`, keys and values travel in that form."),
+    ("password", Text, "For the `AUTH` of RESP."),
+    ("clients", Text, "The number of clients, up to 100. Default: 4."),
+    (
+        "rate",
+        Text,
+        "The operations of all clients in a second, up to 1000. By default each seed draws 2 to \
+         40.",
+    ),
+    ("timeout", Text, "After this time the outcome of an operation is unknown. Default: 5s."),
+    (
+        "max_value_size",
+        Text,
+        "Seeds pad values with letters, up to this size: at most 16MiB, or 64KiB in a set. By \
+         default a value is a number of up to 9 digits.",
+    ),
+    ("eventual", Text, "With `true`, only the last reads of a counter must be fresh."),
+    ("lease", Text, "The time after which a lock ends by itself. Default: never."),
+    ("fencing", Text, "With `true`, the result of `acquire` is a token that must grow."),
+    (
+        "redelivery",
+        Text,
+        "The time after which a queue offers a message without an `ack` again. Default: 10s.",
+    ),
+    (
+        "restart",
+        RESTART,
+        "With `no`, the default, a `command` that ends fails the run. Else the outcome is \
+         unknown.",
+    ),
+];
+
+pub(super) const REQUEST: &[Key] = &[
+    ("method", Text, "Default: `GET`, or with a body `POST`."),
+    ("path", Text, "The path and the query."),
+    ("headers", Named(&Text), "More headers."),
+    ("body", Text, "A text. If it is a JSON object or array, so is the default `Content-Type`."),
+    (
+        "result",
+        Text,
+        "A JSON pointer to the result, such as `/items/0/value`. Default: the whole body.",
+    ),
+    ("receipt", Text, "In `dequeue`: a JSON pointer to what `ack` gets as `{{receipt}}`."),
+    (
+        "absent",
+        TEXTS,
+        "The statuses with the result `null`. Default: 204 and 404 for `read` and `dequeue`.",
+    ),
+    (
+        "rejected",
+        TEXTS,
+        "The statuses with the result `false`. Default: 404, 409, 412 and 423 for `cas`, \
+         `acquire` and `release`.",
+    ),
+];
+
+pub(super) const SCRIPT: &[Key] = &[
+    (
+        "when",
+        Word(&["after_healing", "during_faults"]),
+        "`after_healing`, the default, runs it once at the end. `during_faults` runs it at \
+         drawn times.",
+    ),
+    ("runs", Text, "Each seed draws 1 to so many times, for `during_faults`. Default: 10."),
+    ("timeout", Text, "It is killed after this time, and is inconclusive. Default: 60s."),
+    (
+        "inconclusive",
+        TEXTS,
+        "The exit codes that neither pass nor fail, as for a service that is down. Default: 75.",
+    ),
+];
+
+const HOOK: &[Key] = &[
+    ("command", TEXTS, "The program and its arguments."),
+    ("environment", VARIABLES, "More variables."),
+    ("per_replica", Text, "With `true` it runs on each replica, and with `false` on the first."),
+];
+
+const READY: &[Key] = &[
+    ("port", Text, "A TCP port that must accept connections."),
+    ("http", Text, "A URL, or a path on `port`, whose status must be below 400."),
+    ("command", TEXTS, "It runs on the replica's machine, and must exit with 0."),
+];
+
+const HEALTHCHECK: &[Key] = &[
+    ("test", TEXTS, "A line for the shell, or a list that begins with CMD, CMD-SHELL or NONE."),
+    ("timeout", Text, "The time for one attempt. Default: 30s."),
+    ("interval", Text, "With `retries`, it adds to the default of `ready_timeout`. Default: 30s."),
+    ("retries", Text, "Adds so many intervals to the default of `ready_timeout`."),
+    ("start_period", Text, "Adds to the default of `ready_timeout`."),
+    ("start_interval", Text, "The pause between attempts. Default: 500ms."),
+    ("disable", Text, "With `true` there is no check."),
+];
+
+const DEPENDENCY: &[Key] = &[
+    (
+        "condition",
+        Word(&["service_started", "service_healthy", "service_completed_successfully"]),
+        "What to wait for. Default: `service_started`.",
+    ),
+    ("restart", Text, "Has no effect: in Compose too, it does not apply to crashes."),
+];
+
+const VOLUME: &[Key] = &[
+    ("type", Word(&["bind", "volume"]), "`bind` for real files, `volume` for an empty folder."),
+    ("source", Text, "The real path, or the name of a volume."),
+    ("target", Text, "The path that the program sees."),
+    ("read_only", Text, "With `false`, the default, each new disk gets a copy."),
+];

@@ -1,0 +1,52 @@
+//! Finds installed programs, as the user's shell would.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The folders that every guest has on its `PATH`.
+pub(super) const SYSTEM: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Their shims only choose a program, from files that no guest can read.
+const VERSION_MANAGERS: [&str; 7] = ["asdf", "goenv", "jenv", "mise", "nodenv", "pyenv", "rbenv"];
+
+pub(super) fn is_executable(path: &Path) -> bool {
+    path.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
+}
+
+/// The programs behind the shims that were asked for.
+#[derive(Default)]
+pub(super) struct Shims(RefCell<BTreeMap<PathBuf, Option<PathBuf>>>);
+
+impl Shims {
+    /// The program that `path` runs in `folder`: itself, unless it is a shim. `None`: it runs none.
+    pub(super) fn resolve(&self, path: PathBuf, folder: &Path) -> Option<PathBuf> {
+        let root = path.parent().filter(|shims| shims.ends_with("shims")).and_then(Path::parent);
+        let name = root.and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+        let manager = name.trim_start_matches('.');
+        let Some(root) = root.filter(|_| VERSION_MANAGERS.contains(&manager)) else {
+            return Some(path);
+        };
+        let ask = || {
+            let own = Some(root.join("bin").join(manager)).filter(|own| own.exists());
+            let mut which = Command::new(own.unwrap_or(manager.into()));
+            let output =
+                which.arg("which").arg(path.file_name()?).current_dir(folder).output().ok()?;
+            let found = PathBuf::from(String::from_utf8(output.stdout).ok()?.trim());
+            is_executable(&found).then_some(found)
+        };
+        self.0.borrow_mut().entry(path.clone()).or_insert_with(ask).clone()
+    }
+}
+
+/// Executables that stand for all in a `folder` of `PATH`: any one, and the links that lead to
+/// other installations, as the interpreter of a virtual environment does.
+pub(super) fn representatives(folder: &Path) -> Vec<PathBuf> {
+    let mut all: Vec<PathBuf> =
+        folder.read_dir().into_iter().flatten().flatten().map(|one| one.path()).collect();
+    all.sort();
+    let links = all.iter().filter(|path| path.read_link().is_ok_and(|target| target.is_absolute()));
+    all.first().into_iter().chain(links.take(16)).cloned().collect()
+}

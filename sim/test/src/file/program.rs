@@ -1,0 +1,219 @@
+//! The keys that services, clients and scripts share: a command and what surrounds it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use starling_guest::Program;
+use starling_guest::internal::{Extras, Mount};
+
+use super::node::Node;
+use super::volumes::{self, APP, Disk, normal};
+use super::{Context, Problem, Read, locate};
+
+/// Programs write their assertions here. Antithesis fixes the name of the file.
+pub(crate) const ASSERTIONS: &str = "/dev/shm/sdk.jsonl";
+
+/// The variables of each program, unless it sets them. Without the last two, a killed Python has
+/// printed nothing, and a power loss tears its compiled modules.
+const ENVIRONMENT: [(&str, &str); 5] = [
+    ("STARLING_ASSERTIONS", ASSERTIONS),
+    ("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS),
+    ("ANTITHESIS_OUTPUT_DIR", "/dev/shm"),
+    ("PYTHONUNBUFFERED", "1"),
+    ("PYTHONDONTWRITEBYTECODE", "1"),
+];
+
+/// What all commands of one machine have in common.
+pub(super) struct Surroundings<'a> {
+    context: &'a Context<'a>,
+    environment: BTreeMap<String, String>,
+    /// The folders of the guest's `PATH`.
+    path: Vec<PathBuf>,
+    working: PathBuf,
+    extras: Extras,
+    memory_limit: Option<u64>,
+    spin_limit: Option<Duration>,
+    has_garbage: bool,
+    pub(super) disk: Disk,
+    /// The programs that are not installed. `doctor` tries all others nonetheless.
+    pub(super) missing: Vec<Problem>,
+    /// An earlier command may have made a program.
+    pub(super) is_prepared: bool,
+}
+
+impl<'a> Surroundings<'a> {
+    pub(super) fn read(context: &'a Context<'a>, node: &Node) -> Read<Self> {
+        let mut environment =
+            BTreeMap::from(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        for file in node.items_of("env_file") {
+            let found = context.variables.read_file(&context.path(file.text()));
+            environment.extend(found.map_err(|why| file.problem(why))?);
+        }
+        environment.extend(variables(context, node)?);
+        let working =
+            node.optional("working_dir", |at| volumes::guest_path(at, APP.as_ref(), at.text()))?;
+        let working = working.unwrap_or(APP.into());
+        let (mounts, disk) = volumes::read(context, node, &working)?;
+        let mut extras = Extras::default();
+        (extras.mounts, extras.working_folder) = (mounts, Some(working.clone()));
+        extras.unlisted = [".git", "seeds", "target"].map(|name| context.folder.join(name)).into();
+        extras.setting_names = &[
+            ("may_exit", "restart: always"),
+            ("memory_limit", "mem_limit"),
+            ("spin_limit", "spin_limit"),
+        ];
+        let torn = node.get("torn_appends").map_or("cut", Node::text);
+        extras.orders_appends = torn == "cut";
+        let given: Vec<PathBuf> =
+            environment.get("PATH").into_iter().flat_map(std::env::split_paths).collect();
+        let mut all = Self {
+            context,
+            environment,
+            path: std::env::split_paths(locate::SYSTEM).collect(),
+            working,
+            extras,
+            memory_limit: node.optional("mem_limit", |size| size.bytes(1 << 40))?,
+            spin_limit: node.optional("spin_limit", |time| time.time(1))?,
+            has_garbage: torn == "garbage",
+            disk,
+            missing: Vec::new(),
+            is_prepared: false,
+        };
+        given.iter().take(100).for_each(|folder| all.add_to_path(&all.working.join(folder)));
+        Ok(all)
+    }
+
+    /// The program of `entrypoint` and `command`. A `node` that is no map is the command itself.
+    pub(super) fn main(&mut self, node: &Node) -> Read<Program> {
+        if !node.is_map() {
+            return self.command(node, words(node)?);
+        }
+        let first = node.get("entrypoint").map_or_else(|| node.need("command"), Ok)?;
+        let parts = [node.optional("entrypoint", words)?, node.optional("command", words)?];
+        self.command(first, parts.into_iter().flatten().flatten().collect())
+    }
+
+    /// The program that runs `words`, which stand at `node`.
+    pub(super) fn command(&mut self, node: &Node, words: Vec<String>) -> Read<Program> {
+        let Some((name, arguments)) = words.split_first().filter(|(name, _)| !name.is_empty())
+        else {
+            return node.refuse("the command is empty");
+        };
+        let path = self.find(name).unwrap_or_else(|why| {
+            self.missing.push(node.problem(format!("cannot run `{name}`: {why}")));
+            name.into()
+        });
+        if !self.extras.installed.contains(&path) {
+            self.extras.installed.push(path.clone());
+        }
+        let texts = self.environment.iter().map(|(name, value)| 64 + name.len() + value.len());
+        let bytes =
+            texts.sum::<usize>() + 256 * (self.extras.mounts.len() + self.extras.installed.len());
+        self.context.spend(bytes).map_err(|why| node.problem(why))?;
+        let folders = std::env::join_paths(&self.path).unwrap_or(locate::SYSTEM.into());
+        let program = Program::new(path).args(arguments).env("PATH", folders.display());
+        let mut program =
+            self.environment.iter().fold(program, |all, (name, value)| all.env(name, value));
+        *Extras::of(&mut program) = self.extras.clone();
+        let program = if self.has_garbage { program.garbage_in_torn_appends() } else { program };
+        let program = self.memory_limit.into_iter().fold(program, Program::memory_limit);
+        Ok(self.spin_limit.into_iter().fold(program, Program::spin_limit))
+    }
+
+    /// The guest's path of a program.
+    fn find(&mut self, name: &str) -> Result<PathBuf, String> {
+        if name.contains('/') {
+            let path = normal(&self.working.join(name));
+            // What is above the folder of the file has only its real path.
+            let leaves =
+                name.starts_with("..") && self.working.starts_with(APP) && !path.starts_with(APP);
+            let path = match name.starts_with('~') {
+                true => self.context.path(name),
+                false if leaves => normal(&self.real(&self.working).join(name)),
+                false => path,
+            };
+            let is_there =
+                self.is_prepared || self.disk.0.contains_key(&path) || self.real(&path).is_file();
+            let missing = format!("there is no file {}", self.real(&path).display());
+            return if is_there { Ok(path) } else { Err(missing) };
+        }
+        let of_shell = self
+            .context
+            .variables
+            .values
+            .get("PATH")
+            .map(|own| format!("{own}:{}", locate::SYSTEM));
+        let folders =
+            self.environment.get("PATH").cloned().or(of_shell).unwrap_or(locate::SYSTEM.into());
+        let found = std::env::split_paths(&folders)
+            .map(|folder| normal(&self.working.join(folder).join(name)))
+            .filter(|path| {
+                self.disk.0.contains_key(path) || locate::is_executable(&self.real(path))
+            })
+            .find_map(|path| self.context.shims.resolve(path, self.context.folder));
+        let Some(path) = found else {
+            return Err(match self.real(&self.working.join(name)).is_file() {
+                true => format!("it is not on PATH. For the file here, write ./{name}"),
+                false if name.contains(' ') => {
+                    "in a list, each argument is an item of its own".to_owned()
+                }
+                false => "it is not on PATH. Install it, or give its path".to_owned(),
+            });
+        };
+        path.parent().inspect(|folder| self.add_to_path(folder));
+        Ok(path)
+    }
+
+    /// Lets the guest find and read the programs in `folder`.
+    fn add_to_path(&mut self, folder: &Path) {
+        let (folder, real) = (normal(folder), self.real(folder));
+        if !self.path.contains(&folder) && !folder.ends_with("shims") {
+            self.extras.installed.extend(locate::representatives(&real));
+            if real == folder && !folder.ends_with("bin") && folder.is_dir() {
+                self.extras.mounts.insert(0, Mount::new(real, folder.clone(), false));
+            }
+            self.path.insert(0, folder);
+        }
+    }
+
+    fn real(&self, path: &Path) -> PathBuf {
+        let mounted = Mount::resolve(&self.extras.mounts, path).map(|(_, real)| real);
+        mounted.filter(|real| real.exists() || !path.exists()).unwrap_or(path.to_owned())
+    }
+}
+
+/// The words of a command.
+pub(super) fn words(node: &Node) -> Read<Vec<String>> {
+    let words = node.words()?;
+    let is_for_shell = |word: &&String| {
+        ["&&", "||", "|", ">", ">>", "<", "2>&1"].contains(&word.as_str())
+            && node.text().split_whitespace().any(|unquoted| unquoted == *word)
+    };
+    match words.iter().find(is_for_shell) {
+        Some(word) => node.refuse(format!("`{word}` needs a shell: write [sh, -c, \"…\"]")),
+        None => Ok(words),
+    }
+}
+
+/// The `environment` of `node`.
+pub(super) fn variables(context: &Context<'_>, node: &Node) -> Read<Vec<(String, String)>> {
+    let listed = node.items_of("environment").iter().filter(|item| !item.is_map()).map(|item| {
+        item.text()
+            .split_once('=')
+            .map_or((item, item.text(), None), |(name, value)| (item, name, Some(value)))
+    });
+    let mapped = node.entries_of("environment").iter();
+    let mapped =
+        mapped.map(|(key, value)| (key, key.text(), (!value.is_null()).then(|| value.text())));
+    let mut found = Vec::new();
+    for (at, name, value) in listed.chain(mapped) {
+        if name.is_empty() || name.contains(['=', ' ']) || name.contains(':') && value.is_none() {
+            return at
+                .refuse(format!("`{name}` is no name: write `NAME: value`, or `- NAME=value`"));
+        }
+        let value = value.or_else(|| context.variables.get(name));
+        found.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+    }
+    Ok(found)
+}

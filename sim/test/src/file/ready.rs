@@ -1,0 +1,98 @@
+//! The keys `ready` and `healthcheck`.
+
+use std::time::Duration;
+
+use starling_guest::Program;
+
+use super::Read;
+use super::node::Node;
+use super::program::Surroundings;
+
+/// The defaults of a command. Each attempt starts a process, so they are not as frequent as those
+/// of a port.
+const PAUSE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How to tell that a replica is ready.
+#[derive(Debug)]
+pub(crate) enum Ready {
+    Port(u16),
+    /// With the path.
+    Http(u16, String),
+    Command {
+        program: Box<Program>,
+        pause: Duration,
+        timeout: Duration,
+    },
+}
+
+pub(super) fn read(around: &mut Surroundings<'_>, service: &Node) -> Read<Option<Ready>> {
+    let node = match (service.get("ready"), service.get("healthcheck")) {
+        (Some(node), Some(_)) => return node.refuse("use `ready` or `healthcheck`, not both"),
+        (None, Some(check)) => return health_check(around, check),
+        (None, None) => return Ok(None),
+        (Some(node), None) => node,
+    };
+    let port = node.optional("port", |port| port.number(1..=u16::MAX))?;
+    Ok(Some(match (port, node.get("http"), node.get("command")) {
+        (_, Some(url), None) => http(url, port)?,
+        (Some(port), None, None) => Ready::Port(port),
+        (None, None, Some(command)) => {
+            Ready::Command { program: around.main(command)?.into(), pause: PAUSE, timeout: TIMEOUT }
+        }
+        _ if node.text().starts_with("http") => http(node, None)?,
+        _ if node.text().starts_with(|c: char| c.is_ascii_digit()) => {
+            Ready::Port(node.number(1..=u16::MAX)?)
+        }
+        _ => {
+            return node
+                .refuse("`ready` is one of: 8080, http://localhost:8080/path, { command: … }");
+        }
+    }))
+}
+
+/// The host of a URL does not count: the request goes to the replica.
+fn http(node: &Node, port: Option<u16>) -> Read<Ready> {
+    let rest = node.text().strip_prefix("http://").unwrap_or(node.text());
+    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let usual = port.or((!host.is_empty()).then_some(80));
+    match host.rsplit_once(':').map_or(usual, |(_, port)| port.parse().ok()) {
+        Some(port) if !path.contains(char::is_whitespace) => {
+            Ok(Ready::Http(port, format!("/{path}")))
+        }
+        Some(_) | None => {
+            node.refuse("write a URL like http://localhost:8080/health. For TLS, use a `command`")
+        }
+    }
+}
+
+fn health_check(around: &mut Surroundings<'_>, check: &Node) -> Read<Option<Ready>> {
+    if check.is_on("disable")? {
+        return Ok(None);
+    }
+    let test = check.need("test")?;
+    let in_shell = |line: &str| ["/bin/sh", "-c", line].map(str::to_owned).into();
+    let listed = if test.is_list() { test.words()? } else { Vec::new() };
+    let words = match listed.first().map(String::as_str) {
+        None if !test.is_list() => in_shell(test.text()),
+        Some("NONE") => return Ok(None),
+        Some("CMD") => listed[1..].to_vec(),
+        Some("CMD-SHELL") => in_shell(&listed[1..].join(" ")),
+        Some(_) | None => {
+            return test.refuse("a `test` that is a list begins with CMD, CMD-SHELL or NONE");
+        }
+    };
+    Ok(Some(Ready::Command {
+        program: around.command(test, words)?.into(),
+        pause: check.optional("start_interval", |time| time.time(10))?.unwrap_or(PAUSE),
+        timeout: check.optional("timeout", |time| time.time(1))?.unwrap_or(TIMEOUT),
+    }))
+}
+
+/// The time that a health check gives its service to start.
+pub(super) fn start_period(check: &Node) -> Read<Duration> {
+    let time = |key| check.optional(key, |time| time.time(0));
+    let retries = check.optional("retries", |retries| retries.number(0..=u16::MAX))?.unwrap_or(0);
+    Ok(time("start_period")?.unwrap_or_default()
+        + time("interval")?.unwrap_or(TIMEOUT) * retries.into())
+}

@@ -1,0 +1,72 @@
+//! The entries of `scripts`.
+
+use std::time::Duration;
+
+use starling_guest::Program;
+
+use super::node::Node;
+use super::program::Surroundings;
+use super::volumes::Disk;
+use super::{Context, Problem, Read, label};
+
+/// `EX_TEMPFAIL` of sysexits.h.
+const TRY_AGAIN: u16 = 75;
+
+const SCRIPTS_MAX: usize = 100;
+
+#[derive(Debug)]
+pub(crate) struct Script {
+    pub(crate) name: String,
+    pub(crate) program: Program,
+    /// The most runs under faults. `None`: it runs after them.
+    pub(crate) runs: Option<u16>,
+    pub(crate) timeout: Duration,
+    pub(crate) inconclusive: Vec<u16>,
+    pub(crate) missing: Vec<Problem>,
+}
+
+pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<Script>> {
+    if let Some((key, _)) = entries.get(SCRIPTS_MAX) {
+        return key.refuse(format!("there may be {SCRIPTS_MAX} scripts"));
+    }
+    let (mut scripts, mut disk) = (Vec::new(), Disk::default());
+    for (key, node) in entries {
+        let node = context.fill(node, None)?;
+        let mut around = Surroundings::read(context, &node)?;
+        let runs = match (node.get("when").map(Node::text), node.get("runs")) {
+            (Some("during_faults"), runs) => {
+                Some(runs.map_or(Ok(10), |runs| runs.number(1..=1_000))?)
+            }
+            (_, Some(runs)) => return runs.refuse("`runs` needs `when: during_faults`"),
+            (_, None) => None,
+        };
+        let codes = node.optional("inconclusive", |list| {
+            list.items().iter().map(|code| code.number(1..=255)).collect()
+        })?;
+        scripts.push(Script {
+            name: label(key)?,
+            program: around.main(&node)?,
+            runs,
+            timeout: node
+                .optional("timeout", |time| time.time(1))?
+                .unwrap_or(Duration::from_secs(60)),
+            inconclusive: codes.unwrap_or(vec![TRY_AGAIN]),
+            missing: around.missing,
+        });
+        for (path, contents) in around.disk.0 {
+            if *disk.0.entry(path.clone()).or_insert_with(|| contents.clone()) != contents {
+                return key.refuse(format!(
+                    "scripts share a disk, and another has its own {}",
+                    path.display()
+                ));
+            }
+        }
+    }
+    // Any of them may be the first to run, which makes the disk.
+    let bytes = disk.0.values().flatten().map(Vec::len).sum();
+    let with_disk = |(script, (key, _)): (Script, &(Node, Node))| {
+        context.spend(bytes).map_err(|why| key.problem(why))?;
+        Ok(Script { program: disk.add_to(script.program), ..script })
+    };
+    scripts.into_iter().zip(entries).map(with_disk).collect()
+}

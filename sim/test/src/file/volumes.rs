@@ -1,0 +1,159 @@
+//! The files that a program sees: the folder of the file, `volumes` and `files`.
+
+use std::collections::BTreeMap;
+use std::path::{Component, Path, PathBuf};
+
+use starling_guest::Program;
+use starling_guest::internal::{Extras, Mount};
+
+use super::node::Node;
+use super::{Context, Read};
+
+/// Where programs see the folder of the file. It is the same on every host, so that seeds replay.
+pub(super) const APP: &str = "/app";
+
+/// What a copied name costs of the file's budget. This also ends a loop of symbolic links.
+const NAME_BYTES: usize = 8 << 10;
+
+/// What a new disk has: files with their bytes, and folders.
+#[derive(Default)]
+pub(super) struct Disk(pub(super) BTreeMap<PathBuf, Option<Vec<u8>>>);
+
+impl Disk {
+    pub(super) fn add_to(&self, mut program: Program) -> Program {
+        for (path, contents) in &self.0 {
+            match contents {
+                Some(bytes) => program = program.initial_file(path, bytes.clone()),
+                None => Extras::of(&mut program).initial_folders.push(path.clone()),
+            }
+        }
+        program
+    }
+
+    fn copy(
+        &mut self,
+        context: &Context<'_>,
+        source: &Path,
+        target: PathBuf,
+    ) -> Result<(), String> {
+        let failed = |error: std::io::Error| format!("{}: {error}", source.display());
+        let found = source.metadata().map_err(failed)?;
+        let cost = NAME_BYTES.saturating_add(found.len() as usize);
+        context.spend(cost).map_err(|why| format!("{why}: add `:ro` to this volume"))?;
+        if found.is_file() {
+            self.0.insert(target, Some(std::fs::read(source).map_err(failed)?));
+        } else if found.is_dir() {
+            for entry in source.read_dir().map_err(failed)? {
+                let entry = entry.map_err(failed)?;
+                self.copy(context, &entry.path(), target.join(entry.file_name()))?;
+            }
+            self.0.insert(target, None);
+        } else {
+            return Err(format!("{} is neither a file nor a folder", source.display()));
+        }
+        Ok(())
+    }
+}
+
+/// One entry of `volumes`.
+pub(super) struct Volume<'a> {
+    /// A real path if `is_bind`. Else a name, or empty.
+    pub(super) source: &'a str,
+    pub(super) is_bind: bool,
+    target: &'a str,
+    is_read_only: bool,
+}
+
+impl<'a> Volume<'a> {
+    pub(super) fn read(node: &'a Node) -> Read<Self> {
+        let parts: Vec<&str> = node.text().split(':').collect();
+        let (source, target, is_read_only) = match parts[..] {
+            _ if node.is_map() => (
+                node.get("source").map_or("", Node::text),
+                node.need("target")?.text(),
+                node.is_on("read_only")?,
+            ),
+            [target] => ("", target, false),
+            [source, target] => (source, target, false),
+            [source, target, modes]
+                if modes
+                    .split(',')
+                    .all(|mode| ["ro", "rw", "z", "Z", "cached", "delegated"].contains(&mode)) =>
+            {
+                (source, target, modes.split(',').any(|mode| mode == "ro"))
+            }
+            _ => return node.refuse("write a volume as ./source:/target, or with :ro at its end"),
+        };
+        let is_path = source.starts_with(['.', '~']) || source.contains('/');
+        let is_bind = node.get("type").map_or(is_path, |kind| kind.text() == "bind");
+        if !target.starts_with('/') {
+            return node.refuse(format!("the target `{target}` of a volume must begin with /"));
+        } else if is_read_only && !is_bind {
+            return node
+                .refuse(format!("this volume would stay empty: for real files write ./{source}"));
+        }
+        Ok(Self { source, is_bind, target, is_read_only })
+    }
+}
+
+/// The mounts and the disk of the program at `node`, which starts in `working`.
+pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(Vec<Mount>, Disk)> {
+    // Virtual environments and build tools write the real path into their files.
+    let own = [context.folder, Path::new(APP)]
+        .map(|at| Mount::new(context.folder.into(), at.into(), true));
+    let (mut mounts, mut disk) = (Vec::from(own), Disk::default());
+    for item in node.items_of("volumes") {
+        let volume = Volume::read(item)?;
+        let target = guest_path(item, working, volume.target)?;
+        let source = volume.is_bind.then(|| context.path(volume.source).canonicalize()).transpose();
+        match source
+            .map_err(|error| item.problem(format!("cannot read {}: {error}", volume.source)))?
+        {
+            // A copy of the file's own folder would change with each report.
+            Some(source) if volume.is_read_only || context.folder.starts_with(&source) => {
+                mounts.push(Mount::new(source, target, !volume.is_read_only));
+                continue;
+            }
+            Some(source) => {
+                disk.copy(context, &source, target.clone()).map_err(|why| item.problem(why))?
+            }
+            None => drop(disk.0.insert(target.clone(), None)),
+        }
+        mounts.push(hiding(target));
+    }
+    for (path, text) in node.entries_of("files") {
+        let path = guest_path(path, working, path.text())?;
+        disk.0.insert(path.clone(), Some(text.text().into()));
+        mounts.push(hiding(path));
+    }
+    if !Mount::resolve(&mounts, working).is_some_and(|(_, real)| real.is_dir()) {
+        disk.0.entry(working.to_owned()).or_default();
+    }
+    Ok((mounts, disk))
+}
+
+/// A mount of nothing, so that no real file shows through what the disk has at `target`.
+fn hiding(target: PathBuf) -> Mount {
+    Mount::new("/dev/null".into(), target, false)
+}
+
+/// The absolute form of a path at which a program can have files.
+pub(super) fn guest_path(node: &Node, working: &Path, text: &str) -> Read<PathBuf> {
+    let path = normal(&working.join(text));
+    if ["/dev", "/proc", "/sys"].iter().any(|folder| path.starts_with(folder)) {
+        return node.refuse(format!("`{text}` belongs to the kernel: choose another path"));
+    }
+    Ok(path)
+}
+
+/// `path` without `.` and `..`.
+pub(super) fn normal(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |mut normal, part| {
+        if part == Component::ParentDir {
+            normal.pop();
+        } else {
+            normal.push(part);
+        }
+        normal
+    })
+}

@@ -1,0 +1,237 @@
+//! The key `workload`.
+
+use std::time::Duration;
+
+use starling_guest::Program;
+
+use super::node::{Node, Value};
+use super::placeholders::Place;
+use super::program::Surroundings;
+use super::requests::{Http, Resp};
+use super::shape::choices;
+use super::{Context, Problem, Read, keys, label, service};
+
+/// Keys that only some models or protocols have, with those.
+const ONLY_WITH: [(&str, &[&str]); 11] = [
+    ("max_value_size", &["register", "set", "queue"]),
+    ("eventual", &["counter"]),
+    ("lease", &["lock"]),
+    ("fencing", &["lock"]),
+    ("redelivery", &["queue"]),
+    ("requests", &["http", "resp"]),
+    ("no_effect", &["http", "resp"]),
+    ("headers", &["http"]),
+    ("encoding", &["http"]),
+    ("password", &["resp"]),
+    ("restart", &["command"]),
+];
+
+#[derive(Debug)]
+pub(crate) struct Workload {
+    pub(crate) model: Model,
+    pub(crate) protocol: Protocol,
+    pub(crate) operations: Vec<String>,
+    pub(crate) targets: Vec<Target>,
+    pub(crate) clients: u16,
+    pub(crate) rate: Option<u16>,
+    pub(crate) timeout: Duration,
+    pub(crate) value_bytes_max: Option<u64>,
+    pub(crate) is_base64: bool,
+    pub(crate) missing: Vec<Problem>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Model {
+    /// Operations have any names, and any response is right.
+    None,
+    Register,
+    Set,
+    Counter {
+        is_eventual: bool,
+    },
+    Lock {
+        lease: Option<Duration>,
+        has_tokens: bool,
+    },
+    Queue {
+        redelivery: Duration,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) enum Protocol {
+    Resp(Resp),
+    Http(Http),
+    Command { program: Box<Program>, may_exit: bool },
+}
+
+/// A replica that gets requests.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(super) place: Place,
+    pub(super) port: u16,
+    /// Such as `db-1:6379`.
+    pub(crate) address: String,
+}
+
+impl Model {
+    /// Its operations, each with its fields beside `key`. It needs the first two.
+    pub(super) const fn operations(self) -> &'static [(&'static str, &'static [&'static str])] {
+        match self {
+            Self::None => &[],
+            Self::Register => {
+                &[("read", &[]), ("write", &["value"]), ("cas", &["value", "expected"])]
+            }
+            Self::Set => &[("read", &[]), ("add", &["value"])],
+            Self::Counter { .. } => &[("read", &[]), ("add", &["amount"])],
+            Self::Lock { lease: None, .. } => &[("acquire", &["owner"]), ("release", &["owner"])],
+            Self::Lock { .. } => &[("acquire", &["owner", "lease_ms"]), ("release", &["owner"])],
+            Self::Queue { .. } => {
+                &[("enqueue", &["value"]), ("dequeue", &[]), ("ack", &["value", "receipt"])]
+            }
+        }
+    }
+
+    /// The fields of the operation that `name` names.
+    pub(super) fn fields(self, name: &Node) -> Read<&'static [&'static str]> {
+        let all = self.operations();
+        match all.iter().find(|(known, _)| *known == name.text()) {
+            Some((_, fields)) => Ok(fields),
+            None if self == Self::None => label(name).map(|_| &["value"][..]),
+            None => {
+                let advice = choices(name.text(), all.iter().map(|(known, _)| *known));
+                name.refuse(format!("this model has no operation `{}`. {advice}", name.text()))
+            }
+        }
+    }
+
+    fn read(node: &Node) -> Read<Self> {
+        let time = |key, least_ms| node.optional(key, |time| time.time(least_ms));
+        Ok(match node.get("model").map(Node::text) {
+            Some("register") => Self::Register,
+            Some("set") => Self::Set,
+            Some("counter") => Self::Counter { is_eventual: node.is_on("eventual")? },
+            Some("lock") => {
+                Self::Lock { lease: time("lease", 1)?, has_tokens: node.is_on("fencing")? }
+            }
+            Some("queue") => Self::Queue {
+                redelivery: time("redelivery", 0)?.unwrap_or(Duration::from_secs(10)),
+            },
+            Some(_) | None => Self::None,
+        })
+    }
+}
+
+pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
+    // Requests get their placeholders when they are sent.
+    let others =
+        whole.entries().iter().filter(|(key, _)| !["requests", "headers"].contains(&key.text()));
+    let node = context
+        .fill(&Node { line: whole.line, value: Value::Map(others.cloned().collect()) }, None)?;
+    let has_command = node.get("command").or(node.get("entrypoint")).map(|_| "command");
+    let Some(protocol) = node.get("protocol").map(Node::text).or(has_command) else {
+        return node.refuse("`workload` needs `protocol: resp`, `protocol: http` or a `command`");
+    };
+    refuse_unused(whole, protocol)?;
+    let (model, mut missing) = (Model::read(&node)?, Vec::new());
+    let targets = targets(context, &node)?;
+    let protocol = match protocol {
+        "resp" | "http" if targets.is_empty() => {
+            return node.refuse("`workload` needs a `target`, such as db:6379");
+        }
+        "resp" => Protocol::Resp(Resp::read(whole, model)?),
+        "http" => Protocol::Http(Http::read(whole, model)?),
+        _ => {
+            let mut around = Surroundings::read(context, &node)?;
+            let program = around.main(&node)?.without_preemption();
+            missing = around.missing;
+            let may_exit = node.get("restart").is_some_and(|restart| restart.text() != "no");
+            Protocol::Command { program: around.disk.add_to(program).into(), may_exit }
+        }
+    };
+    // Each read of a set has all values.
+    let most = if model == Model::Set { 64 << 10 } else { 16 << 20 };
+    Ok(Workload {
+        operations: operations(whole, model, &protocol)?,
+        model,
+        protocol,
+        targets,
+        clients: node.optional("clients", |count| count.number(1..=100))?.unwrap_or(4),
+        rate: node.optional("rate", |rate| rate.number(1..=1_000))?,
+        timeout: node.optional("timeout", |time| time.time(1))?.unwrap_or(Duration::from_secs(5)),
+        value_bytes_max: node.optional("max_value_size", |size| size.bytes(most))?,
+        is_base64: node.get("encoding").is_some(),
+        missing,
+    })
+}
+
+/// Refuses a key that this model or protocol would ignore.
+fn refuse_unused(node: &Node, protocol: &str) -> Read<()> {
+    let model = node.get("model").map_or("", Node::text);
+    let of_commands = keys::PROGRAM.iter().map(|key| (key.0, &["command"][..]));
+    for (name, with) in ONLY_WITH.into_iter().chain(of_commands) {
+        let is_used = with.contains(&model)
+            || with.contains(&protocol)
+            || (name, model) == ("max_value_size", "");
+        if let Some((key, _)) =
+            node.entries().iter().find(|(key, _)| key.text() == name && !is_used)
+        {
+            let kind =
+                if ["http", "resp", "command"].contains(&with[0]) { "protocol" } else { "model" };
+            return key.refuse(format!("`{name}` is only for the {kind} {}", with.join(" or ")));
+        }
+    }
+    Ok(())
+}
+
+fn targets(context: &Context<'_>, node: &Node) -> Read<Vec<Target>> {
+    let (layout, mut found) = (&context.layout, Vec::new());
+    for item in node.items_of("target") {
+        let text = item.text().trim_start_matches("http://").trim_start_matches("redis://");
+        let parts = text.trim_end_matches('/').split_once(':');
+        let Some((host, Ok(port @ 1..))) = parts.map(|(host, port)| (host, port.parse::<u16>()))
+        else {
+            return item.refuse(format!("`{}` is no target: write service:port", item.text()));
+        };
+        let before = found.len();
+        for (service, (name, count)) in layout.0.iter().enumerate() {
+            for place in (0..*count).map(|index| (service, index)) {
+                let [own, .., ip] = layout.parts(place);
+                if [name, &own, &ip].iter().any(|known| *known == host) {
+                    found.push(Target { place, port, address: format!("{own}:{port}") });
+                }
+            }
+        }
+        if found.len() == before {
+            return Err(service::unknown(layout, item, host));
+        } else if found.len() > 1_000 {
+            return item.refuse("there may be 1000 targets");
+        }
+    }
+    Ok(found)
+}
+
+fn operations(node: &Node, model: Model, protocol: &Protocol) -> Read<Vec<String>> {
+    let needed = || model.operations().iter().take(2).map(|(name, _)| (*name).to_owned());
+    let templates: Option<Vec<String>> = match protocol {
+        Protocol::Resp(resp) => Some(resp.requests.keys().cloned().collect()),
+        Protocol::Http(http) => Some(http.requests.keys().cloned().collect()),
+        Protocol::Command { .. } => None,
+    };
+    let listed = |item: &Node| {
+        let name = model.fields(item).map(|_| item.text().to_owned())?;
+        match templates.as_ref().is_none_or(|all| all.contains(&name)) {
+            true => Ok(name),
+            false => item.refuse(format!("`{name}` needs a template in `requests`")),
+        }
+    };
+    let listed = node.optional("operations", |list| list.items().iter().map(listed).collect())?;
+    let key = if listed.is_none() && templates.is_some() { "requests" } else { "operations" };
+    let all: Vec<String> = listed.or(templates).unwrap_or_else(|| needed().collect());
+    let at = node.get(key).unwrap_or(node);
+    match needed().find(|name| !all.contains(name)) {
+        Some(name) => at.refuse(format!("this model needs `{name}` in `{key}`")),
+        None if all.is_empty() => at.refuse(format!("`workload` needs a `model`, or `{key}`")),
+        None => Ok(all),
+    }
+}

@@ -1,0 +1,54 @@
+# Run `starling-test doctor` until it is content, and then `starling-test sweep`.
+# `starling-test schema` describes every key. Paths count from this file.
+
+services:
+  # Others reach it as `app`, and its replicas as `app-1`, `app-2` and so on.
+  app:
+    # Replace this with your program. It runs as it is installed here, without an image. It sees
+    # the files of this folder, and what it writes goes to a simulated disk. Bind to 0.0.0.0.
+    command: [python3, -m, http.server, 8080, --directory, /data]
+    # A port, a URL such as http://localhost:8080/health, or { command: [...] }.
+    ready: 8080
+    # replicas: 2
+    # environment:
+    #   NODE: "{{name}}"
+    #   LOG_LEVEL: ${LOG_LEVEL:-info}
+    # depends_on:
+    #   db: { condition: service_healthy }
+    # restart: always  # Without this, a program that exits fails the run.
+
+  # db:
+  #   environment:
+  #     PATH: /usr/lib/postgresql/${PG_VERSION:-15}/bin:/usr/bin:/bin
+  #     PGDATA: /data/db
+  #   files:
+  #     /etc/hba.conf: host all all all trust
+  #   pre_start:  # On each new disk.
+  #     - command: initdb
+  #   command: sh -c "rm -f /data/db/postmaster.pid; exec postgres -i -k '' --hba_file=/etc/hba.conf"
+  #   ready: { command: pg_isready -h localhost }
+  #   post_ready:  # Once.
+  #     - command: psql -h localhost -v ON_ERROR_STOP=1 -f schema.sql postgres
+
+workload:
+  # Or `protocol: resp`, or your own client: `command: [python3, client.py]`.
+  protocol: http
+  target: app:8080
+  # Without a model, only crashes and progress are checked. Each model has its own requests:
+  # register (read, write, cas), set and counter (read, add), lock (acquire, release), and
+  # queue (enqueue, dequeue, ack).
+  # model: register
+  requests:
+    read: GET /
+    # read: GET /kv/{{key}}
+    # write: PUT /kv/{{key}} {{value}}
+  # no_effect: [503]  # After these statuses, a request has certainly changed nothing.
+  # max_value_size: 64KiB
+
+# scripts:
+#   # It runs after the faults, and fails the run by its exit code.
+#   integration: { command: [python3, -m, unittest] }
+
+# Partitions, crashes, power losses, pauses, clock steps and slow disks. Add and remove kinds like
+# this, here or in a service: [usual, disk_full, -power_loss]
+faults: [usual]

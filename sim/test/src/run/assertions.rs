@@ -1,0 +1,127 @@
+//! The assertions that programs write to a file, a line of JSON each: in our short form, or as the
+//! SDKs of Antithesis do (<https://antithesis.com/docs/using_antithesis/sdk/fallback/>).
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use starling_guest::Program;
+use starling_guest::internal::Extras;
+use starling_harness::internal::{Demand, Stated};
+use starling_world::{event, machine, process, system};
+
+use crate::file::program::ASSERTIONS;
+use crate::file::text::shown;
+
+/// The most different results in a run. A name with a counter in it would have no end.
+const RESULTS_MAX: usize = 10_000;
+
+/// `program`, with its assertions going to the run.
+pub(super) fn tapped(program: &Program) -> Program {
+    let mut program = program.clone();
+    Extras::of(&mut program).tap = Some((ASSERTIONS.into(), receive));
+    program
+}
+
+/// Adds a result to the run, unless it has the same one.
+pub(super) fn state_once(stated: Stated) {
+    thread_local! {
+        static SEEN: RefCell<BTreeSet<(String, Demand, Option<bool>)>> = RefCell::default();
+    }
+    let result = (stated.name.clone(), stated.demand, stated.holds);
+    match SEEN.with_borrow_mut(|seen| seen.insert(result).then_some(seen.len())) {
+        Some(RESULTS_MAX..) => fail(&format!(
+            "states {RESULTS_MAX} different assertions: put what varies in `details`."
+        )),
+        Some(_) => event::observe(|| stated),
+        None => {}
+    }
+}
+
+fn receive(line: Vec<u8>) {
+    match parse(line.trim_ascii()) {
+        Ok(stated) => stated.into_iter().for_each(state_once),
+        Err(why) => fail(&format!(
+            "writes a line that is no assertion: {why}.\n    {}",
+            shown(&String::from_utf8_lossy(&line))
+        )),
+    }
+}
+
+fn fail(what: &str) -> ! {
+    system::fail(format!("{} {what}", machine::name(process::current().machine)))
+}
+
+/// `None`: the line says something else, such as the version of an SDK.
+fn parse(line: &[u8]) -> Result<Option<Stated>, String> {
+    if line.is_empty() {
+        return Ok(None);
+    }
+    let line: Value = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+    let (body, theirs) = line.get("antithesis_assert").map_or((&line, false), |body| (body, true));
+    let flag =
+        |name: &str| body[name].as_bool().ok_or_else(|| format!("`{name}` must be true or false"));
+    let (name, demand, holds) = if theirs {
+        let (demand, holds) = match (body["assert_type"].as_str(), flag("must_hit")?) {
+            (Some("always"), true) => (Demand::Always, flag("condition")),
+            (Some("always"), false) => (Demand::NeverFalse, flag("condition")),
+            (Some("sometimes"), _) => (Demand::Sometimes, flag("condition")),
+            (Some("reachability"), true) => (Demand::Sometimes, Ok(true)),
+            (Some("reachability"), false) => (Demand::NeverFalse, Ok(false)),
+            _ => return Err("`assert_type` must be always, sometimes or reachability".to_owned()),
+        };
+        (
+            body.get("message").unwrap_or(&body["id"]),
+            demand,
+            flag("hit")?.then_some(holds).transpose()?,
+        )
+    } else if let Some(name) = body.get("always") {
+        (name, Demand::Always, Some(flag("condition")?))
+    } else if let Some(name) = body.get("sometimes") {
+        (name, Demand::Sometimes, Some(flag("condition")?))
+    } else if body.get("condition").is_some_and(Value::is_boolean) || !body.is_object() {
+        return Err("it needs `always` or `sometimes`".to_owned());
+    } else {
+        return Ok(None);
+    };
+    let name = shown(name.as_str().ok_or("its name must be a text")?);
+    let place = body["location"]["file"]
+        .as_str()
+        .map(|file| format!("at {file}:{}", body["location"]["begin_line"]));
+    let details = body.get("details").filter(|details| !details.is_null()).map(Value::to_string);
+    let lines: Vec<String> = place.iter().chain(&details).map(|line| shown(line)).collect();
+    Ok(Some(Stated::new(&name, demand, holds, lines.join("\n"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_kind_of_antithesis_keeps_its_meaning() {
+        let meaning = |kind: &str, must_hit: bool, hit: bool| {
+            let line = json!({ "antithesis_assert": {
+                "assert_type": kind, "must_hit": must_hit, "hit": hit, "condition": true,
+                "message": "a\nb", "location": { "file": "a.go", "begin_line": 7 }, "details": [1],
+            }});
+            let stated = parse(line.to_string().as_bytes()).unwrap().unwrap();
+            assert_eq!((&*stated.name, &*stated.details), ("a\\nb", "at a.go:7\n[1]"));
+            (stated.demand, stated.holds)
+        };
+        assert_eq!(meaning("always", true, true), (Demand::Always, Some(true)));
+        assert_eq!(meaning("always", false, false), (Demand::NeverFalse, None));
+        assert_eq!(meaning("sometimes", true, false), (Demand::Sometimes, None));
+        assert_eq!(meaning("reachability", true, true), (Demand::Sometimes, Some(true)));
+        assert_eq!(meaning("reachability", false, true), (Demand::NeverFalse, Some(false)));
+    }
+
+    #[test]
+    fn other_messages_pass_and_broken_assertions_do_not() {
+        assert_eq!(parse(br#"{"antithesis_setup": {"status": "complete"}}"#), Ok(None));
+        for line in ["always", r#"{"always": "a"}"#, r#"{"allways": "a", "condition": false}"#] {
+            assert!(parse(line.as_bytes()).is_err(), "{line}");
+        }
+    }
+}

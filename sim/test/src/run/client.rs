@@ -1,0 +1,142 @@
+//! What all protocols share: requests, their results, and the state of a client.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use starling_guest::internal::Child;
+use starling_harness::internal::{Demand, Stated, explain};
+use starling_harness::machine::ClientNo;
+use starling_harness::{Client, Outcome};
+use starling_world::system;
+
+use super::wire::Wire;
+use super::{assertions, command, http, resp};
+use crate::file::placeholders;
+use crate::file::text::shown;
+use crate::file::workload::{Protocol, Workload};
+
+/// An operation by its name in the file, with its fields.
+pub(super) struct Request {
+    pub(super) name: String,
+    pub(super) fields: Vec<(&'static str, Value)>,
+}
+
+impl Request {
+    pub(super) fn new(name: &str, key: String) -> Self {
+        Self { name: name.to_owned(), fields: vec![("key", key.into())] }
+    }
+
+    pub(super) fn with(mut self, name: &'static str, value: impl Into<Value>) -> Self {
+        self.fields.push((name, value.into()));
+        self
+    }
+
+    pub(super) fn fill(&self, template: &str) -> String {
+        let value = |name: &str| match self.fields.iter().find(|field| field.0 == name) {
+            Some((_, Value::String(text))) => Ok(text.clone()),
+            field => Ok(field.map(|(_, value)| value.to_string()).unwrap_or_default()),
+        };
+        placeholders::fill(template, value).expect("the file's templates were checked")
+    }
+}
+
+/// The response to a request that has succeeded.
+#[derive(Default)]
+pub(super) struct Reply {
+    pub(super) result: Value,
+    pub(super) receipt: Value,
+    /// Only the end of the connection ended it, as a crash would.
+    pub(super) may_be_cut: bool,
+}
+
+/// Why a request has not succeeded.
+pub(super) enum Miss {
+    Failed(String),
+    Unknown(String),
+}
+
+impl From<std::io::Error> for Miss {
+    fn from(error: std::io::Error) -> Self {
+        Self::Unknown(error.to_string())
+    }
+}
+
+/// What a client keeps between its operations.
+#[derive(Default)]
+struct State {
+    wires: BTreeMap<&'static str, Wire>,
+    child: Option<Child>,
+    /// That of the last response.
+    receipt: Value,
+    /// An operation of the plan, and how often it or those that follow it have missed.
+    misses: (u32, usize),
+}
+
+/// Sends `request`. `decode` gives the meaning of a result, or says what it should be.
+pub(super) async fn perform<R>(
+    workload: &'static Workload,
+    client: &Client,
+    request: Request,
+    decode: impl FnOnce(&Value) -> Result<R, &'static str>,
+) -> Outcome<R> {
+    thread_local! {
+        static STATES: RefCell<BTreeMap<ClientNo, State>> = RefCell::default();
+    }
+    let mut state = STATES.with_borrow_mut(|all| all.remove(&client.number)).unwrap_or_default();
+    let misses = if state.misses.0 == client.operation { state.misses.1 } else { 0 };
+    // Last operations have ids in a row, so they meet each target. One that refuses is passed over.
+    let place = (client.operation as usize + misses).checked_rem(workload.targets.len());
+    let target = place.map_or("", |place| &workload.targets[place].address);
+    let mut request = request.with("id", client.operation).with("client", client.number.0);
+    if request.name == "ack" {
+        request = request.with("receipt", state.receipt.take());
+    }
+    let reply = match &workload.protocol {
+        Protocol::Resp(resp) => {
+            resp::send(resp, &request, target, workload.timeout, &mut state.wires).await
+        }
+        Protocol::Http(http) => http::send(http, &request, target, workload.timeout).await,
+        Protocol::Command { program, may_exit } => {
+            command::send(
+                (program, *may_exit),
+                &request,
+                target,
+                workload.timeout,
+                &mut state.child,
+            )
+            .await
+        }
+    };
+    let about =
+        if target.is_empty() { request.name } else { format!("{} at {target}", request.name) };
+    let response = reply.and_then(|reply| {
+        state.receipt = reply.receipt.clone();
+        decode(&reply.result).map_err(|wanted| invalid(&about, &reply, wanted))
+    });
+    state.misses = (client.operation, misses + usize::from(response.is_err()));
+    STATES.with_borrow_mut(|all| all.insert(client.number, state));
+    let (outcome, why) = match response {
+        Ok(response) => return Outcome::Ok(response),
+        Err(Miss::Failed(why)) => (Outcome::Failed, why),
+        Err(Miss::Unknown(why)) => (Outcome::Unknown, why),
+    };
+    system::print("stderr", || format!("{about}: {}", why.lines().next().unwrap_or_default()));
+    explain(format!("{about}: {why}"));
+    outcome
+}
+
+/// A result that means nothing is a violation: a value may have been damaged.
+fn invalid(about: &str, reply: &Reply, wanted: &str) -> Miss {
+    let why = format!("the result must be {wanted}, and is {}", shown(&reply.result.to_string()));
+    if !reply.may_be_cut {
+        let details = format!("{about}: {why}");
+        assertions::state_once(Stated::new(
+            "valid-response",
+            Demand::NeverFalse,
+            Some(false),
+            details,
+        ));
+    }
+    Miss::Unknown(why)
+}

@@ -1,0 +1,78 @@
+//! The user's own client: a process that gets a line of JSON for each operation, and prints one.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value};
+use starling_guest::Program;
+use starling_guest::internal::Child;
+use starling_world::{system, time};
+
+use super::assertions::tapped;
+use super::client::{Miss, Reply, Request};
+use super::with_output;
+use crate::file::text::shown;
+
+/// Has the client in `running` perform `request`, or a new one. One that is late is killed, so that
+/// it cannot mix up two operations.
+pub(super) async fn send(
+    (program, may_exit): (&Program, bool),
+    request: &Request,
+    target: &str,
+    limit: Duration,
+    running: &mut Option<Child>,
+) -> Result<Reply, Miss> {
+    let mut child = running.take().unwrap_or_else(|| Child::start(tapped(program), Some(is_reply)));
+    let more = [("op", request.name.as_str()), ("target", target)].into_iter();
+    let more = more.filter(|(_, text)| !text.is_empty()).map(|(name, text)| (name, text.into()));
+    let fields =
+        request.fields.iter().cloned().chain(more).map(|(name, value)| (name.to_owned(), value));
+    let asked = Value::Object(fields.collect::<Map<_, _>>());
+    child.send(format!("{asked}\n").into_bytes());
+    let next = time::timeout(limit, child.next()).await;
+    let about = |what: &str| with_output(&format!("the client {what}"), &child.last_output());
+    let line = match next {
+        Ok(Ok(line)) => line,
+        Ok(Err(exit)) if may_exit => {
+            return Err(Miss::Unknown(about(&format!("ends with {}", exit.words))));
+        }
+        Ok(Err(exit)) => system::fail(about(&format!(
+            "ends with {}. Let it print {{\"status\": \"unknown\"}} after an error, or give the \
+             workload `restart: always`.",
+            exit.words
+        ))),
+        Err(_) => {
+            return Err(Miss::Unknown(about(&format!(
+                "prints and flushes no JSON with a `status` within {limit:?}"
+            ))));
+        }
+    };
+    let mut reply: Value = serde_json::from_slice(&line).expect("`is_reply` has read it");
+    let why = shown(reply["error"].as_str().unwrap_or("the client names no `error`"));
+    let needs_value = ["read", "cas", "acquire", "dequeue"].contains(&request.name.as_str());
+    let wrong = |what: &str| {
+        system::fail(about(&format!("{what}: {}", shown(&String::from_utf8_lossy(&line)))))
+    };
+    let result = match reply["status"].as_str() {
+        _ if reply.get("id").is_some_and(|id| *id != asked["id"]) => {
+            wrong("responds with another `id`")
+        }
+        Some("ok") if needs_value && reply.get("value").is_none() => {
+            wrong(&format!("gives no `value` for a {}, not even null", request.name))
+        }
+        Some("ok") => Ok(Reply {
+            result: reply["value"].take(),
+            receipt: reply["receipt"].take(),
+            may_be_cut: false,
+        }),
+        Some("failed") => Err(Miss::Failed(why)),
+        Some("unknown") => Err(Miss::Unknown(why)),
+        Some(_) | None => wrong("has a `status` that is not ok, failed or unknown"),
+    };
+    *running = Some(child);
+    result
+}
+
+/// Other lines are output, as drivers print it.
+fn is_reply(line: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(line).is_ok_and(|line| line["status"].is_string())
+}

@@ -1,0 +1,298 @@
+//! The command `doctor`: runs all parts of a file without faults, and says what is in the way.
+//!
+//! Services may need each other to start, so they run together. A failure ends the run. The next
+//! one goes without that service, until the rest works.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use starling_events::world;
+use starling_harness::page::{Story, Told};
+use starling_harness::report::{Report, Verdict};
+use starling_harness::subject::Subject as _;
+use starling_harness::sweep::{self, Summary};
+use starling_harness::{Faults, Sim, output};
+
+use super::{models, script, service};
+use crate::file::{File, Problem};
+
+/// The real time for one run.
+const RUN_LIMIT: Duration = Duration::from_secs(120);
+
+/// The lines of each service that are shown beside a failure of a client.
+const OUTPUT_LINES: usize = 10;
+
+/// Words in a program's output, and what differs here from a real machine.
+const ADVICE: [(&str, &str); 3] = [
+    (
+        "readonly",
+        "Real files cannot be changed. Remove what earlier runs left in this folder, or give the \
+      program a copy with `volumes` or `files`.",
+    ),
+    (
+        "exit code 127",
+        "A shell finds only the system's programs, and those beside a `command`. Set `PATH` in \
+      `environment`.",
+    ),
+    (
+        "no such file",
+        "A program sees the system, its own installation and the folder of the file. Add other \
+      paths to `volumes`.",
+    ),
+];
+
+/// Returns the exit code: 0 if nothing is in the way, else 1.
+pub(crate) fn doctor(file: &'static File, path: &Path, name: &str) -> u8 {
+    let mut doctor = Doctor { file, path, idle: BTreeSet::new(), failures: 0 };
+    doctor.services();
+    if let Some(workload) = &file.workload {
+        // With one client, no race hides what is wrong with the file.
+        doctor.clients("workload", &workload.missing, |sim| models::add(sim, workload, 1, Some(2)));
+    }
+    // A script after the faults may check what the workload and other scripts have done.
+    let mut scripts: Vec<_> = file.scripts.iter().collect();
+    scripts.sort_by_key(|one| one.runs.is_none());
+    let (workload, mut earlier) =
+        (file.workload.as_ref().filter(|_| doctor.failures == 0), Vec::new());
+    for one in scripts {
+        earlier.push(one);
+        let works = doctor.clients(&format!("script {}", one.name), &one.missing, |sim| {
+            workload.inspect(|workload| models::add(sim, workload, 1, Some(2)));
+            earlier.iter().for_each(|one| script::add(sim, one, None));
+        });
+        earlier.pop_if(|_| !works);
+    }
+    if file.workload.is_none() && file.scripts.is_empty() {
+        output::line(
+            "note       no workload and no scripts: a sweep checks only crashes and readiness",
+        );
+    }
+    match doctor.failures {
+        0 => output::line(&format!("\nNothing is in the way. Next: {name} sweep")),
+        count => output::line(&format!("\n{count} to fix. Then again: {name} doctor")),
+    }
+    (doctor.failures > 0).into()
+}
+
+struct Doctor<'a> {
+    file: &'static File,
+    path: &'a Path,
+    /// The places of the services that cannot run.
+    idle: BTreeSet<usize>,
+    failures: usize,
+}
+
+/// What is wrong with a run.
+struct Finding {
+    /// The place of the service, if one is to blame.
+    service: Option<usize>,
+    text: String,
+}
+
+impl Doctor<'_> {
+    fn services(&mut self) {
+        let services = &self.file.services;
+        let missing = services
+            .iter()
+            .enumerate()
+            .filter_map(|(at, one)| Some((at, self.missing(&one.missing)?)));
+        let mut failed: BTreeMap<usize, String> = missing.collect();
+        loop {
+            self.put_aside(&failed);
+            let findings = self.examine(|_| {}).0;
+            if findings.is_empty() {
+                break;
+            }
+            let blamed =
+                findings.iter().rev().filter_map(|one| Some((one.service?, one.text.clone())));
+            failed = blamed.filter(|(at, _)| !self.idle.contains(at)).collect();
+            if failed.is_empty() {
+                self.idle.extend(0..services.len());
+                return self.fail("the services", &findings[0].text);
+            }
+        }
+        for (_, one) in services.iter().enumerate().filter(|(at, _)| !self.idle.contains(at)) {
+            let has_check = one.runs_once || one.replicas[0].ready.is_some();
+            let remark = if has_check { "" } else { ", but it has no `ready`" };
+            output::line(&format!("ok         service {}{remark}", one.name));
+        }
+    }
+
+    /// Reports these services, and leaves them and all that depend on them out of later runs.
+    fn put_aside(&mut self, failed: &BTreeMap<usize, String>) {
+        let services = &self.file.services;
+        for (at, text) in failed {
+            self.idle.insert(*at);
+            self.fail(&format!("service {}", services[*at].name), text);
+        }
+        let needs = services
+            .iter()
+            .enumerate()
+            .flat_map(|(at, one)| one.needs.iter().map(move |need| (at, need.0)));
+        while let Some((at, other)) =
+            needs.clone().find(|(at, other)| !self.idle.contains(at) && self.idle.contains(other))
+        {
+            self.idle.insert(at);
+            output::line(&format!(
+                "not run    service {}: it depends on {}",
+                services[at].name, services[other].name
+            ));
+        }
+    }
+
+    /// Examines the workload or a script. True if it works.
+    fn clients(&mut self, title: &str, missing: &[Problem], add: impl FnOnce(&mut Sim)) -> bool {
+        if let Some(text) = self.missing(missing) {
+            self.fail(title, &text);
+            return false;
+        } else if !self.idle.is_empty() {
+            output::line(&format!("not run    {title}: it needs the services"));
+            return false;
+        }
+        let (findings, story) = self.examine(add);
+        let texts: Vec<&str> = findings.iter().map(|one| one.text.as_str()).collect();
+        match findings.first() {
+            None => output::line(&format!("ok         {title}")),
+            Some(Finding { service: Some(_), .. }) => self.fail(title, &texts.join("\n")),
+            Some(_) => self.fail(title, &(texts.join("\n") + &self.outputs(&story))),
+        }
+        findings.is_empty()
+    }
+
+    /// Runs the services and what `add` adds, twice. Also returns the first run.
+    fn examine(&self, add: impl FnOnce(&mut Sim)) -> (Vec<Finding>, Story) {
+        let sim = Sim::described(|sim| {
+            service::add_all(sim, self.file, &self.idle);
+            sim.faults(Faults::none());
+            sim.length(Duration::from_secs(20));
+            add(sim);
+        });
+        let plan = sim.draw(1);
+        let run = || {
+            sweep::alone(RUN_LIMIT, || sim.story(&plan)).unwrap_or_else(|error| {
+                Story::new(&plan, Report::broken(Verdict::Crash, error.to_string()), Vec::new())
+            })
+        };
+        let (first, mut summary) = (run(), Summary::default());
+        summary.add("1", &first.report);
+        let untested = || sim.untested(&summary).map(|text| Finding { service: None, text });
+        let findings = match first.report.verdict {
+            Verdict::Ok => Vec::from_iter(
+                self.crash_loop(&first)
+                    .or_else(untested)
+                    .or_else(|| self.difference(&first, &run())),
+            ),
+            Verdict::Safety | Verdict::Liveness => self.violations(&first.report),
+            Verdict::Crash | Verdict::Harness => {
+                let failure = first
+                    .timeline
+                    .events
+                    .iter()
+                    .find(|told| told.event.kind == world::Failure::NAME);
+                vec![Finding {
+                    service: failure.and_then(|told| self.service_of(told)),
+                    text: first.report.explanation.clone(),
+                }]
+            }
+        };
+        (findings, first)
+    }
+
+    /// A finding for each paragraph of the explanation, but those of replicas that only wait.
+    fn violations(&self, report: &Report) -> Vec<Finding> {
+        let finding = |text: &str| {
+            let words: Vec<&str> = text.lines().next().unwrap_or_default().split(' ').collect();
+            let named = self.machines().find(|(_, name)| words.contains(&name.as_str()));
+            Finding {
+                service: named.map(|(at, _)| at),
+                text: text.trim_start_matches("[progress] node ").to_owned(),
+            }
+        };
+        let (waiting, others): (Vec<_>, Vec<_>) = report
+            .explanation
+            .split("\n\n")
+            .partition(|text| text.contains("in time: it waits for "));
+        if others.is_empty() { waiting } else { others }.into_iter().map(finding).collect()
+    }
+
+    /// A replica that ends again and again. `restart` hides that from the verdict.
+    fn crash_loop(&self, story: &Story) -> Option<Finding> {
+        (1..).zip(self.machines()).find_map(|(machine, (at, name))| {
+            let is_end = |told: &&Told| {
+                told.event.machine == machine && told.event.kind == world::ProcessExit::NAME
+            };
+            let ends = story.timeline.events.iter().filter(is_end).count();
+            let text = format!(
+                "{name} ends {ends} times without any fault{}",
+                last_output(story, machine, &name)
+            );
+            (ends >= 10).then_some(Finding { service: Some(at), text })
+        })
+    }
+
+    fn difference(&self, first: &Story, second: &Story) -> Option<Finding> {
+        let pair = first
+            .timeline
+            .events
+            .iter()
+            .zip(&second.timeline.events)
+            .find(|(one, other)| one != other);
+        let place = match pair {
+            Some((one, other)) => format!("first here:\n    {}\n    {}", one.words, other.words),
+            None if first.report.digest == second.report.digest => return None,
+            None => "in the bytes that they send or store.".to_owned(),
+        };
+        let text = format!(
+            "two runs of one seed differ, {place}\nSo a failure may not replay. The usual causes are \
+             real files that change, and the instruction rdrand."
+        );
+        Some(Finding { service: pair.and_then(|(one, _)| self.service_of(one)), text })
+    }
+
+    /// The place of each machine's service, and its own name.
+    fn machines(&self) -> impl Iterator<Item = (usize, String)> {
+        let services = self.file.services.iter().enumerate();
+        services.flat_map(|(at, one)| {
+            (1..=one.replicas.len()).map(move |number| (at, format!("{}-{number}", one.name)))
+        })
+    }
+
+    fn service_of(&self, told: &Told) -> Option<usize> {
+        self.machines().nth((told.event.machine as usize).checked_sub(1)?).map(|(at, _)| at)
+    }
+
+    /// The last output of the first replica of each service.
+    fn outputs(&self, story: &Story) -> String {
+        let firsts = (1..).zip(self.machines()).filter(|(_, (_, name))| name.ends_with("-1"));
+        firsts.map(|(machine, (_, name))| last_output(story, machine, &name)).collect()
+    }
+
+    fn missing(&self, problems: &[Problem]) -> Option<String> {
+        let lines: Vec<String> = problems.iter().map(|one| one.in_file(self.path)).collect();
+        (!lines.is_empty()).then(|| lines.join("\n"))
+    }
+
+    fn fail(&mut self, title: &str, text: &str) {
+        self.failures += 1;
+        output::line(&format!("FAILED     {title}"));
+        let plain = text.to_lowercase().replace('-', "");
+        let advice =
+            ADVICE.iter().find(|(words, _)| plain.contains(words)).map(|(_, advice)| *advice);
+        text.lines()
+            .chain(advice)
+            .filter(|line| !line.is_empty())
+            .for_each(|line| output::line(&format!("  {line}")));
+    }
+}
+
+/// A paragraph that begins with a line break. Empty if the machine has printed nothing.
+fn last_output(story: &Story, machine: u32, name: &str) -> String {
+    let is_line = |told: &&Told| {
+        told.event.machine == machine
+            && [world::Stdout::NAME, world::Stderr::NAME].contains(&told.event.kind.as_str())
+    };
+    let last = story.timeline.events.iter().rev().filter(is_line).take(OUTPUT_LINES);
+    let lines = last.fold(String::new(), |later, told| format!("\n    {}{later}", told.words));
+    if lines.is_empty() { lines } else { format!("\nthe last output of {name}:{lines}") }
+}

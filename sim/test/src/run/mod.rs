@@ -1,0 +1,63 @@
+//! Makes a simulation of a file.
+//!
+//! Each run has a thread of its own, so thread-locals hold what its machines share.
+
+mod assertions;
+mod client;
+mod command;
+mod doctor;
+mod http;
+mod models;
+mod register;
+mod resp;
+mod script;
+mod service;
+mod values;
+mod wire;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use starling_harness::cli::Commands;
+use starling_harness::subject::NoFlags;
+use starling_harness::{Fault, Faults, Sim};
+
+use crate::file::File;
+
+pub(crate) use doctor::doctor;
+
+/// Runs a command of the harness. Returns the exit code.
+pub(crate) fn execute(
+    file: &'static File,
+    command: Commands<NoFlags>,
+    path: &Path,
+    name: &str,
+) -> u8 {
+    let sim = Sim::described(|sim| {
+        service::add_all(sim, file, &BTreeSet::new());
+        if let Some(workload) = &file.workload {
+            models::add(sim, workload, workload.clients, workload.rate);
+        }
+        file.scripts.iter().for_each(|one| script::add(sim, one, one.runs));
+        file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
+        file.duration.inspect(|duration| sim.length(*duration));
+        sim.faults(faults(file));
+    });
+    command.execute_file(&sim, name, path)
+}
+
+fn faults(file: &File) -> Faults {
+    Fault::ALL.iter().fold(Faults::none(), |faults, kind| {
+        let hit = file.services.iter().filter(|service| service.faults.contains(kind));
+        // Only then can one fault hit several services at once.
+        match hit.clone().count() == file.services.len() {
+            true => faults.with(*kind),
+            false => hit.fold(faults, |faults, service| faults.on(&service.name, *kind)),
+        }
+    })
+}
+
+/// `text`, and below it the paragraph with a program's last output, if there is one.
+fn with_output(text: &str, output: &str) -> String {
+    format!("{text}\n{output}").trim_end().to_owned()
+}

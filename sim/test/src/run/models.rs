@@ -1,0 +1,229 @@
+//! Each model's operations as requests, and its responses from their results.
+
+use std::fmt::Debug;
+use std::iter::repeat_n;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use starling_harness::{Clients, Rng, Sim, linearizable};
+
+use super::client::{self, Request};
+use super::values::{Decoded, Values, number, success};
+use crate::file::workload::{Model, Workload};
+
+/// Adds so many `clients`, and the check. After the faults they read at each target, and then each
+/// other kind of operation must succeed.
+pub(super) fn add(sim: &mut Sim, workload: &'static Workload, clients: u16, rate: Option<u16>) {
+    let mut load = Load { sim, workload, clients, rate, targets: workload.targets.len().max(1) };
+    match workload.model {
+        Model::None => load.unchecked(),
+        Model::Register => load.register(),
+        Model::Set => load.set(),
+        Model::Counter { is_eventual } => load.counter(is_eventual),
+        Model::Lock { lease, has_tokens } => load.lock(lease, has_tokens),
+        Model::Queue { redelivery } => load.queue(redelivery),
+    }
+}
+
+struct Load<'a> {
+    sim: &'a mut Sim,
+    workload: &'static Workload,
+    clients: u16,
+    rate: Option<u16>,
+    targets: usize,
+}
+
+impl Load<'_> {
+    fn unchecked(&mut self) {
+        #[derive(Debug)]
+        struct Done;
+        let (names, targets) = (&self.workload.operations, self.targets);
+        let encode = move |name: &String, values: Values| {
+            if !names.contains(name) {
+                starling_world::system::fail(format!(
+                    "the plan has the operation {name:?}, which the file lacks."
+                ));
+            }
+            let mut client = starling_harness::client();
+            let key = values.name(client.rng.pick(&starling_harness::register::KEYS));
+            Request::new(name, key).with("value", values.text(client.operation.into()))
+        };
+        let clients = self.clients(|rng| rng.pick(names), encode, |_, _, _| Ok(Done));
+        clients.last(names.iter().flat_map(|name| repeat_n(name, targets)));
+    }
+
+    fn register(&mut self) {
+        use starling_harness::register::{KEYS, Op};
+
+        use super::register::{Register, Response, next};
+        let encode = |op: &Op, values: Values| {
+            let request = |name| Request::new(name, values.name(op.key()));
+            match op {
+                Op::Read { .. } => request("read"),
+                Op::Write { value, .. } => request("write").with("value", values.text(*value)),
+                Op::CompareAndSet { expected, value, .. } => request("cas")
+                    .with("value", values.text(*value))
+                    .with("expected", values.text(expected.unwrap_or(0))),
+            }
+        };
+        let decode = |op: &Op, result: &Value, values: Values| match op {
+            Op::Read { .. } => values.value(result).map(Response::Value),
+            Op::CompareAndSet { .. } if !success(result)? => Ok(Response::Rejected),
+            Op::Write { .. } | Op::CompareAndSet { .. } => Ok(Response::Written),
+        };
+        let (has_cas, targets, key) = (self.has("cas"), self.targets, || KEYS[0].to_owned());
+        let reads =
+            KEYS.into_iter().flat_map(|key| repeat_n(Op::Read { key: key.into() }, targets));
+        // The first must write, and the second must not.
+        let swaps = [2, 3].map(|value| Op::CompareAndSet { key: key(), expected: Some(1), value });
+        let writes = [Op::Write { key: key(), value: 1 }]
+            .into_iter()
+            .chain(swaps.into_iter().filter(|_| has_cas));
+        self.clients(Op::draw, encode, decode).last(reads.chain(writes)).follow(
+            move |op, outcome| {
+                let mut client = starling_harness::client();
+                next(op, outcome, &mut client.rng).filter(|_| has_cas && !client.is_last)
+            },
+        );
+        self.sim.check(linearizable(Register::default()).by_key(Op::key));
+    }
+
+    fn set(&mut self) {
+        use starling_harness::set::{Op, Response, Set};
+        let encode = |op: &Op, values: Values| {
+            let Op::Add(value) = op else { return Request::new("read", values.name("set")) };
+            Request::new("add", values.name("set")).with("value", values.text(*value))
+        };
+        let decode = |op: &Op, result: &Value, values: Values| {
+            if let Op::Add(_) = op {
+                Ok(Response::Added)
+            } else {
+                values.all(result).map(Response::Elements)
+            }
+        };
+        let last = repeat_n(Op::LastRead, self.targets).chain([Op::Add(1)]);
+        self.clients(Op::draw, encode, decode).last(last);
+        self.sim.check(Set::default());
+    }
+
+    fn counter(&mut self, is_eventual: bool) {
+        use starling_harness::counter::{Counter, Op, Response};
+        let encode = |op: &Op, values: Values| {
+            let Op::Add(amount) = op else { return Request::new("read", values.name("counter")) };
+            Request::new("add", values.name("counter")).with("amount", *amount)
+        };
+        let decode = |op: &Op, result: &Value, _| {
+            if let Op::Add(_) = op {
+                Ok(Response::Added)
+            } else {
+                number(result).map(Response::Value)
+            }
+        };
+        let last = repeat_n(Op::LastRead, self.targets).chain([Op::Add(1)]);
+        self.clients(Op::draw, encode, decode).last(last);
+        self.sim.check(if is_eventual {
+            Counter::default().eventual()
+        } else {
+            Counter::default()
+        });
+    }
+
+    fn lock(&mut self, lease: Option<Duration>, has_tokens: bool) {
+        use starling_harness::lock::{Lock, Op, Response};
+        let encode = move |op: &Op, values: Values| {
+            let request = |name, owner| {
+                Request::new(name, values.name("lock")).with("owner", values.name(owner))
+            };
+            match (op, lease) {
+                (Op::Acquire { owner, .. }, Some(lease)) => {
+                    request("acquire", owner).with("lease_ms", lease.as_millis() as u64)
+                }
+                (Op::Acquire { owner, .. }, None) => request("acquire", owner),
+                (Op::Release { owner }, _) => request("release", owner),
+                _ => unreachable!("the lock has no other operation"),
+            }
+        };
+        let decode = move |op: &Op, result: &Value, _| {
+            Ok(if let Op::Release { .. } = op {
+                Response::Released
+            } else if has_tokens && !result.is_null() && *result != false {
+                Response::Granted(Some(number(result)?))
+            } else if success(result)? {
+                Response::Granted(None)
+            } else {
+                Response::Busy
+            })
+        };
+        let attempts = (1..=self.targets as u64).map(|owner| Op::Acquire { owner, hold_ms: 1 });
+        self.clients(Op::draw, encode, decode)
+            .last(attempts.chain([Op::Release { owner: 1 }]))
+            .follow(Op::next);
+        self.sim.check(lease.into_iter().fold(Lock::default(), Lock::with_lease));
+    }
+
+    fn queue(&mut self, redelivery: Duration) {
+        use starling_harness::queue::{Op, Queue, Response};
+        let encode = |op: &Op, values: Values| {
+            let request = |name| Request::new(name, values.name("queue"));
+            let (Op::Enqueue(value) | Op::Ack { value, .. }) = op else {
+                return request("dequeue");
+            };
+            request(if let Op::Enqueue(_) = op { "enqueue" } else { "ack" })
+                .with("value", values.text(*value))
+        };
+        let decode = |op: &Op, result: &Value, values: Values| match matches!(
+            op,
+            Op::Enqueue(_) | Op::Ack { .. }
+        ) {
+            true => Ok(Response::Done),
+            false => values.value(result).map(Response::Message),
+        };
+        let queue =
+            if self.has("ack") { Queue::default().with_acks(redelivery) } else { Queue::default() };
+        let last = repeat_n(Op::DRAIN, self.targets).chain([Op::Enqueue(1)]);
+        self.clients(Op::draw, encode, decode)
+            .last(last)
+            .follow(move |op, outcome| queue.next(op, outcome));
+        self.sim.check(queue);
+    }
+
+    fn has(&self, operation: &str) -> bool {
+        self.workload.operations.iter().any(|name| name == operation)
+    }
+
+    fn clients<Op, R>(
+        &mut self,
+        draw: impl Fn(&mut Rng) -> Op + Send + Sync + 'static,
+        encode: impl Fn(&Op, Values) -> Request + Send + Sync + 'static,
+        decode: impl Fn(&Op, &Value, Values) -> Decoded<R> + Copy + Send + Sync + 'static,
+    ) -> &mut Clients
+    where
+        Op: Serialize + DeserializeOwned + Debug + Send + 'static,
+        R: Debug + Send + 'static,
+    {
+        let workload = self.workload;
+        let call = move |op: Op| {
+            let client = starling_harness::client();
+            let values = Values {
+                seed: client.seed,
+                bytes_max: workload.value_bytes_max,
+                is_base64: workload.is_base64,
+            };
+            let request = encode(&op, values);
+            async move {
+                client::perform(workload, &client, request, move |result| {
+                    decode(&op, result, values)
+                })
+                .await
+            }
+        };
+        // Each protocol ends a late request by itself, and says why.
+        let clients = self
+            .sim
+            .clients(usize::from(self.clients), draw, call)
+            .timeout(workload.timeout + Duration::from_secs(1));
+        self.rate.map(u32::from).into_iter().fold(clients, Clients::per_second)
+    }
+}

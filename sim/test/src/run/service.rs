@@ -1,0 +1,254 @@
+//! What runs on the machine of a replica: its program, and beside it the checks of readiness.
+//!
+//! ```text
+//! depends_on ──> pre_start ──> Started ──ready──> Ready ──post_ready──> Healthy
+//! ```
+//!
+//! Only the first start takes these steps. The faults begin after it.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::fmt;
+use std::time::Duration;
+
+use starling_guest::internal::{Child, has_started, last_output, serve};
+use starling_harness::{Server, Sim};
+use starling_world::{signal, system, time};
+use tokio::sync::{mpsc, oneshot};
+
+use super::assertions::tapped;
+use super::wire::Wire;
+use super::{http, with_output};
+use crate::file::File;
+use crate::file::ready::Ready;
+use crate::file::service::{Service, Stage};
+
+/// The pause between two looks at something that is not there yet.
+const POLL: Duration = Duration::from_millis(50);
+
+/// The time for one check of a port or a URL.
+const CHECK_WITHIN: Duration = Duration::from_secs(5);
+
+/// What other machines know of a replica.
+#[derive(Default)]
+struct State {
+    stage: Stage,
+    /// Why it is not at the next stage.
+    obstacle: String,
+    /// Asks it to check its readiness again.
+    checks: Option<mpsc::UnboundedSender<oneshot::Sender<Result<(), String>>>>,
+}
+
+/// The state of the replica `index` of the service at `place`.
+fn state<T>(place: usize, index: usize, access: impl FnOnce(&mut State) -> T) -> T {
+    thread_local! {
+        static STATES: RefCell<BTreeMap<(usize, usize), State>> = RefCell::default();
+    }
+    STATES.with_borrow_mut(|all| access(all.entry((place, index)).or_default()))
+}
+
+/// Adds a role for each service. The machines of those at the places `idle` run nothing.
+pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>) {
+    sim.ready_within(file.ready_timeout);
+    sim.settle(file.settle);
+    for (place, Service { name, replicas, .. }) in file.services.iter().enumerate() {
+        if idle.contains(&place) {
+            sim.role(name, replicas.len(), |_| std::future::pending::<()>());
+            continue;
+        }
+        let process = move |server| async move {
+            let mutant = file.mutants.iter().find(|mutant| starling_guest::mutant(&mutant.name));
+            let services = mutant.map_or(&file.services, |mutant| &mutant.services);
+            Process { services, place, server }.run().await
+        };
+        sim.role(name, replicas.len(), process)
+            .stops_itself()
+            .ready_when(move |index| probe(place, index));
+    }
+}
+
+async fn probe(place: usize, index: usize) -> Result<(), String> {
+    let (reply, replied) = oneshot::channel();
+    let known = state(place, index, |state| match state.stage {
+        Stage::Completed => Some(Ok(())),
+        Stage::Healthy => {
+            state.checks.as_ref().and_then(|checks| checks.send(reply).ok()).and(None)
+        }
+        Stage::Waiting | Stage::Started | Stage::Ready => Some(Err(state.obstacle.clone())),
+    });
+    match known {
+        Some(result) => result,
+        None => replied.await.unwrap_or_else(|_| Err("it does not run".to_owned())),
+    }
+}
+
+/// Why a process ended. The harness prints its `Debug` text.
+struct Ended(String);
+
+impl fmt::Debug for Ended {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// One start of a replica.
+struct Process {
+    services: &'static [Service],
+    place: usize,
+    server: Server,
+}
+
+impl Process {
+    async fn run(self) -> Ended {
+        let (service, name) = (&self.services[self.place], &self.server.name);
+        for (place, stage) in &service.needs {
+            self.wait_for(*place, *stage).await;
+        }
+        let program = tapped(&service.replicas[self.server.index].program);
+        let exit = tokio::select! {
+            biased;
+            exit = serve(if service.runs_once { program.may_exit() } else { program }) => exit,
+            never = self.attend() => match never {},
+        };
+        let fail = |why: &str| -> ! {
+            system::fail(with_output(
+                &format!("{name} ends with {}, {why}.", exit.words),
+                &last_output(),
+            ))
+        };
+        match (exit.code == Some(0), service.runs_once, service.restarts_on_failure) {
+            (true, true, _) => {
+                self.reach(Stage::Completed);
+                std::future::pending().await
+            }
+            (false, true, false) => fail("but others wait for its success"),
+            (true, false, true) if time::timeout(POLL, signal::shutdown()).await.is_err() => {
+                fail("so `restart: on-failure` leaves it down")
+            }
+            _ => self.note("it does not run".to_owned()),
+        }
+        Ended(with_output(&exit.words, &last_output()))
+    }
+
+    /// Takes the steps of the first start, and then answers probes.
+    async fn attend(&self) -> Infallible {
+        while !has_started() {
+            self.note(with_output("its `pre_start` has not ended", &last_output()));
+            time::sleep(POLL).await;
+        }
+        self.reach(Stage::Started);
+        if self.services[self.place].runs_once {
+            loop {
+                self.note(with_output("it has not completed", &last_output()));
+                time::sleep(POLL).await;
+            }
+        }
+        if self.own(|state| state.stage) < Stage::Healthy {
+            self.become_healthy().await;
+        }
+        let (checks, mut asked) = mpsc::unbounded_channel();
+        self.own(|state| state.checks = Some(checks));
+        while let Some(reply) = asked.recv().await {
+            // An error says that the run is over.
+            reply.send(self.check().await).ok();
+        }
+        std::future::pending().await
+    }
+
+    async fn become_healthy(&self) {
+        self.note("its first check of readiness has not ended".to_owned());
+        while let Err(why) = self.check().await {
+            self.note(why);
+            time::sleep(POLL).await;
+        }
+        self.reach(Stage::Ready);
+        for (line, command) in &self.services[self.place].replicas[self.server.index].post_ready {
+            self.wait_for(self.place, Stage::Ready).await;
+            let mut child = Child::start(tapped(command), None);
+            let about = |child: &Child, what: &str| {
+                with_output(
+                    &format!("its `post_ready` in line {line} {what}"),
+                    &child.last_output(),
+                )
+            };
+            let exit = loop {
+                self.note(about(&child, "has not ended"));
+                if let Ok(exit) = time::timeout(POLL, child.wait()).await {
+                    break exit;
+                }
+            };
+            if !has_started() {
+                // The program has ended, and taken the command with it. The next start tries again.
+                std::future::pending().await
+            } else if exit.code != Some(0) {
+                let why = about(&child, &format!("ends with {}.", exit.words));
+                system::fail(format!("{} cannot be set up: {why}", self.server.name));
+            }
+        }
+        self.reach(Stage::Healthy);
+    }
+
+    /// Checks once whether it is ready.
+    async fn check(&self) -> Result<(), String> {
+        let result = match &self.services[self.place].replicas[self.server.index].ready {
+            None => Ok(()),
+            Some(Ready::Port(port)) => self.connect(*port).await.map(drop),
+            Some(Ready::Http(port, path)) => self.get(*port, path).await,
+            Some(Ready::Command { program, pause, timeout }) => {
+                let mut child = Child::start(tapped(program), None);
+                let what = match time::timeout(*timeout, child.wait()).await {
+                    Ok(exit) if exit.code == Some(0) => return Ok(()),
+                    Ok(exit) => format!("ends with {}", exit.words),
+                    Err(_) => format!("takes more than {timeout:?}"),
+                };
+                time::sleep(*pause).await;
+                let output = child.last_output().replacen("its last", "the check's", 1);
+                Err(with_output(&format!("its check of readiness {what}"), &output))
+            }
+        };
+        result.map_err(|why| with_output(&why, &last_output()))
+    }
+
+    /// Connects to its own address, as other machines would.
+    async fn connect(&self, port: u16) -> Result<Wire, String> {
+        let wire = Wire::connect(&format!("{}:{port}", self.server.name), CHECK_WITHIN).await;
+        if wire.is_err() && Wire::connect(&format!("127.0.0.1:{port}"), CHECK_WITHIN).await.is_ok()
+        {
+            return Err(format!("it listens on port {port} of localhost only: bind it to 0.0.0.0"));
+        }
+        wire
+    }
+
+    async fn get(&self, port: u16, path: &str) -> Result<(), String> {
+        let mut wire = self.connect(port).await?;
+        let request = http::encode(("GET", path), &format!("localhost:{port}"), Vec::new(), "");
+        match time::timeout(CHECK_WITHIN, http::exchange(&mut wire, &request)).await {
+            Ok(Ok(response)) if response.status < 400 => Ok(()),
+            Ok(Ok(response)) => Err(format!("GET {path} has {response}")),
+            Ok(Err(error)) => Err(format!("GET {path} fails: {error}")),
+            Err(_) => Err(format!("GET {path} has no response within {CHECK_WITHIN:?}")),
+        }
+    }
+
+    /// Waits until all replicas of the service at `place` have come to `stage`.
+    async fn wait_for(&self, place: usize, stage: Stage) {
+        let Service { name, replicas, .. } = &self.services[place];
+        while (0..replicas.len()).any(|index| state(place, index, |state| state.stage < stage)) {
+            self.note(format!("it waits for {name}"));
+            time::sleep(POLL).await;
+        }
+    }
+
+    fn reach(&self, stage: Stage) {
+        self.own(|state| state.stage = state.stage.max(stage));
+    }
+
+    fn note(&self, obstacle: String) {
+        self.own(|state| state.obstacle = obstacle);
+    }
+
+    fn own<T>(&self, access: impl FnOnce(&mut State) -> T) -> T {
+        state(self.place, self.server.index, access)
+    }
+}

@@ -1,0 +1,24 @@
+//! Where no simulation can run.
+
+use std::path::Path;
+
+use starling_harness::cli::Commands;
+use starling_harness::output;
+use starling_harness::report::Verdict;
+use starling_harness::subject::NoFlags;
+
+use crate::file::File;
+
+pub(crate) fn execute(file: &File, _: Commands<NoFlags>, path: &Path, name: &str) -> u8 {
+    doctor(file, path, name)
+}
+
+pub(crate) fn doctor(_: &File, _: &Path, _: &str) -> u8 {
+    output::notice(if cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")) {
+        "starling-test was built without its simulated world. Build it again like this:\n\
+         RUSTFLAGS=\"--cfg madsim\" cargo install --force …"
+    } else {
+        "starling-test needs Linux 5.11 or later on x86-64, with glibc. Use a virtual machine"
+    });
+    Verdict::Harness.exit_code()
+}

@@ -1,0 +1,63 @@
+//! The program as its users run it, with shell scripts, Python and Redis as services.
+#![cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod commands;
+mod services;
+mod workloads;
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The folder `my app` with a file. Commands run in the folder above it.
+struct Project(tempfile::TempDir);
+
+impl Project {
+    fn new(file: &str) -> Self {
+        let project = Self(tempfile::tempdir().unwrap());
+        project.write("starling.yml", file);
+        project.write("service.py", include_str!("service.py"));
+        project.write("client.py", include_str!("client.py"));
+        project
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("my app").join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        std::fs::write(self.path(name), text).unwrap();
+    }
+
+    /// Runs `line`, which may begin with variables. Asserts the exit code and parts of the output.
+    #[track_caller]
+    fn expect(&self, line: &str, code: i32, parts: &[&str]) -> String {
+        let words = shlex::split(line).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_starling-test"));
+        command
+            .env_clear()
+            .env("PATH", "/usr/bin")
+            .envs(words.iter().map_while(|word| word.split_once('=')));
+        command.args(["-f", "my app"]).args(words.iter().skip_while(|word| word.contains('=')));
+        let output = command.current_dir(&self.0).output().unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert_eq!(output.status.code(), Some(code), "{line}:\n{text}");
+        for part in parts {
+            assert!(text.contains(part), "{line} lacks {part:?}:\n{text}");
+        }
+        text
+    }
+}
+
+/// True if `program` is missing. It then says that the test is skipped.
+fn lacks(program: &str) -> bool {
+    let is_missing = !Path::new("/usr/bin").join(program).exists();
+    if is_missing {
+        // The test runner would capture `eprintln!`.
+        let why = format!("SKIPPED: no {program}. Install that package.\n");
+        std::io::stderr().write_all(why.as_bytes()).unwrap();
+    }
+    is_missing
+}

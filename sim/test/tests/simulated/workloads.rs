@@ -1,0 +1,153 @@
+//! Each model passes a correct service and fails a wrong one, in each protocol.
+
+use crate::{Project, lacks};
+
+const REDIS: &str = "
+services:
+  db:
+    command: redis-server --requirepass '${PASS-}' --protected-mode no --appendonly yes
+      --appendfsync ${FSYNC:-always} --hz 1
+    torn_appends: ${TORN:-cut}
+duration: 20s
+faults: [power_loss, isolate]
+mutants: { no-sync: { FSYNC: no } }
+";
+
+#[test]
+fn redis_keeps_each_model_only_if_it_syncs() {
+    if lacks("redis-server") {
+        return;
+    }
+    for (model, violation) in [
+        ("register, max_value_size: 2k", "[linearizable]"),
+        ("set", "the set has lost"),
+        ("counter", "an update is lost"),
+        ("lock, lease: 2s, fencing: true", "[lock]"),
+        ("queue", "the queue has lost"),
+        ("queue, operations: [enqueue, dequeue]", "the queue has lost"),
+    ] {
+        let workload =
+            format!("protocol: resp, target: 'db:6379', password: a, rate: 5, model: {model}");
+        let project = Project::new(&format!("{REDIS}workload: {{ {workload} }}"));
+        project.expect("PASS=a sweep --seeds 1..4", 0, &[]);
+        project.expect("PASS=a sweep --seeds 1..30 --mutant no-sync", 1, &[violation]);
+    }
+}
+
+#[test]
+fn redis_refuses_a_log_with_zeros() {
+    if lacks("redis-server") {
+        return;
+    }
+    let workload =
+        "workload: { protocol: resp, target: 'db:6379', requests: { a: 'INCR {{key}}' } }";
+    let project = Project::new(&format!("{REDIS}{workload}"));
+    project.expect("FSYNC=no sweep --seeds 1..9", 0, &[]);
+    project.expect("FSYNC=no TORN=zeros sweep --seeds 1..9", 3, &["exit code 1"]);
+}
+
+#[test]
+fn a_command_is_a_client() {
+    if lacks("redis-server") || lacks("python3") {
+        return;
+    }
+    let project = Project::new(&format!(
+        "{REDIS}workload: {{ command: [python3, client.py], environment: [CLIENT], model: counter,
+          target: 'db:6379', clients: 2, rate: 3 }}"
+    ));
+    project.expect("check-determinism --seeds 1..3 -j 1", 0, &["deterministic"]);
+    project.expect("sweep --seeds 1..4", 0, &[]);
+    project.expect("sweep --seeds 1..30 --mutant no-sync", 1, &["an update is lost"]);
+    project.expect("CLIENT=raises sweep --seeds 1", 3, &["AssertionError: on purpose"]);
+    project.expect("CLIENT=silent doctor", 1, &["no JSON with a `status`", "a driver's greeting"]);
+}
+
+#[test]
+fn http_templates_fit_each_model() {
+    if lacks("python3") {
+        return;
+    }
+    let read = "read: { path: '/read/{{key}}', result: /it }";
+    let register = r#"write: 'PUT /write/{{key}} ["{{value}}"]',
+        cas: { path: '/cas/{{ key }}', body: '["{{value}}", "{{expected}}"]' }"#;
+    let lock = "acquire: { path: '/acquire/l/{{owner}}', result: /it }, release: 'GET /release/l/{{owner}}'";
+    let queue = "enqueue: 'POST /add/q/{{value}}', ack: 'DELETE /ack/q/{{receipt}}',
+        dequeue: { path: /dequeue/q, result: /it, receipt: /it }";
+    let cases: [(_, _, &[_]); 5] = [
+        (
+            "register, max_value_size: 100",
+            format!("{read}, {register}"),
+            &[("blind", "[linearizable]"), ("damage", "as it was written")],
+        ),
+        (
+            "set",
+            format!("{read}, add: 'PUT /add/s/{{{{value}}}}'"),
+            &[("refuses-late", "invented")],
+        ),
+        ("counter", format!("{read}, add: 'PUT /add/c [{{{{amount}}}}]'"), &[("wrong", "is lost")]),
+        ("lock, fencing: yes", lock.to_owned(), &[("wrong", "two owners"), ("tokens", "token")]),
+        ("queue", queue.to_owned(), &[("wrong", "has lost")]),
+    ];
+    for (model, requests, bugs) in cases {
+        let project = Project::new(&format!(
+            "services: {{ app: {{ command: python3 service.py, environment: [BUG] }} }}\n\
+             duration: 20s\nfaults: [network]\n\
+             workload: {{ protocol: http, target: 'app:80', no_effect: 503, rate: 5,
+               model: {model}, requests: {{ {requests} }} }}"
+        ));
+        project.expect("sweep --seeds 1..3", 0, &[]);
+        for (bug, violation) in bugs {
+            project.expect(&format!("BUG={bug} sweep --seeds 1..9 -j 1"), 1, &[violation]);
+        }
+    }
+}
+
+#[test]
+fn a_sweep_that_tests_nothing_is_not_green() {
+    if lacks("redis-server") {
+        return;
+    }
+    let workload = "protocol: resp, target: 'db:6379', model: lock, requests: { acquire: $ASK }";
+    let project = Project::new(&format!("{REDIS}workload: {{ {workload} }}"));
+    project.expect("ASK=NOPE sweep --seeds 1", 2, &["acquire at db-1:6379: ERR unknown command"]);
+    project.expect("ASK=PING sweep --count 0", 4, &["no seed has run"]);
+    project.expect(
+        "'ASK=GET none' sweep --seeds 1 --junit j.xml",
+        4,
+        &["no run had a case for lock"],
+    );
+    assert!(std::fs::read_to_string(project.path("../j.xml")).unwrap().contains("failures=\"1\""));
+}
+
+#[test]
+fn scripts_share_a_disk_and_fail_by_their_exit_codes() {
+    let project = Project::new(
+        "
+services: { app: { command: sleep 9999 } }
+scripts:
+  last: [sh, -c, 'grep ran log && ${LAST:-true}']
+  load: { command: [sh, -c, 'echo ran >> log; ${LOAD:-true}'], when: during_faults, timeout: 1s }
+",
+    );
+    project.expect("sweep --seeds 1..3", 0, &["\n  last ", "\n  load "]);
+    project.expect("doctor", 0, &["ok         script last"]);
+    project.expect("'LAST=exit 3' sweep --seeds 1", 1, &["[last]", "exit code 3", "  ran"]);
+    project.expect("'LOAD=kill -SEGV $$' sweep --seeds 1", 1, &["[load]", "SIGSEGV"]);
+    project.expect("'LAST=exit 75' sweep --seeds 1", 2, &["still ends with exit code 75"]);
+    project.expect("'LOAD=sleep 2' sweep --seeds 1", 4, &["inconclusive", "a result of: load"]);
+}
+
+#[test]
+fn programs_state_assertions() {
+    let project = Project::new("services: { app: { command: sh app.sh, environment: [A, S] } }");
+    project.write(
+        "app.sh",
+        r#"echo '{"always": "sane", "condition": '$A', "details": 42}' > $STARLING_ASSERTIONS
+        echo '{"sometimes": "busy", "condition": '$S'}' | cat >> $ANTITHESIS_OUTPUT_DIR/sdk.jsonl
+        exec sleep 9999"#,
+    );
+    project.expect("A=true S=true sweep --seeds 1..3", 0, &["\n  sane "]);
+    project.expect("A=false S=true sweep --seeds 1", 1, &["[sane] it fails on app-1", "  42\n"]);
+    project.expect("A=true S=false sweep --seeds 1", 4, &["no run reached sometimes: busy"]);
+    project.expect("A=1 S=true sweep --seeds 1", 3, &["`condition` must be true or false"]);
+}
