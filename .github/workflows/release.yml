@@ -43,6 +43,36 @@ jobs:
           name: ${{ matrix.name }}
           path: out
 
+  # Guests need glibc on x86-64. A build on an older glibc also runs on the newer ones.
+  starling-test:
+    needs: verify
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - name: Build
+        run: |
+          RUSTFLAGS="--cfg madsim" cargo build --locked --release -p starling-test
+          mkdir out
+          sim/test/package target/release/starling-test out
+          target/release/starling-test schema > out/starling.schema.json
+      - name: The package works
+        run: |
+          dpkg --install out/*.deb
+          cd "$(mktemp -d)"
+          starling-test init
+          starling-test doctor
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        with:
+          name: starling-test
+          path: out
+
   images:
     needs: verify
     runs-on: ubuntu-24.04
@@ -67,7 +97,7 @@ jobs:
           docker push "$image-kubernetes"
 
   publish:
-    needs: [build, images]
+    needs: [build, starling-test, images]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
