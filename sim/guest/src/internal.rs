@@ -14,8 +14,10 @@ pub struct Extras {
     pub working_folder: Option<PathBuf>,
     /// Real files at other paths. Of two with the same path, the later one counts.
     pub mounts: Vec<Mount>,
-    /// Real paths that no folder lists, since they come and go between runs.
-    pub unlisted: Vec<PathBuf>,
+    /// A real folder, and the names that it does not list, since they come and go between runs.
+    pub unlisted: Option<(PathBuf, Names)>,
+    /// Names that do not exist among real files, but in installations.
+    pub hidden: &'static [&'static str],
     /// More executables whose installations it can read.
     pub installed: Vec<PathBuf>,
     /// Folders that each new disk has.
@@ -27,6 +29,9 @@ pub struct Extras {
     /// What messages call a setting, by the name of its method.
     pub setting_names: &'static [(&'static str, &'static str)],
 }
+
+/// Picks names of files.
+pub type Names = fn(&str) -> bool;
 
 /// Gets a line without its line break.
 pub type Tap = fn(Vec<u8>);

@@ -26,7 +26,7 @@ services:
   #   pre_start:  # On each new disk.
   #     - command: initdb
   #   command: sh -c "rm -f /data/db/postmaster.pid; exec postgres -i -k '' --hba_file=/etc/hba.conf"
-  #   ready: { command: pg_isready -h localhost }
+  #   ready: { command: pg_isready -h localhost -d postgres }
   #   post_ready:  # Once.
   #     - command: psql -h localhost -v ON_ERROR_STOP=1 -f schema.sql postgres
 

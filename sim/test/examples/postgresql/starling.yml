@@ -11,7 +11,7 @@ services:
       - command: initdb
     # A crash can leave the pid file empty, and PostgreSQL then refuses to start.
     command: sh -c "rm -f /data/db/postmaster.pid; exec postgres -i -k '' --hba_file=/etc/hba.conf"
-    ready: { command: pg_isready -h localhost }
+    ready: { command: pg_isready -h localhost -d postgres }
     post_ready:
       - command: psql -h localhost -v ON_ERROR_STOP=1 -f schema.sql postgres
 

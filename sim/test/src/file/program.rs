@@ -57,7 +57,7 @@ impl<'a> Surroundings<'a> {
         let (mounts, disk) = volumes::read(context, node, &working)?;
         let mut extras = Extras::default();
         (extras.mounts, extras.working_folder) = (mounts, Some(working.clone()));
-        extras.unlisted = [".git", "seeds", "target"].map(|name| context.folder.join(name)).into();
+        volumes::hide_by_products(context.folder, &mut extras);
         extras.setting_names = &[
             ("may_exit", "restart: always"),
             ("memory_limit", "mem_limit"),

@@ -132,6 +132,23 @@ pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(
     Ok((mounts, disk))
 }
 
+/// Keeps what runs and editors leave in the file's `folder` from changing a seed. Python, for one,
+/// lists the folder of its script, and each name moves its heap.
+pub(super) fn hide_by_products(folder: &Path, extras: &mut Extras) {
+    fn is_ours(name: &str) -> bool {
+        [".git", "seeds", "target"].contains(&name)
+    }
+    fn is_by_product(name: &str) -> bool {
+        let ends =
+            [".log", ".out", ".err", ".txt", ".md", ".html", ".xml", ".json", ".yml", ".yaml", "~"];
+        is_ours(name) || name.starts_with('.') || ends.iter().any(|end| name.ends_with(end))
+    }
+    // The first two mounts are those that every program has.
+    let is_volume = extras.mounts.iter().skip(2).any(|mount| folder.starts_with(&mount.source));
+    extras.unlisted = Some((folder.to_owned(), if is_volume { is_ours } else { is_by_product }));
+    extras.hidden = &["__pycache__"];
+}
+
 /// A mount of nothing, so that no real file shows through what the disk has at `target`.
 fn hiding(target: PathBuf) -> Mount {
     Mount::new("/dev/null".into(), target, false)

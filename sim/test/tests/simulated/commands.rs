@@ -63,6 +63,9 @@ fn plans_and_reports_go_beside_the_file_and_replay_elsewhere() {
         "../1.json",
         &std::fs::read_to_string(project.path("target/sim-failures/1.json")).unwrap(),
     );
+    for name in ["junit.xml", "sweep.log", "__pycache__/a.pyc"] {
+        moved.write(name, "");
+    }
     moved.expect("replay 1.json", 3, &["this is the same run"]);
     project.expect("report 1", 3, &["my app/target/sim-failures/1.html"]);
     project.expect("minimize 1 --keep open/twice", 3, &["my app/seeds/open/twice.json"]);

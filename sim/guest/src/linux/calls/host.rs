@@ -199,7 +199,8 @@ pub(super) fn find(process: &Process, path: &Path) -> Option<Node> {
         }
     }
     let is_installed = roots.installed.iter().any(|root| is_within(&on_host, root));
-    let real = real?;
+    let is_hidden = process.program.extras.hidden.iter().any(|name| path.ends_with(name));
+    let real = real.filter(|_| is_installed || !is_hidden)?;
     if real.mode & S_IFDIR != 0 && mount.is_some_and(|(mount, _)| mount.is_overlay) {
         return Some(Node::Implied);
     }
@@ -222,9 +223,10 @@ pub(super) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
     if let Some(folder) = roots.real(folder) {
         let entries = fence::lifted(|| std::fs::read_dir(&folder)).into_iter().flatten().flatten();
         names.extend(entries.map(|entry| entry.file_name()));
-        let unlisted = process.program.extras.unlisted.iter();
-        for path in unlisted.filter(|path| path.parent() == Some(&folder)) {
-            names.retain(|name| path.file_name() != Some(name));
+        if let Some((_, is_unlisted)) =
+            process.program.extras.unlisted.as_ref().filter(|(own, _)| *own == folder)
+        {
+            names.retain(|name| !is_unlisted(&name.to_string_lossy()));
         }
     }
     names
