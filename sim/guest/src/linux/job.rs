@@ -113,6 +113,11 @@ impl Child {
         self.input.send(bytes).ok();
     }
 
+    /// True if a reply is waiting.
+    pub fn has_reply(&self) -> bool {
+        !self.lines.is_empty()
+    }
+
     /// Waits for its next reply.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! Finds installed programs, as the user's shell would.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -49,4 +49,32 @@ pub(super) fn representatives(folder: &Path) -> Vec<PathBuf> {
     all.sort();
     let links = all.iter().filter(|path| path.read_link().is_ok_and(|target| target.is_absolute()));
     all.first().into_iter().chain(links.take(16)).cloned().collect()
+}
+
+/// The words with which commands of a shell `script` begin, as far as that shows without running
+/// it. Of a script in another language, only the interpreter counts.
+pub(super) fn commands_in(script: &str) -> BTreeSet<&str> {
+    const BEFORE: [&str; 12] = [
+        "#!/usr/bin/env",
+        "env",
+        "exec",
+        "nohup",
+        "if",
+        "then",
+        "elif",
+        "else",
+        "while",
+        "until",
+        "do",
+        "!",
+    ];
+    let first = script.lines().next().unwrap_or_default();
+    let text = if first.starts_with("#!") && !first.contains("sh") { first } else { script };
+    let is_name =
+        |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let firsts = text.split(['\n', ';', '&', '|', '(', '`']).filter_map(|command| {
+        let mut words = command.split([' ', '\t', ')']).filter(|word| !word.is_empty());
+        words.find(|word| !BEFORE.contains(word) && !word.contains('=') && !word.starts_with('-'))
+    });
+    firsts.filter(is_name).take(1_000).collect()
 }

@@ -9,7 +9,7 @@ use starling_guest::internal::{Extras, Mount};
 
 use super::node::Node;
 use super::volumes::{self, APP, Disk, normal};
-use super::{Context, Problem, Read, locate};
+use super::{Context, Problem, Read, locate, text};
 
 /// Programs write their assertions here. Antithesis fixes the name of the file.
 pub(crate) const ASSERTIONS: &str = "/dev/shm/sdk.jsonl";
@@ -23,6 +23,9 @@ const ENVIRONMENT: [(&str, &str); 5] = [
     ("PYTHONUNBUFFERED", "1"),
     ("PYTHONDONTWRITEBYTECODE", "1"),
 ];
+
+/// What a search on `PATH` costs of the file's budget, which so bounds their time too.
+const LOOKUP_BYTES: usize = 1 << 10;
 
 /// What all commands of one machine have in common.
 pub(super) struct Surroundings<'a> {
@@ -104,6 +107,12 @@ impl<'a> Surroundings<'a> {
             self.missing.push(node.problem(format!("cannot run `{name}`: {why}")));
             name.into()
         });
+        let script = self.script(&path, arguments).unwrap_or_default();
+        for name in locate::commands_in(&script) {
+            self.context.spend(LOOKUP_BYTES).map_err(|why| node.problem(why))?;
+            // It may be a function, or a word of the shell.
+            self.find(name).ok();
+        }
         if !self.extras.installed.contains(&path) {
             self.extras.installed.push(path.clone());
         }
@@ -121,7 +130,20 @@ impl<'a> Surroundings<'a> {
         Ok(self.spin_limit.into_iter().fold(program, Program::spin_limit))
     }
 
-    /// The guest's path of a program.
+    /// The text of the script that a command runs, if it runs one.
+    fn script(&self, program: &Path, arguments: &[String]) -> Option<String> {
+        let contents = |path: &Path| match self.disk.0.get(path) {
+            Some(bytes) => String::from_utf8(bytes.clone()?).ok(),
+            None => text::read(&Some(self.real(path)).filter(|real| real.is_file())?).ok(),
+        };
+        if !["sh", "bash", "dash"].iter().any(|shell| program.ends_with(shell)) {
+            return contents(program).filter(|text| text.starts_with("#!"));
+        }
+        let first = arguments.iter().find(|argument| !argument.starts_with('-'))?;
+        contents(&normal(&self.working.join(first))).or(Some(first.clone()))
+    }
+
+    /// The guest's path of a program. The folder of one on `PATH` joins the guest's `PATH`.
     fn find(&mut self, name: &str) -> Result<PathBuf, String> {
         if name.contains('/') {
             let path = normal(&self.working.join(name));

@@ -27,6 +27,10 @@ pub(super) async fn send(
     let fields =
         request.fields.iter().cloned().chain(more).map(|(name, value)| (name.to_owned(), value));
     let asked = Value::Object(fields.collect::<Map<_, _>>());
+    if child.has_reply() {
+        // Else the service would be blamed for the result of another operation.
+        system::fail("the client prints more than one `status` for an operation.".to_owned());
+    }
     child.send(format!("{asked}\n").into_bytes());
     let next = time::timeout(limit, child.next()).await;
     let about = |what: &str| with_output(&format!("the client {what}"), &child.last_output());

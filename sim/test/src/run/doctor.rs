@@ -32,7 +32,7 @@ const ADVICE: [(&str, &str); 3] = [
     ),
     (
         "exit code 127",
-        "A shell finds only the system's programs, and those beside a `command`. Set `PATH` in \
+        "A program does not inherit your PATH. If the command is installed, set `PATH` in \
       `environment`.",
     ),
     (
@@ -206,7 +206,7 @@ impl Doctor<'_> {
             let named = self.machines().find(|(_, name)| words.contains(&name.as_str()));
             Finding {
                 service: named.map(|(at, _)| at),
-                text: text.trim_start_matches("[progress] node ").to_owned(),
+                text: text.trim_start_matches("[progress] node ").replace("after all faults, ", ""),
             }
         };
         let (waiting, others): (Vec<_>, Vec<_>) = report

@@ -21,3 +21,5 @@ for line in sys.stdin:
         reply["error"] = str(error)
     if MISTAKE != "silent":
         print(json.dumps(reply))
+    if MISTAKE == "repeats":
+        print(json.dumps(reply))

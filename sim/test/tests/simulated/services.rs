@@ -84,6 +84,20 @@ fn a_shim_of_a_version_manager_leads_to_its_program() {
 }
 
 #[test]
+fn scripts_find_what_the_shell_finds() {
+    let project = Project::new(
+        "services: { a: { command: sh -c 'cd /; A=1 exec tool' },
+                     b: { command: sh b.sh }, c: { command: ./c } }",
+    );
+    project.write("b.sh", "if true; then tool; fi");
+    project.write("c", "#!/usr/bin/env tool\n");
+    project.write("../env/bin/tool", "#!/bin/sh\nexec sleep 9999");
+    let folder = project.path("../env/bin");
+    std::fs::set_permissions(folder.join("tool"), std::fs::Permissions::from_mode(0o755)).unwrap();
+    project.expect(&format!("'PATH={}' doctor", folder.display()), 0, &[]);
+}
+
+#[test]
 fn restart_says_which_exits_are_fine() {
     let file =
         "services: { app: { command: sh -c 'sleep 15; exit $CODE', restart: $WHEN } }\nfaults: []";

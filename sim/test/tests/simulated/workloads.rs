@@ -59,6 +59,7 @@ fn a_command_is_a_client() {
     project.expect("sweep --seeds 1..4", 0, &[]);
     project.expect("sweep --seeds 1..30 --mutant no-sync", 1, &["an update is lost"]);
     project.expect("CLIENT=raises sweep --seeds 1", 3, &["AssertionError: on purpose"]);
+    project.expect("CLIENT=repeats sweep --seeds 1", 3, &["more than one `status`"]);
     project.expect("CLIENT=silent doctor", 1, &["no JSON with a `status`", "a driver's greeting"]);
 }
 
