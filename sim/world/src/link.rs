@@ -85,7 +85,10 @@ pub fn update(from: MachineId, to: MachineId, change: impl FnOnce(&mut LinkSpec)
         let default = w.links.default;
         let link = w.links.link(from, to);
         change(link.spec.get_or_insert(default));
-        w.release_held();
+        // No other link has changed, and a cluster of n machines sets n² of them.
+        if !link.held.is_empty() {
+            w.release_held();
+        }
     });
 }
 
