@@ -48,6 +48,21 @@ fn never_reaches_its_target(sim: &mut Sim) {
     sim.sometimes("a number is observed", |seen: &[u8]| !seen.is_empty());
 }
 
+/// Nothing is observed, which is what its assertion demands.
+#[starling_harness::test(seeds = 2)]
+fn an_assertion_needs_no_case(sim: &mut Sim) {
+    sim.role("db", 1, database);
+    sim.always("no number is observed", |seen: &[u8]| seen.is_empty());
+}
+
+/// Its clients have the wrong port, and no last operation shows that.
+#[starling_harness::test(seeds = 2)]
+#[should_panic = "failed"]
+fn no_operation_succeeds(sim: &mut Sim) {
+    sim.role("db", 1, database);
+    sim.clients(1, Op::draw, async |op: Op| call("db:1", &op).await).last::<Op>([]);
+}
+
 async fn database(server: Server) -> io::Result<()> {
     let (path, new) = (server.folder.join("values"), server.folder.join("new"));
     let mut values: BTreeMap<String, Option<u64>> = match File::open(&path, OpenMode::Read).await {

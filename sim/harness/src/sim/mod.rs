@@ -285,13 +285,14 @@ impl Subject for Sim {
     }
 
     fn untested(&self, summary: &Summary) -> Option<String> {
+        // An `always` alone needs no case: it may say that something is never observed.
         let mut own = self.invariants();
         own.retain(|name| name != PROGRESS);
         if summary.checked(PROGRESS) == 0 {
             Some("no seed has run".to_owned())
         } else if self.clients.is_some() && summary.succeeded() == 0 {
             Some("no operation succeeded".to_owned())
-        } else if !own.is_empty() && own.iter().all(|name| summary.checked(name) == 0) {
+        } else if !self.checks.is_empty() && own.iter().all(|name| summary.checked(name) == 0) {
             Some(format!("no run had a case for {}", own.join(" or ")))
         } else {
             None
