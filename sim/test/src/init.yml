@@ -1,4 +1,4 @@
-# Run `starling-test doctor` until it is content, and then `starling-test sweep`.
+# Run `starling-test doctor` until it passes, and then `starling-test sweep`.
 # `starling-test schema` describes every key. Paths count from this file.
 
 services:

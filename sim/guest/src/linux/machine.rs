@@ -114,7 +114,8 @@ impl Machine {
         }
     }
 
-    /// Adds a child of `parent`, or the first process of the program or a job, which leads a session.
+    /// Adds a child of `parent`, or the first process of the program or a job. That leads a
+    /// session.
     pub(super) fn add(
         &self,
         parent: Option<&Entry>,
