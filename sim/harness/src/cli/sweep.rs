@@ -78,7 +78,9 @@ impl<S: Subject> Cli<'_, S> {
         let missed = |summary: &Summary, of_mild: &Checks| {
             let unmet = summary.unmet().map(|event| format!("no run reached {event}"));
             let floors = arguments.floors.then(|| self.subject.missed_floors(of_mild)).flatten();
-            let untested = self.subject.untested(summary).into_iter();
+            // With more shards than runs, the other shards do the testing.
+            let is_spare = total == 0 && all > 0;
+            let untested = self.subject.untested(summary).filter(|_| !is_spare).into_iter();
             untested.chain(unmet).chain(floors.unwrap_or_default()).collect()
         };
         let verdict = self.go(cases.flatten(), total, options, &arguments.outputs, missed)?;

@@ -129,7 +129,9 @@ pub(super) async fn perform<R>(
 /// A result that means nothing is a violation: a value may have been damaged.
 fn invalid(about: &str, reply: &Reply, wanted: &str) -> Miss {
     let why = format!("the result must be {wanted}, and is {}", shown(&reply.result.to_string()));
-    if !reply.may_be_cut {
+    if reply.may_be_cut {
+        system::count("exempt:valid-response:body-without-length");
+    } else {
         let details = format!("{about}: {why}");
         assertions::state_once(Stated::new(
             "valid-response",

@@ -104,6 +104,33 @@ fn http_templates_fit_each_model() {
 }
 
 #[test]
+fn only_a_body_without_a_length_may_be_cut_short() {
+    if lacks("python3") {
+        return;
+    }
+    let project = Project::new(
+        "
+services: { app: { command: python3 garbled.py, environment: [HEADER] } }
+workload: { model: counter, protocol: http, target: 'app:80', requests: { read: GET /, add: GET / } }
+faults: none
+",
+    );
+    project.write(
+        "garbled.py",
+        r#"
+import os, socket
+listener = socket.create_server(("", 80))
+while True:
+    with listener.accept()[0] as peer:
+        if peer.recv(999):
+            peer.sendall(f"HTTP/1.0 200 OK\r\n{os.environ['HEADER']}\r\n\r\n[1".encode())
+"#,
+    );
+    project.expect("HEADER=Content-Length:2 sweep --seeds 1", 1, &["[valid-response]"]);
+    project.expect("HEADER=Other:2 sweep --seeds 1 -v", 2, &["[progress]", "body-without-length"]);
+}
+
+#[test]
 fn a_sweep_that_tests_nothing_is_not_green() {
     if lacks("redis-server") {
         return;
@@ -111,6 +138,7 @@ fn a_sweep_that_tests_nothing_is_not_green() {
     let workload = "protocol: resp, target: 'db:6379', model: lock, requests: { acquire: $ASK }";
     let project = Project::new(&format!("{REDIS}workload: {{ {workload} }}"));
     project.expect("ASK=NOPE sweep --seeds 1", 2, &["acquire at db-1:6379: ERR unknown command"]);
+    project.expect("ASK=PING sweep --count 1 --shard 2/2", 0, &[]);
     project.expect("ASK=PING sweep --count 0", 4, &["no seed has run"]);
     project.expect(
         "'ASK=GET none' sweep --seeds 1 --junit j.xml",
