@@ -30,8 +30,7 @@
 #[doc(hidden)]
 pub mod internal;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
-#[path = "linux/mod.rs"]
-mod platform;
+mod linux;
 #[cfg(not(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu")))]
 #[path = "unsupported.rs"]
 mod platform;
@@ -44,6 +43,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use starling_harness::{Clients, Count, Outcome, Rng, Role, Server, Sim};
 
+#[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+use linux as platform;
 #[doc(hidden)]
 pub use platform::CALLS;
 pub use program::Program;

@@ -13,10 +13,10 @@ use starling_world::process::{self, ProcessId};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::sync::{Mutex, mpsc};
 
-use super::calls::channel::Channel;
-use super::function::{self, Function};
-use super::machine::Machine;
-use super::process::Process;
+use crate::linux::net::channel::Channel;
+use crate::linux::task::function::{self, Function};
+use crate::linux::task::machine::Machine;
+use crate::linux::task::process::Process;
 use crate::program::Code;
 use crate::{Data, Program};
 
@@ -96,7 +96,7 @@ fn line(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// The `main` of the guest.
-pub(super) fn main<Op: Data, R: Data, F: Future<Output = Outcome<R>>>(
+pub(crate) fn main<Op: Data, R: Data, F: Future<Output = Outcome<R>>>(
     call: fn(Op) -> F,
 ) -> io::Result<()> {
     let serve = async {

@@ -13,13 +13,14 @@ use starling_world::process::{self, ProcessId};
 use starling_world::system;
 use tokio::sync::{mpsc, oneshot};
 
-use super::calls::channel::Channel;
-use super::calls::lines::Lines;
-use super::calls::output::{self, LastLines};
-use super::descriptor::Open;
-use super::machine::{Entry, Machine};
-use super::process::{End, Process};
 use crate::Program;
+use crate::linux::fs::descriptor::Open;
+use crate::linux::fs::lines::Lines;
+use crate::linux::net::channel::Channel;
+use crate::linux::task::machine::{Entry, Job, Machine};
+use crate::linux::task::output::{self, LastLines};
+use crate::linux::task::process::End;
+use crate::linux::task::process::Process;
 
 /// The lines of output that are kept of a job. Test runners print much after the cause.
 const LAST_LINES: usize = 40;
@@ -34,11 +35,6 @@ thread_local! {
 
 /// A machine, and its output, which outlasts it.
 type Known = (Weak<Machine>, Arc<LastLines>);
-
-/// What the processes of one job share.
-pub(super) struct Job {
-    pub(super) output: Arc<LastLines>,
-}
 
 /// How a program ended.
 #[derive(Clone, Debug)]
@@ -141,7 +137,7 @@ impl Child {
 }
 
 /// Makes `machine` the one on which jobs of the current process run.
-pub(super) fn register(machine: Rc<Machine>) -> Rc<Machine> {
+pub(crate) fn register(machine: Rc<Machine>) -> Rc<Machine> {
     let known = (Rc::downgrade(&machine), output::of_machine(&machine));
     MACHINES.with_borrow_mut(|all| all.insert(process::current(), known));
     machine

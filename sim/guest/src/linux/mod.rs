@@ -20,41 +20,31 @@
 //! | `client` | the guest that performs a client's operations |
 //! | `job` | commands beside a machine's program |
 
-mod backtrace;
-mod budget;
 mod calls;
 mod client;
 #[expect(unsafe_code, reason = "it switches between the simulator and guest code")]
-#[path = "cpu/x86_64.rs"]
 mod cpu;
-mod descriptor;
-mod executable;
-#[expect(unsafe_code, reason = "it calls functions by their addresses")]
-mod function;
+mod fs;
+mod ipc;
 pub(crate) mod job;
-mod loader;
-mod machine;
 #[expect(unsafe_code, reason = "it maps memory and makes references to it")]
 mod memory;
-#[expect(unsafe_code, reason = "it makes files without a name")]
-mod pages;
-mod process;
-mod schedule;
-mod spin;
+mod net;
 mod supervisor;
-mod thread;
+mod task;
+mod time;
 
 use std::io;
 
 pub use calls::CALLS;
 pub(crate) use client::perform;
-pub(crate) use function::{Function, observe};
 pub(crate) use starling_world::mutant::mutant;
 pub(crate) use supervisor::serve;
+pub(crate) use task::function::{Function, observe};
 
 /// Why a system call has no result.
 #[derive(Debug, PartialEq, Eq)]
-enum Error {
+pub(crate) enum Error {
     /// The guest gets this error number.
     Errno(i32),
     /// The world cannot do this form of the call, so the run ends.

@@ -11,14 +11,15 @@ use std::time::Duration;
 
 use rand::Rng as _;
 use starling_events::world as events;
-use starling_world::disk::Disk;
-use starling_world::{disk, machine, process, rng, signal, system, time, trace};
+use starling_world::disk::{self, Disk};
+use starling_world::{machine, process, rng, signal, system, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
-use super::calls::signals;
-use super::job;
-use super::machine::Machine;
-use super::process::{End, Process};
+use crate::linux::job;
+use crate::linux::task::machine::Machine;
+use crate::linux::task::process::End;
+use crate::linux::task::process::Process;
+use crate::linux::task::signals;
 use crate::program::Program;
 
 /// The time from SIGTERM until the processes are killed. The main process also has this time to

@@ -2,13 +2,13 @@
 
 use libc::{EBADF, EINVAL, S_IFIFO, S_IFREG};
 
-use super::super::descriptor::Open;
-use super::super::thread::Thread;
-use super::super::{Error, Result, errno, require};
-use super::files::DiskFile;
-use super::host::ReadOnly;
-use super::output::Output;
 use super::transfer;
+use crate::linux::fs::descriptor::Open;
+use crate::linux::fs::files::DiskFile;
+use crate::linux::fs::host::ReadOnly;
+use crate::linux::task::output::Output;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Error, Result, errno, require};
 
 /// The most bytes that one call copies.
 const STEP_BYTES_MAX: u64 = 1 << 20;
@@ -47,7 +47,7 @@ async fn read(source: &Open, at: u64, len: u64) -> Result<Vec<u8>> {
     }
 }
 
-pub(super) async fn send_file(t: &Thread, [to, from, offset, len, ..]: [u64; 6]) -> Result {
+pub(crate) async fn send_file(t: &Thread, [to, from, offset, len, ..]: [u64; 6]) -> Result {
     let (source, target) = (t.process.descriptors.get(from)?, t.process.descriptors.get(to)?);
     require(source.is_readable() && target.is_writable(), EBADF)?;
     require(!target.has(libc::O_APPEND) && len as i64 >= 0, EINVAL)?;
@@ -61,7 +61,7 @@ pub(super) async fn send_file(t: &Thread, [to, from, offset, len, ..]: [u64; 6])
 }
 
 /// Moves bytes between a pipe and a file, a socket or another pipe.
-pub(super) async fn splice(
+pub(crate) async fn splice(
     t: &Thread,
     [from, from_offset, to, to_offset, len, flags]: [u64; 6],
 ) -> Result {
@@ -123,7 +123,7 @@ async fn send(t: &Thread, target: &Open, bytes: &[u8], flags: i32) -> Result {
     Ok(bytes.len() as u64)
 }
 
-pub(super) async fn copy_range(
+pub(crate) async fn copy_range(
     t: &Thread,
     [from, from_offset, to, to_offset, len, flags]: [u64; 6],
 ) -> Result {

@@ -1,13 +1,15 @@
 //! `dup`, `fcntl` and `ioctl`.
 
-use libc::{F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_SETFD, F_SETFL, O_APPEND, O_NONBLOCK};
-use libc::{F_GETLK, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETLK, F_SETLKW};
+use libc::{
+    F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_GETLK, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW,
+    F_SETFD, F_SETFL, F_SETLK, F_SETLKW, O_APPEND, O_NONBLOCK,
+};
 
-use super::super::thread::Thread;
-use super::super::{Result, errno, require, unsupported};
-use super::{locks, notices};
+use crate::linux::fs::{locks, notices};
+use crate::linux::task::thread::Thread;
+use crate::linux::{Result, errno, require, unsupported};
 
-pub(super) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: bool) -> Result {
+pub(crate) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: bool) -> Result {
     let table = &t.process.descriptors;
     let (open, least) = (table.get(number)?, least as u32 as usize);
     require(least == 0 || least < table.end(), libc::EINVAL)?;
@@ -15,14 +17,14 @@ pub(super) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: boo
 }
 
 /// `dup3`, or without `flags` `dup2`.
-pub(super) fn replace(t: &Thread, number: u64, target: u64, flags: Option<i32>) -> Result {
+pub(crate) fn replace(t: &Thread, number: u64, target: u64, flags: Option<i32>) -> Result {
     let (table, is_same) = (&t.process.descriptors, number as u32 == target as u32);
     require(flags.is_none_or(|flags| !is_same && flags & !libc::O_CLOEXEC == 0), libc::EINVAL)?;
     let open = table.get(number)?;
     if is_same { Ok(u64::from(target as u32)) } else { table.put(target, open, flags > Some(0)) }
 }
 
-pub(super) fn close_range(t: &Thread, first: u32, last: u32, flags: u32) -> Result {
+pub(crate) fn close_range(t: &Thread, first: u32, last: u32, flags: u32) -> Result {
     let table = &t.process.descriptors;
     let known = libc::CLOSE_RANGE_CLOEXEC | libc::CLOSE_RANGE_UNSHARE;
     require(first <= last && flags & !known == 0, libc::EINVAL)?;
@@ -35,7 +37,7 @@ pub(super) fn close_range(t: &Thread, first: u32, last: u32, flags: u32) -> Resu
     Ok(0)
 }
 
-pub(super) async fn control(t: &Thread, number: u64, command: i32, argument: u64) -> Result {
+pub(crate) async fn control(t: &Thread, number: u64, command: i32, argument: u64) -> Result {
     let (open, closes_on_exec) = t.process.descriptors.entry(number)?;
     match command {
         F_DUPFD | F_DUPFD_CLOEXEC => duplicate(t, number, argument, command == F_DUPFD_CLOEXEC),
@@ -65,7 +67,7 @@ pub(super) async fn control(t: &Thread, number: u64, command: i32, argument: u64
 }
 
 /// No descriptor is a terminal or a device, so other requests fail.
-pub(super) fn device_control(t: &Thread, number: u64, request: u32, argument: u64) -> Result {
+pub(crate) fn device_control(t: &Thread, number: u64, request: u32, argument: u64) -> Result {
     let open = t.process.descriptors.get(number)?;
     match u64::from(request) {
         request @ (libc::FIONBIO | libc::FIOASYNC) => {

@@ -6,14 +6,14 @@ use std::rc::Rc;
 
 use libc::{EACCES, EINVAL, ENOMEM, MAP_FIXED, MAP_FIXED_NOREPLACE, MAP_SHARED, PROT_WRITE};
 
-use super::super::descriptor::Open;
-use super::super::memory::{PAGE, Region, pages};
-use super::super::pages::{HostFile, Pages};
-use super::super::thread::Thread;
-use super::super::{Error, Result, errno, require};
-use super::files::DiskFile;
-use super::host::{Contents, ReadOnly, Special};
-use super::page_cache::PageCache;
+use crate::linux::fs::descriptor::Open;
+use crate::linux::fs::files::DiskFile;
+use crate::linux::fs::host::{Contents, ReadOnly, Special};
+use crate::linux::fs::page_cache::PageCache;
+use crate::linux::memory::shared::{HostFile, Pages};
+use crate::linux::memory::{PAGE, Region, pages};
+use crate::linux::task::thread::Thread;
+use crate::linux::{Error, Result, errno, require};
 
 /// What a mapping of a file on the disk keeps alive.
 struct MappedFile {
@@ -34,7 +34,7 @@ fn regions(t: &Thread, at: u64, len: u64) -> Result<Vec<Region>> {
     Ok(t.process.memory.regions(at..at.saturating_add(pages(len))))
 }
 
-pub(super) fn map(t: &Thread, [at, len, protection, flags, number, offset]: [u64; 6]) -> Result {
+pub(crate) fn map(t: &Thread, [at, len, protection, flags, number, offset]: [u64; 6]) -> Result {
     let (memory, protection, flags) = (&t.process.memory, protection as i32, flags as i32);
     require(len > 0 && offset.is_multiple_of(PAGE) && flags & libc::MAP_TYPE != 0, EINVAL)?;
     require(flags & (libc::MAP_HUGETLB | libc::MAP_32BIT) == 0, ENOMEM)?;
@@ -81,11 +81,11 @@ pub(super) fn map(t: &Thread, [at, len, protection, flags, number, offset]: [u64
     }
 }
 
-pub(super) fn unmap(t: &Thread, at: u64, len: u64) -> Result {
+pub(crate) fn unmap(t: &Thread, at: u64, len: u64) -> Result {
     t.process.memory.unmap(at, len).map(|()| 0)
 }
 
-pub(super) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result {
+pub(crate) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result {
     if len == 0 {
         return require(at.is_multiple_of(PAGE), EINVAL).map(|()| 0);
     }
@@ -99,7 +99,7 @@ pub(super) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result 
 }
 
 /// `mremap`. It cannot keep the old addresses mapped.
-pub(super) fn remap(t: &Thread, [from, len, new_len, flags, to, _]: [u64; 6]) -> Result {
+pub(crate) fn remap(t: &Thread, [from, len, new_len, flags, to, _]: [u64; 6]) -> Result {
     const MOVES_TO: i32 = libc::MREMAP_MAYMOVE | libc::MREMAP_FIXED;
     let remap = |to| t.process.memory.remap(from, len, to, new_len);
     let start = match flags as i32 {
@@ -116,7 +116,7 @@ pub(super) fn remap(t: &Thread, [from, len, new_len, flags, to, _]: [u64; 6]) ->
 }
 
 /// `msync`. It makes only these pages durable.
-pub(super) async fn sync(t: &Thread, at: u64, len: u64, flags: i32) -> Result {
+pub(crate) async fn sync(t: &Thread, at: u64, len: u64, flags: i32) -> Result {
     let kind = flags & !libc::MS_INVALIDATE;
     require([0, libc::MS_ASYNC, libc::MS_SYNC].contains(&kind), EINVAL)?;
     let regions = regions(t, at, len)?;
@@ -134,7 +134,7 @@ fn mapped_bytes(regions: &[Region]) -> u64 {
 }
 
 /// Only the advice that frees pages has an effect.
-pub(super) fn advise(t: &Thread, at: u64, len: u64, advice: i32) -> Result {
+pub(crate) fn advise(t: &Thread, at: u64, len: u64, advice: i32) -> Result {
     require(at.is_multiple_of(PAGE) && advice >= 0, EINVAL)?;
     // Callers rely on these if they succeed. An older kernel does not know them.
     require(![libc::MADV_WIPEONFORK, libc::MADV_REMOVE].contains(&advice), EINVAL)?;
@@ -145,7 +145,7 @@ pub(super) fn advise(t: &Thread, at: u64, len: u64, advice: i32) -> Result {
 }
 
 /// `mincore`. Every page that is mapped is in memory.
-pub(super) fn residency(t: &Thread, at: u64, len: u64, to: u64) -> Result {
+pub(crate) fn residency(t: &Thread, at: u64, len: u64, to: u64) -> Result {
     require(mapped_bytes(&regions(t, at, len)?) == pages(len), ENOMEM)?;
     t.process.memory.write_bytes(to, &vec![1; (pages(len) / PAGE) as usize]).map(|()| 0)
 }

@@ -5,22 +5,22 @@ use std::rc::Rc;
 
 use libc::{EAGAIN, MSG_DONTWAIT, MSG_PEEK, MSG_TRUNC, MSG_WAITALL, msghdr};
 
-use super::super::descriptor::Open;
-use super::super::thread::Thread;
-use super::super::{Result, errno, require};
-use super::address::Address;
-use super::clocks::{self, Deadline};
-use super::control::Control;
 use super::sockets::is_set;
 use super::transfer::{Buffers, blocking};
-use super::unix::Unix;
+use crate::linux::fs::descriptor::Open;
+use crate::linux::net::address::Address;
+use crate::linux::net::control::Control;
+use crate::linux::net::unix::Unix;
+use crate::linux::task::thread::Thread;
+use crate::linux::time::clocks::{self, Deadline};
+use crate::linux::{Result, errno, require};
 
 /// The most bytes that a socket or a pipe gets at a time. No message is longer.
 const STEP_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Default)]
-pub(super) struct Got {
-    pub(super) copied: usize,
+pub(crate) struct Got {
+    pub(crate) copied: usize,
     /// More than `copied` if a message did not fit.
     whole: usize,
     from: Option<Address>,
@@ -33,7 +33,7 @@ impl Got {
     }
 }
 
-pub(super) async fn receive(t: &Thread, open: &Open, buffers: &Buffers, flags: i32) -> Result<Got> {
+pub(crate) async fn receive(t: &Thread, open: &Open, buffers: &Buffers, flags: i32) -> Result<Got> {
     require(flags & libc::MSG_OOB == 0, libc::EINVAL)?;
     require(flags & libc::MSG_ERRQUEUE == 0, EAGAIN)?;
     let (mut got, peek) = (Got::default(), flags & MSG_PEEK != 0);
@@ -57,7 +57,7 @@ pub(super) async fn receive(t: &Thread, open: &Open, buffers: &Buffers, flags: i
     }
 }
 
-pub(super) async fn send(
+pub(crate) async fn send(
     t: &Thread,
     open: &Open,
     buffers: &Buffers,
@@ -110,7 +110,7 @@ fn write_sender(t: &Thread, got: &Got, at: u64, len_at: u64) -> Result<()> {
     Address::write(from, t, at, len_at)
 }
 
-pub(super) async fn receive_from(
+pub(crate) async fn receive_from(
     t: &Thread,
     [number, at, len, flags, from, from_len]: [u64; 6],
 ) -> Result {
@@ -119,7 +119,7 @@ pub(super) async fn receive_from(
     Ok(got.result(flags as i32))
 }
 
-pub(super) async fn receive_message(t: &Thread, number: u64, at: u64, flags: i32) -> Result {
+pub(crate) async fn receive_message(t: &Thread, number: u64, at: u64, flags: i32) -> Result {
     let (memory, open) = (&t.process.memory, socket(t, number)?);
     let header: msghdr = memory.read(at)?;
     let buffers = Buffers::list(t, header.msg_iov as u64, header.msg_iovlen as u64)?;
@@ -138,12 +138,12 @@ pub(super) async fn receive_message(t: &Thread, number: u64, at: u64, flags: i32
     Ok(result)
 }
 
-pub(super) async fn send_to(t: &Thread, [number, at, len, flags, to, to_len]: [u64; 6]) -> Result {
+pub(crate) async fn send_to(t: &Thread, [number, at, len, flags, to, to_len]: [u64; 6]) -> Result {
     let to = (to != 0).then(|| Address::read(t, to, to_len)).transpose()?;
     send(t, &*socket(t, number)?, &Buffers::one(at, len), flags as i32, (to, Control::of(t))).await
 }
 
-pub(super) async fn send_message(t: &Thread, number: u64, at: u64, flags: i32) -> Result {
+pub(crate) async fn send_message(t: &Thread, number: u64, at: u64, flags: i32) -> Result {
     let (open, header) = (socket(t, number)?, t.process.memory.read::<msghdr>(at)?);
     let (to, to_len) = (header.msg_name as u64, u64::from(header.msg_namelen));
     let to = (to != 0 && to_len > 0).then(|| Address::read(t, to, to_len)).transpose()?;
@@ -156,7 +156,7 @@ pub(super) async fn send_message(t: &Thread, number: u64, at: u64, flags: i32) -
 }
 
 /// `recvmmsg` if `receives`, or `sendmmsg`. An error after the first message only ends the call.
-pub(super) async fn many(
+pub(crate) async fn many(
     t: &Thread,
     [number, list, count, flags, limit, _]: [u64; 6],
     receives: bool,

@@ -1,117 +1,33 @@
 //! The table of system calls. Each family has its module. `probes` has all other calls.
 
-pub(super) mod address;
-mod attributes;
-mod builtin;
-pub(super) mod channel;
-pub(super) mod children;
-pub(super) mod clocks;
-mod control;
 mod copies;
 mod descriptors;
-mod epoll;
-mod fifos;
-mod files;
-mod folders;
-pub(super) mod futex;
-mod groups;
-pub(super) mod host;
-mod inet;
-mod ipc;
-mod limits;
-pub(super) mod lines;
-pub(super) mod locks;
 mod mappings;
 mod messages;
-pub(super) mod names;
-mod notices;
-mod options;
-pub(super) mod output;
-mod page_cache;
-mod paths;
-pub(super) mod pipes;
 mod poll;
-pub(super) mod printing;
-mod priorities;
-mod probes;
-mod proc;
+pub(crate) mod printing;
+pub(crate) mod probes;
 mod processes;
-pub(super) mod robust;
-mod segments;
-mod semaphores;
-pub(super) mod signals;
-mod sockets;
-mod status;
-pub(super) mod system;
+pub(crate) mod sockets;
+pub(crate) mod system;
 mod threads;
-mod timers;
 mod transfer;
-mod unix;
 mod users;
-mod volume;
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-
-use libc::{AT_FDCWD, AT_REMOVEDIR, O_CREAT, O_TRUNC, O_WRONLY};
+use libc::{AT_REMOVEDIR, O_CREAT, O_TRUNC, O_WRONLY};
 use syscalls::Sysno;
 
-use super::process::Process;
-use super::thread::Thread;
-use super::{Result, function, require};
-use paths::At;
-use status::Subject;
+use crate::linux::fs::paths::{At, HERE};
+use crate::linux::fs::status::{self, Subject};
+use crate::linux::fs::{attributes, epoll, files, folders, locks, names, pipes};
+use crate::linux::ipc::{futex, robust, segments, semaphores};
+use crate::linux::net::{options, unix};
+use crate::linux::task::machine::USER;
+use crate::linux::task::thread::Thread;
+use crate::linux::task::{children, function, groups, limits, priorities, signals, timers};
+use crate::linux::time::clocks;
+use crate::linux::{Result, errno, require};
 use transfer::Buffers;
-
-/// What the families keep for all processes of a machine.
-#[derive(Default)]
-pub(super) struct Shared {
-    futexes: futex::State,
-    locks: locks::Shared,
-    output: output::Shared,
-    segments: segments::Shared,
-    semaphores: semaphores::Shared,
-    unix: unix::State,
-}
-
-/// What the families keep for one process.
-#[derive(Default)]
-pub(super) struct State {
-    files: files::State,
-    limits: limits::State,
-    output: output::State,
-    clocks: clocks::State,
-    priorities: priorities::State,
-    robust: robust::State,
-    signals: signals::State,
-    timers: timers::State,
-    /// How often each call has trapped since one of its sites was patched.
-    traps: RefCell<BTreeMap<u64, u8>>,
-}
-
-/// Lets go of what a process that has ended holds, besides its descriptors and its memory.
-pub(super) fn release(process: &Process) {
-    semaphores::undo(process);
-}
-
-impl State {
-    /// The state of a forked child, or of the next program of the process.
-    pub(super) fn inherited(&self) -> Self {
-        let (files, limits) = (self.files.clone(), self.limits.clone());
-        Self { files, limits, priorities: self.priorities.clone(), ..Self::default() }
-    }
-
-    /// Counts a trap. The count starts again after 16.
-    pub(super) fn count_trap(&self, number: u64) -> u8 {
-        let mut traps = self.traps.borrow_mut();
-        let count = traps.entry(number).or_default();
-        *count = (*count + 1) % 16;
-        *count
-    }
-}
-
-/// The directory descriptor for a path that is relative to the working directory.
-const HERE: u64 = AT_FDCWD as u64;
 
 macro_rules! calls {
     ($t:ident, $a:ident; $($($name:ident)|+ => $answer:expr,)*) => {
@@ -175,7 +91,7 @@ calls! { t, a;
     setuid | setgid => users::set(&a[..1]),
     setreuid | setregid => users::set(&a[..2]),
     setresuid | setresgid => users::set(&a[..3]),
-    setgroups => super::errno(libc::EPERM),
+    setgroups => errno(libc::EPERM),
 
     // System V.
     shmget => segments::get(t, a[0] as i32, a[1], a[2] as i32),
@@ -225,7 +141,7 @@ calls! { t, a;
     timerfd_gettime => timers::descriptor(t, a[0], None, a[1]),
 
     // The machine.
-    getuid | geteuid | getgid | getegid => Ok(system::USER),
+    getuid | geteuid | getgid | getegid => Ok(USER),
     getrandom => system::random(t, a[0], a[1]),
     uname => system::names(t, a[0]),
     sysinfo => system::memory(t, a[0]),
@@ -381,7 +297,7 @@ calls! { t, a;
 }
 
 /// Answers the call `number`.
-pub(super) async fn answer(thread: &Thread, number: u64, arguments: [u64; 6]) -> Result {
+pub(crate) async fn answer(thread: &Thread, number: u64, arguments: [u64; 6]) -> Result {
     match Sysno::new(number as usize) {
         Some(call) => known(thread, call, arguments).await,
         None if number == function::OBSERVE => {
@@ -392,13 +308,7 @@ pub(super) async fn answer(thread: &Thread, number: u64, arguments: [u64; 6]) ->
     }
 }
 
-pub(super) fn name(number: u64) -> String {
+pub(crate) fn name(number: u64) -> String {
     Sysno::new(number as usize)
         .map_or_else(|| format!("number {number}"), |call| call.name().to_owned())
-}
-
-pub(super) fn maps_memory(number: u64) -> bool {
-    use libc::{SYS_brk, SYS_madvise, SYS_mmap, SYS_mprotect, SYS_mremap, SYS_munmap};
-    [SYS_mmap, SYS_munmap, SYS_mprotect, SYS_madvise, SYS_mremap, SYS_brk]
-        .contains(&(number as i64))
 }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use libc::{POLLERR, POLLHUP, POLLNVAL, pollfd};
 
-use super::super::descriptor::DESCRIPTORS_MAX;
-use super::super::thread::Thread;
-use super::super::{Result, require};
-use super::clocks::{self, Deadline};
-use super::signals;
+use crate::linux::fs::descriptor::DESCRIPTORS_MAX;
+use crate::linux::task::signals;
+use crate::linux::task::thread::Thread;
+use crate::linux::time::clocks::{self, Deadline};
+use crate::linux::{Result, require};
 
-pub(super) async fn poll(t: &Thread, at: u64, count: u64, limit: Option<Duration>) -> Result {
+pub(crate) async fn poll(t: &Thread, at: u64, count: u64, limit: Option<Duration>) -> Result {
     require(count <= DESCRIPTORS_MAX as u64, libc::EINVAL)?;
     let places = || (0..count).map(|index| at.wrapping_add(index * size_of::<pollfd>() as u64));
     let mut all: Vec<pollfd> =
@@ -31,13 +31,13 @@ pub(super) async fn poll(t: &Thread, at: u64, count: u64, limit: Option<Duration
 }
 
 /// `ppoll`.
-pub(super) async fn poll_masked(t: &Thread, [at, count, limit_at, mask, ..]: [u64; 6]) -> Result {
+pub(crate) async fn poll_masked(t: &Thread, [at, count, limit_at, mask, ..]: [u64; 6]) -> Result {
     let limit = clocks::limit(t, limit_at)?;
     signals::mask_during_call(t, mask)?;
     timed(t, (limit_at, limit), clocks::timespec, poll(t, at, count, limit)).await
 }
 
-pub(super) async fn select(
+pub(crate) async fn select(
     t: &Thread,
     [count, read, write, other, limit_at, _]: [u64; 6],
 ) -> Result {
@@ -46,7 +46,7 @@ pub(super) async fn select(
 }
 
 /// `pselect6`.
-pub(super) async fn select_masked(
+pub(crate) async fn select_masked(
     t: &Thread,
     [count, read, write, other, limit_at, mask]: [u64; 6],
 ) -> Result {

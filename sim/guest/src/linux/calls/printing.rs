@@ -2,9 +2,9 @@
 
 use syscalls::{Errno, Sysno};
 
-use super::super::memory::Memory;
-use super::super::thread::Thread;
-use super::super::{Error, Result};
+use crate::linux::memory::Memory;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Error, Result};
 
 /// The most that is shown of a buffer or an argument, and of a list.
 const BYTES_MAX: u64 = 64;
@@ -64,12 +64,7 @@ const ARGUMENTS: &[(&str, &str)] = &[
     ("xnxxdn", "mmap"),
 ];
 
-pub(in super::super) fn line(
-    t: &Thread,
-    number: u64,
-    arguments: [u64; 6],
-    answer: &Result,
-) -> String {
+pub(crate) fn line(t: &Thread, number: u64, arguments: [u64; 6], answer: &Result) -> String {
     let (name, memory) = (super::name(number), &*t.process.memory);
     let known = ARGUMENTS.iter().find(|(_, names)| names.split(' ').any(|known| known == name));
     let shown = known.map_or("xxxxxx", |known| known.0).chars().enumerate().map(|(index, kind)| {

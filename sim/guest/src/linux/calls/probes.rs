@@ -65,7 +65,7 @@ const PRIVILEGED: &[Sysno] = &[
 
 /// Answers a call that is not in the table. One whose absence could change the verdict, such as
 /// `inotify_init`, ends the run.
-pub(super) fn answer(number: u64) -> Result {
+pub(crate) fn answer(number: u64) -> Result {
     let is_in = |calls: &[Sysno]| calls.iter().any(|call| *call as u64 == number);
     if is_in(PRIVILEGED) {
         refuse(super::name(number), libc::EPERM)
@@ -77,7 +77,7 @@ pub(super) fn answer(number: u64) -> Result {
 }
 
 /// Fails with `error`, and counts the event `probed_NAME`. Names must come from a small set.
-pub(super) fn refuse(name: String, error: i32) -> Result {
+pub(crate) fn refuse(name: String, error: i32) -> Result {
     thread_local! {
         static KINDS: RefCell<BTreeMap<String, &'static str>> = RefCell::default();
     }

@@ -3,21 +3,24 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS};
-use libc::{CLONE_VFORK, CLONE_VM, CSIGNAL, E2BIG};
+use libc::{
+    CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS, CLONE_VFORK,
+    CLONE_VM, CSIGNAL, E2BIG,
+};
 use starling_world::{task, time};
 
-use super::super::executable::Command;
-use super::super::loader::TEXT_BYTES_MAX;
-use super::super::machine::PROCESSES_MAX;
-use super::super::memory::{Memory, PAGE};
-use super::super::thread::Thread;
-use super::super::{Error, Result, errno, require, unsupported};
-use super::{signals, threads};
+use super::threads;
+use crate::linux::memory::{Memory, PAGE};
+use crate::linux::task::executable::Command;
+use crate::linux::task::loader::TEXT_BYTES_MAX;
+use crate::linux::task::machine::PROCESSES_MAX;
+use crate::linux::task::signals;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Error, Result, errno, require, unsupported};
 
 /// The flags of `fork` and of `vfork`.
-pub(super) const FORK: u64 = libc::SIGCHLD as u64;
-pub(super) const VFORK: u64 = FORK | (CLONE_VM | CLONE_VFORK) as u64;
+pub(crate) const FORK: u64 = libc::SIGCHLD as u64;
+pub(crate) const VFORK: u64 = FORK | (CLONE_VM | CLONE_VFORK) as u64;
 
 const KNOWN: i32 = CSIGNAL
     | CLONE_VM
@@ -42,7 +45,7 @@ const START_TIME: Duration = Duration::from_micros(400);
 const STRING_BYTES_MAX: u64 = 32 * PAGE;
 
 /// Starts a thread or a process.
-pub(super) async fn clone(t: &Thread, arguments: [u64; 6]) -> Result {
+pub(crate) async fn clone(t: &Thread, arguments: [u64; 6]) -> Result {
     let [flags, stack, parent_word, child_word, pointer, _] = arguments;
     let has = |flag: i32| flags as i32 & flag != 0;
     if has(libc::CLONE_THREAD) {
@@ -90,7 +93,7 @@ pub(super) async fn clone(t: &Thread, arguments: [u64; 6]) -> Result {
 }
 
 /// `execve`. It ends all threads of the process if it succeeds.
-pub(super) async fn execute(t: &Thread, path: u64, arguments: u64, environment: u64) -> Result {
+pub(crate) async fn execute(t: &Thread, path: u64, arguments: u64, environment: u64) -> Result {
     t.stand_aside(time::sleep(START_TIME)).await;
     let (memory, mut room) = (&t.process.memory, TEXT_BYTES_MAX);
     let path = memory.text(path)?;

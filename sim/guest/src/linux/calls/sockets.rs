@@ -2,39 +2,40 @@
 
 use libc::{AF_INET, AF_INET6, AF_UNIX, EINVAL, ENOTSOCK, SOCK_DGRAM, SOCK_STREAM, SOL_SOCKET};
 
-use super::super::descriptor::Open;
-use super::super::thread::Thread;
-use super::super::{Result, errno, require, unsupported};
-use super::address::Address;
-use super::host::Special;
-use super::inet::Inet;
 use super::transfer::blocking;
-use super::unix::Unix;
-use super::{notices, options};
+use crate::linux::fs::descriptor::Open;
+use crate::linux::fs::host::Special;
+use crate::linux::fs::notices;
+use crate::linux::net::address::Address;
+use crate::linux::net::inet::Inet;
+use crate::linux::net::options;
+use crate::linux::net::unix::Unix;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Result, errno, require, unsupported};
 
 /// The bits of a socket's type that are not flags.
-pub(super) const KIND: i32 = 0xf;
+pub(crate) const KIND: i32 = 0xf;
 
 /// `somaxconn` of Linux.
 const BACKLOG_MAX: u32 = 4_096;
 
-pub(super) enum Socket<'a> {
+pub(crate) enum Socket<'a> {
     Inet(&'a Inet),
     Unix(&'a Unix),
 }
 
-pub(super) fn socket(open: &Open) -> Result<Socket<'_>> {
+pub(crate) fn socket(open: &Open) -> Result<Socket<'_>> {
     open.get()
         .map_or_else(|| open.expect(ENOTSOCK).map(Socket::Unix), |inet| Ok(Socket::Inet(inet)))
 }
 
 /// The flags for the descriptor of a socket, from its type.
-pub(super) const fn flags(kind: i32) -> i32 {
+pub(crate) const fn flags(kind: i32) -> i32 {
     kind & !KIND | libc::O_RDWR
 }
 
 /// Other families fail, such as netlink, without which libc does.
-pub(super) fn create(t: &Thread, family: i32, kind: i32, protocol: i32) -> Result {
+pub(crate) fn create(t: &Thread, family: i32, kind: i32, protocol: i32) -> Result {
     require(kind & !(KIND | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK) == 0, EINVAL)?;
     let table = &t.process.descriptors;
     match (family, kind & KIND, protocol) {
@@ -48,11 +49,11 @@ pub(super) fn create(t: &Thread, family: i32, kind: i32, protocol: i32) -> Resul
     }
 }
 
-pub(super) fn is_set(open: &Open, option: (i32, i32)) -> bool {
+pub(crate) fn is_set(open: &Open, option: (i32, i32)) -> bool {
     open.options.borrow().get(&option).is_some_and(|value| value.iter().any(|byte| *byte != 0))
 }
 
-pub(super) async fn bind(t: &Thread, number: u64, at: u64, len: u64) -> Result {
+pub(crate) async fn bind(t: &Thread, number: u64, at: u64, len: u64) -> Result {
     let (open, address) = (t.process.descriptors.get(number)?, Address::read(t, at, len)?);
     match socket(&open)? {
         Socket::Inet(inet) => {
@@ -70,7 +71,7 @@ pub(super) async fn bind(t: &Thread, number: u64, at: u64, len: u64) -> Result {
 }
 
 /// As on Linux, one more connection than `backlog` may wait.
-pub(super) fn listen(t: &Thread, number: u64, backlog: u32) -> Result {
+pub(crate) fn listen(t: &Thread, number: u64, backlog: u32) -> Result {
     let (open, backlog) =
         (t.process.descriptors.get(number)?, backlog.min(BACKLOG_MAX) as usize + 1);
     options::apply(t, &open)?;
@@ -81,7 +82,7 @@ pub(super) fn listen(t: &Thread, number: u64, backlog: u32) -> Result {
     Ok(0)
 }
 
-pub(super) async fn accept(t: &Thread, number: u64, at: u64, len_at: u64, kind: i32) -> Result {
+pub(crate) async fn accept(t: &Thread, number: u64, at: u64, len_at: u64, kind: i32) -> Result {
     let open = t.process.descriptors.get(number)?;
     // Without a free descriptor the connection goes on waiting.
     let table = &t.process.descriptors;
@@ -98,7 +99,7 @@ pub(super) async fn accept(t: &Thread, number: u64, at: u64, len_at: u64, kind: 
     t.process.descriptors.add(accepted, 0, kind & libc::SOCK_CLOEXEC != 0)
 }
 
-pub(super) async fn connect(t: &Thread, number: u64, at: u64, len: u64) -> Result {
+pub(crate) async fn connect(t: &Thread, number: u64, at: u64, len: u64) -> Result {
     let (open, address) = (t.process.descriptors.get(number)?, Address::read(t, at, len)?);
     match socket(&open)? {
         Socket::Inet(inet) => {
@@ -119,7 +120,7 @@ pub(super) async fn connect(t: &Thread, number: u64, at: u64, len: u64) -> Resul
     Ok(0)
 }
 
-pub(super) fn shutdown(t: &Thread, number: u64, how: i32) -> Result {
+pub(crate) fn shutdown(t: &Thread, number: u64, how: i32) -> Result {
     require((libc::SHUT_RD..=libc::SHUT_RDWR).contains(&how), EINVAL)?;
     let (reads, writes) = (how != libc::SHUT_WR, how != libc::SHUT_RD);
     match socket(&*t.process.descriptors.get(number)?)? {
@@ -136,7 +137,7 @@ fn address_of(open: &Open, of_peer: bool) -> Result<Address> {
     }
 }
 
-pub(super) fn name(t: &Thread, number: u64, at: u64, len_at: u64, of_peer: bool) -> Result {
+pub(crate) fn name(t: &Thread, number: u64, at: u64, len_at: u64, of_peer: bool) -> Result {
     let address = address_of(&*t.process.descriptors.get(number)?, of_peer)?;
     Address::write(Some(&address), t, at, len_at).map(|()| 0)
 }

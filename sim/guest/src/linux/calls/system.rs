@@ -2,27 +2,24 @@
 
 use rand::RngCore as _;
 
-use super::super::thread::Thread;
-use super::super::{Result, cpu};
+use crate::linux::task::machine::{MEMORY_BYTES, PROCESSORS};
+use crate::linux::task::thread::Thread;
+use crate::linux::{Result, cpu};
 
-/// The id of the one user, and of the group.
-pub(in super::super) const USER: u64 = 1_000;
-pub(super) const PROCESSORS: u32 = 2;
-pub(super) const MEMORY_BYTES: u64 = 4 << 30;
 const RANDOM_BYTES_MAX: u64 = 1 << 20;
 
-pub(super) fn random_bytes(t: &Thread, len: u64) -> Vec<u8> {
+pub(crate) fn random_bytes(t: &Thread, len: u64) -> Vec<u8> {
     let mut bytes = vec![0; len.min(RANDOM_BYTES_MAX) as usize];
     t.process.rng.borrow_mut().fill_bytes(&mut bytes);
     bytes
 }
 
-pub(super) fn random(t: &Thread, to: u64, len: u64) -> Result {
+pub(crate) fn random(t: &Thread, to: u64, len: u64) -> Result {
     let bytes = random_bytes(t, len);
     t.process.memory.write_bytes(to, &bytes).map(|()| bytes.len() as u64)
 }
 
-pub(super) fn names(t: &Thread, to: u64) -> Result {
+pub(crate) fn names(t: &Thread, to: u64) -> Result {
     let names = ["Linux", &t.process.name, "6.1.0", "Starling", cpu::NAME, ""];
     let field = |name: &str| -> [u8; 65] {
         std::array::from_fn(|at| name.bytes().take(64).nth(at).unwrap_or(0))
@@ -31,19 +28,19 @@ pub(super) fn names(t: &Thread, to: u64) -> Result {
 }
 
 /// `sysinfo`, as words: uptime, three loads, all and free memory, and at last the unit.
-pub(super) fn memory(t: &Thread, to: u64) -> Result {
+pub(crate) fn memory(t: &Thread, to: u64) -> Result {
     let uptime_s = starling_world::system::uptime_ns() / 1_000_000_000;
     let words = [uptime_s, 0, 0, 0, MEMORY_BYTES, MEMORY_BYTES / 2, 0, 0, 0, 0, 1, 0, 0, 1];
     t.process.memory.write(to, &words).map(|()| 0)
 }
 
-pub(super) fn processor(t: &Thread, processor: u64, node: u64) -> Result {
+pub(crate) fn processor(t: &Thread, processor: u64, node: u64) -> Result {
     t.process.memory.write_optional(processor, &(t.id as u32 % PROCESSORS))?;
     t.process.memory.write_optional(node, &0u32).map(|()| 0)
 }
 
 /// `times`. Computing takes no time.
-pub(super) fn ticks(t: &Thread, to: u64) -> Result {
+pub(crate) fn ticks(t: &Thread, to: u64) -> Result {
     t.process.memory.write_optional(to, &[0u64; 4])?;
     Ok(starling_world::system::uptime_ns() / 10_000_000)
 }

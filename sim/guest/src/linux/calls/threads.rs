@@ -2,14 +2,16 @@
 
 use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS};
 
-use super::super::process::End;
-use super::super::thread::Thread;
-use super::super::{Result, require};
-use super::futex;
+use super::probes;
+use crate::linux::ipc::futex;
+use crate::linux::task::process::End;
+use crate::linux::task::signals;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Result, require};
 
 const THREADS_MAX: usize = 2_048;
 
-pub(super) fn clone(
+pub(crate) fn clone(
     t: &Thread,
     [flags, stack, parent_word, child_word, pointer, _]: [u64; 6],
 ) -> Result {
@@ -31,7 +33,7 @@ pub(super) fn clone(
     Ok(child.id as u64)
 }
 
-pub(super) fn exit(t: &Thread, code: i32) -> Result {
+pub(crate) fn exit(t: &Thread, code: i32) -> Result {
     t.has_ended.set(true);
     t.process.threads.borrow_mut().remove(&t.id);
     if t.process.threads.borrow().is_empty() {
@@ -40,17 +42,17 @@ pub(super) fn exit(t: &Thread, code: i32) -> Result {
     if t.process.memory.write(t.id_address.get(), &0i32).is_ok() {
         futex::wake(&t.process, t.id_address.get(), 1, u32::MAX);
     }
-    super::signals::pass_on(&t.process);
+    signals::pass_on(&t.process);
     futex::check_deadlock(&t.process);
     Ok(0)
 }
 
-pub(super) fn exit_group(t: &Thread, code: i32) -> Result {
+pub(crate) fn exit_group(t: &Thread, code: i32) -> Result {
     t.process.end(End::Exit(code & 0xff), String::new);
     Ok(0)
 }
 
-pub(super) fn set_pointer(t: &Thread, operation: u64, pointer: u64) -> Result {
+pub(crate) fn set_pointer(t: &Thread, operation: u64, pointer: u64) -> Result {
     const SET_FS: u64 = 0x1002;
     const GET_FS: u64 = 0x1003;
     if operation == GET_FS {
@@ -62,13 +64,13 @@ pub(super) fn set_pointer(t: &Thread, operation: u64, pointer: u64) -> Result {
     Ok(0)
 }
 
-pub(super) fn set_id_address(t: &Thread, address: u64) -> Result {
+pub(crate) fn set_id_address(t: &Thread, address: u64) -> Result {
     t.id_address.set(address);
     Ok(t.id as u64)
 }
 
 /// `prctl`. What is not here fails, as on a kernel that does not know it.
-pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
+pub(crate) fn control(t: &Thread, operation: i32, address: u64) -> Result {
     match operation {
         libc::PR_SET_NAME => {
             let mut name = [0; 16];
@@ -85,16 +87,13 @@ pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
         libc::PR_GET_DUMPABLE => return Ok(1),
         libc::PR_SET_DUMPABLE | libc::PR_SET_TIMERSLACK | libc::PR_SET_NO_NEW_PRIVS => {}
         _ => {
-            return super::probes::refuse(
-                format!("prctl {}", operation.clamp(0, 255)),
-                libc::EINVAL,
-            );
+            return probes::refuse(format!("prctl {}", operation.clamp(0, 255)), libc::EINVAL);
         }
     }
     Ok(0)
 }
 
-pub(super) async fn give_way(t: &Thread) -> Result {
+pub(crate) async fn give_way(t: &Thread) -> Result {
     t.pause().await;
     Ok(0)
 }

@@ -4,35 +4,36 @@ use std::time::Duration;
 
 use libc::{EAGAIN, EBADF, EINVAL, MSG_DONTWAIT};
 
-use super::super::descriptor::Open;
-use super::super::thread::Thread;
-use super::super::{Error, Result, errno, require};
-use super::control::Control;
-use super::files::DiskFile;
-use super::host::{ReadOnly, Special};
 use super::messages::{receive, send};
-use super::output::Output;
-use super::{folders, system};
+use super::system;
+use crate::linux::fs::descriptor::Open;
+use crate::linux::fs::files::DiskFile;
+use crate::linux::fs::folders;
+use crate::linux::fs::host::{ReadOnly, Special};
+use crate::linux::net::control::Control;
+use crate::linux::task::output::Output;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Error, Result, errno, require};
 
 /// The most bytes that one call moves.
 const CALL_BYTES_MAX: usize = 64 << 20;
 
 /// Parts of a guest's memory: address and length.
-pub(super) struct Buffers(Vec<[u64; 2]>);
+pub(crate) struct Buffers(Vec<[u64; 2]>);
 
 impl Buffers {
-    pub(super) fn one(address: u64, len: u64) -> Self {
+    pub(crate) fn one(address: u64, len: u64) -> Self {
         Self(vec![[address, len]])
     }
 
     /// Reads an array of `iovec`.
-    pub(super) fn list(t: &Thread, address: u64, count: u64) -> Result<Self> {
+    pub(crate) fn list(t: &Thread, address: u64, count: u64) -> Result<Self> {
         require(count <= libc::UIO_MAXIOV as u64, EINVAL)?;
         let part = |index| t.process.memory.read(address.wrapping_add(16 * index));
         Ok(Self((0..count).map(part).collect::<Result<_>>()?))
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0
             .iter()
             .fold(0usize, |sum, part| sum.saturating_add(part[1] as usize))
@@ -49,7 +50,7 @@ impl Buffers {
         })
     }
 
-    pub(super) fn gather(&self, t: &Thread, skipped: usize, len: usize) -> Result<Vec<u8>> {
+    pub(crate) fn gather(&self, t: &Thread, skipped: usize, len: usize) -> Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(len);
         for (address, len) in self.parts(skipped, len) {
             t.process.memory.with(address, len, |part| bytes.extend_from_slice(part))?;
@@ -58,7 +59,7 @@ impl Buffers {
     }
 
     /// Returns the number of bytes that fit.
-    pub(super) fn scatter(&self, t: &Thread, skipped: usize, bytes: &[u8]) -> Result<usize> {
+    pub(crate) fn scatter(&self, t: &Thread, skipped: usize, bytes: &[u8]) -> Result<usize> {
         let mut done = 0;
         for (address, len) in self.parts(skipped, bytes.len()) {
             t.process.memory.write_bytes(address, &bytes[done..done + len])?;
@@ -69,11 +70,11 @@ impl Buffers {
 }
 
 /// The offset of `preadv2` and `pwritev2`. `None`: that of the descriptor.
-pub(super) fn offset(offset: u64) -> Option<u64> {
+pub(crate) fn offset(offset: u64) -> Option<u64> {
     Some(offset).filter(|offset| *offset != u64::MAX)
 }
 
-pub(super) async fn read(t: &Thread, number: u64, buffers: Buffers, offset: Option<u64>) -> Result {
+pub(crate) async fn read(t: &Thread, number: u64, buffers: Buffers, offset: Option<u64>) -> Result {
     let open = t.process.descriptors.get(number)?;
     require(open.is_readable(), EBADF)?;
     require(offset.is_none_or(|offset| offset as i64 >= 0), EINVAL)?;
@@ -92,7 +93,7 @@ pub(super) async fn read(t: &Thread, number: u64, buffers: Buffers, offset: Opti
 }
 
 /// With `RWF_NOWAIT` nothing is in the page cache.
-pub(super) async fn read_with_flags(
+pub(crate) async fn read_with_flags(
     t: &Thread,
     [number, list, count, at, _, flags]: [u64; 6],
 ) -> Result {
@@ -100,7 +101,7 @@ pub(super) async fn read_with_flags(
     read(t, number, Buffers::list(t, list, count)?, offset(at)).await
 }
 
-pub(super) async fn write(
+pub(crate) async fn write(
     t: &Thread,
     number: u64,
     buffers: Buffers,
@@ -136,7 +137,7 @@ fn limit(open: &Open, name: i32) -> Option<Duration> {
 
 /// Tries until `attempt` no longer fails with EAGAIN, if the descriptor blocks. `option` is the
 /// socket option with the time limit.
-pub(super) async fn blocking<T>(
+pub(crate) async fn blocking<T>(
     t: &Thread,
     open: &Open,
     (flags, option): (i32, i32),

@@ -15,15 +15,15 @@ const FRAME_BYTES: u64 = 2_048;
 
 /// What an instruction does with memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in super::super) struct Access {
-    pub(in super::super) address: u64,
-    pub(in super::super) kind: Kind,
+pub(crate) struct Access {
+    pub(crate) address: u64,
+    pub(crate) kind: Kind,
     /// It is on the thread's stack, or a thread-local.
-    pub(in super::super) is_private: bool,
+    pub(crate) is_private: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in super::super) enum Kind {
+pub(crate) enum Kind {
     /// A load, or an instruction that is not known to store.
     Load,
     Store,
@@ -34,12 +34,12 @@ pub(in super::super) enum Kind {
 
 impl Context {
     /// True if the next instruction is `pause`, the hint of a spin loop.
-    pub(in super::super) fn is_at_pause(&self, memory: &Memory) -> bool {
+    pub(crate) fn is_at_pause(&self, memory: &Memory) -> bool {
         memory.read(self.get(REG_RIP)) == Ok([0xf3u8, 0x90])
     }
 
     /// The explicit memory operand of the next instruction. Those of AVX-512 are not known.
-    pub(in super::super) fn access(&self, memory: &Memory) -> Option<Access> {
+    pub(crate) fn access(&self, memory: &Memory) -> Option<Access> {
         let at = self.get(REG_RIP);
         memory
             .with(at, memory.readable(at, INSTRUCTION_BYTES_MAX), |code| self.decode(code))

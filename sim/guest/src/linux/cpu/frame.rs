@@ -30,16 +30,16 @@ const HEADER: Range<usize> = 512..576;
 const MAGIC: [u32; 2] = [0x4650_5853, 0x4650_5845];
 
 /// What a frame holds besides registers.
-pub(in super::super) struct Frame {
-    pub(in super::super) mask: u64,
+pub(crate) struct Frame {
+    pub(crate) mask: u64,
     /// The `stack_t` of the alternate stack.
-    pub(in super::super) stack: [u64; 3],
+    pub(crate) stack: [u64; 3],
 }
 
 impl Context {
     /// Makes the thread call `handler`, which returns to `restorer`. The frame goes to the top of
     /// `room`, or of the current stack.
-    pub(in super::super) fn enter_handler(
+    pub(crate) fn enter_handler(
         &mut self,
         memory: &Memory,
         [handler, restorer]: [u64; 2],
@@ -77,7 +77,7 @@ impl Context {
     }
 
     /// Takes the registers from the frame of the handler that has just returned.
-    pub(in super::super) fn leave_handler(&mut self, memory: &Memory) -> Result<Frame> {
+    pub(crate) fn leave_handler(&mut self, memory: &Memory) -> Result<Frame> {
         let words: [u64; WORDS] = memory.read(self.get(REG_RSP))?;
         // A jump to an address that is not canonical would fault in the simulator's own code.
         require(words[REGISTERS][REG_RIP as usize] < 1 << 47, libc::EFAULT)?;

@@ -13,7 +13,7 @@ const FEATURES: [u32; 5] = [0x3ed8_3203, 0x078b_fbff, 0x0008_0128, 0x0000_0121, 
 const XSAVE_BYTES: u32 = 11_008;
 
 /// `AT_HWCAP` and `AT_HWCAP2` of guests.
-pub(in super::super) const fn hardware_capabilities() -> [u64; 2] {
+pub(crate) const fn hardware_capabilities() -> [u64; 2] {
     [FEATURES[1] as u64, 0]
 }
 

@@ -13,8 +13,8 @@ use std::rc::Rc;
 use libc::{MAP_ANONYMOUS, MAP_NORESERVE, MAP_PRIVATE, PROT_READ, PROT_WRITE};
 use starling_world::{fence, system};
 
-use super::super::pages::Pages;
 use super::addresses::{self, Spot};
+use super::shared::Pages;
 use super::{PAGE, pages};
 
 pub(super) struct Mapping {

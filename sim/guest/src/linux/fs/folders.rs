@@ -1,0 +1,135 @@
+//! Open folders, their listings, and the working folder.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use libc::{EINVAL, ENOTDIR, S_IFDIR};
+use starling_events::world as events;
+use starling_world::disk::Work;
+
+use super::descriptor::Device;
+use super::paths::{self, At, HERE, Location, Node};
+use super::status::{self, Status};
+use super::volume::{self, Handle, Inode, Stored, Volume};
+use super::{builtin, host};
+use crate::linux::task::process::Process;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Result, require};
+
+/// An open folder.
+pub(crate) struct Folder {
+    pub(crate) location: Location,
+    node: Node,
+    /// Of a stored folder.
+    pub(crate) held: Option<(Handle, Rc<Inode>)>,
+    /// The entries when it was first read, and how many of them were returned.
+    entries: RefCell<Vec<(OsString, Status)>>,
+    pub(crate) position: Cell<u64>,
+}
+
+impl Device for Folder {
+    fn mode(&self) -> u32 {
+        S_IFDIR
+    }
+}
+
+impl Folder {
+    pub(crate) fn new(node: Node, path: PathBuf) -> Result<Self> {
+        let stored = node.stored().cloned();
+        let held = stored.as_ref().map(|own| own.open().map(|handle| (handle, own.inode())));
+        let (location, held) = (Location { path, stored }, held.transpose()?);
+        Ok(Self { location, node, held, entries: RefCell::default(), position: Cell::new(0) })
+    }
+
+    pub(crate) fn node(&self) -> Node {
+        self.location.stored.clone().and_then(paths::stored).unwrap_or_else(|| self.node.clone())
+    }
+
+    pub(crate) async fn sync(&self) -> Result {
+        let Some((handle, inode)) = &self.held else { return Ok(0) };
+        let done = |changes| events::DiskSyncDir { changes }.pack();
+        inode.stored.volume.sync(done, |disk| disk.sync_some(handle.id, None)).await
+    }
+
+    /// Its entries in the order of a hash, as on ext4. The seed and the machine choose the hash.
+    fn list(&self, process: &Process) -> Result<Vec<(OsString, Status)>> {
+        let path = self.location.current_path()?;
+        let files = process.program.files.keys().map(PathBuf::as_path);
+        let mut names: BTreeSet<OsString> = paths::next_names(&path, files).collect();
+        names.extend(builtin::names(process, &path).into_iter().chain(host::names(process, &path)));
+        if let Some(Stored { volume, number }) = &self.location.stored {
+            let children = volume.with(|disk| disk.children(*number))?;
+            names.extend(children.iter().map(|(name, _)| volume::decode(name)));
+        }
+        let entry = |name: OsString| {
+            let path = path.join(&name);
+            Some((name, Status::of_node(&paths::child(process, &self.node, &path)?, &path).ok()?))
+        };
+        let mut entries: Vec<_> = names.into_iter().filter_map(entry).collect();
+        let salt = Volume::disk().with(|disk| disk.salt())?;
+        entries.sort_by_cached_key(|(name, _)| paths::hash(salt, name));
+        let above = paths::resolve(process, &At::here(path.join("..").as_os_str().as_bytes()));
+        let own = Status::of_node(&self.node, &path)?;
+        let above = above.and_then(|above| Status::of_node(above.existing()?, &above.path));
+        entries.splice(0..0, [(".".into(), own), ("..".into(), above.unwrap_or(own))]);
+        Ok(entries)
+    }
+}
+
+/// `getdents64`. Each record has an inode, the next position, its length, a type and the name.
+pub(crate) async fn entries(t: &Thread, number: u64, to: u64, room: usize) -> Result {
+    let open = t.process.descriptors.get(number)?;
+    let folder: &Folder = open.expect(ENOTDIR)?;
+    if folder.position.get() == 0 || folder.entries.borrow().is_empty() {
+        if let Some(stored) = &folder.location.stored {
+            stored.volume.wait(Work::Name).await;
+        }
+        folder.entries.replace(folder.list(&t.process)?);
+    }
+    let mut records = Vec::new();
+    for (name, status) in folder.entries.borrow().iter().skip(folder.position.get() as usize) {
+        let (len, next) = ((20 + name.len()).next_multiple_of(8), folder.position.get() + 1);
+        let end = records.len() + len;
+        if end > room {
+            require(!records.is_empty(), EINVAL)?;
+            break;
+        }
+        records.extend([status.inode, next].iter().flat_map(|word| word.to_ne_bytes()));
+        records.extend((len as u16).to_ne_bytes().into_iter().chain([status::entry_type(status)]));
+        records.extend(name.as_bytes());
+        records.resize(end, 0);
+        folder.position.set(next);
+    }
+    t.process.memory.write_bytes(to, &records).map(|()| records.len() as u64)
+}
+
+pub(crate) fn working(t: &Thread, to: u64, room: u64) -> Result {
+    let path = t.process.state.files.working.borrow().current_path()?;
+    let text = [path.as_os_str().as_bytes(), &[0]].concat();
+    require(text.len() as u64 <= room, libc::ERANGE)?;
+    t.process.memory.write_bytes(to, &text).map(|()| text.len() as u64)
+}
+
+/// `chdir`.
+pub(crate) async fn change(t: &Thread, address: u64) -> Result {
+    let found = paths::look(t, &At::read(t, HERE, address, 0)?).await?;
+    enter(t, found.existing()?, found.path.clone())
+}
+
+/// `fchdir`.
+pub(crate) fn change_to_open(t: &Thread, number: u64) -> Result {
+    let open = t.process.descriptors.get(number)?;
+    let folder: &Folder = open.expect(ENOTDIR)?;
+    enter(t, &folder.node(), folder.location.path.clone())
+}
+
+fn enter(t: &Thread, node: &Node, path: PathBuf) -> Result {
+    require(node.kind() == S_IFDIR, ENOTDIR)?;
+    node.allow(libc::X_OK)?;
+    t.process.state.files.working.replace(Location { path, stored: node.stored().cloned() });
+    Ok(0)
+}

@@ -1,0 +1,344 @@
+//! The real files that a guest may read, and the other files that cannot be changed. Reading them
+//! takes no simulated time.
+//!
+//! A guest learns their names, bytes and types, and whether they are executable. It does not learn
+//! their inode numbers, owners or order. Installed files show when they were modified, since caches
+//! of compiled code depend on that. Those of [`Program::host_path`](crate::Program::host_path) do
+//! not, since a checkout sets their times.
+
+use std::borrow::Cow;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use libc::{S_IFDIR, S_IFREG};
+use starling_world::fence;
+
+use super::descriptor::{Device, Received};
+use super::files::DiskFile;
+use super::paths::{self, At, Found, Node};
+use super::proc;
+use super::status::{self, Status};
+use crate::internal::Mount;
+use crate::linux::memory::shared::{self, HostFile};
+use crate::linux::net::address::Address;
+use crate::linux::task::process::Process;
+use crate::linux::{Result, errno, require};
+use crate::program::Code;
+
+/// What every guest can read.
+const SYSTEM: [&str; 7] =
+    ["/bin", "/sbin", "/lib", "/lib64", "/usr", "/etc/ld.so.cache", "/etc/ssl"];
+
+/// What a program in `PREFIX/bin` can read in `PREFIX`, besides `lib`.
+const INSTALLED: [&str; 7] = ["bin", "sbin", "lib64", "libexec", "share", "conf", "pyvenv.cfg"];
+
+/// The most real paths of which a run remembers what they are.
+const KNOWN_MAX: usize = 1 << 16;
+
+/// The real paths at and below which a process can read.
+pub(crate) struct Roots {
+    installed: Vec<PathBuf>,
+    given: Vec<PathBuf>,
+    mounts: Vec<Mount>,
+}
+
+/// A real file or folder.
+#[derive(Clone, Copy)]
+pub(crate) struct Real {
+    pub(crate) mode: u32,
+    pub(crate) len: u64,
+    pub(crate) modified_ns: i128,
+}
+
+/// What the real kernel says of a path.
+#[derive(Clone)]
+struct Facts {
+    /// After symbolic links. `None`: nothing is there, or neither a file nor a folder.
+    real: Option<Real>,
+    /// Of a symbolic link: its text, and where it leads in the end.
+    link: Option<(PathBuf, Option<PathBuf>)>,
+}
+
+thread_local! {
+    static KNOWN: RefCell<BTreeMap<OsString, Facts>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+impl Roots {
+    fn of(process: &Process) -> Self {
+        let own = match &process.program.code {
+            Code::Executable(path) => Some(path.clone()),
+            Code::Function(_) => std::env::current_exe().ok(),
+        };
+        // Each link or script on the way may be in an installation of its own, as in a virtual
+        // environment.
+        let next = |path: &PathBuf| match facts(path).link {
+            Some((text, _)) => Some(path.parent()?.join(text)),
+            None => fence::lifted(|| interpreter(path)),
+        };
+        let extras = &process.program.extras;
+        let firsts = own.into_iter().chain(extras.installed.iter().cloned());
+        let firsts =
+            firsts.map(|path| mounted(&extras.mounts, &path).map_or(path, |(_, real)| real));
+        let steps = firsts.flat_map(|first| std::iter::successors(Some(first), next).take(8));
+        let steps = steps.filter(|path| path.is_absolute());
+        let programs = steps
+            .flat_map(|path| [Some(normal(&path)), fence::lifted(|| path.canonicalize().ok())]);
+        let mut installed: Vec<PathBuf> = SYSTEM.map(PathBuf::from).into();
+        for program in programs.flatten() {
+            let folder = program.parent().unwrap_or(&program);
+            let is_installed = folder.ends_with("bin") || folder.ends_with("sbin");
+            let names = ["lib"].iter().chain(INSTALLED.iter().filter(|_| is_installed));
+            for path in names.map(|name| folder.with_file_name(name)).chain([program.clone()]) {
+                let is_new = !installed.iter().any(|root| path.starts_with(root));
+                installed.extend((is_new && facts(&path).real.is_some()).then_some(path));
+            }
+        }
+        Self {
+            installed,
+            given: process.program.host_paths.iter().map(|path| normal(path)).collect(),
+            mounts: extras.mounts.clone(),
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Path> {
+        let targets = self.mounts.iter().map(|mount| &mount.target);
+        self.installed.iter().chain(&self.given).chain(targets).map(PathBuf::as_path)
+    }
+
+    /// The real path of a guest's `path`, if it may read that.
+    fn real<'a>(&self, path: &'a Path) -> Option<Cow<'a, Path>> {
+        let is_plain =
+            || self.installed.iter().chain(&self.given).any(|root| is_within(path, root));
+        let mounted = mounted(&self.mounts, path).map(|(_, real)| real.into());
+        mounted.or_else(|| is_plain().then_some(path.into()))
+    }
+}
+
+/// The mount that has something at a guest's `path`, and the real path of that.
+fn mounted<'a>(mounts: &'a [Mount], path: &Path) -> Option<(&'a Mount, PathBuf)> {
+    mounts.iter().find(|mount| is_within(path, &mount.target))?;
+    Mount::resolve(mounts, path).filter(|(_, real)| facts(real).real.is_some())
+}
+
+/// Where the host has the real file that a guest has at `path`.
+pub(crate) fn real_path<'a>(process: &Process, path: &'a Path) -> Cow<'a, Path> {
+    roots(process).real(path).unwrap_or(path.into())
+}
+
+/// The interpreter of the real script at `path`.
+fn interpreter(path: &Path) -> Option<PathBuf> {
+    let mut head = [0; 256];
+    let len = File::open(path).ok()?.read_at(&mut head, 0).ok()?;
+    let line = String::from_utf8_lossy(head[..len].strip_prefix(b"#!")?);
+    line.split_ascii_whitespace().next().map(PathBuf::from)
+}
+
+/// A quick [`Path::starts_with`] for normal paths.
+fn is_within(path: &Path, root: &Path) -> bool {
+    let [path, root] = [path, root].map(|path| path.as_os_str().as_encoded_bytes());
+    path.strip_prefix(root).is_some_and(|rest| matches!(rest, [] | [b'/', ..]) || root == b"/")
+}
+
+fn roots(process: &Process) -> &Roots {
+    process.state.files.roots.get_or_init(|| Rc::new(Roots::of(process)))
+}
+
+/// `path` without `.` and `..`.
+fn normal(path: &Path) -> PathBuf {
+    let mut normal = PathBuf::new();
+    for part in path.components() {
+        if part == Component::ParentDir {
+            normal.pop();
+        } else {
+            normal.push(part);
+        }
+    }
+    normal
+}
+
+fn facts(path: &Path) -> Facts {
+    let ask = || {
+        let link = std::fs::read_link(path).ok().map(|text| (text, path.canonicalize().ok()));
+        let found = std::fs::metadata(path).ok().filter(|found| found.is_dir() || found.is_file());
+        let real = found.map(|found| match found.is_dir() {
+            true => Real { mode: S_IFDIR | 0o755, len: 4_096, modified_ns: status::START_NS },
+            false => Real {
+                mode: S_IFREG | if found.mode() & 0o111 == 0 { 0o644 } else { 0o755 },
+                len: found.len(),
+                modified_ns: i128::from(found.mtime()) * 1_000_000_000,
+            },
+        });
+        Facts { real, link }
+    };
+    KNOWN.with_borrow_mut(|known| {
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.entry(path.into()).or_insert_with(|| fence::lifted(ask)).clone()
+    })
+}
+
+/// What is at `path`. A symbolic link that leads out of sight looks like what it leads to.
+pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
+    let roots = roots(process);
+    let (on_host, mount) = (roots.real(path)?, mounted(&roots.mounts, path));
+    let Facts { real, link } = facts(&on_host);
+    if let Some((text, end)) = link {
+        let next = normal(&path.parent()?.join(&text));
+        let is_same = |next: &Path| fence::lifted(|| next.canonicalize().ok()) == end;
+        let is_plain = mount.is_none() && !text.starts_with("..");
+        if roots.real(&next).is_some_and(|next| is_plain || is_same(&next)) {
+            return Some(Node::Link(text));
+        } else if let Some(end) = end.filter(|end| roots.real(end).as_deref() == Some(end)) {
+            return Some(Node::Link(end));
+        }
+    }
+    let is_installed = roots.installed.iter().any(|root| is_within(&on_host, root));
+    let is_hidden = process.program.extras.hidden.iter().any(|name| path.ends_with(name));
+    let real = real.filter(|_| is_installed || !is_hidden)?;
+    if real.mode & S_IFDIR != 0 && mount.is_some_and(|(mount, _)| mount.is_overlay) {
+        return Some(Node::Implied);
+    }
+    Some(Node::Real(if is_installed {
+        real
+    } else {
+        Real { modified_ns: status::START_NS, ..real }
+    }))
+}
+
+/// True for a folder above something that the process can read.
+pub(crate) fn is_above(process: &Process, path: &Path) -> bool {
+    roots(process).all().any(|root| root != path && is_within(root, path))
+}
+
+/// The names that `folder` may have, in any order.
+pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
+    let roots = roots(process);
+    let mut names: Vec<OsString> = paths::next_names(folder, roots.all()).collect();
+    if let Some(folder) = roots.real(folder) {
+        let entries = fence::lifted(|| std::fs::read_dir(&folder)).into_iter().flatten().flatten();
+        names.extend(entries.map(|entry| entry.file_name()));
+        if let Some((_, is_unlisted)) =
+            process.program.extras.unlisted.as_ref().filter(|(own, _)| *own == folder)
+        {
+            names.retain(|name| !is_unlisted(&name.to_string_lossy()));
+        }
+    }
+    names
+}
+
+/// The executable at the guest's path `text`, as a file of the real kernel, and its canonical path.
+/// What the test itself names as a program or as a text needs no permission.
+pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBuf)> {
+    let mut found = paths::resolve(process, &At::here(text))?;
+    if let Some(open) = found.existing()?.descriptor().cloned() {
+        let path = proc::describe(&open);
+        found = match open.get::<DiskFile>() {
+            Some(file) => Found { path, node: paths::stored(file.inode.stored.clone()), ..found },
+            None => paths::resolve(process, &At::here(path.as_os_str().as_encoded_bytes()))?,
+        };
+    }
+    let node = found.existing()?;
+    require(node.kind() == S_IFREG, libc::EACCES)?;
+    let is_own = match &process.program.code {
+        Code::Executable(own) => own.as_os_str().as_encoded_bytes() == text,
+        Code::Function(_) => false,
+    };
+    if !is_own && !matches!(node, Node::Text(_)) {
+        node.allow(libc::X_OK)?;
+    }
+    let file = if let Node::Text(bytes) = node {
+        shared::unnamed(bytes)?
+    } else if let Some(stored) = node.stored() {
+        let handle = stored.open()?;
+        stored.volume.with(|disk| shared::unnamed(disk.contents(handle.id)?))??
+    } else {
+        let real = real_path(process, &found.path);
+        fence::lifted(|| File::open(real))?
+    };
+    Ok((file, found.path))
+}
+
+/// An open real file, or a text.
+pub(crate) struct ReadOnly {
+    pub(crate) contents: Contents,
+    pub(crate) path: PathBuf,
+    pub(crate) status: Status,
+    pub(crate) position: Cell<u64>,
+}
+
+pub(crate) enum Contents {
+    Real(Arc<HostFile>),
+    Text(Rc<[u8]>),
+}
+
+impl ReadOnly {
+    pub(crate) fn new(process: &Process, node: &Node, path: PathBuf) -> Result<Self> {
+        let status = Status::of_node(node, &path)?;
+        let contents = match node {
+            Node::Text(bytes) => Contents::Text(Rc::clone(bytes)),
+            Node::Real(_) => {
+                let real = real_path(process, &path);
+                Contents::Real(HostFile::open(status.len, || fence::lifted(|| File::open(&real)))?)
+            }
+            Node::Stored(..)
+            | Node::Device(_)
+            | Node::Link(_)
+            | Node::Descriptor(_)
+            | Node::Implied => {
+                return errno(libc::EINVAL);
+            }
+        };
+        Ok(Self { contents, path, status, position: Cell::new(0) })
+    }
+
+    pub(crate) fn read(&self, offset: Option<u64>, len: usize) -> Result<Vec<u8>> {
+        let at = offset.unwrap_or(self.position.get()).min(self.status.len);
+        let mut bytes = vec![0; len.min((self.status.len - at) as usize)];
+        let len = bytes.len();
+        match &self.contents {
+            Contents::Real(file) => file.read(at, &mut bytes)?,
+            Contents::Text(text) => bytes.copy_from_slice(&text[at as usize..][..len]),
+        }
+        self.position.set(self.position.get() + if offset.is_none() { len as u64 } else { 0 });
+        Ok(bytes)
+    }
+}
+
+impl Device for ReadOnly {
+    fn mode(&self) -> u32 {
+        S_IFREG
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Special {
+    Null,
+    Zero,
+    Full,
+    Random,
+}
+
+impl Device for Special {
+    fn mode(&self) -> u32 {
+        libc::S_IFCHR
+    }
+
+    fn receive(&self, limit: usize, _: bool) -> Result<Received> {
+        match self {
+            Self::Null => Ok((Vec::new(), None)),
+            Self::Zero | Self::Full => Ok((vec![0; limit], None)),
+            Self::Random => errno(libc::EINVAL),
+        }
+    }
+
+    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
+        require(!matches!(self, Self::Full), libc::ENOSPC).map(|()| bytes.len())
+    }
+}

@@ -1,0 +1,20 @@
+//! Files: paths, the volumes behind them, open files of each kind, and descriptors.
+
+pub(crate) mod attributes;
+pub(crate) mod builtin;
+pub(crate) mod descriptor;
+pub(crate) mod epoll;
+pub(crate) mod fifos;
+pub(crate) mod files;
+pub(crate) mod folders;
+pub(crate) mod host;
+pub(crate) mod lines;
+pub(crate) mod locks;
+pub(crate) mod names;
+pub(crate) mod notices;
+pub(crate) mod page_cache;
+pub(crate) mod paths;
+pub(crate) mod pipes;
+pub(crate) mod proc;
+pub(crate) mod status;
+pub(crate) mod volume;

@@ -1,0 +1,230 @@
+//! Calls that create, move and remove names.
+
+use std::io;
+use std::path::Path;
+
+use libc::{EEXIST, EINVAL, ENOENT, EROFS, S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, S_IFSOCK};
+use starling_events::world as events;
+use starling_world::disk::{Disk, OpenMode, ROOT_INODE};
+
+use super::paths::{self, At, Found, Node};
+use super::volume::{self, Stored, Volume, encode_path};
+use super::{builtin, status};
+use crate::Program;
+use crate::linux::task::process::Process;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Error, Result, errno, require};
+
+/// The folders of a new disk, with their permissions.
+const FOLDERS: [(&str, u32); 5] = [
+    ("/tmp", 0o1777),
+    ("/run", 0o755),
+    ("/var/log", 0o755),
+    ("/var/run", 0o755),
+    ("/var/tmp", 0o1777),
+];
+
+/// Sets the machine's disk up for `program`. A new disk gets its folders and the initial files.
+pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
+    let now = volume::attributes_now(0);
+    let mut failed = Path::new("/");
+    let install = |disk: &mut Disk| {
+        disk.expose_garbage(program.has_garbage);
+        disk.order_appends(program.extras.orders_appends);
+        if disk.attributes(ROOT_INODE).is_some() {
+            return Ok(());
+        }
+        let folders = [("/", 0o755)].iter().chain(&FOLDERS);
+        let folders = folders.map(|(path, mode)| (Path::new(path), None, S_IFDIR | mode));
+        let more = program.extras.initial_folders.iter();
+        let folders = folders.chain(more.map(|path| (path.as_path(), None, S_IFDIR | 0o755)));
+        let files = program.initial_files.iter().map(|(path, bytes)| {
+            let is_program = bytes.starts_with(b"#!") || bytes.starts_with(b"\x7fELF");
+            (
+                path.as_path(),
+                Some(bytes.as_slice()),
+                S_IFREG | if is_program { 0o700 } else { 0o600 },
+            )
+        });
+        for (path, contents, mode) in folders.chain(files) {
+            failed = path;
+            let path = encode_path(&Path::new("/data").join(path));
+            if builtin::is_of_the_kernel(&path) {
+                return Err(io::Error::other("/dev, /proc and /sys are not on the disk"));
+            }
+            let number = match contents {
+                Some(_) => install_folder(disk, path.parent().unwrap_or(&path))
+                    .and_then(|_| disk.install(&path, contents))?,
+                None => install_folder(disk, &path)?,
+            };
+            if let Some(attributes) = disk.attributes_mut(number) {
+                (attributes.mode, attributes.times_ns) = (mode, now.times_ns);
+            }
+        }
+        io::Result::Ok(())
+    };
+    let installed = Volume::disk().with(install).unwrap_or(Ok(()));
+    installed.map_err(|error| format!("its initial file {}: {error}", failed.display()))
+}
+
+/// Moves a new process to the working folder of its program, if that has one.
+pub(crate) fn enter_working_folder(process: &Process) {
+    if let Some(path) = process.program.extras.working_folder.clone() {
+        process.state.files.working.replace(paths::Location { path, stored: None });
+    }
+}
+
+/// Makes sure that the disk has this folder, whatever faults are active. Returns its inode.
+fn install_folder(disk: &mut Disk, path: &Path) -> io::Result<u64> {
+    if let Ok(found) = disk.metadata(path) {
+        return Ok(found.inode);
+    }
+    install_folder(disk, path.parent().unwrap_or(Path::new("/")))?;
+    let number = disk.install(path, None)?;
+    if let Some(attributes) = disk.attributes_mut(number) {
+        (attributes.mode, attributes.times_ns) = (S_IFDIR | 0o755, [status::START_NS; 3]);
+    }
+    Ok(number)
+}
+
+/// The folder of `found`, if the user may change it.
+fn changeable_folder(found: &Found) -> Result<Stored> {
+    // This bounds the depth of folders.
+    require(found.path.as_os_str().len() < 2 * libc::PATH_MAX as usize, libc::ENAMETOOLONG)?;
+    require(found.node.as_ref().is_none_or(|node| node.stored().is_some()), EROFS)?;
+    found.parent.allow(libc::W_OK)?;
+    if let Some(folder) = found.parent.stored() {
+        return Ok(folder.clone());
+    }
+    require(!builtin::is_of_the_kernel(&found.path), EROFS)?;
+    let (volume, path) = (Volume::disk(), encode_path(found.path.parent().unwrap_or(&found.path)));
+    Ok(volume.at(volume.with(|disk| install_folder(disk, &path))??))
+}
+
+/// Creates an inode with `mode`, less the umask. Only a symbolic link has a `target`.
+pub(crate) fn create(t: &Thread, found: &Found, mode: u32, target: &[u8]) -> Result<Stored> {
+    require(found.node.is_none(), EEXIST)?;
+    let (folder, path) = (changeable_folder(found)?, encode_path(&found.path));
+    let mask = if mode & S_IFMT == S_IFLNK { 0 } else { t.process.state.files.mask.get() };
+    let mut attributes = volume::attributes_now(mode & !mask);
+    attributes.target = target.to_vec();
+    let is_folder = mode & S_IFMT == S_IFDIR;
+    let event = (!is_folder).then_some(events::DiskCreate.pack());
+    let number = folder.volume.change(event, &[], |disk| {
+        match is_folder {
+            true => disk.create_dir(&path)?,
+            false => disk.open(&path, OpenMode::CreateNew).map(|handle| disk.close(handle))?,
+        }
+        let number = disk.metadata(&path)?.inode;
+        *disk.attributes_mut(number).ok_or(io::ErrorKind::NotFound)? = attributes;
+        Ok(number)
+    })?;
+    folder.touch();
+    Ok(folder.volume.at(number))
+}
+
+pub(crate) async fn create_folder(t: &Thread, mut at: At, mode: u32) -> Result {
+    while at.text.len() > 1 && at.text.pop_if(|last| *last == b'/').is_some() {}
+    create(t, &paths::look_to_change(t, &at).await?, S_IFDIR | mode & 0o1777, &[]).map(|_| 0)
+}
+
+/// Where `at` leads, for a new name that is not a folder's.
+async fn look_to_create(t: &Thread, at: &At) -> Result<Found> {
+    let found = paths::look_to_change(t, at).await?;
+    require(found.node.is_none(), EEXIST)?;
+    require(!at.text.ends_with(b"/"), ENOENT).map(|()| found)
+}
+
+pub(crate) async fn create_link(t: &Thread, target: u64, at: At) -> Result {
+    let target = t.process.memory.text(target)?;
+    require(!target.is_empty(), ENOENT)?;
+    create(t, &look_to_create(t, &at).await?, S_IFLNK | 0o777, &target).map(|_| 0)
+}
+
+/// `mknod`.
+pub(crate) async fn create_node(t: &Thread, at: At, mode: u32) -> Result {
+    let kind = match mode & S_IFMT {
+        0 => S_IFREG,
+        kind @ (S_IFREG | S_IFSOCK | libc::S_IFIFO) => kind,
+        libc::S_IFCHR | libc::S_IFBLK | S_IFDIR => return errno(libc::EPERM),
+        _ => return errno(EINVAL),
+    };
+    create(t, &look_to_create(t, &at).await?, kind | mode & 0o7777, &[]).map(|_| 0)
+}
+
+/// Creates the file of a Unix socket. Returns a number that only this file has.
+pub(crate) async fn create_socket(t: &Thread, path: &[u8]) -> Result {
+    let found = look_to_create(t, &At { follows: false, ..At::here(path) }).await;
+    match found.and_then(|found| create(t, &found, S_IFSOCK | 0o777, &[])) {
+        Err(Error::Errno(EEXIST)) => errno(libc::EADDRINUSE),
+        created => created.map(|stored| key(&stored)),
+    }
+}
+
+/// The number that [`create_socket`] has returned for the file at `path`.
+pub(crate) async fn find_socket(t: &Thread, path: &[u8]) -> Result {
+    let found = paths::look(t, &At::here(path)).await?;
+    let node = found.existing()?;
+    let stored = node.stored().filter(|_| node.kind() == S_IFSOCK);
+    let stored = stored.ok_or(Error::Errno(libc::ECONNREFUSED))?;
+    node.allow(libc::W_OK).map(|()| key(stored))
+}
+
+const fn key(stored: &Stored) -> u64 {
+    stored.number << 1 | stored.volume.is_memory() as u64
+}
+
+pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
+    require(flags & !libc::AT_REMOVEDIR == 0, EINVAL)?;
+    let found = paths::look_to_change(t, &at).await?;
+    let (node, path) = (found.existing()?, encode_path(&found.path));
+    if flags != 0 {
+        require(at.last() != b".", EINVAL)?;
+        require(at.last() != b"..", libc::ENOTEMPTY)?;
+    }
+    let folder = changeable_folder(&found)?;
+    require(node.stored().is_some_and(|own| own.volume == folder.volume), libc::EBUSY)?;
+    folder.volume.change(Some(events::DiskRemove.pack()), &[], |disk| match flags {
+        0 => disk.remove_file(&path),
+        _ => disk.remove_dir(&path),
+    })?;
+    note_change(node, &[folder])
+}
+
+/// Of the flags, only `RENAME_NOREPLACE` works, as on some real file systems.
+pub(crate) async fn rename(t: &Thread, [from, to]: [At; 2], flags: u32) -> Result {
+    require(flags & !libc::RENAME_NOREPLACE == 0, EINVAL)?;
+    let (source, target) =
+        (paths::look_to_change(t, &from).await?, paths::resolve(&t.process, &to)?);
+    let node = source.existing()?;
+    require([&from, &to].iter().all(|at| !matches!(at.last(), b"" | b"." | b"..")), libc::EBUSY)?;
+    require(flags == 0 || target.node.is_none(), EEXIST)?;
+    require(node.kind() == S_IFDIR || !to.text.ends_with(b"/"), libc::ENOTDIR)?;
+    let folders = [changeable_folder(&source)?, changeable_folder(&target)?];
+    require(folders[0].volume == folders[1].volume, libc::EXDEV)?;
+    let [from, to] = [&source.path, &target.path].map(|path| encode_path(path));
+    folders[0]
+        .volume
+        .change(Some(events::DiskRename.pack()), &[], |disk| disk.rename(&from, &to))?;
+    note_change(node, &folders)
+}
+
+pub(crate) async fn link(t: &Thread, [from, to]: [At; 2], flags: i32) -> Result {
+    let target = look_to_create(t, &to).await?;
+    let follows = flags & libc::AT_SYMLINK_FOLLOW != 0;
+    let source = paths::resolve(&t.process, &At { follows, ..from })?;
+    let (node, folder) = (source.existing()?, changeable_folder(&target)?);
+    require(node.stored().is_some_and(|own| own.volume == folder.volume), libc::EXDEV)?;
+    let [from, to] = [&source.path, &target.path].map(|path| encode_path(path));
+    folder.volume.change(Some(events::DiskLink.pack()), &[], |disk| disk.hard_link(&from, &to))?;
+    note_change(node, &[folder])
+}
+
+/// Sets the times after a change of the names of `node` in these `folders`.
+fn note_change(node: &Node, folders: &[Stored]) -> Result {
+    folders.iter().for_each(Stored::touch);
+    let now = volume::now_ns();
+    // It may be gone.
+    node.stored().and_then(|own| own.update(|attributes| attributes.times_ns[2] = now).ok());
+    Ok(0)
+}

@@ -1,0 +1,216 @@
+//! The parts of `/proc` that runtimes read. Figures of load and memory are constants.
+
+use std::cell::Cell;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use rand::Rng as _;
+
+use super::builtin::{self, Row, link, text};
+use super::descriptor::{DESCRIPTORS_MAX, Open};
+use super::files::{DiskFile, Name};
+use super::folders::Folder;
+use super::host::{ReadOnly, Special};
+use super::paths::{self, Node};
+use super::status;
+use super::volume::Volume;
+use crate::linux::memory::{PAGE, Region};
+use crate::linux::task::machine::{MEMORY_BYTES, PROCESSORS, USER};
+use crate::linux::task::process::Process;
+
+/// What each process claims to have in memory.
+const RESIDENT_BYTES: u64 = 16 << 20;
+
+const OF_THE_MACHINE: &[Row] = &[
+    ("/proc/cpuinfo", |_| {
+        each_processor(|number| {
+            format!(
+                "processor\t: {number}\nmodel name\t: Starling\ncpu MHz\t\t: 1000.000\n\
+                 physical id\t: 0\ncore id\t\t: {number}\ncpu cores\t: {PROCESSORS}\n\n"
+            )
+        })
+    }),
+    ("/proc/loadavg", |process| text(format!("0.00 0.00 0.00 1/1 {}\n", process.id))),
+    ("/proc/meminfo", |_| {
+        let (all, free) = (MEMORY_BYTES >> 10, MEMORY_BYTES >> 11);
+        text(format!(
+            "MemTotal: {all} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\nBuffers: 0 kB\n\
+             Cached: 0 kB\nSwapTotal: 0 kB\nSwapFree: 0 kB\nHugepagesize: 2048 kB\n"
+        ))
+    }),
+    ("/proc/mounts", |_| link("self/mounts")),
+    ("/proc/self", |process| link(process.id.to_string())),
+    ("/proc/stat", |_| {
+        let names = (0..PROCESSORS).map(|number| number.to_string());
+        let line = |name: String| format!("cpu{name} 0 0 0 0 0 0 0 0 0 0\n");
+        let lines: String = [" ".to_owned()].into_iter().chain(names).map(line).collect();
+        text(format!("{lines}btime {}\n", status::START_NS / 1_000_000_000))
+    }),
+    ("/proc/sys/fs/file-max", |_| text(format!("{DESCRIPTORS_MAX}\n"))),
+    ("/proc/sys/kernel/hostname", |process| text(format!("{}\n", process.name))),
+    ("/proc/sys/kernel/pid_max", |_| text("4194304\n")),
+    ("/proc/sys/kernel/random/boot_id", |_| {
+        let boot = Volume::disk().with(|disk| [disk.salt(), disk.counters().power_losses]);
+        let [salt, count] = boot.unwrap_or_default();
+        uuid(u128::from(paths::hash(salt ^ count, "boot".as_ref())) << 64 | u128::from(salt))
+    }),
+    ("/proc/sys/kernel/random/uuid", |process| uuid(process.rng.borrow_mut().random())),
+    ("/proc/sys/net/core/somaxconn", |_| text("4096\n")),
+    ("/proc/sys/vm/max_map_count", |_| text("262144\n")),
+    ("/proc/sys/vm/overcommit_memory", |_| text("1\n")),
+    ("/proc/uptime", |_| {
+        let centis = starling_world::time::now().as_nanos() / 10_000_000;
+        text(format!("{}.{:02} 0.00\n", centis / 100, centis % 100))
+    }),
+];
+
+/// The files in `/proc/PID`.
+const OF_A_PROCESS: &[Row] = &[
+    ("cgroup", |_| text("0::/\n")),
+    ("cmdline", |process| text(&*process.command_line)),
+    ("comm", |process| text(format!("{}\n", command(process)))),
+    ("cwd", |process| {
+        link(process.state.files.working.borrow().current_path().unwrap_or_default())
+    }),
+    ("exe", |process| link(&process.executable)),
+    ("fd", |_| Node::Implied),
+    ("maps", maps),
+    ("mountinfo", |_| {
+        text("1 1 0:1 / / rw,noatime - ext4 /dev/root rw\n2 1 0:3 / /dev/shm rw - tmpfs tmpfs rw\n")
+    }),
+    ("mounts", |_| text("/dev/root / ext4 rw,noatime 0 0\ntmpfs /dev/shm tmpfs rw 0 0\n")),
+    ("root", |_| link("/")),
+    ("stat", |process| {
+        let (id, name, threads) = (process.id, command(process), process.threads().len());
+        let (size, resident, rest) = (size(process), RESIDENT_BYTES / PAGE, " 0".repeat(28));
+        let entry = &process.entry;
+        let [parent, group, session] = [&entry.parent, &entry.group, &entry.session].map(Cell::get);
+        text(format!(
+            "{id} ({name}) R {parent} {group} {session} 0 -1 0 0 0 0 0 0 0 0 0 20 0 \
+             {threads} 0 0 {size} {resident}{rest}\n"
+        ))
+    }),
+    ("statm", |process| {
+        text(format!("{} {} 0 0 0 0 0\n", size(process) / PAGE, RESIDENT_BYTES / PAGE))
+    }),
+    ("status", |process| {
+        let (id, name, threads) = (process.id, command(process), process.threads().len());
+        let (size, resident) = (size(process) >> 10, RESIDENT_BYTES >> 10);
+        let (ids, parent) = (format!("\t{USER}").repeat(4), process.entry.parent.get());
+        text(format!(
+            "Name:\t{name}\nState:\tR (running)\nTgid:\t{id}\nPid:\t{id}\nPPid:\t{parent}\n\
+             TracerPid:\t0\nUid:{ids}\nGid:{ids}\nVmSize:\t{size} kB\nVmHWM:\t{resident} kB\n\
+             VmRSS:\t{resident} kB\nThreads:\t{threads}\n"
+        ))
+    }),
+    ("task", |_| Node::Implied),
+];
+
+fn each_processor(lines: impl Fn(u32) -> String) -> Node {
+    text((0..PROCESSORS).map(lines).collect::<String>())
+}
+
+fn uuid(bits: u128) -> Node {
+    let hex = format!("{bits:032x}");
+    text(format!(
+        "{}-{}-4{}-8{}-{}\n",
+        &hex[..8],
+        &hex[8..12],
+        &hex[13..16],
+        &hex[17..20],
+        &hex[20..]
+    ))
+}
+
+fn command(process: &Process) -> String {
+    process.executable.file_name().unwrap_or_default().to_string_lossy().chars().take(15).collect()
+}
+
+fn size(process: &Process) -> u64 {
+    let regions = process.memory.regions(0..u64::MAX);
+    regions.iter().map(|region| region.addresses.end - region.addresses.start).sum()
+}
+
+fn maps(process: &Process) -> Node {
+    let line = |Region { addresses, protection, is_shared, .. }: Region| {
+        let flag = |bit, letter| if protection & bit == 0 { '-' } else { letter };
+        let flags = [(libc::PROT_READ, 'r'), (libc::PROT_WRITE, 'w'), (libc::PROT_EXEC, 'x')];
+        let flags: String = flags.into_iter().map(|(bit, letter)| flag(bit, letter)).collect();
+        let images = process.images.borrow();
+        let image = images.iter().rfind(|image| image.addresses.contains(&addresses.start));
+        let offset = image.map_or(0, |image| addresses.start - image.addresses.start);
+        let label = if addresses.contains(&process.memory.stack.get()) { " [stack]" } else { "" };
+        let file = image
+            .map_or(format!("00:00 0{label}"), |image| format!("00:02 1 {}", image.path.display()));
+        let kind = if is_shared { 's' } else { 'p' };
+        format!("{:08x}-{:08x} {flags}{kind} {offset:08x} {file}\n", addresses.start, addresses.end)
+    };
+    text(process.memory.regions(0..u64::MAX).into_iter().map(line).collect::<String>())
+}
+
+/// The process whose folder holds `path`, and the rest of the path.
+fn owner<'a>(process: &Process, path: &'a Path) -> Option<(Rc<Process>, Vec<&'a str>)> {
+    let mut names = path.to_str()?.strip_prefix("/proc/")?.split('/');
+    Some((process.machine.process(names.next()?.parse().ok()?)?, names.collect()))
+}
+
+pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
+    if !path.as_os_str().as_bytes().starts_with(b"/proc/") {
+        return None;
+    }
+    let Some((owner, names)) = owner(process, path) else {
+        return builtin::find_in(OF_THE_MACHINE, process, path);
+    };
+    match names[..] {
+        [] => Some(Node::Implied),
+        [name] => builtin::find_in(OF_A_PROCESS, &owner, Path::new(name)),
+        ["fd", number] => owner.descriptors.get(number.parse().ok()?).ok().map(Node::Descriptor),
+        ["task", id] => owner.threads.borrow().get(&id.parse().ok()?).map(|_| Node::Implied),
+        _ => None,
+    }
+}
+
+/// The names in `folder`.
+pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
+    let Some((owner, names)) = owner(process, folder) else {
+        let processes = process.machine.processes().into_iter();
+        let own: Vec<String> = processes.map(|one| format!("/proc/{}", one.id)).collect();
+        let all =
+            OF_THE_MACHINE.iter().map(|row| Path::new(row.0)).chain(own.iter().map(Path::new));
+        return paths::next_names(folder, all).collect();
+    };
+    match names[..] {
+        [] => OF_A_PROCESS.iter().map(|row| row.0.into()).collect(),
+        ["fd"] => {
+            owner.descriptors.numbers().iter().map(|number| number.to_string().into()).collect()
+        }
+        ["task"] => owner.threads().iter().map(|thread| thread.id.to_string().into()).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// The text of the link in `/proc/self/fd`.
+pub(crate) fn describe(open: &Open) -> PathBuf {
+    let deleted = |path: &Path| PathBuf::from(format!("{} (deleted)", path.display()));
+    if let Some(file) = open.get::<DiskFile>() {
+        file.inode.stored.path(&file.path).unwrap_or_else(|| deleted(&file.path))
+    } else if let Some(Folder { location, .. }) = open.get() {
+        location.current_path().unwrap_or_else(|_| deleted(&location.path))
+    } else if let Some(ReadOnly { path, .. }) = open.get() {
+        path.clone()
+    } else if let Some(Name { path, .. }) = open.get() {
+        path.clone()
+    } else {
+        PathBuf::from(match (open.get(), open.device.mode()) {
+            (Some(Special::Null), _) => "/dev/null",
+            (Some(Special::Zero), _) => "/dev/zero",
+            (Some(Special::Full), _) => "/dev/full",
+            (Some(Special::Random), _) => "/dev/urandom",
+            (None, libc::S_IFIFO) => "pipe:[1]",
+            (None, libc::S_IFSOCK) => "socket:[1]",
+            (None, _) => "anon_inode:[1]",
+        })
+    }
+}

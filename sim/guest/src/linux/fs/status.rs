@@ -1,0 +1,206 @@
+//! `stat` and its relatives.
+
+use std::path::{Path, PathBuf};
+
+use libc::{EINVAL, S_IFDIR, S_IFLNK, S_IFMT, S_IFREG};
+use starling_world::disk::UNLIMITED_BYTES;
+
+use super::descriptor::Open;
+use super::fifos;
+use super::files::{self, DiskFile};
+use super::folders::Folder;
+use super::host::{ReadOnly, Special};
+use super::paths::{self, At, HERE, Node};
+use super::volume::{self, Stored, Volume};
+use crate::linux::memory::Plain as _;
+use crate::linux::task::machine::USER;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Error, Result, require};
+
+const BLOCK_BYTES: u64 = 4_096;
+
+/// The start of the run, in nanoseconds since the Unix epoch.
+pub(crate) const START_NS: i128 = starling_harness::run::WALL_START_MS as i128 * 1_000_000;
+
+/// The values of `st_dev`.
+const NO_DEVICE: u64 = 0;
+const DISK: u64 = 1;
+const READ_ONLY: u64 = 2;
+const MEMORY: u64 = 3;
+
+/// What `stat` says.
+#[derive(Clone, Copy)]
+pub(crate) struct Status {
+    pub(crate) mode: u32,
+    pub(crate) device: u64,
+    pub(crate) inode: u64,
+    pub(crate) len: u64,
+    space: u64,
+    links: u32,
+    times_ns: [i128; 3],
+    /// `st_rdev`.
+    special: u64,
+}
+
+impl Status {
+    const fn plain(mode: u32) -> Self {
+        let times_ns = [START_NS; 3];
+        Self { mode, device: NO_DEVICE, inode: 1, len: 0, space: 0, links: 1, times_ns, special: 0 }
+    }
+
+    fn of_device(device: Special) -> Self {
+        let minor = match device {
+            Special::Null => 3,
+            Special::Zero => 5,
+            Special::Full => 7,
+            Special::Random => 9,
+        };
+        let special = libc::makedev(1, minor);
+        Self { inode: special, special, ..Self::plain(libc::S_IFCHR | 0o666) }
+    }
+
+    pub(crate) fn of_stored(stored: &Stored) -> Result<Self> {
+        let device = if stored.volume.is_memory() { MEMORY } else { DISK };
+        let status = stored.volume.with(|disk| {
+            let ((found, space), own) =
+                (disk.node(stored.number)?, volume::attributes(disk, stored.number)?);
+            let len = if found.is_dir { BLOCK_BYTES } else { found.len + own.target.len() as u64 };
+            let (inode, links, times_ns) = (found.inode, found.links, own.times_ns);
+            Some(Self { device, inode, len, space, links, times_ns, ..Self::plain(own.mode) })
+        });
+        status?.ok_or(Error::Errno(libc::ENOENT))
+    }
+
+    /// What is not stored has an inode number that follows from its `path`.
+    pub(crate) fn of_node(node: &Node, path: &Path) -> Result<Self> {
+        let inode = paths::hash(0, path.as_os_str()) >> 16 | 1;
+        let of =
+            |mode, len| Self { device: READ_ONLY, inode, len, space: len, ..Self::plain(mode) };
+        Ok(match node {
+            Node::Stored(stored, _) => Self::of_stored(stored)?,
+            Node::Real(real) => Self { times_ns: [real.modified_ns; 3], ..of(real.mode, real.len) },
+            Node::Text(bytes) => of(S_IFREG | 0o600, bytes.len() as u64),
+            Node::Device(device) => Self::of_device(*device),
+            Node::Link(_) | Node::Descriptor(_) => {
+                of(S_IFLNK | 0o777, node.target()?.as_os_str().len() as u64)
+            }
+            Node::Implied => of(S_IFDIR | 0o755, BLOCK_BYTES),
+        })
+    }
+
+    pub(crate) fn of_open(open: &Open) -> Result<Self> {
+        match (node_of(open), open.get::<ReadOnly>()) {
+            (_, Some(file)) => Ok(file.status),
+            (Some((node, path)), _) => Self::of_node(&node, &path),
+            (None, None) => Ok(Self::plain(open.device.mode() | 0o600)),
+        }
+    }
+}
+
+/// The inode, folder or device that is open, and its path at that time.
+fn node_of(open: &Open) -> Option<(Node, PathBuf)> {
+    if let Some(file) = open.get::<DiskFile>() {
+        Some((paths::stored(file.inode.stored.clone())?, file.path.clone()))
+    } else if let Some(folder) = open.get::<Folder>() {
+        Some((folder.node(), folder.location.path.clone()))
+    } else if let Some(end) = open.get::<fifos::End>() {
+        Some((paths::stored(end.inode.stored.clone())?, PathBuf::new()))
+    } else if let Some(name) = open.get::<files::Name>() {
+        Some((name.node.clone(), name.path.clone()))
+    } else {
+        Some((Node::Device(*open.get::<Special>()?), PathBuf::new()))
+    }
+}
+
+/// What a call is about.
+#[derive(Clone, Copy)]
+pub(crate) enum Subject {
+    Descriptor(u64),
+    /// A folder, the address of a path, and `AT_` flags.
+    Path(u64, u64, i32),
+}
+
+impl Subject {
+    /// The path at `address`, relative to the working folder.
+    pub(crate) const fn path(address: u64) -> Self {
+        Self::Path(HERE, address, 0)
+    }
+
+    /// Like [`path`](Self::path). A symbolic link is not followed.
+    pub(crate) const fn link(address: u64) -> Self {
+        Self::Path(HERE, address, libc::AT_SYMLINK_NOFOLLOW)
+    }
+
+    /// Its status, and its node unless it is a descriptor that has none.
+    pub(crate) async fn find(self, t: &Thread) -> Result<(Status, Option<Node>)> {
+        let of_open = |open: &Open| Ok((Status::of_open(open)?, node_of(open).map(|own| own.0)));
+        let (mut at, flags) = match self {
+            Self::Descriptor(number) => return of_open(&*t.process.descriptors.get(number)?),
+            Self::Path(folder, address, flags) => (At::read(t, folder, address, flags)?, flags),
+        };
+        if at.text.is_empty() && flags & libc::AT_EMPTY_PATH != 0 {
+            if at.folder as i32 != libc::AT_FDCWD {
+                return of_open(&*t.process.descriptors.get(at.folder)?);
+            }
+            at.text.push(b'.');
+        }
+        let found = paths::look(t, &at).await?;
+        let node = found.existing()?;
+        match node.descriptor().filter(|_| at.follows) {
+            Some(open) => of_open(open),
+            None => Ok((Status::of_node(node, &found.path)?, Some(node.clone()))),
+        }
+    }
+}
+
+pub(crate) async fn status(t: &Thread, subject: Subject, to: u64) -> Result {
+    let (found, _) = subject.find(t).await?;
+    let mut status = libc::stat::zeroed();
+    (status.st_mode, status.st_dev, status.st_ino) = (found.mode, found.device, found.inode);
+    (status.st_size, status.st_nlink) = (found.len as i64, found.links.into());
+    status.st_blksize = BLOCK_BYTES as i64;
+    status.st_blocks = (found.space.next_multiple_of(BLOCK_BYTES) / 512) as i64;
+    (status.st_uid, status.st_gid, status.st_rdev) = (USER as u32, USER as u32, found.special);
+    let split =
+        |ns: i128| (ns.div_euclid(1_000_000_000) as i64, ns.rem_euclid(1_000_000_000) as i64);
+    (status.st_atime, status.st_atime_nsec) = split(found.times_ns[0]);
+    (status.st_mtime, status.st_mtime_nsec) = split(found.times_ns[1]);
+    (status.st_ctime, status.st_ctime_nsec) = split(found.times_ns[2]);
+    t.process.memory.write(to, &status).map(|()| 0)
+}
+
+pub(crate) async fn access(t: &Thread, subject: Subject, rights: i32) -> Result {
+    require(rights & !0o7 == 0, EINVAL)?;
+    subject.find(t).await?.1.map_or(Ok(()), |node| node.allow(rights)).map(|()| 0)
+}
+
+/// `statfs`. What is not stored counts as a part of the disk.
+pub(crate) async fn space(t: &Thread, subject: Subject, to: u64) -> Result {
+    let is_memory = subject.find(t).await?.0.device == MEMORY;
+    let mut space = Volume::disk().with(|disk| disk.space(Path::new("/")))??;
+    let mut status = libc::statfs::zeroed();
+    (status.f_type, status.f_namelen) = (libc::EXT4_SUPER_MAGIC, 255);
+    if is_memory {
+        (status.f_type, space.size) = (libc::TMPFS_MAGIC, volume::BYTES_MAX);
+        space.free = space.size.saturating_sub(Volume::memory().with(|disk| disk.used())?);
+    }
+    (status.f_bsize, status.f_frsize) = (BLOCK_BYTES as i64, BLOCK_BYTES as i64);
+    // The root folder takes a block too.
+    status.f_blocks = space.size / BLOCK_BYTES + 1;
+    (status.f_bfree, status.f_bavail) = (space.free / BLOCK_BYTES, space.free / BLOCK_BYTES);
+    (status.f_files, status.f_ffree) = (UNLIMITED_BYTES >> 14, UNLIMITED_BYTES >> 15);
+    t.process.memory.write(to, &status).map(|()| 0)
+}
+
+pub(crate) async fn read_link(t: &Thread, at: At, to: u64, room: i32) -> Result {
+    require(room > 0, EINVAL)?;
+    let target = paths::look(t, &at).await?.existing()?.target()?;
+    let target = target.as_os_str().as_encoded_bytes();
+    let len = target.len().min(room as usize);
+    t.process.memory.write_bytes(to, &target[..len]).map(|()| len as u64)
+}
+
+/// The type in a record of `getdents64`.
+pub(crate) const fn entry_type(status: &Status) -> u8 {
+    ((status.mode & S_IFMT) >> 12) as u8
+}

@@ -1,0 +1,274 @@
+//! The two file systems of a machine: its disk, and the one in memory at `/dev/shm`.
+//!
+//! Both are the world's model of a disk. The one in memory has no latency, faults or events. It
+//! outlasts processes, and is empty after a power loss.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::path::{Path, PathBuf};
+use std::rc::{Rc, Weak};
+
+use starling_world::disk::{Attributes, Disk, HandleId, Synced, Work};
+use starling_world::process::{self, MachineId, ProcessId};
+use starling_world::system;
+
+use super::fifos::Fifo;
+use super::page_cache::PageCache;
+use super::{locks, status};
+use crate::linux::{Error, Result};
+
+/// Where the file system in memory is mounted. Its files have their whole paths in its model.
+pub(crate) const MEMORY_FOLDER: &str = "/dev/shm";
+
+/// The most bytes that the files of one volume hold, holes included. They are all in real memory.
+pub(crate) const BYTES_MAX: u64 = 4 << 30;
+
+/// An event of the trace.
+pub(crate) type Event = starling_events::Packed<'static>;
+
+#[derive(Clone)]
+pub(crate) struct Volume {
+    mounts: Rc<Mounts>,
+    is_memory: bool,
+}
+
+/// The file systems of a machine during one start of its program.
+struct Mounts {
+    process: ProcessId,
+    power_losses: u64,
+    memory: Rc<RefCell<Disk>>,
+    inodes: RefCell<BTreeMap<(bool, u64), Weak<Inode>>>,
+}
+
+thread_local! {
+    /// Each run has its own thread.
+    static MOUNTS: RefCell<BTreeMap<MachineId, Rc<Mounts>>> = RefCell::default();
+}
+
+/// What all descriptions and mappings of one file share, in all processes.
+pub(crate) struct Inode {
+    pub(crate) stored: Stored,
+    /// Held during a write, and during a read that moves the position.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(crate) locks: locks::Locks,
+    pub(crate) page_cache: RefCell<Weak<PageCache>>,
+    pub(crate) fifo: RefCell<Weak<Fifo>>,
+}
+
+/// An inode of a volume.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Stored {
+    pub(crate) volume: Volume,
+    pub(crate) number: u64,
+}
+
+/// Keeps an inode alive.
+pub(crate) struct Handle {
+    volume: Volume,
+    pub(crate) id: HandleId,
+}
+
+impl Mounts {
+    fn new(process: ProcessId, before: Option<&Self>) -> Self {
+        let power_losses = system::with_disk(process, |disk| disk.counters().power_losses);
+        let power_losses = power_losses.unwrap_or_default();
+        let kept = before.filter(|before| before.power_losses == power_losses);
+        let memory = kept.map_or_else(empty_memory, |before| Rc::clone(&before.memory));
+        memory.borrow_mut().process_died();
+        Self { process, power_losses, memory, inodes: RefCell::default() }
+    }
+}
+
+fn empty_memory() -> Rc<RefCell<Disk>> {
+    let mut disk = Disk::new(0);
+    let folder = Path::new(MEMORY_FOLDER);
+    let created = disk.create_dir_all(folder).and_then(|()| disk.metadata(folder));
+    let attributes = created.ok().and_then(|folder| disk.attributes_mut(folder.inode));
+    *attributes.expect("a new disk has room") = attributes_now(libc::S_IFDIR | 0o1777);
+    Rc::new(disk.into())
+}
+
+/// The attributes of an inode that is created now.
+pub(crate) fn attributes_now(mode: u32) -> Attributes {
+    let mut attributes = Attributes::default();
+    (attributes.mode, attributes.times_ns) = (mode, [now_ns(); 3]);
+    attributes
+}
+
+pub(crate) fn now_ns() -> i128 {
+    system::wall_clock_ns().into()
+}
+
+impl PartialEq for Volume {
+    fn eq(&self, other: &Self) -> bool {
+        self.is_memory == other.is_memory
+    }
+}
+
+impl Volume {
+    /// The disk of the current machine.
+    pub(crate) fn disk() -> Self {
+        let process = process::current();
+        let mounts = MOUNTS.with_borrow_mut(|all| match all.get(&process.machine) {
+            Some(known) if known.process.epoch >= process.epoch => Rc::clone(known),
+            before => {
+                let new = Rc::new(Mounts::new(process, before.map(Rc::as_ref)));
+                all.insert(process.machine, Rc::clone(&new));
+                new
+            }
+        });
+        Self { mounts, is_memory: false }
+    }
+
+    pub(crate) fn memory() -> Self {
+        Self { is_memory: true, ..Self::disk() }
+    }
+
+    pub(crate) const fn is_memory(&self) -> bool {
+        self.is_memory
+    }
+
+    /// Waits for the latency of `work`.
+    pub(crate) async fn wait(&self, work: Work) {
+        if !self.is_memory {
+            system::wait_for_disk(work).await;
+        }
+    }
+
+    /// Accesses it without an event. `access` must not call the world. It fails if a fault has
+    /// just killed the process.
+    pub(crate) fn with<T>(&self, access: impl FnOnce(&mut Disk) -> T) -> Result<T> {
+        match self.is_memory {
+            true => Ok(access(&mut self.mounts.memory.borrow_mut())),
+            false => system::with_disk(self.mounts.process, access).ok_or(Error::Errno(libc::EIO)),
+        }
+    }
+
+    /// Like [`with`](Self::with). The trace gets the `event` and the `payload`, or the error.
+    pub(crate) fn change<T>(
+        &self,
+        event: Option<Event>,
+        payload: &[u8],
+        change: impl FnOnce(&mut Disk) -> io::Result<T>,
+    ) -> Result<T> {
+        Ok(match self.is_memory {
+            true => self.with(change)??,
+            false => system::change_disk(self.mounts.process, event, payload, change)?,
+        })
+    }
+
+    /// Waits for a sync. `done` makes its event from the number of changes.
+    pub(crate) async fn sync(
+        &self,
+        done: fn(u64) -> Event,
+        sync: impl FnOnce(&mut Disk) -> io::Result<Synced>,
+    ) -> Result {
+        if !self.is_memory {
+            self.wait(Work::Sync).await;
+            system::sync_disk(self.mounts.process, done, sync)?;
+        }
+        Ok(0)
+    }
+
+    pub(crate) fn at(&self, number: u64) -> Stored {
+        Stored { volume: self.clone(), number }
+    }
+}
+
+impl Stored {
+    pub(crate) fn open(&self) -> Result<Handle> {
+        let id = self.volume.with(|disk| disk.open_node(self.number))??;
+        Ok(Handle { volume: self.volume.clone(), id })
+    }
+
+    pub(crate) fn inode(&self) -> Rc<Inode> {
+        let key = (self.volume.is_memory, self.number);
+        let inodes = &mut *self.volume.mounts.inodes.borrow_mut();
+        inodes.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let inode = Rc::new(Inode {
+                stored: self.clone(),
+                turn: tokio::sync::Mutex::default(),
+                locks: locks::Locks::default(),
+                page_cache: RefCell::default(),
+                fifo: RefCell::default(),
+            });
+            inodes.insert(key, Rc::downgrade(&inode));
+            inode
+        })
+    }
+
+    /// Changes its attributes.
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Attributes) -> T) -> Result<T> {
+        let changed = self.volume.with(|disk| {
+            let own = attributes(disk, self.number)?.into_owned();
+            let stored = disk.attributes_mut(self.number)?;
+            *stored = own;
+            Some(change(stored))
+        });
+        changed?.ok_or(Error::Errno(libc::ENOENT))
+    }
+
+    /// Notes that its bytes or its names have changed.
+    pub(crate) fn touch(&self) {
+        let now = now_ns();
+        // It may be gone.
+        self.update(|attributes| attributes.times_ns[1..].fill(now)).ok();
+    }
+
+    /// Its path, which was `before`. `None`: it has been removed.
+    pub(crate) fn path(&self, before: &Path) -> Option<PathBuf> {
+        let find = |disk: &mut Disk| match disk.metadata(&encode_path(before)) {
+            Ok(found) if found.inode == self.number => Some(before.to_owned()),
+            Ok(_) | Err(_) => Some(
+                disk.path_of(self.number)?.iter().flat_map(OsStr::to_str).map(decode).collect(),
+            ),
+        };
+        self.volume.with(find).ok().flatten()
+    }
+}
+
+impl Drop for Inode {
+    fn drop(&mut self) {
+        let Stored { volume, number } = &self.stored;
+        volume.mounts.inodes.borrow_mut().remove(&(volume.is_memory, *number));
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        // The end of the process has closed it otherwise.
+        self.volume.with(|disk| disk.close(self.id)).ok();
+    }
+}
+
+/// The attributes of an inode. What the harness has made is private, and as old as the run.
+pub(crate) fn attributes(disk: &Disk, number: u64) -> Option<Cow<'_, Attributes>> {
+    disk.attributes(number).map(Cow::Borrowed).or_else(|| {
+        let mut made = Attributes::default();
+        let is_folder = disk.node(number)?.0.is_dir;
+        made.mode = if is_folder { libc::S_IFDIR | 0o700 } else { libc::S_IFREG | 0o600 };
+        made.times_ns = [status::START_NS; 3];
+        Some(Cow::Owned(made))
+    })
+}
+
+/// A name as the disk keeps it. One that is not UTF-8 is a zero and a character for each byte.
+pub(crate) fn encode(name: &OsStr) -> Cow<'_, str> {
+    let escaped = || [0].iter().chain(name.as_bytes()).map(|byte| char::from(*byte)).collect();
+    name.to_str().map_or_else(|| Cow::Owned(escaped()), Cow::Borrowed)
+}
+
+pub(crate) fn encode_path(path: &Path) -> PathBuf {
+    path.iter().map(|name| encode(name).into_owned()).collect()
+}
+
+pub(crate) fn decode(name: &str) -> OsString {
+    match name.strip_prefix('\0') {
+        Some(escaped) => OsString::from_vec(escaped.chars().map(|byte| byte as u8).collect()),
+        None => name.into(),
+    }
+}

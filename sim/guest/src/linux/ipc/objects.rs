@@ -1,0 +1,81 @@
+//! The keys and ids of System V objects.
+
+use std::collections::BTreeMap;
+
+use libc::{EINVAL, IPC_CREAT, IPC_EXCL, IPC_PRIVATE};
+
+use crate::linux::memory::Memory;
+use crate::linux::task::machine::USER;
+use crate::linux::{Error, Result, require};
+
+/// The most objects of one kind on a machine.
+const OBJECTS_MAX: usize = 4_096;
+
+/// The size of `ipc_perm`, and the place of the mode in it.
+const HEADER_BYTES: u64 = 48;
+const MODE_AT: u64 = 20;
+
+pub(crate) struct Objects<T> {
+    pub(crate) by_id: BTreeMap<i32, Object<T>>,
+    last_id: i32,
+}
+
+pub(crate) struct Object<T> {
+    pub(crate) key: i32,
+    mode: i32,
+    pub(crate) value: T,
+}
+
+impl<T> Default for Objects<T> {
+    fn default() -> Self {
+        Self { by_id: BTreeMap::new(), last_id: 0 }
+    }
+}
+
+impl<T> Objects<T> {
+    /// Returns the id for `key`: that of an object that `fits`, or of a new one.
+    pub(crate) fn get(
+        &mut self,
+        key: i32,
+        flags: i32,
+        fits: impl FnOnce(&T) -> bool,
+        create: impl FnOnce() -> Result<T>,
+    ) -> Result {
+        if let Some((id, found)) =
+            self.by_id.iter().find(|(_, one)| key != IPC_PRIVATE && one.key == key)
+        {
+            require(flags & IPC_CREAT == 0 || flags & IPC_EXCL == 0, libc::EEXIST)?;
+            return require(fits(&found.value), EINVAL).map(|()| *id as u64);
+        }
+        require(key == IPC_PRIVATE || flags & IPC_CREAT != 0, libc::ENOENT)?;
+        require(self.by_id.len() < OBJECTS_MAX && self.last_id < i32::MAX, libc::ENOSPC)?;
+        let value = create()?;
+        self.last_id += 1;
+        self.by_id.insert(self.last_id, Object { key, mode: flags & 0o777, value });
+        Ok(self.last_id as u64)
+    }
+
+    pub(crate) fn find(&mut self, id: i32) -> Result<&mut Object<T>> {
+        self.by_id.get_mut(&id).ok_or(Error::Errno(EINVAL))
+    }
+}
+
+impl<T> Object<T> {
+    /// `IPC_STAT`: an `ipc_perm`, then the words of its kind.
+    pub(crate) fn write_status<const N: usize>(
+        &self,
+        memory: &Memory,
+        at: u64,
+        rest: &[u64; N],
+    ) -> Result<()> {
+        let user = USER as i32;
+        memory.write(at, &[self.key, user, user, user, user, self.mode, 0, 0, 0, 0, 0, 0])?;
+        memory.write(at + HEADER_BYTES, rest)
+    }
+
+    /// `IPC_SET`.
+    pub(crate) fn set_mode(&mut self, memory: &Memory, at: u64) -> Result<()> {
+        self.mode = memory.read::<i32>(at.wrapping_add(MODE_AT))? & 0o777;
+        Ok(())
+    }
+}

@@ -1,0 +1,386 @@
+//! TCP and UDP, on the world's network.
+//!
+//! Machines have IPv4 addresses. An IPv6 socket reaches them as `::ffff:a.b.c.d`, and its own
+//! machine as `::1` too.
+
+use std::cell::{Cell, RefCell};
+use std::future::Future;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::{Pin, pin};
+use std::task::Poll;
+
+use libc::{EAGAIN, EINVAL, ENOTCONN, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP};
+use starling_world::net::{TcpListener, TcpStream, UdpSocket};
+use starling_world::system::{self, StreamState, Tuning};
+use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+
+use super::address::Address;
+use crate::linux::fs::descriptor::{Bell, Device, Received};
+use crate::linux::fs::pipes::events;
+use crate::linux::{Error, Result, errno, require};
+
+pub(crate) struct Inet {
+    pub(crate) family: i32,
+    pub(crate) kind: i32,
+    /// True if closing it resets the connection.
+    pub(crate) resets: Cell<bool>,
+    is_read_shut: Cell<bool>,
+    /// True until `connect` has returned the outcome of an attempt.
+    is_untold: Cell<bool>,
+    tuning: Cell<Tuning>,
+    state: RefCell<State>,
+    bell: Bell,
+}
+
+enum State {
+    New,
+    /// A listener without a backlog holds the port.
+    Bound(TcpListener),
+    /// With its backlog.
+    Listening(TcpListener, usize),
+    Connected(TcpStream),
+    /// With its peer, if it is connected.
+    Datagrams(UdpSocket, Option<SocketAddr>),
+}
+
+impl Inet {
+    pub(crate) fn new(family: i32, kind: i32) -> Self {
+        let (resets, is_read_shut, is_untold, tuning, bell) = Default::default();
+        Self {
+            family,
+            kind,
+            resets,
+            is_read_shut,
+            is_untold,
+            tuning,
+            state: State::New.into(),
+            bell,
+        }
+    }
+
+    pub(crate) fn tune(&self, tuning: Tuning) {
+        self.tuning.set(tuning);
+        self.changed();
+    }
+
+    /// Tells the world and those who wait of a new state or new settings.
+    fn changed(&self) {
+        let with = |backlog| {
+            let mut tuning = self.tuning.get();
+            tuning.backlog = Some(backlog);
+            tuning
+        };
+        match &*self.state.borrow() {
+            State::Bound(listener) => system::tune_listener(listener, with(0)),
+            State::Listening(listener, backlog) => system::tune_listener(listener, with(*backlog)),
+            State::Connected(stream) => system::tune_stream(stream, self.tuning.get()),
+            State::New | State::Datagrams(..) => {}
+        }
+        self.bell.ring();
+    }
+
+    /// The result of a call of the world, or EAGAIN if it would wait.
+    fn now<T>(&self, call: impl Future<Output = io::Result<T>>) -> Result<T> {
+        ready(pin!(call).poll(&mut self.bell.context()))
+    }
+
+    /// The address as the world knows it.
+    fn inward(&self, address: &Address) -> Result<SocketAddr> {
+        let Address::Inet(address) = address else { return errno(libc::EAFNOSUPPORT) };
+        require(address.is_ipv4() || self.family == libc::AF_INET6, libc::EAFNOSUPPORT)?;
+        Ok(SocketAddr::new(address.ip().to_canonical(), address.port()))
+    }
+
+    /// The address as this socket's family has it.
+    fn outward(&self, address: SocketAddr) -> Address {
+        Address::Inet(match address {
+            SocketAddr::V4(v4) if self.family == libc::AF_INET6 => {
+                (v4.ip().to_ipv6_mapped(), v4.port()).into()
+            }
+            SocketAddr::V4(_) | SocketAddr::V6(_) => address,
+        })
+    }
+
+    fn any(&self) -> Address {
+        let ip: IpAddr = match self.family {
+            libc::AF_INET6 => Ipv6Addr::UNSPECIFIED.into(),
+            _ => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        Address::Inet((ip, 0).into())
+    }
+
+    pub(crate) fn bind(&self, address: &Address, is_v6_only: bool) -> Result<()> {
+        require(matches!(*self.state.borrow(), State::New), EINVAL)?;
+        let mut address = self.inward(address)?;
+        if is_v6_only && address.ip() == Ipv6Addr::UNSPECIFIED {
+            address.set_ip(Ipv6Addr::LOCALHOST.into());
+        }
+        self.state.replace(match self.kind {
+            libc::SOCK_STREAM => State::Bound(self.now(TcpListener::bind(address))?),
+            _ => State::Datagrams(self.now(UdpSocket::bind(address))?, None),
+        });
+        self.changed();
+        Ok(())
+    }
+
+    fn bind_if_new(&self) -> Result<()> {
+        let is_new = matches!(*self.state.borrow(), State::New);
+        if is_new { self.bind(&self.any(), false) } else { Ok(()) }
+    }
+
+    pub(crate) fn listen(&self, backlog: usize) -> Result<()> {
+        require(self.kind == libc::SOCK_STREAM, libc::EOPNOTSUPP)?;
+        self.bind_if_new()?;
+        require(!matches!(*self.state.borrow(), State::Connected(_)), EINVAL)?;
+        if let State::Bound(listener) | State::Listening(listener, _) =
+            self.state.replace(State::New)
+        {
+            self.state.replace(State::Listening(listener, backlog));
+        }
+        self.changed();
+        Ok(())
+    }
+
+    pub(crate) fn is_listening(&self) -> bool {
+        matches!(*self.state.borrow(), State::Listening(..))
+    }
+
+    /// `tcpi_state`: established, SYN sent, closed, waiting to be closed, or listening.
+    pub(crate) fn tcp_state(&self) -> u8 {
+        match &*self.state.borrow() {
+            State::Connected(stream) => match self.of(stream) {
+                StreamState { is_connecting: true, .. } => 2,
+                StreamState { is_closed: true, .. } => 7,
+                StreamState { is_ended: true, .. } => 8,
+                _ => 1,
+            },
+            State::Listening(..) => 10,
+            State::New | State::Bound(_) | State::Datagrams(..) => 7,
+        }
+    }
+
+    pub(crate) fn accept(&self) -> Result<Self> {
+        require(self.kind == libc::SOCK_STREAM, libc::EOPNOTSUPP)?;
+        let State::Listening(listener, _) = &*self.state.borrow() else { return errno(EINVAL) };
+        let accepted = Self::new(self.family, self.kind);
+        accepted.state.replace(State::Connected(self.now(listener.accept())?.0));
+        Ok(accepted)
+    }
+
+    /// Begins to connect.
+    pub(crate) fn connect(&self, address: &Address) -> Result<()> {
+        if self.kind == libc::SOCK_DGRAM {
+            self.bind_if_new()?;
+        }
+        match &mut *self.state.borrow_mut() {
+            State::Datagrams(_, peer) if *address == Address::None => *peer = None,
+            State::Datagrams(_, peer) => *peer = Some(self.inward(address)?),
+            State::Connected(stream) if self.of(stream).is_connecting => {
+                return errno(libc::EALREADY);
+            }
+            State::Connected(_) => return require(self.is_untold.get(), libc::EISCONN),
+            State::Listening(..) => return errno(libc::EISCONN),
+            state @ (State::New | State::Bound(_)) => {
+                let port = if let State::Bound(own) = state {
+                    Some(own.local_addr()?.port())
+                } else {
+                    None
+                };
+                let begun = system::begin_tuned(self.inward(address)?, port, self.tuning.get());
+                *state = State::Connected(self.now(begun)?);
+                self.is_untold.set(true);
+            }
+        }
+        self.bell.ring();
+        Ok(())
+    }
+
+    /// The outcome of [`connect`](Self::connect), or EAGAIN.
+    pub(crate) fn connected(&self) -> Result<()> {
+        let state = &mut *self.state.borrow_mut();
+        let State::Connected(stream) = state else { return Ok(()) };
+        require(!self.of(stream).is_connecting, EAGAIN)?;
+        self.is_untold.set(false);
+        let aborted = || self.of(stream).is_closed.then_some(libc::ECONNABORTED);
+        let Some(error) = system::take_error(stream).or_else(aborted) else { return Ok(()) };
+        *state = State::New;
+        errno(error)
+    }
+
+    pub(crate) fn take_error(&self) -> i32 {
+        let State::Connected(stream) = &*self.state.borrow() else { return 0 };
+        system::take_error(stream).unwrap_or(0)
+    }
+
+    pub(crate) fn shutdown(&self, reads: bool, writes: bool) -> Result<()> {
+        if self.is_listening() {
+            reads.then(|| self.stop_listening());
+            return Ok(());
+        }
+        let state = &mut *self.state.borrow_mut();
+        let State::Connected(stream) = state else {
+            // A datagram socket wakes its reader even if the call fails.
+            self.is_read_shut
+                .set(self.kind == libc::SOCK_DGRAM && (reads || self.is_read_shut.get()));
+            self.bell.ring();
+            return require(matches!(state, State::Datagrams(_, Some(_))), ENOTCONN);
+        };
+        self.is_read_shut.set(self.is_read_shut.get() || reads);
+        if writes {
+            ready(Pin::new(stream).poll_shutdown(&mut self.bell.context()))?;
+        }
+        self.bell.ring();
+        Ok(())
+    }
+
+    /// Resets the connections that wait. `accept` then fails.
+    fn stop_listening(&self) {
+        while let Ok(waiting) = self.accept() {
+            waiting.resets.set(true);
+        }
+        if let State::Listening(listener, _) = self.state.replace(State::New) {
+            self.state.replace(State::Bound(listener));
+        }
+        self.changed();
+    }
+
+    pub(crate) fn address(&self, of_peer: bool) -> Result<Address> {
+        let is_open = |state: StreamState| !state.is_connecting && !state.has_error;
+        Ok(self.outward(match (&*self.state.borrow(), of_peer) {
+            (State::Connected(stream), true) if is_open(self.of(stream)) => stream.peer_addr()?,
+            (State::Datagrams(_, Some(peer)), true) => *peer,
+            (_, true) => return errno(ENOTCONN),
+            (State::New, false) => return Ok(self.any()),
+            (State::Bound(listener) | State::Listening(listener, _), false) => {
+                listener.local_addr()?
+            }
+            (State::Connected(stream), false) => stream.local_addr()?,
+            (State::Datagrams(socket, peer), false) => {
+                let own = socket.local_addr()?;
+                let peer = peer.filter(|_| own.ip().is_unspecified());
+                peer.map_or(own, |peer| (system::source_ip(peer.ip()), own.port()).into())
+            }
+        }))
+    }
+
+    fn of(&self, stream: &TcpStream) -> StreamState {
+        system::stream_state(stream, &self.bell.context())
+    }
+
+    /// The next datagram. Those of others than `peer` are dropped.
+    fn next(&self, socket: &UdpSocket, peer: Option<SocketAddr>) -> Option<(SocketAddr, Vec<u8>)> {
+        loop {
+            let (from, bytes) = system::peek_datagram(socket, &self.bell.context())?;
+            if peer.is_none_or(|peer| peer == from) {
+                return Some((from, bytes.into()));
+            }
+            self.now(socket.recv_from(&mut [])).ok()?;
+        }
+    }
+}
+
+fn ready<T>(poll: Poll<io::Result<T>>) -> Result<T> {
+    match poll {
+        Poll::Ready(result) => Ok(result?),
+        Poll::Pending => errno(EAGAIN),
+    }
+}
+
+impl Device for Inet {
+    fn mode(&self) -> u32 {
+        libc::S_IFSOCK
+    }
+
+    fn bell(&self) -> Option<&Bell> {
+        Some(&self.bell)
+    }
+
+    fn events(&self) -> i32 {
+        match &*self.state.borrow() {
+            State::New | State::Bound(_) => {
+                events([(true, EPOLLOUT), (self.kind == libc::SOCK_STREAM, EPOLLHUP)])
+            }
+            State::Listening(listener, _) => {
+                events([(system::has_waiting(listener, &self.bell.context()), EPOLLIN)])
+            }
+            State::Datagrams(socket, peer) => events([
+                (true, EPOLLOUT),
+                (self.next(socket, *peer).is_some() || self.is_read_shut.get(), EPOLLIN),
+            ]),
+            State::Connected(stream) => {
+                let state = self.of(stream);
+                events([
+                    (state.unread > 0, EPOLLIN),
+                    (state.is_ended || self.is_read_shut.get(), EPOLLIN | EPOLLRDHUP),
+                    (state.is_writable, EPOLLOUT),
+                    (state.is_closed, EPOLLHUP),
+                    (state.has_error, EPOLLERR),
+                ])
+            }
+        }
+    }
+
+    fn unread(&self) -> usize {
+        match &*self.state.borrow() {
+            State::Connected(stream) => self.of(stream).unread,
+            State::Datagrams(socket, peer) => {
+                self.next(socket, *peer).map_or(0, |next| next.1.len())
+            }
+            State::New | State::Bound(_) | State::Listening(..) => 0,
+        }
+    }
+
+    fn receive(&self, limit: usize, peek: bool) -> Result<Received> {
+        match &mut *self.state.borrow_mut() {
+            State::Connected(stream) => {
+                let unread = self.of(stream).unread;
+                if peek && unread > 0 || limit == 0 || unread == 0 && self.is_read_shut.get() {
+                    return Ok((system::peek(stream, limit), None));
+                }
+                let mut bytes = vec![0; unread.clamp(1, limit)];
+                let mut buffer = ReadBuf::new(&mut bytes);
+                ready(Pin::new(stream).poll_read(&mut self.bell.context(), &mut buffer))?;
+                let len = buffer.filled().len();
+                bytes.truncate(len);
+                Ok((bytes, None))
+            }
+            State::Datagrams(socket, peer) => {
+                let Some((from, bytes)) = self.next(socket, *peer) else {
+                    return require(self.is_read_shut.get(), EAGAIN).map(|()| Received::default());
+                };
+                if !peek {
+                    self.now(socket.recv_from(&mut []))?;
+                }
+                Ok((bytes, Some(self.outward(from))))
+            }
+            State::New if self.kind == libc::SOCK_DGRAM => errno(EAGAIN),
+            State::New | State::Bound(_) | State::Listening(..) => errno(ENOTCONN),
+        }
+    }
+
+    fn send(&self, bytes: &[u8], to: Option<&Address>) -> Result<usize> {
+        if self.kind == libc::SOCK_DGRAM {
+            self.bind_if_new()?;
+        }
+        match &mut *self.state.borrow_mut() {
+            State::Connected(stream) => {
+                require(self.of(stream).is_writable, EAGAIN)?;
+                ready(Pin::new(stream).poll_write(&mut self.bell.context(), bytes))
+            }
+            State::Datagrams(socket, peer) => {
+                let to = to.map(|to| self.inward(to)).transpose()?.or(*peer);
+                self.now(socket.send_to(bytes, to.ok_or(Error::Errno(libc::EDESTADDRREQ))?))
+            }
+            State::New | State::Bound(_) | State::Listening(..) => errno(libc::EPIPE),
+        }
+    }
+}
+
+impl Drop for Inet {
+    fn drop(&mut self) {
+        if let (State::Connected(stream), true) = (self.state.get_mut(), self.resets.get()) {
+            system::reset(stream);
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Sockets, their protocols and their options.
+
+pub(crate) mod address;
+pub(crate) mod channel;
+pub(crate) mod control;
+pub(crate) mod inet;
+pub(crate) mod options;
+pub(crate) mod unix;

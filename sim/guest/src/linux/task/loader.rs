@@ -1,0 +1,170 @@
+//! Starts a program as `execve` does: maps the executable and its dynamic linker, and fills the
+//! stack. The dynamic linker then loads the libraries by system calls.
+
+use std::fs::File;
+use std::path::Path;
+
+use libc::{Elf64_Ehdr, Elf64_Phdr, PROT_EXEC, PROT_NONE, PROT_READ, PROT_WRITE};
+use rand::RngCore as _;
+use starling_world::fence;
+
+use super::executable::{self, Command};
+use super::machine::USER;
+use super::process::Process;
+use crate::linux::cpu::{self, Context};
+use crate::linux::memory::{Memory, PAGE, pages};
+use crate::linux::{Result, require, unsupported};
+
+pub(crate) const STACK_BYTES: u64 = 8 << 20;
+
+/// The top of the stack, for arguments and environment. It has this size unless they need more, so
+/// that the addresses of the program's variables do not depend on them.
+const TEXT_BYTES: u64 = 256 << 10;
+
+/// The most that arguments and environment can take. Linux allows a quarter of the stack too.
+pub(crate) const TEXT_BYTES_MAX: u64 = STACK_BYTES / 4;
+
+/// Room for the stubs of patched calls. It must be within reach of a jump from the calls.
+const STUBS_BYTES: u64 = 64 << 10;
+
+/// An ELF file in memory.
+struct Image {
+    /// What is added to the addresses in the file.
+    shift: u64,
+    header: Elf64_Ehdr,
+    segments: Vec<Elf64_Phdr>,
+}
+
+/// The header and the segments of the ELF file whose first bytes are at `start`.
+pub(crate) fn headers(memory: &Memory, start: u64) -> Result<(Elf64_Ehdr, Vec<Elf64_Phdr>)> {
+    let header: Elf64_Ehdr = memory.read(start)?;
+    if header.e_ident[..5] != *b"\x7fELF\x02" || header.e_machine != cpu::MACHINE {
+        return unsupported(format!("it is no ELF executable for {}", cpu::NAME));
+    }
+    let first = start.saturating_add(header.e_phoff);
+    let segment = |index| memory.read(first.saturating_add(index * size_of::<Elf64_Phdr>() as u64));
+    Ok((header, (0..u64::from(header.e_phnum)).map(segment).collect::<Result<_>>()?))
+}
+
+/// Loads `file`, the executable of `process`, and returns its first thread.
+pub(crate) fn load(process: &Process, file: &File, command: &Command) -> Result<Box<Context>> {
+    add_stubs(process, None)?;
+    let program = map(process, file, &process.executable)?;
+    let segment = |kind| program.segments.iter().find(|segment| segment.p_type == kind);
+    let linker = segment(libc::PT_INTERP).map(|name| {
+        let path = process.memory.text(program.shift.wrapping_add(name.p_vaddr))?;
+        executable::open(process, &path).and_then(|(file, path)| map(process, &file, &path))
+    });
+    let linker = linker.transpose()?;
+    let entry = |image: &Image| image.shift.wrapping_add(image.header.e_entry);
+    // The headers are in the first segment, which maps the file from its start.
+    let first =
+        segment(libc::PT_LOAD).map_or(0, |first| first.p_vaddr.wrapping_sub(first.p_offset));
+    let mut entries = match command.function {
+        Some(_) if linker.is_none() => return unsupported("it is linked statically"),
+        Some(function) => function.entries(program.shift.wrapping_add(first)).to_vec(),
+        None => vec![[libc::AT_ENTRY, entry(&program)]],
+    };
+    let [capabilities, more_capabilities] = cpu::hardware_capabilities();
+    let headers = segment(libc::PT_PHDR)
+        .map_or(first.wrapping_add(program.header.e_phoff), |own| own.p_vaddr);
+    entries.extend([
+        [libc::AT_PHDR, program.shift.wrapping_add(headers)],
+        [libc::AT_PHENT, size_of::<Elf64_Phdr>() as u64],
+        [libc::AT_PHNUM, program.header.e_phnum.into()],
+        [libc::AT_BASE, linker.as_ref().map_or(0, |linker| linker.shift)],
+        [libc::AT_PAGESZ, PAGE],
+        [libc::AT_CLKTCK, 100],
+        [libc::AT_HWCAP, capabilities],
+        [libc::AT_HWCAP2, more_capabilities],
+        [libc::AT_SECURE, 0],
+    ]);
+    entries.extend([libc::AT_UID, libc::AT_EUID, libc::AT_GID, libc::AT_EGID].map(|id| [id, USER]));
+    let first = entry(linker.as_ref().unwrap_or(&program));
+    Ok(Context::new(first, stack(process, command, entries)?))
+}
+
+fn add_stubs(process: &Process, at: Option<u64>) -> Result<()> {
+    let start = process.memory.map(at, STUBS_BYTES, PROT_READ | PROT_EXEC, None)?;
+    process.stubs.borrow_mut().push(start..start + STUBS_BYTES);
+    Ok(())
+}
+
+fn map(process: &Process, file: &File, path: &Path) -> Result<Image> {
+    let (memory, len) = (&process.memory, fence::lifted(|| file.metadata())?.len());
+    if len < size_of::<Elf64_Ehdr>() as u64 {
+        return unsupported(format!("it is no ELF executable for {}", cpu::NAME));
+    }
+    let whole = memory.map(None, len, PROT_READ, Some((file, 0)))?;
+    let (header, segments) = headers(memory, whole)?;
+    memory.unmap(whole, len)?;
+    if ![libc::ET_DYN, libc::ET_EXEC].contains(&header.e_type) {
+        return unsupported("it is an ELF file, but no executable");
+    }
+    let loaded = || segments.iter().filter(|segment| segment.p_type == libc::PT_LOAD);
+    if loaded().any(|part| {
+        part.p_offset.saturating_add(part.p_filesz) > len || part.p_filesz > part.p_memsz
+    }) {
+        return unsupported("the file is cut short or damaged");
+    }
+    let low = loaded().map(|part| part.p_vaddr & !(PAGE - 1)).min().unwrap_or(0);
+    let high = loaded().map(|part| pages(part.p_vaddr.saturating_add(part.p_memsz))).max();
+    let size = high.unwrap_or(0) - low;
+    let start = if header.e_type == libc::ET_DYN {
+        memory.map(None, size, PROT_NONE, None)?
+    } else {
+        memory.allow_fixed(&(low..(low + size).saturating_add(STUBS_BYTES)))?;
+        add_stubs(process, Some(low + size))?;
+        low
+    };
+    let shift = start.wrapping_sub(low);
+    for part in loaded() {
+        let rights = [(libc::PF_R, PROT_READ), (libc::PF_W, PROT_WRITE), (libc::PF_X, PROT_EXEC)];
+        let rights =
+            rights.iter().filter(|right| part.p_flags & right.0 != 0).map(|right| right.1).sum();
+        let (at, skipped) = (shift.wrapping_add(part.p_vaddr), part.p_vaddr % PAGE);
+        memory.map(Some(at - skipped), (skipped + part.p_memsz).max(1), rights, None)?;
+        if part.p_filesz > 0 {
+            let source = Some((file, part.p_offset.saturating_sub(skipped)));
+            memory.map(Some(at - skipped), skipped + part.p_filesz, rights, source)?;
+        }
+        let end = at + part.p_filesz;
+        if part.p_memsz > part.p_filesz {
+            memory.force(end, &vec![0; (pages(end) - end) as usize])?;
+        }
+    }
+    process.note_image(start, size, path);
+    Ok(Image { shift, header, segments })
+}
+
+/// Makes the stack, and returns its pointer.
+fn stack(process: &Process, command: &Command, mut entries: Vec<[u64; 2]>) -> Result {
+    let memory = &process.memory;
+    let guard = memory.map(None, PAGE * 64 + STACK_BYTES, PROT_NONE, None)?;
+    memory.protect(guard + PAGE * 64, STACK_BYTES, PROT_READ | PROT_WRITE)?;
+    let top = guard + PAGE * 64 + STACK_BYTES;
+    memory.stack.set(top - 1);
+    let mut texts = vec![0; 16];
+    process.rng.borrow_mut().fill_bytes(&mut texts);
+    let all = || command.arguments.iter().chain(&command.environment).chain([&command.path]);
+    let needed = 16 + all().map(|text| text.len() as u64 + 1).sum::<u64>();
+    require(needed + 8 * all().count() as u64 <= TEXT_BYTES_MAX, libc::E2BIG)?;
+    let start = top - pages(needed).max(TEXT_BYTES);
+    let mut put = |text: &Vec<u8>| {
+        let at = start + texts.len() as u64;
+        texts.extend(text.iter().chain(&[0]));
+        at
+    };
+    let mut words = vec![command.arguments.len() as u64];
+    words.extend(command.arguments.iter().map(&mut put).chain([0]));
+    words.extend(command.environment.iter().map(&mut put).chain([0]));
+    entries.extend([[libc::AT_RANDOM, start], [libc::AT_EXECFN, put(&command.path)], [0, 0]]);
+    words.extend(entries.into_iter().flatten());
+    memory.write_bytes(start, &texts)?;
+    let pointer = (start - 8 * words.len() as u64) & !15;
+    memory.write_bytes(
+        pointer,
+        &words.iter().flat_map(|word| word.to_ne_bytes()).collect::<Vec<_>>(),
+    )?;
+    Ok(pointer)
+}

@@ -1,0 +1,255 @@
+//! What the processes of one machine share, from a start of its program to the end of it.
+//!
+//! The machine lives as long as its *main* process, as a container does. If that one exits with
+//! code 0 and leaves others behind, as a daemon does, the oldest of them is the main process.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
+
+use starling_world::process::MachineId;
+
+use super::budget::Budget;
+use super::output::LastLines;
+use super::process::{End, Process};
+use super::schedule::Scheduler;
+use super::{children, signals, state};
+use crate::linux::fs::descriptor::Bell;
+
+/// The ids of processes and threads. Linux has the same upper end.
+const IDS: Range<i32> = 1_000..1 << 22;
+
+/// The parent of the first process and of orphans. It is no process, and reaps them at once.
+pub(crate) const INIT: i32 = 1;
+
+/// The most processes of a machine, with those that nobody has waited for.
+pub(crate) const PROCESSES_MAX: usize = 256;
+
+/// The id of the one user, and of the group.
+pub(crate) const USER: u64 = 1_000;
+
+pub(crate) const PROCESSORS: u32 = 2;
+
+pub(crate) const MEMORY_BYTES: u64 = 4 << 30;
+
+/// What the processes of one job share.
+pub(crate) struct Job {
+    pub(crate) output: Arc<LastLines>,
+}
+
+pub(crate) struct Machine {
+    pub(crate) state: state::Shared,
+    pub(crate) scheduler: Scheduler,
+    pub(crate) budget: Budget,
+    /// Rings when a process has ended, stopped, gone on, or begun another program.
+    pub(crate) changed: Bell,
+    /// It runs a set-up command, which must exit with code 0.
+    pub(crate) is_set_up: bool,
+    /// It was asked to stop.
+    pub(crate) is_stopping: Cell<bool>,
+    /// The main process may end until this time of the run, since a fault has killed another one.
+    pub(crate) may_end_until_ns: Cell<u64>,
+    /// The number of the program's living processes, for a fault from outside of the machine.
+    pub(crate) count: Arc<AtomicUsize>,
+    main: Cell<i32>,
+    /// How the last main process ended.
+    end: Cell<Option<End>>,
+    entries: RefCell<BTreeMap<i32, Rc<Entry>>>,
+    /// It goes on after a restart, so the id in a stale pid file is no living process.
+    last_id: Rc<Cell<i32>>,
+}
+
+/// A row of the process table. It outlasts `execve`, and stays until the parent has waited for it.
+pub(crate) struct Entry {
+    pub(crate) id: i32,
+    pub(crate) parent: Cell<i32>,
+    pub(crate) group: Cell<i32>,
+    pub(crate) session: Cell<i32>,
+    /// The signal that the parent gets at its end, and the one that it gets at the parent's, or 0.
+    pub(crate) exit_signal: i32,
+    pub(crate) orphan_signal: Cell<i32>,
+    pub(crate) has_executed: Cell<bool>,
+    /// A stop or its end that the parent has not waited for: `si_code` and the signal.
+    pub(crate) change: Cell<Option<(i32, i32)>>,
+    /// `Some`: it is a zombie.
+    pub(crate) end: Cell<Option<End>>,
+    pub(crate) process: RefCell<Weak<Process>>,
+    /// `None`: it belongs to the machine's program.
+    pub(crate) job: Option<Rc<Job>>,
+}
+
+impl Entry {
+    /// `None` once it has ended.
+    pub(crate) fn process(&self) -> Option<Rc<Process>> {
+        self.process.borrow().upgrade().filter(|process| !process.has_ended())
+    }
+}
+
+impl Machine {
+    pub(crate) fn new(is_set_up: bool) -> Rc<Self> {
+        thread_local! {
+            static LAST_IDS: RefCell<BTreeMap<MachineId, Rc<Cell<i32>>>> = RefCell::default();
+        }
+        let own = starling_world::process::current().machine;
+        let last_id = LAST_IDS.with_borrow_mut(|all| Rc::clone(all.entry(own).or_default()));
+        let (state, changed, is_stopping, may_end_until_ns, main, end, entries) =
+            Default::default();
+        Rc::new(Self {
+            state,
+            count: Arc::default(),
+            budget: Budget::default(),
+            changed,
+            is_set_up,
+            is_stopping,
+            may_end_until_ns,
+            main,
+            end,
+            entries,
+            scheduler: Scheduler::new(),
+            last_id,
+        })
+    }
+
+    /// An id for a new process or thread.
+    pub(crate) fn next_id(&self) -> i32 {
+        loop {
+            let id = Some(self.last_id.get() + 1).filter(|id| IDS.contains(id));
+            self.last_id.set(id.unwrap_or(IDS.start));
+            if self.entry(self.last_id.get()).is_none() {
+                return self.last_id.get();
+            }
+        }
+    }
+
+    /// Adds a child of `parent`, or the first process of the program or a job. That leads a
+    /// session.
+    pub(crate) fn add(
+        &self,
+        parent: Option<&Entry>,
+        exit_signal: i32,
+        job: Option<Rc<Job>>,
+    ) -> Rc<Entry> {
+        let id = self.next_id();
+        let (orphan_signal, has_executed, change, end, process) = Default::default();
+        let entry = Rc::new(Entry {
+            id,
+            parent: parent.map_or(INIT, |parent| parent.id).into(),
+            group: parent.map_or(id, |parent| parent.group.get()).into(),
+            session: parent.map_or(id, |parent| parent.session.get()).into(),
+            exit_signal,
+            orphan_signal,
+            has_executed,
+            change,
+            end,
+            process,
+            job,
+        });
+        if parent.is_none() && entry.job.is_none() {
+            self.main.set(id);
+        }
+        self.count.fetch_add(entry.job.is_none().into(), Relaxed);
+        self.entries.borrow_mut().insert(id, Rc::clone(&entry));
+        entry
+    }
+
+    pub(crate) fn remove(&self, id: i32) {
+        self.entries.borrow_mut().remove(&id);
+    }
+
+    pub(crate) fn entry(&self, id: i32) -> Option<Rc<Entry>> {
+        self.entries.borrow().get(&id).cloned()
+    }
+
+    /// In the order of their ids.
+    pub(crate) fn entries(&self) -> Vec<Rc<Entry>> {
+        self.entries.borrow().values().cloned().collect()
+    }
+
+    /// The living process with this id.
+    pub(crate) fn process(&self, id: i32) -> Option<Rc<Process>> {
+        self.entry(id)?.process()
+    }
+
+    /// The living processes, in the order of their ids.
+    pub(crate) fn processes(&self) -> Vec<Rc<Process>> {
+        self.entries.borrow().values().filter_map(|entry| entry.process()).collect()
+    }
+
+    pub(crate) fn main_id(&self) -> i32 {
+        self.main.get()
+    }
+
+    /// The process that becomes the main one if that has this `end`.
+    pub(crate) fn heir(&self, end: End) -> Option<Rc<Process>> {
+        let goes_on = self.is_stopping.get() || end == End::Exit(0) && !self.is_set_up;
+        self.others().into_iter().find(|_| goes_on)
+    }
+
+    /// The living processes of the program, without the main one.
+    pub(crate) fn others(&self) -> Vec<Rc<Process>> {
+        let mut all = self.processes();
+        all.retain(|process| process.id != self.main.get() && process.entry.job.is_none());
+        all
+    }
+
+    /// Passes the part of the main process on, or ends all others.
+    pub(crate) fn main_ends(&self, end: End) {
+        match self.heir(end) {
+            Some(heir) => {
+                self.main.set(heir.id);
+                if self.is_stopping.get() {
+                    signals::send(&heir, libc::SIGTERM);
+                }
+            }
+            None => self.kill(end),
+        }
+    }
+
+    /// Kills all processes. `end` is how the machine has ended.
+    pub(crate) fn kill(&self, end: End) {
+        self.main.set(INIT);
+        self.end.set(self.end.get().or(Some(end)));
+        self.processes().iter().for_each(|process| process.set_end(End::Signal(libc::SIGKILL)));
+        self.changed.ring();
+    }
+
+    /// Makes a process a zombie, once it has let go of all that it had.
+    pub(crate) fn bury(&self, entry: &Entry, end: End) {
+        self.count.fetch_sub(entry.job.is_none().into(), Relaxed);
+        entry.end.set(Some(end));
+        for child in self.entries().iter().filter(|child| child.parent.get() == entry.id) {
+            child.parent.set(INIT);
+            if child.end.get().is_some() {
+                self.remove(child.id);
+            } else if let Some(orphan) = child.process().filter(|_| child.orphan_signal.get() != 0)
+            {
+                signals::send(&orphan, child.orphan_signal.get());
+            }
+        }
+        let parent = self.process(entry.parent.get());
+        if !parent.is_some_and(|parent| children::tell_of_end(&parent, entry, end)) {
+            self.remove(entry.id);
+        }
+        self.changed.ring();
+    }
+
+    /// Waits until `ready` has a value. No signal interrupts that.
+    pub(crate) async fn until<T>(&self, ready: impl Fn() -> Option<T>) -> T {
+        poll_fn(|cx| {
+            self.changed.listen(cx.waker());
+            ready().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    /// Waits until all processes are gone, and returns how the main one ended.
+    pub(crate) async fn ended(&self) -> End {
+        self.until(|| self.end.get().filter(|_| self.entries.borrow().is_empty())).await
+    }
+}

@@ -1,0 +1,21 @@
+//! Machines, processes and threads: how they start, take turns, get signals and end.
+
+pub(crate) mod backtrace;
+pub(crate) mod budget;
+pub(crate) mod children;
+pub(crate) mod executable;
+#[expect(unsafe_code, reason = "it calls functions by their addresses")]
+pub(crate) mod function;
+pub(crate) mod groups;
+pub(crate) mod limits;
+pub(crate) mod loader;
+pub(crate) mod machine;
+pub(crate) mod output;
+pub(crate) mod priorities;
+pub(crate) mod process;
+pub(crate) mod schedule;
+pub(crate) mod signals;
+pub(crate) mod spin;
+pub(crate) mod state;
+pub(crate) mod thread;
+pub(crate) mod timers;

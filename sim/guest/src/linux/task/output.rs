@@ -1,0 +1,192 @@
+//! A guest's stdout and stderr. Each line is an event of the run. A panic of a Rust program is
+//! known by what it prints, since tokio catches the panics of tasks.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use starling_world::system;
+
+use super::machine::Machine;
+use super::process::{End, Process};
+use super::schedule;
+use super::thread::Thread;
+use crate::linux::fs::descriptor::Device;
+
+const LINE_BYTES_MAX: usize = 4_096;
+const LAST_LINES: usize = 10;
+
+/// Go prints the cause of a crash first, and then the stacks. So these lines are kept too.
+const GO_CRASHES: [&str; 2] = ["panic: ", "fatal error: "];
+const GO_CRASH_LINES: usize = 100;
+
+/// The last lines of all processes, but those of jobs.
+pub(crate) struct Shared(Arc<LastLines>);
+
+impl Default for Shared {
+    fn default() -> Self {
+        Self(Arc::new(LastLines::new(LAST_LINES)))
+    }
+}
+
+/// The last lines of some processes. The lock is here because the harness's futures are `Send`.
+pub(crate) struct LastLines {
+    lines: Mutex<VecDeque<String>>,
+    most: usize,
+}
+
+impl LastLines {
+    pub(crate) fn new(most: usize) -> Self {
+        Self { lines: Mutex::default(), most }
+    }
+
+    /// Adds a line of stdout here and to the run.
+    pub(crate) fn print(&self, bytes: &[u8]) {
+        let line = plain(&bytes[..bytes.len().min(LINE_BYTES_MAX)]);
+        system::print("stdout", || line.clone());
+        self.add(line);
+    }
+
+    fn add(&self, line: String) {
+        if line.is_empty() {
+            return;
+        }
+        let mut last = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        last.push_back(line);
+        if !GO_CRASHES.iter().any(|start| last[0].starts_with(start)) && last.len() > self.most {
+            last.pop_front();
+        } else if last.len() > GO_CRASH_LINES + self.most {
+            last.remove(GO_CRASH_LINES);
+        }
+    }
+
+    /// Empty if there are no lines.
+    pub(crate) fn paragraph(&self) -> String {
+        let last = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let lines: String = last.iter().map(|line| format!("\n    {line}")).collect();
+        if lines.is_empty() { lines } else { format!("its last output:{lines}") }
+    }
+}
+
+pub(crate) fn of_machine(machine: &Machine) -> Arc<LastLines> {
+    Arc::clone(&machine.state.output.0)
+}
+
+fn of_process(process: &Process) -> &LastLines {
+    process.entry.job.as_ref().map_or(&process.machine.state.output.0, |job| &job.output)
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// The unfinished line of stdout and of stderr.
+    partial: [RefCell<Vec<u8>>; 2],
+    /// The place and the message of a panic that is being printed.
+    panic: RefCell<Option<String>>,
+    /// The backtrace of that panic.
+    place: RefCell<String>,
+}
+
+pub(crate) struct Output(&'static str);
+
+impl Output {
+    pub(crate) const fn new(kind: &'static str) -> Self {
+        Self(kind)
+    }
+
+    pub(crate) fn write(&self, t: &Thread, bytes: &[u8]) {
+        let partial = &t.process.state.output.partial[usize::from(self.0 == "stderr")];
+        for byte in bytes {
+            if *byte == b'\n' {
+                line(&t.process, self.0, &partial.take());
+            } else if partial.borrow().len() < LINE_BYTES_MAX {
+                partial.borrow_mut().push(*byte);
+            }
+        }
+        let State { panic, place, .. } = &t.process.state.output;
+        if panic.borrow().is_some() && place.borrow().is_empty() && !t.process.program.may_exit {
+            place.replace(t.place());
+        }
+    }
+}
+
+impl Device for Output {
+    fn mode(&self) -> u32 {
+        libc::S_IFIFO
+    }
+}
+
+fn line(process: &Process, kind: &'static str, bytes: &[u8]) {
+    let (state, line) = (&process.state.output, plain(bytes));
+    system::print(kind, || line.clone());
+    let mut panic = state.panic.borrow_mut();
+    let place = line.strip_prefix("thread '").and_then(|rest| rest.split_once(" panicked at "));
+    // A job may catch panics, as a test runner does. Its exit code tells.
+    match (&mut *panic, place.filter(|_| process.entry.job.is_none())) {
+        (None, Some((_, place))) if kind == "stderr" => *panic = Some(format!("panic at {place}")),
+        (Some(_), _) if line.starts_with("note: run with") => {}
+        (Some(text), _) if text.len() < LINE_BYTES_MAX => *text += &format!(" {line}"),
+        _ => of_process(process).add(line),
+    }
+}
+
+/// The text without colours. Other control characters are escaped.
+fn plain(bytes: &[u8]) -> String {
+    let (text, mut plain) = (String::from_utf8_lossy(bytes), String::new());
+    let mut characters = text.trim_end_matches('\r').chars().peekable();
+    while let Some(character) = characters.next() {
+        if character == '\x1b' && characters.next_if_eq(&'[').is_some() {
+            characters.find(char::is_ascii_alphabetic);
+        } else if character.is_control() && character != '\t' {
+            plain.extend(character.escape_default());
+        } else {
+            plain.push(character);
+        }
+    }
+    plain
+}
+
+/// Ends the lines that have no line break yet.
+pub(crate) fn flush(process: &Process) {
+    for (kind, partial) in ["stdout", "stderr"].into_iter().zip(&process.state.output.partial) {
+        let bytes = partial.take();
+        if !bytes.is_empty() {
+            line(process, kind, &bytes);
+        }
+    }
+}
+
+/// A paragraph with the last lines. Empty if there are none.
+pub(crate) fn last_lines(process: &Process) -> String {
+    of_process(process).paragraph()
+}
+
+/// True while a panic is being printed. The call of another thread would cut it short.
+pub(crate) fn is_panicking(process: &Process) -> bool {
+    process.state.output.panic.borrow().is_some()
+}
+
+/// Acts on a panic once it is printed: at the first call that is no write.
+pub(crate) fn end_panic(t: &Thread, number: u64) {
+    if number as i64 == libc::SYS_write || schedule::maps_memory(number) {
+        return;
+    }
+    let Some(panic) = t.process.state.output.panic.take() else { return };
+    if t.process.program.may_exit {
+        return t.process.set_end(End::Panic);
+    }
+    let place = t.process.state.output.place.take();
+    system::fail(format!("{panic}\n\non {}, {place}", t.process.title()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_cannot_steer_the_terminal() {
+        assert_eq!(
+            plain(b"\x1b[1;32mINFO\x1b[0m a\tb\x1b]0;x\x07\xff\r"),
+            "INFO a\tb\\u{1b}]0;x\\u{7}\u{fffd}"
+        );
+    }
+}

@@ -1,0 +1,324 @@
+//! A guest process: what its threads share, and how it ends.
+//!
+//! A [`Process`] runs one program. `execve` puts a new one in its place, with the same [`Entry`].
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ffi::CString;
+use std::fmt;
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::rc::{Rc, Weak};
+
+use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
+use starling_world::{machine, rng, system};
+
+use super::executable::{self, Command};
+use super::machine::{Entry, Job, Machine};
+use super::thread::Thread;
+use super::{function, loader, output, signals, state};
+use crate::linux::cpu::{Context, Cpu};
+use crate::linux::fs::descriptor::Table;
+use crate::linux::fs::{host, names};
+use crate::linux::ipc::robust;
+use crate::linux::memory::Memory;
+use crate::linux::net::channel::Channel;
+use crate::linux::{Error, Result};
+use crate::program::Program;
+
+/// The signals by which a program ends because of its own mistake.
+const CRASHES: [i32; 7] = [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP];
+
+pub(crate) struct Process {
+    pub(crate) id: i32,
+    pub(crate) entry: Rc<Entry>,
+    pub(crate) machine: Rc<Machine>,
+    /// What the machine has started. This process may be a descendant of it.
+    pub(crate) program: Rc<Program>,
+    /// The name of its machine.
+    pub(crate) name: String,
+    pub(crate) executable: PathBuf,
+    /// Its arguments, each with a zero at its end.
+    pub(crate) command_line: Rc<[u8]>,
+    /// It runs a function of the simulator's executable.
+    pub(crate) is_function: bool,
+    pub(crate) memory: Rc<Memory>,
+    pub(crate) images: RefCell<Vec<Image>>,
+    pub(crate) threads: RefCell<BTreeMap<i32, Weak<Thread>>>,
+    pub(crate) rng: RefCell<rng::Rng>,
+    pub(crate) descriptors: Table,
+    pub(crate) state: state::State,
+    /// The room that is left for stubs. Forks have it in common.
+    pub(crate) stubs: Rc<RefCell<Vec<Range<u64>>>>,
+    stage: Cell<Stage>,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    Running,
+    /// Its threads have yet to leave their calls.
+    Ending(End),
+    /// It has ended, or another program has its place.
+    Gone,
+}
+
+/// A real file that is mapped from its first byte.
+#[derive(Clone)]
+pub(crate) struct Image {
+    pub(crate) addresses: Range<u64>,
+    pub(crate) path: PathBuf,
+}
+
+impl Image {
+    /// What is added to the addresses in the file.
+    pub(crate) fn shift(&self) -> u64 {
+        // Only an executable at fixed addresses is so low.
+        if self.addresses.start < 1 << 32 { 0 } else { self.addresses.start }
+    }
+}
+
+/// How a process ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    Exit(i32),
+    Signal(i32),
+    Panic,
+}
+
+impl fmt::Debug for End {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Exit(code) => write!(f, "exit code {code}"),
+            Self::Signal(signal) => f.write_str(&signals::name(*signal)),
+            Self::Panic => f.write_str("a panic"),
+        }
+    }
+}
+
+impl Process {
+    /// Starts `program` as the first process of `machine`. A client gets `channel` as descriptor 3.
+    pub(crate) fn start(machine: &Rc<Machine>, program: Program, channel: Option<Channel>) {
+        Self::start_in(machine, program, channel, None);
+    }
+
+    /// Like [`start`](Self::start), or with a `job` as the first process of that.
+    pub(crate) fn start_in(
+        machine: &Rc<Machine>,
+        mut program: Program,
+        channel: Option<Channel>,
+        job: Option<Rc<Job>>,
+    ) -> Rc<Self> {
+        let name = machine::name(starling_world::process::current().machine);
+        let refuse = |why: String| -> ! { system::fail(format!("{name} cannot start: {why}.")) };
+        Cpu::prepare().unwrap_or_else(|why| refuse(why));
+        executable::locate(&mut program);
+        names::prepare(&program).unwrap_or_else(|why| refuse(why));
+        let command = Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
+        let memory = Memory::new().unwrap_or_else(|error| refuse(format!("no addresses: {error}")));
+        let path = String::from_utf8_lossy(&command.path).into_owned();
+        let entry = machine.add(None, libc::SIGCHLD, job);
+        let empty = Self {
+            id: entry.id,
+            descriptors: Table::standard(entry.id, program.open_files_limit, channel),
+            entry,
+            machine: Rc::clone(machine),
+            program: Rc::new(program),
+            name: name.clone(),
+            executable: PathBuf::new(),
+            command_line: Rc::default(),
+            is_function: false,
+            memory: Rc::new(memory),
+            images: RefCell::default(),
+            threads: RefCell::default(),
+            rng: RefCell::new(rng::fork("guest")),
+            state: state::State::default(),
+            stubs: Rc::default(),
+            stage: Cell::new(Stage::Running),
+        };
+        names::enter_working_folder(&empty);
+        match empty.load(command, |_| {}) {
+            Ok(first) => Rc::clone(&first.process),
+            Err(Error::Errno(number)) => {
+                refuse(format!("{path}: {}", std::io::Error::from_raw_os_error(number)))
+            }
+            Err(Error::Unsupported(why)) => refuse(format!("{path}: {why}")),
+        }
+    }
+
+    /// A process like this one, without threads and without descriptors.
+    fn copy(&self, entry: Rc<Entry>, memory: Rc<Memory>, state: state::State) -> Self {
+        Self {
+            id: entry.id,
+            descriptors: self.descriptors.empty(entry.id),
+            entry,
+            machine: Rc::clone(&self.machine),
+            program: Rc::clone(&self.program),
+            name: self.name.clone(),
+            executable: self.executable.clone(),
+            command_line: Rc::clone(&self.command_line),
+            is_function: self.is_function,
+            memory,
+            images: self.images.clone(),
+            threads: RefCell::default(),
+            rng: RefCell::new(rng::fork("guest")),
+            state,
+            stubs: Rc::clone(&self.stubs),
+            stage: Cell::new(Stage::Running),
+        }
+    }
+
+    /// Makes a child, which still needs its thread.
+    pub(crate) fn fork(&self, shares_memory: bool, exit_signal: i32) -> Rc<Self> {
+        let memory =
+            if shares_memory { Rc::clone(&self.memory) } else { self.memory.fork().into() };
+        let entry = self.machine.add(Some(&self.entry), exit_signal, self.entry.job.clone());
+        let child = Rc::new(self.copy(entry, memory, self.state.inherited()));
+        child.descriptors.copy_from(&self.descriptors);
+        child.entry.process.replace(Rc::downgrade(&child));
+        child
+    }
+
+    /// Puts another program in the place of this one, and returns its thread. After an error
+    /// nothing has changed.
+    pub(crate) fn execute(&self, command: Command) -> Result<Rc<Thread>> {
+        let memory = Rc::new(Memory::new().map_err(|_| Error::Errno(libc::ENOMEM))?);
+        let copy = self.copy(Rc::clone(&self.entry), memory, self.state.inherited());
+        let empty = Self { images: RefCell::default(), stubs: Rc::default(), ..copy };
+        empty.load(command, |new| {
+            output::flush(self);
+            new.descriptors.take_over(&self.descriptors);
+            self.stage.set(Stage::Gone);
+            self.threads().iter().for_each(|thread| thread.wake());
+            self.entry.has_executed.set(true);
+            self.machine.changed.ring();
+        })
+    }
+
+    /// Loads a program into this empty process, and starts it after `prepare`.
+    fn load(mut self, mut command: Command, prepare: impl FnOnce(&Self)) -> Result<Rc<Thread>> {
+        let file;
+        (file, self.executable) = command.open(&self)?;
+        self.command_line =
+            command.arguments.iter().flat_map(|one| one.iter().chain(&[0])).copied().collect();
+        self.is_function = command.function.is_some();
+        let context = loader::load(&self, &file, &command)?;
+        prepare(&self);
+        let process = Rc::new(self);
+        process.entry.process.replace(Rc::downgrade(&process));
+        Ok(Thread::spawn(&process, process.id, context))
+    }
+
+    /// The threads, in the order of their ids.
+    pub(crate) fn threads(&self) -> Vec<Rc<Thread>> {
+        self.threads.borrow().values().filter_map(Weak::upgrade).collect()
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        !matches!(self.stage.get(), Stage::Running)
+    }
+
+    pub(crate) fn is_main(&self) -> bool {
+        self.id == self.machine.main_id()
+    }
+
+    /// Ends the process. That fails the run, unless it may end now. `place` says where it was.
+    pub(crate) fn end(&self, end: End, place: impl FnOnce() -> String) {
+        output::flush(self);
+        let machine = &self.machine;
+        let is_crash = matches!(end, End::Signal(signal) if CRASHES.contains(&signal));
+        let mut is_expected =
+            !self.is_main() || machine.is_stopping.get() || machine.heir(end).is_some();
+        if !is_expected && starling_world::now() < machine.may_end_until_ns.get() {
+            system::count("process_exit_after_kill");
+            is_expected = true;
+        }
+        if machine.is_set_up && self.is_main() {
+            if end != End::Exit(0) {
+                self.fail(&format!("cannot be set up: the command ends with {end:?}."), &place());
+            }
+        } else if (is_crash || !is_expected) && !self.program.may_exit {
+            let advice = format!(
+                "If it may end by itself, say so with {}.",
+                self.program.extras.setting("may_exit")
+            );
+            self.fail(&format!("ends with {end:?}. {advice}"), &place());
+        }
+        self.set_end(end);
+    }
+
+    /// True for a child whose crash is its parent's business.
+    pub(crate) fn may_crash(&self) -> bool {
+        self.program.may_exit && !self.is_main()
+    }
+
+    /// Ends the process, whether it may or not.
+    pub(crate) fn set_end(&self, end: End) {
+        if !self.has_ended() {
+            self.stage.set(Stage::Ending(end));
+            self.threads().iter().for_each(|thread| thread.wake());
+            if self.is_main() {
+                self.machine.main_ends(end);
+            }
+        }
+    }
+
+    /// Notes that the task of a thread is over. After the last one, the process lets go of all
+    /// that it has, and only then its parent can see that it has ended.
+    pub(crate) fn forget_thread(&self, id: i32) {
+        self.threads.borrow_mut().remove(&id);
+        robust::release(self, id);
+        if let Stage::Ending(end) = self.stage.get()
+            && self.threads.borrow().is_empty()
+        {
+            self.stage.set(Stage::Gone);
+            output::flush(self);
+            self.descriptors.close_all();
+            state::release(self);
+            self.machine.bury(&self.entry, end);
+        }
+    }
+
+    /// Its machine, or for a child its id, its executable and its machine.
+    pub(crate) fn title(&self) -> String {
+        if self.is_main() {
+            return self.name.clone();
+        }
+        let file = self.executable.file_name().unwrap_or_default().to_string_lossy();
+        format!("process {} ({}) of {}", self.id, file.escape_debug(), self.name)
+    }
+
+    /// Ends the run. `what` goes on after the title.
+    pub(crate) fn fail(&self, what: &str, place: &str) -> ! {
+        output::flush(self);
+        let paragraphs =
+            [format!("{} {what}", self.title()), output::last_lines(self), place.to_owned()];
+        let paragraphs: Vec<String> =
+            paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
+        system::fail(paragraphs.join("\n\n"))
+    }
+
+    pub(crate) fn note_image(&self, start: u64, len: u64, path: &Path) {
+        let path = &*host::real_path(self, path);
+        let image = Image { addresses: start..start + len, path: path.into() };
+        let [name, path] = [self.name.as_bytes(), path.as_os_str().as_bytes()]
+            .map(|text| CString::new(text).unwrap_or_default());
+        function::starling_guest_mapped(name.as_ptr(), path.as_ptr(), image.shift());
+        self.images.borrow_mut().push(image);
+    }
+
+    /// Lets the call at which `context` has stopped go without a signal from now on, if it can.
+    pub(crate) fn patch(&self, context: &Context) {
+        for stubs in &mut *self.stubs.borrow_mut() {
+            if let Some((stub, site, jump)) = context.patch(&self.memory, stubs.start)
+                && stubs.start + stub.len() as u64 <= stubs.end
+                && self.memory.patch(stubs.start, &stub).is_ok()
+            {
+                stubs.start += stub.len() as u64;
+                // Otherwise the call goes on trapping.
+                self.memory.patch(site, &jump).ok();
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! What the subsystems keep for a machine and for a process.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use super::process::Process;
+use super::{limits, output, priorities, signals, timers};
+use crate::linux::fs::{files, locks};
+use crate::linux::ipc::{futex, robust, segments, semaphores};
+use crate::linux::net::unix;
+use crate::linux::time::clocks;
+
+/// What the subsystems keep for all processes of a machine.
+#[derive(Default)]
+pub(crate) struct Shared {
+    pub(crate) futexes: futex::State,
+    pub(crate) locks: locks::Shared,
+    pub(crate) output: output::Shared,
+    pub(crate) segments: segments::Shared,
+    pub(crate) semaphores: semaphores::Shared,
+    pub(crate) unix: unix::State,
+}
+
+/// What the subsystems keep for one process.
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) files: files::State,
+    pub(crate) limits: limits::State,
+    pub(crate) output: output::State,
+    pub(crate) clocks: clocks::State,
+    pub(crate) priorities: priorities::State,
+    pub(crate) robust: robust::State,
+    pub(crate) signals: signals::State,
+    pub(crate) timers: timers::State,
+    /// How often each call has trapped since one of its sites was patched.
+    traps: RefCell<BTreeMap<u64, u8>>,
+}
+
+/// Lets go of what a process that has ended holds, besides its descriptors and its memory.
+pub(crate) fn release(process: &Process) {
+    semaphores::undo(process);
+}
+
+impl State {
+    /// The state of a forked child, or of the next program of the process.
+    pub(crate) fn inherited(&self) -> Self {
+        let (files, limits) = (self.files.clone(), self.limits.clone());
+        Self { files, limits, priorities: self.priorities.clone(), ..Self::default() }
+    }
+
+    /// Counts a trap. The count starts again after 16.
+    pub(crate) fn count_trap(&self, number: u64) -> u8 {
+        let mut traps = self.traps.borrow_mut();
+        let count = traps.entry(number).or_default();
+        *count = (*count + 1) % 16;
+        *count
+    }
+}

@@ -1,0 +1,274 @@
+//! A guest thread: one task of the world, which runs it from call to call.
+//!
+//! Another thread runs when it waits, wakes a futex, yields, has made many calls without waiting,
+//! spins, or is preempted. The seed decides which.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::rc::{Rc, Weak};
+use std::task::{self, Poll, Waker};
+use std::time::Duration;
+
+use starling_world::{system, time};
+
+use super::process::Process;
+use super::{backtrace, budget, output, schedule, signals, spin};
+use crate::linux::cpu::{Context, Cpu, Fault, Pace, Stop};
+use crate::linux::ipc::futex;
+use crate::linux::time::clocks::{self, Alarm, Deadline};
+use crate::linux::{Error, Result, calls, errno};
+
+/// Calls without a wait after which a thread pauses, so that time passes for one that polls.
+const CALLS_BEFORE_PAUSE: u32 = 256;
+
+/// A patch costs as much as a few signals, so only a call that has trapped this often gets one.
+const TRAPS_BEFORE_PATCH: u8 = 8;
+
+thread_local! {
+    static CURRENT: RefCell<Weak<Thread>> = const { RefCell::new(Weak::new()) };
+}
+
+pub(crate) struct Thread {
+    pub(crate) process: Rc<Process>,
+    pub(crate) id: i32,
+    pub(crate) context: RefCell<Box<Context>>,
+    pub(crate) name: Cell<[u8; 16]>,
+    pub(crate) signals: signals::OfThread,
+    pub(crate) schedule: schedule::OfThread,
+    /// Its clock of processor time.
+    pub(crate) computed: Cell<Duration>,
+    pub(crate) futex: Cell<Option<futex::Wait>>,
+    /// The word that is cleared and woken when it ends.
+    pub(crate) id_address: Cell<u64>,
+    pub(crate) has_ended: Cell<bool>,
+    waker: RefCell<Waker>,
+    /// The calls since its task last let others run.
+    calls: Cell<u32>,
+    /// The pauses since it last waited for something.
+    pauses: Cell<u32>,
+}
+
+impl Thread {
+    pub(crate) fn spawn(process: &Rc<Process>, id: i32, context: Box<Context>) -> Rc<Self> {
+        let thread = Rc::new(Self {
+            process: Rc::clone(process),
+            id,
+            context: RefCell::new(context),
+            name: Cell::default(),
+            signals: signals::OfThread::default(),
+            schedule: process.machine.scheduler.admit(),
+            computed: Cell::default(),
+            futex: Cell::new(None),
+            id_address: Cell::new(0),
+            has_ended: Cell::new(false),
+            waker: RefCell::new(Waker::noop().clone()),
+            calls: Cell::new(0),
+            pauses: Cell::new(0),
+        });
+        process.threads.borrow_mut().insert(thread.id, Rc::downgrade(&thread));
+        let own = Rc::clone(&thread);
+        system::spawn_local(async move {
+            let mut running = Box::pin(own.run());
+            poll_fn(|cx| {
+                if own.process.has_ended() {
+                    return Poll::Ready(());
+                }
+                CURRENT.set(Rc::downgrade(&own));
+                own.calls.set(0);
+                own.waker.borrow_mut().clone_from(cx.waker());
+                running.as_mut().poll(cx)
+            })
+            .await;
+            drop(running);
+            own.process.forget_thread(own.id);
+        });
+        thread
+    }
+
+    /// The thread whose call is being answered.
+    pub(crate) fn current() -> Option<Rc<Self>> {
+        CURRENT.with_borrow(Weak::upgrade)
+    }
+
+    /// Runs guest code. No other function does.
+    pub(crate) fn enter(&self, pace: Pace) -> Stop {
+        let memory = &self.process.memory;
+        loop {
+            memory.enter();
+            match Cpu::run(&mut self.context.borrow_mut(), pace) {
+                Stop::Fault(Fault { signal: libc::SIGSEGV, address, .. })
+                    if memory.resolve_write(address) => {}
+                stop @ (Stop::Call(_) | Stop::Fault(_) | Stop::Step | Stop::Tick) => return stop,
+            }
+        }
+    }
+
+    /// False if it has ended, or its process is stopped.
+    pub(crate) fn may_run(&self) -> bool {
+        let process = &self.process;
+        !self.has_ended.get() && !process.has_ended() && signals::stopped_by(process).is_none()
+    }
+
+    async fn run(&self) {
+        let process = &*self.process;
+        while !self.has_ended.get() && !process.has_ended() {
+            if signals::stopped_by(process).is_some() {
+                let is_over = || signals::stopped_by(process).is_none() || process.has_ended();
+                poll_fn(|_| if is_over() { Poll::Ready(()) } else { Poll::Pending }).await;
+                signals::deliver(self);
+                continue;
+            }
+            let stop = match schedule::run_window(self).await {
+                None => spin::run(self).await,
+                stop => stop,
+            };
+            self.calls.set(self.calls.get() + 1);
+            match stop {
+                Some(Stop::Call(has_trapped)) => self.call(has_trapped).await,
+                Some(Stop::Fault(fault)) => self.fault(fault).await,
+                Some(Stop::Step | Stop::Tick) | None => {}
+            }
+        }
+    }
+
+    async fn call(&self, has_trapped: bool) {
+        let (number, arguments) = self.context.borrow().call();
+        if has_trapped && self.process.state.count_trap(number) >= TRAPS_BEFORE_PATCH {
+            self.process.patch(&self.context.borrow());
+        }
+        output::end_panic(self, number);
+        budget::check(self, number);
+        // malloc may hold a spin lock while it maps memory.
+        let limit = CALLS_BEFORE_PAUSE * if schedule::maps_memory(number) { 256 } else { 1 };
+        if self.calls.get() > limit {
+            self.pause().await;
+        }
+        if let Some(preemption) = schedule::at_call(self, number, None) {
+            preemption.of(self).await;
+            // The signal has come before the call, so it does not interrupt it.
+            if signals::is_pending(self) && self.context.borrow().follows_call(&self.process.memory)
+            {
+                self.context.borrow_mut().repeat(number);
+                return signals::deliver(self);
+            }
+        }
+        if self.process.has_ended() || self.has_ended.get() {
+            return;
+        }
+        clocks::charge(self);
+        let answer = calls::answer(self, number, arguments).await;
+        if !system::is_alive() {
+            return self.has_ended.set(true);
+        }
+        if self.process.program.prints_calls {
+            let line = calls::printing::line(self, number, arguments, &answer);
+            system::print("stderr", || line);
+        }
+        let result = match answer {
+            Ok(result) => result,
+            Err(Error::Errno(number)) => i64::from(-number).cast_unsigned(),
+            Err(Error::Unsupported(form)) => {
+                // The harness knows this event, and does not blame the program.
+                system::count("not_simulated");
+                self.fail(&format!(
+                    "made a system call that is not simulated: {}{form}. Turn off the feature that \
+                     needs it, or add the call to starling-guest (sim/docs/guests.md says how).",
+                    calls::name(number)
+                ))
+            }
+        };
+        self.context.borrow_mut().set_result(result);
+        signals::after_call(self, number, arguments, result);
+        if let Some(preemption) = schedule::at_call(self, number, Some(result)) {
+            preemption.of(self).await;
+            signals::deliver(self);
+        }
+    }
+
+    async fn fault(&self, fault: Fault) {
+        let (memory, now) = (&self.process.memory, || clocks::reading(libc::CLOCK_MONOTONIC));
+        let is_emulated = fault.signal == libc::SIGSEGV && {
+            let context = &mut *self.context.borrow_mut();
+            context.emulate_identity(memory)
+                || context.emulate_counter(memory, || now().as_nanos() as u64)
+        };
+        if !is_emulated {
+            signals::fault(self, fault);
+        }
+        // A loop may wait for the time stamp counter.
+        if self.calls.get() > CALLS_BEFORE_PAUSE {
+            self.pause().await;
+            signals::deliver(self);
+        }
+    }
+
+    /// Lets others run meanwhile. That is no wait: a thread that polls still comes to its pause.
+    pub(crate) async fn stand_aside(&self, waiting: impl Future<Output = ()>) {
+        let calls = self.calls.get();
+        waiting.await;
+        self.calls.set(calls);
+    }
+
+    /// Lets a microsecond pass, and up to a millisecond if the thread never waits for anything.
+    pub(crate) async fn pause(&self) {
+        self.pauses.set(self.pauses.get() + 1);
+        time::sleep(Duration::from_micros(1 << (self.pauses.get() / 8).min(10))).await;
+    }
+
+    /// Waits until `ready` has a value. `None`: `limit` has passed. A signal ends it with EINTR.
+    pub(crate) async fn wait<T>(
+        &self,
+        limit: Option<Duration>,
+        ready: impl FnMut(&Waker) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let end =
+            |limit: Duration| if limit.is_zero() { Deadline::PAST } else { Deadline::after(limit) };
+        self.wait_until(limit.map(end), ready).await
+    }
+
+    /// Like [`wait`](Self::wait), until a clock has some reading.
+    pub(crate) async fn wait_until<T>(
+        &self,
+        end: Option<Deadline>,
+        mut ready: impl FnMut(&Waker) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let mut alarm = Alarm::default();
+        poll_fn(|cx: &mut task::Context<'_>| {
+            if let Some(value) = ready(cx.waker()) {
+                return Poll::Ready(Ok(Some(value)));
+            }
+            if signals::is_pending(self) {
+                return Poll::Ready(errno(libc::EINTR));
+            }
+            if end.is_some_and(|end| alarm.poll(end, cx).is_ready()) {
+                return Poll::Ready(Ok(None));
+            }
+            self.pauses.set(0);
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Makes its [`wait`](Self::wait) look again.
+    pub(crate) fn wake(&self) {
+        self.waker.borrow().wake_by_ref();
+    }
+
+    /// Its name and its backtrace.
+    pub(crate) fn place(&self) -> String {
+        let name = self.name.get();
+        let name =
+            String::from_utf8_lossy(name.split(|byte| *byte == 0).next().unwrap_or_default());
+        let title = format!("thread {} {}", self.id, name.escape_debug());
+        format!(
+            "{}:\n{}",
+            title.trim_end(),
+            backtrace::backtrace(&self.process, &self.context.borrow())
+        )
+    }
+
+    /// Ends the run, with the backtrace of this thread.
+    pub(crate) fn fail(&self, what: &str) -> ! {
+        self.process.fail(what, &self.place())
+    }
+}

@@ -1,0 +1,3 @@
+//! Clocks, deadlines and timers.
+
+pub(crate) mod clocks;
