@@ -155,6 +155,30 @@ fn imports_only_go_down() {
     assert_none("an import goes up", &problems);
 }
 
+/// `fs`, `net`, `ipc` and `task` share a floor: a process owns their state, and they act for it.
+#[test]
+fn imports_of_the_guest_kernel_only_go_down() {
+    let floors = ["memory", "cpu time", "fs net ipc task", "calls", "client job supervisor mod"];
+    let floor = |path: &str| {
+        let name = path.split(|c: char| !c.is_alphanumeric()).next()?;
+        floors.iter().position(|names| names.split(' ').any(|known| known == name))
+    };
+    let mut problems = Vec::new();
+    for (path, text) in sources(&root().join("sim/guest/src/linux")) {
+        let own = floor(path.trim_start_matches("sim/guest/src/linux/")).expect(&path);
+        for (at, line) in code(&text).filter(|(_, line)| line.starts_with("use ")) {
+            let named = line.strip_prefix("use crate::linux::").unwrap_or_default();
+            let names = named.strip_prefix('{').map_or(vec![named], |all| all.split(' ').collect());
+            if line.contains("super::super")
+                || names.into_iter().any(|name| floor(name) > Some(own))
+            {
+                problems.push(format!("{path}:{at}: {line}"));
+            }
+        }
+    }
+    assert_none("an import goes up", &problems);
+}
+
 #[test]
 fn only_runtime_uses_banned_names() {
     let mut problems = Vec::new();

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
+use std::process::{ExitCode, Termination as _};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,10 @@ use starling_world::process::{self, ProcessId};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::sync::{Mutex, mpsc};
 
+use crate::linux::calls;
+use crate::linux::fs::file::Open;
 use crate::linux::net::channel::Channel;
+use crate::linux::net::socket::Socket;
 use crate::linux::task::function::{self, Function};
 use crate::linux::task::machine::Machine;
 use crate::linux::task::process::Process;
@@ -83,9 +87,9 @@ fn start(function: Function) -> Arc<Client> {
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
     let (program, channel) = (
         Program::of(Code::Function(function)).without_preemption(),
-        Channel::new(incoming, outgoing),
+        Open::new(Socket::new(Channel::new(incoming, outgoing)), libc::O_RDWR | libc::O_NONBLOCK),
     );
-    Process::start(&Machine::new(false), program, Some(channel));
+    Process::start(&Machine::new(false, calls::RUN), program, Some(channel));
     Arc::new(Client { requests, replies: Mutex::new((replies, 0)) })
 }
 
@@ -122,4 +126,15 @@ pub(crate) fn main<Op: Data, R: Data, F: Future<Output = Outcome<R>>>(
         Ok(())
     };
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(serve)
+}
+
+#[expect(unsafe_code, reason = "it calls a function by its address")]
+impl Function {
+    fn of_client<Op: Data, R: Data, F: Future<Output = Outcome<R>>>(call: fn(Op) -> F) -> Self {
+        unsafe fn run<Op: Data, R: Data, F: Future<Output = Outcome<R>>>(call: usize) -> ExitCode {
+            // SAFETY: it is the guest's copy of the pointer below.
+            main(unsafe { std::mem::transmute::<usize, fn(Op) -> F>(call) }).report()
+        }
+        Self { run: run::<Op, R, F>, argument: call as usize }
+    }
 }

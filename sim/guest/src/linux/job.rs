@@ -14,13 +14,13 @@ use starling_world::system;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::Program;
-use crate::linux::fs::descriptor::Open;
+use crate::linux::calls;
+use crate::linux::fs::file::Open;
 use crate::linux::fs::lines::Lines;
 use crate::linux::net::channel::Channel;
 use crate::linux::task::machine::{Entry, Job, Machine};
 use crate::linux::task::output::{self, LastLines};
-use crate::linux::task::process::End;
-use crate::linux::task::process::Process;
+use crate::linux::task::process::{End, Process};
 
 /// The lines of output that are kept of a job. Test runners print much after the cause.
 const LAST_LINES: usize = 40;
@@ -71,7 +71,7 @@ impl Child {
             (oneshot::channel(), Arc::new(LastLines::new(LAST_LINES)));
         let machine = current().unwrap_or_else(|| {
             system::sync_new_paths(true);
-            register(Machine::new(false))
+            register(Machine::new(false, calls::RUN))
         });
         let job = Rc::new(Job { output: Arc::clone(&output) });
         let first = Process::start_in(&machine, program.may_exit(), None, Some(Rc::clone(&job)));

@@ -5,20 +5,15 @@
 //! at the same addresses in every run, and all of that is unmapped when it dies. Each thread is
 //! one task of the world, which runs the thread up to its next system call and answers that.
 //!
-//! | module | holds |
+//! A module imports only from its own row and those below it.
+//!
+//! | modules | hold |
 //! |---|---|
-//! | `cpu` | running guest code; all that depends on the processor. Unsafe |
-//! | `memory` | the range of one process, and checked access to it. Unsafe |
-//! | `budget` | the limit on the memory of a machine |
-//! | `pages` | memory that mappings share. Unsafe |
-//! | `function` | calls from one copy of the executable into another. Unsafe |
-//! | `executable`, `loader`, `backtrace` | the start of a program; where a thread is |
-//! | `supervisor` | the start and the stop of a machine's program |
-//! | `machine`, `process`, `thread` | their state, their loops, and how they end |
-//! | `schedule`, `spin` | where a thread is preempted, and when it spins |
-//! | `descriptor`, `calls` | open files; one module for each family of system calls |
-//! | `client` | the guest that performs a client's operations |
-//! | `job` | commands beside a machine's program |
+//! | `supervisor`, `client`, `job` | what the harness starts: a program, a client, a command |
+//! | `calls` | the table of system calls, which decodes their arguments |
+//! | `task`, `fs`, `net`, `ipc` | processes and threads; files; sockets; futexes and System V |
+//! | `cpu`, `time` | running guest code, and all that depends on the processor; clocks |
+//! | `memory` | the mappings of a process, and checked access to them |
 
 mod calls;
 mod client;
@@ -35,6 +30,7 @@ mod task;
 mod time;
 
 use std::io;
+use std::pin::Pin;
 
 pub use calls::CALLS;
 pub(crate) use client::perform;
@@ -47,11 +43,21 @@ pub(crate) use task::function::{Function, observe};
 pub(crate) enum Error {
     /// The guest gets this error number.
     Errno(i32),
+    /// The guest gets this error number for the named feature, which most Linux systems have.
+    Withheld(i32, &'static str),
     /// The world cannot do this form of the call, so the run ends.
     Unsupported(String),
 }
 
 type Result<T = u64> = std::result::Result<T, Error>;
+
+/// An operation of a trait object that may wait.
+type Waiting<'a, T = u64> = Pin<Box<dyn Future<Output = Result<T>> + 'a>>;
+
+/// An operation that need not wait.
+fn done<'a, T: 'a>(result: Result<T>) -> Waiting<'a, T> {
+    Box::pin(std::future::ready(result))
+}
 
 impl From<io::Error> for Error {
     fn from(error: io::Error) -> Self {
@@ -61,6 +67,10 @@ impl From<io::Error> for Error {
 
 const fn errno<T>(number: i32) -> Result<T> {
     Err(Error::Errno(number))
+}
+
+const fn withheld<T>(number: i32, feature: &'static str) -> Result<T> {
+    Err(Error::Withheld(number, feature))
 }
 
 fn unsupported<T>(form: impl Into<String>) -> Result<T> {

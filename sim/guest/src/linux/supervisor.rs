@@ -15,11 +15,10 @@ use starling_world::disk::{self, Disk};
 use starling_world::{machine, process, rng, signal, system, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::linux::job;
 use crate::linux::task::machine::Machine;
-use crate::linux::task::process::End;
-use crate::linux::task::process::Process;
+use crate::linux::task::process::{End, Process};
 use crate::linux::task::signals;
+use crate::linux::{calls, job};
 use crate::program::Program;
 
 /// The time from SIGTERM until the processes are killed. The main process also has this time to
@@ -37,7 +36,7 @@ pub(crate) async fn serve(program: Program) -> End {
     system::spawn_local(async move {
         set_up(&program).await;
         let (machine, kills_one) =
-            (job::register(Machine::new(false)), !program.is_killed_together);
+            (job::register(Machine::new(false, calls::RUN)), !program.is_killed_together);
         Process::start(&machine, program, None);
         let end = tokio::select! {
             biased;
@@ -94,7 +93,7 @@ async fn set_up(program: &Program) {
     defer_disk_faults(true);
     mark(SET_UP_BEGUN);
     for command in &program.set_up {
-        let machine = job::register(Machine::new(true));
+        let machine = job::register(Machine::new(true, calls::RUN));
         Process::start(&machine, program.surrounding(command), None);
         machine.ended().await;
     }

@@ -204,7 +204,7 @@ fn each_end_of_a_process_is_named() {
         &["app-1 ends with exit code 77"],
         &["app-1 cannot start: /app/a: Too many levels"],
         &[
-            r#""/no/such", 0x241, 0666) = -1 ENOENT"#,
+            r#""/no/such", O_WRONLY|O_CREAT|O_TRUNC, 0666) = -1 ENOENT"#,
             r#"write(1, "hello\n", 6) = 6"#,
             r#"["sh", "-c", "exit 1"]"#,
             r#"execve("/"#,

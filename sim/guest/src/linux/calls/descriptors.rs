@@ -19,15 +19,17 @@ pub(crate) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: boo
 /// `dup3`, or without `flags` `dup2`.
 pub(crate) fn replace(t: &Thread, number: u64, target: u64, flags: Option<i32>) -> Result {
     let (table, is_same) = (&t.process.descriptors, number as u32 == target as u32);
-    require(flags.is_none_or(|flags| !is_same && flags & !libc::O_CLOEXEC == 0), libc::EINVAL)?;
+    require(flags.is_none() || !is_same, libc::EINVAL)?;
     let open = table.get(number)?;
     if is_same { Ok(u64::from(target as u32)) } else { table.put(target, open, flags > Some(0)) }
 }
 
 pub(crate) fn close_range(t: &Thread, first: u32, last: u32, flags: u32) -> Result {
     let table = &t.process.descriptors;
-    let known = libc::CLOSE_RANGE_CLOEXEC | libc::CLOSE_RANGE_UNSHARE;
-    require(first <= last && flags & !known == 0, libc::EINVAL)?;
+    require(first <= last, libc::EINVAL)?;
+    if flags & libc::CLOSE_RANGE_UNSHARE != 0 && t.process.threads().len() > 1 {
+        return unsupported(" with CLOSE_RANGE_UNSHARE among threads");
+    }
     for number in table.numbers().into_iter().filter(|at| (first..=last).contains(&(*at as u32))) {
         match flags & libc::CLOSE_RANGE_CLOEXEC {
             0 => table.close(number)?,
@@ -45,28 +47,25 @@ pub(crate) async fn control(t: &Thread, number: u64, command: i32, argument: u64
         F_SETFD => t.process.descriptors.set_closes_on_exec(number, argument & 1 != 0),
         F_GETFL => Ok(open.flags.get() as u64),
         F_SETFL => {
-            let changeable = O_APPEND | O_NONBLOCK | libc::O_DIRECT | libc::O_ASYNC;
+            let changeable =
+                O_APPEND | O_NONBLOCK | libc::O_DIRECT | libc::O_ASYNC | libc::O_NOATIME;
             open.flags.set(open.flags.get() & !changeable | argument as i32 & changeable);
             Ok(0)
         }
-        libc::F_GETOWN => Ok(notices::owner(&open) as u64),
+        libc::F_GETOWN => Ok(open.owner.get().unwrap_or(0) as u64),
         libc::F_SETOWN => notices::set_owner(t, &open, argument as i32),
         libc::F_GETPIPE_SZ | libc::F_SETPIPE_SZ => {
             let wanted = (command == libc::F_SETPIPE_SZ).then_some(argument as u32);
-            open.device.pipe().map_or(errno(libc::EBADF), |pipe| pipe.size(wanted))
+            open.file.pipe().map_or(errno(libc::EBADF), |pipe| pipe.size(wanted))
         }
-        // As on a kernel that was built without them.
-        libc::F_NOTIFY | libc::F_SETLEASE | libc::F_ADD_SEALS | libc::F_GET_SEALS => {
-            errno(libc::EINVAL)
-        }
+
         F_GETLK | F_SETLK | F_SETLKW | F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => {
-            locks::range(t, &open, command, argument).await
+            locks::range(t, &open, command, t.process.memory.pointer(argument)).await
         }
-        _ => unsupported(format!(" with the command {command}")),
+        _ => Ok(0),
     }
 }
 
-/// No descriptor is a terminal or a device, so other requests fail.
 pub(crate) fn device_control(t: &Thread, number: u64, request: u32, argument: u64) -> Result {
     let open = t.process.descriptors.get(number)?;
     match u64::from(request) {
@@ -75,11 +74,11 @@ pub(crate) fn device_control(t: &Thread, number: u64, request: u32, argument: u6
             let value = if t.process.memory.read::<i32>(argument)? == 0 { 0 } else { flag };
             open.flags.set(open.flags.get() & !flag | value);
         }
-        libc::FIONREAD => t.process.memory.write(argument, &(open.device.unread() as i32))?,
+        libc::FIONREAD => t.process.memory.write(argument, &(open.file.unread() as i32))?,
         request @ (libc::FIOCLEX | libc::FIONCLEX) => {
             t.process.descriptors.set_closes_on_exec(number, request == libc::FIOCLEX)?;
         }
-        _ => return errno(libc::ENOTTY),
+        _ => return open.file.control(t, request.into(), argument),
     }
     Ok(0)
 }

@@ -2,12 +2,13 @@
 //! without them, or refuses them to a user. The summary of a sweep lists those that were made.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use starling_world::system;
 use syscalls::Sysno::{self, *};
 
-use super::super::{Result, errno, unsupported};
+use super::table;
+use crate::linux::{Result, unsupported, withheld};
 
 /// Calls from this one on came with Linux 3.14 or later. Portable programs cannot count on them.
 const FIRST_RECENT: u64 = sched_setattr as u64;
@@ -64,24 +65,32 @@ const PRIVILEGED: &[Sysno] = &[
 ];
 
 /// Answers a call that is not in the table. One whose absence could change the verdict, such as
-/// `inotify_init`, ends the run.
+/// `msgget`, ends the run.
 pub(crate) fn answer(number: u64) -> Result {
     let is_in = |calls: &[Sysno]| calls.iter().any(|call| *call as u64 == number);
+    let name = || intern(table::name(number).replace(' ', "_"));
     if is_in(PRIVILEGED) {
-        refuse(super::name(number), libc::EPERM)
+        withheld(libc::EPERM, name())
     } else if is_in(OPTIONAL) || (FIRST_RECENT..1_024).contains(&number) {
-        refuse(super::name(number), libc::ENOSYS)
+        withheld(libc::ENOSYS, name())
     } else {
         unsupported("")
     }
 }
 
-/// Fails with `error`, and counts the event `probed_NAME`. Names must come from a small set.
-pub(crate) fn refuse(name: String, error: i32) -> Result {
-    thread_local! {
-        static KINDS: RefCell<BTreeMap<String, &'static str>> = RefCell::default();
-    }
-    let kind = |name: &String| &*format!("probed_{}", name.replace(' ', "_")).leak();
-    system::count(KINDS.with_borrow_mut(|kinds| *kinds.entry(name).or_insert_with_key(kind)));
-    errno(error)
+/// Counts the event `probed_FEATURE`.
+pub(crate) fn count(feature: &str) {
+    system::count(intern(format!("probed_{feature}")));
+}
+
+/// Keeps `name` for good. Beyond a limit, all names are one.
+pub(crate) fn intern(name: String) -> &'static str {
+    const NAMES_MAX: usize = 4_096;
+    thread_local!(static NAMES: RefCell<BTreeSet<&'static str>> = RefCell::default());
+    NAMES.with_borrow_mut(|names| {
+        if !names.contains(&*name) && names.len() < NAMES_MAX {
+            names.insert(name.clone().leak());
+        }
+        names.get(&*name).copied().unwrap_or("other")
+    })
 }

@@ -2,20 +2,21 @@
 
 use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS};
 
-use super::probes;
+use super::flags;
 use crate::linux::ipc::futex;
 use crate::linux::task::process::End;
 use crate::linux::task::signals;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, require};
+use crate::linux::{Result, errno, require};
 
 const THREADS_MAX: usize = 2_048;
 
 pub(crate) fn clone(
     t: &Thread,
-    [flags, stack, parent_word, child_word, pointer, _]: [u64; 6],
+    flags: i32,
+    [stack, parent_word, child_word, pointer]: [u64; 4],
 ) -> Result {
-    let has = |flag: i32| flags & flag as u64 != 0;
+    let has = |flag: i32| flags & flag != 0;
     require(t.process.threads.borrow().len() < THREADS_MAX, libc::EAGAIN)?;
     let mut context = t.context.borrow().clone();
     context.set_result(0);
@@ -52,13 +53,11 @@ pub(crate) fn exit_group(t: &Thread, code: i32) -> Result {
     Ok(0)
 }
 
-pub(crate) fn set_pointer(t: &Thread, operation: u64, pointer: u64) -> Result {
-    const SET_FS: u64 = 0x1002;
-    const GET_FS: u64 = 0x1003;
-    if operation == GET_FS {
+pub(crate) fn set_pointer(t: &Thread, operation: i32, pointer: u64) -> Result {
+    if operation != flags::ARCH_SET_FS {
         return t.process.memory.write(pointer, &t.context.borrow().thread_pointer).map(|()| 0);
     }
-    require(operation == SET_FS, libc::EINVAL)?;
+
     require(pointer < 1 << 47, libc::EPERM)?;
     t.context.borrow_mut().thread_pointer = pointer;
     Ok(0)
@@ -69,7 +68,7 @@ pub(crate) fn set_id_address(t: &Thread, address: u64) -> Result {
     Ok(t.id as u64)
 }
 
-/// `prctl`. What is not here fails, as on a kernel that does not know it.
+/// `prctl`.
 pub(crate) fn control(t: &Thread, operation: i32, address: u64) -> Result {
     match operation {
         libc::PR_SET_NAME => {
@@ -86,9 +85,7 @@ pub(crate) fn control(t: &Thread, operation: i32, address: u64) -> Result {
         libc::PR_GET_NAME => t.process.memory.write(address, &t.name.get())?,
         libc::PR_GET_DUMPABLE => return Ok(1),
         libc::PR_SET_DUMPABLE | libc::PR_SET_TIMERSLACK | libc::PR_SET_NO_NEW_PRIVS => {}
-        _ => {
-            return probes::refuse(format!("prctl {}", operation.clamp(0, 255)), libc::EINVAL);
-        }
+        _ => return errno(libc::EINVAL),
     }
     Ok(0)
 }

@@ -5,8 +5,8 @@ use libc::{
     REG_R8, REG_RAX, REG_RBP, REG_RBX, REG_RCX, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP,
 };
 
-use super::super::memory::Memory;
 use super::Context;
+use crate::linux::memory::Memory;
 
 const INSTRUCTION_BYTES_MAX: u64 = 15;
 

@@ -6,9 +6,9 @@ use std::ops::Range;
 
 use libc::{REG_EFL, REG_RAX, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
 
-use super::super::memory::Memory;
-use super::super::{Result, require};
 use super::{Context, DEFAULT_MXCSR, USER_FLAGS, VECTOR_BYTES, vector_bits};
+use crate::linux::memory::Memory;
+use crate::linux::{Result, require};
 
 /// The bytes below the stack pointer that a function may use.
 const RED_ZONE: u64 = 128;

@@ -25,7 +25,6 @@ use libc::{REG_RAX, REG_RBP, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
 use starling_world::system;
 
 use crate::linux::memory::Memory;
-use crate::linux::task::function;
 
 pub(crate) use decode::{Access, Kind};
 pub(crate) use frame::Frame;
@@ -224,14 +223,19 @@ unsafe extern "C" {
     fn __libc_start_main();
 }
 
+/// What has a `main` for [`start`].
+pub(crate) trait Main {
+    extern "C" fn main() -> c_int;
+}
+
 /// The entry point of a guest that is a function: `_start`, with another `main`.
 #[unsafe(naked)]
-pub(crate) extern "C" fn start() {
+pub(crate) extern "C" fn start<M: Main>() {
     naked_asm!(
         "xor ebp, ebp; mov r9, rdx; pop rsi; mov rdx, rsp; and rsp, -16; push rax; push rsp",
         "xor r8d, r8d; xor ecx, ecx; lea rdi, [rip + {main}]",
         "call qword ptr [rip + {libc_start}@GOTPCREL]; ud2",
-        main = sym function::main,
+        main = sym M::main,
         libc_start = sym __libc_start_main,
     )
 }

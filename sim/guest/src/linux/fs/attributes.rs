@@ -2,6 +2,7 @@
 //! owns every file and is not root. A read does not change the time of access, as with `noatime`.
 
 use libc::{EINVAL, ENODATA, ERANGE, S_IFDIR, S_IFMT, S_IFREG};
+use linux_raw_sys::general::timespec;
 use starling_world::disk::Attributes;
 
 use super::paths::Node;
@@ -9,6 +10,7 @@ use super::status::Subject;
 use super::volume;
 use crate::linux::task::machine::USER;
 use crate::linux::task::thread::Thread;
+use crate::linux::time::formats::Time;
 use crate::linux::{Error, Result, errno, require};
 
 /// The room for the extended attributes of one file. It is one block, as on ext4.
@@ -38,43 +40,25 @@ pub(crate) async fn set_mode(t: &Thread, subject: Subject, mode: u32) -> Result 
     change(t, subject, set).await
 }
 
-pub(crate) async fn set_owner(t: &Thread, subject: Subject, user: u64, group: u64) -> Result {
-    let stays = |id: u64| [u32::MAX, USER as u32].contains(&(id as u32));
+pub(crate) async fn set_owner(t: &Thread, subject: Subject, user: u32, group: u32) -> Result {
+    let stays = |id: u32| [u32::MAX, USER as u32].contains(&id);
     change(t, subject, |_| require(stays(user) && stays(group), libc::EPERM)).await
 }
 
-/// `utimensat`.
-pub(crate) async fn set_times(t: &Thread, [folder, path, times, flags, ..]: [u64; 6]) -> Result {
-    let subject = if path == 0 {
-        Subject::Descriptor(folder)
-    } else {
-        Subject::Path(folder, path, flags as i32)
-    };
-    let times = t.process.memory.read_optional::<[[i64; 2]; 2]>(times)?;
-    store_times(t, subject, times).await
-}
-
-/// `utimes` and `futimesat`, which have microseconds.
-pub(crate) async fn set_coarse_times(t: &Thread, subject: Subject, times: u64) -> Result {
-    let times = t.process.memory.read_optional::<[[i64; 2]; 2]>(times)?;
-    let exact = |[seconds, micros]: [i64; 2]| [seconds, micros.saturating_mul(1_000)];
-    store_times(t, subject, times.map(|times| times.map(exact))).await
-}
-
-/// `utime`, which has seconds.
-pub(crate) async fn set_seconds(t: &Thread, subject: Subject, times: u64) -> Result {
-    let times = t.process.memory.read_optional::<[i64; 2]>(times)?;
-    store_times(t, subject, times.map(|times| times.map(|seconds| [seconds, 0]))).await
-}
-
-async fn store_times(t: &Thread, subject: Subject, times: Option<[[i64; 2]; 2]>) -> Result {
-    let time = |[seconds, nanos]: [i64; 2]| match nanos {
+/// Sets the times of access and of modification. `None`: to now.
+pub(crate) async fn set_times(
+    t: &Thread,
+    subject: Subject,
+    times: Option<[impl Time; 2]>,
+) -> Result {
+    let time = |timespec { tv_sec: seconds, tv_nsec: nanos }| match nanos {
         libc::UTIME_OMIT => Ok(None),
         libc::UTIME_NOW => Ok(Some(volume::now_ns())),
         0..1_000_000_000 => Ok(Some(i128::from(seconds) * 1_000_000_000 + i128::from(nanos))),
         _ => errno(EINVAL),
     };
-    let [accessed, modified] = times.unwrap_or([[0, libc::UTIME_NOW]; 2]).map(time);
+    let now = timespec { tv_sec: 0, tv_nsec: libc::UTIME_NOW };
+    let [accessed, modified] = times.map_or([now; 2], |times| times.map(Time::exact)).map(time);
     let set = |attributes: &mut Attributes| {
         let [old_access, old_change, _] = attributes.times_ns;
         let new = [accessed?.unwrap_or(old_access), modified?.unwrap_or(old_change)];
@@ -84,17 +68,20 @@ async fn store_times(t: &Thread, subject: Subject, times: Option<[[i64; 2]; 2]>)
     change(t, subject, set).await
 }
 
-/// The name of an extended attribute.
-fn name(t: &Thread, address: u64) -> Result<Vec<u8>> {
-    let name = t.process.memory.text(address)?;
-    require((1..=255).contains(&name.len()), ERANGE).map(|()| name)
+fn check_name(name: &[u8]) -> Result<()> {
+    require((1..=255).contains(&name.len()), ERANGE)
 }
 
 /// Only the namespace `user` can be changed.
-pub(crate) async fn set_extended(t: &Thread, subject: Subject, a: [u64; 6]) -> Result {
-    let (name, flags) = (name(t, a[1])?, a[4] as i32);
-    require(a[3] <= 64 << 10, libc::E2BIG)?;
-    let value = t.process.memory.bytes(a[2], a[3] as usize)?;
+pub(crate) async fn set_extended(
+    t: &Thread,
+    subject: Subject,
+    name: Vec<u8>,
+    value: Vec<u8>,
+    flags: i32,
+) -> Result {
+    check_name(&name)?;
+    require(value.len() <= 64 << 10, libc::E2BIG)?;
     let set = |Attributes { mode, extended, .. }: &mut Attributes| {
         require(name.starts_with(b"user."), libc::EOPNOTSUPP)?;
         require([S_IFREG, S_IFDIR].contains(&(*mode & S_IFMT)), libc::EPERM)?;
@@ -110,20 +97,19 @@ pub(crate) async fn set_extended(t: &Thread, subject: Subject, a: [u64; 6]) -> R
     change(t, subject, set).await
 }
 
-pub(crate) async fn remove_extended(t: &Thread, subject: Subject, address: u64) -> Result {
-    let name = name(t, address)?;
+pub(crate) async fn remove_extended(t: &Thread, subject: Subject, name: Vec<u8>) -> Result {
+    check_name(&name)?;
     change(t, subject, |own| require(own.extended.remove(&name).is_some(), ENODATA)).await
 }
 
-pub(crate) async fn get_extended(t: &Thread, subject: Subject, a: [u64; 6]) -> Result {
-    let name = name(t, a[1])?;
-    let value = attributes_of(t, subject).await?.extended.remove(&name);
-    reply(t, &value.ok_or(Error::Errno(ENODATA))?, a[2], a[3])
+pub(crate) async fn get_extended(t: &Thread, subject: Subject, name: Vec<u8>) -> Result<Vec<u8>> {
+    check_name(&name)?;
+    attributes_of(t, subject).await?.extended.remove(&name).ok_or(Error::Errno(ENODATA))
 }
 
-pub(crate) async fn list_extended(t: &Thread, subject: Subject, to: u64, room: u64) -> Result {
+pub(crate) async fn list_extended(t: &Thread, subject: Subject) -> Result<Vec<u8>> {
     let names = attributes_of(t, subject).await?.extended.into_keys();
-    reply(t, &names.flat_map(|name| name.into_iter().chain([0])).collect::<Vec<_>>(), to, room)
+    Ok(names.flat_map(|name| name.into_iter().chain([0])).collect())
 }
 
 async fn attributes_of(t: &Thread, subject: Subject) -> Result<Attributes> {
@@ -131,13 +117,4 @@ async fn attributes_of(t: &Thread, subject: Subject) -> Result<Attributes> {
         Some(stored) => stored.update(|attributes| attributes.clone()),
         None => Ok(Attributes::default()),
     }
-}
-
-/// A call without room asks for the size.
-fn reply(t: &Thread, bytes: &[u8], to: u64, room: u64) -> Result {
-    if room > 0 {
-        require(bytes.len() as u64 <= room, ERANGE)?;
-        t.process.memory.write_bytes(to, bytes)?;
-    }
-    Ok(bytes.len() as u64)
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use starling_world::system;
 
-use super::host::Special;
+use super::devices::Special;
 use super::paths::{self, Node};
 use super::proc;
 use super::volume::MEMORY_FOLDER;

@@ -6,17 +6,19 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
-use libc::{EINVAL, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLERR, EPOLLHUP, epoll_event};
+use libc::{EINVAL, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, EPOLLERR, EPOLLHUP};
+use linux_raw_sys::general::epoll_event;
 
-use super::descriptor::{Bell, Device, Open};
-use crate::linux::task::signals;
+use super::bell::Bell;
+use super::file::{FileOps, Open};
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::task::thread::Thread;
-use crate::linux::time::clocks;
 use crate::linux::{Error, Result, errno, require};
 
 #[derive(Default)]
-struct Epoll {
+pub(crate) struct Epoll {
     bell: Bell,
     interests: RefCell<BTreeMap<i32, Interest>>,
 }
@@ -31,7 +33,7 @@ struct Interest {
 
 impl Interest {
     fn ready(&self) -> i32 {
-        self.open.upgrade().map_or(0, |open| open.device.events() & self.events)
+        self.open.upgrade().map_or(0, |open| open.events() & self.events)
     }
 }
 
@@ -49,7 +51,7 @@ impl Epoll {
             if events == 0 {
                 continue;
             }
-            found.push(epoll_event { events: events as u32, u64: interest.data });
+            found.push(epoll_event { events: events as u32, data: interest.data });
             if interest.events & libc::EPOLLONESHOT != 0 {
                 interest.events = 0;
                 self.interests.borrow_mut().insert(number, interest);
@@ -69,11 +71,11 @@ impl Epoll {
         interests
             .values()
             .filter_map(|one| one.open.upgrade())
-            .any(|open| open.get::<Self>().is_some())
+            .any(|open| open.expect::<Self>(EINVAL).is_ok())
     }
 }
 
-impl Device for Epoll {
+impl FileOps for Epoll {
     fn mode(&self) -> u32 {
         0
     }
@@ -90,16 +92,18 @@ impl Device for Epoll {
     }
 }
 
-pub(crate) fn create(t: &Thread, flags: i32) -> Result {
-    t.process.descriptors.open(Epoll::default(), flags | libc::O_RDWR)
-}
-
-pub(crate) fn control(t: &Thread, number: u64, operation: i32, target: u64, event: u64) -> Result {
-    let (open, watched) = (t.process.descriptors.get(number)?, t.process.descriptors.get(target)?);
+pub(crate) fn control(
+    t: &Thread,
+    open: Rc<Open>,
+    operation: i32,
+    target: u64,
+    event: epoll_event,
+) -> Result {
+    let watched = t.process.descriptors.get(target)?;
     let (epoll, target): (&Epoll, _) = (open.expect(EINVAL)?, target as i32);
-    let bell = watched.device.bell().ok_or(Error::Errno(libc::EPERM))?;
+    let bell = watched.file.bell().ok_or(Error::Errno(libc::EPERM))?;
     require(!Rc::ptr_eq(&open, &watched), EINVAL)?;
-    require(!watched.get().is_some_and(Epoll::watches_an_epoll), libc::ELOOP)?;
+    require(!watched.expect(EINVAL).is_ok_and(Epoll::watches_an_epoll), libc::ELOOP)?;
     let mut interests = epoll.interests.borrow_mut();
     let is_known =
         interests.get(&target).is_some_and(|one| one.open.as_ptr() == Rc::as_ptr(&watched));
@@ -108,11 +112,10 @@ pub(crate) fn control(t: &Thread, number: u64, operation: i32, target: u64, even
         EPOLL_CTL_MOD | EPOLL_CTL_DEL if !is_known => return errno(libc::ENOENT),
         EPOLL_CTL_DEL => drop(interests.remove(&target)),
         EPOLL_CTL_ADD | EPOLL_CTL_MOD => {
-            let event: epoll_event = t.process.memory.read(event)?;
             let events = event.events as i32 | EPOLLERR | EPOLLHUP;
             interests.insert(
                 target,
-                Interest { open: Rc::downgrade(&watched), events, data: event.u64 },
+                Interest { open: Rc::downgrade(&watched), events, data: event.data },
             );
             epoll.bell.ring_for(target);
         }
@@ -122,11 +125,13 @@ pub(crate) fn control(t: &Thread, number: u64, operation: i32, target: u64, even
     Ok(0)
 }
 
-pub(crate) async fn wait(t: &Thread, [number, to, most, limit]: [u64; 4], mask: u64) -> Result {
-    let most = most as i32;
-    signals::mask_during_call(t, mask)?;
-    let open = t.process.descriptors.get(number)?;
-    let epoll: &Epoll = open.expect(EINVAL)?;
+pub(crate) async fn wait(
+    t: &Thread,
+    epoll: &Epoll,
+    to: Ptr<'_, epoll_event>,
+    most: i32,
+    limit: Option<Duration>,
+) -> Result {
     require(most > 0, EINVAL)?;
     let ready = |waker: &_| {
         let found = epoll.take(most as usize);
@@ -135,11 +140,6 @@ pub(crate) async fn wait(t: &Thread, [number, to, most, limit]: [u64; 4], mask: 
         }
         Some(found).filter(|found| !found.is_empty())
     };
-    let found = t.wait(clocks::milliseconds(limit), ready).await?.unwrap_or_default();
-    for (index, event) in found.iter().enumerate() {
-        t.process
-            .memory
-            .write(to.wrapping_add((index * size_of::<epoll_event>()) as u64), event)?;
-    }
-    Ok(found.len() as u64)
+    let found = t.wait(limit, ready).await?.unwrap_or_default();
+    to.write_array(&found).map(|_| found.len() as u64)
 }

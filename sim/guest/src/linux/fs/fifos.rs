@@ -1,14 +1,16 @@
 //! Named pipes. Their bytes are in memory, and are gone when the last end is closed.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::rc::Rc;
 
 use libc::{EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, O_ACCMODE, O_NONBLOCK, O_RDONLY, O_WRONLY};
 
-use super::descriptor::{Bell, Device, Received};
-use super::pipes::{Queue, events};
+use super::bell::{Bell, events};
+use super::file::FileOps;
+use super::paths::{self, Node};
+use super::pipes::Queue;
 use super::volume::{Handle, Inode, Stored};
-use crate::linux::net::address::Address;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, require};
 
@@ -74,9 +76,13 @@ impl End {
     }
 }
 
-impl Device for End {
+impl FileOps for End {
     fn mode(&self) -> u32 {
         libc::S_IFIFO
+    }
+
+    fn node(&self) -> Option<(Node, &Path)> {
+        Some((paths::stored(self.inode.stored.clone())?, Path::new("")))
     }
 
     fn pipe(&self) -> Option<&Queue> {
@@ -102,12 +108,12 @@ impl Device for End {
         self.fifo.queue.len()
     }
 
-    fn receive(&self, limit: usize, peek: bool) -> Result<Received> {
+    fn receive(&self, limit: usize, peek: bool) -> Result<Vec<u8>> {
         let is_over = self.fifo.writers.open.get() == 0 && !self.fifo.queue.has_data();
-        if is_over { Ok(Received::default()) } else { self.fifo.queue.read(limit, peek) }
+        if is_over { Ok(Vec::new()) } else { self.fifo.queue.read(limit, peek) }
     }
 
-    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
+    fn send(&self, bytes: &[u8]) -> Result<usize> {
         require(self.fifo.readers.open.get() > 0, libc::EPIPE)?;
         self.fifo.queue.write(bytes)
     }

@@ -3,22 +3,24 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use libc::{EINVAL, ENOTDIR, S_IFDIR};
 use starling_events::world as events;
 use starling_world::disk::Work;
 
-use super::descriptor::Device;
-use super::paths::{self, At, HERE, Location, Node};
+use super::file::{FileOps, Io, Open};
+use super::locks::Locks;
+use super::paths::{self, At, Location, Node};
 use super::status::{self, Status};
 use super::volume::{self, Handle, Inode, Stored, Volume};
 use super::{builtin, host};
 use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, require};
+use crate::linux::{Result, Waiting, done, errno, require};
 
 /// An open folder.
 pub(crate) struct Folder {
@@ -31,9 +33,32 @@ pub(crate) struct Folder {
     pub(crate) position: Cell<u64>,
 }
 
-impl Device for Folder {
+impl FileOps for Folder {
     fn mode(&self) -> u32 {
         S_IFDIR
+    }
+
+    fn node(&self) -> Option<(Node, &Path)> {
+        let now = self.location.stored.clone().and_then(paths::stored);
+        Some((now.unwrap_or_else(|| self.node.clone()), &self.location.path))
+    }
+
+    fn read<'a>(&'a self, _: Io<'a>, _: usize) -> Waiting<'a, Vec<u8>> {
+        done(errno(libc::EISDIR))
+    }
+
+    fn position(&self) -> Option<&Cell<u64>> {
+        Some(&self.position)
+    }
+
+    fn sync(&self, _: Option<Range<u64>>) -> Waiting<'_> {
+        let Some((handle, inode)) = &self.held else { return done(Ok(0)) };
+        let event = |changes| events::DiskSyncDir { changes }.pack();
+        Box::pin(inode.stored.volume.sync(event, |disk| disk.sync_some(handle.id, None)))
+    }
+
+    fn locks(&self) -> Option<&Locks> {
+        self.held.as_ref().map(|(_, inode)| &inode.locks)
     }
 }
 
@@ -43,16 +68,6 @@ impl Folder {
         let held = stored.as_ref().map(|own| own.open().map(|handle| (handle, own.inode())));
         let (location, held) = (Location { path, stored }, held.transpose()?);
         Ok(Self { location, node, held, entries: RefCell::default(), position: Cell::new(0) })
-    }
-
-    pub(crate) fn node(&self) -> Node {
-        self.location.stored.clone().and_then(paths::stored).unwrap_or_else(|| self.node.clone())
-    }
-
-    pub(crate) async fn sync(&self) -> Result {
-        let Some((handle, inode)) = &self.held else { return Ok(0) };
-        let done = |changes| events::DiskSyncDir { changes }.pack();
-        inode.stored.volume.sync(done, |disk| disk.sync_some(handle.id, None)).await
     }
 
     /// Its entries in the order of a hash, as on ext4. The seed and the machine choose the hash.
@@ -81,9 +96,7 @@ impl Folder {
 }
 
 /// `getdents64`. Each record has an inode, the next position, its length, a type and the name.
-pub(crate) async fn entries(t: &Thread, number: u64, to: u64, room: usize) -> Result {
-    let open = t.process.descriptors.get(number)?;
-    let folder: &Folder = open.expect(ENOTDIR)?;
+pub(crate) async fn entries(t: &Thread, folder: &Folder, room: usize) -> Result<Vec<u8>> {
     if folder.position.get() == 0 || folder.entries.borrow().is_empty() {
         if let Some(stored) = &folder.location.stored {
             stored.volume.wait(Work::Name).await;
@@ -104,27 +117,18 @@ pub(crate) async fn entries(t: &Thread, number: u64, to: u64, room: usize) -> Re
         records.resize(end, 0);
         folder.position.set(next);
     }
-    t.process.memory.write_bytes(to, &records).map(|()| records.len() as u64)
-}
-
-pub(crate) fn working(t: &Thread, to: u64, room: u64) -> Result {
-    let path = t.process.state.files.working.borrow().current_path()?;
-    let text = [path.as_os_str().as_bytes(), &[0]].concat();
-    require(text.len() as u64 <= room, libc::ERANGE)?;
-    t.process.memory.write_bytes(to, &text).map(|()| text.len() as u64)
+    Ok(records)
 }
 
 /// `chdir`.
-pub(crate) async fn change(t: &Thread, address: u64) -> Result {
-    let found = paths::look(t, &At::read(t, HERE, address, 0)?).await?;
+pub(crate) async fn change(t: &Thread, at: &At) -> Result {
+    let found = paths::look(t, at).await?;
     enter(t, found.existing()?, found.path.clone())
 }
 
 /// `fchdir`.
-pub(crate) fn change_to_open(t: &Thread, number: u64) -> Result {
-    let open = t.process.descriptors.get(number)?;
-    let folder: &Folder = open.expect(ENOTDIR)?;
-    enter(t, &folder.node(), folder.location.path.clone())
+pub(crate) fn change_to_open(t: &Thread, open: &Open) -> Result {
+    open.file.node().map_or(errno(ENOTDIR), |(node, path)| enter(t, &node, path.into()))
 }
 
 fn enter(t: &Thread, node: &Node, path: PathBuf) -> Result {

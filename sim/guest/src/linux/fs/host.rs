@@ -1,5 +1,4 @@
-//! The real files that a guest may read, and the other files that cannot be changed. Reading them
-//! takes no simulated time.
+//! The real files that a guest may read.
 //!
 //! A guest learns their names, bytes and types, and whether they are executable. It does not learn
 //! their inode numbers, owners or order. Installed files show when they were modified, since caches
@@ -7,28 +6,23 @@
 //! not, since a checkout sets their times.
 
 use std::borrow::Cow;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
 
 use libc::{S_IFDIR, S_IFREG};
 use starling_world::fence;
 
-use super::descriptor::{Device, Received};
-use super::files::DiskFile;
 use super::paths::{self, At, Found, Node};
-use super::proc;
-use super::status::{self, Status};
+use super::{proc, status};
 use crate::internal::Mount;
-use crate::linux::memory::shared::{self, HostFile};
-use crate::linux::net::address::Address;
+use crate::linux::memory::shared;
 use crate::linux::task::process::Process;
-use crate::linux::{Result, errno, require};
+use crate::linux::{Result, require};
 use crate::program::Code;
 
 /// What every guest can read.
@@ -238,11 +232,8 @@ pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
 pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBuf)> {
     let mut found = paths::resolve(process, &At::here(text))?;
     if let Some(open) = found.existing()?.descriptor().cloned() {
-        let path = proc::describe(&open);
-        found = match open.get::<DiskFile>() {
-            Some(file) => Found { path, node: paths::stored(file.inode.stored.clone()), ..found },
-            None => paths::resolve(process, &At::here(path.as_os_str().as_encoded_bytes()))?,
-        };
+        found =
+            Found { path: proc::describe(&open), node: open.file.node().map(|own| own.0), ..found };
     }
     let node = found.existing()?;
     require(node.kind() == S_IFREG, libc::EACCES)?;
@@ -263,82 +254,4 @@ pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBu
         fence::lifted(|| File::open(real))?
     };
     Ok((file, found.path))
-}
-
-/// An open real file, or a text.
-pub(crate) struct ReadOnly {
-    pub(crate) contents: Contents,
-    pub(crate) path: PathBuf,
-    pub(crate) status: Status,
-    pub(crate) position: Cell<u64>,
-}
-
-pub(crate) enum Contents {
-    Real(Arc<HostFile>),
-    Text(Rc<[u8]>),
-}
-
-impl ReadOnly {
-    pub(crate) fn new(process: &Process, node: &Node, path: PathBuf) -> Result<Self> {
-        let status = Status::of_node(node, &path)?;
-        let contents = match node {
-            Node::Text(bytes) => Contents::Text(Rc::clone(bytes)),
-            Node::Real(_) => {
-                let real = real_path(process, &path);
-                Contents::Real(HostFile::open(status.len, || fence::lifted(|| File::open(&real)))?)
-            }
-            Node::Stored(..)
-            | Node::Device(_)
-            | Node::Link(_)
-            | Node::Descriptor(_)
-            | Node::Implied => {
-                return errno(libc::EINVAL);
-            }
-        };
-        Ok(Self { contents, path, status, position: Cell::new(0) })
-    }
-
-    pub(crate) fn read(&self, offset: Option<u64>, len: usize) -> Result<Vec<u8>> {
-        let at = offset.unwrap_or(self.position.get()).min(self.status.len);
-        let mut bytes = vec![0; len.min((self.status.len - at) as usize)];
-        let len = bytes.len();
-        match &self.contents {
-            Contents::Real(file) => file.read(at, &mut bytes)?,
-            Contents::Text(text) => bytes.copy_from_slice(&text[at as usize..][..len]),
-        }
-        self.position.set(self.position.get() + if offset.is_none() { len as u64 } else { 0 });
-        Ok(bytes)
-    }
-}
-
-impl Device for ReadOnly {
-    fn mode(&self) -> u32 {
-        S_IFREG
-    }
-}
-
-#[derive(Clone, Copy)]
-pub(crate) enum Special {
-    Null,
-    Zero,
-    Full,
-    Random,
-}
-
-impl Device for Special {
-    fn mode(&self) -> u32 {
-        libc::S_IFCHR
-    }
-
-    fn receive(&self, limit: usize, _: bool) -> Result<Received> {
-        match self {
-            Self::Null => Ok((Vec::new(), None)),
-            Self::Zero | Self::Full => Ok((vec![0; limit], None)),
-            Self::Random => errno(libc::EINVAL),
-        }
-    }
-
-    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
-        require(!matches!(self, Self::Full), libc::ENOSPC).map(|()| bytes.len())
-    }
 }

@@ -2,9 +2,8 @@
 
 use std::cell::RefCell;
 
-use super::descriptor::Device;
+use super::file::FileOps;
 use crate::linux::Result;
-use crate::linux::net::address::Address;
 
 /// The rest of a longer line is dropped.
 const LINE_BYTES_MAX: usize = 256 << 20;
@@ -21,12 +20,12 @@ impl Lines {
     }
 }
 
-impl Device for Lines {
+impl FileOps for Lines {
     fn mode(&self) -> u32 {
         libc::S_IFIFO
     }
 
-    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
+    fn send(&self, bytes: &[u8]) -> Result<usize> {
         for (at, part) in bytes.split(|byte| *byte == b'\n').enumerate() {
             if at > 0 {
                 (self.deliver)(self.partial.take());

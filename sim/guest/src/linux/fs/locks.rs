@@ -1,15 +1,16 @@
 //! Locks on files. Those of `flock` and of `F_OFD_SETLK` belong to an open file description, so a
 //! child shares them. Those of `F_SETLK` belong to a process.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use libc::{EINVAL, F_GETLK, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_RDLCK, F_UNLCK, F_WRLCK};
 
-use super::descriptor::{Bell, Open};
-use super::files::DiskFile;
-use super::folders::Folder;
+use super::bell::Bell;
+use super::file::Open;
+use crate::linux::memory::layouts::RecordLock;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, errno, require};
 
@@ -113,31 +114,25 @@ fn waits_for(t: &Thread, from: i32, to: i32) -> bool {
 
 /// Ends the locks that the process `id` has on the file of `open`.
 pub(crate) fn release_for_process(open: &Open, id: i32) {
-    locks_of(open).inspect(|locks| locks.release_all(Owner::Process(id)));
+    open.file.locks().inspect(|locks| locks.release_all(Owner::Process(id)));
 }
 
 impl Drop for Open {
     fn drop(&mut self) {
-        locks_of(self).inspect(|locks| locks.release_all(Owner::Description(self)));
+        self.file.locks().inspect(|locks| locks.release_all(Owner::Description(self)));
     }
 }
 
-fn locks_of(open: &Open) -> Option<&Locks> {
-    let of_folder = || open.get::<Folder>()?.held.as_ref().map(|(_, inode)| &inode.locks);
-    open.get::<DiskFile>().map(|file| &file.inode.locks).or_else(of_folder)
-}
-
 /// `flock`. On what is not on the disk it always succeeds.
-pub(crate) async fn whole_file(t: &Thread, number: u64, operation: i32) -> Result {
-    let open = t.process.descriptors.get(number)?;
+pub(crate) async fn whole_file(t: &Thread, open: &Open, operation: i32) -> Result {
     let kind = match operation & !libc::LOCK_NB {
         libc::LOCK_SH => F_RDLCK,
         libc::LOCK_EX => F_WRLCK,
         libc::LOCK_UN => F_UNLCK,
         _ => return errno(EINVAL),
     };
-    let Some(locks) = locks_of(&open) else { return Ok(0) };
-    let wanted = Lock { owner: Owner::Description(&raw const *open), bytes: WHOLE_FILE, kind };
+    let Some(locks) = open.file.locks() else { return Ok(0) };
+    let wanted = Lock { owner: Owner::Description(open), bytes: WHOLE_FILE, kind };
     // Linux drops the old lock first, so two holders that both convert theirs do not block.
     if locks.conflict(&wanted).is_some() {
         locks.set(Lock { kind: F_UNLCK, ..wanted.clone() });
@@ -146,39 +141,43 @@ pub(crate) async fn whole_file(t: &Thread, number: u64, operation: i32) -> Resul
 }
 
 /// The commands of `fcntl` for locks.
-pub(crate) async fn range(t: &Thread, open: &Open, command: i32, at: u64) -> Result {
-    let (file, mut asked): (&DiskFile, libc::flock) =
-        (open.expect(libc::EBADF)?, t.process.memory.read(at)?);
-    let base = match i32::from(asked.l_whence) {
-        libc::SEEK_CUR => file.position.get(),
-        libc::SEEK_END => file.len()?,
-        _ => 0,
+pub(crate) async fn range(
+    t: &Thread,
+    open: &Open,
+    command: i32,
+    at: Ptr<'_, RecordLock>,
+) -> Result {
+    let (unshared, mut asked) = (Locks::default(), at.read()?);
+    let locks = open.file.locks().unwrap_or(&unshared);
+    let base = match i32::from(asked.whence) {
+        libc::SEEK_CUR => open.file.position().map_or(0, Cell::get),
+        libc::SEEK_END => open.file.len()?,
+        libc::SEEK_SET => 0,
+        _ => return errno(EINVAL),
     };
-    let start = base.checked_add_signed(asked.l_start).filter(|start| *start < END);
-    let other = start.and_then(|start| start.checked_add_signed(asked.l_len));
+    let start = base.checked_add_signed(asked.start).filter(|start| *start < END);
+    let other = start.and_then(|start| start.checked_add_signed(asked.len));
     let (start, other) = start.zip(other).ok_or(Error::Errno(EINVAL))?;
     let bytes =
-        if asked.l_len == 0 { start..END } else { start.min(other)..start.max(other).min(END) };
+        if asked.len == 0 { start..END } else { start.min(other)..start.max(other).min(END) };
     let owner = match command {
         F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => Owner::Description(open),
         _ => Owner::Process(t.process.id),
     };
-    let wanted = Lock { owner, bytes, kind: asked.l_type.into() };
+    let wanted = Lock { owner, bytes, kind: asked.kind.into() };
     require([F_RDLCK, F_WRLCK, F_UNLCK].contains(&wanted.kind), EINVAL)?;
     if ![F_GETLK, F_OFD_GETLK].contains(&command) {
         require(wanted.kind != F_RDLCK || open.is_readable(), libc::EBADF)?;
         require(wanted.kind != F_WRLCK || open.is_writable(), libc::EBADF)?;
         let waits = [libc::F_SETLKW, F_OFD_SETLKW].contains(&command);
-        return file.inode.locks.take(t, wanted, waits).await;
+        return locks.take(t, wanted, waits).await;
     }
-    asked.l_type = F_UNLCK as i16;
-    if let Some(Lock { owner, bytes, kind }) = file.inode.locks.conflict(&wanted) {
-        (asked.l_type, asked.l_whence) = (kind as i16, 0);
-        asked.l_pid = if let Owner::Process(id) = owner { id } else { -1 };
-        asked.l_start = bytes.start as i64;
-        asked.l_len = if bytes.end == END { 0 } else { (bytes.end - bytes.start) as i64 };
+    asked.kind = F_UNLCK as i16;
+    if let Some(Lock { owner, bytes, kind }) = locks.conflict(&wanted) {
+        (asked.kind, asked.whence) = (kind as i16, 0);
+        asked.owner = if let Owner::Process(id) = owner { id } else { -1 };
+        asked.start = bytes.start as i64;
+        asked.len = if bytes.end == END { 0 } else { (bytes.end - bytes.start) as i64 };
     }
-    let kind_and_whence = i64::from(asked.l_type) | i64::from(asked.l_whence) << 16;
-    t.process.memory.write(at, &[kind_and_whence, asked.l_start, asked.l_len])?;
-    t.process.memory.write(at + 24, &asked.l_pid).map(|()| 0)
+    at.write(&asked)
 }

@@ -1,4 +1,4 @@
-//! Calls that create, move and remove names.
+//! Creating, moving and removing names.
 
 use std::io;
 use std::path::Path;
@@ -135,8 +135,7 @@ async fn look_to_create(t: &Thread, at: &At) -> Result<Found> {
     require(!at.text.ends_with(b"/"), ENOENT).map(|()| found)
 }
 
-pub(crate) async fn create_link(t: &Thread, target: u64, at: At) -> Result {
-    let target = t.process.memory.text(target)?;
+pub(crate) async fn create_link(t: &Thread, target: Vec<u8>, at: At) -> Result {
     require(!target.is_empty(), ENOENT)?;
     create(t, &look_to_create(t, &at).await?, S_IFLNK | 0o777, &target).map(|_| 0)
 }
@@ -175,7 +174,6 @@ const fn key(stored: &Stored) -> u64 {
 }
 
 pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
-    require(flags & !libc::AT_REMOVEDIR == 0, EINVAL)?;
     let found = paths::look_to_change(t, &at).await?;
     let (node, path) = (found.existing()?, encode_path(&found.path));
     if flags != 0 {
@@ -191,9 +189,8 @@ pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
     note_change(node, &[folder])
 }
 
-/// Of the flags, only `RENAME_NOREPLACE` works, as on some real file systems.
-pub(crate) async fn rename(t: &Thread, [from, to]: [At; 2], flags: u32) -> Result {
-    require(flags & !libc::RENAME_NOREPLACE == 0, EINVAL)?;
+/// The one flag is `RENAME_NOREPLACE`.
+pub(crate) async fn rename(t: &Thread, [from, to]: [At; 2], flags: i32) -> Result {
     let (source, target) =
         (paths::look_to_change(t, &from).await?, paths::resolve(&t.process, &to)?);
     let node = source.existing()?;

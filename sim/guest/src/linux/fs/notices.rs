@@ -6,31 +6,23 @@ use std::task::Poll;
 
 use starling_world::system;
 
-use super::descriptor::Open;
+use super::file::Open;
 use crate::linux::Result;
 use crate::linux::task::process::Process;
 use crate::linux::task::signals;
 use crate::linux::task::thread::Thread;
 
-/// The owner is kept like a socket option, at a level that guests cannot name.
-pub(crate) const OWNER: (i32, i32) = (-1, libc::F_SETOWN);
-
-/// `F_GETOWN`.
-pub(crate) fn owner(open: &Open) -> i32 {
-    let options = open.options.borrow();
-    options.get(&OWNER).and_then(|id| id.first_chunk()).map_or(0, |id| i32::from_ne_bytes(*id))
-}
-
 /// `F_SETOWN`, to a process or, if `id` is negative, a group.
 pub(crate) fn set_owner(t: &Thread, open: &Rc<Open>, id: i32) -> Result {
-    let is_first = open.options.borrow_mut().insert(OWNER, id.to_ne_bytes().into()).is_none();
+    let is_first = open.owner.replace(Some(id)).is_none();
     let (open, machine) = (Rc::downgrade(open), Rc::downgrade(&t.process.machine));
     let mut before = None;
     let watch = poll_fn(move |cx| {
         let (Some(open), Some(machine)) = (open.upgrade(), machine.upgrade()) else {
             return Poll::Ready(());
         };
-        let (events, id) = (open.poll(cx.waker()), owner(&open));
+        let (events, id) =
+            (open.poll(cx.waker()) & !libc::EPOLLWRNORM, open.owner.get().unwrap_or(0));
         // Room to write counts only when it is new.
         let old = before.replace(events).map_or(events, |before| before & libc::EPOLLOUT);
         if events & !old != 0 && open.has(libc::O_ASYNC) {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use starling_world::disk::Mirror;
 
+use super::file::Open;
 use super::volume::{Handle, Inode, Volume};
 use crate::linux::Result;
 use crate::linux::memory::shared::HostFile;
@@ -19,6 +20,12 @@ pub(crate) struct PageCache {
     pub(crate) host: Arc<HostFile>,
     pub(crate) inode: Rc<Inode>,
     handle: Handle,
+}
+
+/// What a mapping of a file on the disk keeps alive.
+pub(crate) struct MappedFile {
+    pub(crate) cache: Rc<PageCache>,
+    pub(crate) open: Rc<Open>,
 }
 
 impl PageCache {

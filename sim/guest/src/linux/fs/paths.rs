@@ -17,9 +17,10 @@ use std::rc::Rc;
 use libc::{AT_FDCWD, ENOENT, ENOTDIR, S_IFDIR, S_IFLNK, S_IFMT};
 use starling_world::disk::{ROOT_INODE, Work};
 
-use super::descriptor::Open;
+use super::devices::Special;
+use super::file::Open;
 use super::folders::Folder;
-use super::host::{self, Real, Special};
+use super::host::{self, Real};
 use super::volume::{self, MEMORY_FOLDER, Stored, Volume};
 use super::{builtin, proc};
 use crate::linux::task::process::Process;
@@ -102,20 +103,9 @@ pub(crate) struct At {
 }
 
 impl At {
-    /// The path at `address`. Of the `flags`, `AT_SYMLINK_NOFOLLOW` counts.
-    pub(crate) fn read(t: &Thread, folder: u64, address: u64, flags: i32) -> Result<Self> {
-        let text = t.process.memory.text(address)?;
-        Ok(Self { folder, text, follows: flags & libc::AT_SYMLINK_NOFOLLOW == 0 })
-    }
-
-    /// The name at `address` itself, even if it is a symbolic link.
-    pub(crate) fn name(t: &Thread, folder: u64, address: u64) -> Result<Self> {
-        Self::read(t, folder, address, libc::AT_SYMLINK_NOFOLLOW)
-    }
-
-    /// Two names, each by a folder and an address.
-    pub(crate) fn pair(t: &Thread, [a, first, b, second]: [u64; 4]) -> Result<[Self; 2]> {
-        Ok([Self::name(t, a, first)?, Self::name(t, b, second)?])
+    /// The name itself, even if it is a symbolic link.
+    pub(crate) fn itself(self) -> Self {
+        Self { follows: false, ..self }
     }
 
     pub(crate) fn here(text: &[u8]) -> Self {

@@ -1,13 +1,13 @@
-//! Pipes and event counters.
+//! Pipes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use libc::{EAGAIN, EINVAL, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT};
+use libc::{EAGAIN, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT};
 
-use super::descriptor::{Bell, Device, Received};
-use crate::linux::net::address::Address;
+use super::bell::{Bell, events};
+use super::file::{self, FileOps};
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, require};
 
@@ -19,6 +19,8 @@ const CAPACITY_MAX: usize = 1 << 20;
 pub(crate) struct Queue {
     bytes: RefCell<VecDeque<u8>>,
     capacity: Cell<usize>,
+    /// The inode number of both ends.
+    pub(crate) number: u64,
     pub(crate) is_read_shut: Cell<bool>,
     pub(crate) is_write_shut: Cell<bool>,
     reader: Bell,
@@ -29,7 +31,8 @@ impl Queue {
     pub(crate) fn new(reader: &Bell, writer: &Bell) -> Rc<Self> {
         let (is_read_shut, is_write_shut, bytes) = Default::default();
         let (reader, writer, capacity) = (reader.clone(), writer.clone(), CAPACITY.into());
-        Rc::new(Self { bytes, capacity, is_read_shut, is_write_shut, reader, writer })
+        let number = file::next_number();
+        Rc::new(Self { bytes, number, capacity, is_read_shut, is_write_shut, reader, writer })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -72,7 +75,7 @@ impl Queue {
         self.writer.ring();
     }
 
-    pub(crate) fn read(&self, limit: usize, peek: bool) -> Result<Received> {
+    pub(crate) fn read(&self, limit: usize, peek: bool) -> Result<Vec<u8>> {
         require(self.has_data() || self.is_shut(), EAGAIN)?;
         let (len, was_full) = (limit.min(self.len()), !self.has_room());
         let bytes = self.bytes.borrow().range(..len).copied().collect();
@@ -82,7 +85,7 @@ impl Queue {
         if was_full {
             self.writer.ring();
         }
-        Ok((bytes, None))
+        Ok(bytes)
     }
 
     /// Up to `PIPE_BUF` bytes are written whole, so that writers do not mix.
@@ -102,7 +105,7 @@ struct End {
     is_reader: bool,
 }
 
-impl Device for End {
+impl FileOps for End {
     fn mode(&self) -> u32 {
         libc::S_IFIFO
     }
@@ -127,11 +130,11 @@ impl Device for End {
         self.queue.len()
     }
 
-    fn receive(&self, limit: usize, peek: bool) -> Result<Received> {
+    fn receive(&self, limit: usize, peek: bool) -> Result<Vec<u8>> {
         self.queue.read(limit, peek)
     }
 
-    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
+    fn send(&self, bytes: &[u8]) -> Result<usize> {
         self.queue.write(bytes)
     }
 }
@@ -143,59 +146,9 @@ impl Drop for End {
     }
 }
 
-/// The events whose conditions hold.
-pub(crate) fn events<const N: usize>(all: [(bool, i32); N]) -> i32 {
-    all.into_iter().filter(|(holds, _)| *holds).fold(0, |sum, (_, event)| sum | event)
-}
-
-pub(crate) fn pipe(t: &Thread, to: u64, flags: i32) -> Result {
-    let (table, queue) = (&t.process.descriptors, Queue::new(&Bell::default(), &Bell::default()));
-    let reader = table.open(End { queue: Rc::clone(&queue), is_reader: true }, flags)?;
-    let writer = table.open(End { queue, is_reader: false }, flags | libc::O_WRONLY)?;
-    t.process.memory.write(to, &[reader as i32, writer as i32]).map(|()| 0)
-}
-
-/// An eventfd.
-struct Counter {
-    count: Cell<u64>,
-    is_semaphore: bool,
-    bell: Bell,
-}
-
-impl Device for Counter {
-    fn mode(&self) -> u32 {
-        0
-    }
-
-    fn bell(&self) -> Option<&Bell> {
-        Some(&self.bell)
-    }
-
-    fn events(&self) -> i32 {
-        events([(self.count.get() > 0, EPOLLIN), (self.count.get() < u64::MAX - 1, EPOLLOUT)])
-    }
-
-    fn receive(&self, limit: usize, _: bool) -> Result<Received> {
-        require(limit >= 8, EINVAL)?;
-        require(self.count.get() > 0, EAGAIN)?;
-        let taken = if self.is_semaphore { 1 } else { self.count.get() };
-        self.count.set(self.count.get() - taken);
-        self.bell.ring();
-        Ok((taken.to_ne_bytes().to_vec(), None))
-    }
-
-    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
-        let added = bytes.try_into().map_or(u64::MAX, u64::from_ne_bytes);
-        require(added < u64::MAX, EINVAL)?;
-        require(added < u64::MAX - self.count.get(), EAGAIN)?;
-        self.count.set(self.count.get() + added);
-        self.bell.ring();
-        Ok(bytes.len())
-    }
-}
-
-pub(crate) fn counter(t: &Thread, count: u32, flags: i32) -> Result {
-    let is_semaphore = flags & libc::EFD_SEMAPHORE != 0;
-    let counter = Counter { count: u64::from(count).into(), is_semaphore, bell: Bell::default() };
-    t.process.descriptors.open(counter, flags & !libc::EFD_SEMAPHORE | libc::O_RDWR)
+/// Opens the two ends of a new pipe.
+pub(crate) fn open(t: &Thread, flags: i32) -> Result<[i32; 2]> {
+    let queue = Queue::new(&Bell::default(), &Bell::default());
+    let end = |is_reader| End { queue: Rc::clone(&queue), is_reader };
+    t.process.descriptors.open_pair([(end(true), flags), (end(false), flags | libc::O_WRONLY)])
 }

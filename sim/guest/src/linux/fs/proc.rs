@@ -9,10 +9,8 @@ use std::rc::Rc;
 use rand::Rng as _;
 
 use super::builtin::{self, Row, link, text};
-use super::descriptor::{DESCRIPTORS_MAX, Open};
-use super::files::{DiskFile, Name};
-use super::folders::Folder;
-use super::host::{ReadOnly, Special};
+use super::descriptor::DESCRIPTORS_MAX;
+use super::file::Open;
 use super::paths::{self, Node};
 use super::status;
 use super::volume::Volume;
@@ -193,24 +191,14 @@ pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
 
 /// The text of the link in `/proc/self/fd`.
 pub(crate) fn describe(open: &Open) -> PathBuf {
-    let deleted = |path: &Path| PathBuf::from(format!("{} (deleted)", path.display()));
-    if let Some(file) = open.get::<DiskFile>() {
-        file.inode.stored.path(&file.path).unwrap_or_else(|| deleted(&file.path))
-    } else if let Some(Folder { location, .. }) = open.get() {
-        location.current_path().unwrap_or_else(|_| deleted(&location.path))
-    } else if let Some(ReadOnly { path, .. }) = open.get() {
-        path.clone()
-    } else if let Some(Name { path, .. }) = open.get() {
-        path.clone()
-    } else {
-        PathBuf::from(match (open.get(), open.device.mode()) {
-            (Some(Special::Null), _) => "/dev/null",
-            (Some(Special::Zero), _) => "/dev/zero",
-            (Some(Special::Full), _) => "/dev/full",
-            (Some(Special::Random), _) => "/dev/urandom",
-            (None, libc::S_IFIFO) => "pipe:[1]",
-            (None, libc::S_IFSOCK) => "socket:[1]",
-            (None, _) => "anon_inode:[1]",
-        })
-    }
+    let Some((node, path)) = open.file.node() else {
+        let kind = match open.file.mode() {
+            libc::S_IFIFO => "pipe",
+            libc::S_IFSOCK => "socket",
+            _ => "anon_inode",
+        };
+        return format!("{kind}:[{}]", open.number).into();
+    };
+    let now = node.stored().map_or_else(|| Some(path.into()), |stored| stored.path(path));
+    now.unwrap_or_else(|| format!("{} (deleted)", path.display()).into())
 }

@@ -1,21 +1,21 @@
 //! `stat` and its relatives.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::rc::Rc;
 
-use libc::{EINVAL, S_IFDIR, S_IFLNK, S_IFMT, S_IFREG};
+use libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG};
+use linux_raw_sys::general::{stat, statfs};
 use starling_world::disk::UNLIMITED_BYTES;
 
-use super::descriptor::Open;
-use super::fifos;
-use super::files::{self, DiskFile};
-use super::folders::Folder;
-use super::host::{ReadOnly, Special};
-use super::paths::{self, At, HERE, Node};
+use super::devices::Special;
+use super::file::Open;
+use super::paths::{self, At, Node};
 use super::volume::{self, Stored, Volume};
-use crate::linux::memory::Plain as _;
+use crate::linux::memory::layouts::Plain as _;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::task::machine::USER;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Error, Result, require};
+use crate::linux::{Error, Result};
 
 const BLOCK_BYTES: u64 = 4_096;
 
@@ -89,55 +89,29 @@ impl Status {
     }
 
     pub(crate) fn of_open(open: &Open) -> Result<Self> {
-        match (node_of(open), open.get::<ReadOnly>()) {
-            (_, Some(file)) => Ok(file.status),
-            (Some((node, path)), _) => Self::of_node(&node, &path),
-            (None, None) => Ok(Self::plain(open.device.mode() | 0o600)),
+        match open.file.node() {
+            Some((node, path)) => Self::of_node(&node, path),
+            None => Ok(Self { inode: open.number, ..Self::plain(open.file.mode() | 0o600) }),
         }
     }
 }
 
-/// The inode, folder or device that is open, and its path at that time.
-fn node_of(open: &Open) -> Option<(Node, PathBuf)> {
-    if let Some(file) = open.get::<DiskFile>() {
-        Some((paths::stored(file.inode.stored.clone())?, file.path.clone()))
-    } else if let Some(folder) = open.get::<Folder>() {
-        Some((folder.node(), folder.location.path.clone()))
-    } else if let Some(end) = open.get::<fifos::End>() {
-        Some((paths::stored(end.inode.stored.clone())?, PathBuf::new()))
-    } else if let Some(name) = open.get::<files::Name>() {
-        Some((name.node.clone(), name.path.clone()))
-    } else {
-        Some((Node::Device(*open.get::<Special>()?), PathBuf::new()))
-    }
-}
-
 /// What a call is about.
-#[derive(Clone, Copy)]
 pub(crate) enum Subject {
-    Descriptor(u64),
-    /// A folder, the address of a path, and `AT_` flags.
-    Path(u64, u64, i32),
+    Open(Rc<Open>),
+    /// With `AT_` flags.
+    Path(At, i32),
 }
 
 impl Subject {
-    /// The path at `address`, relative to the working folder.
-    pub(crate) const fn path(address: u64) -> Self {
-        Self::Path(HERE, address, 0)
-    }
-
-    /// Like [`path`](Self::path). A symbolic link is not followed.
-    pub(crate) const fn link(address: u64) -> Self {
-        Self::Path(HERE, address, libc::AT_SYMLINK_NOFOLLOW)
-    }
-
     /// Its status, and its node unless it is a descriptor that has none.
     pub(crate) async fn find(self, t: &Thread) -> Result<(Status, Option<Node>)> {
-        let of_open = |open: &Open| Ok((Status::of_open(open)?, node_of(open).map(|own| own.0)));
+        let of_open = |open: &Open| Ok((Status::of_open(open)?, open.file.node().map(|own| own.0)));
         let (mut at, flags) = match self {
-            Self::Descriptor(number) => return of_open(&*t.process.descriptors.get(number)?),
-            Self::Path(folder, address, flags) => (At::read(t, folder, address, flags)?, flags),
+            Self::Open(open) => return of_open(&open),
+            Self::Path(at, flags) => (at, flags),
         };
+        at.follows = flags & libc::AT_SYMLINK_NOFOLLOW == 0;
         if at.text.is_empty() && flags & libc::AT_EMPTY_PATH != 0 {
             if at.folder as i32 != libc::AT_FDCWD {
                 return of_open(&*t.process.descriptors.get(at.folder)?);
@@ -153,32 +127,31 @@ impl Subject {
     }
 }
 
-pub(crate) async fn status(t: &Thread, subject: Subject, to: u64) -> Result {
+pub(crate) async fn status(t: &Thread, subject: Subject, to: Ptr<'_, stat>) -> Result {
     let (found, _) = subject.find(t).await?;
-    let mut status = libc::stat::zeroed();
+    let mut status = stat::zeroed();
     (status.st_mode, status.st_dev, status.st_ino) = (found.mode, found.device, found.inode);
     (status.st_size, status.st_nlink) = (found.len as i64, found.links.into());
     status.st_blksize = BLOCK_BYTES as i64;
     status.st_blocks = (found.space.next_multiple_of(BLOCK_BYTES) / 512) as i64;
     (status.st_uid, status.st_gid, status.st_rdev) = (USER as u32, USER as u32, found.special);
     let split =
-        |ns: i128| (ns.div_euclid(1_000_000_000) as i64, ns.rem_euclid(1_000_000_000) as i64);
+        |ns: i128| (ns.div_euclid(1_000_000_000) as u64, ns.rem_euclid(1_000_000_000) as u64);
     (status.st_atime, status.st_atime_nsec) = split(found.times_ns[0]);
     (status.st_mtime, status.st_mtime_nsec) = split(found.times_ns[1]);
     (status.st_ctime, status.st_ctime_nsec) = split(found.times_ns[2]);
-    t.process.memory.write(to, &status).map(|()| 0)
+    to.write(&status)
 }
 
 pub(crate) async fn access(t: &Thread, subject: Subject, rights: i32) -> Result {
-    require(rights & !0o7 == 0, EINVAL)?;
     subject.find(t).await?.1.map_or(Ok(()), |node| node.allow(rights)).map(|()| 0)
 }
 
 /// `statfs`. What is not stored counts as a part of the disk.
-pub(crate) async fn space(t: &Thread, subject: Subject, to: u64) -> Result {
+pub(crate) async fn space(t: &Thread, subject: Subject, to: Ptr<'_, statfs>) -> Result {
     let is_memory = subject.find(t).await?.0.device == MEMORY;
     let mut space = Volume::disk().with(|disk| disk.space(Path::new("/")))??;
-    let mut status = libc::statfs::zeroed();
+    let mut status = statfs::zeroed();
     (status.f_type, status.f_namelen) = (libc::EXT4_SUPER_MAGIC, 255);
     if is_memory {
         (status.f_type, space.size) = (libc::TMPFS_MAGIC, volume::BYTES_MAX);
@@ -186,18 +159,11 @@ pub(crate) async fn space(t: &Thread, subject: Subject, to: u64) -> Result {
     }
     (status.f_bsize, status.f_frsize) = (BLOCK_BYTES as i64, BLOCK_BYTES as i64);
     // The root folder takes a block too.
-    status.f_blocks = space.size / BLOCK_BYTES + 1;
-    (status.f_bfree, status.f_bavail) = (space.free / BLOCK_BYTES, space.free / BLOCK_BYTES);
-    (status.f_files, status.f_ffree) = (UNLIMITED_BYTES >> 14, UNLIMITED_BYTES >> 15);
-    t.process.memory.write(to, &status).map(|()| 0)
-}
-
-pub(crate) async fn read_link(t: &Thread, at: At, to: u64, room: i32) -> Result {
-    require(room > 0, EINVAL)?;
-    let target = paths::look(t, &at).await?.existing()?.target()?;
-    let target = target.as_os_str().as_encoded_bytes();
-    let len = target.len().min(room as usize);
-    t.process.memory.write_bytes(to, &target[..len]).map(|()| len as u64)
+    let blocks = |bytes| (bytes / BLOCK_BYTES) as i64;
+    status.f_blocks = blocks(space.size) + 1;
+    (status.f_bfree, status.f_bavail) = (blocks(space.free), blocks(space.free));
+    (status.f_files, status.f_ffree) = (blocks(UNLIMITED_BYTES) / 4, blocks(UNLIMITED_BYTES) / 8);
+    to.write(&status)
 }
 
 /// The type in a record of `getdents64`.

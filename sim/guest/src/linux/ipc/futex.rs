@@ -5,14 +5,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use libc::{FUTEX_WAIT, FUTEX_WAIT_BITSET, FUTEX_WAKE, FUTEX_WAKE_BITSET};
+use linux_raw_sys::general::timespec;
 
-use crate::linux::calls::probes;
 use crate::linux::memory::Memory;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::memory::shared::HostFile;
 use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
 use crate::linux::task::{signals, timers};
-use crate::linux::time::clocks::{self, Deadline};
+use crate::linux::time::clocks::Deadline;
+use crate::linux::time::formats::Time;
 use crate::linux::{Result, errno, require};
 
 /// The threads whose backtraces a deadlock shows.
@@ -57,30 +59,34 @@ impl Key {
     }
 }
 
+/// For the operations on two words, `limit` is a second count.
 pub(crate) async fn futex(
     t: &Thread,
-    [address, operation, value, limit, second, bits]: [u64; 6],
+    operation: i32,
+    [address, second]: [u64; 2],
+    value: u32,
+    limit: Ptr<'_, timespec>,
+    bits: u32,
 ) -> Result {
-    let key_of = |at| Key::of(&t.process, at, operation as i32 & libc::FUTEX_PRIVATE_FLAG != 0);
-    let (key, counts) = (key_of(address), [value, limit].map(|count| count as u32 as usize));
+    let time = || limit.read_optional()?.map(Time::duration).transpose();
+    let key_of = |at| Key::of(&t.process, at, operation & libc::FUTEX_PRIVATE_FLAG != 0);
+    let (key, counts) = (key_of(address), [value as usize, limit.address as u32 as usize]);
     require(address.is_multiple_of(4), libc::EINVAL)?;
-    let is_wall = operation as i32 & libc::FUTEX_CLOCK_REALTIME != 0;
+    let is_wall = operation & libc::FUTEX_CLOCK_REALTIME != 0;
     let clock = if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
-    let (limit, bits) = match operation as i32 & libc::FUTEX_CMD_MASK {
-        FUTEX_WAIT => (clocks::limit(t, limit)?.map(Deadline::after), u32::MAX),
-        FUTEX_WAIT_BITSET => {
-            (clocks::limit(t, limit)?.map(|at| Deadline::at(clock, at)), bits as u32)
-        }
+    let (limit, bits) = match operation & libc::FUTEX_CMD_MASK {
+        FUTEX_WAIT => (time()?.map(Deadline::after), u32::MAX),
+        FUTEX_WAIT_BITSET => (time()?.map(|at| Deadline::at(clock, at)), bits),
         operation @ (FUTEX_WAKE | FUTEX_WAKE_BITSET) => {
-            let bits = if operation == FUTEX_WAKE { u32::MAX } else { bits as u32 };
-            let woken = wake_key(&t.process, key, value as u32 as usize, bits);
+            let bits = if operation == FUTEX_WAKE { u32::MAX } else { bits };
+            let woken = wake_key(&t.process, key, value as usize, bits);
             if woken > 0 {
                 starling_world::task::yield_now().await;
             }
             return Ok(woken as u64);
         }
         operation @ (libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE) => {
-            let is_same = t.process.memory.read::<u32>(address)? == bits as u32;
+            let is_same = t.process.memory.read::<u32>(address)? == bits;
             require(is_same || operation == libc::FUTEX_REQUEUE, libc::EAGAIN)?;
             let woken = wake_key(&t.process, key, counts[0], u32::MAX);
             let moved = waiting(&t.process, key, counts[1], u32::MAX);
@@ -92,14 +98,13 @@ pub(crate) async fn futex(
             return Ok((woken + moved.len()) as u64);
         }
         libc::FUTEX_WAKE_OP => {
-            let most = if operate(t, second, bits as u32)? { counts[1] } else { 0 };
+            let most = if operate(t, second, bits)? { counts[1] } else { 0 };
             let woken = wake_key(&t.process, key, counts[0], u32::MAX);
             return Ok((woken + wake_key(&t.process, key_of(second), most, u32::MAX)) as u64);
         }
-        // Kernels can be built without priority inheritance, and libc asks.
-        _ => return probes::refuse("futex_pi".to_owned(), libc::ENOSYS),
+        _ => return errno(libc::ENOSYS),
     };
-    require(t.process.memory.read::<u32>(address)? == value as u32, libc::EAGAIN)?;
+    require(t.process.memory.read::<u32>(address)? == value, libc::EAGAIN)?;
     let tickets = &t.process.machine.state.futexes.tickets;
     let ticket = tickets.replace(tickets.get() + 1);
     t.futex.set(Some(Wait { key, bits, ticket, has_limit: limit.is_some() }));

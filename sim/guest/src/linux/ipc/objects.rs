@@ -4,16 +4,12 @@ use std::collections::BTreeMap;
 
 use libc::{EINVAL, IPC_CREAT, IPC_EXCL, IPC_PRIVATE};
 
-use crate::linux::memory::Memory;
+use crate::linux::memory::layouts::Permissions;
 use crate::linux::task::machine::USER;
 use crate::linux::{Error, Result, require};
 
 /// The most objects of one kind on a machine.
 const OBJECTS_MAX: usize = 4_096;
-
-/// The size of `ipc_perm`, and the place of the mode in it.
-const HEADER_BYTES: u64 = 48;
-const MODE_AT: u64 = 20;
 
 pub(crate) struct Objects<T> {
     pub(crate) by_id: BTreeMap<i32, Object<T>>,
@@ -61,21 +57,17 @@ impl<T> Objects<T> {
 }
 
 impl<T> Object<T> {
-    /// `IPC_STAT`: an `ipc_perm`, then the words of its kind.
-    pub(crate) fn write_status<const N: usize>(
-        &self,
-        memory: &Memory,
-        at: u64,
-        rest: &[u64; N],
-    ) -> Result<()> {
-        let user = USER as i32;
-        memory.write(at, &[self.key, user, user, user, user, self.mode, 0, 0, 0, 0, 0, 0])?;
-        memory.write(at + HEADER_BYTES, rest)
+    pub(crate) fn permissions(&self) -> Permissions {
+        Permissions {
+            key: self.key,
+            owners: [USER as u32; 4],
+            mode: self.mode,
+            ..Permissions::default()
+        }
     }
 
     /// `IPC_SET`.
-    pub(crate) fn set_mode(&mut self, memory: &Memory, at: u64) -> Result<()> {
-        self.mode = memory.read::<i32>(at.wrapping_add(MODE_AT))? & 0o777;
-        Ok(())
+    pub(crate) const fn set_mode(&mut self, permissions: Permissions) {
+        self.mode = permissions.mode & 0o777;
     }
 }

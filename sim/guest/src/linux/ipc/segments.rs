@@ -6,14 +6,15 @@ use std::rc::Rc;
 use libc::{EINVAL, PROT_READ};
 
 use super::objects::{Object, Objects};
+use crate::linux::memory::layouts::SegmentStatus;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::memory::shared::Pages;
 use crate::linux::memory::{PAGE, pages};
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, errno, require, unsupported};
+use crate::linux::{Result, errno, require};
 
 /// The most bytes of a segment: all memory of the machine.
 const BYTES_MAX: u64 = 4 << 30;
-const SHM_EXEC: i32 = 0o100_000;
 
 #[derive(Default)]
 pub(crate) struct Shared(RefCell<Objects<Segment>>);
@@ -34,7 +35,6 @@ fn all(t: &Thread) -> std::cell::RefMut<'_, Objects<Segment>> {
 }
 
 pub(crate) fn get(t: &Thread, key: i32, len: u64, flags: i32) -> Result {
-    require(flags & libc::SHM_HUGETLB == 0, libc::EPERM)?;
     let create = || {
         require((1..=BYTES_MAX).contains(&len), EINVAL)?;
         Ok(Segment {
@@ -54,7 +54,7 @@ pub(crate) fn attach(t: &Thread, id: i32, at: u64, flags: i32) -> Result {
     let replaces = flags & libc::SHM_REMAP != 0;
     require(at.map_or(!replaces, |at| replaces || memory.is_free(at, pages.len())), EINVAL)?;
     let write = if flags & libc::SHM_RDONLY == 0 { libc::PROT_WRITE } else { 0 };
-    let execute = if flags & SHM_EXEC == 0 { 0 } else { libc::PROT_EXEC };
+    let execute = if flags & libc::SHM_EXEC == 0 { 0 } else { libc::PROT_EXEC };
     memory.map_pages(at, pages.len(), PROT_READ | write | execute, &pages, 0, true)
 }
 
@@ -71,20 +71,24 @@ pub(crate) fn detach(t: &Thread, at: u64) -> Result {
     Ok(0)
 }
 
-pub(crate) fn control(t: &Thread, id: i32, command: i32, at: u64) -> Result {
+pub(crate) fn control(t: &Thread, id: i32, command: i32, at: Ptr<'_, SegmentStatus>) -> Result {
     let mut all = all(t);
     let one = all.find(id)?;
     match command {
         libc::IPC_RMID => (one.key, one.value.is_removed) = (libc::IPC_PRIVATE, true),
-        libc::IPC_SET => one.set_mode(&t.process.memory, at)?,
+        libc::IPC_SET => one.set_mode(at.read()?.permissions),
         libc::IPC_STAT => {
-            // The size, three times, the creator, and the number of attachments.
-            let rest =
-                [one.value.len, 0, 0, 0, one.value.creator as u64, attachments(t, one), 0, 0];
-            one.write_status(&t.process.memory, at, &rest)?;
+            let (permissions, Segment { len, creator, .. }) = (one.permissions(), &one.value);
+            let (len, creator, attachments) = (*len, *creator, attachments(t, one));
+            at.write(&SegmentStatus {
+                permissions,
+                len,
+                creator,
+                attachments,
+                ..SegmentStatus::default()
+            })?;
         }
-        libc::SHM_LOCK | libc::SHM_UNLOCK => {}
-        _ => return unsupported(format!(" with the command {command}")),
+        _ => {}
     }
     Ok(0)
 }

@@ -2,14 +2,16 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use libc::{EAGAIN, EINVAL, ERANGE};
 
 use super::objects::Objects;
-use crate::linux::fs::descriptor::Bell;
+use crate::linux::fs::bell::Bell;
+use crate::linux::memory::layouts::{Operation, SetStatus};
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
-use crate::linux::time::clocks;
 use crate::linux::{Error, Result, errno, require, unsupported};
 
 /// The limits of Linux: semaphores in a set, operations in a call, and the highest value.
@@ -34,15 +36,12 @@ struct Set {
     waiting: BTreeMap<i32, (usize, bool)>,
 }
 
-/// A `sembuf`: the semaphore, what to add, and flags.
-type Operation = [i16; 3];
-
 impl Set {
     /// Does all `operations` or none. `Some`: this one has to wait.
     fn apply(&mut self, process: i32, operations: &[Operation]) -> Result<Option<Operation>> {
         let mut changed = BTreeMap::new();
-        for operation @ [number, added, _] in operations {
-            let number = *number as u16 as usize;
+        for operation @ Operation { number, added, .. } in operations {
+            let number = *number as usize;
             let before = *self.values.get(number).ok_or(Error::Errno(libc::EFBIG))?;
             let value = changed.entry(number).or_insert(before);
             if *added == 0 && *value != 0 || *value + i32::from(*added) < 0 {
@@ -54,7 +53,9 @@ impl Set {
         for (number, value) in changed {
             (self.values[number], self.users[number]) = (value, process);
         }
-        for [number, added, _] in operations.iter().filter(|one| has(**one, libc::SEM_UNDO)) {
+        for Operation { number, added, .. } in
+            operations.iter().filter(|one| has(**one, libc::SEM_UNDO))
+        {
             let undo = self.undo.entry((process, *number as usize)).or_default();
             *undo = undo.saturating_sub(i32::from(*added));
         }
@@ -67,7 +68,7 @@ impl Set {
     }
 }
 
-fn has([.., flags]: Operation, flag: i32) -> bool {
+fn has(Operation { flags, .. }: Operation, flag: i32) -> bool {
     i32::from(flags) & flag != 0
 }
 
@@ -83,19 +84,24 @@ pub(crate) fn get(t: &Thread, key: i32, count: i32, flags: i32) -> Result {
 }
 
 /// `semop` and `semtimedop`.
-pub(crate) async fn operate(t: &Thread, id: i32, at: u64, count: u64, limit: u64) -> Result {
+pub(crate) async fn operate(
+    t: &Thread,
+    id: i32,
+    first: Ptr<'_, Operation>,
+    count: u64,
+    limit: Option<Duration>,
+) -> Result {
     let Shared { sets, bell } = &t.process.machine.state.semaphores;
     require(count > 0, EINVAL)?;
     require(count <= OPERATIONS_MAX, libc::E2BIG)?;
-    let read = |index| t.process.memory.read(at.wrapping_add(6 * index));
-    let operations: Vec<Operation> = (0..count).map(read).collect::<Result<_>>()?;
+    let operations = first.read_array(count)?;
     sets.borrow_mut().find(id)?;
     let ready = |waker: &_| {
         let mut sets = sets.borrow_mut();
         let Ok(set) = sets.find(id) else { return Some(errno(libc::EIDRM)) };
         match set.value.apply(t.process.id, &operations) {
             Ok(Some(blocked)) if !has(blocked, libc::IPC_NOWAIT) => {
-                set.value.waiting.insert(t.id, (blocked[0] as usize, blocked[1] == 0));
+                set.value.waiting.insert(t.id, (blocked.number as usize, blocked.added == 0));
                 bell.listen(waker);
                 None
             }
@@ -103,7 +109,7 @@ pub(crate) async fn operate(t: &Thread, id: i32, at: u64, count: u64, limit: u64
             done => Some(done.map(|_| 0).inspect(|_| bell.ring())),
         }
     };
-    let result = t.wait(clocks::limit(t, limit)?, ready).await;
+    let result = t.wait(limit, ready).await;
     if let Ok(set) = sets.borrow_mut().find(id) {
         set.value.waiting.remove(&t.id);
     }
@@ -141,9 +147,11 @@ pub(crate) fn control(t: &Thread, id: i32, number: i32, command: i32, argument: 
                 one.value.set(t.process.id, number, value.into());
             }
         }
-        // Two times with their padding, and the number of semaphores.
-        libc::IPC_STAT => one.write_status(memory, argument, &[0, 0, 0, 0, count as u64, 0, 0])?,
-        libc::IPC_SET => one.set_mode(memory, argument)?,
+        libc::IPC_STAT => {
+            let (permissions, count) = (one.permissions(), count as u64);
+            memory.write(argument, &SetStatus { permissions, count, ..SetStatus::default() })?;
+        }
+        libc::IPC_SET => one.set_mode(memory.read(argument)?),
         libc::IPC_RMID => drop(sets.by_id.remove(&id)),
         _ => return unsupported(format!(" with the command {command}")),
     }

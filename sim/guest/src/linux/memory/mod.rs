@@ -8,7 +8,9 @@
 //! runs, and the memory of no other process is touched.
 
 mod addresses;
+pub(crate) mod layouts;
 mod mapping;
+pub(crate) mod pointer;
 pub(crate) mod shared;
 mod view;
 
@@ -24,6 +26,7 @@ use starling_world::fence;
 
 use crate::linux::{Error, Result, errno, require, unsupported};
 use addresses::{LOW, RANGE_BYTES};
+use layouts::Plain;
 use mapping::{Mapping, Source};
 use shared::Pages;
 use view::{Area, View};
@@ -32,29 +35,6 @@ pub(crate) const PAGE: u64 = 4_096;
 
 /// The end of the range is for `brk`.
 const HEAP_BYTES: u64 = 4 << 30;
-
-/// A type of which every bit pattern is a value.
-///
-/// # Safety
-/// It must be so. It must also have no padding, unless it is only read.
-pub(crate) unsafe trait Plain: Copy {
-    fn zeroed() -> Self {
-        // SAFETY: by the contract of the trait.
-        unsafe { std::mem::zeroed() }
-    }
-}
-
-macro_rules! plain {
-    ($($type:ty),*) => {$(
-        // SAFETY: integers and raw pointers, and C structures of them.
-        unsafe impl Plain for $type {}
-    )*};
-}
-plain!(u8, i16, u16, i32, u32, i64, u64);
-plain!(libc::Elf64_Ehdr, libc::Elf64_Phdr, libc::epoll_event, libc::flock, libc::pollfd);
-plain!(libc::msghdr, libc::stat, libc::statfs, libc::timespec);
-// SAFETY: an array adds no padding.
-unsafe impl<T: Plain, const N: usize> Plain for [T; N] {}
 
 pub(crate) struct Memory {
     own: View,

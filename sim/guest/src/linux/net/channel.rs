@@ -6,13 +6,13 @@ use std::task::Poll;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 
-use super::address::Address;
-use crate::linux::fs::descriptor::{Bell, Device, Received};
+use super::socket::Protocol;
+use crate::linux::fs::bell::Bell;
+use crate::linux::fs::file::FileOps;
 use crate::linux::{Result, require};
 
 /// A stream of bytes for the guest. The harness gets what the guest writes line by line.
 pub(crate) struct Channel {
-    mode: u32,
     bell: Bell,
     incoming: RefCell<(UnboundedReceiver<Vec<u8>>, VecDeque<u8>)>,
     outgoing: RefCell<(UnboundedSender<Vec<u8>>, Vec<u8>)>,
@@ -25,21 +25,18 @@ impl Channel {
     ) -> Self {
         let (incoming, outgoing) =
             ((incoming, VecDeque::new()).into(), (outgoing, Vec::new()).into());
-        Self { mode: libc::S_IFSOCK, bell: Bell::default(), incoming, outgoing }
+        Self { bell: Bell::default(), incoming, outgoing }
     }
 
     /// A pipe from the harness.
     pub(crate) fn input(incoming: UnboundedReceiver<Vec<u8>>) -> Self {
-        Self {
-            mode: libc::S_IFIFO,
-            ..Self::new(incoming, tokio::sync::mpsc::unbounded_channel().0)
-        }
+        Self::new(incoming, tokio::sync::mpsc::unbounded_channel().0)
     }
 }
 
-impl Device for Channel {
+impl FileOps for Channel {
     fn mode(&self) -> u32 {
-        self.mode
+        libc::S_IFIFO
     }
 
     fn bell(&self) -> Option<&Bell> {
@@ -58,18 +55,24 @@ impl Device for Channel {
         bytes.len()
     }
 
-    fn receive(&self, limit: usize, _: bool) -> Result<Received> {
+    fn receive(&self, limit: usize, _: bool) -> Result<Vec<u8>> {
         let len = self.unread().min(limit);
         require(len > 0, libc::EAGAIN)?;
-        Ok((self.incoming.borrow_mut().1.drain(..len).collect(), None))
+        Ok(self.incoming.borrow_mut().1.drain(..len).collect())
     }
 
-    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
+    fn send(&self, bytes: &[u8]) -> Result<usize> {
         let (sender, line) = &mut *self.outgoing.borrow_mut();
         line.extend(bytes);
         if line.ends_with(b"\n") {
             sender.send(std::mem::take(line)).ok();
         }
         Ok(bytes.len())
+    }
+}
+
+impl Protocol for Channel {
+    fn identity(&self) -> [i32; 3] {
+        [libc::AF_UNIX, libc::SOCK_STREAM, 0]
     }
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use libc::{EINVAL, SCM_CREDENTIALS, SCM_RIGHTS, SOL_SOCKET};
 
-use crate::linux::fs::descriptor::Open;
+use crate::linux::fs::file::Open;
 use crate::linux::task::machine::USER;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, errno, require};

@@ -10,21 +10,30 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::{Pin, pin};
 use std::task::Poll;
 
-use libc::{EAGAIN, EINVAL, ENOTCONN, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP};
+use libc::{
+    EAGAIN, EINVAL, ENOTCONN, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, IPPROTO_TCP,
+    SOL_SOCKET,
+};
 use starling_world::net::{TcpListener, TcpStream, UdpSocket};
 use starling_world::system::{self, StreamState, Tuning};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use super::address::Address;
-use crate::linux::fs::descriptor::{Bell, Device, Received};
-use crate::linux::fs::pipes::events;
-use crate::linux::{Error, Result, errno, require};
+use super::control::Control;
+use super::options::Options;
+use super::socket::{Protocol, Received, Socket};
+use crate::linux::fs::bell::{Bell, events};
+use crate::linux::fs::file::{Direction, FileOps, Io};
+use crate::linux::memory::layouts::Plain as _;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Error, Result, Waiting, done, errno, require};
 
 pub(crate) struct Inet {
     pub(crate) family: i32,
     pub(crate) kind: i32,
     /// True if closing it resets the connection.
     pub(crate) resets: Cell<bool>,
+    is_v6_only: Cell<bool>,
     is_read_shut: Cell<bool>,
     /// True until `connect` has returned the outcome of an attempt.
     is_untold: Cell<bool>,
@@ -46,22 +55,18 @@ enum State {
 
 impl Inet {
     pub(crate) fn new(family: i32, kind: i32) -> Self {
-        let (resets, is_read_shut, is_untold, tuning, bell) = Default::default();
+        let (resets, is_v6_only, is_read_shut, is_untold, tuning, bell) = Default::default();
         Self {
             family,
             kind,
             resets,
+            is_v6_only,
             is_read_shut,
             is_untold,
             tuning,
             state: State::New.into(),
             bell,
         }
-    }
-
-    pub(crate) fn tune(&self, tuning: Tuning) {
-        self.tuning.set(tuning);
-        self.changed();
     }
 
     /// Tells the world and those who wait of a new state or new settings.
@@ -110,10 +115,10 @@ impl Inet {
         Address::Inet((ip, 0).into())
     }
 
-    pub(crate) fn bind(&self, address: &Address, is_v6_only: bool) -> Result<()> {
+    fn bind_now(&self, address: &Address) -> Result<()> {
         require(matches!(*self.state.borrow(), State::New), EINVAL)?;
         let mut address = self.inward(address)?;
-        if is_v6_only && address.ip() == Ipv6Addr::UNSPECIFIED {
+        if self.is_v6_only.get() && address.ip() == Ipv6Addr::UNSPECIFIED {
             address.set_ip(Ipv6Addr::LOCALHOST.into());
         }
         self.state.replace(match self.kind {
@@ -126,20 +131,7 @@ impl Inet {
 
     fn bind_if_new(&self) -> Result<()> {
         let is_new = matches!(*self.state.borrow(), State::New);
-        if is_new { self.bind(&self.any(), false) } else { Ok(()) }
-    }
-
-    pub(crate) fn listen(&self, backlog: usize) -> Result<()> {
-        require(self.kind == libc::SOCK_STREAM, libc::EOPNOTSUPP)?;
-        self.bind_if_new()?;
-        require(!matches!(*self.state.borrow(), State::Connected(_)), EINVAL)?;
-        if let State::Bound(listener) | State::Listening(listener, _) =
-            self.state.replace(State::New)
-        {
-            self.state.replace(State::Listening(listener, backlog));
-        }
-        self.changed();
-        Ok(())
+        if is_new { self.bind_now(&self.any()) } else { Ok(()) }
     }
 
     pub(crate) fn is_listening(&self) -> bool {
@@ -160,16 +152,17 @@ impl Inet {
         }
     }
 
-    pub(crate) fn accept(&self) -> Result<Self> {
+    fn next_connection(&self) -> Result<(Self, SocketAddr)> {
         require(self.kind == libc::SOCK_STREAM, libc::EOPNOTSUPP)?;
         let State::Listening(listener, _) = &*self.state.borrow() else { return errno(EINVAL) };
         let accepted = Self::new(self.family, self.kind);
-        accepted.state.replace(State::Connected(self.now(listener.accept())?.0));
-        Ok(accepted)
+        let (stream, peer) = self.now(listener.accept())?;
+        accepted.state.replace(State::Connected(stream));
+        Ok((accepted, peer))
     }
 
     /// Begins to connect.
-    pub(crate) fn connect(&self, address: &Address) -> Result<()> {
+    fn begin(&self, address: &Address) -> Result<()> {
         if self.kind == libc::SOCK_DGRAM {
             self.bind_if_new()?;
         }
@@ -196,7 +189,7 @@ impl Inet {
         Ok(())
     }
 
-    /// The outcome of [`connect`](Self::connect), or EAGAIN.
+    /// The outcome of [`begin`](Self::begin), or EAGAIN.
     pub(crate) fn connected(&self) -> Result<()> {
         let state = &mut *self.state.borrow_mut();
         let State::Connected(stream) = state else { return Ok(()) };
@@ -213,30 +206,9 @@ impl Inet {
         system::take_error(stream).unwrap_or(0)
     }
 
-    pub(crate) fn shutdown(&self, reads: bool, writes: bool) -> Result<()> {
-        if self.is_listening() {
-            reads.then(|| self.stop_listening());
-            return Ok(());
-        }
-        let state = &mut *self.state.borrow_mut();
-        let State::Connected(stream) = state else {
-            // A datagram socket wakes its reader even if the call fails.
-            self.is_read_shut
-                .set(self.kind == libc::SOCK_DGRAM && (reads || self.is_read_shut.get()));
-            self.bell.ring();
-            return require(matches!(state, State::Datagrams(_, Some(_))), ENOTCONN);
-        };
-        self.is_read_shut.set(self.is_read_shut.get() || reads);
-        if writes {
-            ready(Pin::new(stream).poll_shutdown(&mut self.bell.context()))?;
-        }
-        self.bell.ring();
-        Ok(())
-    }
-
     /// Resets the connections that wait. `accept` then fails.
     fn stop_listening(&self) {
-        while let Ok(waiting) = self.accept() {
+        while let Ok((waiting, _)) = self.next_connection() {
             waiting.resets.set(true);
         }
         if let State::Listening(listener, _) = self.state.replace(State::New) {
@@ -245,23 +217,21 @@ impl Inet {
         self.changed();
     }
 
-    pub(crate) fn address(&self, of_peer: bool) -> Result<Address> {
-        let is_open = |state: StreamState| !state.is_connecting && !state.has_error;
-        Ok(self.outward(match (&*self.state.borrow(), of_peer) {
-            (State::Connected(stream), true) if is_open(self.of(stream)) => stream.peer_addr()?,
-            (State::Datagrams(_, Some(peer)), true) => *peer,
-            (_, true) => return errno(ENOTCONN),
-            (State::New, false) => return Ok(self.any()),
-            (State::Bound(listener) | State::Listening(listener, _), false) => {
-                listener.local_addr()?
+    fn put(&self, bytes: &[u8], to: Option<&Address>) -> Result<usize> {
+        if self.kind == libc::SOCK_DGRAM {
+            self.bind_if_new()?;
+        }
+        match &mut *self.state.borrow_mut() {
+            State::Connected(stream) => {
+                require(self.of(stream).is_writable, EAGAIN)?;
+                ready(Pin::new(stream).poll_write(&mut self.bell.context(), bytes))
             }
-            (State::Connected(stream), false) => stream.local_addr()?,
-            (State::Datagrams(socket, peer), false) => {
-                let own = socket.local_addr()?;
-                let peer = peer.filter(|_| own.ip().is_unspecified());
-                peer.map_or(own, |peer| (system::source_ip(peer.ip()), own.port()).into())
+            State::Datagrams(socket, peer) => {
+                let to = to.map(|to| self.inward(to)).transpose()?.or(*peer);
+                self.now(socket.send_to(bytes, to.ok_or(Error::Errno(libc::EDESTADDRREQ))?))
             }
-        }))
+            State::New | State::Bound(_) | State::Listening(..) => errno(libc::EPIPE),
+        }
     }
 
     fn of(&self, stream: &TcpStream) -> StreamState {
@@ -287,7 +257,7 @@ fn ready<T>(poll: Poll<io::Result<T>>) -> Result<T> {
     }
 }
 
-impl Device for Inet {
+impl FileOps for Inet {
     fn mode(&self) -> u32 {
         libc::S_IFSOCK
     }
@@ -321,6 +291,10 @@ impl Device for Inet {
         }
     }
 
+    fn send(&self, bytes: &[u8]) -> Result<usize> {
+        self.put(bytes, None)
+    }
+
     fn unread(&self) -> usize {
         match &*self.state.borrow() {
             State::Connected(stream) => self.of(stream).unread,
@@ -330,20 +304,99 @@ impl Device for Inet {
             State::New | State::Bound(_) | State::Listening(..) => 0,
         }
     }
+}
 
-    fn receive(&self, limit: usize, peek: bool) -> Result<Received> {
+impl Protocol for Inet {
+    fn identity(&self) -> [i32; 3] {
+        let is_stream = self.kind == libc::SOCK_STREAM;
+        [self.family, self.kind, if is_stream { IPPROTO_TCP } else { libc::IPPROTO_UDP }]
+    }
+
+    fn bind<'a>(&'a self, _: &'a Thread, address: &'a Address) -> Waiting<'a, ()> {
+        done(self.bind_now(address))
+    }
+
+    fn accept(&self) -> Result<(Socket, Address)> {
+        self.next_connection().map(|(accepted, peer)| (Socket::new(accepted), self.outward(peer)))
+    }
+
+    fn connect<'a>(&'a self, io: Io<'a>, address: &'a Address) -> Waiting<'a, ()> {
+        Box::pin(async move {
+            let begun = self.begin(address);
+            if begun != errno(libc::EALREADY) || io.has(libc::O_NONBLOCK) {
+                begun?;
+            }
+            let connected = io.blocking(Direction::Out, || self.connected()).await;
+            require(connected != errno(EAGAIN), libc::EINPROGRESS).and(connected)
+        })
+    }
+
+    fn listen(&self, _: &Thread, backlog: usize) -> Result<()> {
+        require(self.kind == libc::SOCK_STREAM, libc::EOPNOTSUPP)?;
+        self.bind_if_new()?;
+        require(!matches!(*self.state.borrow(), State::Connected(_)), EINVAL)?;
+        if let State::Bound(listener) | State::Listening(listener, _) =
+            self.state.replace(State::New)
+        {
+            self.state.replace(State::Listening(listener, backlog));
+        }
+        self.changed();
+        Ok(())
+    }
+
+    fn shutdown(&self, reads: bool, writes: bool) -> Result<()> {
+        if self.is_listening() {
+            reads.then(|| self.stop_listening());
+            return Ok(());
+        }
+        let state = &mut *self.state.borrow_mut();
+        let State::Connected(stream) = state else {
+            // A datagram socket wakes its reader even if the call fails.
+            self.is_read_shut
+                .set(self.kind == libc::SOCK_DGRAM && (reads || self.is_read_shut.get()));
+            self.bell.ring();
+            return require(matches!(state, State::Datagrams(_, Some(_))), ENOTCONN);
+        };
+        self.is_read_shut.set(self.is_read_shut.get() || reads);
+        if writes {
+            ready(Pin::new(stream).poll_shutdown(&mut self.bell.context()))?;
+        }
+        self.bell.ring();
+        Ok(())
+    }
+
+    fn address(&self, of_peer: bool) -> Result<Address> {
+        let is_open = |state: StreamState| !state.is_connecting && !state.has_error;
+        Ok(self.outward(match (&*self.state.borrow(), of_peer) {
+            (State::Connected(stream), true) if is_open(self.of(stream)) => stream.peer_addr()?,
+            (State::Datagrams(_, Some(peer)), true) => *peer,
+            (_, true) => return errno(ENOTCONN),
+            (State::New, false) => return Ok(self.any()),
+            (State::Bound(listener) | State::Listening(listener, _), false) => {
+                listener.local_addr()?
+            }
+            (State::Connected(stream), false) => stream.local_addr()?,
+            (State::Datagrams(socket, peer), false) => {
+                let own = socket.local_addr()?;
+                let peer = peer.filter(|_| own.ip().is_unspecified());
+                peer.map_or(own, |peer| (system::source_ip(peer.ip()), own.port()).into())
+            }
+        }))
+    }
+
+    fn take(&self, limit: usize, peek: bool) -> Result<Received> {
         match &mut *self.state.borrow_mut() {
             State::Connected(stream) => {
                 let unread = self.of(stream).unread;
                 if peek && unread > 0 || limit == 0 || unread == 0 && self.is_read_shut.get() {
-                    return Ok((system::peek(stream, limit), None));
+                    return Ok(system::peek(stream, limit).into());
                 }
                 let mut bytes = vec![0; unread.clamp(1, limit)];
                 let mut buffer = ReadBuf::new(&mut bytes);
                 ready(Pin::new(stream).poll_read(&mut self.bell.context(), &mut buffer))?;
                 let len = buffer.filled().len();
                 bytes.truncate(len);
-                Ok((bytes, None))
+                Ok(bytes.into())
             }
             State::Datagrams(socket, peer) => {
                 let Some((from, bytes)) = self.next(socket, *peer) else {
@@ -352,28 +405,38 @@ impl Device for Inet {
                 if !peek {
                     self.now(socket.recv_from(&mut []))?;
                 }
-                Ok((bytes, Some(self.outward(from))))
+                Ok(Received { from: Some(self.outward(from)), ..bytes.into() })
             }
             State::New if self.kind == libc::SOCK_DGRAM => errno(EAGAIN),
             State::New | State::Bound(_) | State::Listening(..) => errno(ENOTCONN),
         }
     }
 
-    fn send(&self, bytes: &[u8], to: Option<&Address>) -> Result<usize> {
-        if self.kind == libc::SOCK_DGRAM {
-            self.bind_if_new()?;
-        }
-        match &mut *self.state.borrow_mut() {
-            State::Connected(stream) => {
-                require(self.of(stream).is_writable, EAGAIN)?;
-                ready(Pin::new(stream).poll_write(&mut self.bell.context(), bytes))
-            }
-            State::Datagrams(socket, peer) => {
-                let to = to.map(|to| self.inward(to)).transpose()?.or(*peer);
-                self.now(socket.send_to(bytes, to.ok_or(Error::Errno(libc::EDESTADDRREQ))?))
-            }
-            State::New | State::Bound(_) | State::Listening(..) => errno(libc::EPIPE),
-        }
+    fn transmit<'a>(
+        &'a self,
+        io: Io<'a>,
+        bytes: &'a [u8],
+        to: Option<&'a Address>,
+        _: Control,
+    ) -> Waiting<'a, usize> {
+        Box::pin(io.blocking(Direction::Out, move || self.put(bytes, to)))
+    }
+
+    fn apply(&self, t: &Thread, options: &Options) {
+        let linger = options.value::<[i32; 2]>((SOL_SOCKET, libc::SO_LINGER));
+        self.resets.set(linger.is_some_and(|[is_on, seconds]| is_on != 0 && seconds == 0));
+        self.is_v6_only.set(options.is_on((libc::IPPROTO_IPV6, libc::IPV6_V6ONLY)));
+        self.tuning.set(options.tuning(t.process.program.tcp_timeout));
+        self.changed();
+    }
+
+    fn state(&self, name: (i32, i32)) -> Option<Vec<u8>> {
+        Some(match name {
+            (SOL_SOCKET, libc::SO_ERROR) => self.take_error().bytes().into(),
+            (SOL_SOCKET, libc::SO_ACCEPTCONN) => i32::from(self.is_listening()).bytes().into(),
+            (IPPROTO_TCP, libc::TCP_INFO) => [&[self.tcp_state()][..], &[0; 231]].concat(),
+            _ => return None,
+        })
     }
 }
 

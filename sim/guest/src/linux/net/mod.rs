@@ -5,4 +5,5 @@ pub(crate) mod channel;
 pub(crate) mod control;
 pub(crate) mod inet;
 pub(crate) mod options;
+pub(crate) mod socket;
 pub(crate) mod unix;

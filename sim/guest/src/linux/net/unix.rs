@@ -8,17 +8,19 @@ use std::rc::{Rc, Weak};
 
 use libc::{
     EAGAIN, ECONNREFUSED, EINVAL, ENOTCONN, EOPNOTSUPP, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT,
-    EPOLLRDHUP, SOCK_DGRAM, SOCK_STREAM,
+    EPOLLRDHUP, SOCK_DGRAM, SOCK_STREAM, SOL_SOCKET,
 };
 
 use super::address::Address;
-use super::control::Control;
-use crate::linux::calls::sockets;
-use crate::linux::fs::descriptor::{Bell, Device, Received};
+use super::control::{self, Control};
+use super::options::Options;
+use super::socket::{Protocol, Received, Socket};
+use crate::linux::fs::bell::{Bell, events};
+use crate::linux::fs::file::{Direction, FileOps, Io};
 use crate::linux::fs::names;
-use crate::linux::fs::pipes::events;
+use crate::linux::memory::layouts::Plain as _;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Error, Result, errno, require};
+use crate::linux::{Error, Result, Waiting, errno, require};
 
 /// The default send buffer of Linux, and what it counts there for each message.
 pub(crate) const BUFFER_BYTES: usize = 212_992;
@@ -87,6 +89,12 @@ impl Unix {
         Ok(Self(Rc::new(End { kind, buffer_bytes: BUFFER_BYTES.into(), ..End::default() })))
     }
 
+    /// Two sockets that are connected.
+    pub(crate) fn pair(t: &Thread, kind: i32) -> Result<[Self; 2]> {
+        let one = Self::new(kind)?;
+        one.join(Vec::new(), [t.process.id; 2]).map(|other| [one, other])
+    }
+
     /// Connects this socket to a new one called `name`, and returns that. `ids` are of the
     /// processes that this one and the new one see as their peers.
     fn join(&self, name: Vec<u8>, ids: [i32; 2]) -> Result<Self> {
@@ -101,7 +109,7 @@ impl Unix {
     }
 
     /// A path gets a file, which stays after the socket. Without a name it gets an abstract one.
-    pub(crate) async fn bind(&self, t: &Thread, address: &Address) -> Result<()> {
+    async fn take_name(&self, t: &Thread, address: &Address) -> Result<()> {
         let (bound, mut name) = (&t.process.machine.state.unix.names, name_of(address)?.to_vec());
         require(self.0.name.borrow().is_empty(), EINVAL)?;
         bound.borrow_mut().retain(|_, end| end.strong_count() > 0);
@@ -130,28 +138,12 @@ impl Unix {
         require(found.kind == self.0.kind, libc::EPROTOTYPE).map(|()| Rc::downgrade(&found))
     }
 
-    pub(crate) fn listen(&self, t: &Thread, backlog: usize) -> Result<()> {
-        require(self.0.kind != SOCK_DGRAM, EOPNOTSUPP)?;
-        require(!self.0.name.borrow().is_empty() && self.0.peer.borrow().is_none(), EINVAL)?;
-        self.0.waiting.borrow_mut().get_or_insert_default().0 = backlog;
-        self.0.peer_id.set(t.process.id);
-        self.0.room.ring();
-        Ok(())
-    }
-
     pub(crate) fn is_listening(&self) -> bool {
         self.0.waiting.borrow().is_some()
     }
 
-    pub(crate) fn accept(&self) -> Result<Self> {
-        require(self.0.kind != SOCK_DGRAM, EOPNOTSUPP)?;
-        let Some((_, waiting)) = &mut *self.0.waiting.borrow_mut() else { return errno(EINVAL) };
-        let error = if self.0.is_read_shut.get() { EINVAL } else { EAGAIN };
-        waiting.pop_front().ok_or(Error::Errno(error)).inspect(|_| self.0.room.ring())
-    }
-
     /// Fails with EAGAIN while the backlog of `target` is full.
-    pub(crate) fn connect(&self, t: &Thread, target: &Weak<End>) -> Result<()> {
+    fn try_connect(&self, t: &Thread, target: &Weak<End>) -> Result<()> {
         let end = target.upgrade().ok_or(Error::Errno(ECONNREFUSED))?;
         let name = end.name.borrow().clone();
         if self.0.kind == SOCK_DGRAM {
@@ -180,27 +172,6 @@ impl Unix {
 
     fn peer(&self) -> Option<Rc<End>> {
         self.0.peer.borrow().as_ref()?.0.upgrade()
-    }
-
-    pub(crate) fn shutdown(&self, reads: bool, writes: bool) {
-        let peer = self.peer().filter(|_| self.0.kind != SOCK_DGRAM);
-        let ends = [(Some(&self.0), reads, writes), (peer.as_ref(), writes, reads)];
-        for (end, reads, writes) in ends {
-            let Some(end) = end else { continue };
-            end.is_read_shut.set(end.is_read_shut.get() || reads);
-            end.is_write_shut.set(end.is_write_shut.get() || writes);
-            end.bell.ring();
-            end.room.ring();
-        }
-    }
-
-    pub(crate) fn address(&self, of_peer: bool) -> Result<Address> {
-        let name = match &*self.0.peer.borrow() {
-            _ if !of_peer => self.0.name.borrow().clone(),
-            Some((_, name)) => name.clone(),
-            None => return errno(ENOTCONN),
-        };
-        Ok(Address::Unix(name))
     }
 
     /// Sends a part of `bytes` or one whole message, to `target` or the peer.
@@ -237,9 +208,69 @@ impl Unix {
         target.bell.ring();
         Ok(len)
     }
+}
+
+impl Protocol for Unix {
+    fn identity(&self) -> [i32; 3] {
+        [libc::AF_UNIX, self.0.kind, 0]
+    }
+
+    fn bind<'a>(&'a self, t: &'a Thread, address: &'a Address) -> Waiting<'a, ()> {
+        Box::pin(self.take_name(t, address))
+    }
+
+    fn connect<'a>(&'a self, io: Io<'a>, address: &'a Address) -> Waiting<'a, ()> {
+        Box::pin(async move {
+            if *address == Address::None {
+                return self.disconnect();
+            }
+            let target = self.find(io.t, address).await?;
+            io.blocking(Direction::Out, || self.try_connect(io.t, &target)).await
+        })
+    }
+
+    fn listen(&self, t: &Thread, backlog: usize) -> Result<()> {
+        require(self.0.kind != SOCK_DGRAM, EOPNOTSUPP)?;
+        require(!self.0.name.borrow().is_empty() && self.0.peer.borrow().is_none(), EINVAL)?;
+        self.0.waiting.borrow_mut().get_or_insert_default().0 = backlog;
+        self.0.peer_id.set(t.process.id);
+        self.0.room.ring();
+        Ok(())
+    }
+
+    fn accept(&self) -> Result<(Socket, Address)> {
+        require(self.0.kind != SOCK_DGRAM, EOPNOTSUPP)?;
+        let Some((_, waiting)) = &mut *self.0.waiting.borrow_mut() else { return errno(EINVAL) };
+        let error = if self.0.is_read_shut.get() { EINVAL } else { EAGAIN };
+        let accepted = waiting.pop_front().ok_or(Error::Errno(error))?;
+        self.0.room.ring();
+        accepted.address(true).map(|peer| (Socket::new(accepted), peer))
+    }
+
+    fn shutdown(&self, reads: bool, writes: bool) -> Result<()> {
+        let peer = self.peer().filter(|_| self.0.kind != SOCK_DGRAM);
+        let ends = [(Some(&self.0), reads, writes), (peer.as_ref(), writes, reads)];
+        for (end, reads, writes) in ends {
+            let Some(end) = end else { continue };
+            end.is_read_shut.set(end.is_read_shut.get() || reads);
+            end.is_write_shut.set(end.is_write_shut.get() || writes);
+            end.bell.ring();
+            end.room.ring();
+        }
+        Ok(())
+    }
+
+    fn address(&self, of_peer: bool) -> Result<Address> {
+        let name = match &*self.0.peer.borrow() {
+            _ if !of_peer => self.0.name.borrow().clone(),
+            Some((_, name)) => name.clone(),
+            None => return errno(ENOTCONN),
+        };
+        Ok(Address::Unix(name))
+    }
 
     /// Reads one message, or up to `limit` bytes of a stream, but none behind descriptors.
-    pub(crate) fn take(&self, limit: usize, peek: bool) -> Result<(Received, Control)> {
+    fn take(&self, limit: usize, peek: bool) -> Result<Received> {
         let (own, is_stream) = (&self.0, self.0.kind == SOCK_STREAM);
         let is_connected = own.kind == SOCK_DGRAM || own.peer.borrow().is_some();
         require(is_connected, if is_stream { EINVAL } else { ENOTCONN })?;
@@ -271,11 +302,45 @@ impl Unix {
             }
         }
         own.room.ring();
-        Ok(((bytes, from), control))
+        Ok(Received { bytes, from, control })
+    }
+
+    fn transmit<'a>(
+        &'a self,
+        io: Io<'a>,
+        bytes: &'a [u8],
+        to: Option<&'a Address>,
+        control: Control,
+    ) -> Waiting<'a, usize> {
+        Box::pin(async move {
+            let target = match (self.0.kind, to) {
+                (SOCK_DGRAM, Some(to)) => Some(self.find(io.t, to).await?),
+                (SOCK_STREAM, Some(_)) if self.address(true).is_ok() => {
+                    return errno(libc::EISCONN);
+                }
+                (SOCK_STREAM, Some(_)) => return errno(EOPNOTSUPP),
+                _ => None,
+            };
+            io.blocking(Direction::Out, || self.put(bytes, target.as_ref(), &control)).await
+        })
+    }
+
+    fn apply(&self, _: &Thread, options: &Options) {
+        let bytes = options.value::<u32>((SOL_SOCKET, libc::SO_SNDBUF));
+        self.0.buffer_bytes.set(bytes.map_or(BUFFER_BYTES, |bytes| bytes as usize));
+    }
+
+    fn state(&self, name: (i32, i32)) -> Option<Vec<u8>> {
+        Some(match name {
+            (SOL_SOCKET, libc::SO_ERROR) => self.0.error.take().bytes().into(),
+            (SOL_SOCKET, libc::SO_ACCEPTCONN) => i32::from(self.is_listening()).bytes().into(),
+            (SOL_SOCKET, libc::SO_PEERCRED) => control::credentials(self.0.peer_id.get()),
+            _ => return None,
+        })
     }
 }
 
-impl Device for Unix {
+impl FileOps for Unix {
     fn mode(&self) -> u32 {
         libc::S_IFSOCK
     }
@@ -310,11 +375,7 @@ impl Device for Unix {
         self.0.inbox.borrow().iter().take(count).map(|message| message.bytes.len()).sum()
     }
 
-    fn receive(&self, limit: usize, peek: bool) -> Result<Received> {
-        Ok(self.take(limit, peek)?.0)
-    }
-
-    fn send(&self, bytes: &[u8], _: Option<&Address>) -> Result<usize> {
+    fn send(&self, bytes: &[u8]) -> Result<usize> {
         self.put(bytes, None, &Control::default())
     }
 }
@@ -324,16 +385,6 @@ impl Drop for Unix {
         if self.0.kind != SOCK_DGRAM && !self.0.inbox.borrow().is_empty() {
             self.peer().inspect(|peer| peer.error.set(libc::ECONNRESET));
         }
-        self.shutdown(true, true);
+        self.shutdown(true, true).ok();
     }
-}
-
-pub(crate) fn pair(t: &Thread, family: i32, kind: i32, to: u64) -> Result {
-    require(family == libc::AF_UNIX, EOPNOTSUPP)?;
-    let (table, one) = (&t.process.descriptors, Unix::new(kind & sockets::KIND)?);
-    let other = one.join(Vec::new(), [t.process.id; 2])?;
-    let first = table.open(one, sockets::flags(kind))?;
-    let second =
-        table.open(other, sockets::flags(kind)).inspect_err(|_| drop(table.close(first)))?;
-    t.process.memory.write(to, &[first as i32, second as i32]).map(|()| 0)
 }

@@ -3,21 +3,20 @@
 use std::rc::Rc;
 
 use libc::{
-    __WALL, __WCLONE, __WNOTHREAD, ECHILD, EINVAL, SIGCHLD, WCONTINUED, WEXITED, WNOHANG, WNOWAIT,
-    WSTOPPED,
+    __WALL, __WCLONE, ECHILD, EINVAL, SIGCHLD, WCONTINUED, WEXITED, WNOHANG, WNOWAIT, WSTOPPED,
 };
+use linux_raw_sys::general::rusage;
 
 use super::machine::{Entry, USER};
 use super::process::{End, Process};
 use super::signals::{self, Info};
 use super::thread::Thread;
+use crate::linux::memory::layouts::Plain as _;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::{Result, errno, require};
 
 /// Rust exits with this code after a panic.
 const PANIC_CODE: i32 = 101;
-
-/// The options that both calls have.
-const OPTIONS: i32 = WNOHANG | WSTOPPED | WCONTINUED | __WALL | __WCLONE | __WNOTHREAD;
 
 /// `si_code` and `si_status`.
 const fn cause(end: End) -> (i32, i32) {
@@ -96,8 +95,13 @@ async fn find(t: &Thread, whom: Whom, options: i32) -> Result<Option<(i32, (i32,
 }
 
 /// `wait4`. Computing takes no time, so the usage is zeros.
-pub(crate) async fn wait(t: &Thread, id: i32, status: u64, options: i32, usage: u64) -> Result {
-    require(options & !OPTIONS == 0, EINVAL)?;
+pub(crate) async fn wait(
+    t: &Thread,
+    id: i32,
+    status: Ptr<'_, i32>,
+    options: i32,
+    usage: Ptr<'_, rusage>,
+) -> Result {
     let whom = match id {
         i32::MIN => return errno(libc::ESRCH),
         -1 => Whom::Any,
@@ -112,14 +116,18 @@ pub(crate) async fn wait(t: &Thread, id: i32, status: u64, options: i32, usage: 
         libc::CLD_CONTINUED => 0xffff,
         _ => value,
     };
-    t.process.memory.write_optional(status, &word)?;
-    t.process.memory.write_optional(usage, &[0u64; 18]).map(|()| id as u64)
+    status.write_optional(&word)?;
+    usage.write_optional(&rusage::zeroed()).map(|_| id as u64)
 }
 
 /// `waitid`.
-pub(crate) async fn wait_for(t: &Thread, [kind, id, info, options, usage, _]: [u64; 6]) -> Result {
-    let (id, options) = (id as i32, options as i32);
-    require(options & !(OPTIONS | WEXITED | WNOWAIT) == 0, EINVAL)?;
+pub(crate) async fn wait_for(
+    t: &Thread,
+    (kind, id): (i32, i32),
+    info: Ptr<'_, [i32; 7]>,
+    options: i32,
+    usage: Ptr<'_, rusage>,
+) -> Result {
     require(options & (WEXITED | WSTOPPED | WCONTINUED) != 0, EINVAL)?;
     let whom = match (kind as u32, id) {
         (libc::P_ALL, _) => Whom::Any,
@@ -132,6 +140,6 @@ pub(crate) async fn wait_for(t: &Thread, [kind, id, info, options, usage, _]: [u
         Some((id, (code, value))) => [SIGCHLD, 0, code, 0, id, USER as i32, value],
         None => [0; 7],
     };
-    t.process.memory.write_optional(info, &fields)?;
-    t.process.memory.write_optional(usage, &[0u64; 18]).map(|()| 0)
+    info.write_optional(&fields)?;
+    usage.write_optional(&rusage::zeroed())
 }

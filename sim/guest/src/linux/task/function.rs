@@ -2,13 +2,10 @@
 //! function has the same distance from the start in both.
 
 use std::ffi::c_int;
-use std::future::Future;
 use std::process::{ExitCode, Termination};
 
-use starling_harness::Outcome;
-
 use crate::Data;
-use crate::linux::{Result, client, cpu, require};
+use crate::linux::{Result, cpu, require};
 
 /// The entries of the auxiliary vector that tell a guest its [`Function`].
 const AT_RUN: u64 = 0x5354_0001;
@@ -28,8 +25,8 @@ fn own_start() -> u64 {
 /// A function pointer of any type, with the function that knows its type.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Function {
-    run: unsafe fn(usize) -> ExitCode,
-    argument: usize,
+    pub(crate) run: unsafe fn(usize) -> ExitCode,
+    pub(crate) argument: usize,
 }
 
 impl Function {
@@ -42,40 +39,32 @@ impl Function {
         Self { run: run::<T>, argument: main as usize }
     }
 
-    pub(crate) fn of_client<Op: Data, R: Data, F: Future<Output = Outcome<R>>>(
-        call: fn(Op) -> F,
-    ) -> Self {
-        unsafe fn run<Op: Data, R: Data, F: Future<Output = Outcome<R>>>(call: usize) -> ExitCode {
-            // SAFETY: it is the guest's copy of the pointer below.
-            client::main(unsafe { std::mem::transmute::<usize, fn(Op) -> F>(call) }).report()
-        }
-        Self { run: run::<Op, R, F>, argument: call as usize }
-    }
-
     /// The entries of the auxiliary vector for the copy that begins at `start`.
     pub(crate) fn entries(self, start: u64) -> [[u64; 2]; 3] {
         let moved = |own: usize| (own as u64).wrapping_sub(own_start()).wrapping_add(start);
         [
-            [libc::AT_ENTRY, moved(cpu::start as *const () as usize)],
+            [libc::AT_ENTRY, moved(cpu::start::<Self> as *const () as usize)],
             [AT_RUN, moved(self.run as usize)],
             [AT_ARGUMENT, moved(self.argument)],
         ]
     }
 }
 
-/// The `main` of the guest.
-pub(crate) extern "C" fn main() -> c_int {
-    // SAFETY: the loader has put the entries of a `Function` there.
-    let code = std::panic::catch_unwind(|| unsafe {
-        // Rust does this before any `main`.
-        libc::signal(libc::SIGPIPE, libc::SIG_IGN);
-        let run = libc::getauxval(AT_RUN) as usize;
-        let run = std::mem::transmute::<usize, unsafe fn(usize) -> ExitCode>(run);
-        run(libc::getauxval(AT_ARGUMENT) as usize)
-    });
-    let number = code.ok().and_then(|code| (0..=u8::MAX).find(|n| ExitCode::from(*n) == code));
-    // This also flushes Rust's stdout.
-    std::process::exit(number.map_or(101, i32::from))
+impl cpu::Main for Function {
+    /// The `main` of the guest.
+    extern "C" fn main() -> c_int {
+        // SAFETY: the loader has put the entries of a `Function` there.
+        let code = std::panic::catch_unwind(|| unsafe {
+            // Rust does this before any `main`.
+            libc::signal(libc::SIGPIPE, libc::SIG_IGN);
+            let run = libc::getauxval(AT_RUN) as usize;
+            let run = std::mem::transmute::<usize, unsafe fn(usize) -> ExitCode>(run);
+            run(libc::getauxval(AT_ARGUMENT) as usize)
+        });
+        let number = code.ok().and_then(|code| (0..=u8::MAX).find(|n| ExitCode::from(*n) == code));
+        // This also flushes Rust's stdout.
+        std::process::exit(number.map_or(101, i32::from))
+    }
 }
 
 /// In the guest: passes `value` to the simulator, with the function that reads it there.

@@ -22,17 +22,22 @@ impl Default for State {
 }
 
 /// `prlimit64`.
-pub(crate) fn exchange(t: &Thread, id: i32, resource: u32, new: u64, old: u64) -> Result {
+pub(crate) fn exchange(
+    t: &Thread,
+    id: i32,
+    resource: i32,
+    new: Option<[u64; 2]>,
+) -> Result<[u64; 2]> {
     let process = groups::entry(t, id)?.process().ok_or(Error::Errno(libc::ESRCH))?;
-    let limit = match resource {
+    let limit = match resource as u32 {
         RLIMIT_NOFILE => &process.descriptors.limit,
         _ => process.state.limits.0.get(resource as usize).ok_or(Error::Errno(EINVAL))?,
     };
     let before = limit.get();
-    if let Some([soft, hard]) = t.process.memory.read_optional::<[u64; 2]>(new)? {
+    if let Some([soft, hard]) = new {
         require(soft <= hard, EINVAL)?;
         require(hard <= before[1], libc::EPERM)?;
         limit.set([soft, hard]);
     }
-    t.process.memory.write_optional(old, &before).map(|()| 0)
+    Ok(before)
 }

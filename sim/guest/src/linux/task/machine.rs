@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::ops::Range;
+use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -19,8 +20,9 @@ use super::budget::Budget;
 use super::output::LastLines;
 use super::process::{End, Process};
 use super::schedule::Scheduler;
+use super::thread::Thread;
 use super::{children, signals, state};
-use crate::linux::fs::descriptor::Bell;
+use crate::linux::fs::bell::Bell;
 
 /// The ids of processes and threads. Linux has the same upper end.
 const IDS: Range<i32> = 1_000..1 << 22;
@@ -43,7 +45,11 @@ pub(crate) struct Job {
     pub(crate) output: Arc<LastLines>,
 }
 
+/// Runs a thread to its end. The layer of calls provides it.
+pub(crate) type Run = fn(&Thread) -> Pin<Box<dyn Future<Output = ()> + '_>>;
+
 pub(crate) struct Machine {
+    pub(crate) run: Run,
     pub(crate) state: state::Shared,
     pub(crate) scheduler: Scheduler,
     pub(crate) budget: Budget,
@@ -92,7 +98,7 @@ impl Entry {
 }
 
 impl Machine {
-    pub(crate) fn new(is_set_up: bool) -> Rc<Self> {
+    pub(crate) fn new(is_set_up: bool, run: Run) -> Rc<Self> {
         thread_local! {
             static LAST_IDS: RefCell<BTreeMap<MachineId, Rc<Cell<i32>>>> = RefCell::default();
         }
@@ -102,6 +108,7 @@ impl Machine {
             Default::default();
         Rc::new(Self {
             state,
+            run,
             count: Arc::default(),
             budget: Budget::default(),
             changed,

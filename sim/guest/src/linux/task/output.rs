@@ -11,7 +11,8 @@ use super::machine::Machine;
 use super::process::{End, Process};
 use super::schedule;
 use super::thread::Thread;
-use crate::linux::fs::descriptor::Device;
+use crate::linux::fs::file::{FileOps, Io};
+use crate::linux::{Waiting, done, require};
 
 const LINE_BYTES_MAX: usize = 4_096;
 const LAST_LINES: usize = 10;
@@ -93,7 +94,7 @@ impl Output {
         Self(kind)
     }
 
-    pub(crate) fn write(&self, t: &Thread, bytes: &[u8]) {
+    fn print(&self, t: &Thread, bytes: &[u8]) {
         let partial = &t.process.state.output.partial[usize::from(self.0 == "stderr")];
         for byte in bytes {
             if *byte == b'\n' {
@@ -109,9 +110,16 @@ impl Output {
     }
 }
 
-impl Device for Output {
+impl FileOps for Output {
     fn mode(&self) -> u32 {
         libc::S_IFIFO
+    }
+
+    fn write<'a>(&'a self, io: Io<'a>, bytes: &'a [u8]) -> Waiting<'a, usize> {
+        done(require(io.offset.is_none(), libc::ESPIPE).map(|()| {
+            self.print(io.t, bytes);
+            bytes.len()
+        }))
     }
 }
 

@@ -7,6 +7,7 @@ use libc::{EINVAL, EPERM, SCHED_BATCH, SCHED_FIFO, SCHED_IDLE, SCHED_OTHER, SCHE
 
 use super::machine::PROCESSORS;
 use super::thread::Thread;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::{Result, errno, require};
 
 const ALL_PROCESSORS: u8 = (1 << PROCESSORS) - 1;
@@ -36,34 +37,33 @@ pub(crate) fn policy(t: &Thread, id: i32) -> Result {
 }
 
 /// `sched_setscheduler`, and `sched_setparam` if there is no `policy`.
-pub(crate) fn set_policy(t: &Thread, policy: Option<i32>, parameter: u64) -> Result {
+pub(crate) fn set_policy(t: &Thread, policy: Option<i32>, priority: Option<i32>) -> Result {
     let own = &t.process.state.priorities.policy;
     let policy = policy.map_or(own.get(), |policy| policy & !libc::SCHED_RESET_ON_FORK);
     let (least, most) = (limit(policy, 1)? as i32, limit(policy, 99)? as i32);
-    require(parameter != 0, EINVAL)?;
-    require((least..=most).contains(&t.process.memory.read(parameter)?), EINVAL)?;
+    require(priority.is_some_and(|priority| (least..=most).contains(&priority)), EINVAL)?;
     require(most == 0, EPERM)?;
     own.set(policy);
     Ok(0)
 }
 
 /// `sched_getparam`.
-pub(crate) fn parameter(t: &Thread, id: i32, to: u64) -> Result {
-    require(id >= 0 && to != 0, EINVAL)?;
-    t.process.memory.write(to, &0i32).map(|()| 0)
+pub(crate) fn parameter(id: i32, to: Ptr<'_, i32>) -> Result {
+    require(id >= 0 && to.address != 0, EINVAL)?;
+    to.write(&0i32)
 }
 
 /// `sched_getaffinity`.
-pub(crate) fn processors(t: &Thread, id: i32, len: u64, to: u64) -> Result {
+pub(crate) fn processors(t: &Thread, id: i32, len: u64, to: Ptr<'_, u64>) -> Result {
     require(len >= 8, EINVAL)?;
     require(id >= 0, libc::ESRCH)?;
     let set = ALL_PROCESSORS & !t.process.state.priorities.avoided.get();
-    t.process.memory.write(to, &u64::from(set)).map(|()| 8)
+    to.write(&u64::from(set)).map(|_| 8)
 }
 
 /// `sched_setaffinity`. It is kept only for the first thread, which stands for the process.
-pub(crate) fn set_processors(t: &Thread, id: i32, from: u64) -> Result {
-    let set = t.process.memory.read::<u8>(from)? & ALL_PROCESSORS;
+pub(crate) fn set_processors(t: &Thread, id: i32, wanted: u8) -> Result {
+    let set = wanted & ALL_PROCESSORS;
     require(id >= 0, libc::ESRCH)?;
     require(set != 0, EINVAL)?;
     if t.process.id == if id == 0 { t.id } else { id } {
@@ -82,16 +82,14 @@ pub(crate) const fn limit(policy: i32, of_real_time: u64) -> Result {
 }
 
 /// `capget`. All sets are empty.
-pub(crate) fn capabilities(t: &Thread, header: u64, to: u64) -> Result {
+pub(crate) fn capabilities(header: Ptr<'_, u32>, to: Ptr<'_, u8>) -> Result {
     const VERSIONS: [u32; 3] = [0x1998_0330, 0x2007_1026, 0x2008_0522];
-    let version: u32 = t.process.memory.read(header)?;
+    let version: u32 = header.read()?;
     if !VERSIONS.contains(&version) {
-        t.process.memory.write(header, &VERSIONS[2])?;
-        require(to == 0, EINVAL)?;
-    } else if to != 0 {
-        t.process
-            .memory
-            .write_bytes(to, &[0; 24][..if version == VERSIONS[0] { 12 } else { 24 }])?;
+        header.write(&VERSIONS[2])?;
+        require(to.address == 0, EINVAL)?;
+    } else if to.address != 0 {
+        to.write_array(&[0; 24][..if version == VERSIONS[0] { 12 } else { 24 }])?;
     }
     Ok(0)
 }

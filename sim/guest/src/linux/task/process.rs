@@ -16,14 +16,16 @@ use starling_world::{machine, rng, system};
 
 use super::executable::{self, Command};
 use super::machine::{Entry, Job, Machine};
+use super::output::{self, Output};
 use super::thread::Thread;
-use super::{function, loader, output, signals, state};
+use super::{function, loader, signals, state};
 use crate::linux::cpu::{Context, Cpu};
 use crate::linux::fs::descriptor::Table;
+use crate::linux::fs::devices::Special;
+use crate::linux::fs::file::Open;
 use crate::linux::fs::{host, names};
 use crate::linux::ipc::robust;
 use crate::linux::memory::Memory;
-use crate::linux::net::channel::Channel;
 use crate::linux::{Error, Result};
 use crate::program::Program;
 
@@ -98,7 +100,7 @@ impl fmt::Debug for End {
 
 impl Process {
     /// Starts `program` as the first process of `machine`. A client gets `channel` as descriptor 3.
-    pub(crate) fn start(machine: &Rc<Machine>, program: Program, channel: Option<Channel>) {
+    pub(crate) fn start(machine: &Rc<Machine>, program: Program, channel: Option<Rc<Open>>) {
         Self::start_in(machine, program, channel, None);
     }
 
@@ -106,7 +108,7 @@ impl Process {
     pub(crate) fn start_in(
         machine: &Rc<Machine>,
         mut program: Program,
-        channel: Option<Channel>,
+        channel: Option<Rc<Open>>,
         job: Option<Rc<Job>>,
     ) -> Rc<Self> {
         let name = machine::name(starling_world::process::current().machine);
@@ -118,9 +120,16 @@ impl Process {
         let memory = Memory::new().unwrap_or_else(|error| refuse(format!("no addresses: {error}")));
         let path = String::from_utf8_lossy(&command.path).into_owned();
         let entry = machine.add(None, libc::SIGCHLD, job);
+        let output = |kind| Open::new(Output::new(kind), libc::O_WRONLY);
+        let standard =
+            [Open::new(Special::Null, libc::O_RDONLY), output("stdout"), output("stderr")];
         let empty = Self {
             id: entry.id,
-            descriptors: Table::standard(entry.id, program.open_files_limit, channel),
+            descriptors: Table::new(
+                entry.id,
+                program.open_files_limit,
+                standard.into_iter().chain(channel),
+            ),
             entry,
             machine: Rc::clone(machine),
             program: Rc::new(program),
@@ -139,7 +148,7 @@ impl Process {
         names::enter_working_folder(&empty);
         match empty.load(command, |_| {}) {
             Ok(first) => Rc::clone(&first.process),
-            Err(Error::Errno(number)) => {
+            Err(Error::Errno(number) | Error::Withheld(number, _)) => {
                 refuse(format!("{path}: {}", std::io::Error::from_raw_os_error(number)))
             }
             Err(Error::Unsupported(why)) => refuse(format!("{path}: {why}")),

@@ -1,14 +1,14 @@
 //! What the subsystems keep for a machine and for a process.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::process::Process;
 use super::{limits, output, priorities, signals, timers};
 use crate::linux::fs::{files, locks};
 use crate::linux::ipc::{futex, robust, segments, semaphores};
 use crate::linux::net::unix;
-use crate::linux::time::clocks;
 
 /// What the subsystems keep for all processes of a machine.
 #[derive(Default)]
@@ -27,7 +27,8 @@ pub(crate) struct State {
     pub(crate) files: files::State,
     pub(crate) limits: limits::State,
     pub(crate) output: output::State,
-    pub(crate) clocks: clocks::State,
+    /// Its clock of processor time.
+    pub(crate) computed: Cell<Duration>,
     pub(crate) priorities: priorities::State,
     pub(crate) robust: robust::State,
     pub(crate) signals: signals::State,

@@ -12,17 +12,14 @@ use std::time::Duration;
 use starling_world::{system, time};
 
 use super::process::Process;
-use super::{backtrace, budget, output, schedule, signals, spin};
+use super::{backtrace, schedule, signals};
 use crate::linux::cpu::{Context, Cpu, Fault, Pace, Stop};
 use crate::linux::ipc::futex;
-use crate::linux::time::clocks::{self, Alarm, Deadline};
-use crate::linux::{Error, Result, calls, errno};
+use crate::linux::time::clocks::{Alarm, Deadline};
+use crate::linux::{Result, errno};
 
-/// Calls without a wait after which a thread pauses, so that time passes for one that polls.
-const CALLS_BEFORE_PAUSE: u32 = 256;
-
-/// A patch costs as much as a few signals, so only a call that has trapped this often gets one.
-const TRAPS_BEFORE_PATCH: u8 = 8;
+/// The processor time that each call counts as. Computing takes no time of the world.
+const CALL_COST: Duration = Duration::from_micros(1);
 
 thread_local! {
     static CURRENT: RefCell<Weak<Thread>> = const { RefCell::new(Weak::new()) };
@@ -43,7 +40,7 @@ pub(crate) struct Thread {
     pub(crate) has_ended: Cell<bool>,
     waker: RefCell<Waker>,
     /// The calls since its task last let others run.
-    calls: Cell<u32>,
+    pub(crate) calls: Cell<u32>,
     /// The pauses since it last waited for something.
     pauses: Cell<u32>,
 }
@@ -68,7 +65,7 @@ impl Thread {
         process.threads.borrow_mut().insert(thread.id, Rc::downgrade(&thread));
         let own = Rc::clone(&thread);
         system::spawn_local(async move {
-            let mut running = Box::pin(own.run());
+            let mut running = (own.process.machine.run)(&own);
             poll_fn(|cx| {
                 if own.process.has_ended() {
                     return Poll::Ready(());
@@ -109,96 +106,10 @@ impl Thread {
         !self.has_ended.get() && !process.has_ended() && signals::stopped_by(process).is_none()
     }
 
-    async fn run(&self) {
-        let process = &*self.process;
-        while !self.has_ended.get() && !process.has_ended() {
-            if signals::stopped_by(process).is_some() {
-                let is_over = || signals::stopped_by(process).is_none() || process.has_ended();
-                poll_fn(|_| if is_over() { Poll::Ready(()) } else { Poll::Pending }).await;
-                signals::deliver(self);
-                continue;
-            }
-            let stop = match schedule::run_window(self).await {
-                None => spin::run(self).await,
-                stop => stop,
-            };
-            self.calls.set(self.calls.get() + 1);
-            match stop {
-                Some(Stop::Call(has_trapped)) => self.call(has_trapped).await,
-                Some(Stop::Fault(fault)) => self.fault(fault).await,
-                Some(Stop::Step | Stop::Tick) | None => {}
-            }
-        }
-    }
-
-    async fn call(&self, has_trapped: bool) {
-        let (number, arguments) = self.context.borrow().call();
-        if has_trapped && self.process.state.count_trap(number) >= TRAPS_BEFORE_PATCH {
-            self.process.patch(&self.context.borrow());
-        }
-        output::end_panic(self, number);
-        budget::check(self, number);
-        // malloc may hold a spin lock while it maps memory.
-        let limit = CALLS_BEFORE_PAUSE * if schedule::maps_memory(number) { 256 } else { 1 };
-        if self.calls.get() > limit {
-            self.pause().await;
-        }
-        if let Some(preemption) = schedule::at_call(self, number, None) {
-            preemption.of(self).await;
-            // The signal has come before the call, so it does not interrupt it.
-            if signals::is_pending(self) && self.context.borrow().follows_call(&self.process.memory)
-            {
-                self.context.borrow_mut().repeat(number);
-                return signals::deliver(self);
-            }
-        }
-        if self.process.has_ended() || self.has_ended.get() {
-            return;
-        }
-        clocks::charge(self);
-        let answer = calls::answer(self, number, arguments).await;
-        if !system::is_alive() {
-            return self.has_ended.set(true);
-        }
-        if self.process.program.prints_calls {
-            let line = calls::printing::line(self, number, arguments, &answer);
-            system::print("stderr", || line);
-        }
-        let result = match answer {
-            Ok(result) => result,
-            Err(Error::Errno(number)) => i64::from(-number).cast_unsigned(),
-            Err(Error::Unsupported(form)) => {
-                // The harness knows this event, and does not blame the program.
-                system::count("not_simulated");
-                self.fail(&format!(
-                    "made a system call that is not simulated: {}{form}. Turn off the feature that \
-                     needs it, or add the call to starling-guest (sim/docs/guests.md says how).",
-                    calls::name(number)
-                ))
-            }
-        };
-        self.context.borrow_mut().set_result(result);
-        signals::after_call(self, number, arguments, result);
-        if let Some(preemption) = schedule::at_call(self, number, Some(result)) {
-            preemption.of(self).await;
-            signals::deliver(self);
-        }
-    }
-
-    async fn fault(&self, fault: Fault) {
-        let (memory, now) = (&self.process.memory, || clocks::reading(libc::CLOCK_MONOTONIC));
-        let is_emulated = fault.signal == libc::SIGSEGV && {
-            let context = &mut *self.context.borrow_mut();
-            context.emulate_identity(memory)
-                || context.emulate_counter(memory, || now().as_nanos() as u64)
-        };
-        if !is_emulated {
-            signals::fault(self, fault);
-        }
-        // A loop may wait for the time stamp counter.
-        if self.calls.get() > CALLS_BEFORE_PAUSE {
-            self.pause().await;
-            signals::deliver(self);
+    /// Advances the clocks of processor time by one call.
+    pub(crate) fn charge(&self) {
+        for computed in [&self.computed, &self.process.state.computed] {
+            computed.set(computed.get() + CALL_COST);
         }
     }
 

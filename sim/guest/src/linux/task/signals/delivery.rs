@@ -3,8 +3,9 @@
 use libc::{EINVAL, SS_DISABLE, SS_ONSTACK};
 
 use super::{Info, action_of, bit, due, is_pending, name, send_to_thread, set_mask, take};
-use crate::linux::calls::sockets;
 use crate::linux::cpu::{Fault, Frame};
+use crate::linux::fs::file::Direction;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::task::process::End;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, require};
@@ -39,10 +40,10 @@ fn stack_pointer(t: &Thread) -> u64 {
 }
 
 /// `sigaltstack`.
-pub(crate) fn alternate_stack(t: &Thread, new: u64, old: u64) -> Result {
+pub(crate) fn alternate_stack(t: &Thread, new: Option<[u64; 3]>, old: Ptr<'_, [u64; 3]>) -> Result {
     let before = t.signals.stack.get().words(stack_pointer(t));
-    t.process.memory.read_optional(new)?.map(|new| set_stack(t, new)).transpose()?;
-    t.process.memory.write_optional(old, &before).map(|()| 0)
+    new.map(|new| set_stack(t, new)).transpose()?;
+    old.write_optional(&before)
 }
 
 fn set_stack(t: &Thread, [start, flags, len]: [u64; 3]) -> Result<()> {
@@ -165,17 +166,17 @@ fn raises_broken_pipe(number: u64, arguments: [u64; 6]) -> bool {
 /// False for the calls that signal(7) says are never restarted.
 fn restarts(t: &Thread, number: u64, arguments: [u64; 6]) -> bool {
     use libc::*;
-    let has_limit = |option| {
+    let has_limit = |direction| {
         let open = t.process.descriptors.get(arguments[0]);
-        open.is_ok_and(|open| sockets::is_set(&open, (SOL_SOCKET, option)))
+        open.is_ok_and(|open| open.file.time_limit(direction).is_some())
     };
     let is_one = |calls: &[i64]| calls.contains(&(number as i64));
     if is_one(&[SYS_futex]) {
         arguments[3] == 0
     } else if is_one(&[SYS_read, SYS_readv, SYS_recvfrom, SYS_recvmsg, SYS_accept, SYS_accept4]) {
-        !has_limit(SO_RCVTIMEO)
+        !has_limit(Direction::In)
     } else if is_one(&[SYS_write, SYS_writev, SYS_sendto, SYS_sendmsg, SYS_connect]) {
-        !has_limit(SO_SNDTIMEO)
+        !has_limit(Direction::Out)
     } else {
         !is_one(&[SYS_epoll_pwait, SYS_epoll_wait, SYS_poll, SYS_ppoll, SYS_select, SYS_pselect6])
             && !is_one(&[SYS_pause, SYS_rt_sigsuspend, SYS_rt_sigtimedwait])

@@ -15,7 +15,9 @@ use libc::{EINVAL, SIG_BLOCK, SIG_SETMASK, SIG_UNBLOCK, SIGCHLD, SIGKILL, SIGSTO
 use super::process::Process;
 use super::thread::Thread;
 use super::{children, timers};
-use crate::linux::fs::descriptor::Bell;
+use crate::linux::fs::bell::Bell;
+use crate::linux::memory::layouts::Action;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::{Result, errno, require};
 
 pub(crate) use delivery::{after_call, deliver, fault};
@@ -49,15 +51,6 @@ pub(crate) struct OfThread {
     stack: Cell<delivery::Stack>,
     /// The last fault that went to a handler: its signal and its address.
     last_fault: Cell<Option<(i32, u64)>>,
-}
-
-/// The kernel's `sigaction`.
-#[derive(Clone, Copy, Default)]
-struct Action {
-    handler: u64,
-    flags: u64,
-    restorer: u64,
-    mask: u64,
 }
 
 impl Action {
@@ -151,20 +144,21 @@ pub(crate) fn after_exec(old: &Thread, new: &Thread) {
     timers::after_exec(&old.process, &new.process);
 }
 
-pub(crate) fn action(t: &Thread, signal: i32, new: u64, old: u64) -> Result {
-    require((1..=64).contains(&signal) && (new == 0 || bit(signal) & UNBLOCKABLE == 0), EINVAL)?;
-    let (new, before) =
-        (t.process.memory.read_optional::<[u64; 4]>(new)?, action_of(&t.process, signal));
-    let Action { handler, flags, restorer, mask } = before;
-    t.process.memory.write_optional(old, &[handler, flags, restorer, mask])?;
-    if let Some([handler, flags, restorer, mask]) = new {
-        let action = Action { handler, flags, restorer, mask: mask & !UNBLOCKABLE };
+/// `rt_sigaction`. Returns the action from before.
+pub(crate) fn action(t: &Thread, signal: i32, new: Option<Action>) -> Result<Action> {
+    require(
+        (1..=64).contains(&signal) && (new.is_none() || bit(signal) & UNBLOCKABLE == 0),
+        EINVAL,
+    )?;
+    let before = action_of(&t.process, signal);
+    if let Some(new) = new {
+        let action = Action { mask: new.mask & !UNBLOCKABLE, ..new };
         t.process.state.signals.actions.borrow_mut().insert(signal, action);
         if action.ignores(signal) {
             discard(&t.process, bit(signal));
         }
     }
-    Ok(0)
+    Ok(before)
 }
 
 /// Drops the pending signals of `set`, of all threads.
@@ -176,9 +170,9 @@ fn discard(process: &Process, set: u64) {
     }
 }
 
-pub(crate) fn mask(t: &Thread, how: i32, new: u64, old: u64) -> Result {
+pub(crate) fn mask(t: &Thread, how: i32, new: Option<u64>, old: Ptr<'_, u64>) -> Result {
     let before = t.signals.mask.get();
-    let after = match (t.process.memory.read_optional::<u64>(new)?, how) {
+    let after = match (new, how) {
         (None, _) => before,
         (Some(set), SIG_BLOCK) => before | set,
         (Some(set), SIG_UNBLOCK) => before & !set,
@@ -186,7 +180,7 @@ pub(crate) fn mask(t: &Thread, how: i32, new: u64, old: u64) -> Result {
         (Some(_), _) => return errno(EINVAL),
     };
     set_mask(t, after);
-    t.process.memory.write_optional(old, &before).map(|()| 0)
+    old.write_optional(&before)
 }
 
 fn set_mask(t: &Thread, mask: u64) {
@@ -202,8 +196,8 @@ pub(crate) fn pass_on(process: &Process) {
 }
 
 /// `rt_sigpending`.
-pub(crate) fn blocked(t: &Thread, to: u64) -> Result {
-    t.process.memory.write(to, &(pending(t) & t.signals.mask.get())).map(|()| 0)
+pub(crate) fn blocked(t: &Thread, to: Ptr<'_, u64>) -> Result {
+    to.write(&(pending(t) & t.signals.mask.get()))
 }
 
 fn pending(t: &Thread) -> u64 {

@@ -139,8 +139,13 @@ pub(crate) fn kill_thread(t: &Thread, id: Option<i32>, of: i32, signal: i32) -> 
 }
 
 /// `rt_sigqueueinfo` and `rt_tgsigqueueinfo`.
-pub(crate) fn queue(t: &Thread, id: i32, thread: Option<i32>, signal: i32, info: u64) -> Result {
-    let [_, code, first, second] = t.process.memory.read::<[u64; 4]>(info)?;
+pub(crate) fn queue(
+    t: &Thread,
+    id: i32,
+    thread: Option<i32>,
+    signal: i32,
+    [_, code, first, second]: [u64; 4],
+) -> Result {
     send_to_one(t, id, thread, Info::new(signal, code as i32, [first, second]))
 }
 

@@ -1,39 +1,45 @@
 //! The calls that wait for signals, and signalfd.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use libc::{EAGAIN, EINVAL};
 
 use super::{Info, UNBLOCKABLE, pending, set_mask, take};
-use crate::linux::fs::descriptor::{Bell, Device, Received};
+use crate::linux::fs::bell::Bell;
+use crate::linux::fs::file::FileOps;
+use crate::linux::memory::pointer::Ptr;
 use crate::linux::task::thread::Thread;
-use crate::linux::time::clocks;
 use crate::linux::{Error, Result, require};
 
 /// The size of a `signalfd_siginfo`.
 const RECORD_BYTES: usize = 128;
 
-/// Replaces the thread's mask by the one at `address`, if any, until the call returns.
-pub(crate) fn mask_during_call(t: &Thread, address: u64) -> Result<()> {
-    if let Some(mask) = t.process.memory.read_optional(address)? {
+/// Replaces the thread's mask by `mask`, if any, until the call returns.
+pub(crate) fn mask_during_call(t: &Thread, mask: Option<u64>) {
+    if let Some(mask) = mask {
         t.signals.saved_mask.set(Some(t.signals.mask.get()));
         set_mask(t, mask);
     }
-    Ok(())
 }
 
 /// `rt_sigsuspend`, and `pause` if there is no mask.
-pub(crate) async fn suspend(t: &Thread, mask: u64) -> Result {
-    mask_during_call(t, mask)?;
+pub(crate) async fn suspend(t: &Thread, mask: Option<u64>) -> Result {
+    mask_during_call(t, mask);
     t.wait(None, |_| None).await.map(|never| never.unwrap_or(0))
 }
 
 /// `rt_sigtimedwait`.
-pub(crate) async fn wait(t: &Thread, set: u64, to: u64, limit: u64) -> Result {
-    let set = t.process.memory.read::<u64>(set)? & !UNBLOCKABLE;
-    let info = t.wait(clocks::limit(t, limit)?, |_| take(t, set)).await?;
+pub(crate) async fn wait(
+    t: &Thread,
+    set: u64,
+    to: Ptr<'_, [u64; 16]>,
+    limit: Option<Duration>,
+) -> Result {
+    let set = set & !UNBLOCKABLE;
+    let info = t.wait(limit, |_| take(t, set)).await?;
     let info = info.ok_or(Error::Errno(EAGAIN))?;
-    t.process.memory.write_optional(to, &info.words()).map(|()| info.signal as u64)
+    to.write_optional(&info.words()).map(|_| info.signal as u64)
 }
 
 /// A signalfd. It has the signals of the thread that uses it, also in a child process.
@@ -42,7 +48,7 @@ struct Signals {
     bell: Bell,
 }
 
-impl Device for Signals {
+impl FileOps for Signals {
     fn mode(&self) -> u32 {
         0
     }
@@ -57,12 +63,12 @@ impl Device for Signals {
         if pending(&t) & self.set.get() == 0 { 0 } else { libc::EPOLLIN }
     }
 
-    fn receive(&self, limit: usize, _: bool) -> Result<Received> {
+    fn receive(&self, limit: usize, _: bool) -> Result<Vec<u8>> {
         require(limit >= RECORD_BYTES, EINVAL)?;
         let next = || take(&*Thread::current()?, self.set.get());
         let bytes: Vec<u8> =
             std::iter::from_fn(next).take(limit / RECORD_BYTES).flat_map(record).collect();
-        require(!bytes.is_empty(), EAGAIN).map(|()| (bytes, None))
+        require(!bytes.is_empty(), EAGAIN).map(|()| bytes)
     }
 }
 
@@ -86,8 +92,7 @@ fn record(Info { signal, code, fields: [first, second] }: Info) -> Vec<u8> {
 
 /// `signalfd4`.
 pub(crate) fn descriptor(t: &Thread, number: u64, set: u64, flags: i32) -> Result {
-    require(flags & !(libc::SFD_CLOEXEC | libc::SFD_NONBLOCK) == 0, EINVAL)?;
-    let set = t.process.memory.read::<u64>(set)? & !UNBLOCKABLE;
+    let set = set & !UNBLOCKABLE;
     if number as i32 == -1 {
         let signals = Signals { set: set.into(), bell: Bell::default() };
         return t.process.descriptors.open(signals, flags | libc::O_RDWR);

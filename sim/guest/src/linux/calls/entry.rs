@@ -1,0 +1,115 @@
+//! The way into the kernel and back: runs a thread, and answers its calls and its faults.
+
+use std::future::poll_fn;
+use std::task::Poll;
+
+use starling_world::system;
+
+use super::{probes, table};
+use crate::linux::Error;
+use crate::linux::cpu::{Fault, Stop};
+use crate::linux::task::thread::Thread;
+use crate::linux::task::{budget, output, schedule, signals, spin};
+use crate::linux::time::clocks;
+
+/// Calls without a wait after which a thread pauses, so that time passes for one that polls.
+const CALLS_BEFORE_PAUSE: u32 = 256;
+
+/// A patch costs as much as a few signals, so only a call that has trapped this often gets one.
+const TRAPS_BEFORE_PATCH: u8 = 8;
+
+pub(crate) async fn run(t: &Thread) {
+    let process = &*t.process;
+    while !t.has_ended.get() && !process.has_ended() {
+        if signals::stopped_by(process).is_some() {
+            let is_over = || signals::stopped_by(process).is_none() || process.has_ended();
+            poll_fn(|_| if is_over() { Poll::Ready(()) } else { Poll::Pending }).await;
+            signals::deliver(t);
+            continue;
+        }
+        let stop = match schedule::run_window(t).await {
+            None => spin::run(t).await,
+            stop => stop,
+        };
+        t.calls.set(t.calls.get() + 1);
+        match stop {
+            Some(Stop::Call(has_trapped)) => call(t, has_trapped).await,
+            Some(Stop::Fault(fault)) => handle_fault(t, fault).await,
+            Some(Stop::Step | Stop::Tick) | None => {}
+        }
+    }
+}
+
+async fn call(t: &Thread, has_trapped: bool) {
+    let (number, arguments) = t.context.borrow().call();
+    if has_trapped && t.process.state.count_trap(number) >= TRAPS_BEFORE_PATCH {
+        t.process.patch(&t.context.borrow());
+    }
+    output::end_panic(t, number);
+    budget::check(t, number);
+    // malloc may hold a spin lock while it maps memory.
+    let limit = CALLS_BEFORE_PAUSE * if schedule::maps_memory(number) { 256 } else { 1 };
+    if t.calls.get() > limit {
+        t.pause().await;
+    }
+    if let Some(preemption) = schedule::at_call(t, number, None) {
+        preemption.of(t).await;
+        // The signal has come before the call, so it does not interrupt it.
+        if signals::is_pending(t) && t.context.borrow().follows_call(&t.process.memory) {
+            t.context.borrow_mut().repeat(number);
+            return signals::deliver(t);
+        }
+    }
+    if t.process.has_ended() || t.has_ended.get() {
+        return;
+    }
+    t.charge();
+    let answer = table::answer(t, number, arguments).await;
+    if !system::is_alive() {
+        return t.has_ended.set(true);
+    }
+    if t.process.program.prints_calls {
+        let line = table::line(t, number, arguments, &answer);
+        system::print("stderr", || line);
+    }
+    let result = match answer {
+        Ok(result) => result,
+        Err(Error::Errno(number)) => i64::from(-number).cast_unsigned(),
+        Err(Error::Withheld(number, feature)) => {
+            probes::count(feature);
+            i64::from(-number).cast_unsigned()
+        }
+        Err(Error::Unsupported(form)) => {
+            // The harness knows this event, and does not blame the program.
+            system::count("not_simulated");
+            t.fail(&format!(
+                "made a system call that is not simulated: {}{form}. Turn off the feature that \
+                 needs it, or add the call to starling-guest (sim/docs/guests.md says how).",
+                table::name(number)
+            ))
+        }
+    };
+    t.context.borrow_mut().set_result(result);
+    signals::after_call(t, number, arguments, result);
+    if let Some(preemption) = schedule::at_call(t, number, Some(result)) {
+        preemption.of(t).await;
+        signals::deliver(t);
+    }
+}
+
+async fn handle_fault(t: &Thread, fault: Fault) {
+    let (memory, now) = (&t.process.memory, || clocks::reading(libc::CLOCK_MONOTONIC));
+    let is_emulated = fault.signal == libc::SIGSEGV && {
+        let context = &mut *t.context.borrow_mut();
+        context.emulate_identity(memory)
+            || context.emulate_counter(memory, || now().as_nanos() as u64)
+    };
+    if !is_emulated {
+        signals::fault(t, fault);
+    }
+    // A loop may wait for the time stamp counter.
+    if t.calls.get() > CALLS_BEFORE_PAUSE {
+        t.pause().await;
+        signals::deliver(t);
+    }
+}

@@ -1,0 +1,168 @@
+//! Open files of the machine's disk, with its latency, its faults, and its losses at a power
+//! failure.
+
+use std::cell::Cell;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use libc::S_IFREG;
+use starling_events::world as events;
+use starling_world::disk::{Disk, SECTOR_BYTES, Work};
+
+use super::file::{Backing, FileOps, Io, Open};
+use super::lines::Lines;
+use super::locks::Locks;
+use super::page_cache::{MappedFile, PageCache};
+use super::paths::{self, Node};
+use super::volume::{self, Handle, Inode, Stored, Volume};
+use crate::linux::memory::shared::Pages;
+use crate::linux::task::thread::Thread;
+use crate::linux::{Result, Waiting, require};
+
+pub(crate) struct DiskFile {
+    pub(crate) handle: Handle,
+    pub(crate) inode: Rc<Inode>,
+    /// Its path when it was opened.
+    pub(crate) path: PathBuf,
+    pub(crate) position: Cell<u64>,
+    /// What gets all that is written, in place of the disk.
+    tap: Option<Lines>,
+}
+
+impl DiskFile {
+    pub(crate) fn new(stored: &Stored, path: PathBuf) -> Result<Self> {
+        let (handle, inode) = (stored.open()?, stored.inode());
+        Ok(Self { handle, inode, path, position: Cell::new(0), tap: None })
+    }
+
+    /// Adds the tap that the program of `t` has for this path, if any.
+    pub(crate) fn tapped(self, t: &Thread) -> Self {
+        let tap = t.process.program.extras.tap.as_ref().filter(|(path, _)| *path == self.path);
+        Self { tap: tap.map(|(_, deliver)| Lines::new(*deliver)), ..self }
+    }
+
+    pub(crate) fn volume(&self) -> &Volume {
+        &self.inode.stored.volume
+    }
+
+    /// Fails if the simulator has no memory for the file to have these `bytes`, and a hole before.
+    fn make_room(&self, bytes: Range<u64>) -> Result<()> {
+        let len = self.len()?;
+        let more = bytes.end.min(starling_world::disk::FILE_BYTES_MAX).saturating_sub(len);
+        // Adding up all lengths is slow, so only a new hole does it.
+        let held = |disk: &mut Disk| if bytes.start > len { disk.lengths() } else { disk.used() };
+        require(more == 0 || self.volume().with(held)? + more <= volume::BYTES_MAX, libc::ENOSPC)
+    }
+}
+
+impl FileOps for DiskFile {
+    fn mode(&self) -> u32 {
+        S_IFREG
+    }
+
+    fn node(&self) -> Option<(Node, &Path)> {
+        Some((paths::stored(self.inode.stored.clone())?, &self.path))
+    }
+
+    fn direct_alignment(&self) -> u64 {
+        if self.volume().is_memory() { 1 } else { SECTOR_BYTES as u64 }
+    }
+
+    fn position(&self) -> Option<&Cell<u64>> {
+        Some(&self.position)
+    }
+
+    fn len(&self) -> Result {
+        Ok(self.volume().with(|disk| disk.len(self.handle.id))??)
+    }
+
+    fn read<'a>(&'a self, Io { offset, .. }: Io<'a>, len: usize) -> Waiting<'a, Vec<u8>> {
+        Box::pin(async move {
+            let _turn = if offset.is_none() { Some(self.inode.turn.lock().await) } else { None };
+            let (id, at) = (self.handle.id, offset.unwrap_or(self.position.get()));
+            // What lies beyond the end of the file takes no time.
+            let there = len.min(self.len()?.saturating_sub(at) as usize);
+            let is_cached = self.volume().with(|disk| disk.is_in_memory(id, at, len))?;
+            let work = if is_cached { Work::CachedRead(there) } else { Work::DeviceRead(there) };
+            self.volume().wait(work).await;
+            let bytes = self.volume().change(None, &[], |disk| disk.read_some(id, at, len))?;
+            if offset.is_none() {
+                self.position.set(at + bytes.len() as u64);
+            }
+            Ok(bytes.into())
+        })
+    }
+
+    /// As on Linux, a write that meets an error after some bytes is short, and does not fail.
+    fn write<'a>(&'a self, io: Io<'a>, bytes: &'a [u8]) -> Waiting<'a, usize> {
+        Box::pin(async move {
+            if bytes.is_empty() {
+                return Ok(0);
+            } else if let Some(tap) = &self.tap {
+                return tap.send(bytes);
+            }
+            let _turn = self.inode.turn.lock().await;
+            self.volume().wait(Work::Write(bytes.len())).await;
+            let at = if io.has(libc::O_APPEND) {
+                self.len()?
+            } else {
+                io.offset.unwrap_or(self.position.get())
+            };
+            self.make_room(at..at.saturating_add(bytes.len() as u64))?;
+            let event = Some(events::DiskWrite { offset: at, bytes: bytes.len() }.pack());
+            let len = self
+                .volume()
+                .change(event, bytes, |disk| disk.write_some(self.handle.id, at, bytes))?;
+            self.inode.stored.touch();
+            if io.has(libc::O_DSYNC) {
+                self.sync(Some(at..at + len as u64)).await?;
+            }
+            if io.offset.is_none() {
+                self.position.set(at + len as u64);
+            }
+            Ok(len)
+        })
+    }
+
+    fn set_len(&self, len: u64) -> Waiting<'_> {
+        Box::pin(async move {
+            let _turn = self.inode.turn.lock().await;
+            self.volume().wait(Work::Name).await;
+            self.make_room(len..len)?;
+            let event = Some(events::DiskSetLen { bytes: len }.pack());
+            self.volume().change(event, &[], |disk| disk.resize(self.handle.id, len))?;
+            self.inode.stored.touch();
+            Ok(0)
+        })
+    }
+
+    fn allocate(&self, bytes: Range<u64>) -> Waiting<'_> {
+        Box::pin(async move {
+            let _turn = self.inode.turn.lock().await;
+            self.volume().wait(Work::Name).await;
+            self.make_room(bytes.clone())?;
+            let event = Some(events::DiskSetLen { bytes: bytes.end.max(self.len()?) }.pack());
+            self.volume().change(event, &[], |disk| disk.allocate(self.handle.id, bytes))?;
+            self.inode.stored.touch();
+            Ok(0)
+        })
+    }
+
+    fn sync(&self, bytes: Option<Range<u64>>) -> Waiting<'_> {
+        let done = |changes| events::DiskSync { changes }.pack();
+        Box::pin(self.volume().sync(done, |disk| disk.sync_some(self.handle.id, bytes)))
+    }
+
+    fn map(&self, open: &Rc<Open>) -> Result<Backing<'_>> {
+        let (cache, open) = (PageCache::of(&self.inode)?, Rc::clone(open));
+        Ok(Backing::Pages(Pages {
+            host: cache.host.clone(),
+            owner: Box::new(MappedFile { cache, open }),
+        }))
+    }
+
+    fn locks(&self) -> Option<&Locks> {
+        Some(&self.inode.locks)
+    }
+}
