@@ -79,6 +79,7 @@ pub(super) const PROGRAM: &[Key] = &[
         Text,
         "A thread that makes no system call for longer fails the run. Default: 10s.",
     ),
+    ("print_calls", Text, "With `true`, `replay -v` shows each system call, as `strace` does."),
 ];
 
 pub(super) const SERVICE: &[Key] = &[

@@ -38,6 +38,7 @@ pub(super) struct Surroundings<'a> {
     memory_limit: Option<u64>,
     spin_limit: Option<Duration>,
     has_garbage: bool,
+    prints_calls: bool,
     pub(super) disk: Disk,
     /// The programs that are not installed. `doctor` tries all others nonetheless.
     pub(super) missing: Vec<Problem>,
@@ -79,6 +80,7 @@ impl<'a> Surroundings<'a> {
             memory_limit: node.optional("mem_limit", |size| size.bytes(1 << 40))?,
             spin_limit: node.optional("spin_limit", |time| time.time(1))?,
             has_garbage: torn == "garbage",
+            prints_calls: node.is_on("print_calls")?,
             disk,
             missing: Vec::new(),
             is_prepared: false,
@@ -126,6 +128,7 @@ impl<'a> Surroundings<'a> {
             self.environment.iter().fold(program, |all, (name, value)| all.env(name, value));
         *Extras::of(&mut program) = self.extras.clone();
         let program = if self.has_garbage { program.garbage_in_torn_appends() } else { program };
+        let program = if self.prints_calls { program.print_calls() } else { program };
         let program = self.memory_limit.into_iter().fold(program, Program::memory_limit);
         Ok(self.spin_limit.into_iter().fold(program, Program::spin_limit))
     }
