@@ -32,11 +32,16 @@ mod time;
 use std::io;
 use std::pin::Pin;
 
+use starling_world::system;
+
 pub use calls::CALLS;
 pub(crate) use client::perform;
 pub(crate) use starling_world::mutant::mutant;
 pub(crate) use supervisor::serve;
 pub(crate) use task::function::{Function, observe};
+
+/// The harness knows this event, and does not blame the program.
+const NOT_SIMULATED: &str = "not_simulated";
 
 /// Why a system call has no result.
 #[derive(Debug, PartialEq, Eq)]
@@ -80,4 +85,10 @@ fn unsupported<T>(form: impl Into<String>) -> Result<T> {
 /// Fails with the error `number` unless `is_fine`.
 const fn require(is_fine: bool, number: i32) -> Result<()> {
     if is_fine { Ok(()) } else { errno(number) }
+}
+
+/// Ends the run with the verdict `harness`: a limit of the simulation or of the host is the cause.
+fn give_up(explanation: String) -> ! {
+    system::count(NOT_SIMULATED);
+    system::fail(explanation)
 }

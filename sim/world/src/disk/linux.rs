@@ -37,6 +37,10 @@ pub trait Mirror: Debug + Send + Sync {
     fn write(&self, offset: usize, bytes: &[u8]);
     /// Cuts it, or extends it with zeros.
     fn resize(&self, len: usize);
+    /// The parts of `bytes` that programs may have changed, in order. Each begins with a page.
+    fn changed(&self, bytes: Range<usize>) -> Vec<Range<usize>> {
+        vec![bytes]
+    }
 }
 
 /// What these calls keep for one file.
@@ -316,7 +320,9 @@ impl Disk {
         let pages = blocks(bytes.start.max(writable.start)..bytes.end.min(writable.end).min(len));
         let (first, end) = (pages.start * BLOCK, len.min(pages.end * BLOCK));
         let (mut seen, mut changed) = (Vec::new(), Vec::new());
-        for start in (first..end).step_by(COMPARED_BYTES) {
+        let steps =
+            |part: Range<usize>| part.clone().step_by(COMPARED_BYTES).map(move |at| (at, part.end));
+        for (start, end) in mirror.changed(first..end).into_iter().flat_map(steps) {
             seen.resize(COMPARED_BYTES.min(end - start), 0);
             mirror.read(start, &mut seen);
             for (page, now) in (start / BLOCK..).zip(seen.chunks(BLOCK)) {

@@ -3,14 +3,15 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
+use rand::RngCore as _;
 use starling_world::system;
 
 use super::{probes, table};
-use crate::linux::Error;
 use crate::linux::cpu::{Fault, Stop};
 use crate::linux::task::thread::Thread;
 use crate::linux::task::{budget, output, schedule, signals, spin};
 use crate::linux::time::clocks;
+use crate::linux::{Error, NOT_SIMULATED};
 
 /// Calls without a wait after which a thread pauses, so that time passes for one that polls.
 const CALLS_BEFORE_PAUSE: u32 = 256;
@@ -43,10 +44,10 @@ pub(crate) async fn run(t: &Thread) {
 async fn call(t: &Thread, has_trapped: bool) {
     let (number, arguments) = t.context.borrow().call();
     if has_trapped && t.process.state.count_trap(number) >= TRAPS_BEFORE_PATCH {
-        t.process.patch(&t.context.borrow());
+        t.context.borrow().patch(&t.process.memory, &t.process.stubs.borrow());
     }
     output::end_panic(t, number);
-    budget::check(t, number);
+    budget::at_call(t, number);
     // malloc may hold a spin lock while it maps memory.
     let limit = CALLS_BEFORE_PAUSE * if schedule::maps_memory(number) { 256 } else { 1 };
     if t.calls.get() > limit {
@@ -80,8 +81,7 @@ async fn call(t: &Thread, has_trapped: bool) {
             i64::from(-number).cast_unsigned()
         }
         Err(Error::Unsupported(form)) => {
-            // The harness knows this event, and does not blame the program.
-            system::count("not_simulated");
+            system::count(NOT_SIMULATED);
             t.fail(&format!(
                 "made a system call that is not simulated: {}{form}. Turn off the feature that \
                  needs it, or add the call to starling-guest (sim/docs/guests.md says how).",
@@ -99,11 +99,9 @@ async fn call(t: &Thread, has_trapped: bool) {
 
 async fn handle_fault(t: &Thread, fault: Fault) {
     let (memory, now) = (&t.process.memory, || clocks::reading(libc::CLOCK_MONOTONIC));
-    let is_emulated = fault.signal == libc::SIGSEGV && {
-        let context = &mut *t.context.borrow_mut();
-        context.emulate_identity(memory)
-            || context.emulate_counter(memory, || now().as_nanos() as u64)
-    };
+    let random = || t.process.rng.borrow_mut().next_u64();
+    let is_emulated = [libc::SIGSEGV, libc::SIGILL].contains(&fault.signal)
+        && t.context.borrow_mut().emulate(memory, || now().as_nanos() as u64, random);
     if !is_emulated {
         signals::fault(t, fault);
     }

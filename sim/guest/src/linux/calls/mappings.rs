@@ -8,11 +8,13 @@ use libc::{EACCES, EINVAL, ENOMEM, MAP_FIXED, MAP_FIXED_NOREPLACE, MAP_SHARED, P
 
 use crate::linux::fs::file::Backing;
 use crate::linux::fs::page_cache::MappedFile;
+use crate::linux::memory::placement::Wish;
 use crate::linux::memory::pointer::Ptr;
 use crate::linux::memory::shared::Pages;
 use crate::linux::memory::{PAGE, Region, pages};
+use crate::linux::task::limits;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Error, Result, errno, require};
+use crate::linux::{Error, Result, cpu, errno, require};
 
 /// The file that `region` shares, and the bytes of it.
 fn shared_file(region: &Region) -> Option<(&MappedFile, Range<u64>)> {
@@ -38,14 +40,24 @@ pub(crate) fn map(
     require(len > 0 && offset.is_multiple_of(PAGE) && flags & libc::MAP_TYPE != 0, EINVAL)?;
 
     require(flags & MAP_FIXED_NOREPLACE == 0 || memory.is_free(at, len), libc::EEXIST)?;
-    let at = (flags & (MAP_FIXED | MAP_FIXED_NOREPLACE) != 0).then_some(at);
+    let at = match at & !(PAGE - 1) {
+        _ if flags & (MAP_FIXED | MAP_FIXED_NOREPLACE) != 0 => Wish::Fixed(at),
+        _ if flags & libc::MAP_32BIT != 0 => Wish::Low,
+        0 => Wish::Anywhere,
+        at => Wish::Hint(at),
+    };
+    limits::allow_memory(&t.process, if flags & MAP_FIXED == 0 { len } else { 0 }, protection)?;
+
     let is_shared = flags & MAP_SHARED != 0;
-    let zeros = || match is_shared {
-        true => {
-            let zeros = Pages::new(pages(len)).map_err(|_| Error::Errno(ENOMEM))?;
-            memory.map_pages(at, len, protection, &zeros, 0, true)
+    let zeros = || {
+        note_generated_code(protection);
+        match is_shared {
+            true => {
+                let zeros = Pages::new(pages(len)).map_err(|_| Error::Errno(ENOMEM))?;
+                memory.map_pages(at, len, protection, &zeros, 0, true)
+            }
+            false => memory.map(at, len, protection, None),
         }
-        false => memory.map(at, len, protection, None),
     };
     if flags & libc::MAP_ANONYMOUS != 0 {
         return zeros();
@@ -57,9 +69,8 @@ pub(crate) fn map(
     match open.file.map(&open)? {
         Backing::Zeros => zeros(),
         Backing::Pages(shown) => {
-            if let Some(file) = shown.owner.downcast_ref::<MappedFile>().filter(|_| stores) {
-                file.cache.allow_stores(offset..offset + pages(len))?;
-            }
+            note_generated_code(protection);
+
             memory.map_pages(at, len, protection, &Rc::new(shown), offset, is_shared)
         }
         Backing::Real(file, path) => {
@@ -67,9 +78,26 @@ pub(crate) fn map(
             if offset == 0 && memory.read(start) == Ok(*b"\x7fELF") {
                 t.process.note_image(start, len, path);
             }
+            if protection & libc::PROT_EXEC != 0 {
+                cpu::disarm(memory, &file.file(), offset, start..start + len);
+            }
             Ok(start)
         }
     }
+}
+
+/// Code that is in no real file is not searched for instructions that show the host.
+fn note_generated_code(protection: i32) {
+    if protection & libc::PROT_EXEC != 0 {
+        cpu::note_unsearched_code();
+    }
+}
+
+/// `brk`.
+pub(crate) fn set_heap_end(t: &Thread, wanted: u64) -> u64 {
+    let (memory, before) = (&t.process.memory, t.process.memory.heap_end());
+    let allowed = limits::allow_memory(&t.process, wanted.saturating_sub(before), PROT_WRITE);
+    allowed.map_or(before, |()| memory.set_heap_end(wanted))
 }
 
 pub(crate) fn unmap(t: &Thread, at: u64, len: u64) -> Result {
@@ -81,11 +109,11 @@ pub(crate) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result 
         return require(at.is_multiple_of(PAGE), EINVAL).map(|()| 0);
     }
     if protection & PROT_WRITE != 0 {
-        for (file, bytes) in regions(t, at, len)?.iter().filter_map(shared_file) {
+        for (file, _) in regions(t, at, len)?.iter().filter_map(shared_file) {
             require(file.open.is_writable(), EACCES)?;
-            file.cache.allow_stores(bytes)?;
         }
     }
+    note_generated_code(protection);
     t.process.memory.protect(at, len, protection).map(|()| 0)
 }
 
@@ -98,17 +126,13 @@ pub(crate) fn remap(
 ) -> Result {
     const MOVES_TO: i32 = libc::MREMAP_MAYMOVE | libc::MREMAP_FIXED;
     let remap = |to| t.process.memory.remap(from, len, to, new_len);
-    let start = match flags {
-        0 => remap(Some(from)),
-        libc::MREMAP_MAYMOVE => remap(Some(from)).or_else(|_| remap(None)),
-        MOVES_TO if to != from => remap(Some(to)),
+    limits::allow_memory(&t.process, new_len.saturating_sub(len), PROT_WRITE)?;
+    match flags {
+        0 => remap(Wish::Fixed(from)),
+        libc::MREMAP_MAYMOVE => remap(Wish::Fixed(from)).or_else(|_| remap(Wish::Anywhere)),
+        MOVES_TO if to != from => remap(Wish::Fixed(to)),
         _ => errno(EINVAL),
-    }?;
-    for region in regions(t, start, new_len)?.iter().filter(|one| one.protection & PROT_WRITE != 0)
-    {
-        shared_file(region).map(|(file, bytes)| file.cache.allow_stores(bytes)).transpose()?;
     }
-    Ok(start)
 }
 
 /// `msync`. It makes only these pages durable.
@@ -129,15 +153,19 @@ fn mapped_bytes(regions: &[Region]) -> u64 {
     regions.iter().map(|region| region.addresses.end - region.addresses.start).sum()
 }
 
-/// Only the advice that frees pages has an effect.
 pub(crate) fn advise(t: &Thread, at: u64, len: u64, advice: i32) -> Result {
-    require(at.is_multiple_of(PAGE), EINVAL)?;
-    if [libc::MADV_DONTNEED, libc::MADV_DONTNEED_LOCKED, libc::MADV_FREE].contains(&advice)
-        && len > 0
-    {
-        t.process.memory.discard(at, len)?;
+    let memory = &t.process.memory;
+    match advice {
+        _ if len == 0 => return require(at.is_multiple_of(PAGE), EINVAL).map(|()| 0),
+        libc::MADV_DONTNEED | libc::MADV_DONTNEED_LOCKED | libc::MADV_FREE => {
+            memory.discard(at, len)?
+        }
+        libc::MADV_DONTFORK | libc::MADV_DOFORK | libc::MADV_WIPEONFORK | libc::MADV_KEEPONFORK => {
+            memory.set_inheritance(at, len, advice)?
+        }
+        _ => {}
     }
-    Ok(0)
+    memory.mapped_end(at, len).map(|_| 0)
 }
 
 /// `mincore`. Every page that is mapped is in memory.

@@ -13,9 +13,9 @@ use super::vocabulary::Vocabulary as _;
 use super::{flags, threads};
 use crate::linux::task::executable::Command;
 use crate::linux::task::machine::PROCESSES_MAX;
-use crate::linux::task::signals;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Error, Result, errno, require, unsupported};
+use crate::linux::task::{limits, signals};
+use crate::linux::{Error, Result, errno, require, unsupported, withheld};
 
 /// The flags of `fork` and of `vfork`.
 pub(crate) const FORK: i32 = libc::SIGCHLD;
@@ -32,6 +32,7 @@ const START_TIME: Duration = Duration::from_micros(400);
 pub(crate) async fn clone(t: &Thread, flags: i32, addresses: [u64; 4]) -> Result {
     let [stack, parent_word, child_word, pointer] = addresses;
     let has = |flag: i32| flags & flag != 0;
+    limits::allow_task(&t.process)?;
     if flags & (OF_THREADS | CLONE_VM | CLONE_VFORK) == OF_THREADS | CLONE_VM {
         return threads::clone(t, flags, addresses);
     } else if has(OF_THREADS | libc::CLONE_SYSVSEM) {
@@ -40,7 +41,9 @@ pub(crate) async fn clone(t: &Thread, flags: i32, addresses: [u64; 4]) -> Result
     let (machine, exit_signal) = (&t.process.machine, flags & CSIGNAL);
     require(exit_signal <= 64, libc::EINVAL)?;
     t.stand_aside(time::sleep(START_TIME)).await;
-    require(machine.entries().len() < PROCESSES_MAX, libc::EAGAIN)?;
+    if machine.entries().len() >= PROCESSES_MAX {
+        return withheld(libc::EAGAIN, "more_than_256_processes");
+    }
     let mut context = t.context.borrow().clone();
     context.set_result(0);
     if stack != 0 {

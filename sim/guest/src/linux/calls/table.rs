@@ -82,7 +82,7 @@ calls! { t;
     msync(at: Word, len: u64, flags: Of<MapSyncFlags>) => mappings::sync(t, at, len, flags).await,
     mprotect(at: Word, len: u64, rights: Of<Protection>) => mappings::protect(t, at, len, rights),
     madvise(at: Word, len: u64, advice: Of<MemoryAdvice>) => mappings::advise(t, at, len, advice),
-    brk(end: Word) => Ok(t.process.memory.set_heap_end(end)),
+    brk(end: Word) => Ok(mappings::set_heap_end(t, end)),
     mremap(from: Word, len: u64, new_len: u64, flags: Of<RemapFlags>, to: Word) =>
         mappings::remap(t, (from, len), (to, new_len), flags),
     mincore(at: Word, len: u64, to: To<u8>) => mappings::residency(t, at, len, to),

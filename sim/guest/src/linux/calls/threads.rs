@@ -7,7 +7,7 @@ use crate::linux::ipc::futex;
 use crate::linux::task::process::End;
 use crate::linux::task::signals;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, errno, require};
+use crate::linux::{Result, errno, require, withheld};
 
 const THREADS_MAX: usize = 2_048;
 
@@ -17,7 +17,9 @@ pub(crate) fn clone(
     [stack, parent_word, child_word, pointer]: [u64; 4],
 ) -> Result {
     let has = |flag: i32| flags & flag != 0;
-    require(t.process.threads.borrow().len() < THREADS_MAX, libc::EAGAIN)?;
+    if t.process.threads.borrow().len() >= THREADS_MAX {
+        return withheld(libc::EAGAIN, "more_than_2048_threads");
+    }
     let mut context = t.context.borrow().clone();
     context.set_result(0);
     context.set_stack(stack);

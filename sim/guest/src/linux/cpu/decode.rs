@@ -1,6 +1,11 @@
-//! Finds the memory operand of the next instruction. That needs only the prefixes, the opcode and
-//! the ModRM byte, a small part of what a disassembler knows.
+//! Finds the memory operand of the next instruction.
 
+use std::cell::RefCell;
+
+use iced_x86::{
+    Decoder, DecoderOptions, InstructionInfoFactory, InstructionInfoOptions, Mnemonic, OpAccess,
+    Register, UsedMemory,
+};
 use libc::{
     REG_R8, REG_RAX, REG_RBP, REG_RBX, REG_RCX, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP,
 };
@@ -24,7 +29,6 @@ pub(crate) struct Access {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A load, or an instruction that is not known to store.
     Load,
     Store,
     /// A load and a store of this many bytes. Another processor can get between them.
@@ -38,7 +42,7 @@ impl Context {
         memory.read(self.get(REG_RIP)) == Ok([0xf3u8, 0x90])
     }
 
-    /// The explicit memory operand of the next instruction. Those of AVX-512 are not known.
+    /// The memory operand of the next instruction. Of two, a shared one and a store go first.
     pub(crate) fn access(&self, memory: &Memory) -> Option<Access> {
         let at = self.get(REG_RIP);
         memory
@@ -47,106 +51,49 @@ impl Context {
     }
 
     fn decode(&self, code: &[u8]) -> Option<Access> {
-        let is_prefix = |byte: &&u8| {
-            matches!(byte, 0x26 | 0x2e | 0x36 | 0x3e | 0x64..=0x67 | 0xf0 | 0xf2 | 0xf3)
+        thread_local!(static FACTORY: RefCell<InstructionInfoFactory> = InstructionInfoFactory::new().into());
+        let found = Decoder::with_ip(64, code, self.get(REG_RIP), DecoderOptions::NONE).decode();
+        let is_locked = found.has_lock_prefix() || found.mnemonic() == Mnemonic::Xchg;
+        let value = |register: Register, _, _| match register.is_segment_register() {
+            true => Some(if register == Register::FS { self.thread_pointer } else { 0 }),
+            false => register.is_gpr().then(|| self.get(index(register)) & bits(register)),
         };
-        let (prefixes, rest) = code.split_at(code.iter().take_while(is_prefix).count());
-        // `map` counts the escapes: none, 0F, 0F 38, 0F 3A. VEX holds it and the inverted REX bits.
-        let (rex, rest) = match rest {
-            [rex @ 0x40..=0x4f, rest @ ..] => (*rex, rest),
-            _ => (0, rest),
+        let access = |used: &UsedMemory| {
+            let kind = match used.access() {
+                OpAccess::None | OpAccess::NoMemAccess => return None,
+                _ if is_locked => Kind::Atomic,
+                OpAccess::Read | OpAccess::CondRead => Kind::Load,
+                OpAccess::Write | OpAccess::CondWrite => Kind::Store,
+                OpAccess::ReadWrite | OpAccess::ReadCondWrite => {
+                    Kind::Update(used.memory_size().size())
+                }
+            };
+            let address = used.virtual_address(0, value)?;
+            let is_near = address.abs_diff(self.get(REG_RSP)) < FRAME_BYTES;
+            let is_private =
+                is_near || used.segment() == Register::FS || used.base() == Register::RSP;
+            Some(Access { address, kind, is_private })
         };
-        let (rex, map, rest) = match rest {
-            [0xc5, _, rest @ ..] => (0, 1, rest),
-            [0xc4, first, _, rest @ ..] => (!first >> 5, first & 0x1f, rest),
-            [0x0f, 0x38, rest @ ..] => (rex, 2, rest),
-            [0x0f, 0x3a, rest @ ..] => (rex, 3, rest),
-            [0x0f, rest @ ..] => (rex, 1, rest),
-            _ => (rex, 0, rest),
-        };
-        let [opcode, modrm, rest @ ..] = rest else { return None };
-        let (mode, extension) = (modrm >> 6, modrm >> 3 & 7);
-        let wide = if rex & 8 != 0 { 8 } else { 4 >> usize::from(prefixes.contains(&0x66)) };
-        let (kind, immediate) = operation(map, *opcode, extension, wide).filter(|_| mode != 3)?;
-        let (base, index, rest) = match (modrm & 7, rest) {
-            (4, [sib, rest @ ..]) => {
-                let index = Some(sib >> 3 & 7 | (rex & 2) << 2).filter(|index| *index != 4);
-                (sib & 7, index.map_or(0, |index| self.numbered(index) << (sib >> 6)), rest)
-            }
-            (base, _) => (base, 0, rest),
-        };
-        let has_base = mode != 0 || base != 5;
-        let (offset, rest) = match mode {
-            0 if has_base => (0, rest),
-            1 => rest.split_first().map(|(byte, rest)| (i32::from(*byte as i8), rest))?,
-            _ => {
-                rest.split_first_chunk().map(|(bytes, rest)| (i32::from_le_bytes(*bytes), rest))?
-            }
-        };
-        let base = has_base.then_some(base | (rex & 1) << 3);
-        let start = match base {
-            Some(base) => self.numbered(base),
-            None if modrm & 7 == 4 => 0,
-            None => self.get(REG_RIP) + (code.len() - rest.len() + immediate) as u64,
-        };
-        let is_local = prefixes.contains(&0x64);
-        let segment = if is_local { self.thread_pointer } else { 0 };
-        let address = start.wrapping_add(index).wrapping_add_signed(offset.into());
-        let address = if prefixes.contains(&0x67) { address & 0xffff_ffff } else { address };
-        let address = address.wrapping_add(segment);
-        let is_near = address.abs_diff(self.get(REG_RSP)) < FRAME_BYTES;
-        let kind = if prefixes.contains(&0xf0) { Kind::Atomic } else { kind };
-        Some(Access { address, kind, is_private: is_local || is_near || base == Some(4) })
-    }
-
-    /// The register with this number in instructions.
-    fn numbered(&self, number: u8) -> u64 {
-        let low = [REG_RAX, REG_RCX, REG_RDX, REG_RBX, REG_RSP, REG_RBP, REG_RSI, REG_RDI];
-        self.get(low.get(usize::from(number)).copied().unwrap_or(REG_R8 + i32::from(number) - 8))
+        FACTORY.with_borrow_mut(|factory| {
+            let all = factory
+                .info_options(&found, InstructionInfoOptions::NO_REGISTER_USAGE)
+                .used_memory();
+            all.iter().filter_map(access).min_by_key(|one| (one.is_private, one.kind == Kind::Load))
+        })
     }
 }
 
-/// What an opcode does with its memory operand, and the length of its immediate. `wide` is the size
-/// of operands that are no bytes. `None`: it has no ModRM byte, or only computes an address.
-fn operation(map: u8, opcode: u8, extension: u8, wide: usize) -> Option<(Kind, usize)> {
-    let size = if opcode & 1 == 0 { 1 } else { wide };
-    let update_if = |changes: bool| if changes { Kind::Update(size) } else { Kind::Load };
-    Some(match (map, opcode) {
-        (0, 0..0x40) if opcode & 4 == 0 => (update_if(opcode & 2 == 0 && opcode < 0x38), 0),
-        (0, 0x80 | 0x81) => (update_if(extension != 7), size.min(4)),
-        (0, 0x83) => (update_if(extension != 7), 1),
-        (0, 0x86 | 0x87) => (Kind::Atomic, 0),
-        (0, 0x88 | 0x89) => (Kind::Store, 0),
-        (0, 0xc0 | 0xc1) => (update_if(true), 1),
-        (0, 0xc6 | 0xc7) => (Kind::Store, size.min(4)),
-        (0, 0xd0..=0xd3) => (update_if(true), 0),
-        (0, 0xf6 | 0xf7) if extension < 2 => (Kind::Load, size.min(4)),
-        (0, 0xf6 | 0xf7) => (update_if(extension < 4), 0),
-        (0, 0xfe | 0xff) => (update_if(extension < 2), 0),
-        (0, 0x69) => (Kind::Load, size.min(4)),
-        (0, 0x6b) | (1, 0x70..=0x73 | 0xa4 | 0xac | 0xba | 0xc2 | 0xc4..=0xc6) | (3, _) => {
-            (Kind::Load, 1)
-        }
-        (0, 0x63 | 0x84 | 0x85 | 0x8a | 0x8b | 0x8f | 0xd8..=0xdf) | (2, _) => (Kind::Load, 0),
-        (1, 0x11 | 0x13 | 0x17 | 0x29 | 0x2b | 0x7f | 0x90..=0x9f | 0xc3 | 0xd6 | 0xe7) => {
-            (Kind::Store, 0)
-        }
-        (1, 0xb0 | 0xb1 | 0xc0 | 0xc1) => (update_if(true), 0),
-        (
-            1,
-            0x10..=0x17
-            | 0x28..=0x2f
-            | 0x40..=0x76
-            | 0x7c..=0x7e
-            | 0xa3
-            | 0xa5
-            | 0xab..=0xc7
-            | 0xd0..=0xfe,
-        ) => (Kind::Load, 0),
-        _ => return None,
-    })
+/// The place of a general register in a [`Context`].
+pub(super) fn index(register: Register) -> i32 {
+    let low = [REG_RAX, REG_RCX, REG_RDX, REG_RBX, REG_RSP, REG_RBP, REG_RSI, REG_RDI];
+    let number = register.full_register().number();
+    low.get(number).copied().unwrap_or(REG_R8 + number as i32 - 8)
 }
 
+/// The bits of that place that are the register's.
+pub(super) fn bits(register: Register) -> u64 {
+    u64::MAX >> (64 - 8 * register.size())
+}
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,6 +138,12 @@ mod tests {
                 b"\x64\x48\x8b\x04\x25\x28\0\0\0",
                 Some((0x7028, Kind::Load, true)),
             ),
+            ("movd [rax], xmm0", b"\x66\x0f\x7e\0", Some((0x100, Kind::Store, false))),
+            ("fstp qword [rax]", b"\xdd\x18", Some((0x100, Kind::Store, false))),
+            ("vmovups [rax], zmm0", b"\x62\xf1\x7c\x48\x11\0", Some((0x100, Kind::Store, false))),
+            ("bts dword [rax], 1", b"\x0f\xba\x28\x01", Some((0x100, Kind::Update(4), false))),
+            ("pop qword [rax]", b"\x8f\0", Some((0x100, Kind::Store, false))),
+            ("movsb", b"\xa4", Some((0, Kind::Store, false))),
             ("lea rax, [rax+1]", b"\x48\x8d\x40\x01", None),
             ("add eax, ebx", b"\x01\xd8", None),
             ("add al, 0", b"\x04\0", None),

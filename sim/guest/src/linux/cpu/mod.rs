@@ -9,8 +9,11 @@
 //! first traps, and from then on jumps to `starling_guest_fast`.
 
 mod decode;
+mod emulation;
 mod frame;
 mod identity;
+mod search;
+mod stubs;
 
 use std::arch::{global_asm, naked_asm};
 use std::cell::Cell;
@@ -29,6 +32,8 @@ use crate::linux::memory::Memory;
 pub(crate) use decode::{Access, Kind};
 pub(crate) use frame::Frame;
 pub(crate) use identity::hardware_capabilities;
+pub(crate) use search::disarm;
+pub(crate) use stubs::STUBS_BYTES;
 
 /// `e_machine` of the executables that can run.
 pub(crate) const MACHINE: u16 = libc::EM_X86_64;
@@ -54,9 +59,6 @@ const VECTOR_BITS: u32 = 0xe7;
 const VECTOR_BYTES: usize = 2_688;
 const DEFAULT_MXCSR: u32 = 0x1f80;
 const SYSCALL: [u8; 2] = [0x0f, 0x05];
-const RDTSC: [u8; 2] = [0x0f, 0x31];
-const RDTSCP: [u8; 3] = [0x0f, 0x01, 0xf9];
-const CPUID: [u8; 2] = [0x0f, 0xa2];
 const TRAP_FLAG: u64 = 0x100;
 /// The flags that a program may change: carry, parity, adjust, zero, sign, direction, overflow.
 const USER_FLAGS: u64 = 0xcd5;
@@ -124,6 +126,7 @@ static mut SHARED: Shared = Shared { mxcsr: DEFAULT_MXCSR, ..unsafe { std::mem::
 static FENCE: AtomicUsize = AtomicUsize::new(0);
 /// True while `rdtsc` faults, and `cpuid` if the host can do that.
 static TRAPS: AtomicBool = AtomicBool::new(false);
+static CAN_TRAP_CPUID: AtomicBool = AtomicBool::new(false);
 
 global_asm!(
     ".macro STARLING_SAVE name, index; mov [r11 + {registers} + 8 * \\index], \\name; .endm",
@@ -271,6 +274,13 @@ fn set_traps(are_on: bool) -> bool {
     }
 }
 
+/// Notes that a guest has code that [`disarm`] has not seen.
+pub(crate) fn note_unsearched_code() {
+    if !CAN_TRAP_CPUID.load(Ordering::Relaxed) {
+        system::count("leaked_generated_code");
+    }
+}
+
 /// Turns the calls through the vsyscall page into SIGSYS, which syscall user dispatch does not.
 fn trap_vsyscalls() {
     let step = |code: u32, k: u32, jf: u8| libc::sock_filter { code: code as u16, jt: 0, jf, k };
@@ -376,7 +386,8 @@ impl Cpu {
             ));
         }
         trap_vsyscalls();
-        if !identity::is_whole() || !set_traps(true) {
+        CAN_TRAP_CPUID.store(set_traps(true), Ordering::Relaxed);
+        if !identity::is_whole() {
             system::count("leaked_cpuid");
         }
         Ok(cpu)
@@ -506,60 +517,5 @@ impl Context {
         (&self.registers[..libc::REG_EFL as usize], &self.plain_vectors()[..832], more)
             .hash(&mut hasher);
         hasher.finish()
-    }
-
-    /// If the thread has faulted on `cpuid`, it gets the answer of the model. True if so.
-    pub(crate) fn emulate_identity(&mut self, memory: &Memory) -> bool {
-        if memory.read(self.get(REG_RIP)) != Ok(CPUID) {
-            return false;
-        }
-        let answer = identity::answer(self.get(REG_RAX) as u32, self.get(libc::REG_RCX) as u32);
-        let registers = [REG_RAX, libc::REG_RBX, libc::REG_RCX, REG_RDX];
-        registers.into_iter().zip(answer).for_each(|(to, value)| self.set(to, value.into()));
-        self.set(REG_RIP, self.get(REG_RIP) + CPUID.len() as u64);
-        true
-    }
-
-    /// If the thread has faulted on reading the time stamp counter, it reads `now` instead.
-    pub(crate) fn emulate_counter(&mut self, memory: &Memory, now: impl FnOnce() -> u64) -> bool {
-        let at = self.get(REG_RIP);
-        let Ok(code) = memory.read::<[u8; 3]>(at) else { return false };
-        if code == RDTSCP {
-            self.set(libc::REG_RCX, 0);
-        } else if code[..2] != RDTSC {
-            return false;
-        }
-        let now = now();
-        self.set(REG_RAX, now & 0xffff_ffff);
-        self.set(REG_RDX, now >> 32);
-        self.set(REG_RIP, at + if code == RDTSCP { 3 } else { 2 });
-        true
-    }
-
-    /// The code that lets the call at which it stopped go without a signal: a stub for the address
-    /// `stub`, and a jump to it with its own address. The jump replaces the five-byte instruction
-    /// before `syscall`. `None`: that instruction is not known.
-    pub(crate) fn patch(&self, memory: &Memory, stub: u64) -> Option<(Vec<u8>, u64, Vec<u8>)> {
-        /// `mov r9, [rsp + 8]`, as in libc's function `syscall`.
-        const SIXTH_ARGUMENT: [u8; 5] = [0x4c, 0x8b, 0x4c, 0x24, 0x08];
-        let (after, site) = (self.get(REG_RIP), self.get(REG_RIP) - 7);
-        let code: [u8; 7] = memory.read(site).ok()?;
-        let number = (self.get(REG_RAX) as u32).to_le_bytes();
-        let sets_number = code[0] == 0xb8 && code[1..5] == number;
-        if code[5..] != SYSCALL || !(sets_number || code[..5] == SIXTH_ARGUMENT) {
-            return None;
-        }
-        let distance = i32::try_from(stub.wrapping_sub(site + 5).cast_signed()).ok()?;
-        let fast = (starling_guest_fast as *const () as u64).to_le_bytes();
-        // The replaced instruction; mov rcx, after; mov r11, fast; jmp r11.
-        let parts: [&[u8]; 6] = [
-            &code[..5],
-            &[0x48, 0xb9],
-            &after.to_le_bytes(),
-            &[0x49, 0xbb],
-            &fast,
-            &[0x41, 0xff, 0xe3],
-        ];
-        Some((parts.concat(), site, [&[0xe9][..], &distance.to_le_bytes()].concat()))
     }
 }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use libc::S_IFREG;
 use starling_events::world as events;
-use starling_world::disk::{Disk, SECTOR_BYTES, Work};
+use starling_world::disk::{Disk, FILE_BYTES_MAX, SECTOR_BYTES, Work};
 
 use super::file::{Backing, FileOps, Io, Open};
 use super::lines::Lines;
@@ -17,8 +17,9 @@ use super::page_cache::{MappedFile, PageCache};
 use super::paths::{self, Node};
 use super::volume::{self, Handle, Inode, Stored, Volume};
 use crate::linux::memory::shared::Pages;
+use crate::linux::task::limits;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, Waiting, require};
+use crate::linux::{Result, Waiting, withheld};
 
 pub(crate) struct DiskFile {
     pub(crate) handle: Handle,
@@ -49,10 +50,20 @@ impl DiskFile {
     /// Fails if the simulator has no memory for the file to have these `bytes`, and a hole before.
     fn make_room(&self, bytes: Range<u64>) -> Result<()> {
         let len = self.len()?;
-        let more = bytes.end.min(starling_world::disk::FILE_BYTES_MAX).saturating_sub(len);
+        let more = bytes.end.min(FILE_BYTES_MAX).saturating_sub(len);
+
+        if let Some(t) = Thread::current().filter(|_| more > 0) {
+            limits::allow_file(&t, bytes.end)?;
+        }
         // Adding up all lengths is slow, so only a new hole does it.
         let held = |disk: &mut Disk| if bytes.start > len { disk.lengths() } else { disk.used() };
-        require(more == 0 || self.volume().with(held)? + more <= volume::BYTES_MAX, libc::ENOSPC)
+        if bytes.start >= FILE_BYTES_MAX && bytes.end > FILE_BYTES_MAX {
+            withheld(libc::EFBIG, "a_file_above_1_GiB")
+        } else if more > 0 && self.volume().with(held)? + more > volume::BYTES_MAX {
+            withheld(libc::ENOSPC, "a_disk_above_4_GiB")
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -109,6 +120,8 @@ impl FileOps for DiskFile {
             } else {
                 io.offset.unwrap_or(self.position.get())
             };
+            let bytes =
+                &bytes[..bytes.len().min((limits::allow_file(io.t, at + 1)? - at) as usize)];
             self.make_room(at..at.saturating_add(bytes.len() as u64))?;
             let event = Some(events::DiskWrite { offset: at, bytes: bytes.len() }.pack());
             let len = self
@@ -141,7 +154,7 @@ impl FileOps for DiskFile {
         Box::pin(async move {
             let _turn = self.inode.turn.lock().await;
             self.volume().wait(Work::Name).await;
-            self.make_room(bytes.clone())?;
+            self.make_room(bytes.end..bytes.end)?;
             let event = Some(events::DiskSetLen { bytes: bytes.end.max(self.len()?) }.pack());
             self.volume().change(event, &[], |disk| disk.allocate(self.handle.id, bytes))?;
             self.inode.stored.touch();
@@ -151,13 +164,21 @@ impl FileOps for DiskFile {
 
     fn sync(&self, bytes: Option<Range<u64>>) -> Waiting<'_> {
         let done = |changes| events::DiskSync { changes }.pack();
-        Box::pin(self.volume().sync(done, |disk| disk.sync_some(self.handle.id, bytes)))
+        Box::pin(async move {
+            self.volume().sync(done, |disk| disk.sync_some(self.handle.id, bytes)).await?;
+            let cache =
+                self.inode.page_cache.borrow().upgrade().filter(|_| !self.volume().is_memory());
+            // The sync has collected all stores.
+            cache.inspect(|cache| cache.stores.clear());
+            Ok(0)
+        })
     }
 
     fn map(&self, open: &Rc<Open>) -> Result<Backing<'_>> {
         let (cache, open) = (PageCache::of(&self.inode)?, Rc::clone(open));
         Ok(Backing::Pages(Pages {
             host: cache.host.clone(),
+            stores: Some(Rc::clone(&cache.stores)),
             owner: Box::new(MappedFile { cache, open }),
         }))
     }

@@ -44,6 +44,11 @@ pub(crate) trait FileOps: Any {
         self.position().map_or(0, left) as usize
     }
 
+    /// The bytes that it holds in the memory of the machine.
+    fn buffered(&self) -> usize {
+        self.pipe().map_or(0, Queue::len)
+    }
+
     /// Reads up to `limit` bytes of a stream, or one whole message, or fails with EAGAIN. With
     /// `peek` they stay unread.
     fn receive(&self, _limit: usize, _peek: bool) -> Result<Vec<u8>> {

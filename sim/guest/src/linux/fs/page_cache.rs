@@ -15,10 +15,12 @@ use super::file::Open;
 use super::volume::{Handle, Inode, Volume};
 use crate::linux::Result;
 use crate::linux::memory::shared::HostFile;
+use crate::linux::memory::stores::{Dirty, Stores};
 
 pub(crate) struct PageCache {
     pub(crate) host: Arc<HostFile>,
     pub(crate) inode: Rc<Inode>,
+    pub(crate) stores: Rc<Stores>,
     handle: Handle,
 }
 
@@ -34,20 +36,19 @@ impl PageCache {
             return Ok(known);
         }
         let (host, handle) = (HostFile::zeros(0)?, inode.stored.open()?);
-        let mirror: Arc<dyn Mirror> = host.clone();
-        inode.stored.volume.with(|disk| disk.set_mirror(handle.id, Some(mirror)))??;
-        let cache = Rc::new(Self { host, inode: Rc::clone(inode), handle });
+        let stores = Rc::<Stores>::default();
+        let mirror = Arc::new(Shown { host: host.clone(), dirty: stores.dirty.clone() });
+        inode.stored.volume.with(|disk| {
+            disk.set_mirror(handle.id, Some(mirror))?;
+            disk.allow_stores(handle.id, 0..u64::MAX)
+        })??;
+        let cache = Rc::new(Self { host, inode: Rc::clone(inode), stores, handle });
         inode.page_cache.replace(Rc::downgrade(&cache));
         Ok(cache)
     }
 
     pub(crate) fn volume(&self) -> &Volume {
         &self.inode.stored.volume
-    }
-
-    /// Notes that a mapping of these `bytes` is writable.
-    pub(crate) fn allow_stores(&self, bytes: Range<u64>) -> Result<()> {
-        Ok(self.volume().with(|disk| disk.allow_stores(self.handle.id, bytes))??)
     }
 
     /// Counts the stores to these `bytes` as written now, so that they can reach the disk as they
@@ -64,18 +65,30 @@ impl Drop for PageCache {
     }
 }
 
-const HAS_MEMORY: &str = "the real machine has memory for a mapped file";
+#[derive(Debug)]
+struct Shown {
+    host: Arc<HostFile>,
+    dirty: Arc<Dirty>,
+}
 
-impl Mirror for HostFile {
+fn must(result: std::io::Result<()>) {
+    result.expect("the real machine has memory for a mapped file");
+}
+
+impl Mirror for Shown {
     fn read(&self, offset: usize, bytes: &mut [u8]) {
-        Self::read(self, offset as u64, bytes).expect(HAS_MEMORY);
+        must(self.host.read(offset as u64, bytes));
     }
 
     fn write(&self, offset: usize, bytes: &[u8]) {
-        self.file().write_all_at(bytes, offset as u64).expect(HAS_MEMORY);
+        must(self.host.file().write_all_at(bytes, offset as u64));
     }
 
     fn resize(&self, len: usize) {
-        self.set_len(len as u64).expect(HAS_MEMORY);
+        must(self.host.set_len(len as u64));
+    }
+
+    fn changed(&self, bytes: Range<usize>) -> Vec<Range<usize>> {
+        self.dirty.within(bytes)
     }
 }

@@ -93,9 +93,7 @@ impl FileOps for ReadOnly {
     fn map(&self, _: &Rc<Open>) -> Result<Backing<'_>> {
         Ok(match &self.contents {
             Contents::Real(file) => Backing::Real(file, &self.path),
-            Contents::Text(bytes) => {
-                Backing::Pages(Pages { host: HostFile::holding(bytes)?, owner: Box::new(()) })
-            }
+            Contents::Text(bytes) => Backing::Pages(Pages::of(HostFile::holding(bytes)?)),
         })
     }
 }

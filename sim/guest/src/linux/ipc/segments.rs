@@ -7,11 +7,12 @@ use libc::{EINVAL, PROT_READ};
 
 use super::objects::{Object, Objects};
 use crate::linux::memory::layouts::SegmentStatus;
+use crate::linux::memory::placement::Wish;
 use crate::linux::memory::pointer::Ptr;
 use crate::linux::memory::shared::Pages;
 use crate::linux::memory::{PAGE, pages};
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, errno, require};
+use crate::linux::{Result, errno, require, withheld};
 
 /// The most bytes of a segment: all memory of the machine.
 const BYTES_MAX: u64 = 4 << 30;
@@ -36,7 +37,10 @@ fn all(t: &Thread) -> std::cell::RefMut<'_, Objects<Segment>> {
 
 pub(crate) fn get(t: &Thread, key: i32, len: u64, flags: i32) -> Result {
     let create = || {
-        require((1..=BYTES_MAX).contains(&len), EINVAL)?;
+        require(len > 0, EINVAL)?;
+        if len > BYTES_MAX {
+            return withheld(EINVAL, "a_segment_above_4_GiB");
+        }
         Ok(Segment {
             pages: Pages::new(pages(len))?,
             len,
@@ -55,7 +59,14 @@ pub(crate) fn attach(t: &Thread, id: i32, at: u64, flags: i32) -> Result {
     require(at.map_or(!replaces, |at| replaces || memory.is_free(at, pages.len())), EINVAL)?;
     let write = if flags & libc::SHM_RDONLY == 0 { libc::PROT_WRITE } else { 0 };
     let execute = if flags & libc::SHM_EXEC == 0 { 0 } else { libc::PROT_EXEC };
-    memory.map_pages(at, pages.len(), PROT_READ | write | execute, &pages, 0, true)
+    memory.map_pages(
+        at.map_or(Wish::Anywhere, Wish::Fixed),
+        pages.len(),
+        PROT_READ | write | execute,
+        &pages,
+        0,
+        true,
+    )
 }
 
 pub(crate) fn detach(t: &Thread, at: u64) -> Result {

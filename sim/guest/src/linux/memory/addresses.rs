@@ -2,35 +2,38 @@
 //!
 //! | addresses | hold |
 //! |---|---|
-//! | [`LOW`] | the executable of one guest that is linked for fixed addresses |
+//! | `LOW`, [`WIDE`], `TOP` | what a guest asks for by address, such as a fixed executable |
 //! | `PARKING` | mappings that have made way for those of another process |
-//! | `RANGES` ranges from `FIRST_RANGE` on | all else of one program, and of its forks |
+//! | [`RANGES`] | a range for each program and its forks, and from the end what is larger |
 //!
-//! They lie between the addresses that allocators ask for and those that Linux picks, so they stay
-//! free without a reservation.
+//! Linux picks none of them for the simulator, so they stay free without a reservation.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use libc::{MAP_ANONYMOUS, MAP_FIXED_NOREPLACE, MAP_NORESERVE, MAP_PRIVATE, PROT_NONE};
+use starling_world::{fence, system};
 
-pub(super) const LOW: Range<u64> = 0x10_0000..1 << 32;
-pub(super) const RANGE_BYTES: u64 = 64 << 30;
-const PARKING: Range<u64> = 0x2c00_0000_0000..FIRST_RANGE;
-const FIRST_RANGE: u64 = 0x3000_0000_0000;
-const RANGES: u64 = 512;
-const HIGH: Range<u64> = PARKING.start..FIRST_RANGE + RANGES * RANGE_BYTES;
+use crate::linux::{Result, give_up, withheld};
+
+const LOW: Range<u64> = 0x1_0000..1 << 32;
+pub(super) const WIDE: Range<u64> = LOW.end..PARKING.start;
+const PARKING: Range<u64> = 0x2c00_0000_0000..RANGES.start;
+pub(super) const RANGES: Range<u64> = 0x3000_0000_0000..0x5400_0000_0000;
+const TOP: Range<u64> = 0x6000_0000_0000..0x6f00_0000_0000;
+const ZONES: [Range<u64>; 5] = [LOW, WIDE, PARKING, RANGES, TOP];
+
+const RANGE_BYTES: u64 = 64 << 30;
+const PROGRAMS_MAX: u64 = 512;
 
 /// What one page table maps. Linux moves a whole table at once if both ends are aligned to it.
 const TABLE_BYTES: u64 = 2 << 20;
 
 /// The addresses, while one thread has them.
 struct Addresses {
-    has_high: bool,
-    has_low: bool,
+    /// The zones in which the simulator has nothing, and whether a guest has asked for each.
+    zones: Vec<(Range<u64>, bool)>,
     ranges: BTreeSet<u64>,
     /// The parking spots that were given back, by size.
     free_spots: BTreeMap<u64, Vec<u64>>,
@@ -48,15 +51,17 @@ impl Addresses {
         static ONLY: Mutex<()> = Mutex::new(());
         let _only = ONLY.lock().unwrap_or_else(PoisonError::into_inner);
         let (ranges, free_spots) = Default::default();
-        let (has_high, has_low) = (is_unused(HIGH), is_unused(LOW));
-        Self { has_high, has_low, ranges, free_spots, next_spot: PARKING.start, _only }
+        let own = of_the_simulator();
+        let zones = ZONES.into_iter().filter(|zone| !own.iter().any(|own| overlap(own, zone)));
+        let zones = zones.map(|zone| (zone.clone(), [PARKING, RANGES].contains(&zone))).collect();
+        Self { zones, ranges, free_spots, next_spot: PARKING.start, _only }
     }
 }
 
 impl Drop for Addresses {
     fn drop(&mut self) {
-        for (is_ours, range) in [(self.has_high, HIGH), (self.has_low, LOW)] {
-            if is_ours {
+        for (range, is_used) in &self.zones {
+            if *is_used {
                 // SAFETY: only guests are there, and the one thread that can use them ends.
                 unsafe { libc::munmap(range.start as _, (range.end - range.start) as usize) };
             }
@@ -64,16 +69,39 @@ impl Drop for Addresses {
     }
 }
 
-fn is_unused(range: Range<u64>) -> bool {
-    let (at, len) = (range.start as _, (range.end - range.start) as usize);
-    let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED_NOREPLACE;
-    // SAFETY: it replaces nothing, and unmaps only what it has mapped.
-    unsafe { libc::mmap(at, len, PROT_NONE, flags, -1, 0) == at && libc::munmap(at, len) == 0 }
+fn of_the_simulator() -> Vec<Range<u64>> {
+    let maps = fence::lifted(|| std::fs::read("/proc/self/maps")).unwrap_or_else(|error| {
+        give_up(format!("guests need /proc on the real machine: {error}."))
+    });
+    let range = |line: &str| {
+        let mut ends = line.split([' ', '-']).map(|end| u64::from_str_radix(end, 16).ok());
+        Some(ends.next()??..ends.next()??)
+    };
+    String::from_utf8_lossy(&maps).lines().filter_map(range).collect()
 }
 
-/// False if the simulator itself has memory in [`LOW`].
-pub(super) fn has_low() -> bool {
-    ADDRESSES.with_borrow(|all| all.has_low)
+pub(super) const fn overlap(one: &Range<u64>, other: &Range<u64>) -> bool {
+    one.start < other.end && other.start < one.end
+}
+
+/// True if a guest can have these addresses.
+pub(super) fn admit(wanted: &Range<u64>) -> bool {
+    let within =
+        |zone: &Range<u64>| zone.end.min(wanted.end).saturating_sub(zone.start.max(wanted.start));
+    let len = wanted.end - wanted.start;
+    if overlap(wanted, &PARKING) || ZONES.iter().map(within).sum::<u64>() < len {
+        return false;
+    }
+    let mut free = 0;
+    ADDRESSES.with_borrow_mut(|all| {
+        for (zone, is_used) in all.zones.iter_mut().filter(|(zone, _)| overlap(zone, wanted)) {
+            (free, *is_used) = (free + within(zone), true);
+        }
+    });
+    if free < len {
+        system::count("leaked_addresses");
+    }
+    free == len
 }
 
 /// False once the thread has given its addresses up. They may then be another thread's.
@@ -81,15 +109,21 @@ pub(super) fn are_ours() -> bool {
     ADDRESSES.try_with(|_| ()).is_ok()
 }
 
-/// Takes the first free range, and returns its start.
-pub(super) fn take_range() -> io::Result<u64> {
+/// Takes the first free range.
+pub(super) fn take_range() -> Result<Range<u64>> {
     ADDRESSES.with_borrow_mut(|all| {
-        if !all.has_high {
-            return Err(io::Error::other(format!("{HIGH:#x?} is in use, or above `ulimit -v`")));
+        if let Some(zone) =
+            [PARKING, RANGES].into_iter().find(|zone| !all.zones.contains(&(zone.clone(), true)))
+        {
+            give_up(format!(
+                "guests need the addresses {zone:#x?}, and the test itself uses them."
+            ));
         }
-        let mut starts = (0..RANGES).map(|index| FIRST_RANGE + index * RANGE_BYTES);
-        let start = starts.find(|start| all.ranges.insert(*start));
-        start.ok_or_else(|| io::Error::other(format!("at most {RANGES} programs can run at once")))
+        let mut starts = (0..PROGRAMS_MAX).map(|index| RANGES.start + index * RANGE_BYTES);
+        match starts.find(|start| all.ranges.insert(*start)) {
+            Some(start) => Ok(start..start + RANGE_BYTES),
+            None => withheld(libc::ENOMEM, "more_than_512_programs"),
+        }
     })
 }
 

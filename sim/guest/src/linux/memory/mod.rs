@@ -1,45 +1,48 @@
-//! The memory of one guest process: a fixed range of addresses, and what is mapped in it.
+//! The memory of one guest process: what it has mapped in the simulator's address space.
 //!
 //! A forked child needs the addresses of its parent, and all executables that are linked for fixed
 //! addresses need the same ones. Such processes take turns: see [`view`].
-//!
-//! Each access of the simulator is checked against the mappings, so a bad pointer of a guest is
-//! EFAULT. References into the range live only within one call of this module. Meanwhile no guest
-//! runs, and the memory of no other process is touched.
 
+mod access;
 mod addresses;
+mod frozen;
 pub(crate) mod layouts;
 mod mapping;
+pub(crate) mod placement;
 pub(crate) mod pointer;
+mod real;
 pub(crate) mod shared;
+pub(crate) mod stores;
 mod view;
 
-use std::cell::{Cell, OnceCell, Ref};
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io;
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use libc::{EFAULT, EINVAL, ENOMEM, PROT_NONE, PROT_READ, PROT_WRITE};
 use starling_world::fence;
 
-use crate::linux::{Error, Result, errno, require, unsupported};
-use addresses::{LOW, RANGE_BYTES};
-use layouts::Plain;
-use mapping::{Mapping, Source};
+use crate::linux::{Error, Result, errno, require, withheld};
+use mapping::{Kind, Mapping, Source};
+use placement::Wish;
 use shared::Pages;
-use view::{Area, View};
+use view::View;
 
 pub(crate) const PAGE: u64 = 4_096;
+
+/// A larger mapping of zeros gets real pages in parts of this size, at the first access to each.
+const COMMIT_BYTES: u64 = 16 << 20;
 
 /// The end of the range is for `brk`.
 const HEAP_BYTES: u64 = 4 << 30;
 
 pub(crate) struct Memory {
-    own: View,
-    /// An executable that is linked for fixed addresses.
-    low: OnceCell<View>,
+    view: View,
+    /// It has begun to use more of a large mapping.
+    pub(crate) has_grown: Cell<bool>,
     heap_end: Cell<u64>,
     /// An address in the stack of the first thread.
     pub(crate) stack: Cell<u64>,
@@ -54,12 +57,27 @@ pub(crate) struct Region {
     pub(crate) is_shared: bool,
 }
 
-/// The bytes of real memory that these processes have together, without those of real files.
-pub(crate) fn used_bytes<'a>(all: impl Iterator<Item = &'a Memory>) -> u64 {
-    let views = all.flat_map(|memory| memory.low.get().into_iter().chain([&memory.own]));
+/// The bytes of real memory that these processes have together: private ones, and shared ones.
+pub(crate) fn used_bytes<'a>(all: impl Iterator<Item = &'a Memory>) -> [u64; 2] {
     let mappings: BTreeMap<_, _> =
-        views.flat_map(View::mappings).map(|one| (Rc::as_ptr(&one), one)).collect();
-    mappings.values().map(|one| one.used_bytes()).sum()
+        all.flat_map(|memory| memory.view.mappings()).map(|one| (Rc::as_ptr(&one), one)).collect();
+    let (mut private, mut frozen, mut shared) = (0, BTreeSet::new(), BTreeSet::new());
+    for one in mappings.values() {
+        let touched = one.touched();
+        if let Source::Pages { pages, is_shared: true } = &one.kind.source {
+            let page = |distance| (Arc::as_ptr(&pages.host), one.offset(one.start + distance));
+            shared.extend(touched.iter().map(page));
+            continue;
+        } else if let Some((file, first)) = one.frozen() {
+            let shown = file
+                .within(first, one.len())
+                .iter()
+                .filter(|at| touched.binary_search(&(*at - first)).is_err());
+            frozen.extend(shown.map(|at| (&raw const *file, *at)));
+        }
+        private += touched.len();
+    }
+    [private + frozen.len(), shared.len()].map(|count| count as u64 * PAGE)
 }
 
 /// Rounds up to whole pages.
@@ -67,327 +85,232 @@ pub(crate) const fn pages(bytes: u64) -> u64 {
     bytes.saturating_add(PAGE - 1) & !(PAGE - 1)
 }
 
+/// The end of the pages with `len` bytes at `at`.
+fn end_of(at: u64, len: u64) -> Result {
+    require(at.is_multiple_of(PAGE) && len > 0, EINVAL)?;
+    at.checked_add(pages(len)).filter(|end| *end < 1 << 47).ok_or(Error::Errno(ENOMEM))
+}
+
 impl Memory {
     /// Takes the first free range.
-    pub(crate) fn new() -> io::Result<Self> {
-        let start = addresses::take_range()?;
-        let own = View::new(Area::new(start..start + RANGE_BYTES));
-        let heap_end = Cell::new(start + RANGE_BYTES - HEAP_BYTES);
-        Ok(Self { own, low: OnceCell::new(), heap_end, stack: Cell::new(0) })
+    pub(crate) fn new() -> Result<Self> {
+        let range = addresses::take_range()?;
+        let (heap_end, (has_grown, stack)) =
+            (Cell::new(range.end - HEAP_BYTES), Default::default());
+        Ok(Self { view: View::new(range), has_grown, heap_end, stack })
     }
 
-    /// The memory of a forked child. Private mappings are copied when one of the two changes them.
+    /// The memory of a forked child. Private pages are copied when one of the two changes them.
     pub(crate) fn fork(&self) -> Self {
-        let low = self.low.get().map_or_else(OnceCell::new, |low| low.fork().into());
-        Self {
-            own: self.own.fork(),
-            low,
-            heap_end: self.heap_end.clone(),
-            stack: self.stack.clone(),
-        }
+        let (heap_end, stack) = (self.heap_end.clone(), self.stack.clone());
+        Self { view: self.view.fork(), has_grown: Cell::new(true), heap_end, stack }
     }
 
-    /// Lets the process have these `addresses` of an executable, which are outside of its range.
-    pub(crate) fn allow_fixed(&self, addresses: &Range<u64>) -> Result<()> {
-        thread_local!(static AREA: Rc<Area> = Area::new(LOW));
-        if addresses.start < LOW.start || addresses.end > LOW.end {
-            return unsupported(format!("it is linked for addresses outside of {LOW:#x?}"));
-        }
-        if !addresses::has_low() {
-            return unsupported("the test uses its addresses: link one of the two with -pie");
-        }
-        self.low.get_or_init(|| View::new(AREA.with(Rc::clone)));
-        Ok(())
+    /// Shares what cannot change at these `addresses` with all who have loaded the same `file`
+    /// there. They then take turns only on its data.
+    pub(crate) fn share(&self, addresses: Range<u64>, file: [u64; 2]) {
+        thread_local!(static FIRSTS: RefCell<BTreeMap<[u64; 2], View>> = RefCell::default());
+        FIRSTS.with_borrow_mut(|firsts| match firsts.get(&file) {
+            Some(first) => self.view.adopt(first.mappings()),
+            None => {
+                let own =
+                    self.view.table().range(addresses).map(|(_, one)| Rc::clone(one)).collect();
+                firsts.entry(file).or_insert(View::new(0..0)).adopt(own);
+            }
+        });
     }
 
     /// Puts the mappings in place, so that the guest can run.
     pub(crate) fn enter(&self) {
-        self.own.enter();
-        self.low.get().inspect(|low| low.enter());
+        self.view.enter();
     }
 
-    /// Makes the mapping at `at` writable if it is so for the guest, but guarded since a fork.
-    /// True if it was: the guest can then repeat the instruction that has faulted.
-    pub(crate) fn resolve_write(&self, at: u64) -> bool {
-        let guarded = self.mapping_of(at).filter(|one| one.is_guarded()).map(|one| one.start);
-        guarded.inspect(|start| self.view(at).put(self.view(at).take(*start))).is_some()
+    /// Removes the cause of a fault at `at`, if the simulator has arranged for that fault. True if
+    /// so: the guest can then repeat its instruction.
+    pub(crate) fn resolve(&self, at: u64) -> bool {
+        let Some(one) = self.view.at(at) else { return false };
+        let (start, end, part) = (one.start, one.end, at & !(COMMIT_BYTES - 1));
+        if one.is_reserved() && one.kind.protection != PROT_NONE {
+            drop(one);
+            self.change(start.max(part), end.min(part + COMMIT_BYTES), |one| {
+                one.replaced(Kind::zeros)
+            });
+            self.has_grown.set(true);
+        } else if one.is_guarded() {
+            drop(one);
+            self.view.put(self.view.take(start));
+        } else {
+            return one.open_chunks(at, at + 1);
+        }
+        true
     }
 
-    /// Maps zeros, or a private copy of a real file. It goes to `at`, or to the first gap.
+    fn change(&self, start: u64, end: u64, change: impl Fn(Mapping) -> Mapping) {
+        self.view.take_all(start, end).into_iter().for_each(|one| self.view.put(change(one)));
+    }
+
+    /// Maps zeros, or a private copy of a real file from an offset on.
     pub(crate) fn map(
         &self,
-        at: Option<u64>,
+        wish: Wish,
         len: u64,
         protection: i32,
         file: Option<(&File, u64)>,
     ) -> Result {
-        let at = at.map_or_else(|| self.gap(pages(len)), Ok)?;
-        let source = match file {
+        let (start, end) = self.place(wish, len)?;
+        let kind = match file {
             Some((file, offset)) => {
-                let left = pages(fence::lifted(|| file.metadata())?.len()).saturating_sub(offset);
-                Source::File(at.saturating_add(left))
+                let source = Source::File(fence::lifted(|| file.metadata())?.len());
+                Kind::new(protection, source, offset.wrapping_sub(start))
             }
-            None => Source::Zeros,
+            None => Kind::new(protection, Source::Zeros, 0).zeros(len),
         };
-        self.replace(at, len, |addresses| Mapping::new(addresses, protection, source, file))
+        self.replace((start, end), kind, file.map(|(file, _)| file));
+        Ok(start)
     }
 
     /// Maps `pages` from `offset` on. If it `is_shared`, stores go to them, also after a fork.
     pub(crate) fn map_pages(
         &self,
-        at: Option<u64>,
+        wish: Wish,
         len: u64,
         protection: i32,
         pages: &Rc<Pages>,
         offset: u64,
         is_shared: bool,
     ) -> Result {
-        let at = at.map_or_else(|| self.gap(self::pages(len)), Ok)?;
-        let (pages, shift) = (Rc::clone(pages), offset.wrapping_sub(at));
-        let source = Source::Pages { pages, shift, is_shared };
-        self.replace(at, len, |addresses| Mapping::new(addresses, protection, source, None))
+        let (start, end) = self.place(wish, len)?;
+        let source = Source::Pages { pages: Rc::clone(pages), is_shared };
+        self.replace((start, end), Kind::new(protection, source, offset.wrapping_sub(start)), None);
+        Ok(start)
     }
 
-    fn replace(
-        &self,
-        at: u64,
-        len: u64,
-        new: impl FnOnce((u64, u64)) -> io::Result<Mapping>,
-    ) -> Result {
-        let end = self.end_of(at, len)?;
-        self.view(at).remove(at, end);
-        self.view(at).put(new((at, end))?);
-        Ok(at)
+    fn replace(&self, (start, end): (u64, u64), kind: Kind, file: Option<&File>) {
+        self.view.clear(start, end);
+        self.view.put(Mapping::new((start, end), kind, file));
     }
 
     pub(crate) fn unmap(&self, at: u64, len: u64) -> Result<()> {
-        self.end_of(at, len).map(|end| self.view(at).remove(at, end))
+        end_of(at, len).or(errno(EINVAL)).map(|end| self.view.remove(at, end))
+    }
+
+    /// The end of the pages with `len` bytes at `at`, all of which must be mapped.
+    pub(crate) fn mapped_end(&self, at: u64, len: u64) -> Result {
+        let end = end_of(at, len)?;
+        require(self.extent(at, end, PROT_NONE) >= end, ENOMEM).map(|()| end)
     }
 
     pub(crate) fn protect(&self, at: u64, len: u64, protection: i32) -> Result<()> {
-        let end = self.end_of(at, len)?;
-        require(self.extent(at, end, PROT_NONE) >= end, ENOMEM)?;
-        let mappings = self.view(at).take_all(at, end);
-        let result = mapping::protect(at, end - at, protection);
-        for mut one in mappings {
-            one.protection = if result.is_ok() { protection } else { one.protection };
-            self.view(at).put(one);
-        }
-        Ok(result?)
+        self.mapped_end(at, len)
+            .map(|end| self.change(at, end, |one| one.with_protection(protection)))
+    }
+
+    /// Follows an `advice` on what a forked child gets.
+    pub(crate) fn set_inheritance(&self, at: u64, len: u64, advice: i32) -> Result<()> {
+        let end = self.mapped_end(at, len)?;
+        let is_anonymous = |at| self.view.at(at).is_some_and(|one| one.kind.is_anonymous());
+        require(
+            advice != libc::MADV_WIPEONFORK
+                || self.view.within(at, end).into_iter().all(is_anonymous),
+            EINVAL,
+        )?;
+        self.change(at, end, |mut one| {
+            match advice {
+                libc::MADV_DONTFORK | libc::MADV_DOFORK => {
+                    one.kind.is_omitted = advice == libc::MADV_DONTFORK
+                }
+                _ => one.kind.is_wiped = advice == libc::MADV_WIPEONFORK,
+            }
+            one
+        });
+        Ok(())
     }
 
     /// Frees the pages. They read as zeros, as their file or as their shared pages again.
     pub(crate) fn discard(&self, at: u64, len: u64) -> Result<()> {
-        let (end, view) = (self.end_of(at, len)?, self.view(at));
-        let own: Vec<Mapping> = view.within(at, end).into_iter().map(|at| view.take(at)).collect();
-        // SAFETY: the pages are the guest's alone.
-        unsafe { libc::madvise(at as _, (end - at) as usize, libc::MADV_DONTNEED) };
-        own.into_iter().for_each(|one| view.put(one));
+        self.change(at, end_of(at, len)?, |one| {
+            if one.frozen().is_some() {
+                return one.replaced(Kind::zeros);
+            } else if !one.is_reserved() {
+                // SAFETY: the pages are the guest's alone.
+                unsafe { libc::madvise(one.start as _, one.len() as usize, libc::MADV_DONTNEED) };
+            }
+            one
+        });
         Ok(())
     }
 
-    /// Moves the `len` bytes at `from` to `to`, or to the first gap, and makes them `new_len` long.
-    /// With `to == Some(from)` they stay, and grow only into free addresses.
-    pub(crate) fn remap(&self, from: u64, len: u64, to: Option<u64>, new_len: u64) -> Result {
-        let (end, new_len) = (self.end_of(from, len)?, pages(new_len));
+    /// Moves the `len` bytes at `from`, and makes them `new_len` long. If they stay, they grow only
+    /// into free addresses.
+    pub(crate) fn remap(&self, from: u64, len: u64, wish: Wish, new_len: u64) -> Result {
+        let end = end_of(from, len)?;
         require(self.extent(from, end, PROT_NONE) >= end, EFAULT)?;
-        let (to, kept) = (to.map_or_else(|| self.gap(new_len), Ok)?, new_len.min(end - from));
-        let new_end = self.end_of(to, new_len)?;
-        let is_private_file = |one: Ref<'_, Mapping>| matches!(one.source, Source::File(_));
-        require(kept == new_len || !self.mapping_of(end - 1).is_some_and(is_private_file), ENOMEM)?;
-        if to == from {
+        let ((to, new_end), kept) = (self.place(wish, new_len)?, pages(new_len.min(len)));
+        let is_file =
+            self.view.at(end - 1).is_some_and(|one| matches!(one.kind.source, Source::File(_)));
+        if is_file && to + kept < new_end {
+            return withheld(ENOMEM, "mremap_of_a_real_file");
+        } else if to == from {
             require(new_end <= end || self.is_free(end, new_end - end), ENOMEM)?;
         } else {
             require(new_end <= from || end <= to, EINVAL)?;
-            self.view(to).remove(to, new_end);
-            for one in self.view(from).take_all(from, from + kept) {
-                self.view(to).put(one.moved_by(to.wrapping_sub(from)));
-            }
+            self.view.clear(to, new_end);
+            self.change(from, from + kept, |one| one.moved_by(to.wrapping_sub(from)));
         }
-        self.view(from).remove(from + kept, end);
-        let last = self.mapping_of(to + kept - 1).map(|one| (one.protection, one.source.clone()));
-        if let Some((protection, source)) = last.filter(|_| kept < new_len) {
-            self.view(to).put(Mapping::new((to + kept, new_end), protection, source, None)?);
+        if from + kept < end {
+            self.view.remove(from + kept, end);
+        }
+        let last = self.view.at(to + kept - 1).map(|one| one.kind.clone());
+        if let Some(kind) = last.filter(|_| to + kept < new_end) {
+            let kind = if kind.is_anonymous() { kind.zeros(new_len - kept) } else { kind };
+            self.replace((to + kept, new_end), kind, None);
         }
         Ok(to)
     }
 
-    /// True if the process may map these bytes, and has not.
+    /// True if the process has mapped none of these bytes.
     pub(crate) fn is_free(&self, at: u64, len: u64) -> bool {
-        self.end_of(at, len).is_ok_and(|end| self.view(at).within(at, end).is_empty())
+        end_of(at, len).is_ok_and(|end| self.view.within(at, end).is_empty())
     }
 
     /// What is mapped at these addresses, in their order.
     pub(crate) fn regions(&self, Range { start, end }: Range<u64>) -> Vec<Region> {
         let region = |first: u64| {
-            let (one, start) = (self.mapping_of(first)?, start.max(first));
-            let pages = match &one.source {
-                Source::Pages { pages, shift, .. } => {
-                    Some((Rc::clone(pages), start.wrapping_add(*shift)))
-                }
-                Source::Zeros | Source::File(_) => None,
+            let (one, start) = (self.view.at(first)?, start.max(first));
+            let pages = match &one.kind.source {
+                Source::Pages { pages, .. } => Some((Rc::clone(pages), one.offset(start))),
+                Source::Reserved | Source::Zeros | Source::Frozen(_) | Source::File(_) => None,
             };
             let (addresses, is_shared) = (start..end.min(one.end), one.is_shared());
-            Some(Region { addresses, protection: one.protection, pages, is_shared })
+            (start < end).then_some(Region {
+                addresses,
+                protection: one.kind.protection,
+                pages,
+                is_shared,
+            })
         };
-        let views = self.low.get().into_iter().chain([&self.own]).filter(|_| start < end);
-        let views = views.filter(|view| start < view.area.addresses.end);
-        views.flat_map(|view| view.within(start, end)).filter_map(region).collect()
+        self.view.within(start, end).into_iter().filter_map(region).collect()
+    }
+
+    pub(crate) fn heap_end(&self) -> u64 {
+        self.heap_end.get()
     }
 
     /// Moves the end of the heap if it can, and returns that end.
     pub(crate) fn set_heap_end(&self, wanted: u64) -> u64 {
-        let top = self.own.area.addresses.end;
+        let top = self.view.family.range.end;
         let (old, new) = (pages(self.heap_end.get()), pages(wanted));
+        let grows = || {
+            self.is_free(old, new - old)
+                && self.map(Wish::Fixed(old), new - old, PROT_READ | PROT_WRITE, None).is_ok()
+        };
         let is_moved = (top - HEAP_BYTES..top).contains(&wanted)
-            && (new <= old || self.map(Some(old), new - old, PROT_READ | PROT_WRITE, None).is_ok())
+            && (new <= old || grows())
             && (new >= old || self.unmap(new, old - new).is_ok());
         if is_moved {
             self.heap_end.set(wanted);
         }
         self.heap_end.get()
-    }
-
-    /// Reads the `len` bytes at `at`.
-    pub(crate) fn with<T>(&self, at: u64, len: usize, read: impl FnOnce(&[u8]) -> T) -> Result<T> {
-        if len == 0 {
-            return Ok(read(&[]));
-        }
-        self.check(at, len, PROT_READ)?;
-        // SAFETY: the bytes are mapped and readable.
-        Ok(read(unsafe { std::slice::from_raw_parts(at as *const u8, len) }))
-    }
-
-    pub(crate) fn bytes(&self, at: u64, len: usize) -> Result<Vec<u8>> {
-        self.with(at, len, <[u8]>::to_vec)
-    }
-
-    /// The number of readable bytes from `at` on, up to `limit`.
-    pub(crate) fn readable(&self, at: u64, limit: u64) -> usize {
-        (self.extent(at, at.saturating_add(limit), PROT_READ) - at).min(limit) as usize
-    }
-
-    pub(crate) fn read<T: Plain>(&self, at: u64) -> Result<T> {
-        self.check(at, size_of::<T>(), PROT_READ)?;
-        // SAFETY: the bytes are readable, and any bytes are a `T`.
-        Ok(unsafe { (at as *const T).read_unaligned() })
-    }
-
-    /// Like [`read`](Self::read), for a pointer that may be null.
-    pub(crate) fn read_optional<T: Plain>(&self, at: u64) -> Result<Option<T>> {
-        (at != 0).then(|| self.read(at)).transpose()
-    }
-
-    pub(crate) fn write<T: Plain>(&self, at: u64, value: &T) -> Result<()> {
-        self.check(at, size_of::<T>(), PROT_WRITE)?;
-        // SAFETY: the bytes are writable.
-        unsafe { (at as *mut T).write_unaligned(*value) };
-        Ok(())
-    }
-
-    /// Like [`write`](Self::write), for a pointer that may be null.
-    pub(crate) fn write_optional<T: Plain>(&self, at: u64, value: &T) -> Result<()> {
-        if at == 0 { Ok(()) } else { self.write(at, value) }
-    }
-
-    pub(crate) fn write_bytes(&self, at: u64, bytes: &[u8]) -> Result<()> {
-        if !bytes.is_empty() {
-            self.check(at, bytes.len(), PROT_WRITE)?;
-            // SAFETY: the target is writable.
-            unsafe { std::ptr::copy(bytes.as_ptr(), at as *mut u8, bytes.len()) };
-        }
-        Ok(())
-    }
-
-    /// Writes also where the guest may not.
-    pub(crate) fn force(&self, mut at: u64, mut bytes: &[u8]) -> Result<()> {
-        while !bytes.is_empty() {
-            let (end, protection) = self
-                .mapping_of(at)
-                .map(|one| (one.end, one.protection))
-                .ok_or(Error::Errno(EFAULT))?;
-            let (part, rest) = bytes.split_at(bytes.len().min((end - at) as usize));
-            let (page, len) = (at & !(PAGE - 1), at % PAGE + part.len() as u64);
-            self.protect(page, len, PROT_READ | PROT_WRITE)?;
-            self.write_bytes(at, part)?;
-            self.protect(page, len, protection)?;
-            (at, bytes) = (at + part.len() as u64, rest);
-        }
-        Ok(())
-    }
-
-    /// Replaces code with code that does the same. Processes that have the mapping in common keep
-    /// it in common, so all of them get the change.
-    pub(crate) fn patch(&self, at: u64, bytes: &[u8]) -> Result<()> {
-        let found = self.mapping_of(at).filter(|one| at + bytes.len() as u64 <= one.backed_end());
-        let found = found.filter(|one| !one.is_shared());
-        let found = found.ok_or(Error::Errno(EFAULT))?;
-        mapping::protect(at & !(PAGE - 1), at % PAGE + bytes.len() as u64, PROT_READ | PROT_WRITE)?;
-        // SAFETY: the target is writable.
-        unsafe { std::ptr::copy(bytes.as_ptr(), at as *mut u8, bytes.len()) };
-        found.restore_protection();
-        Ok(())
-    }
-
-    /// Reads a C string of at most the length of a path.
-    pub(crate) fn text(&self, at: u64) -> Result<Vec<u8>> {
-        let len = self.readable(at, libc::PATH_MAX as u64);
-        let text = self.with(at, len, |bytes| {
-            std::ffi::CStr::from_bytes_until_nul(bytes).map(ToOwned::to_owned)
-        })?;
-        let number = if len == libc::PATH_MAX as usize { libc::ENAMETOOLONG } else { EFAULT };
-        text.map_or(errno(number), |text| Ok(text.into_bytes()))
-    }
-
-    fn check(&self, at: u64, len: usize, protection: i32) -> Result<()> {
-        let end = at.saturating_add(len as u64);
-        require(at < end && self.extent(at, end, protection) >= end, EFAULT)
-    }
-
-    /// How far the mappings from `at` on have `protection`. It stops looking at `end`. For
-    /// `PROT_WRITE` it makes them really writable.
-    fn extent(&self, mut at: u64, end: u64, protection: i32) -> u64 {
-        while at < end {
-            let Some(one) = self.mapping_of(at) else { break };
-            let next = if protection == PROT_NONE { one.end } else { one.backed_end() };
-            if one.protection & protection != protection || next <= at {
-                break;
-            }
-            if protection == PROT_WRITE && one.is_guarded() {
-                drop(one);
-                self.resolve_write(at);
-            }
-            at = next;
-        }
-        at
-    }
-
-    fn view(&self, at: u64) -> &View {
-        self.low.get().filter(|_| at < LOW.end).unwrap_or(&self.own)
-    }
-
-    fn mapping_of(&self, at: u64) -> Option<Ref<'_, Mapping>> {
-        self.view(at).at(at)
-    }
-
-    /// The end of the pages with `len` bytes at `at`, which must be the process's to map.
-    fn end_of(&self, at: u64, len: u64) -> Result {
-        require(at.is_multiple_of(PAGE) && len > 0, EINVAL)?;
-        let (end, allowed) = (at.saturating_add(pages(len)), &self.view(at).area.addresses);
-        require(at >= allowed.start && end <= allowed.end, ENOMEM)?;
-        Ok(end)
-    }
-
-    fn gap(&self, len: u64) -> Result {
-        let Range { start: mut at, end } = self.own.area.addresses;
-        for one in self.own.table().values() {
-            if one.start - at >= len {
-                break;
-            }
-            at = one.end;
-        }
-        require(at.saturating_add(len) <= end - HEAP_BYTES, ENOMEM)?;
-        Ok(at)
     }
 }
 
@@ -398,26 +321,29 @@ mod tests {
 
     use super::*;
 
-    /// The protection of a page and its first word, if it is mapped.
+    /// The protection of a block and its last word, if it is mapped.
     type Model = [Option<(i32, u64)>; 24];
 
     /// Changes one process, which may be a new fork, and compares another one with its model.
-    fn step(all: &mut Vec<(Memory, Model)>, rng: &mut rng::Rng, start: u64) {
+    fn step(all: &mut Vec<(Memory, Model)>, rng: &mut rng::Rng, start: u64, block: u64) {
         let index = rng.random_range(0..all.len());
         match rng.random_range(0..12) {
             0 if all.len() < 4 => all.push((all[index].0.fork(), all[index].1)),
+            2 if all.len() < 4 && rng.random_ratio(1, 4) => {
+                all.push((Memory::new().unwrap(), [None; 24]))
+            }
             1 if all.len() > 1 => return drop(all.remove(index)),
             _ => {}
         }
         let (memory, model) = &mut all[index];
         let (first, count) = (rng.random_range(0..16), rng.random_range(1..8));
-        let (at, len) = (start + first as u64 * PAGE, count as u64 * PAGE);
+        let (at, len) = (start + first as u64 * block, count as u64 * block);
         let protection = [PROT_NONE, PROT_READ, PROT_READ | PROT_WRITE][rng.random_range(0..3)];
         let changed = &mut model[first..first + count];
         match rng.random_range(0..6) {
             0 => memory.unmap(at, len).map(|()| changed.fill(None)).unwrap(),
             1 => {
-                memory.map(Some(at), len, protection, None).unwrap();
+                memory.map(Wish::Fixed(at), len, protection, None).unwrap();
                 changed.fill(Some((protection, 0)));
             }
             2 => {
@@ -428,7 +354,7 @@ mod tests {
                 assert_eq!(memory.protect(at, len, protection), errno(ENOMEM));
             }
             3 if first + count <= 16 => {
-                memory.remap(at, len, Some(start + 16 * PAGE), len + PAGE).unwrap();
+                memory.remap(at, len, Wish::Fixed(start + 16 * block), len + block).unwrap();
                 model.copy_within(first..first + count, 16);
                 model[16 + count] = model[15 + count].map(|page| (page.0, 0));
                 model[first..first + count].fill(None);
@@ -440,11 +366,15 @@ mod tests {
         }
         let index = rng.random_range(0..all.len());
         let (memory, model) = &mut all[index];
-        for (at, page) in (start..).step_by(PAGE as usize).zip(model) {
+        for (at, page) in (start + block - 8..).step_by(block as usize).zip(model) {
             let allowed = |wanted| page.filter(|page| page.0 & wanted != 0).map(|page| page.1);
             assert_eq!(memory.read::<u64>(at).ok(), allowed(PROT_READ));
             if rng.random_ratio(1, 8) {
                 let word = rng.random();
+                // With enough pages in use, a fork freezes them.
+                for distance in (PAGE..block.min(40 * PAGE)).step_by(PAGE as usize) {
+                    memory.write(at - distance, &word).ok();
+                }
                 assert_eq!(memory.write(at, &word).is_ok(), allowed(PROT_WRITE).is_some());
                 *page = page.map(|old| if old.0 & PROT_WRITE == 0 { old } else { (old.0, word) });
             }
@@ -458,12 +388,11 @@ mod tests {
             starling_world::Config { seed: 1, wall_start_ms: 0, keep_trace },
             async {
                 let mut rng = rng::fork("test");
-                for is_fixed in [false, true] {
+                for (fixed, block) in [(None, PAGE), (Some(1 << 22), PAGE), (None, 6 << 20)] {
                     let memory = Memory::new().unwrap();
-                    memory.allow_fixed(&LOW).unwrap();
-                    let start = if is_fixed { LOW.start } else { memory.own.area.addresses.start };
+                    let start = fixed.unwrap_or(memory.view.family.range.start);
                     let mut all = vec![(memory, [None; 24])];
-                    (0..3_000).for_each(|_| step(&mut all, &mut rng, start));
+                    (0..3_000).for_each(|_| step(&mut all, &mut rng, start, block));
                 }
             },
         );

@@ -11,22 +11,30 @@ use std::io;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, RawFd};
 use std::os::unix::fs::FileExt as _;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Once, Weak};
 
-use starling_world::system;
+use super::stores::Stores;
+use crate::linux::give_up;
 
 /// What a mapping shows.
 pub(crate) struct Pages {
     pub(crate) host: Arc<HostFile>,
     /// What must live as long as the mapping.
     pub(crate) owner: Box<dyn Any>,
+    /// Of a file on a volume.
+    pub(crate) stores: Option<Rc<Stores>>,
 }
 
 impl Pages {
+    pub(crate) fn of(host: Arc<HostFile>) -> Self {
+        Self { host, owner: Box::new(()), stores: None }
+    }
+
     /// `len` bytes of zeros.
     pub(crate) fn new(len: u64) -> io::Result<Rc<Self>> {
-        Ok(Rc::new(Self { host: HostFile::zeros(len)?, owner: Box::new(()) }))
+        Ok(Rc::new(Self::of(HostFile::zeros(len)?)))
     }
 
     pub(crate) fn file(&self) -> Arc<File> {
@@ -59,7 +67,7 @@ impl HostFile {
         let file = Arc::new(open().inspect_err(|error| {
             // The guest must not see a limit of the real machine.
             if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) {
-                system::fail(format!("the guests use too many real or mapped files: {error}."));
+                give_up(format!("the guests use too many real files: {error}. Raise `ulimit -n`."));
             }
         })?);
         let own = Self { file: Arc::downgrade(&file), len: len.into() };

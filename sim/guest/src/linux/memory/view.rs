@@ -1,73 +1,141 @@
-//! Addresses that several processes use in turn, and what each of them has there.
+//! The mappings of one process, and how processes take turns on the same addresses.
 //!
-//! The mappings of one process, the *holder*, are in place, and all others are parked. A switch
-//! moves only those that the two processes do not have in common.
+//! A program and its forks are a family. The mappings of one member, the *holder*, are in place,
+//! and all others are parked. A switch moves only those that the two do not have in common.
+//! Families keep apart, unless they ask for the same addresses. Then only what overlaps is parked.
 
-use std::cell::{Ref, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use starling_world::system;
 
 use super::addresses;
-use super::mapping::{Mapping, Source};
+use super::frozen::Frozen;
+use super::mapping::{Kind, Mapping, PARKINGS, Source};
 
 /// Mappings by their start.
 type Table = BTreeMap<u64, Rc<Mapping>>;
 
-pub(super) struct Area {
-    pub(super) addresses: Range<u64>,
+pub(super) struct Family {
+    /// Where its mappings go, unless it names addresses.
+    pub(super) range: Range<u64>,
+    /// It has had a mapping outside of that.
+    roams: Cell<bool>,
     /// The table of a dead holder stays until the next switch, which needs it.
     holder: RefCell<Rc<RefCell<Table>>>,
+    /// [`PARKINGS`] when all mappings of the holder were last in place.
+    whole_at: Cell<u64>,
 }
 
-impl Area {
-    pub(super) fn new(addresses: Range<u64>) -> Rc<Self> {
-        Rc::new(Self { addresses, holder: RefCell::default() })
-    }
-}
+thread_local!(static FAMILIES: RefCell<Vec<Weak<Family>>> = const { RefCell::new(Vec::new()) });
 
-impl Drop for Area {
+impl Drop for Family {
     fn drop(&mut self) {
-        addresses::free_range(self.addresses.start);
+        addresses::free_range(self.range.start);
     }
 }
 
-/// The mappings of one process in one area. Using them puts them in place.
+/// The mappings of one process. Using them puts them in place.
 pub(super) struct View {
     table: Rc<RefCell<Table>>,
-    pub(super) area: Rc<Area>,
+    pub(super) family: Rc<Family>,
+}
+
+/// The mappings that have a part of `start..end`, in their order.
+fn overlapping(table: &Table, start: u64, end: u64) -> impl Iterator<Item = &Rc<Mapping>> {
+    let before = table.range(..start).next_back().filter(|(_, one)| one.end > start);
+    before.into_iter().chain(table.range(start..end)).map(|(_, one)| one)
 }
 
 impl View {
-    pub(super) fn new(area: Rc<Area>) -> Self {
-        Self { table: Rc::default(), area }
+    /// The first member of a family.
+    pub(super) fn new(range: Range<u64>) -> Self {
+        let (table, roams, whole_at): (Rc<RefCell<Table>>, _, _) = Default::default();
+        let family = Rc::new(Family { range, roams, holder: Rc::clone(&table).into(), whole_at });
+        FAMILIES.with_borrow_mut(|all| {
+            all.retain(|known| known.strong_count() > 0);
+            all.push(Rc::downgrade(&family));
+        });
+        Self { table, family }
     }
 
     pub(super) fn enter(&self) {
-        if Rc::ptr_eq(&self.area.holder.borrow(), &self.table) {
+        let own = self.table.borrow();
+        if !Rc::ptr_eq(&self.family.holder.borrow(), &self.table) {
+            system::count("memory_switch");
+            let before = self.family.holder.replace(Rc::clone(&self.table));
+            let is_dead = Rc::strong_count(&before) == 1;
+            for (start, mapping) in &*before.borrow() {
+                let stays = own.get(start).is_some_and(|own| Rc::ptr_eq(own, mapping));
+                let ends = is_dead && Rc::strong_count(mapping) == 1;
+                if !stays && !ends {
+                    mapping.set_parked(true);
+                }
+            }
+        } else if self.family.whole_at.get() == PARKINGS.get() {
             return;
         }
-        system::count("memory_switch");
-        let (before, own) = (self.area.holder.replace(Rc::clone(&self.table)), self.table.borrow());
-        let is_dead = Rc::strong_count(&before) == 1;
-        for (start, mapping) in &*before.borrow() {
-            let stays = own.get(start).is_some_and(|own| Rc::ptr_eq(own, mapping));
-            let ends = is_dead && Rc::strong_count(mapping) == 1;
-            if !stays && !ends {
-                mapping.set_parked(true);
-            }
+        for mapping in own.values().filter(|mapping| mapping.is_parked.get()) {
+            self.of_others(mapping.start..mapping.end, |other| other.set_parked(true));
+            mapping.set_parked(false);
         }
-        drop(before);
-        own.values().for_each(|mapping| mapping.set_parked(false));
+        self.family.whole_at.set(PARKINGS.get());
+    }
+
+    /// Visits what the holders of other families have in `wanted`.
+    pub(super) fn of_others(&self, wanted: Range<u64>, mut visit: impl FnMut(&Mapping)) {
+        FAMILIES.with_borrow(|all| {
+            for other in all.iter().filter_map(Weak::upgrade) {
+                if (other.roams.get() || addresses::overlap(&other.range, &wanted))
+                    && !Rc::ptr_eq(&other, &self.family)
+                {
+                    overlapping(&other.holder.borrow().borrow(), wanted.start, wanted.end)
+                        .for_each(|one| visit(one));
+                }
+            }
+        });
     }
 
     /// The view of a child, with the same mappings.
     pub(super) fn fork(&self) -> Self {
-        let table = self.table().clone();
-        table.values().for_each(|mapping| mapping.guard());
-        Self { table: Rc::new(table.into()), area: Rc::clone(&self.area) }
+        self.within(0, u64::MAX).into_iter().for_each(|start| self.freeze(start));
+        let mut table = self.table().clone();
+        table.retain(|_, mapping| !mapping.kind.is_omitted);
+        for mapping in table.values_mut() {
+            if mapping.kind.is_wiped {
+                let kind = Kind { source: Source::Reserved, ..mapping.kind };
+                *mapping = Rc::new(Mapping::of_pages((mapping.start, mapping.end), kind));
+                mapping.set_parked(true);
+            }
+            mapping.guard();
+        }
+        Self { table: Rc::new(table.into()), family: Rc::clone(&self.family) }
+    }
+
+    fn freeze(&self, start: u64) {
+        // One that is guarded has not changed since the last fork.
+        let is_copied = |one: &Ref<'_, Rc<Mapping>>| {
+            one.kind.is_anonymous()
+                && one.is_writable()
+                && !one.is_guarded()
+                && !one.kind.is_omitted
+        };
+        if let Some(frozen) = self.at(start).filter(is_copied).and_then(|one| Frozen::of(&one)) {
+            let (source, shift) = (Source::Frozen(frozen.into()), start.wrapping_neg());
+            self.insert(self.take(start).replaced(|kind, _| Kind { source, shift, ..*kind }));
+        }
+    }
+
+    /// Takes in those of `mappings` that cannot change, in place of its own.
+    pub(super) fn adopt(&self, mappings: Vec<Rc<Mapping>>) {
+        for one in mappings.into_iter().filter(|one| !one.is_writable()) {
+            self.remove(one.start, one.end);
+            self.table.borrow_mut().insert(one.start, one);
+            self.family.roams.set(true);
+            self.family.whole_at.set(u64::MAX);
+        }
     }
 
     pub(super) fn table(&self) -> Ref<'_, Table> {
@@ -80,36 +148,30 @@ impl View {
         self.table.borrow().values().cloned().collect()
     }
 
-    pub(super) fn at(&self, at: u64) -> Option<Ref<'_, Mapping>> {
+    pub(super) fn at(&self, at: u64) -> Option<Ref<'_, Rc<Mapping>>> {
         Ref::filter_map(self.table(), |table| {
             let before = table.range(..=at).next_back();
-            before.map(|(_, mapping)| &**mapping).filter(|mapping| at < mapping.end)
+            before.map(|(_, mapping)| mapping).filter(|mapping| at < mapping.end)
         })
         .ok()
     }
 
     /// The starts of the mappings that have a part of `start..end`.
     pub(super) fn within(&self, start: u64, end: u64) -> Vec<u64> {
-        let first = self.at(start).map_or(start, |mapping| mapping.start);
-        self.table().range(first..end).map(|(start, _)| *start).collect()
+        overlapping(&self.table(), start, end).map(|one| one.start).collect()
     }
 
     /// Takes the mapping that begins at `start` out, as one that no other process has.
     pub(super) fn take(&self, start: u64) -> Mapping {
         self.enter();
         let mapping = self.table.borrow_mut().remove(&start).expect("callers have just found it");
-        let own = Rc::try_unwrap(mapping).unwrap_or_else(|common| common.replace_with_copy());
-        own.unguard();
-        own
+        Rc::try_unwrap(mapping).unwrap_or_else(|common| common.replace_with_copy())
     }
 
     /// Adds a mapping. Anonymous neighbours with the same protection become one with it.
     pub(super) fn put(&self, mapping: Mapping) {
-        let is_like = |other: &Rc<Mapping>| {
-            matches!((&mapping.source, &other.source), (Source::Zeros, Source::Zeros))
-                && other.protection == mapping.protection
-                && Rc::strong_count(other) == 1
-        };
+        let is_like =
+            |other: &Rc<Mapping>| mapping.kind.joins(&other.kind) && Rc::strong_count(other) == 1;
         let (before, after) = {
             let table = self.table();
             let before = table.range(..mapping.start).next_back().map(|(_, other)| other);
@@ -118,10 +180,10 @@ impl View {
                 .map(|other| other.filter(|other| is_like(other)).map(|other| other.start))
                 .into()
         };
-        let ((start, end), protection, source) = mapping.into_pages();
+        let ((start, end), kind) = mapping.into_pages();
         let start = before.map_or(start, |before| self.take(before).into_pages().0.0);
         let end = after.map_or(end, |after| self.take(after).into_pages().0.1);
-        self.insert(Mapping::of_pages((start, end), protection, source));
+        self.insert(Mapping::of_pages((start, end), kind));
     }
 
     fn insert(&self, mapping: Mapping) {
@@ -133,9 +195,9 @@ impl View {
         let Some(start) = self.at(at).map(|found| found.start).filter(|start| *start < at) else {
             return;
         };
-        let ((start, end), protection, source) = self.take(start).into_pages();
-        self.insert(Mapping::of_pages((start, at), protection, source.clone()));
-        self.insert(Mapping::of_pages((at, end), protection, source));
+        let ((start, end), kind) = self.take(start).into_pages();
+        self.insert(Mapping::of_pages((start, at), kind.clone()));
+        self.insert(Mapping::of_pages((at, end), kind));
     }
 
     /// Takes all of `start..end` out, as mappings that no other process has.
@@ -143,6 +205,14 @@ impl View {
         self.split(start);
         self.split(end);
         self.within(start, end).into_iter().map(|start| self.take(start)).collect()
+    }
+
+    /// Frees `start..end` for a new mapping.
+    pub(super) fn clear(&self, start: u64, end: u64) {
+        self.remove(start, end);
+        self.of_others(start..end, |other| other.set_parked(true));
+        let Family { range, roams, .. } = &*self.family;
+        roams.set(roams.get() || start < range.start || end > range.end);
     }
 
     pub(super) fn remove(&self, start: u64, end: u64) {
@@ -156,7 +226,7 @@ impl View {
 }
 
 impl Drop for View {
-    /// Frees what no other process has at once, though the area may keep the table.
+    /// Frees what no other process has at once, though the family may keep the table.
     fn drop(&mut self) {
         self.table.borrow_mut().retain(|_, mapping| Rc::strong_count(mapping) > 1);
     }

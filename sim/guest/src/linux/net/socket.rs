@@ -112,6 +112,10 @@ impl FileOps for Socket {
         self.protocol.events()
     }
 
+    fn buffered(&self) -> usize {
+        self.protocol.buffered()
+    }
+
     fn unread(&self) -> usize {
         self.protocol.unread()
     }

@@ -370,6 +370,10 @@ impl FileOps for Unix {
         ])
     }
 
+    fn buffered(&self) -> usize {
+        self.0.used.get()
+    }
+
     fn unread(&self) -> usize {
         let count = if self.0.kind == SOCK_DGRAM { 1 } else { usize::MAX };
         self.0.inbox.borrow().iter().take(count).map(|message| message.bytes.len()).sum()

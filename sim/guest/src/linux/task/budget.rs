@@ -4,6 +4,7 @@
 //! grown since the last count.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 
@@ -11,10 +12,11 @@ use starling_world::fence;
 
 use super::schedule;
 use super::thread::Thread;
+use crate::linux::fs::volume::Volume;
 use crate::linux::memory::{self, PAGE};
 
 /// The calls of a machine after which it looks again, unless one of them maps memory.
-const CALLS_BETWEEN_LOOKS: u32 = 1_024;
+const CALLS_BETWEEN_LOOKS: u32 = 64;
 
 #[derive(Default)]
 pub(crate) struct Budget {
@@ -23,22 +25,37 @@ pub(crate) struct Budget {
     safe_bytes: Cell<u64>,
 }
 
-/// Ends the run if the machine of `t` uses too much. The thread is about to make the call `number`.
-pub(crate) fn check(t: &Thread, number: u64) {
-    let (machine, limit) = (&t.process.machine, t.process.program.memory_limit);
-    let Budget { calls, safe_bytes } = &machine.budget;
+/// Checks from time to time. The thread is about to make the call `number`.
+pub(crate) fn at_call(t: &Thread, number: u64) {
+    let calls = &t.process.machine.budget.calls;
     calls
         .set(calls.get() + if schedule::maps_memory(number) { CALLS_BETWEEN_LOOKS / 4 } else { 1 });
-    if calls.get() < CALLS_BETWEEN_LOOKS {
-        return;
+    if calls.get() >= CALLS_BETWEEN_LOOKS || t.process.memory.has_grown.get() {
+        check(t);
+        calls.set(0);
     }
-    calls.set(0);
+}
+
+/// Ends the run if the machine of `t` uses too much. Its next call checks again.
+pub(crate) fn check(t: &Thread) {
+    let (machine, limit) = (&t.process.machine, t.process.program.memory_limit);
+    let Budget { calls, safe_bytes } = &machine.budget;
+    calls.set(CALLS_BETWEEN_LOOKS);
+    t.process.memory.has_grown.set(false);
     let resident = resident_bytes();
     if resident <= limit.max(safe_bytes.get()) {
         return;
     }
     let processes = machine.processes();
-    let used = memory::used_bytes(processes.iter().map(|process| &*process.memory));
+    let [private, shared] = memory::used_bytes(processes.iter().map(|process| &*process.memory));
+    let files = processes.iter().flat_map(|one| {
+        one.descriptors.numbers().into_iter().flat_map(|at| one.descriptors.get(at))
+    });
+    let buffers: BTreeMap<u64, usize> =
+        files.map(|open| (open.number, open.file.buffered())).collect();
+    // A file in memory may be among the shared pages.
+    let in_files = Volume::memory().with(|disk| disk.used()).unwrap_or(0);
+    let used = private + shared.max(in_files) + buffers.values().sum::<usize>() as u64;
     if used > limit {
         t.fail(&format!(
             "is out of memory: the processes of its machine use more than {} MiB. If they need \

@@ -2,6 +2,8 @@
 //! stack. The dynamic linker then loads the libraries by system calls.
 
 use std::fs::File;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use libc::{Elf64_Ehdr, Elf64_Phdr, PROT_EXEC, PROT_NONE, PROT_READ, PROT_WRITE};
@@ -9,13 +11,16 @@ use rand::RngCore as _;
 use starling_world::fence;
 
 use super::executable::{self, Command};
+use super::limits;
 use super::machine::USER;
 use super::process::Process;
-use crate::linux::cpu::{self, Context};
+use crate::linux::cpu::{self, Context, STUBS_BYTES};
+use crate::linux::memory::placement::Wish;
 use crate::linux::memory::{Memory, PAGE, pages};
 use crate::linux::{Result, require, unsupported};
 
 pub(crate) const STACK_BYTES: u64 = 8 << 20;
+const STACK_ROOM: u64 = 1 << 30;
 
 /// The top of the stack, for arguments and environment. It has this size unless they need more, so
 /// that the addresses of the program's variables do not depend on them.
@@ -24,13 +29,11 @@ const TEXT_BYTES: u64 = 256 << 10;
 /// The most that arguments and environment can take. Linux allows a quarter of the stack too.
 pub(crate) const TEXT_BYTES_MAX: u64 = STACK_BYTES / 4;
 
-/// Room for the stubs of patched calls. It must be within reach of a jump from the calls.
-const STUBS_BYTES: u64 = 64 << 10;
-
 /// An ELF file in memory.
 struct Image {
     /// What is added to the addresses in the file.
     shift: u64,
+    end: u64,
     header: Elf64_Ehdr,
     segments: Vec<Elf64_Phdr>,
 }
@@ -48,7 +51,7 @@ pub(crate) fn headers(memory: &Memory, start: u64) -> Result<(Elf64_Ehdr, Vec<El
 
 /// Loads `file`, the executable of `process`, and returns its first thread.
 pub(crate) fn load(process: &Process, file: &File, command: &Command) -> Result<Box<Context>> {
-    add_stubs(process, None)?;
+    add_stubs(process, Wish::Anywhere)?;
     let program = map(process, file, &process.executable)?;
     let segment = |kind| program.segments.iter().find(|segment| segment.p_type == kind);
     let linker = segment(libc::PT_INTERP).map(|name| {
@@ -56,6 +59,10 @@ pub(crate) fn load(process: &Process, file: &File, command: &Command) -> Result<
         executable::open(process, &path).and_then(|(file, path)| map(process, &file, &path))
     });
     let linker = linker.transpose()?;
+    process
+        .state
+        .linker
+        .set(linker.as_ref().map(|linker| (linker.shift, linker.end)).unwrap_or_default());
     let entry = |image: &Image| image.shift.wrapping_add(image.header.e_entry);
     // The headers are in the first segment, which maps the file from its start.
     let first =
@@ -84,18 +91,19 @@ pub(crate) fn load(process: &Process, file: &File, command: &Command) -> Result<
     Ok(Context::new(first, stack(process, command, entries)?))
 }
 
-fn add_stubs(process: &Process, at: Option<u64>) -> Result<()> {
+fn add_stubs(process: &Process, at: Wish) -> Result<()> {
     let start = process.memory.map(at, STUBS_BYTES, PROT_READ | PROT_EXEC, None)?;
-    process.stubs.borrow_mut().push(start..start + STUBS_BYTES);
+    process.stubs.borrow_mut().push(start);
     Ok(())
 }
 
 fn map(process: &Process, file: &File, path: &Path) -> Result<Image> {
-    let (memory, len) = (&process.memory, fence::lifted(|| file.metadata())?.len());
+    let status = fence::lifted(|| file.metadata())?;
+    let (memory, len) = (&process.memory, status.len());
     if len < size_of::<Elf64_Ehdr>() as u64 {
         return unsupported(format!("it is no ELF executable for {}", cpu::NAME));
     }
-    let whole = memory.map(None, len, PROT_READ, Some((file, 0)))?;
+    let whole = memory.map(Wish::Anywhere, len, PROT_READ, Some((file, 0)))?;
     let (header, segments) = headers(memory, whole)?;
     memory.unmap(whole, len)?;
     if ![libc::ET_DYN, libc::ET_EXEC].contains(&header.e_type) {
@@ -111,39 +119,62 @@ fn map(process: &Process, file: &File, path: &Path) -> Result<Image> {
     let high = loaded().map(|part| pages(part.p_vaddr.saturating_add(part.p_memsz))).max();
     let size = high.unwrap_or(0) - low;
     let start = if header.e_type == libc::ET_DYN {
-        memory.map(None, size, PROT_NONE, None)?
+        memory.map(Wish::Anywhere, size, PROT_NONE, None)?
     } else {
-        memory.allow_fixed(&(low..(low + size).saturating_add(STUBS_BYTES)))?;
-        add_stubs(process, Some(low + size))?;
+        add_stubs(process, Wish::Fixed(low + size))?;
         low
     };
     let shift = start.wrapping_sub(low);
     for part in loaded() {
         let rights = [(libc::PF_R, PROT_READ), (libc::PF_W, PROT_WRITE), (libc::PF_X, PROT_EXEC)];
-        let rights =
+        let rights: i32 =
             rights.iter().filter(|right| part.p_flags & right.0 != 0).map(|right| right.1).sum();
         let (at, skipped) = (shift.wrapping_add(part.p_vaddr), part.p_vaddr % PAGE);
-        memory.map(Some(at - skipped), (skipped + part.p_memsz).max(1), rights, None)?;
+        memory.map(Wish::Fixed(at - skipped), (skipped + part.p_memsz).max(1), rights, None)?;
         if part.p_filesz > 0 {
             let source = Some((file, part.p_offset.saturating_sub(skipped)));
-            memory.map(Some(at - skipped), skipped + part.p_filesz, rights, source)?;
+            memory.map(Wish::Fixed(at - skipped), skipped + part.p_filesz, rights, source)?;
         }
         let end = at + part.p_filesz;
+        if rights & PROT_EXEC != 0 {
+            cpu::disarm(memory, file, part.p_offset, at..end);
+        }
         if part.p_memsz > part.p_filesz {
             memory.force(end, &vec![0; (pages(end) - end) as usize])?;
         }
     }
+    // A copy from the simulated disk has no name.
+    if header.e_type == libc::ET_EXEC && status.nlink() > 0 {
+        memory.share(low..low + size + STUBS_BYTES, [status.dev(), status.ino()]);
+    }
     process.note_image(start, size, path);
-    Ok(Image { shift, header, segments })
+    Ok(Image { shift, end: start + size, header, segments })
+}
+
+/// The addresses into which the stack of the first thread can grow.
+pub(crate) fn stack_addresses(memory: &Memory) -> Range<u64> {
+    memory.stack.get() + 1 - STACK_ROOM..memory.stack.get() + 1
+}
+
+/// Gives that stack the size of `RLIMIT_STACK`, if that is more than it has.
+pub(crate) fn grow_stack(process: &Process) -> Result<()> {
+    let len =
+        pages(limits::soft(process, libc::RLIMIT_STACK).clamp(STACK_BYTES, STACK_ROOM - (1 << 20)));
+    process.memory.protect(stack_addresses(&process.memory).end - len, len, PROT_READ | PROT_WRITE)
 }
 
 /// Makes the stack, and returns its pointer.
 fn stack(process: &Process, command: &Command, mut entries: Vec<[u64; 2]>) -> Result {
     let memory = &process.memory;
-    let guard = memory.map(None, PAGE * 64 + STACK_BYTES, PROT_NONE, None)?;
-    memory.protect(guard + PAGE * 64, STACK_BYTES, PROT_READ | PROT_WRITE)?;
-    let top = guard + PAGE * 64 + STACK_BYTES;
+    // At the end of the range its room keeps no library from the stubs.
+    let top = memory.map(
+        Wish::Fixed(memory.heap_end() - PAGE - STACK_ROOM),
+        STACK_ROOM,
+        PROT_NONE,
+        None,
+    )? + STACK_ROOM;
     memory.stack.set(top - 1);
+    grow_stack(process)?;
     let mut texts = vec![0; 16];
     process.rng.borrow_mut().fill_bytes(&mut texts);
     let all = || command.arguments.iter().chain(&command.environment).chain([&command.path]);

@@ -19,14 +19,14 @@ use super::machine::{Entry, Job, Machine};
 use super::output::{self, Output};
 use super::thread::Thread;
 use super::{function, loader, signals, state};
-use crate::linux::cpu::{Context, Cpu};
+use crate::linux::cpu::Cpu;
 use crate::linux::fs::descriptor::Table;
 use crate::linux::fs::devices::Special;
 use crate::linux::fs::file::Open;
 use crate::linux::fs::{host, names};
 use crate::linux::ipc::robust;
 use crate::linux::memory::Memory;
-use crate::linux::{Error, Result};
+use crate::linux::{Error, Result, give_up};
 use crate::program::Program;
 
 /// The signals by which a program ends because of its own mistake.
@@ -51,8 +51,8 @@ pub(crate) struct Process {
     pub(crate) rng: RefCell<rng::Rng>,
     pub(crate) descriptors: Table,
     pub(crate) state: state::State,
-    /// The room that is left for stubs. Forks have it in common.
-    pub(crate) stubs: Rc<RefCell<Vec<Range<u64>>>>,
+    /// The starts of its areas for the stubs of patched calls.
+    pub(crate) stubs: RefCell<Vec<u64>>,
     stage: Cell<Stage>,
 }
 
@@ -113,11 +113,12 @@ impl Process {
     ) -> Rc<Self> {
         let name = machine::name(starling_world::process::current().machine);
         let refuse = |why: String| -> ! { system::fail(format!("{name} cannot start: {why}.")) };
-        Cpu::prepare().unwrap_or_else(|why| refuse(why));
+        let lack = |why: &str| -> ! { give_up(format!("{name} cannot start: {why}.")) };
+        Cpu::prepare().unwrap_or_else(|why| lack(&why));
         executable::locate(&mut program);
         names::prepare(&program).unwrap_or_else(|why| refuse(why));
         let command = Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
-        let memory = Memory::new().unwrap_or_else(|error| refuse(format!("no addresses: {error}")));
+        let memory = Memory::new().unwrap_or_else(|_| lack("too many programs run at once"));
         let path = String::from_utf8_lossy(&command.path).into_owned();
         let entry = machine.add(None, libc::SIGCHLD, job);
         let output = |kind| Open::new(Output::new(kind), libc::O_WRONLY);
@@ -142,13 +143,14 @@ impl Process {
             threads: RefCell::default(),
             rng: RefCell::new(rng::fork("guest")),
             state: state::State::default(),
-            stubs: Rc::default(),
+            stubs: RefCell::default(),
             stage: Cell::new(Stage::Running),
         };
         names::enter_working_folder(&empty);
         match empty.load(command, |_| {}) {
             Ok(first) => Rc::clone(&first.process),
-            Err(Error::Errno(number) | Error::Withheld(number, _)) => {
+            Err(Error::Withheld(_, feature)) => lack(&format!("{path} needs {feature}")),
+            Err(Error::Errno(number)) => {
                 refuse(format!("{path}: {}", std::io::Error::from_raw_os_error(number)))
             }
             Err(Error::Unsupported(why)) => refuse(format!("{path}: {why}")),
@@ -172,7 +174,7 @@ impl Process {
             threads: RefCell::default(),
             rng: RefCell::new(rng::fork("guest")),
             state,
-            stubs: Rc::clone(&self.stubs),
+            stubs: self.stubs.clone(),
             stage: Cell::new(Stage::Running),
         }
     }
@@ -191,9 +193,9 @@ impl Process {
     /// Puts another program in the place of this one, and returns its thread. After an error
     /// nothing has changed.
     pub(crate) fn execute(&self, command: Command) -> Result<Rc<Thread>> {
-        let memory = Rc::new(Memory::new().map_err(|_| Error::Errno(libc::ENOMEM))?);
+        let memory = Rc::new(Memory::new()?);
         let copy = self.copy(Rc::clone(&self.entry), memory, self.state.inherited());
-        let empty = Self { images: RefCell::default(), stubs: Rc::default(), ..copy };
+        let empty = Self { images: RefCell::default(), stubs: RefCell::default(), ..copy };
         empty.load(command, |new| {
             output::flush(self);
             new.descriptors.take_over(&self.descriptors);
@@ -314,20 +316,5 @@ impl Process {
             .map(|text| CString::new(text).unwrap_or_default());
         function::starling_guest_mapped(name.as_ptr(), path.as_ptr(), image.shift());
         self.images.borrow_mut().push(image);
-    }
-
-    /// Lets the call at which `context` has stopped go without a signal from now on, if it can.
-    pub(crate) fn patch(&self, context: &Context) {
-        for stubs in &mut *self.stubs.borrow_mut() {
-            if let Some((stub, site, jump)) = context.patch(&self.memory, stubs.start)
-                && stubs.start + stub.len() as u64 <= stubs.end
-                && self.memory.patch(stubs.start, &stub).is_ok()
-            {
-                stubs.start += stub.len() as u64;
-                // Otherwise the call goes on trapping.
-                self.memory.patch(site, &jump).ok();
-                return;
-            }
-        }
     }
 }

@@ -14,8 +14,8 @@ use std::time::Duration;
 use starling_world::{system, time};
 
 use super::schedule::STALL_MAX;
-use super::signals;
 use super::thread::Thread;
+use super::{budget, signals};
 use crate::linux::cpu::{self, Pace, Stop};
 
 /// Steps for each tick of computing, which makes that a tenth slower. Both double, up to a limit.
@@ -44,7 +44,7 @@ pub(crate) async fn run(t: &Thread) -> Option<Stop> {
     let (mut known_pause, mut has_had_chance) = (None, false);
     while t.may_run() {
         match t.enter(Pace::Ticks(ticks)) {
-            Stop::Tick => {}
+            Stop::Tick => budget::check(t),
             // The guest has restored flags that it saved during a step.
             Stop::Step => continue,
             stop @ (Stop::Call(_) | Stop::Fault(_)) => return Some(stop),

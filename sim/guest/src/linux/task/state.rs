@@ -27,6 +27,8 @@ pub(crate) struct State {
     pub(crate) files: files::State,
     pub(crate) limits: limits::State,
     pub(crate) output: output::State,
+    /// The start and the end of its dynamic linker.
+    pub(crate) linker: Cell<(u64, u64)>,
     /// Its clock of processor time.
     pub(crate) computed: Cell<Duration>,
     pub(crate) priorities: priorities::State,
@@ -46,7 +48,13 @@ impl State {
     /// The state of a forked child, or of the next program of the process.
     pub(crate) fn inherited(&self) -> Self {
         let (files, limits) = (self.files.clone(), self.limits.clone());
-        Self { files, limits, priorities: self.priorities.clone(), ..Self::default() }
+        Self {
+            files,
+            limits,
+            linker: self.linker.clone(),
+            priorities: self.priorities.clone(),
+            ..Self::default()
+        }
     }
 
     /// Counts a trap. The count starts again after 16.

@@ -12,9 +12,10 @@ use std::time::Duration;
 use starling_world::{system, time};
 
 use super::process::Process;
-use super::{backtrace, schedule, signals};
+use super::{backtrace, budget, schedule, signals};
 use crate::linux::cpu::{Context, Cpu, Fault, Pace, Stop};
 use crate::linux::ipc::futex;
+use crate::linux::memory::PAGE;
 use crate::linux::time::clocks::{Alarm, Deadline};
 use crate::linux::{Result, errno};
 
@@ -92,12 +93,33 @@ impl Thread {
         let memory = &self.process.memory;
         loop {
             memory.enter();
-            match Cpu::run(&mut self.context.borrow_mut(), pace) {
+            let stop = Cpu::run(&mut self.context.borrow_mut(), pace);
+            match stop {
                 Stop::Fault(Fault { signal: libc::SIGSEGV, address, .. })
-                    if memory.resolve_write(address) => {}
+                    if memory.resolve(address) =>
+                {
+                    if memory.has_grown.get() {
+                        budget::check(self);
+                    }
+                }
+                // The real kernel does not know a reservation.
+                Stop::Fault(fault @ Fault { signal: libc::SIGSEGV, address, .. })
+                    if memory.mapped_end(address & !(PAGE - 1), 1).is_ok() =>
+                {
+                    return Stop::Fault(Fault {
+                        code: linux_raw_sys::general::SEGV_ACCERR as i32,
+                        ..fault
+                    });
+                }
                 stop @ (Stop::Call(_) | Stop::Fault(_) | Stop::Step | Stop::Tick) => return stop,
             }
         }
+    }
+
+    /// True if it has stopped in the dynamic linker.
+    pub(crate) fn is_in_linker(&self) -> bool {
+        let (start, end) = self.process.state.linker.get();
+        (start..end).contains(&self.context.borrow().pointers()[0])
     }
 
     /// False if it has ended, or its process is stopped.

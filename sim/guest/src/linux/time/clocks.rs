@@ -7,12 +7,16 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use libc::{CLOCK_REALTIME, CLOCK_REALTIME_ALARM, CLOCK_REALTIME_COARSE, CLOCK_TAI};
+use rand::RngCore as _;
 use starling_world::process::{self, ProcessId};
-use starling_world::{system, time};
+use starling_world::{rng, system, time};
+
+/// Readings are up to this far apart. Generators of entropy refuse a clock with even steps.
+const JITTER_NS: u32 = 64;
 
 thread_local! {
-    /// The last [`reading`] on each machine.
-    static LAST_NS: RefCell<BTreeMap<ProcessId, u64>> = const { RefCell::new(BTreeMap::new()) };
+    /// The last [`reading`] on each machine, and the source of its jitter.
+    static LAST_NS: RefCell<BTreeMap<ProcessId, (u64, rng::Rng)>> = RefCell::default();
 }
 
 /// The nanoseconds by which a new reading is ahead of the world's clock. No two readings are equal,
@@ -20,8 +24,8 @@ thread_local! {
 fn lead() -> u64 {
     let now = time::now().as_nanos();
     LAST_NS.with_borrow_mut(|all| {
-        let last = all.entry(process::current()).or_default();
-        *last = now.max(*last + 1);
+        let (last, rng) = all.entry(process::current()).or_insert_with(|| (0, rng::fork("jitter")));
+        *last = now.max(*last) + 1 + u64::from(rng.next_u32() % JITTER_NS);
         *last - now
     })
 }
