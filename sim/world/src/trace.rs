@@ -66,14 +66,16 @@ pub struct Observation {
 /// The trace of a run.
 #[derive(Debug)]
 pub struct Trace {
-    keep: Keep,
+    pub(crate) keep: Keep,
     digest: Digest,
     kinds: Vec<Kind>,
     by_name: BTreeMap<&'static str, usize>,
     recent: Vec<(usize, usize, usize)>,
     events: VecDeque<Event>,
     pub(crate) observations: Vec<Observation>,
-    pub(crate) lines: Vec<String>,
+    lines: Vec<String>,
+    /// What more lines may take.
+    room_for_lines: usize,
 }
 
 #[derive(Debug)]
@@ -89,6 +91,10 @@ struct Kind {
 /// lookup fast; it never decides the result.
 const RECENT: usize = 1_024;
 
+/// The most output that a run keeps. Each line counts with what it takes besides its text.
+const OUTPUT_BYTES_MAX: usize = 48 << 20;
+const LINE_OVERHEAD: usize = 128;
+
 impl Trace {
     pub(crate) fn new(keep: Keep) -> Self {
         Self {
@@ -100,6 +106,7 @@ impl Trace {
             events: VecDeque::new(),
             observations: Vec::new(),
             lines: Vec::new(),
+            room_for_lines: OUTPUT_BYTES_MAX,
         }
     }
 
@@ -134,8 +141,19 @@ impl Trace {
         &self.lines
     }
 
-    pub(crate) fn keeps_all(&self) -> bool {
-        self.keep == Keep::All
+    /// Keeps a line of output. False: there is no more room, which the last line says.
+    pub(crate) fn add_line(&mut self, line: impl FnOnce() -> String) -> bool {
+        if self.room_for_lines == 0 {
+            return false;
+        }
+        let line = line();
+        self.room_for_lines = self.room_for_lines.saturating_sub(line.len() + LINE_OVERHEAD);
+        self.lines.push(if self.room_for_lines > 0 {
+            line
+        } else {
+            "(later output is not kept)".to_owned()
+        });
+        true
     }
 
     pub(crate) fn count_only(&mut self, kind: &'static str) {

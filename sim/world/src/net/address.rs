@@ -188,6 +188,35 @@ pub(crate) fn conflicts(one: IpAddr, other: IpAddr) -> bool {
     serves(one, other) || serves(other, one)
 }
 
+/// `SO_REUSEADDR` and `SO_REUSEPORT` of a socket that is being bound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reuse {
+    /// Neither.
+    Nothing,
+    /// Connections of an earlier listener are not in its way. The facade binds so, as tokio does.
+    Address,
+    /// It also shares its address with others of this kind.
+    Port,
+}
+
+/// Of the sockets on a port, the one that gets what `source` sends to `target`. A bound address
+/// goes before a wildcard. Among equals a hash of the source decides, as on Linux.
+pub(crate) fn receiver<T: Copy>(
+    sockets: impl Iterator<Item = (T, IpAddr)> + Clone,
+    source: SocketAddr,
+    target: IpAddr,
+) -> Option<T> {
+    let is_exact = sockets.clone().any(|(_, ip)| ip == target);
+    let mut equals =
+        sockets.filter(|(_, ip)| if is_exact { *ip == target } else { serves(*ip, target) });
+    let host = if let IpAddr::V4(ip) = source.ip() { ip.to_bits() } else { 0 };
+    let hash =
+        (u64::from(host) << 16 | u64::from(source.port())).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let index = ((hash >> 40) as usize).checked_rem(equals.clone().count())?;
+    equals.nth(index).map(|(id, _)| id)
+}
+
 /// Ports that Linux picks from.
 const EPHEMERAL: std::ops::RangeInclusive<u16> = 32_768..=60_999;
 

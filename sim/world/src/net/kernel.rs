@@ -36,6 +36,8 @@ pub(crate) struct Host {
     pub(crate) active: BTreeSet<u16>,
     /// Connections that this machine accepted, by own port and peer.
     pub(crate) passive: BTreeMap<(u16, SocketAddr), ConnId>,
+    /// The own addresses of accepted connections that this end has closed first, and until when.
+    pub(crate) time_waits: BTreeMap<SocketAddr, u64>,
     pub(crate) last_tcp_port: u16,
     pub(crate) last_udp_port: u16,
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::task::Poll;
 
-use super::address::{ToSocketAddrs, conflicts, errno, free_port, os_error};
+use super::address::{Reuse, ToSocketAddrs, conflicts, errno, free_port, os_error};
 use super::connection::ConnId;
 use super::stream::TcpStream;
 use super::tuning::Tuning;
@@ -26,6 +26,7 @@ pub(crate) struct Listener {
     pub(crate) half_open: usize,
     pub(crate) waiters: Waiters,
     pub(crate) tuning: Tuning,
+    reuse: Reuse,
 }
 
 /// A socket that accepts connections. Dropping it resets connections that were not accepted.
@@ -43,12 +44,17 @@ impl TcpListener {
     pub async fn bind<A: ToSocketAddrs>(addr: A) -> io::Result<TcpListener> {
         let mut last = io::Error::new(io::ErrorKind::InvalidInput, "no address to bind to");
         for address in addr.target().resolve().await? {
-            match when_alive(|w, owner| w.listen(owner, address)).await {
-                Ok((id, local)) => return Ok(TcpListener { id, local }),
+            match Self::bind_with(address, Reuse::Address).await {
+                Ok(listener) => return Ok(listener),
                 Err(e) => last = e,
             }
         }
         Err(last)
+    }
+
+    pub(crate) async fn bind_with(address: SocketAddr, reuse: Reuse) -> io::Result<Self> {
+        let (id, local) = when_alive(|w, owner| w.listen(owner, address, reuse)).await?;
+        Ok(Self { id, local })
     }
 
     /// Returns the address that it listens on.
@@ -94,8 +100,12 @@ impl World {
         &mut self,
         owner: ProcessId,
         address: SocketAddr,
+        reuse: Reuse,
     ) -> io::Result<(ListenerId, SocketAddr)> {
         self.check_local(owner, address.ip())?;
+        if reuse == Reuse::Nothing && self.has_lingering(owner, address) {
+            return Err(os_error(errno::EADDRINUSE));
+        }
         let listeners = &self.net.listeners;
         let host = &mut self.net.hosts[owner.machine.0 as usize];
         let mut local = address;
@@ -107,7 +117,10 @@ impl World {
         }
         let on_port = host.listeners.entry(local.port()).or_default();
         let bound = |id: &ListenerId| {
-            let other = listeners.get(*id).map(|listener| listener.local.ip());
+            let other = listeners
+                .get(*id)
+                .filter(|other| [other.reuse, reuse] != [Reuse::Port; 2])
+                .map(|listener| listener.local.ip());
             other.is_some_and(|ip| conflicts(ip, local.ip()))
         };
         if on_port.iter().any(bound) {
@@ -120,9 +133,23 @@ impl World {
             half_open: 0,
             waiters: Waiters::default(),
             tuning: Tuning::default(),
+            reuse,
         });
         on_port.push(id);
         Ok((id, local))
+    }
+
+    /// True if an accepted connection has this address, or is in TIME_WAIT with it.
+    fn has_lingering(&self, owner: ProcessId, address: SocketAddr) -> bool {
+        let host = &self.net.hosts[owner.machine.0 as usize];
+        let open = host.passive.values().filter_map(|id| self.net.connections.get(*id));
+        let open = open
+            .filter(|c| c.state == super::connection::State::Established && !c.incoming.fin)
+            .map(|c| c.local);
+        let closed =
+            host.time_waits.iter().filter(|(_, end)| self.now() < **end).map(|(local, _)| *local);
+        open.chain(closed)
+            .any(|local| local.port() == address.port() && conflicts(local.ip(), address.ip()))
     }
 
     pub(crate) fn close_listener(&mut self, id: ListenerId) {

@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 
 use starling_events::world as events;
 
-use super::address::{errno, serves};
+use super::address::{errno, receiver};
 use super::connection::{ConnId, Connection, Fin, Incoming, Outgoing, Segment, State};
 use super::kernel::{InFlight, NetEvent, Packet, Sent};
 use super::tuning::{Silence, Tuning};
@@ -96,11 +96,12 @@ impl World {
                 None => {}
             }
         }
-        let listeners = self.net.host(to).listeners.get(&target.port()).cloned();
-        let listener = listeners.unwrap_or_default().into_iter().find(|id| {
+        let listeners = self.net.hosts[to.0 as usize].listeners.get(&target.port());
+        let listening = listeners.into_iter().flatten().filter_map(|id| {
             let listener = self.net.listeners.get(*id).filter(|one| one.tuning.backlog != Some(0));
-            listener.is_some_and(|listener| serves(listener.local.ip(), target.ip()))
+            Some((*id, listener?.local.ip()))
         });
+        let listener = receiver(listening, source, target.ip());
         let Some(listener_id) = listener else {
             self.emit_of_machine(to, events::TcpRefused { port: target.port() }.pack());
             self.transmit(InFlight { from: to, to: from, packet: Packet::Reset { to: client } });
@@ -432,11 +433,17 @@ impl World {
 
     /// Ends the outgoing stream after the bytes that were written.
     pub(crate) fn finish_writing(&mut self, id: ConnId) {
+        const TIME_WAIT_NS: u64 = 60_000_000_000;
+        let now = self.now();
         if let Some(c) = self.net.connections.get_mut(id)
             && c.out.fin == Fin::Open
             && c.state == State::Established
         {
             c.out.fin = Fin::Queued;
+            let host = &mut self.net.hosts[c.here.0 as usize];
+            if !c.incoming.fin && !host.active.contains(&c.local.port()) {
+                host.time_waits.insert(c.local, now + TIME_WAIT_NS);
+            }
             self.pump(id);
         }
     }

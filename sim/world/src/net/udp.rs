@@ -10,7 +10,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use starling_events::world as events;
 
-use super::address::{ToSocketAddrs, conflicts, errno, free_port, os_error, serves};
+use super::address::{ToSocketAddrs, conflicts, errno, free_port, os_error, receiver};
 use super::kernel::{InFlight, Packet};
 use crate::process::{MachineId, ProcessId, when_alive};
 use crate::slab::Id;
@@ -24,6 +24,7 @@ pub(crate) struct Socket {
     local: SocketAddr,
     pub(crate) queue: VecDeque<(SocketAddr, Bytes)>,
     queued_bytes: usize,
+    is_shared: bool,
     pub(crate) waiters: Waiters,
 }
 
@@ -51,12 +52,17 @@ impl UdpSocket {
     pub async fn bind<A: ToSocketAddrs>(addr: A) -> io::Result<UdpSocket> {
         let mut last = io::Error::new(io::ErrorKind::InvalidInput, "no address to bind to");
         for address in addr.target().resolve().await? {
-            match when_alive(|w, owner| w.bind_socket(owner, address)).await {
-                Ok((id, local)) => return Ok(UdpSocket { id, local }),
+            match Self::bind_with(address, false).await {
+                Ok(socket) => return Ok(socket),
                 Err(e) => last = e,
             }
         }
         Err(last)
+    }
+
+    pub(crate) async fn bind_with(address: SocketAddr, is_shared: bool) -> io::Result<Self> {
+        let (id, local) = when_alive(|w, owner| w.bind_socket(owner, address, is_shared)).await?;
+        Ok(Self { id, local })
     }
 
     /// Returns the address that it is bound to.
@@ -116,6 +122,7 @@ impl World {
         &mut self,
         owner: ProcessId,
         address: SocketAddr,
+        is_shared: bool,
     ) -> io::Result<(SocketId, SocketAddr)> {
         self.check_local(owner, address.ip())?;
         let sockets = &self.net.sockets;
@@ -128,7 +135,10 @@ impl World {
         }
         let on_port = host.sockets.entry(local.port()).or_default();
         let bound = |id: &SocketId| {
-            let other = sockets.get(*id).map(|socket| socket.local.ip());
+            let other = sockets
+                .get(*id)
+                .filter(|other| !(other.is_shared && is_shared))
+                .map(|socket| socket.local.ip());
             other.is_some_and(|ip| conflicts(ip, local.ip()))
         };
         if on_port.iter().any(bound) {
@@ -139,6 +149,7 @@ impl World {
             local,
             queue: VecDeque::new(),
             queued_bytes: 0,
+            is_shared,
             waiters: Waiters::default(),
         });
         on_port.push(id);
@@ -181,10 +192,8 @@ impl World {
         data: Bytes,
     ) {
         let sockets = self.net.hosts[to.0 as usize].sockets.get(&target.port());
-        let found = sockets.into_iter().flatten().copied().find(|id| {
-            let socket = self.net.sockets.get(*id);
-            socket.is_some_and(|socket| serves(socket.local.ip(), target.ip()))
-        });
+        let bound = |id: &SocketId| Some((*id, self.net.sockets.get(*id)?.local.ip()));
+        let found = receiver(sockets.into_iter().flatten().filter_map(bound), source, target.ip());
         let Some(socket) = found.and_then(|id| self.net.sockets.get_mut(id)) else {
             self.emit_of_machine(to, events::DatagramToClosedPort { port: target.port() }.pack());
             return;

@@ -15,14 +15,16 @@ pub use sockets::{
     StreamState, begin_connect, begin_tuned, has_waiting, hosts, peek, peek_datagram, reset,
     source_ip, stream_state, take_error, tune_listener, tune_stream,
 };
+#[doc(hidden)]
+pub use sockets::{bind_listener, bind_socket};
 
 use starling_events::{Packed, world as events};
 
+#[doc(hidden)]
+pub use crate::net::address::Reuse;
 pub use crate::net::tuning::Tuning;
+use crate::trace::Keep;
 use crate::world::{self, Failure};
-
-/// The most lines of output that a run keeps.
-const LINES_MAX: usize = 200_000;
 
 /// Starts a detached task that need not be `Send`.
 pub fn spawn_local(future: impl Future<Output = ()> + 'static) {
@@ -67,10 +69,12 @@ pub fn print(kind: &'static str, line: impl FnOnce() -> String) {
     world::with(|w| {
         let Some(process) = w.current_alive() else { return };
         let index = w.trace.count(events::Stdout::NAME) + w.trace.count(events::Stderr::NAME);
-        if w.trace.keeps_all() && w.trace.lines.len() < LINES_MAX {
-            w.trace.lines.push(line());
+        let keep = w.trace.keep;
+        if keep == Keep::All && !w.trace.add_line(line) {
+            w.trace.keep = Keep::Nothing;
         }
         w.emit(process, Packed { name: kind, numbers: [index, 0] });
+        w.trace.keep = keep;
     });
 }
 

@@ -6,6 +6,7 @@ use std::task::Context;
 
 use bytes::Bytes;
 
+use crate::net::address::Reuse;
 use crate::net::connection::{Fin, State};
 use crate::net::tuning::Tuning;
 use crate::net::{TcpListener, TcpStream, UdpSocket};
@@ -51,6 +52,22 @@ pub async fn begin_tuned(
         TcpStream { end: when_alive(|w, owner| w.open(owner, address, port, tuning)).await? };
     tune_stream(&stream, tuning);
     Ok(stream)
+}
+
+/// Like [`TcpListener::bind`], with options.
+///
+/// # Errors
+/// `AddrInUse`, `AddrNotAvailable`.
+pub async fn bind_listener(address: SocketAddr, reuse: Reuse) -> io::Result<TcpListener> {
+    TcpListener::bind_with(address, reuse).await
+}
+
+/// Like [`UdpSocket::bind`]. Each of the two options lets it share its address.
+///
+/// # Errors
+/// `AddrInUse`, `AddrNotAvailable`.
+pub async fn bind_socket(address: SocketAddr, reuse: Reuse) -> io::Result<UdpSocket> {
+    UdpSocket::bind_with(address, reuse != Reuse::Nothing).await
 }
 
 /// Replaces the settings of `stream`.
