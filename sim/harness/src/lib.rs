@@ -43,6 +43,8 @@
 pub mod cli;
 pub mod dice;
 pub mod effect;
+#[doc(hidden)]
+pub mod inputs;
 mod linearizability;
 pub mod machine;
 mod models;

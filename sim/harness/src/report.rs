@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::inputs::Inputs;
+
 /// How the events begin that count the faults of a plan that did not begin: `KIND:REASON` follows.
 pub(crate) const NOT_INJECTED: &str = "not_injected:";
 
@@ -40,6 +42,9 @@ pub struct Report {
     pub mutants: BTreeSet<String>,
     /// What the system measures, for its [`Figures`](crate::sweep::Figures).
     pub figures: serde_json::Value,
+    /// The real files that its guests have read.
+    #[serde(default, skip_serializing_if = "crate::plan::is_default")]
+    pub(crate) inputs: Inputs,
 }
 
 /// How a run ended.
@@ -113,6 +118,7 @@ impl Report {
             requests: BTreeMap::new(),
             mutants: BTreeSet::new(),
             figures: serde_json::Value::Null,
+            inputs: Inputs::default(),
         }
     }
 

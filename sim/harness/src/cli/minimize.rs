@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use super::sweep::{RUN_LIMIT, jobs};
 use super::{Cli, CommandError, guards, known, save, save_failure};
 use crate::output::{self, Status};
-use crate::plan::{Expect, Plan};
+use crate::plan::{Plan, recorded};
 use crate::report::{Report, Verdict};
 use crate::shrink::{Focus, Kind};
 use crate::subject::{Keeping, Subject};
@@ -155,7 +155,7 @@ impl<S: Subject> Cli<'_, S> {
         let needed = if keeps_guards { Vec::new() } else { search.without_each_fault(&small)? };
         search.status.clear();
         let report = self.run_all(vec![small.clone()], jobs)?.remove(0);
-        let small = small.with(|header| header.expect = Some(Expect::of(&report)));
+        let small = recorded(small, &report);
         save_failure(&file, &small)?;
         let runs = search.runs;
         Ok(Small { plan: small, report, file, needed, runs })

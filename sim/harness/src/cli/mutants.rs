@@ -14,7 +14,7 @@ use super::sweep::jobs;
 use super::{Cli, CommandError, save_failure};
 use crate::mutants::{Hunt, Mutant, Run, Table};
 use crate::output::{self, Status};
-use crate::plan::{Expect, Plan as _};
+use crate::plan::{Plan as _, recorded};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
 use crate::sweep::{self, Options, Progress};
@@ -228,7 +228,7 @@ impl<S: Subject> Search<'_, S> {
             let name = hunt.mutant.name;
             let file = self.cli.program.failures().join(format!("{name}.json"));
             let plan = self.plan(case.place, Some(name));
-            save_failure(&file, &plan.with(|header| header.expect = Some(Expect::of(report))))?;
+            save_failure(&file, &recorded(plan, report))?;
             let command = self.cli.replay_line(&file);
             self.status.borrow_mut().clear();
             output::line(&format!("{name}: {}\n  {command}", source.name()));

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use super::arguments::OutputArguments;
 use super::{Cli, CommandError, known};
-use crate::output;
 use crate::plan::Plan;
 use crate::report::Report;
 use crate::subject::{Keeping, Subject};
 use crate::sweep::Summary;
+use crate::{inputs, output};
 
 impl<S: Subject> Cli<'_, S> {
     /// Runs the seed, the plan file, or the folder of plan files that `what` names.
@@ -46,6 +46,15 @@ impl<S: Subject> Cli<'_, S> {
         output::line(&format!("\n{what}: {}", report.line()));
         if !report.explanation.is_empty() {
             output::line(&format!("\n{}", report.explanation));
+        }
+        let recorded = plan.header().expect.and_then(|expect| expect.digest);
+        if recorded.is_some_and(|digest| digest != report.digest)
+            && let Some(files) = plan.real_files().filter(|files| !files.is_empty())
+        {
+            output::line("\nthis is not the recorded run");
+            inputs::differences(files, &report.inputs.digests())
+                .iter()
+                .for_each(|line| output::line(line));
         }
         Ok(report.verdict.exit_code())
     }

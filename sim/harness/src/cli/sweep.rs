@@ -9,7 +9,7 @@ use super::case::Case;
 use super::minimize::Effort;
 use super::{Cli, CommandError, guards, known, save_failure};
 use crate::output::{self, Status};
-use crate::plan::{Expect, Plan};
+use crate::plan::{Plan, recorded};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
 use crate::sweep::{self, Checks, Finding, Findings, Options, Progress, Summary};
@@ -19,6 +19,8 @@ pub(super) const RUN_LIMIT: Duration = Duration::from_secs(120);
 
 /// The most groups of a sweep of which a failure is minimized. Each takes up to a minute.
 const MINIMIZED_MAX: usize = 5;
+
+const UNREPEATABLE: &str = "this failure does not repeat";
 
 /// The most seeds of a sweep on which floors are measured. Each may cost a second run.
 const FLOOR_SEEDS_MAX: usize = 1_000;
@@ -179,6 +181,7 @@ impl<S: Subject> Cli<'_, S> {
             summary.digests().iter().for_each(|line| output::line(line));
         }
         findings.digest = summary.digest();
+        self.repeat_groups(&mut findings, options)?;
         if outputs.minimize {
             self.minimize_groups(&mut findings, options.jobs, &folder)?;
         }
@@ -209,6 +212,32 @@ impl<S: Subject> Cli<'_, S> {
         Ok(summary.verdict())
     }
 
+    /// Runs the first failure of each group again, and says so if that is another run.
+    fn repeat_groups(&self, findings: &mut Findings, options: Options) -> Result<(), CommandError> {
+        let mut cases = Vec::new();
+        for at in findings.groups().iter().map(|runs| runs[0]).take(MINIMIZED_MAX) {
+            let Finding { plan, report, .. } = &findings.failed[at];
+            let plan = self.read_plan(plan)?;
+            let recorded = plan.header().expect.and_then(|expect| expect.digest);
+            cases.extend((recorded.as_ref() == Some(&report.digest)).then_some((at, plan)));
+        }
+        let compare = |(at, _): &(usize, _), again: &Report| {
+            let Finding { run, report, .. } = &mut findings.failed[*at];
+            if again.digest != report.digest {
+                let text = format!(
+                    "{UNREPEATABLE}: a second run has another digest, and the verdict {}. \
+                     `check-determinism` shows where they part",
+                    again.verdict.name()
+                );
+                output::line(&format!("unstable   {run}: {text}"));
+                report.explanation += &format!("\n\n{text}");
+            }
+        };
+        let options = Options { time_budget: None, keep_going: true, ..options };
+        let run = |(_, plan): &(_, S::Plan)| self.run(plan, Keeping::Nothing).0;
+        sweep::sweep(cases, options, run, compare, |_| {}).map(drop).map_err(CommandError::System)
+    }
+
     /// Minimizes the first failure of each group.
     fn minimize_groups(
         &self,
@@ -221,6 +250,7 @@ impl<S: Subject> Cli<'_, S> {
         for start in [guards::LOST, known::OUTDATED] {
             first.retain(|at| !findings.failed[*at].report.explanation.starts_with(start));
         }
+        first.retain(|at| !findings.failed[*at].report.explanation.contains(UNREPEATABLE));
         for at in first.into_iter().take(MINIMIZED_MAX) {
             let finding = &mut findings.failed[at];
             let file = folder.join(finding.plan.file_name().unwrap_or_default());
@@ -248,7 +278,7 @@ impl<S: Subject> Cli<'_, S> {
             if is_extra || plan != self.subject.draw(plan.header().seed) {
                 words = vec![file.display().to_string()];
             }
-            let plan = plan.with(|header| header.expect = Some(Expect::of(report)));
+            let plan = recorded(plan, report);
             save_failure(&file, &plan).map(|()| file)
         };
         let file = match case {

@@ -50,6 +50,12 @@ pub trait Plan: Clone + PartialEq {
     /// The plan file. The module [`text`] helps to write it.
     fn to_json(&self) -> String;
 
+    /// The real files of the recorded run. `None`: its system has no guests.
+    #[doc(hidden)]
+    fn real_files(&mut self) -> Option<&mut crate::inputs::Digests> {
+        None
+    }
+
     /// This plan with another header.
     #[must_use]
     fn with(mut self, change: impl FnOnce(&mut Header)) -> Self {
@@ -230,6 +236,15 @@ pub enum PlanError {
     /// The plan contradicts itself.
     #[error("plan cannot run: {0}")]
     Contradiction(String),
+}
+
+/// `plan` with what its run has found and read.
+pub(crate) fn recorded<P: Plan>(plan: P, report: &Report) -> P {
+    let mut plan = plan.with(|header| header.expect = Some(Expect::of(report)));
+    if let Some(files) = plan.real_files() {
+        *files = report.inputs.digests();
+    }
+    plan
 }
 
 /// True for a field that a plan file leaves out.

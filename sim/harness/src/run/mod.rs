@@ -153,6 +153,7 @@ pub fn run<W: Workload>(
         simulated_ms: u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX),
         events: counters.map(|(kind, count)| (kind.to_owned(), count)).collect(),
         mutants: mutants.into_iter().map(str::to_owned).collect(),
+        inputs: crate::inputs::Inputs::take(),
         ..Report::broken(verdict, String::new())
     };
     if let Some(faults) = injector {

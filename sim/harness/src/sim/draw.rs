@@ -16,6 +16,7 @@ pub(super) fn script(sim: &Sim, seed: u64) -> Script {
     let dice = Dice::new(seed);
     let faults_ms = sim.length.as_millis() as u64;
     let mut script = Script {
+        real_files: crate::inputs::Digests::new(),
         version: VERSION,
         seed,
         about: String::new(),

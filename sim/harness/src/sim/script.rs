@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{LENGTHS, Sim};
+use crate::inputs::Digests;
 use crate::machine::ClientNo;
 use crate::plan::text::{self, field, lines};
 use crate::plan::{
@@ -37,6 +38,8 @@ pub struct Script {
     pub(super) last_operations: Vec<LastOperation>,
     #[serde(default)]
     pub(super) scripts: Vec<JobRun>,
+    #[serde(default)]
+    pub(super) real_files: Digests,
 }
 
 /// One run of a job.
@@ -199,7 +202,14 @@ impl Plan for Script {
 
     fn set_header(&mut self, Header { seed, about, guards, expect, mutant }: Header) {
         (self.seed, self.about, self.guards) = (seed, about, guards);
+        if self.expect != expect {
+            self.real_files.clear();
+        }
         (self.expect, self.mutant) = (expect, mutant);
+    }
+
+    fn real_files(&mut self) -> Option<&mut Digests> {
+        Some(&mut self.real_files)
     }
 
     fn stage(&self) -> Stage {
@@ -237,6 +247,10 @@ impl Plan for Script {
             lines("last_operations", &self.last_operations),
         ]);
         fields.extend((!self.scripts.is_empty()).then(|| lines("scripts", &self.scripts)));
+        if !self.real_files.is_empty() {
+            let files = format!("{:#}", serde_json::json!(self.real_files));
+            fields.push(format!("  \"real_files\": {}", files.replace('\n', "\n  ")));
+        }
         text::object(&fields)
     }
 }

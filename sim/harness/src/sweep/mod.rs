@@ -163,6 +163,15 @@ fn encode(report: &Report) -> Vec<u8> {
     serde_json::to_vec(report).expect("a report has string keys alone, so it can be written")
 }
 
+/// True if this process has a limit at which an allocation fails.
+fn has_memory_limit() -> bool {
+    let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
+    let mut values = limits.lines().filter_map(|line| {
+        line.strip_prefix("Max address space").or(line.strip_prefix("Max data size"))
+    });
+    values.any(|value| !value.trim_start().starts_with("unlimited"))
+}
+
 fn outcome(child: Child, took: Duration, overdue: bool) -> io::Result<Report> {
     let Ended { output, exit, cpu } = child.reap()?;
     let broken = |explanation: String| Report::broken(Verdict::Crash, explanation);
@@ -175,6 +184,15 @@ fn outcome(child: Child, took: Duration, overdue: bool) -> io::Result<Report> {
             "the run was stuck: it had not ended after {:.0} s and was stopped",
             took.as_secs_f64()
         )),
+        (Exit::Signal(libc::SIGKILL), _) => Report::broken(
+            Verdict::Harness,
+            "the run was killed from outside, as when the real machine is out of memory".to_owned(),
+        ),
+        (Exit::Signal(libc::SIGABRT), _) if has_memory_limit() => Report::broken(
+            Verdict::Harness,
+            "the run aborted, as it does at the limit of `ulimit -v` or `ulimit -d`: raise that"
+                .to_owned(),
+        ),
         (Exit::Signal(signal), _) => broken(format!("the run died by signal {signal}")),
         (Exit::Code(code), _) => broken(format!("the run ended early with exit code {code}")),
     };

@@ -1,0 +1,104 @@
+//! The real files that a run reads. The plan of a failure has their digests, so that a replay on
+//! another machine can name those that differ.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::io::{self, BufRead as _};
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use serde::{Deserialize, Serialize};
+
+/// The most files that a run notes, and that a replay names.
+const NOTED_MAX: usize = 20_000;
+const NAMED_MAX: usize = 20;
+
+/// Digests by the path that a guest sees, which for a folder ends with a slash.
+pub type Digests = BTreeMap<String, String>;
+
+/// What one run has read. Files are hashed only on demand.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Inputs(BTreeMap<String, Input>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Input {
+    /// Its real path.
+    File(String),
+    /// The checksum of its names.
+    Folder(u32),
+}
+
+/// Of the run in this process.
+static NOTED: Mutex<Inputs> = Mutex::new(Inputs(BTreeMap::new()));
+
+/// Notes that a guest reads the `real` file as `path`.
+pub fn note_file(path: &Path, real: &Path) {
+    note(path, Input::File(real.to_string_lossy().into()));
+}
+
+/// Notes that a guest lists a real folder.
+pub fn note_folder(path: &Path, names: BTreeSet<&OsString>) {
+    let names: Vec<&[u8]> = names.into_iter().map(|name| name.as_encoded_bytes()).collect();
+    note(&path.join(""), Input::Folder(crc32fast::hash(&names.join(&b'/'))));
+}
+
+fn note(path: &Path, input: Input) {
+    let Inputs(all) = &mut *NOTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut name = path.to_string_lossy().into_owned();
+    // Two machines may have different files at one path.
+    while all.get(&name).is_some_and(|known| *known != input) {
+        name += " (another)";
+    }
+    if all.len() < NOTED_MAX {
+        all.insert(name, input);
+    }
+}
+
+impl Inputs {
+    /// Takes what was noted since the last call.
+    pub(crate) fn take() -> Self {
+        std::mem::take(&mut NOTED.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn digests(&self) -> Digests {
+        let digest = |input: &Input| match input {
+            Input::File(path) => of_file(path).unwrap_or_else(|_| "unreadable".to_owned()),
+            Input::Folder(names) => format!("{names:08x}"),
+        };
+        self.0.iter().map(|(name, input)| (name.clone(), digest(input))).collect()
+    }
+}
+
+/// Its CRC-32 and its length.
+fn of_file(path: &str) -> io::Result<String> {
+    let mut file = io::BufReader::with_capacity(1 << 16, std::fs::File::open(path)?);
+    let (mut hasher, mut len) = (crc32fast::Hasher::new(), 0);
+    while let count @ 1.. = file.fill_buf()?.len() {
+        hasher.update(file.buffer());
+        file.consume(count);
+        len += count;
+    }
+    Ok(format!("{:08x}-{len}", hasher.finalize()))
+}
+
+/// Lines that say how the files of a replay differ from the `recorded` ones.
+pub(crate) fn differences(recorded: &Digests, now: &Digests) -> Vec<String> {
+    let line = |what: &str, name: &String| format!("{what:<10} {}", name.escape_debug());
+    let changed =
+        recorded.iter().filter(|(name, old)| now.get(*name).is_some_and(|new| new != *old));
+    let mut lines: Vec<String> = changed.map(|(name, _)| line("changed", name)).collect();
+    for (what, one, other) in [("not read", recorded, now), ("also read", now, recorded)] {
+        lines.extend(
+            one.keys().filter(|name| !other.contains_key(*name)).map(|name| line(what, name)),
+        );
+    }
+    if lines.is_empty() {
+        lines.push(
+            "no real file differs. `check-determinism` tells whether the run repeats".to_owned(),
+        );
+    } else if lines.len() > NAMED_MAX {
+        let more = lines.split_off(NAMED_MAX).len();
+        lines.push(format!("and {more} more files"));
+    }
+    lines
+}
