@@ -21,6 +21,7 @@ use crate::linux::net::channel::Channel;
 use crate::linux::task::machine::{Entry, Job, Machine};
 use crate::linux::task::output::{self, LastLines};
 use crate::linux::task::process::{End, Process};
+use crate::linux::task::refusals::Refusals;
 
 /// The lines of output that are kept of a job. Test runners print much after the cause.
 const LAST_LINES: usize = 40;
@@ -73,7 +74,7 @@ impl Child {
             system::sync_new_paths(true);
             register(Machine::new(false, calls::RUN))
         });
-        let job = Rc::new(Job { output: Arc::clone(&output) });
+        let job = Rc::new(Job { output: Arc::clone(&output), refusals: Refusals::default() });
         let first = Process::start_in(&machine, program.may_exit(), None, Some(Rc::clone(&job)));
         if let Some(is_reply) = is_reply {
             let output = Arc::clone(&output);

@@ -15,7 +15,7 @@ use starling_world::disk::{self, Disk};
 use starling_world::{machine, process, rng, signal, system, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::linux::task::machine::Machine;
+use crate::linux::task::machine::{INIT, Machine};
 use crate::linux::task::process::{End, Process};
 use crate::linux::task::signals;
 use crate::linux::{calls, job};
@@ -70,6 +70,12 @@ async fn kill_single_processes(machine: &Rc<Machine>) -> Infallible {
         let others = machine.others();
         let Some(index) = (pick as usize).checked_rem(others.len()) else { continue };
         let victim = &others[index];
+        if victim.entry.parent.get() == INIT {
+            // No process would start an orphan again.
+            system::print("stderr", || "(the fault kills all processes)".to_owned());
+            machine.kill(End::Signal(libc::SIGKILL));
+            continue;
+        }
         trace::add(events::ProcessKillChild { pid: victim.id.cast_unsigned() }.pack());
         system::print("stderr", || format!("(the fault kills only {})", victim.title()));
         machine.may_end_until_ns.set(starling_world::now() + STOP_WITHIN.as_nanos() as u64);

@@ -8,7 +8,7 @@ use libc::*;
 
 use crate::{Row, error};
 
-fn is_guest() -> bool {
+pub(crate) fn is_guest() -> bool {
     std::env::var("HOSTNAME").is_ok_and(|name| name == "rows-1")
 }
 
@@ -71,10 +71,8 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(call!(SYS_chroot, 0), error(EPERM));
         // SAFETY: it only reads numbers.
         assert_eq!(unsafe { getauxval(AT_HWCAP2) }, 0);
-        // On a host that cannot trap `cpuid`, the summary names the leak.
-        if __cpuid_count(0x8000_0002, 0).eax == u32::from_le_bytes(*b"Star") {
-            assert!(!is_x86_feature_detected!("rdrand") && !is_x86_feature_detected!("rdseed"));
-        }
+        assert_eq!(__cpuid_count(0x8000_0002, 0).eax, u32::from_le_bytes(*b"Star"));
+        assert!(!is_x86_feature_detected!("rdrand") && !is_x86_feature_detected!("rdseed"));
         if std::env::var("HAS_VSYSCALL").unwrap() == "true" {
             // SAFETY: the kernel has `time` at this address.
             let time: extern "C" fn(usize) -> u64 =

@@ -16,13 +16,17 @@ mod children;
 mod common;
 mod contents;
 mod files;
+mod flags;
+mod interfaces;
 mod machine;
+mod memory;
 mod messages;
 mod paths;
 mod process;
 mod readiness;
 mod signals;
 mod sockets;
+mod watches;
 
 use starling_guest::{Guests as _, Program};
 use starling_harness::{Faults, Sim};
@@ -43,6 +47,16 @@ const fn error(number: i32) -> i64 {
     -(number as i64)
 }
 
+/// Runs `work` in a forked child, and returns the status of `wait4`.
+fn in_child(work: impl FnOnce() -> bool) -> i32 {
+    let (child, mut status) = (call!(SYS_fork), 0);
+    if child == 0 {
+        call!(SYS_exit_group, !work());
+    }
+    assert_eq!(call!(SYS_wait4, child, &raw mut status, 0, 0), child);
+    status
+}
+
 /// Runs each row in an empty folder of its own.
 fn rows() {
     let start = std::env::current_dir().unwrap();
@@ -57,6 +71,10 @@ fn rows() {
         files::ROWS,
         paths::ROWS,
         contents::ROWS,
+        memory::ROWS,
+        interfaces::ROWS,
+        watches::ROWS,
+        flags::ROWS,
     ]
     .concat();
     for (number, (name, row)) in all.into_iter().enumerate() {

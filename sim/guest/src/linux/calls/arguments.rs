@@ -140,7 +140,7 @@ arguments! { t, w, result;
         match Self::decode(t, w).ok()? {
             Address::Inet(address) => Some(address.to_string()),
             Address::Unix(name) => Some(quoted(&name)),
-            Address::None => None,
+            Address::None | Address::Netlink(_) => None,
         };
     /// An address, and a pointer to the room there, which the call replaces by a length.
     Room[2] -> Reply<'a> =

@@ -6,10 +6,10 @@ use std::task::Poll;
 use rand::RngCore as _;
 use starling_world::system;
 
-use super::{probes, table};
+use super::table;
 use crate::linux::cpu::{Fault, Stop};
 use crate::linux::task::thread::Thread;
-use crate::linux::task::{budget, output, schedule, signals, spin};
+use crate::linux::task::{budget, output, refusals, schedule, signals, spin};
 use crate::linux::time::clocks;
 use crate::linux::{Error, NOT_SIMULATED};
 
@@ -65,6 +65,7 @@ async fn call(t: &Thread, has_trapped: bool) {
         return;
     }
     t.charge();
+    refusals::expire(&t.process);
     let answer = table::answer(t, number, arguments).await;
     if !system::is_alive() {
         return t.has_ended.set(true);
@@ -77,7 +78,7 @@ async fn call(t: &Thread, has_trapped: bool) {
         Ok(result) => result,
         Err(Error::Errno(number)) => i64::from(-number).cast_unsigned(),
         Err(Error::Withheld(number, feature)) => {
-            probes::count(feature);
+            refusals::note(&t.process, feature);
             i64::from(-number).cast_unsigned()
         }
         Err(Error::Unsupported(form)) => {

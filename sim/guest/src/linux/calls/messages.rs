@@ -106,9 +106,9 @@ pub(super) async fn receive_message(
     let got = receive(t, open, &buffers, flags, sender).await?;
     let (result, is_longer) = (got.result(flags), got.whole > got.copied);
     let room = if header.control == 0 { 0 } else { header.control_len as usize };
-    let has_credentials = got.control.sender != 0
-        && sockets::of(open)?.options.is_on((libc::SOL_SOCKET, libc::SO_PASSCRED));
-    let (control, is_cut) = got.control.receive(t, room, flags, has_credentials);
+
+    let (control, is_cut) =
+        got.control.receive(t, room, flags, (&sockets::of(open)?.options, got.from.as_ref()));
     memory.write_bytes(header.control, &control)?;
     let told = if is_longer { MSG_TRUNC } else { 0 } | if is_cut { libc::MSG_CTRUNC } else { 0 };
     let flags = told | flags & libc::MSG_CMSG_CLOEXEC;

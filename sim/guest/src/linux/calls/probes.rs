@@ -1,21 +1,17 @@
 //! Calls that programs try, and do without. They fail as on a kernel that is older, was built
 //! without them, or refuses them to a user. The summary of a sweep lists those that were made.
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
-
-use starling_world::system;
 use syscalls::Sysno::{self, *};
 
 use super::table;
-use crate::linux::{Result, unsupported, withheld};
+use crate::linux::task::refusals;
+use crate::linux::{Result, errno, unsupported, withheld};
 
 /// Calls from this one on came with Linux 3.14 or later. Portable programs cannot count on them.
 const FIRST_RECENT: u64 = sched_setattr as u64;
 
 /// Older calls that kernels can be built without, or for which libraries have another way.
 const OPTIONAL: &[Sysno] = &[
-    get_mempolicy,
     set_mempolicy,
     mbind,
     migrate_pages,
@@ -37,20 +33,21 @@ const OPTIONAL: &[Sysno] = &[
     remap_file_pages,
 ];
 
+/// Calls that libc and runtimes try in each process, and always do without.
+const NEVER_NEEDED: &[Sysno] = &[rseq, clone3, pkey_alloc, get_mempolicy];
+
+/// Calls of which a user may make some forms, but often none in a container.
+const RESTRICTED: &[Sysno] = &[capset, unshare, ptrace, clock_adjtime, adjtimex];
+
 /// Calls that need a privilege.
 const PRIVILEGED: &[Sysno] = &[
-    capset,
     chroot,
     pivot_root,
     mount,
     umount2,
-    unshare,
     setns,
-    ptrace,
     settimeofday,
     clock_settime,
-    clock_adjtime,
-    adjtimex,
     sethostname,
     setdomainname,
     reboot,
@@ -68,29 +65,15 @@ const PRIVILEGED: &[Sysno] = &[
 /// `msgget`, ends the run.
 pub(crate) fn answer(number: u64) -> Result {
     let is_in = |calls: &[Sysno]| calls.iter().any(|call| *call as u64 == number);
-    let name = || intern(table::name(number).replace(' ', "_"));
-    if is_in(PRIVILEGED) {
+    let name = || refusals::intern(table::name(number).replace(' ', "_"));
+    if is_in(PRIVILEGED) || is_in(NEVER_NEEDED) {
+        refusals::count("probed", name());
+        errno(if is_in(PRIVILEGED) { libc::EPERM } else { libc::ENOSYS })
+    } else if is_in(RESTRICTED) {
         withheld(libc::EPERM, name())
     } else if is_in(OPTIONAL) || (FIRST_RECENT..1_024).contains(&number) {
         withheld(libc::ENOSYS, name())
     } else {
         unsupported("")
     }
-}
-
-/// Counts the event `probed_FEATURE`.
-pub(crate) fn count(feature: &str) {
-    system::count(intern(format!("probed_{feature}")));
-}
-
-/// Keeps `name` for good. Beyond a limit, all names are one.
-pub(crate) fn intern(name: String) -> &'static str {
-    const NAMES_MAX: usize = 4_096;
-    thread_local!(static NAMES: RefCell<BTreeSet<&'static str>> = RefCell::default());
-    NAMES.with_borrow_mut(|names| {
-        if !names.contains(&*name) && names.len() < NAMES_MAX {
-            names.insert(name.clone().leak());
-        }
-        names.get(&*name).copied().unwrap_or("other")
-    })
 }

@@ -6,10 +6,11 @@ use crate::linux::fs::devices::Special;
 use crate::linux::fs::file::{Direction, Io, Open};
 use crate::linux::net::address::Address;
 use crate::linux::net::inet::Inet;
+use crate::linux::net::netlink::Netlink;
 use crate::linux::net::socket::Socket;
 use crate::linux::net::unix::Unix;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, errno, require};
+use crate::linux::{Result, errno, require, withheld};
 
 /// `somaxconn` of Linux.
 const BACKLOG_MAX: u32 = 4_096;
@@ -27,6 +28,8 @@ pub(super) fn create(t: &Thread, family: i32, kind: i32, protocol: i32) -> Resul
     let socket = match (family, kind & SOCKET_KIND, protocol) {
         (libc::AF_UNIX, kind, 0 | libc::PF_UNIX) => Socket::new(Unix::new(kind)?),
         (libc::AF_UNIX, ..) => return errno(libc::EPROTONOSUPPORT),
+        (libc::AF_NETLINK, kind, libc::NETLINK_ROUTE) => Socket::new(Netlink::new(t, kind)),
+        (libc::AF_NETLINK, ..) => return withheld(libc::EPROTONOSUPPORT, "this_netlink_protocol"),
         (_, kind @ libc::SOCK_STREAM, 0 | libc::IPPROTO_TCP)
         | (_, kind @ libc::SOCK_DGRAM, 0 | libc::IPPROTO_UDP) => {
             Socket::new(Inet::new(family, kind))
@@ -59,6 +62,11 @@ pub(super) async fn accept(t: &Thread, open: &Open, from: Reply<'_>, kind: i32) 
     accepted.options = socket.options.clone();
     accepted.apply_options(t);
     from.address(&peer)?;
+    if let (Address::Inet(peer), Address::Inet(own)) = (peer, accepted.protocol.address(false)?)
+        && peer.ip() != own.ip()
+    {
+        t.process.machine.note_service(&t.process.entry);
+    }
     table.open(accepted, flags(kind))
 }
 

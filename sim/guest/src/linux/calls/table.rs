@@ -1,7 +1,7 @@
 //! The table of system calls. [`probes`] has all others.
 
 use libc::{EINVAL, O_CREAT, O_RDWR, O_TRUNC, O_WRONLY};
-use linux_raw_sys::general::{epoll_event, pollfd, rusage, stat, statfs, timespec, timeval};
+use linux_raw_sys::general::{epoll_event, pollfd, rusage, stat, statfs, statx, timespec, timeval};
 use syscalls::Sysno;
 
 use super::arguments::*;
@@ -14,6 +14,7 @@ use super::{
 use crate::linux::fs::epoll::{self, Epoll};
 use crate::linux::fs::eventfd::Counter;
 use crate::linux::fs::file::Io;
+use crate::linux::fs::inotify::Inotify;
 use crate::linux::fs::paths::At;
 use crate::linux::fs::status::{self, Subject};
 use crate::linux::fs::timerfd::TimerFile;
@@ -98,6 +99,8 @@ calls! { t;
     prctl(command: Of<Prctl>, argument: Word) => threads::control(t, command, argument),
     gettid() => Ok(t.id as u64),
     sched_yield() => threads::give_way(t).await,
+    membarrier(command: Of<Barrier>, _flags: Of<NoFlags>) =>
+        Ok(if command == 0 { Barrier::WORDS.iter().map(|word| u64::from(word.0)).sum() } else { 0 }),
     set_robust_list(head: Word, len: u64) => robust::set_list(t, head, len),
     futex(
         at: Word, command: Of<FutexOperation>, value: u32, limit: To<timespec>, second: Word, bits: u32
@@ -128,7 +131,7 @@ calls! { t;
         to.write(&limits::exchange(t, 0, kind, None)?),
     setrlimit(kind: Of<Resource>, new: In<[u64; 2]>) =>
         limits::exchange(t, 0, kind, Some(new)).map(|_| 0),
-    personality(_persona: u32) => Ok(0),
+    personality(persona: u32) => threads::personality(t, persona),
 
     // System V.
     shmget(key: i32, len: u64, flags: Of<SegmentFlags>) => segments::get(t, key, len, flags),
@@ -214,6 +217,7 @@ calls! { t;
     setuid | setgid(id: i32) => system::set_ids(&[id]),
     setreuid | setregid(a: i32, b: i32) => system::set_ids(&[a, b]),
     setresuid | setresgid(a: i32, b: i32, c: i32) => system::set_ids(&[a, b, c]),
+    setfsuid | setfsgid(_id: i32) => Ok(USER),
     setgroups() => errno(libc::EPERM),
     capget(header: To<u32>, to: To<u8>) => priorities::capabilities(header, to),
 
@@ -293,6 +297,12 @@ calls! { t;
     },
     epoll_wait(fd: Fd, to: To<epoll_event>, most: i32, limit: Millis) =>
         epoll::wait(t, fd.expect(EINVAL)?, to, most, limit).await,
+    epoll_pwait2(
+        fd: Fd, to: To<epoll_event>, most: i32, limit: Option<Span>, mask: Option<In<u64>>
+    ) => {
+        signals::mask_during_call(t, mask);
+        epoll::wait(t, fd.expect(EINVAL)?, to, most, limit).await
+    },
     epoll_pwait(fd: Fd, to: To<epoll_event>, most: i32, limit: Millis, mask: Option<In<u64>>) => {
         signals::mask_during_call(t, mask);
         epoll::wait(t, fd.expect(EINVAL)?, to, most, limit).await
@@ -373,6 +383,8 @@ calls! { t;
     fstat(file: ByFd, to: To<stat>) => status::status(t, file, to).await,
     newfstatat(at: PathAt, to: To<stat>, flags: Of<StatusFlags>) =>
         status::status(t, Subject::Path(at, flags), to).await,
+    statx(at: PathAt, flags: Of<StatusFlags>, _wanted: Word, to: To<statx>) =>
+        status::extended(t, Subject::Path(at, flags), to).await,
     statfs(file: ByPath, to: To<statfs>) => status::space(t, file, to).await,
     fstatfs(file: ByFd, to: To<statfs>) => status::space(t, file, to).await,
     access(file: ByPath, rights: Of<Rights>) => status::access(t, file, rights).await,
@@ -425,6 +437,11 @@ calls! { t;
     fremovexattr(file: ByFd, name: Text) => attributes::remove_extended(t, file, name).await,
 
     // Folders and names.
+    inotify_init() => t.process.descriptors.open(Inotify::new(), 0),
+    inotify_init1(flags: Of<DescriptorFlags>) => t.process.descriptors.open(Inotify::new(), flags),
+    inotify_add_watch(fd: Fd, at: Path, flags: Of<WatchFlags>) =>
+        fd.expect::<Inotify>(EINVAL)?.add_watch(t, at, flags as u32).await,
+    inotify_rm_watch(fd: Fd, watch: i32) => fd.expect::<Inotify>(EINVAL)?.remove_watch(watch),
     getdents64(fd: Fd, to: Target) =>
         to.fill(&folders::entries(t, fd.expect(libc::ENOTDIR)?, to.len()).await?),
     getcwd(to: Target) => contents::working_folder(t, to),

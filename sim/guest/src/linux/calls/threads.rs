@@ -3,13 +3,23 @@
 use libc::{CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS};
 
 use super::flags;
+use super::vocabulary::Vocabulary as _;
 use crate::linux::ipc::futex;
 use crate::linux::task::process::End;
 use crate::linux::task::signals;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, errno, require, withheld};
+use crate::linux::{Error, Result, require, withheld};
 
 const THREADS_MAX: usize = 2_048;
+
+/// The settings of `prctl` that only read as they were set: both commands, and the default.
+const KEPT: [(i32, i32, u64); 5] = [
+    (libc::PR_SET_DUMPABLE, libc::PR_GET_DUMPABLE, 1),
+    (libc::PR_SET_TIMERSLACK, libc::PR_GET_TIMERSLACK, 50_000),
+    (libc::PR_SET_NO_NEW_PRIVS, libc::PR_GET_NO_NEW_PRIVS, 0),
+    (libc::PR_SET_KEEPCAPS, libc::PR_GET_KEEPCAPS, 0),
+    (libc::PR_SET_THP_DISABLE, libc::PR_GET_THP_DISABLE, 0),
+];
 
 pub(crate) fn clone(
     t: &Thread,
@@ -85,9 +95,23 @@ pub(crate) fn control(t: &Thread, operation: i32, address: u64) -> Result {
             t.process.entry.orphan_signal.set(address as i32)
         }
         libc::PR_GET_NAME => t.process.memory.write(address, &t.name.get())?,
-        libc::PR_GET_DUMPABLE => return Ok(1),
-        libc::PR_SET_DUMPABLE | libc::PR_SET_TIMERSLACK | libc::PR_SET_NO_NEW_PRIVS => {}
-        _ => return errno(libc::EINVAL),
+        libc::PR_GET_PDEATHSIG => {
+            t.process.memory.write(address, &t.process.entry.orphan_signal.get())?
+        }
+        libc::PR_GET_SECCOMP => {}
+        libc::PR_CAPBSET_READ => {
+            return require(address <= linux_raw_sys::general::CAP_LAST_CAP.into(), libc::EINVAL)
+                .map(|()| 1);
+        }
+        _ => {
+            let found = KEPT.iter().find(|(set, get, _)| [*set, *get].contains(&operation));
+            let (set, _, default) = found.ok_or(Error::Errno(libc::EINVAL))?;
+            let kept = &mut *t.process.state.priorities.settings.borrow_mut();
+            if operation != *set {
+                return Ok(*kept.get(set).unwrap_or(default));
+            }
+            kept.insert(*set, address);
+        }
     }
     Ok(0)
 }
@@ -95,4 +119,11 @@ pub(crate) fn control(t: &Thread, operation: i32, address: u64) -> Result {
 pub(crate) async fn give_way(t: &Thread) -> Result {
     t.pause().await;
     Ok(0)
+}
+
+/// With all bits set it only reads.
+pub(crate) fn personality(t: &Thread, persona: u32) -> Result {
+    let own = &t.process.state.priorities.persona;
+    Ok(if persona == u32::MAX { own.get() } else { own.replace(flags::Persona::check(persona)?) }
+        as u64)
 }

@@ -4,7 +4,7 @@
 use std::marker::PhantomData;
 
 use super::arguments::Argument;
-use super::probes;
+use crate::linux::task::refusals;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, errno, unsupported, withheld};
 
@@ -58,7 +58,7 @@ pub(super) trait Vocabulary {
             Class::Refused(error) => errno(error),
             Class::Withheld(error) => {
                 let kind = std::any::type_name::<Self>().rsplit(':').next().unwrap_or_default();
-                withheld(error, probes::intern(format!("{kind}_{rest:#x}")))
+                withheld(error, refusals::intern(format!("{kind}_{rest:#x}")))
             }
             Class::Missing => unsupported(format!(" with {rest:#x}")),
         }

@@ -1,13 +1,15 @@
 //! Changes of permissions, owners, times and extended attributes. The machine has one user, who
 //! owns every file and is not root. A read does not change the time of access, as with `noatime`.
 
+use std::path::Path;
+
 use libc::{EINVAL, ENODATA, ERANGE, S_IFDIR, S_IFMT, S_IFREG};
 use linux_raw_sys::general::timespec;
 use starling_world::disk::Attributes;
 
 use super::paths::Node;
 use super::status::Subject;
-use super::volume;
+use super::{inotify, volume};
 use crate::linux::task::machine::USER;
 use crate::linux::task::thread::Thread;
 use crate::linux::time::formats::Time;
@@ -29,6 +31,7 @@ async fn change(
     };
     let now = volume::now_ns();
     stored.update(|attributes| change(attributes).map(|()| attributes.times_ns[2] = now))??;
+    node.inspect(|node| inotify::changed(node, Path::new("/"), libc::IN_ATTRIB));
     Ok(0)
 }
 

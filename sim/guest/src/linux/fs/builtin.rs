@@ -9,6 +9,7 @@ use super::devices::Special;
 use super::paths::{self, Node};
 use super::proc;
 use super::volume::MEMORY_FOLDER;
+use crate::linux::net::interfaces;
 use crate::linux::task::machine::{PROCESSORS, USER};
 use crate::linux::task::process::Process;
 
@@ -49,6 +50,8 @@ const ROWS: &[Row] = &[
              domain 53/udp\nhttp 80/tcp www\nntp 123/udp\nhttps 443/tcp\n",
         )
     }),
+    ("/sys/class/net/eth0/address", |_| hardware_address(1)),
+    ("/sys/class/net/lo/address", |_| hardware_address(0)),
     ("/sys/devices/system/cpu/online", processors),
     ("/sys/devices/system/cpu/possible", processors),
     ("/sys/devices/system/cpu/present", processors),
@@ -68,6 +71,13 @@ pub(crate) fn link(target: impl AsRef<Path>) -> Node {
 
 fn processors(_: &Process) -> Node {
     text(format!("0-{}\n", PROCESSORS - 1))
+}
+
+fn hardware_address(index: usize) -> Node {
+    text(
+        interfaces::all()[index].hardware_address.map(|byte| format!("{byte:02x}")).join(":")
+            + "\n",
+    )
 }
 
 fn hosts() -> Node {

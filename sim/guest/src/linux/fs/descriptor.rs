@@ -61,6 +61,10 @@ impl Table {
             .collect()
     }
 
+    pub(crate) fn files(&self) -> Vec<Rc<Open>> {
+        self.entries.borrow().iter().flatten().map(|(open, _)| Rc::clone(open)).collect()
+    }
+
     /// The lowest number that a new descriptor cannot have.
     pub(crate) fn end(&self) -> usize {
         self.limit.get()[0] as usize

@@ -11,6 +11,7 @@ use starling_events::world as events;
 use starling_world::disk::{Disk, FILE_BYTES_MAX, SECTOR_BYTES, Work};
 
 use super::file::{Backing, FileOps, Io, Open};
+use super::inotify;
 use super::lines::Lines;
 use super::locks::Locks;
 use super::page_cache::{MappedFile, PageCache};
@@ -45,6 +46,11 @@ impl DiskFile {
 
     pub(crate) fn volume(&self) -> &Volume {
         &self.inode.stored.volume
+    }
+
+    fn touch(&self) {
+        self.inode.stored.touch();
+        inotify::accessed(self, 0, libc::IN_MODIFY);
     }
 
     /// Fails if the simulator has no memory for the file to have these `bytes`, and a hole before.
@@ -101,6 +107,9 @@ impl FileOps for DiskFile {
             if offset.is_none() {
                 self.position.set(at + bytes.len() as u64);
             }
+            if !bytes.is_empty() {
+                inotify::accessed(self, 0, libc::IN_ACCESS);
+            }
             Ok(bytes.into())
         })
     }
@@ -127,7 +136,7 @@ impl FileOps for DiskFile {
             let len = self
                 .volume()
                 .change(event, bytes, |disk| disk.write_some(self.handle.id, at, bytes))?;
-            self.inode.stored.touch();
+            self.touch();
             if io.has(libc::O_DSYNC) {
                 self.sync(Some(at..at + len as u64)).await?;
             }
@@ -145,7 +154,7 @@ impl FileOps for DiskFile {
             self.make_room(len..len)?;
             let event = Some(events::DiskSetLen { bytes: len }.pack());
             self.volume().change(event, &[], |disk| disk.resize(self.handle.id, len))?;
-            self.inode.stored.touch();
+            self.touch();
             Ok(0)
         })
     }
@@ -157,7 +166,7 @@ impl FileOps for DiskFile {
             self.make_room(bytes.end..bytes.end)?;
             let event = Some(events::DiskSetLen { bytes: bytes.end.max(self.len()?) }.pack());
             self.volume().change(event, &[], |disk| disk.allocate(self.handle.id, bytes))?;
-            self.inode.stored.touch();
+            self.touch();
             Ok(0)
         })
     }

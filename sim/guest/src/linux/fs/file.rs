@@ -11,7 +11,8 @@ use std::time::Duration;
 use libc::{EAGAIN, EINVAL, EPOLLIN, EPOLLOUT, O_ACCMODE, O_CLOEXEC, O_RDONLY, O_WRONLY};
 
 use super::bell::{Bell, events};
-use super::locks::Locks;
+use super::inotify;
+use super::locks::{self, Locks};
 use super::paths::Node;
 use super::pipes::Queue;
 use crate::linux::memory::shared::{HostFile, Pages};
@@ -136,6 +137,10 @@ pub(crate) trait FileOps: Any {
         None
     }
 
+    fn is_listening(&self) -> bool {
+        false
+    }
+
     /// The requests of `ioctl` that only some files have.
     fn control(&self, _t: &Thread, _request: u64, _argument: u64) -> Result {
         errno(libc::ENOTTY)
@@ -221,6 +226,7 @@ impl Open {
     pub(crate) fn new(file: impl FileOps, flags: i32) -> Rc<Self> {
         let flags = flags & !(O_CLOEXEC | libc::O_CREAT | libc::O_EXCL | libc::O_TRUNC);
         let number = file.pipe().map_or_else(next_number, |pipe| pipe.number);
+        inotify::accessed(&file, flags, libc::IN_OPEN);
         Rc::new(Self { file: Box::new(file), flags: flags.into(), owner: Cell::new(None), number })
     }
 
@@ -253,6 +259,14 @@ impl Open {
     pub(crate) fn poll(&self, waker: &Waker) -> i32 {
         self.file.bell().inspect(|bell| bell.listen(waker));
         self.events()
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        locks::release_for_description(self);
+        let event = if self.is_writable() { libc::IN_CLOSE_WRITE } else { libc::IN_CLOSE_NOWRITE };
+        inotify::accessed(&*self.file, self.flags.get(), event);
     }
 }
 

@@ -114,7 +114,7 @@ async fn open_node(t: &Thread, node: &Node, path: PathBuf, flags: i32) -> Result
             table.open(file, flags)
         }
         (libc::S_IFIFO, Node::Stored(stored, _)) => fifos::open(t, stored, flags).await,
-        (S_IFREG, _) => table.open(ReadOnly::new(&t.process, node, path)?, flags),
+        (S_IFREG, _) => table.open(ReadOnly::new(t, node, path)?, flags),
         _ => errno(libc::ENXIO),
     }
 }

@@ -13,21 +13,24 @@ use std::fs::File;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use libc::{S_IFDIR, S_IFREG};
+use starling_harness::inputs;
 use starling_world::fence;
 
 use super::paths::{self, At, Found, Node};
 use super::{proc, status};
 use crate::internal::Mount;
-use crate::linux::memory::shared;
+use crate::linux::memory::shared::{self, HostFile};
 use crate::linux::task::process::Process;
 use crate::linux::{Result, require};
 use crate::program::Code;
 
+pub(crate) const LINKER_CACHE: &str = "/etc/ld.so.cache";
+
 /// What every guest can read.
-const SYSTEM: [&str; 7] =
-    ["/bin", "/sbin", "/lib", "/lib64", "/usr", "/etc/ld.so.cache", "/etc/ssl"];
+const SYSTEM: [&str; 7] = ["/bin", "/sbin", "/lib", "/lib64", "/usr", LINKER_CACHE, "/etc/ssl"];
 
 /// What a program in `PREFIX/bin` can read in `PREFIX`, besides `lib`.
 const INSTALLED: [&str; 7] = ["bin", "sbin", "lib64", "libexec", "share", "conf", "pyvenv.cfg"];
@@ -125,6 +128,29 @@ pub(crate) fn real_path<'a>(process: &Process, path: &'a Path) -> Cow<'a, Path> 
     roots(process).real(path).unwrap_or(path.into())
 }
 
+/// Opens that file, and notes it for the plan of a failure.
+pub(crate) fn open(process: &Process, path: &Path) -> std::io::Result<File> {
+    let real = real_path(process, path);
+    inputs::note_file(path, &real);
+    fence::lifted(|| File::open(real))
+}
+
+/// The list of the host's libraries, padded. The dynamic linker maps it before them, so its real
+/// size would move them all.
+pub(crate) fn linker_cache(process: &Process) -> Result<Arc<HostFile>> {
+    const BYTES: u64 = 4 << 20;
+    thread_local!(static KNOWN: RefCell<BTreeMap<PathBuf, Arc<HostFile>>> = RefCell::default());
+    let real = real_path(process, Path::new(LINKER_CACHE));
+    KNOWN.with_borrow_mut(|known| {
+        if !known.contains_key(&*real) {
+            let padded = HostFile::holding(&fence::lifted(|| std::fs::read(&real))?)?;
+            padded.set_len(padded.len().next_multiple_of(BYTES))?;
+            known.insert(real.to_path_buf(), padded);
+        }
+        Ok(Arc::clone(&known[&*real]))
+    })
+}
+
 /// The interpreter of the real script at `path`.
 fn interpreter(path: &Path) -> Option<PathBuf> {
     let mut head = [0; 256];
@@ -215,6 +241,7 @@ pub(crate) fn is_above(process: &Process, path: &Path) -> bool {
 pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
     let roots = roots(process);
     let mut names: Vec<OsString> = paths::next_names(folder, roots.all()).collect();
+    let shown = folder;
     if let Some(folder) = roots.real(folder) {
         let entries = fence::lifted(|| std::fs::read_dir(&folder)).into_iter().flatten().flatten();
         names.extend(entries.map(|entry| entry.file_name()));
@@ -223,6 +250,8 @@ pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
         {
             names.retain(|name| !is_unlisted(&name.to_string_lossy()));
         }
+        let is_listed = |name: &&OsString| find(process, &shown.join(name)).is_some();
+        inputs::note_folder(shown, names.iter().filter(is_listed).collect());
     }
     names
 }
@@ -250,8 +279,7 @@ pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBu
         let handle = stored.open()?;
         stored.volume.with(|disk| shared::unnamed(disk.contents(handle.id)?))??
     } else {
-        let real = real_path(process, &found.path);
-        fence::lifted(|| File::open(real))?
+        open(process, &found.path)?
     };
     Ok((file, found.path))
 }

@@ -117,10 +117,8 @@ pub(crate) fn release_for_process(open: &Open, id: i32) {
     open.file.locks().inspect(|locks| locks.release_all(Owner::Process(id)));
 }
 
-impl Drop for Open {
-    fn drop(&mut self) {
-        self.file.locks().inspect(|locks| locks.release_all(Owner::Description(self)));
-    }
+pub(crate) fn release_for_description(open: &Open) {
+    open.file.locks().inspect(|locks| locks.release_all(Owner::Description(open)));
 }
 
 /// `flock`. On what is not on the disk it always succeeds.

@@ -13,6 +13,7 @@ pub(crate) mod file;
 pub(crate) mod files;
 pub(crate) mod folders;
 pub(crate) mod host;
+pub(crate) mod inotify;
 pub(crate) mod lines;
 pub(crate) mod locks;
 pub(crate) mod names;

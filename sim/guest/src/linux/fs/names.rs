@@ -9,7 +9,7 @@ use starling_world::disk::{Disk, OpenMode, ROOT_INODE};
 
 use super::paths::{self, At, Found, Node};
 use super::volume::{self, Stored, Volume, encode_path};
-use super::{builtin, status};
+use super::{builtin, inotify, status};
 use crate::Program;
 use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
@@ -97,7 +97,12 @@ fn changeable_folder(found: &Found) -> Result<Stored> {
         return Ok(folder.clone());
     }
     require(!builtin::is_of_the_kernel(&found.path), EROFS)?;
-    let (volume, path) = (Volume::disk(), encode_path(found.path.parent().unwrap_or(&found.path)));
+    store_folder(found.path.parent().unwrap_or(&found.path))
+}
+
+/// Puts a folder on the disk that has existed only as the parent of something.
+pub(crate) fn store_folder(path: &Path) -> Result<Stored> {
+    let (volume, path) = (Volume::disk(), encode_path(path));
     Ok(volume.at(volume.with(|disk| install_folder(disk, &path))??))
 }
 
@@ -120,6 +125,12 @@ pub(crate) fn create(t: &Thread, found: &Found, mode: u32, target: &[u8]) -> Res
         Ok(number)
     })?;
     folder.touch();
+    inotify::named(
+        &folder,
+        &found.path,
+        &Node::Stored(folder.volume.at(number), mode),
+        libc::IN_CREATE,
+    );
     Ok(folder.volume.at(number))
 }
 
@@ -186,6 +197,8 @@ pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
         0 => disk.remove_file(&path),
         _ => disk.remove_dir(&path),
     })?;
+    inotify::relinked(node);
+    inotify::named(&folder, &found.path, node, libc::IN_DELETE);
     note_change(node, &[folder])
 }
 
@@ -203,6 +216,11 @@ pub(crate) async fn rename(t: &Thread, [from, to]: [At; 2], flags: i32) -> Resul
     folders[0]
         .volume
         .change(Some(events::DiskRename.pack()), &[], |disk| disk.rename(&from, &to))?;
+    if target.node.as_ref().and_then(Node::stored) != node.stored() {
+        inotify::named(&folders[0], &source.path, node, libc::IN_MOVED_FROM);
+        inotify::named(&folders[1], &target.path, node, libc::IN_MOVED_TO);
+        target.node.iter().for_each(inotify::relinked);
+    }
     note_change(node, &folders)
 }
 
@@ -214,6 +232,8 @@ pub(crate) async fn link(t: &Thread, [from, to]: [At; 2], flags: i32) -> Result 
     require(node.stored().is_some_and(|own| own.volume == folder.volume), libc::EXDEV)?;
     let [from, to] = [&source.path, &target.path].map(|path| encode_path(path));
     folder.volume.change(Some(events::DiskLink.pack()), &[], |disk| disk.hard_link(&from, &to))?;
+    inotify::relinked(node);
+    inotify::named(&folder, &target.path, node, libc::IN_CREATE);
     note_change(node, &[folder])
 }
 

@@ -15,6 +15,7 @@ use super::paths::{self, Node};
 use super::status;
 use super::volume::Volume;
 use crate::linux::memory::{PAGE, Region};
+use crate::linux::net::interfaces;
 use crate::linux::task::machine::{MEMORY_BYTES, PROCESSORS, USER};
 use crate::linux::task::process::Process;
 
@@ -39,6 +40,13 @@ const OF_THE_MACHINE: &[Row] = &[
         ))
     }),
     ("/proc/mounts", |_| link("self/mounts")),
+    ("/proc/net/dev", |_| {
+        let lines = interfaces::all().map(|one| format!("{:>6}:{}\n", one.name, " 0".repeat(16)));
+        let head = "Inter-| Receive | Transmit\n face |bytes packets errs drop fifo frame compressed \
+                    multicast|bytes packets errs drop fifo colls carrier compressed\n";
+        text(head.to_owned() + &lines.concat())
+    }),
+    ("/proc/net/if_inet6", |_| text(format!("{:032x} 01 80 10 80       lo\n", 1))),
     ("/proc/self", |process| link(process.id.to_string())),
     ("/proc/stat", |_| {
         let names = (0..PROCESSORS).map(|number| number.to_string());

@@ -1,21 +1,19 @@
 //! Open files that cannot be changed. Reading them takes no simulated time.
 
 use std::cell::Cell;
-use std::fs::File;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use libc::S_IFREG;
-use starling_world::fence;
 
 use super::file::{Backing, FileOps, Io, Open};
 use super::host;
 use super::paths::Node;
 use super::status::Status;
 use crate::linux::memory::shared::{HostFile, Pages};
-use crate::linux::task::process::Process;
+use crate::linux::task::thread::Thread;
 use crate::linux::{Result, Waiting, done, errno};
 
 /// An open real file, or a text.
@@ -33,13 +31,18 @@ pub(crate) enum Contents {
 }
 
 impl ReadOnly {
-    pub(crate) fn new(process: &Process, node: &Node, path: PathBuf) -> Result<Self> {
-        let status = Status::of_node(node, &path)?;
-        let contents = match node {
+    pub(crate) fn new(t: &Thread, node: &Node, path: PathBuf) -> Result<Self> {
+        let mut node = node.clone();
+
+        let contents = match &mut node {
             Node::Text(bytes) => Contents::Text(Rc::clone(bytes)),
-            Node::Real(_) => {
-                let real = host::real_path(process, &path);
-                Contents::Real(HostFile::open(status.len, || fence::lifted(|| File::open(&real)))?)
+            Node::Real(real) if path.as_os_str() == host::LINKER_CACHE && t.is_in_linker() => {
+                let padded = host::linker_cache(&t.process)?;
+                real.len = padded.len();
+                Contents::Real(padded)
+            }
+            Node::Real(real) => {
+                Contents::Real(HostFile::open(real.len, || host::open(&t.process, &path))?)
             }
             Node::Stored(..)
             | Node::Device(_)
@@ -49,7 +52,8 @@ impl ReadOnly {
                 return errno(libc::EINVAL);
             }
         };
-        Ok(Self { contents, node: node.clone(), path, status, position: Cell::new(0) })
+        let status = Status::of_node(&node, &path)?;
+        Ok(Self { contents, node, path, status, position: Cell::new(0) })
     }
 
     fn read_now(&self, offset: Option<u64>, len: usize) -> Result<Vec<u8>> {

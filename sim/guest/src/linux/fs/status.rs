@@ -4,7 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG};
-use linux_raw_sys::general::{stat, statfs};
+use linux_raw_sys::general::{stat, statfs, statx};
 use starling_world::disk::UNLIMITED_BYTES;
 
 use super::devices::Special;
@@ -27,6 +27,10 @@ const NO_DEVICE: u64 = 0;
 const DISK: u64 = 1;
 const READ_ONLY: u64 = 2;
 const MEMORY: u64 = 3;
+
+pub(crate) const fn device(volume: &Volume) -> u64 {
+    if volume.is_memory() { MEMORY } else { DISK }
+}
 
 /// What `stat` says.
 #[derive(Clone, Copy)]
@@ -60,7 +64,7 @@ impl Status {
     }
 
     pub(crate) fn of_stored(stored: &Stored) -> Result<Self> {
-        let device = if stored.volume.is_memory() { MEMORY } else { DISK };
+        let device = device(&stored.volume);
         let status = stored.volume.with(|disk| {
             let ((found, space), own) =
                 (disk.node(stored.number)?, volume::attributes(disk, stored.number)?);
@@ -141,6 +145,35 @@ pub(crate) async fn status(t: &Thread, subject: Subject, to: Ptr<'_, stat>) -> R
     (status.st_mtime, status.st_mtime_nsec) = split(found.times_ns[1]);
     (status.st_ctime, status.st_ctime_nsec) = split(found.times_ns[2]);
     to.write(&status)
+}
+
+/// `statx`. It gives what `stat` does, whatever is asked for.
+pub(crate) async fn extended(t: &Thread, subject: Subject, to: Ptr<'_, statx>) -> Result {
+    let (found, _) = subject.find(t).await?;
+    let [stx_atime, stx_mtime, stx_ctime] =
+        found.times_ns.map(|ns| linux_raw_sys::general::statx_timestamp {
+            tv_sec: ns.div_euclid(1_000_000_000) as i64,
+            tv_nsec: ns.rem_euclid(1_000_000_000) as u32,
+            __reserved: 0,
+        });
+    to.write(&statx {
+        stx_mask: libc::STATX_BASIC_STATS,
+        stx_blksize: BLOCK_BYTES as u32,
+        stx_nlink: found.links,
+        stx_uid: USER as u32,
+        stx_gid: USER as u32,
+        stx_mode: found.mode as u16,
+        stx_ino: found.inode,
+        stx_size: found.len,
+        stx_blocks: found.space.next_multiple_of(BLOCK_BYTES) / 512,
+        stx_atime,
+        stx_mtime,
+        stx_ctime,
+        stx_rdev_major: libc::major(found.special),
+        stx_rdev_minor: libc::minor(found.special),
+        stx_dev_minor: found.device as u32,
+        ..statx::zeroed()
+    })
 }
 
 pub(crate) async fn access(t: &Thread, subject: Subject, rights: i32) -> Result {

@@ -17,6 +17,7 @@ use starling_world::process::{self, MachineId, ProcessId};
 use starling_world::system;
 
 use super::fifos::Fifo;
+use super::inotify::{self, Watchers};
 use super::page_cache::PageCache;
 use super::{locks, status};
 use crate::linux::{Error, Result};
@@ -42,6 +43,7 @@ struct Mounts {
     power_losses: u64,
     memory: Rc<RefCell<Disk>>,
     inodes: RefCell<BTreeMap<(bool, u64), Weak<Inode>>>,
+    watchers: Watchers,
 }
 
 thread_local! {
@@ -79,7 +81,13 @@ impl Mounts {
         let kept = before.filter(|before| before.power_losses == power_losses);
         let memory = kept.map_or_else(empty_memory, |before| Rc::clone(&before.memory));
         memory.borrow_mut().process_died();
-        Self { process, power_losses, memory, inodes: RefCell::default() }
+        Self {
+            process,
+            power_losses,
+            memory,
+            inodes: RefCell::default(),
+            watchers: Watchers::default(),
+        }
     }
 }
 
@@ -126,6 +134,10 @@ impl Volume {
 
     pub(crate) fn memory() -> Self {
         Self { is_memory: true, ..Self::disk() }
+    }
+
+    pub(crate) fn watchers(&self) -> &Watchers {
+        &self.mounts.watchers
     }
 
     pub(crate) const fn is_memory(&self) -> bool {
@@ -185,6 +197,10 @@ impl Stored {
         Ok(Handle { volume: self.volume.clone(), id })
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        self.volume.mounts.inodes.borrow().contains_key(&(self.volume.is_memory, self.number))
+    }
+
     pub(crate) fn inode(&self) -> Rc<Inode> {
         let key = (self.volume.is_memory, self.number);
         let inodes = &mut *self.volume.mounts.inodes.borrow_mut();
@@ -235,6 +251,7 @@ impl Drop for Inode {
     fn drop(&mut self) {
         let Stored { volume, number } = &self.stored;
         volume.mounts.inodes.borrow_mut().remove(&(volume.is_memory, *number));
+        inotify::released(&self.stored);
     }
 }
 

@@ -81,6 +81,12 @@ records! {
     /// The start of `struct sigevent`.
     pub(crate) struct SignalEvent { value: u64, signal: i32, how: i32, thread: i32, _end: u32 }
 
+    /// `struct ifreq`.
+    pub(crate) struct InterfaceRequest { name: [u8; 16], value: [u8; 24] }
+
+    /// `struct inotify_event`, without the name.
+    pub(crate) struct FileEvent { watch: i32, mask: u32, cookie: u32, name_len: u32 }
+
     /// `struct sembuf`.
     pub(crate) struct Operation { number: u16, added: i16, flags: i16 }
 

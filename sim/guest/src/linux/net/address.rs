@@ -1,9 +1,10 @@
-//! Socket addresses, in the layouts of `sockaddr_in`, `sockaddr_in6` and `sockaddr_un`.
+//! Socket addresses, in the layouts of `sockaddr_in` and its relatives.
 
 use std::net::SocketAddr;
 
 use libc::{AF_INET, AF_INET6, AF_UNIX, EINVAL};
 
+use crate::linux::memory::layouts::Plain as _;
 use crate::linux::{Error, Result, errno, require};
 
 const BYTES_MAX: usize = 128;
@@ -15,6 +16,8 @@ pub(crate) enum Address {
     Inet(SocketAddr),
     /// A path, an abstract name with its leading zero, or nothing.
     Unix(Vec<u8>),
+    /// A port. That of the kernel is 0.
+    Netlink(u32),
 }
 
 impl Address {
@@ -32,6 +35,7 @@ impl Address {
             AF_UNIX => {
                 Self::Unix(bytes[2..].iter().copied().take_while(|byte| *byte != 0).collect())
             }
+            libc::AF_NETLINK => Self::Netlink(u32::from_ne_bytes(field(bytes, 4)?)),
             _ => return errno(libc::EAFNOSUPPORT),
         })
     }
@@ -40,6 +44,7 @@ impl Address {
         let family = |family: i32| (family as u16).to_ne_bytes();
         match self {
             Self::None => Vec::new(),
+            Self::Netlink(port) => [libc::AF_NETLINK as u32, *port, 0].bytes().into(),
             Self::Inet(SocketAddr::V4(v4)) => {
                 [&family(AF_INET)[..], &v4.port().to_be_bytes(), &v4.ip().octets(), &[0; 8]]
                     .concat()

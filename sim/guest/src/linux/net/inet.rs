@@ -15,7 +15,7 @@ use libc::{
     SOL_SOCKET,
 };
 use starling_world::net::{TcpListener, TcpStream, UdpSocket};
-use starling_world::system::{self, StreamState, Tuning};
+use starling_world::system::{self, Reuse, StreamState, Tuning};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use super::address::Address;
@@ -34,6 +34,7 @@ pub(crate) struct Inet {
     /// True if closing it resets the connection.
     pub(crate) resets: Cell<bool>,
     is_v6_only: Cell<bool>,
+    reuse: Cell<Reuse>,
     is_read_shut: Cell<bool>,
     /// True until `connect` has returned the outcome of an attempt.
     is_untold: Cell<bool>,
@@ -64,6 +65,7 @@ impl Inet {
             is_read_shut,
             is_untold,
             tuning,
+            reuse: Reuse::Nothing.into(),
             state: State::New.into(),
             bell,
         }
@@ -122,8 +124,10 @@ impl Inet {
             address.set_ip(Ipv6Addr::LOCALHOST.into());
         }
         self.state.replace(match self.kind {
-            libc::SOCK_STREAM => State::Bound(self.now(TcpListener::bind(address))?),
-            _ => State::Datagrams(self.now(UdpSocket::bind(address))?, None),
+            libc::SOCK_STREAM => {
+                State::Bound(self.now(system::bind_listener(address, self.reuse.get()))?)
+            }
+            _ => State::Datagrams(self.now(system::bind_socket(address, self.reuse.get()))?, None),
         });
         self.changed();
         Ok(())
@@ -426,6 +430,15 @@ impl Protocol for Inet {
         let linger = options.value::<[i32; 2]>((SOL_SOCKET, libc::SO_LINGER));
         self.resets.set(linger.is_some_and(|[is_on, seconds]| is_on != 0 && seconds == 0));
         self.is_v6_only.set(options.is_on((libc::IPPROTO_IPV6, libc::IPV6_V6ONLY)));
+        self.reuse.set(
+            match [libc::SO_REUSEADDR, libc::SO_REUSEPORT]
+                .map(|name| options.is_on((SOL_SOCKET, name)))
+            {
+                [_, true] => Reuse::Port,
+                [true, false] => Reuse::Address,
+                [false, false] => Reuse::Nothing,
+            },
+        );
         self.tuning.set(options.tuning(t.process.program.tcp_timeout));
         self.changed();
     }

@@ -7,6 +7,7 @@ use linux_raw_sys::general::timeval;
 
 use super::address::Address;
 use super::control::Control;
+use super::interfaces;
 use super::options::Options;
 use crate::linux::fs::bell::Bell;
 use crate::linux::fs::file::{Direction, FileOps, Io};
@@ -130,6 +131,14 @@ impl FileOps for Socket {
 
     fn write<'a>(&'a self, io: Io<'a>, bytes: &'a [u8]) -> Waiting<'a, usize> {
         self.protocol.transmit(io, bytes, None, Control::of(io.t))
+    }
+
+    fn control(&self, t: &Thread, request: u64, argument: u64) -> Result {
+        interfaces::control(&t.process.memory, request, argument)
+    }
+
+    fn is_listening(&self) -> bool {
+        self.protocol.state((SOL_SOCKET, libc::SO_ACCEPTCONN)).is_some_and(|value| value[0] != 0)
     }
 
     fn time_limit(&self, direction: Direction) -> Option<Duration> {

@@ -48,9 +48,7 @@ pub(crate) fn check(t: &Thread) {
     }
     let processes = machine.processes();
     let [private, shared] = memory::used_bytes(processes.iter().map(|process| &*process.memory));
-    let files = processes.iter().flat_map(|one| {
-        one.descriptors.numbers().into_iter().flat_map(|at| one.descriptors.get(at))
-    });
+    let files = processes.iter().flat_map(|one| one.descriptors.files());
     let buffers: BTreeMap<u64, usize> =
         files.map(|open| (open.number, open.file.buffered())).collect();
     // A file in memory may be among the shared pages.

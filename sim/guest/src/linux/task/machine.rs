@@ -1,7 +1,8 @@
 //! What the processes of one machine share, from a start of its program to the end of it.
 //!
 //! The machine lives as long as its *main* process, as a container does. If that one exits with
-//! code 0 and leaves others behind, as a daemon does, the oldest of them is the main process.
+//! code 0 and leaves others behind, as a daemon does, one of them is the main process: the oldest,
+//! until another one turns out to be the server.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,10 +16,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
 use starling_world::process::MachineId;
+use starling_world::system;
 
 use super::budget::Budget;
 use super::output::LastLines;
 use super::process::{End, Process};
+use super::refusals::Refusals;
 use super::schedule::Scheduler;
 use super::thread::Thread;
 use super::{children, signals, state};
@@ -43,6 +46,7 @@ pub(crate) const MEMORY_BYTES: u64 = 4 << 30;
 /// What the processes of one job share.
 pub(crate) struct Job {
     pub(crate) output: Arc<LastLines>,
+    pub(crate) refusals: Refusals,
 }
 
 /// Runs a thread to its end. The layer of calls provides it.
@@ -53,6 +57,7 @@ pub(crate) struct Machine {
     pub(crate) state: state::Shared,
     pub(crate) scheduler: Scheduler,
     pub(crate) budget: Budget,
+    pub(crate) refusals: Refusals,
     /// Rings when a process has ended, stopped, gone on, or begun another program.
     pub(crate) changed: Bell,
     /// It runs a set-up command, which must exit with code 0.
@@ -64,10 +69,14 @@ pub(crate) struct Machine {
     /// The number of the program's living processes, for a fault from outside of the machine.
     pub(crate) count: Arc<AtomicUsize>,
     main: Cell<i32>,
+    /// The main process is no longer the first one.
+    has_heir: Cell<bool>,
+    /// The last id when it first accepted a connection of another machine.
+    serves_since: Cell<Option<i32>>,
     /// How the last main process ended.
     end: Cell<Option<End>>,
     entries: RefCell<BTreeMap<i32, Rc<Entry>>>,
-    /// It goes on after a restart, so the id in a stale pid file is no living process.
+    /// It goes on after a restart, and starts again after a power loss.
     last_id: Rc<Cell<i32>>,
 }
 
@@ -81,6 +90,8 @@ pub(crate) struct Entry {
     pub(crate) exit_signal: i32,
     pub(crate) orphan_signal: Cell<i32>,
     pub(crate) has_executed: Cell<bool>,
+    /// It or a descendant has accepted a connection of another machine.
+    has_served: Cell<bool>,
     /// A stop or its end that the parent has not waited for: `si_code` and the signal.
     pub(crate) change: Cell<Option<(i32, i32)>>,
     /// `Some`: it is a zombie.
@@ -100,9 +111,11 @@ impl Entry {
 impl Machine {
     pub(crate) fn new(is_set_up: bool, run: Run) -> Rc<Self> {
         thread_local! {
-            static LAST_IDS: RefCell<BTreeMap<MachineId, Rc<Cell<i32>>>> = RefCell::default();
+            static LAST_IDS: RefCell<BTreeMap<(MachineId, u64), Rc<Cell<i32>>>> = RefCell::default();
         }
-        let own = starling_world::process::current().machine;
+        let own = starling_world::process::current();
+        let own =
+            (own.machine, system::with_disk(own, |disk| disk.counters().power_losses).unwrap_or(0));
         let last_id = LAST_IDS.with_borrow_mut(|all| Rc::clone(all.entry(own).or_default()));
         let (state, changed, is_stopping, may_end_until_ns, main, end, entries) =
             Default::default();
@@ -111,6 +124,9 @@ impl Machine {
             run,
             count: Arc::default(),
             budget: Budget::default(),
+            refusals: Refusals::default(),
+            has_heir: Cell::new(false),
+            serves_since: Cell::new(None),
             changed,
             is_set_up,
             is_stopping,
@@ -151,6 +167,7 @@ impl Machine {
             session: parent.map_or(id, |parent| parent.session.get()).into(),
             exit_signal,
             orphan_signal,
+            has_served: Cell::new(false),
             has_executed,
             change,
             end,
@@ -194,8 +211,42 @@ impl Machine {
 
     /// The process that becomes the main one if that has this `end`.
     pub(crate) fn heir(&self, end: End) -> Option<Rc<Process>> {
-        let goes_on = self.is_stopping.get() || end == End::Exit(0) && !self.is_set_up;
-        self.others().into_iter().find(|_| goes_on)
+        let mut others = self.others().into_iter();
+        if self.is_stopping.get() {
+            return others.next();
+        }
+        let goes_on = end == End::Exit(0) && !self.is_set_up && !self.has_lost_a_process();
+        // Once it serves, a helper cannot take over. The successor of a reload can.
+        let listens =
+            |one: &Process| one.descriptors.files().iter().any(|open| open.file.is_listening());
+        let since = self.serves_since.get();
+        others.find(|one| {
+            goes_on
+                && since.is_none_or(|id| one.entry.has_served.get() || one.id > id && listens(one))
+        })
+    }
+
+    /// True for a while after a fault has killed one of its processes.
+    pub(crate) fn has_lost_a_process(&self) -> bool {
+        starling_world::now() < self.may_end_until_ns.get()
+    }
+
+    /// Notes that `server` has accepted a connection of another machine.
+    pub(crate) fn note_service(&self, server: &Rc<Entry>) {
+        if server.job.is_some() {
+            return;
+        }
+        self.refusals.close(|_, _| true);
+        self.serves_since.set(self.serves_since.get().or(Some(self.last_id.get())));
+        let line =
+            std::iter::successors(Some(Rc::clone(server)), |one| self.entry(one.parent.get()));
+        let top = line.inspect(|one| one.has_served.set(true)).last();
+        if self.has_heir.get()
+            && !self.is_stopping.get()
+            && self.entry(self.main.get()).is_some_and(|main| !main.has_served.get())
+        {
+            top.and_then(|top| top.process()).inspect(|top| self.main.set(top.id));
+        }
     }
 
     /// The living processes of the program, without the main one.
@@ -210,6 +261,7 @@ impl Machine {
         match self.heir(end) {
             Some(heir) => {
                 self.main.set(heir.id);
+                self.has_heir.set(true);
                 if self.is_stopping.get() {
                     signals::send(&heir, libc::SIGTERM);
                 }

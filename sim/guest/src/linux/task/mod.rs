@@ -13,6 +13,7 @@ pub(crate) mod machine;
 pub(crate) mod output;
 pub(crate) mod priorities;
 pub(crate) mod process;
+pub(crate) mod refusals;
 pub(crate) mod schedule;
 pub(crate) mod signals;
 pub(crate) mod spin;

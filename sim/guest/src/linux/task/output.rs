@@ -9,8 +9,8 @@ use starling_world::system;
 
 use super::machine::Machine;
 use super::process::{End, Process};
-use super::schedule;
 use super::thread::Thread;
+use super::{refusals, schedule};
 use crate::linux::fs::file::{FileOps, Io};
 use crate::linux::{Waiting, done, require};
 
@@ -180,10 +180,12 @@ pub(crate) fn end_panic(t: &Thread, number: u64) {
     }
     let Some(panic) = t.process.state.output.panic.take() else { return };
     if t.process.program.may_exit {
+        refusals::after_end(&t.process, End::Panic);
         return t.process.set_end(End::Panic);
     }
     let place = t.process.state.output.place.take();
-    system::fail(format!("{panic}\n\non {}, {place}", t.process.title()));
+    let excuse = refusals::excuse(&t.process).map(|why| format!("\n{why}")).unwrap_or_default();
+    system::fail(format!("{panic}{excuse}\n\non {}, {place}", t.process.title()));
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Policies, priorities and capabilities, as a user without privileges has them. They are kept, and
 //! change nothing: the seed decides which thread runs.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 
 use libc::{EINVAL, EPERM, SCHED_BATCH, SCHED_FIFO, SCHED_IDLE, SCHED_OTHER, SCHED_RR};
 
@@ -18,6 +19,9 @@ pub(crate) struct State {
     policy: Cell<i32>,
     /// The processors that it has asked not to run on.
     avoided: Cell<u8>,
+    pub(crate) persona: Cell<i32>,
+    /// What `prctl` has set, by its command.
+    pub(crate) settings: RefCell<BTreeMap<i32, u64>>,
 }
 
 /// `getpriority`.

@@ -18,7 +18,7 @@ use super::executable::{self, Command};
 use super::machine::{Entry, Job, Machine};
 use super::output::{self, Output};
 use super::thread::Thread;
-use super::{function, loader, signals, state};
+use super::{function, loader, refusals, signals, state};
 use crate::linux::cpu::Cpu;
 use crate::linux::fs::descriptor::Table;
 use crate::linux::fs::devices::Special;
@@ -240,21 +240,23 @@ impl Process {
         let is_crash = matches!(end, End::Signal(signal) if CRASHES.contains(&signal));
         let mut is_expected =
             !self.is_main() || machine.is_stopping.get() || machine.heir(end).is_some();
-        if !is_expected && starling_world::now() < machine.may_end_until_ns.get() {
+        if !is_expected && machine.has_lost_a_process() {
             system::count("process_exit_after_kill");
             is_expected = true;
         }
         if machine.is_set_up && self.is_main() {
             if end != End::Exit(0) {
-                self.fail(&format!("cannot be set up: the command ends with {end:?}."), &place());
+                self.die(&format!("cannot be set up: the command ends with {end:?}."), &place());
             }
         } else if (is_crash || !is_expected) && !self.program.may_exit {
             let advice = format!(
                 "If it may end by itself, say so with {}.",
                 self.program.extras.setting("may_exit")
             );
-            self.fail(&format!("ends with {end:?}. {advice}"), &place());
+            let why = refusals::excuse(self).unwrap_or(advice);
+            self.fail(&format!("ends with {end:?}. {why}"), &place());
         }
+        refusals::after_end(self, end);
         self.set_end(end);
     }
 
@@ -297,6 +299,14 @@ impl Process {
         }
         let file = self.executable.file_name().unwrap_or_default().to_string_lossy();
         format!("process {} ({}) of {}", self.id, file.escape_debug(), self.name)
+    }
+
+    /// Like [`fail`](Self::fail), for a death that a refusal may explain.
+    pub(crate) fn die(&self, what: &str, place: &str) -> ! {
+        self.fail(
+            format!("{what} {}", refusals::excuse(self).unwrap_or_default()).trim_end(),
+            place,
+        )
     }
 
     /// Ends the run. `what` goes on after the title.

@@ -23,7 +23,7 @@ use starling_world::process::{self, MachineId};
 use starling_world::{event, rng, system, task, time};
 
 use super::thread::Thread;
-use super::{output, signals};
+use super::{output, signals, timers};
 use crate::linux::cpu::{Access, Kind, Pace, Stop};
 
 pub(crate) const STALL_MAX: Duration = Duration::from_millis(512);
@@ -243,11 +243,19 @@ pub(crate) struct OfThread {
     _counted: Rc<()>,
 }
 
+/// True if another thread, or the handler of a signal, could run while `t` stands still.
+pub(crate) fn can_be_overtaken(t: &Thread) -> bool {
+    let process = &t.process;
+    process.machine.scheduler.has_rivals()
+        || timers::is_any_set(process)
+        || signals::has_handler(process, libc::SIGTERM)
+}
+
 /// The scheduler of `t`, if it may preempt it now.
 fn scheduler(t: &Thread) -> Option<&Scheduler> {
     let scheduler = &t.process.machine.scheduler;
     let is_exempt = !t.process.program.is_preempted || output::is_panicking(&t.process);
-    (scheduler.has_rivals() && !is_exempt && !t.has_ended.get()).then_some(scheduler)
+    (can_be_overtaken(t) && !is_exempt && !t.has_ended.get()).then_some(scheduler)
 }
 
 /// How `t` is preempted at the call `number`: before it, or after it has ended with
@@ -267,7 +275,9 @@ pub(crate) fn at_call(t: &Thread, number: u64, result: Option<u64>) -> Option<Pr
             own.lag.set(scheduler.lag());
         }
         turns += own.lag.get();
-        own.window.set(style.has_windows.then(|| scheduler.window(key, novelty)).flatten());
+        // The steps of the dynamic linker depend on all libraries of the host.
+        let has_window = style.has_windows && !t.is_in_linker();
+        own.window.set(has_window.then(|| scheduler.window(key, novelty)).flatten());
     }
     // malloc may hold a spin lock while it maps memory, and finding a spin costs real time.
     if maps_memory(number) {

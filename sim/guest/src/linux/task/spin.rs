@@ -7,13 +7,18 @@
 //!
 //! A loop that counts its rounds never repeats. It is preempted if it has the instruction `pause`,
 //! or once at the spin limit. Its count then differs from run to run, which the summary says.
+//! If a signal then interrupts it, as Go does to a goroutine, it holds nobody up. From then on that
+//! loop is preempted at once.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use starling_world::{system, time};
 
-use super::schedule::STALL_MAX;
+use super::process::Image;
+use super::schedule::{self, STALL_MAX};
 use super::thread::Thread;
 use super::{budget, signals};
 use crate::linux::cpu::{self, Pace, Stop};
@@ -29,8 +34,20 @@ const COUNTING_AFTER: Duration = Duration::from_millis(200);
 /// The address of the next instruction, and a hash of the registers and its operand.
 type State = (u64, u64);
 
+/// The time for which others run beside such a loop, for each 10 ms of real time that it gets.
+const TURN: Duration = Duration::from_millis(200);
+
+thread_local! {
+    /// The instructions of those loops.
+    static INTERRUPTIBLE: RefCell<BTreeSet<Instruction>> = RefCell::default();
+}
+
+/// An executable, and an address without what differs between its starts.
+type Instruction = (PathBuf, u64);
+
 enum Found {
-    Nothing,
+    /// It computes with these instructions.
+    Work(BTreeSet<Instruction>),
     /// The thread is at the fixed point of a cycle with this many instructions.
     Cycle(usize),
     /// It is in a short loop, at a `pause` with this address.
@@ -67,14 +84,24 @@ pub(crate) async fn run(t: &Thread) -> Option<Stop> {
                 waited = waited.max(Duration::from_millis(1));
                 wait(t, &mut waited, STALL_MAX).await;
             }
+            Ok(Found::Work(seen))
+                if INTERRUPTIBLE.with_borrow(|known| !known.is_disjoint(&seen)) =>
+            {
+                waited = waited.max(TURN);
+                wait(t, &mut waited, TURN).await;
+            }
             Ok(_) if computed < limit => {
                 ticks = (2 * ticks).min(TICKS_MAX).min(cpu::ticks(limit - computed));
                 continue;
             }
-            Ok(_) if !has_had_chance && t.process.machine.scheduler.has_rivals() => {
+            Ok(found) if !has_had_chance && schedule::can_be_overtaken(t) => {
                 system::count("leaked_spin_count");
                 has_had_chance = true;
                 t.stand_aside(time::sleep(2 * STALL_MAX)).await;
+                if let (Found::Work(seen), true) = (found, signals::is_pending(t)) {
+                    INTERRUPTIBLE.with_borrow_mut(|known| known.extend(seen));
+                }
+                signals::deliver(t);
             }
             Ok(_) => fail(t, "computed"),
         }
@@ -137,15 +164,22 @@ fn search(t: &Thread, most: usize) -> Result<Found, Stop> {
         pauses.extend(t.context.borrow().is_at_pause(&t.process.memory).then_some(now.0));
         steps(t, 1)?;
     }
-    let is_short = trace.iter().map(|state| state.0).collect::<BTreeSet<_>>().len() <= LOOP_MAX;
-    let Some(pause) = pauses.first().filter(|_| is_short) else { return Ok(Found::Nothing) };
+    let seen: BTreeSet<u64> = trace.iter().map(|state| state.0).collect();
+    let work = || Ok(Found::Work(seen.iter().map(|at| instruction(t, *at)).collect()));
+    let Some(pause) = pauses.first().filter(|_| seen.len() <= LOOP_MAX) else { return work() };
     for _ in 0..most {
         if t.context.borrow().pointers()[0] == *pause {
             return Ok(Found::Pause(*pause));
         }
         steps(t, 1)?;
     }
-    Ok(Found::Nothing)
+    work()
+}
+
+fn instruction(t: &Thread, at: u64) -> Instruction {
+    let images = t.process.images.borrow();
+    let image = images.iter().rfind(|image| image.addresses.contains(&at));
+    (t.process.executable.clone(), at - image.map_or(0, Image::shift))
 }
 
 /// The place of the state in `cycle` that is chosen wherever the cycle begins: the least of those

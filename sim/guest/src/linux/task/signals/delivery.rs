@@ -103,7 +103,10 @@ fn crash(t: &Thread, signal: i32, address: u64) {
     }
     let is_overflow = stack_pointer(t).abs_diff(address) < 64 << 10;
     let cause = if is_overflow { ": its stack overflows" } else { "" };
-    t.fail(&format!("crashes with {} at the address {address:#x}{cause}.", name(signal)))
+    t.process.die(
+        &format!("crashes with {} at the address {address:#x}{cause}.", name(signal)),
+        &t.place(),
+    )
 }
 
 fn act(t: &Thread, info: Info) {

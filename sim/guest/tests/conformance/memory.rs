@@ -1,0 +1,84 @@
+//! Addresses, reservations, and what a fork passes on.
+
+use libc::*;
+
+use crate::{Row, error, in_child};
+
+const WRITABLE: i32 = PROT_READ | PROT_WRITE;
+
+fn map(at: i64, len: i64, protection: i32, flags: i32) -> i64 {
+    call!(
+        SYS_mmap,
+        at,
+        len,
+        protection,
+        flags | MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE,
+        -1i64,
+        0
+    )
+}
+
+/// Stores a byte, and returns the one from before.
+fn swap(at: i64, byte: u8) -> u8 {
+    // SAFETY: the rows pass what they have mapped.
+    unsafe { (std::hint::black_box(at) as *mut u8).replace(byte) }
+}
+
+pub(crate) const ROWS: &[Row] = &[
+    ("terabytes can be reserved, used in places, and forked", || {
+        let [closed, open] = [PROT_NONE, WRITABLE].map(|rights| map(0, 8 << 40, rights, 0));
+        assert_eq!(call!(SYS_mprotect, closed + (5 << 40), 4096, WRITABLE), 0);
+        assert_eq!(call!(SYS_getrandom, closed, 1, 0), error(EFAULT));
+        assert_eq!(call!(SYS_getrandom, open + (1 << 40), 8, 0), 8);
+        let places = [closed + (5 << 40), open, open + (8 << 40) - 1];
+        assert_eq!(places.map(|at| swap(at, 1)), [0; 3]);
+        assert_eq!(in_child(|| places.map(|at| swap(at, 2)) == [1; 3]), 0);
+        assert_eq!(places.map(|at| swap(at, 3)), [1; 3]);
+        assert_eq!([closed, open].map(|at| call!(SYS_munmap, at, 8i64 << 40)), [0; 2]);
+    }),
+    ("a hint is followed while its addresses are free", || {
+        for hint in [0x2000_0000, 0xc0_0000_0000, 0x2000_0000_0000, 0x4000_0000_0000] {
+            assert_eq!((map(hint, 4096, WRITABLE, 0), swap(hint, 7)), (hint, 0));
+            assert_ne!(map(hint, 4096, WRITABLE, 0), hint);
+            assert_eq!(map(hint, 4096, WRITABLE, MAP_FIXED_NOREPLACE), error(EEXIST));
+            assert_eq!((swap(hint, 0), call!(SYS_munmap, hint, 4096)), (7, 0));
+        }
+        assert!((1..1 << 31).contains(&map(0, 4096, WRITABLE, MAP_32BIT)));
+    }),
+    ("a child gets zeros or nothing, as advised", || {
+        let [wiped, omitted] = [MADV_WIPEONFORK, MADV_DONTFORK].map(|advice| {
+            let at = map(0, 4096, WRITABLE, 0);
+            assert_eq!((swap(at, 5), call!(SYS_madvise, at, 4096, advice)), (0, 0));
+            at
+        });
+        let is_gone = || call!(SYS_madvise, omitted, 4096, MADV_NORMAL) == error(ENOMEM);
+        assert_eq!(in_child(|| swap(wiped, 6) == 0 && is_gone()), 0);
+        assert_eq!([swap(wiped, 0), swap(omitted, 0)], [5; 2]);
+    }),
+    ("a heap that a child has shared can be freed and grown", || {
+        let at = map(0, 1 << 20, WRITABLE, 0);
+        (0..256).for_each(|page| assert_eq!(swap(at + page * 4096, 1), 0));
+        assert_eq!(in_child(|| swap(at, 2) == 1), 0);
+        assert_eq!(call!(SYS_madvise, at + 4096, 4096, MADV_DONTNEED), 0);
+        assert_eq!(call!(SYS_mremap, at, 1 << 20, 1 << 19, 0), at);
+        let at = call!(SYS_mremap, at, 1 << 19, 4 << 20, MREMAP_MAYMOVE);
+        assert_eq!([0, 4096, 8192, 1 << 19].map(|offset| swap(at + offset, 0)), [1, 0, 1, 0]);
+    }),
+    ("limits on addresses and on files act", || {
+        let limit = |kind: u32, most: u64| call!(SYS_setrlimit, kind, [most; 2].as_ptr()) == 0;
+        let is_refused = |rights| map(0, 9 << 30, rights, 0) == error(ENOMEM);
+        assert_eq!(in_child(|| limit(RLIMIT_AS, 8 << 30) && is_refused(PROT_NONE)), 0);
+        assert_eq!(
+            in_child(|| limit(RLIMIT_DATA, 8 << 30)
+                && is_refused(WRITABLE)
+                && !is_refused(PROT_NONE)),
+            0
+        );
+        let file = call!(SYS_creat, c"a".as_ptr(), 0o600);
+        let write = || call!(SYS_write, file, b"12345".as_ptr(), 5);
+        let status = in_child(|| {
+            limit(RLIMIT_CORE, 0) && limit(RLIMIT_FSIZE, 3) && write() == 3 && write() > 0
+        });
+        assert_eq!(WTERMSIG(status), SIGXFSZ);
+    }),
+];
