@@ -6,6 +6,8 @@
 mod common;
 #[path = "verdicts/disks.rs"]
 mod disks;
+#[path = "verdicts/hosts.rs"]
+mod hosts;
 #[path = "verdicts/processes.rs"]
 mod processes;
 #[path = "verdicts/races.rs"]

@@ -98,6 +98,22 @@ pub(crate) const ROWS: &[Row] = &[
         settle();
         assert_eq!(listener.accept().unwrap().1, address);
     }),
+    ("the name server of a guest knows the machines, and no other name", || {
+        if !crate::machine::is_guest() {
+            return;
+        }
+        let (socket, mut response) = (UdpSocket::bind("0.0.0.0:0").unwrap(), [0; 99]);
+        socket
+            .send_to(b"id\x01\0\0\x01\0\0\0\0\0\0\x04ROWS\0\0\x01\0\x01", "127.0.0.11:53")
+            .unwrap();
+        let len = socket.recv(&mut response).unwrap();
+        assert!(
+            response.starts_with(b"id\x85\x80\0\x01\0\x01")
+                && response[..len].ends_with(&[127, 1, 0, 1])
+        );
+        let error = TcpStream::connect("nobody:1").unwrap_err().to_string();
+        assert!(error.ends_with("not known"), "{error}");
+    }),
     ("a datagram tells its target on request", || {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         call!(SYS_setsockopt, socket.as_raw_fd(), IPPROTO_IP, IP_PKTINFO, [1].as_ptr(), 4);

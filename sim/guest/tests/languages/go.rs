@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use starling_guest::{Program, mutant};
+use starling_guest::{Guests as _, Program, mutant};
 use starling_harness::Sim;
 
 fn server() -> Option<PathBuf> {
@@ -35,3 +35,19 @@ fn a_panic_is_shown_with_its_cause_and_its_whole_stack() {
         assert!(!passed && parts.iter().all(|part| text.contains(part)), "{text}");
     }
 }
+
+fn busy() -> Option<PathBuf> {
+    let go = crate::find("go", "golang-go")?;
+    Some(crate::built(("busy.go", include_str!("busy.go")), &go, &["build"]).join("busy"))
+}
+
+simulation!(
+    collects_beside_a_busy_goroutine,
+    seeds = 2,
+    busy(),
+    |sim: &mut Sim, busy: &'static Path| {
+        let limit = std::time::Duration::from_millis(500);
+        sim.program("busy", 1, move |_| Program::new(busy).spin_limit(limit)).ready_on(8080);
+        sim.faults(starling_harness::Faults::none());
+    }
+);

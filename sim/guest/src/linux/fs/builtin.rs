@@ -9,7 +9,7 @@ use super::devices::Special;
 use super::paths::{self, Node};
 use super::proc;
 use super::volume::MEMORY_FOLDER;
-use crate::linux::net::interfaces;
+use crate::linux::net::{interfaces, resolver};
 use crate::linux::task::machine::{PROCESSORS, USER};
 use crate::linux::task::process::Process;
 
@@ -35,7 +35,7 @@ const ROWS: &[Row] = &[
         text(format!("{high:016x}{low:016x}\n"))
     }),
     ("/etc/mtab", |_| link("/proc/self/mounts")),
-    ("/etc/nsswitch.conf", |_| text("hosts: files\npasswd: files\ngroup: files\n")),
+    ("/etc/nsswitch.conf", |_| text("hosts: files dns\npasswd: files\ngroup: files\n")),
     ("/etc/os-release", |_| text("NAME=Linux\nID=linux\nPRETTY_NAME=Linux\n")),
     ("/etc/passwd", |_| {
         text(format!(
@@ -44,6 +44,7 @@ const ROWS: &[Row] = &[
         ))
     }),
     ("/etc/protocols", |_| text("ip 0 IP\nicmp 1 ICMP\ntcp 6 TCP\nudp 17 UDP\nipv6 41 IPv6\n")),
+    ("/etc/resolv.conf", |_| text(format!("nameserver {}\n", resolver::ADDRESS.ip()))),
     ("/etc/services", |_| {
         text(
             "echo 7/tcp\necho 7/udp\nftp 21/tcp\nssh 22/tcp\nsmtp 25/tcp\ndomain 53/tcp\n\

@@ -13,7 +13,7 @@ use crate::linux::{Result, require};
 
 /// The bytes that a new pipe holds, and the most that a user can ask for.
 const CAPACITY: usize = 64 << 10;
-const CAPACITY_MAX: usize = 1 << 20;
+pub(crate) const CAPACITY_MAX: usize = 1 << 20;
 
 /// The bytes in a pipe.
 pub(crate) struct Queue {

@@ -12,8 +12,8 @@ use super::builtin::{self, Row, link, text};
 use super::descriptor::DESCRIPTORS_MAX;
 use super::file::Open;
 use super::paths::{self, Node};
-use super::status;
 use super::volume::Volume;
+use super::{pipes, status};
 use crate::linux::memory::{PAGE, Region};
 use crate::linux::net::interfaces;
 use crate::linux::task::machine::{MEMORY_BYTES, PROCESSORS, USER};
@@ -55,6 +55,7 @@ const OF_THE_MACHINE: &[Row] = &[
         text(format!("{lines}btime {}\n", status::START_NS / 1_000_000_000))
     }),
     ("/proc/sys/fs/file-max", |_| text(format!("{DESCRIPTORS_MAX}\n"))),
+    ("/proc/sys/fs/pipe-max-size", |_| text(format!("{}\n", pipes::CAPACITY_MAX))),
     ("/proc/sys/kernel/hostname", |process| text(format!("{}\n", process.name))),
     ("/proc/sys/kernel/pid_max", |_| text("4194304\n")),
     ("/proc/sys/kernel/random/boot_id", |_| {

@@ -21,6 +21,7 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use super::address::Address;
 use super::control::Control;
 use super::options::Options;
+use super::resolver;
 use super::socket::{Protocol, Received, Socket};
 use crate::linux::fs::bell::{Bell, events};
 use crate::linux::fs::file::{Direction, FileOps, Io};
@@ -232,6 +233,14 @@ impl Inet {
             }
             State::Datagrams(socket, peer) => {
                 let to = to.map(|to| self.inward(to)).transpose()?.or(*peer);
+                if to == Some(resolver::ADDRESS)
+                    && let Some(response) = resolver::respond(bytes)
+                    && let Ok(server) = self.now(UdpSocket::bind(resolver::ADDRESS))
+                {
+                    return self
+                        .now(server.send_to(&response, socket.local_addr()?))
+                        .map(|_| bytes.len());
+                }
                 self.now(socket.send_to(bytes, to.ok_or(Error::Errno(libc::EDESTADDRREQ))?))
             }
             State::New | State::Bound(_) | State::Listening(..) => errno(libc::EPIPE),

@@ -7,5 +7,6 @@ pub(crate) mod inet;
 pub(crate) mod interfaces;
 pub(crate) mod netlink;
 pub(crate) mod options;
+pub(crate) mod resolver;
 pub(crate) mod socket;
 pub(crate) mod unix;
