@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use libc::*;
 
-use crate::{Row, error};
+use crate::{Row, error, in_child};
 
 pub(crate) const ROWS: &[Row] = &[
     ("a file is no persistent memory, and unknown flags are refused", || {
@@ -52,7 +52,21 @@ pub(crate) const ROWS: &[Row] = &[
             [0, 777]
         );
         let steps: BTreeSet<_> = (0..200).map(|_| Instant::now().elapsed()).collect();
-        assert!(steps.len() > if crate::machine::is_guest() { 32 } else { 0 });
+        assert!(
+            !crate::machine::is_guest()
+                || steps.len() > 32 && steps.iter().all(|step| step.as_nanos() >= 32)
+        );
+    }),
+    ("a process may drop its capabilities, and adopt orphans", || {
+        assert_eq!(
+            in_child(|| call!(SYS_capset, [0x2008_0522, 0].as_mut_ptr(), [0; 6].as_ptr()) == 0),
+            0
+        );
+        let adopts = || {
+            call!(SYS_prctl, PR_SET_CHILD_SUBREAPER, 1);
+            in_child(|| call!(SYS_fork) >= 0) == 0 && call!(SYS_wait4, -1i32, 0, 0, 0) > 0
+        };
+        assert_eq!(in_child(adopts), 0);
     }),
     ("the newer forms of calls are there", || {
         assert_ne!(

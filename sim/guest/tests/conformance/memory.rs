@@ -43,6 +43,7 @@ pub(crate) const ROWS: &[Row] = &[
             assert_eq!(map(hint, 4096, WRITABLE, MAP_FIXED_NOREPLACE), error(EEXIST));
             assert_eq!((swap(hint, 0), call!(SYS_munmap, hint, 4096)), (7, 0));
         }
+        assert_eq!(map(0x5000_0000, 4096, WRITABLE, MAP_32BIT), 0x5000_0000);
         assert!((1..1 << 31).contains(&map(0, 4096, WRITABLE, MAP_32BIT)));
     }),
     ("a child gets zeros or nothing, as advised", || {

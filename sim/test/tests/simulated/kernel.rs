@@ -38,6 +38,9 @@ fn a_death_is_excused_only_until_the_program_copes_with_a_refusal() {
         ("CASE='probe serve_once exit'", 3, "ends with exit code 1"),
         ("RUN='sh -c \"python3 kernel.py probe; exit 7\"'", 3, "ends with exit code 7"),
         ("CASE='probe 2.1 probe exit' RESTART=always", 2, "progress"),
+        ("RUN='cat /proc/vmstat'", 4, "it refused /proc/vmstat"),
+        ("RUN='cat /proc/nonsense'", 3, "ends with exit code 1"),
+        ("RUN='sh -c \"cat /proc/vmstat; sleep 2.1; exit 1\"'", 3, "ends with exit code 1"),
         ("CASE=map_sync", 3, "Operation not supported"),
     ] {
         project.expect(&format!("{case} replay 1"), code, &[part]);

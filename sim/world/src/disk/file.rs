@@ -132,7 +132,7 @@ impl FileBody {
         if len == before {
             return;
         }
-        self.cached.resize(len, 0);
+        resize(&mut self.cached, len);
         self.extras.resized(before, len);
         let change = if len < before { Change::Cut(len) } else { Change::Grow(len) };
         self.pending.push(Op { seq, change });
@@ -155,7 +155,7 @@ impl FileBody {
                     self.durable[*offset..end].copy_from_slice(data);
                 }
                 Change::Cut(len) => self.durable.truncate(*len),
-                Change::Grow(len) => self.durable.resize(self.durable.len().max(*len), 0),
+                Change::Grow(len) => grow(&mut self.durable, *len),
             }
         }
         let count = self.pending.len();
@@ -178,7 +178,7 @@ impl FileBody {
         for op in std::mem::take(&mut self.pending) {
             match op.change {
                 Change::Cut(_) => unreachable!("excluded above"),
-                Change::Grow(len) => self.durable.resize(self.durable.len().max(len), 0),
+                Change::Grow(len) => grow(&mut self.durable, len),
                 Change::Write { offset, data, .. } => {
                     let end = offset + data.len();
                     self.durable.resize(self.durable.len().max(end), 0);
@@ -237,7 +237,7 @@ impl FileBody {
                 Change::Cut(len) if lengths_survive => self.durable.truncate(len),
                 Change::Cut(len) => lost_cut = lost_cut.min(len),
                 Change::Grow(len) if lengths_survive => {
-                    self.durable.resize(self.durable.len().max(len), 0);
+                    grow(&mut self.durable, len);
                 }
                 Change::Grow(_) => {}
                 Change::Write { offset, data, grows } => {
@@ -299,7 +299,13 @@ impl FileBody {
     /// Empties the page cache after a power failure, so readers see what is durable.
     pub(super) fn forget_cache(&mut self) {
         assert!(self.pending.is_empty(), "a crash resolves every pending change");
-        self.cached.clone_from(&self.durable);
+        resize(&mut self.cached, self.durable.len());
+        let size = PAGE_BYTES as usize;
+        for (cached, durable) in self.cached.chunks_mut(size).zip(self.durable.chunks(size)) {
+            if cached != durable {
+                cached.copy_from_slice(durable);
+            }
+        }
         self.pages_in_memory.clear();
         self.extras.restart(self.cached.len());
     }
@@ -339,6 +345,20 @@ impl FileBody {
             self.pages_in_memory[page / 64] |= 1 << (page % 64);
         }
     }
+}
+
+/// Like [`Vec::resize`] with zeros. A preallocated log takes real memory only where it is written.
+fn resize(bytes: &mut Vec<u8>, len: usize) {
+    if len > 2 * bytes.len() {
+        let before = std::mem::replace(bytes, vec![0; len]);
+        bytes[..before.len()].copy_from_slice(&before);
+    } else {
+        bytes.resize(len, 0);
+    }
+}
+
+fn grow(bytes: &mut Vec<u8>, len: usize) {
+    resize(bytes, bytes.len().max(len));
 }
 
 /// Returns the part of `offset..offset + len` that lies within a file of `end` bytes.

@@ -42,7 +42,11 @@ pub(crate) fn map(
     require(flags & MAP_FIXED_NOREPLACE == 0 || memory.is_free(at, len), libc::EEXIST)?;
     let at = match at & !(PAGE - 1) {
         _ if flags & (MAP_FIXED | MAP_FIXED_NOREPLACE) != 0 => Wish::Fixed(at),
-        _ if flags & libc::MAP_32BIT != 0 => Wish::Low,
+        at if flags & libc::MAP_32BIT != 0
+            && (at == 0 || at.saturating_add(len) > 2 << 30 || !memory.is_free(at, len)) =>
+        {
+            Wish::Low
+        }
         0 => Wish::Anywhere,
         at => Wish::Hint(at),
     };
@@ -69,9 +73,14 @@ pub(crate) fn map(
     match open.file.map(&open)? {
         Backing::Zeros => zeros(),
         Backing::Pages(shown) => {
-            note_generated_code(protection);
-
-            memory.map_pages(at, len, protection, &Rc::new(shown), offset, is_shared)
+            let shown = Rc::new(shown);
+            let start = memory.map_pages(at, len, protection, &shown, offset, is_shared)?;
+            if is_shared {
+                note_generated_code(protection);
+            } else if protection & libc::PROT_EXEC != 0 {
+                cpu::disarm(memory, &shown.file(), offset, start..start + len);
+            }
+            Ok(start)
         }
         Backing::Real(file, path) => {
             let start = memory.map(at, len, protection, Some((&file.file(), offset)))?;
@@ -86,11 +95,16 @@ pub(crate) fn map(
     }
 }
 
-/// Code that is in no real file is not searched for instructions that show the host.
+/// Code that a guest makes is not searched for instructions that show the host.
 fn note_generated_code(protection: i32) {
     if protection & libc::PROT_EXEC != 0 {
         cpu::note_unsearched_code();
     }
+}
+
+/// `mlock` and `munlock`. No page is ever swapped out.
+pub(crate) fn lock(t: &Thread, at: u64, len: u64) -> Result {
+    advise(t, at & !(PAGE - 1), len.saturating_add(at % PAGE), libc::MADV_NORMAL)
 }
 
 /// `brk`.

@@ -37,7 +37,7 @@ const OPTIONAL: &[Sysno] = &[
 const NEVER_NEEDED: &[Sysno] = &[rseq, clone3, pkey_alloc, get_mempolicy];
 
 /// Calls of which a user may make some forms, but often none in a container.
-const RESTRICTED: &[Sysno] = &[capset, unshare, ptrace, clock_adjtime, adjtimex];
+const RESTRICTED: &[Sysno] = &[unshare, ptrace, clock_adjtime, adjtimex];
 
 /// Calls that need a privilege.
 const PRIVILEGED: &[Sysno] = &[

@@ -2,12 +2,12 @@
 
 use crate::linux::memory::layouts::SystemInfo;
 use crate::linux::memory::pointer::Ptr;
-use crate::linux::task::machine::{MEMORY_BYTES, USER};
+use crate::linux::task::machine::{MEMORY_BYTES, RELEASE, USER};
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, cpu, require};
 
 pub(super) fn names(t: &Thread) -> [[u8; 65]; 6] {
-    let names = ["Linux", &t.process.name, "6.1.0", "Starling", cpu::NAME, ""];
+    let names = ["Linux", &t.process.name, RELEASE, "Starling", cpu::NAME, ""];
     names.map(|name| std::array::from_fn(|at| name.bytes().take(64).nth(at).unwrap_or(0)))
 }
 

@@ -87,7 +87,7 @@ calls! { t;
     mremap(from: Word, len: u64, new_len: u64, flags: Of<RemapFlags>, to: Word) =>
         mappings::remap(t, (from, len), (to, new_len), flags),
     mincore(at: Word, len: u64, to: To<u8>) => mappings::residency(t, at, len, to),
-    mlock | munlock(_at: Word, _len: u64) => Ok(0),
+    mlock | munlock(at: Word, len: u64) => mappings::lock(t, at, len),
     mlockall(flags: Of<LockAllFlags>) => require(flags != 0, EINVAL).map(|()| 0),
     munlockall() => Ok(0),
 
@@ -219,6 +219,7 @@ calls! { t;
     setresuid | setresgid(a: i32, b: i32, c: i32) => system::set_ids(&[a, b, c]),
     setfsuid | setfsgid(_id: i32) => Ok(USER),
     setgroups() => errno(libc::EPERM),
+    capset(_header: Word, sets: In<[u32; 3]>) => require(sets == [0; 3], libc::EPERM).map(|()| 0),
     capget(header: To<u32>, to: To<u8>) => priorities::capabilities(header, to),
 
     // Priorities.

@@ -98,6 +98,10 @@ pub(crate) fn control(t: &Thread, operation: i32, address: u64) -> Result {
         libc::PR_GET_PDEATHSIG => {
             t.process.memory.write(address, &t.process.entry.orphan_signal.get())?
         }
+        libc::PR_SET_CHILD_SUBREAPER => t.process.entry.adopts.set(address != 0),
+        libc::PR_GET_CHILD_SUBREAPER => {
+            t.process.memory.write(address, &i32::from(t.process.entry.adopts.get()))?
+        }
         libc::PR_GET_SECCOMP => {}
         libc::PR_CAPBSET_READ => {
             return require(address <= linux_raw_sys::general::CAP_LAST_CAP.into(), libc::EINVAL)

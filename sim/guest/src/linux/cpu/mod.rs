@@ -24,7 +24,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use libc::{REG_RAX, REG_RBP, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP};
+use libc::{
+    REG_R8, REG_R9, REG_R10, REG_RAX, REG_RBP, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP,
+};
 use starling_world::system;
 
 use crate::linux::memory::Memory;
@@ -483,8 +485,11 @@ impl Context {
 
     /// The number and the arguments of the call at which it stopped.
     pub(crate) fn call(&self) -> (u64, [u64; 6]) {
-        let arguments = [REG_RDI, REG_RSI, REG_RDX, libc::REG_R10, libc::REG_R8, libc::REG_R9];
-        (self.get(REG_RAX), arguments.map(|register| self.get(register)))
+        let get = |register| self.get(register);
+        (
+            get(REG_RAX),
+            [get(REG_RDI), get(REG_RSI), get(REG_RDX), get(REG_R10), get(REG_R8), get(REG_R9)],
+        )
     }
 
     pub(crate) fn set_result(&mut self, result: u64) {
@@ -508,7 +513,7 @@ impl Context {
 
     /// The instruction pointer, the stack pointer and the frame pointer.
     pub(crate) fn pointers(&self) -> [u64; 3] {
-        [REG_RIP, REG_RSP, REG_RBP].map(|register| self.get(register))
+        [self.get(REG_RIP), self.get(REG_RSP), self.get(REG_RBP)]
     }
 
     /// A hash of the registers, without the flags, and of `more`.

@@ -10,6 +10,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
+use std::hash::DefaultHasher;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
@@ -36,13 +37,14 @@ const SYSTEM: [&str; 7] = ["/bin", "/sbin", "/lib", "/lib64", "/usr", LINKER_CAC
 const INSTALLED: [&str; 7] = ["bin", "sbin", "lib64", "libexec", "share", "conf", "pyvenv.cfg"];
 
 /// The most real paths of which a run remembers what they are.
-const KNOWN_MAX: usize = 1 << 16;
+const KNOWN_MAX: usize = 1 << 18;
 
 /// The real paths at and below which a process can read.
 pub(crate) struct Roots {
     installed: Vec<PathBuf>,
     given: Vec<PathBuf>,
     mounts: Vec<Mount>,
+    nodes: Cache<Option<Node>>,
 }
 
 /// A real file or folder.
@@ -63,7 +65,22 @@ struct Facts {
 }
 
 thread_local! {
-    static KNOWN: RefCell<BTreeMap<OsString, Facts>> = const { RefCell::new(BTreeMap::new()) };
+    static KNOWN: Cache<Facts> = Cache::default();
+}
+
+/// Values by path. It is never iterated.
+type Cache<T> =
+    RefCell<std::collections::HashMap<OsString, T, std::hash::BuildHasherDefault<DefaultHasher>>>;
+
+fn cached<T: Clone>(cache: &Cache<T>, path: &Path, find: impl FnOnce() -> T) -> T {
+    let known = cache.borrow().get(path.as_os_str()).cloned();
+    known.unwrap_or_else(|| {
+        let (found, known) = (find(), &mut *cache.borrow_mut());
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.entry(path.into()).or_insert(found).clone()
+    })
 }
 
 impl Roots {
@@ -100,6 +117,7 @@ impl Roots {
             installed,
             given: process.program.host_paths.iter().map(|path| normal(path)).collect(),
             mounts: extras.mounts.clone(),
+            nodes: Cache::default(),
         }
     }
 
@@ -184,8 +202,11 @@ fn normal(path: &Path) -> PathBuf {
 
 fn facts(path: &Path) -> Facts {
     let ask = || {
-        let link = std::fs::read_link(path).ok().map(|text| (text, path.canonicalize().ok()));
-        let found = std::fs::metadata(path).ok().filter(|found| found.is_dir() || found.is_file());
+        let own = std::fs::symlink_metadata(path).ok();
+        let link = own.as_ref().filter(|own| own.is_symlink()).and_then(|_| path.read_link().ok());
+        let link = link.map(|text| (text, path.canonicalize().ok()));
+        let found = if link.is_some() { path.metadata().ok() } else { own };
+        let found = found.filter(|found| found.is_dir() || found.is_file());
         let real = found.map(|found| match found.is_dir() {
             true => Real { mode: S_IFDIR | 0o755, len: 4_096, modified_ns: status::START_NS },
             false => Real {
@@ -196,16 +217,15 @@ fn facts(path: &Path) -> Facts {
         });
         Facts { real, link }
     };
-    KNOWN.with_borrow_mut(|known| {
-        if known.len() >= KNOWN_MAX {
-            known.clear();
-        }
-        known.entry(path.into()).or_insert_with(|| fence::lifted(ask)).clone()
-    })
+    KNOWN.with(|known| cached(known, path, || fence::lifted(ask)))
 }
 
 /// What is at `path`. A symbolic link that leads out of sight looks like what it leads to.
 pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
+    cached(&roots(process).nodes, path, || look_up(process, path))
+}
+
+fn look_up(process: &Process, path: &Path) -> Option<Node> {
     let roots = roots(process);
     let (on_host, mount) = (roots.real(path)?, mounted(&roots.mounts, path));
     let Facts { real, link } = facts(&on_host);
@@ -234,7 +254,7 @@ pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
 
 /// True for a folder above something that the process can read.
 pub(crate) fn is_above(process: &Process, path: &Path) -> bool {
-    roots(process).all().any(|root| root != path && is_within(root, path))
+    roots(process).all().any(|root| is_within(root, path) && root != path)
 }
 
 /// The names that `folder` may have, in any order.

@@ -24,8 +24,9 @@ use super::host::{self, Real};
 use super::volume::{self, MEMORY_FOLDER, Stored, Volume};
 use super::{builtin, proc};
 use crate::linux::task::process::Process;
+use crate::linux::task::refusals;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Error, Result, errno, require};
+use crate::linux::{Error, Result, errno, require, withheld};
 
 const LINKS_MAX: u32 = 40;
 const NAME_BYTES_MAX: usize = 255;
@@ -198,6 +199,11 @@ pub(crate) fn resolve(process: &Process, at: &At) -> Result<Found> {
         }
         path.push(&name);
         let Some(node) = child(process, folder, &path) else {
+            if path.as_os_str() == "/dev/ptmx" {
+                return withheld(ENOENT, "terminals");
+            } else if matches!(folder, Node::Implied) && builtin::is_of_the_kernel(&path) {
+                refusals::note_missing_file(process);
+            }
             require(left.is_empty(), ENOENT)?;
             return Ok(Found { path, node: None, parent: folder.clone() });
         };

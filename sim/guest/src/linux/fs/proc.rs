@@ -16,7 +16,7 @@ use super::volume::Volume;
 use super::{pipes, status};
 use crate::linux::memory::{PAGE, Region};
 use crate::linux::net::interfaces;
-use crate::linux::task::machine::{MEMORY_BYTES, PROCESSORS, USER};
+use crate::linux::task::machine::{MEMORY_BYTES, PROCESSORS, RELEASE, USER};
 use crate::linux::task::process::Process;
 
 /// What each process claims to have in memory.
@@ -57,6 +57,7 @@ const OF_THE_MACHINE: &[Row] = &[
     ("/proc/sys/fs/file-max", |_| text(format!("{DESCRIPTORS_MAX}\n"))),
     ("/proc/sys/fs/pipe-max-size", |_| text(format!("{}\n", pipes::CAPACITY_MAX))),
     ("/proc/sys/kernel/hostname", |process| text(format!("{}\n", process.name))),
+    ("/proc/sys/kernel/osrelease", |_| text(format!("{RELEASE}\n"))),
     ("/proc/sys/kernel/pid_max", |_| text("4194304\n")),
     ("/proc/sys/kernel/random/boot_id", |_| {
         let boot = Volume::disk().with(|disk| [disk.salt(), disk.counters().power_losses]);
@@ -71,6 +72,7 @@ const OF_THE_MACHINE: &[Row] = &[
         let centis = starling_world::time::now().as_nanos() / 10_000_000;
         text(format!("{}.{:02} 0.00\n", centis / 100, centis % 100))
     }),
+    ("/proc/version", |_| text(format!("Linux version {RELEASE} (Starling)\n"))),
 ];
 
 /// The files in `/proc/PID`.
@@ -81,8 +83,17 @@ const OF_A_PROCESS: &[Row] = &[
     ("cwd", |process| {
         link(process.state.files.working.borrow().current_path().unwrap_or_default())
     }),
+    ("environ", |process| text(&*process.environment)),
     ("exe", |process| link(&process.executable)),
     ("fd", |_| Node::Implied),
+    ("limits", |process| {
+        let [soft, hard] = process.descriptors.limit.get();
+        let line = |[a, b, c, d]: [&str; 4]| format!("{a:<26}{b:<21}{c:<21}{d}\n");
+        text(
+            line(["Limit", "Soft Limit", "Hard Limit", "Units"])
+                + &line(["Max open files", &soft.to_string(), &hard.to_string(), "files"]),
+        )
+    }),
     ("maps", maps),
     ("mountinfo", |_| {
         text("1 1 0:1 / / rw,noatime - ext4 /dev/root rw\n2 1 0:3 / /dev/shm rw - tmpfs tmpfs rw\n")

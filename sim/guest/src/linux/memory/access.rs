@@ -6,6 +6,7 @@
 use libc::{EFAULT, PROT_NONE, PROT_READ, PROT_WRITE};
 
 use super::layouts::Plain;
+use super::mapping::PARKINGS;
 use super::{Memory, PAGE, real};
 use crate::linux::{Error, Result, errno, require};
 
@@ -110,10 +111,17 @@ impl Memory {
     /// How far the mappings from `at` on have `protection`. It stops looking at `end`. Unless that
     /// is `PROT_NONE`, it makes sure that an access does not fault.
     pub(super) fn extent(&self, mut at: u64, end: u64, protection: i32) -> u64 {
+        // Most pointers of a thread lead into its stack.
+        let [low, high, parkings] = self.view.recent.get();
+        if low <= at && at < end && end <= high && parkings == PARKINGS.get() {
+            return high;
+        }
         while at < end {
             let Some(one) = self.view.at(at) else { break };
             let next = if protection == PROT_NONE { one.end } else { one.backed_end() };
-            if one.kind.protection & protection != protection || next <= at {
+            // The processor can read all that it can write.
+            let rights = one.kind.protection | if one.is_writable() { PROT_READ } else { 0 };
+            if rights & protection != protection || next <= at {
                 break;
             }
             if protection != PROT_NONE && one.is_reserved()
@@ -122,6 +130,8 @@ impl Memory {
                 drop(one);
                 self.resolve(at);
                 continue;
+            } else if protection == PROT_WRITE && one.kind.is_anonymous() {
+                self.view.recent.set([one.start, one.end, PARKINGS.get()]);
             } else if protection == PROT_WRITE {
                 one.open_chunks(at, next.min(end));
             }

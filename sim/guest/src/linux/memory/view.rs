@@ -41,6 +41,8 @@ impl Drop for Family {
 pub(super) struct View {
     table: Rc<RefCell<Table>>,
     pub(super) family: Rc<Family>,
+    /// The start and the end of a mapping that was really writable, and [`PARKINGS`] then.
+    pub(super) recent: Cell<[u64; 3]>,
 }
 
 /// The mappings that have a part of `start..end`, in their order.
@@ -58,7 +60,7 @@ impl View {
             all.retain(|known| known.strong_count() > 0);
             all.push(Rc::downgrade(&family));
         });
-        Self { table, family }
+        Self { table, family, recent: Cell::default() }
     }
 
     pub(super) fn enter(&self) {
@@ -111,7 +113,12 @@ impl View {
             }
             mapping.guard();
         }
-        Self { table: Rc::new(table.into()), family: Rc::clone(&self.family) }
+        self.recent.take();
+        Self {
+            table: Rc::new(table.into()),
+            family: Rc::clone(&self.family),
+            recent: Cell::default(),
+        }
     }
 
     fn freeze(&self, start: u64) {
@@ -164,6 +171,7 @@ impl View {
     /// Takes the mapping that begins at `start` out, as one that no other process has.
     pub(super) fn take(&self, start: u64) -> Mapping {
         self.enter();
+        self.recent.take();
         let mapping = self.table.borrow_mut().remove(&start).expect("callers have just found it");
         Rc::try_unwrap(mapping).unwrap_or_else(|common| common.replace_with_copy())
     }
@@ -219,6 +227,7 @@ impl View {
         self.split(start);
         self.split(end);
         for start in self.within(start, end) {
+            self.recent.take();
             let removed = self.table.borrow_mut().remove(&start);
             removed.filter(|one| Rc::strong_count(one) > 1).inspect(|one| one.set_parked(true));
         }

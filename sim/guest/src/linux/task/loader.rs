@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
 use libc::{Elf64_Ehdr, Elf64_Phdr, PROT_EXEC, PROT_NONE, PROT_READ, PROT_WRITE};
@@ -131,7 +131,12 @@ fn map(process: &Process, file: &File, path: &Path) -> Result<Image> {
             rights.iter().filter(|right| part.p_flags & right.0 != 0).map(|right| right.1).sum();
         let (at, skipped) = (shift.wrapping_add(part.p_vaddr), part.p_vaddr % PAGE);
         memory.map(Wish::Fixed(at - skipped), (skipped + part.p_memsz).max(1), rights, None)?;
-        if part.p_filesz > 0 {
+        if header.e_type == libc::ET_EXEC && rights & PROT_WRITE != 0 {
+            // As one mapping with the zeros behind it, the data is quicker to take turns on.
+            let mut data = vec![0; part.p_filesz as usize];
+            file.read_exact_at(&mut data, part.p_offset)?;
+            memory.write_bytes(at, &data)?;
+        } else if part.p_filesz > 0 {
             let source = Some((file, part.p_offset.saturating_sub(skipped)));
             memory.map(Wish::Fixed(at - skipped), skipped + part.p_filesz, rights, source)?;
         }

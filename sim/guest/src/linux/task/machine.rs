@@ -39,6 +39,7 @@ pub(crate) const PROCESSES_MAX: usize = 256;
 /// The id of the one user, and of the group.
 pub(crate) const USER: u64 = 1_000;
 
+pub(crate) const RELEASE: &str = "6.1.0";
 pub(crate) const PROCESSORS: u32 = 2;
 
 pub(crate) const MEMORY_BYTES: u64 = 4 << 30;
@@ -90,6 +91,8 @@ pub(crate) struct Entry {
     pub(crate) exit_signal: i32,
     pub(crate) orphan_signal: Cell<i32>,
     pub(crate) has_executed: Cell<bool>,
+    /// It becomes the parent of orphans among its descendants.
+    pub(crate) adopts: Cell<bool>,
     /// It or a descendant has accepted a connection of another machine.
     has_served: Cell<bool>,
     /// A stop or its end that the parent has not waited for: `si_code` and the signal.
@@ -168,6 +171,7 @@ impl Machine {
             exit_signal,
             orphan_signal,
             has_served: Cell::new(false),
+            adopts: Cell::new(false),
             has_executed,
             change,
             end,
@@ -282,20 +286,29 @@ impl Machine {
     pub(crate) fn bury(&self, entry: &Entry, end: End) {
         self.count.fetch_sub(entry.job.is_none().into(), Relaxed);
         entry.end.set(Some(end));
+        let mut ancestors = std::iter::successors(self.entry(entry.parent.get()), |one| {
+            self.entry(one.parent.get())
+        });
+        let adopter = ancestors.find_map(|one| one.process().filter(|_| one.adopts.get()));
         for child in self.entries().iter().filter(|child| child.parent.get() == entry.id) {
-            child.parent.set(INIT);
-            if child.end.get().is_some() {
-                self.remove(child.id);
+            child.parent.set(adopter.as_ref().map_or(INIT, |adopter| adopter.id));
+            if let Some(end) = child.end.get() {
+                self.tell_parent(child, end);
             } else if let Some(orphan) = child.process().filter(|_| child.orphan_signal.get() != 0)
             {
                 signals::send(&orphan, child.orphan_signal.get());
             }
         }
+        self.tell_parent(entry, end);
+        self.changed.ring();
+    }
+
+    /// Tells of a zombie, and removes it if nobody will wait for it.
+    fn tell_parent(&self, entry: &Entry, end: End) {
         let parent = self.process(entry.parent.get());
         if !parent.is_some_and(|parent| children::tell_of_end(&parent, entry, end)) {
             self.remove(entry.id);
         }
-        self.changed.ring();
     }
 
     /// Waits until `ready` has a value. No signal interrupts that.

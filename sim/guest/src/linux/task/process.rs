@@ -43,6 +43,8 @@ pub(crate) struct Process {
     pub(crate) executable: PathBuf,
     /// Its arguments, each with a zero at its end.
     pub(crate) command_line: Rc<[u8]>,
+    /// Its variables at the start, in the same form.
+    pub(crate) environment: Rc<[u8]>,
     /// It runs a function of the simulator's executable.
     pub(crate) is_function: bool,
     pub(crate) memory: Rc<Memory>,
@@ -137,6 +139,7 @@ impl Process {
             name: name.clone(),
             executable: PathBuf::new(),
             command_line: Rc::default(),
+            environment: Rc::default(),
             is_function: false,
             memory: Rc::new(memory),
             images: RefCell::default(),
@@ -168,6 +171,7 @@ impl Process {
             name: self.name.clone(),
             executable: self.executable.clone(),
             command_line: Rc::clone(&self.command_line),
+            environment: Rc::clone(&self.environment),
             is_function: self.is_function,
             memory,
             images: self.images.clone(),
@@ -210,8 +214,8 @@ impl Process {
     fn load(mut self, mut command: Command, prepare: impl FnOnce(&Self)) -> Result<Rc<Thread>> {
         let file;
         (file, self.executable) = command.open(&self)?;
-        self.command_line =
-            command.arguments.iter().flat_map(|one| one.iter().chain(&[0])).copied().collect();
+        [self.command_line, self.environment] = [&command.arguments, &command.environment]
+            .map(|all| all.iter().flat_map(|one| one.iter().chain(&[0])).copied().collect());
         self.is_function = command.function.is_some();
         let context = loader::load(&self, &file, &command)?;
         prepare(&self);

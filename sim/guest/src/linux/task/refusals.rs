@@ -5,16 +5,19 @@
 //! connection from another one or lives on for a while. From then on, that executable's refusals of
 //! that feature are harmless on the machine for the rest of the run.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use starling_world::process::MachineId;
-use starling_world::system;
+use starling_world::{fence, system};
 
 use super::machine::INIT;
+use super::output;
 use super::process::{End, Process};
 use crate::linux::NOT_SIMULATED;
+use crate::linux::fs::builtin;
+use crate::linux::fs::paths::{self, At};
 
 /// The time from a refusal within which a program gives up, stalls of its threads included.
 const OPEN_NS: u64 = 2_000_000_000;
@@ -27,6 +30,7 @@ type Refusal = (&'static str, PathBuf);
 pub(crate) struct Refusals {
     /// With the process and the time of the last one.
     open: RefCell<BTreeMap<Refusal, (i32, u64)>>,
+    missed_at_ns: Cell<Option<u64>>,
 }
 
 thread_local! {
@@ -89,7 +93,7 @@ pub(crate) fn after_end(process: &Process, end: End) {
 /// For a death that ends the run: if refusals are open, the verdict is `harness`, and this sentence
 /// names them.
 pub(crate) fn excuse(process: &Process) -> Option<String> {
-    let names = Vec::from_iter(suspects(process)).join(", ");
+    let names = Vec::from_iter(&suspects(process) | &missed_files(process)).join(", ");
     (!names.is_empty()).then(|| {
         system::count(NOT_SIMULATED);
         format!(
@@ -101,6 +105,29 @@ pub(crate) fn excuse(process: &Process) -> Option<String> {
 fn suspects(process: &Process) -> BTreeSet<&'static str> {
     expire(process);
     of(process).open.borrow().keys().map(|(feature, _)| *feature).collect()
+}
+
+/// The files of the kernel that the last output names, and that only the real machine has. Runtimes
+/// try so many that a failed `open` alone says nothing.
+fn missed_files(process: &Process) -> BTreeSet<&'static str> {
+    let output = output::last_lines(process);
+    let is_recent =
+        of(process).missed_at_ns.get().is_some_and(|at| starling_world::now() <= at + OPEN_NS);
+    let words = output.split(|c: char| !c.is_alphanumeric() && !"/_-.".contains(c));
+    let is_missed = |path: &&str| {
+        let real = path.replace(&format!("/proc/{}/", process.id), "/proc/self/");
+        builtin::is_of_the_kernel(Path::new(path))
+            && !paths::resolve(process, &At::here(path.as_bytes()))
+                .is_ok_and(|found| found.node.is_some())
+            && !real.trim_start_matches("/proc/").starts_with(char::is_numeric)
+            && fence::lifted(|| Path::new(&real).exists())
+    };
+    words.filter(|_| is_recent).filter(is_missed).map(|path| intern(path.to_owned())).collect()
+}
+
+/// Notes that `process` has looked for a file of the kernel that is not there.
+pub(crate) fn note_missing_file(process: &Process) {
+    of(process).missed_at_ns.set(Some(starling_world::now()));
 }
 
 /// Counts the event `WHAT_FEATURE`.

@@ -102,7 +102,7 @@ pub(crate) struct Scheduler {
     rng: RefCell<rng::Rng>,
     style: Style,
     budgets: Rc<Budgets>,
-    places: RefCell<BTreeMap<u64, Place>>,
+    places: RefCell<Vec<Place>>,
     /// The number of calls so far.
     calls: Cell<u64>,
     /// Each thread holds a clone.
@@ -135,7 +135,7 @@ impl Scheduler {
             rng: rng.into(),
             style,
             budgets,
-            places: RefCell::default(),
+            places: vec![Place::default(); PLACES as usize].into(),
             calls: Cell::new(0),
             threads: Rc::default(),
         }
@@ -168,7 +168,7 @@ impl Scheduler {
     }
 
     fn place<T>(&self, key: u64, change: impl FnOnce(&mut Place) -> T) -> T {
-        change(self.places.borrow_mut().entry(key % PLACES).or_default())
+        change(&mut self.places.borrow_mut()[(key % PLACES) as usize])
     }
 
     /// Counts a visit to a place. Returns 1 for the first, and ever less for later ones.

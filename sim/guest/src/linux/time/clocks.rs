@@ -11,7 +11,9 @@ use rand::RngCore as _;
 use starling_world::process::{self, ProcessId};
 use starling_world::{rng, system, time};
 
-/// Readings are up to this far apart. Generators of entropy refuse a clock with even steps.
+/// A reading takes this long, and up to the jitter more, as on real machines. Erlang's own clock
+/// goes back between closer readings, and generators of entropy refuse even steps.
+const READING_NS: u64 = 32;
 const JITTER_NS: u32 = 64;
 
 thread_local! {
@@ -25,7 +27,7 @@ fn lead() -> u64 {
     let now = time::now().as_nanos();
     LAST_NS.with_borrow_mut(|all| {
         let (last, rng) = all.entry(process::current()).or_insert_with(|| (0, rng::fork("jitter")));
-        *last = now.max(*last) + 1 + u64::from(rng.next_u32() % JITTER_NS);
+        *last = now.max(*last) + READING_NS + u64::from(rng.next_u32() % JITTER_NS);
         *last - now
     })
 }
