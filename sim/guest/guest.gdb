@@ -7,7 +7,7 @@ set follow-fork-mode child
 set breakpoint pending on
 set confirm off
 # The simulator gets system calls, `rdtsc`, `cpuid` and its timer as signals.
-handle SIGSYS SIGSEGV SIGVTALRM nostop noprint pass
+handle SIGSYS SIGSEGV SIGILL SIGVTALRM nostop noprint pass
 # It also single-steps guests. The trap flag tells its steps from those of gdb.
 catch signal SIGTRAP
 with language c -- condition $bpnum ($eflags & 0x100) != 0 && $_siginfo.si_code == 2

@@ -65,6 +65,34 @@ pub(crate) const ROWS: &[Row] = &[
         let at = call!(SYS_mremap, at, 1 << 19, 4 << 20, MREMAP_MAYMOVE);
         assert_eq!([0, 4096, 8192, 1 << 19].map(|offset| swap(at + offset, 0)), [1, 0, 1, 0]);
     }),
+    ("each store to a large file is seen between syncs, whoever makes it", || {
+        let (file, len) = (call!(SYS_open, c"a".as_ptr(), O_CREAT | O_RDWR, 0o600), 1 << 20);
+        assert_eq!(call!(SYS_ftruncate, file, 4096 + len), 0);
+        let at = call!(SYS_mmap, 0, len, WRITABLE, MAP_SHARED, file, 4096);
+        let ways: [fn(i64, u8); 4] = [
+            |at, byte| assert_ne!(swap(at, byte), byte),
+            |at, byte| assert_eq!(in_child(|| swap(at, byte) != byte), 0),
+            |at, byte| {
+                std::fs::write("b", [byte]).unwrap();
+                assert_eq!(call!(SYS_read, call!(SYS_open, c"b".as_ptr(), O_RDONLY), at, 1), 1);
+            },
+            |at, byte| {
+                assert_eq!(call!(SYS_mprotect, at & !4095, 4096, WRITABLE), 0);
+                assert_ne!(swap(at, byte), byte);
+            },
+        ];
+        for (byte, store) in (1..6).zip(ways.iter().cycle()) {
+            for offset in [0, 124 << 10, len - 1] {
+                store(at + offset, byte);
+                assert_eq!(call!(SYS_msync, at, 4096, MS_SYNC), 0);
+                let mut found = 0;
+                assert_eq!(
+                    (call!(SYS_pread64, file, &raw mut found, 1, 4096 + offset), found),
+                    (1, byte)
+                );
+            }
+        }
+    }),
     ("limits on addresses and on files act", || {
         let limit = |kind: u32, most: u64| call!(SYS_setrlimit, kind, [most; 2].as_ptr()) == 0;
         let is_refused = |rights| map(0, 9 << 30, rights, 0) == error(ENOMEM);

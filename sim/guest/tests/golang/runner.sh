@@ -2,7 +2,8 @@
 # For `sh -c`. Runs tests of the executable $0 and the package $1: those that follow, or else all.
 cd "/usr/lib/go/src/$1" || exit
 shift
-for name in ${*:-$("$0" -test.list '^Test')}; do
+names=${*:-$("$0" -test.list '^Test')}
+for name in $names; do
     echo "@@ begin $name"
     output=$("$0" -test.short -test.v -test.timeout 30s -test.run "^$name\$" 2>&1)
     case $output in

@@ -16,7 +16,8 @@ fn uses_the_processor(sim: &mut Sim) {
         let [mut wide, mut short, mut processor] = [u64::MAX; 3];
         // SAFETY: they only set these registers, and are emulated on any host.
         unsafe {
-            asm!("rdrand {}; rdseed {:x}; rdpid {}", inout(reg) wide, inout(reg) short, inout(reg) processor)
+            asm!("rdrand {}; rdseed {:x}", inout(reg) wide, inout(reg) short);
+            asm!("rdpid {}", inout(reg) processor);
         };
         assert!(wide.count_ones() < 60 && short >> 16 == u64::MAX >> 16 && processor == 0);
         std::fs::write("numbers", format!("{wide} {short}")).unwrap();

@@ -319,7 +319,7 @@ impl Disk {
         let (len, writable) = (file.cached.len(), &file.extras.writable);
         let pages = blocks(bytes.start.max(writable.start)..bytes.end.min(writable.end).min(len));
         let (first, end) = (pages.start * BLOCK, len.min(pages.end * BLOCK));
-        let (mut seen, mut changed) = (Vec::new(), Vec::new());
+        let (mut seen, mut changed, mut copies) = (Vec::new(), Vec::new(), Vec::new());
         let steps =
             |part: Range<usize>| part.clone().step_by(COMPARED_BYTES).map(move |at| (at, part.end));
         for (start, end) in mirror.changed(first..end).into_iter().flat_map(steps) {
@@ -327,12 +327,14 @@ impl Disk {
             mirror.read(start, &mut seen);
             for (page, now) in (start / BLOCK..).zip(seen.chunks(BLOCK)) {
                 if *now != file.cached[bytes_of(page, len)] {
-                    changed.push((page, Bytes::copy_from_slice(now)));
+                    changed.push((page, copies.len()..copies.len() + now.len()));
+                    copies.extend_from_slice(now);
                 }
             }
         }
+        let copies = Bytes::from(copies);
         for (page, bytes) in changed {
-            self.store(id, page, bytes);
+            self.store(id, page, copies.slice(bytes));
         }
     }
 

@@ -61,7 +61,8 @@ pub(super) fn raw(words: &[u64]) -> String {
 /// Declares types of arguments: `Name[registers] -> value = decoding; text;`.
 macro_rules! arguments {
     ($t:ident, $w:ident, $result:ident;
-     $($(#[$doc:meta])* $name:ident[$count:literal] -> $value:ty = $decode:expr; $show:expr;)*) => {$(
+     $($(#[$doc:meta])* $name:ident[$count:literal]
+        -> $value:ty = $decode:expr; $show:expr;)*) => {$(
         $(#[$doc])*
         pub(super) struct $name;
 

@@ -9,7 +9,7 @@ use crate::linux::fs::{locks, notices};
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, errno, require, unsupported};
 
-pub(crate) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: bool) -> Result {
+pub(super) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: bool) -> Result {
     let table = &t.process.descriptors;
     let (open, least) = (table.get(number)?, least as u32 as usize);
     require(least == 0 || least < table.end(), libc::EINVAL)?;
@@ -17,14 +17,14 @@ pub(crate) fn duplicate(t: &Thread, number: u64, least: u64, closes_on_exec: boo
 }
 
 /// `dup3`, or without `flags` `dup2`.
-pub(crate) fn replace(t: &Thread, number: u64, target: u64, flags: Option<i32>) -> Result {
+pub(super) fn replace(t: &Thread, number: u64, target: u64, flags: Option<i32>) -> Result {
     let (table, is_same) = (&t.process.descriptors, number as u32 == target as u32);
     require(flags.is_none() || !is_same, libc::EINVAL)?;
     let open = table.get(number)?;
     if is_same { Ok(u64::from(target as u32)) } else { table.put(target, open, flags > Some(0)) }
 }
 
-pub(crate) fn close_range(t: &Thread, first: u32, last: u32, flags: u32) -> Result {
+pub(super) fn close_range(t: &Thread, first: u32, last: u32, flags: u32) -> Result {
     let table = &t.process.descriptors;
     require(first <= last, libc::EINVAL)?;
     if flags & libc::CLOSE_RANGE_UNSHARE != 0 && t.process.threads().len() > 1 {
@@ -39,7 +39,7 @@ pub(crate) fn close_range(t: &Thread, first: u32, last: u32, flags: u32) -> Resu
     Ok(0)
 }
 
-pub(crate) async fn control(t: &Thread, number: u64, command: i32, argument: u64) -> Result {
+pub(super) async fn control(t: &Thread, number: u64, command: i32, argument: u64) -> Result {
     let (open, closes_on_exec) = t.process.descriptors.entry(number)?;
     match command {
         F_DUPFD | F_DUPFD_CLOEXEC => duplicate(t, number, argument, command == F_DUPFD_CLOEXEC),
@@ -66,7 +66,7 @@ pub(crate) async fn control(t: &Thread, number: u64, command: i32, argument: u64
     }
 }
 
-pub(crate) fn device_control(t: &Thread, number: u64, request: u32, argument: u64) -> Result {
+pub(super) fn device_control(t: &Thread, number: u64, request: u32, argument: u64) -> Result {
     let open = t.process.descriptors.get(number)?;
     match u64::from(request) {
         request @ (libc::FIONBIO | libc::FIOASYNC) => {

@@ -19,7 +19,7 @@ const CALLS_BEFORE_PAUSE: u32 = 256;
 /// A patch costs as much as a few signals, so only a call that has trapped this often gets one.
 const TRAPS_BEFORE_PATCH: u8 = 8;
 
-pub(crate) async fn run(t: &Thread) {
+pub(super) async fn run(t: &Thread) {
     let process = &*t.process;
     while !t.has_ended.get() && !process.has_ended() {
         if signals::stopped_by(process).is_some() {
@@ -85,7 +85,7 @@ async fn call(t: &Thread, has_trapped: bool) {
             system::count(NOT_SIMULATED);
             t.fail(&format!(
                 "made a system call that is not simulated: {}{form}. Turn off the feature that \
-                 needs it, or add the call to starling-guest (sim/docs/guests.md says how).",
+                 needs it, or add the call to starling-guest (see sim/docs/guest-kernel.md).",
                 table::name(number)
             ))
         }

@@ -29,7 +29,7 @@ fn regions(t: &Thread, at: u64, len: u64) -> Result<Vec<Region>> {
     Ok(t.process.memory.regions(at..at.saturating_add(pages(len))))
 }
 
-pub(crate) fn map(
+pub(super) fn map(
     t: &Thread,
     (at, len): (u64, u64),
     protection: i32,
@@ -103,22 +103,22 @@ fn note_generated_code(protection: i32) {
 }
 
 /// `mlock` and `munlock`. No page is ever swapped out.
-pub(crate) fn lock(t: &Thread, at: u64, len: u64) -> Result {
+pub(super) fn lock(t: &Thread, at: u64, len: u64) -> Result {
     advise(t, at & !(PAGE - 1), len.saturating_add(at % PAGE), libc::MADV_NORMAL)
 }
 
 /// `brk`.
-pub(crate) fn set_heap_end(t: &Thread, wanted: u64) -> u64 {
+pub(super) fn set_heap_end(t: &Thread, wanted: u64) -> u64 {
     let (memory, before) = (&t.process.memory, t.process.memory.heap_end());
     let allowed = limits::allow_memory(&t.process, wanted.saturating_sub(before), PROT_WRITE);
     allowed.map_or(before, |()| memory.set_heap_end(wanted))
 }
 
-pub(crate) fn unmap(t: &Thread, at: u64, len: u64) -> Result {
+pub(super) fn unmap(t: &Thread, at: u64, len: u64) -> Result {
     t.process.memory.unmap(at, len).map(|()| 0)
 }
 
-pub(crate) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result {
+pub(super) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result {
     if len == 0 {
         return require(at.is_multiple_of(PAGE), EINVAL).map(|()| 0);
     }
@@ -132,7 +132,7 @@ pub(crate) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result 
 }
 
 /// `mremap`. It cannot keep the old addresses mapped.
-pub(crate) fn remap(
+pub(super) fn remap(
     t: &Thread,
     (from, len): (u64, u64),
     (to, new_len): (u64, u64),
@@ -150,7 +150,7 @@ pub(crate) fn remap(
 }
 
 /// `msync`. It makes only these pages durable.
-pub(crate) async fn sync(t: &Thread, at: u64, len: u64, flags: i32) -> Result {
+pub(super) async fn sync(t: &Thread, at: u64, len: u64, flags: i32) -> Result {
     let kind = flags & !libc::MS_INVALIDATE;
     require([0, libc::MS_ASYNC, libc::MS_SYNC].contains(&kind), EINVAL)?;
     let regions = regions(t, at, len)?;
@@ -167,7 +167,7 @@ fn mapped_bytes(regions: &[Region]) -> u64 {
     regions.iter().map(|region| region.addresses.end - region.addresses.start).sum()
 }
 
-pub(crate) fn advise(t: &Thread, at: u64, len: u64, advice: i32) -> Result {
+pub(super) fn advise(t: &Thread, at: u64, len: u64, advice: i32) -> Result {
     let memory = &t.process.memory;
     match advice {
         _ if len == 0 => return require(at.is_multiple_of(PAGE), EINVAL).map(|()| 0),
@@ -183,7 +183,7 @@ pub(crate) fn advise(t: &Thread, at: u64, len: u64, advice: i32) -> Result {
 }
 
 /// `mincore`. Every page that is mapped is in memory.
-pub(crate) fn residency(t: &Thread, at: u64, len: u64, to: Ptr<'_, u8>) -> Result {
+pub(super) fn residency(t: &Thread, at: u64, len: u64, to: Ptr<'_, u8>) -> Result {
     require(mapped_bytes(&regions(t, at, len)?) == pages(len), ENOMEM)?;
     to.write_array(&vec![1; (pages(len) / PAGE) as usize])
 }

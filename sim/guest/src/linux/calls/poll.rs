@@ -12,7 +12,7 @@ use crate::linux::time::clocks::Deadline;
 use crate::linux::time::formats::Time;
 use crate::linux::{Result, require};
 
-pub(crate) async fn poll(
+pub(super) async fn poll(
     t: &Thread,
     first: Ptr<'_, pollfd>,
     count: u64,
@@ -35,7 +35,7 @@ pub(crate) async fn poll(
 }
 
 /// Runs `call` with the time limit `at`, and replaces that by the time left, if it is writable.
-pub(crate) async fn timed(
+pub(super) async fn timed(
     at: Ptr<'_, impl Time>,
     call: impl AsyncFnOnce(Option<Duration>) -> Result,
 ) -> Result {
@@ -47,7 +47,7 @@ pub(crate) async fn timed(
 }
 
 /// Waits for the descriptors below `count` in three sets of bits, and leaves those that are ready.
-pub(crate) async fn select(
+pub(super) async fn select(
     t: &Thread,
     count: i32,
     places: [Ptr<'_, u8>; 3],

@@ -63,7 +63,7 @@ const PRIVILEGED: &[Sysno] = &[
 
 /// Answers a call that is not in the table. One whose absence could change the verdict, such as
 /// `msgget`, ends the run.
-pub(crate) fn answer(number: u64) -> Result {
+pub(super) fn answer(number: u64) -> Result {
     let is_in = |calls: &[Sysno]| calls.iter().any(|call| *call as u64 == number);
     let name = || refusals::intern(table::name(number).replace(' ', "_"));
     if is_in(PRIVILEGED) || is_in(NEVER_NEEDED) {

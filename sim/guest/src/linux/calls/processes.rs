@@ -18,8 +18,8 @@ use crate::linux::task::{limits, signals};
 use crate::linux::{Error, Result, errno, require, unsupported, withheld};
 
 /// The flags of `fork` and of `vfork`.
-pub(crate) const FORK: i32 = libc::SIGCHLD;
-pub(crate) const VFORK: i32 = FORK | CLONE_VM | CLONE_VFORK;
+pub(super) const FORK: i32 = libc::SIGCHLD;
+pub(super) const VFORK: i32 = FORK | CLONE_VM | CLONE_VFORK;
 
 /// What threads always share, and processes never.
 const OF_THREADS: i32 =
@@ -29,7 +29,7 @@ const OF_THREADS: i32 =
 const START_TIME: Duration = Duration::from_micros(400);
 
 /// Starts a thread or a process.
-pub(crate) async fn clone(t: &Thread, flags: i32, addresses: [u64; 4]) -> Result {
+pub(super) async fn clone(t: &Thread, flags: i32, addresses: [u64; 4]) -> Result {
     let [stack, parent_word, child_word, pointer] = addresses;
     let has = |flag: i32| flags & flag != 0;
     limits::allow_task(&t.process)?;
@@ -78,7 +78,7 @@ pub(crate) async fn clone(t: &Thread, flags: i32, addresses: [u64; 4]) -> Result
 }
 
 /// `execve`. It ends all threads of the process if it succeeds.
-pub(crate) async fn execute(
+pub(super) async fn execute(
     t: &Thread,
     path: Vec<u8>,
     [mut arguments, environment]: [Vec<Vec<u8>>; 2],

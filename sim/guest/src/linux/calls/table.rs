@@ -99,11 +99,14 @@ calls! { t;
     prctl(command: Of<Prctl>, argument: Word) => threads::control(t, command, argument),
     gettid() => Ok(t.id as u64),
     sched_yield() => threads::give_way(t).await,
-    membarrier(command: Of<Barrier>, _flags: Of<NoFlags>) =>
-        Ok(if command == 0 { Barrier::WORDS.iter().map(|word| u64::from(word.0)).sum() } else { 0 }),
+    membarrier(command: Of<Barrier>, _flags: Of<NoFlags>) => {
+        let all = Barrier::WORDS.iter().map(|word| u64::from(word.0));
+        Ok(if command == libc::MEMBARRIER_CMD_QUERY { all.sum() } else { 0 })
+    },
     set_robust_list(head: Word, len: u64) => robust::set_list(t, head, len),
     futex(
-        at: Word, command: Of<FutexOperation>, value: u32, limit: To<timespec>, second: Word, bits: u32
+        at: Word, command: Of<FutexOperation>, value: u32, limit: To<timespec>, second: Word,
+        bits: u32
     ) => futex::futex(t, command, [at, second], value, limit, bits).await,
 
     // Processes.

@@ -21,7 +21,7 @@ const KEPT: [(i32, i32, u64); 5] = [
     (libc::PR_SET_THP_DISABLE, libc::PR_GET_THP_DISABLE, 0),
 ];
 
-pub(crate) fn clone(
+pub(super) fn clone(
     t: &Thread,
     flags: i32,
     [stack, parent_word, child_word, pointer]: [u64; 4],
@@ -46,7 +46,7 @@ pub(crate) fn clone(
     Ok(child.id as u64)
 }
 
-pub(crate) fn exit(t: &Thread, code: i32) -> Result {
+pub(super) fn exit(t: &Thread, code: i32) -> Result {
     t.has_ended.set(true);
     t.process.threads.borrow_mut().remove(&t.id);
     if t.process.threads.borrow().is_empty() {
@@ -60,12 +60,12 @@ pub(crate) fn exit(t: &Thread, code: i32) -> Result {
     Ok(0)
 }
 
-pub(crate) fn exit_group(t: &Thread, code: i32) -> Result {
+pub(super) fn exit_group(t: &Thread, code: i32) -> Result {
     t.process.end(End::Exit(code & 0xff), String::new);
     Ok(0)
 }
 
-pub(crate) fn set_pointer(t: &Thread, operation: i32, pointer: u64) -> Result {
+pub(super) fn set_pointer(t: &Thread, operation: i32, pointer: u64) -> Result {
     if operation != flags::ARCH_SET_FS {
         return t.process.memory.write(pointer, &t.context.borrow().thread_pointer).map(|()| 0);
     }
@@ -75,13 +75,13 @@ pub(crate) fn set_pointer(t: &Thread, operation: i32, pointer: u64) -> Result {
     Ok(0)
 }
 
-pub(crate) fn set_id_address(t: &Thread, address: u64) -> Result {
+pub(super) fn set_id_address(t: &Thread, address: u64) -> Result {
     t.id_address.set(address);
     Ok(t.id as u64)
 }
 
 /// `prctl`.
-pub(crate) fn control(t: &Thread, operation: i32, address: u64) -> Result {
+pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
     match operation {
         libc::PR_SET_NAME => {
             let mut name = [0; 16];
@@ -120,13 +120,13 @@ pub(crate) fn control(t: &Thread, operation: i32, address: u64) -> Result {
     Ok(0)
 }
 
-pub(crate) async fn give_way(t: &Thread) -> Result {
+pub(super) async fn give_way(t: &Thread) -> Result {
     t.pause().await;
     Ok(0)
 }
 
 /// With all bits set it only reads.
-pub(crate) fn personality(t: &Thread, persona: u32) -> Result {
+pub(super) fn personality(t: &Thread, persona: u32) -> Result {
     let own = &t.process.state.priorities.persona;
     Ok(if persona == u32::MAX { own.get() } else { own.replace(flags::Persona::check(persona)?) }
         as u64)

@@ -51,7 +51,9 @@ impl Context {
     }
 
     fn decode(&self, code: &[u8]) -> Option<Access> {
-        thread_local!(static FACTORY: RefCell<InstructionInfoFactory> = InstructionInfoFactory::new().into());
+        thread_local! {
+            static FACTORY: RefCell<InstructionInfoFactory> = InstructionInfoFactory::new().into();
+        }
         let found = Decoder::with_ip(64, code, self.get(REG_RIP), DecoderOptions::NONE).decode();
         let is_locked = found.has_lock_prefix() || found.mnemonic() == Mnemonic::Xchg;
         let value = |register: Register, _, _| match register.is_segment_register() {

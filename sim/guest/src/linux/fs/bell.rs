@@ -54,7 +54,7 @@ impl Bell {
     }
 
     /// Tells `epoll` of each ring under this `number`, or stops that.
-    pub(crate) fn set_watched(&self, epoll: &Bell, number: i32, is_watched: bool) {
+    pub(super) fn set_watched(&self, epoll: &Bell, number: i32, is_watched: bool) {
         let (epolls, epoll) = (&mut self.listeners.lock().epolls, Arc::downgrade(&epoll.listeners));
         epolls.retain(|known| {
             known.0.strong_count() > 0 && !(known.0.ptr_eq(&epoll) && known.1 == number)
@@ -63,12 +63,12 @@ impl Bell {
     }
 
     /// Of an epoll instance: notes that `number` may be ready, and rings.
-    pub(crate) fn ring_for(&self, number: i32) {
+    pub(super) fn ring_for(&self, number: i32) {
         self.listeners.ring_for(number);
     }
 
     /// Of an epoll instance: the descriptors that may be ready.
-    pub(crate) fn rung<T>(&self, change: impl FnOnce(&mut VecDeque<i32>) -> T) -> T {
+    pub(super) fn rung<T>(&self, change: impl FnOnce(&mut VecDeque<i32>) -> T) -> T {
         change(&mut self.listeners.lock().rung)
     }
 }

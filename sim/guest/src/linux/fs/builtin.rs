@@ -88,7 +88,7 @@ fn hosts() -> Node {
 }
 
 /// What `rows` have at `path`.
-pub(crate) fn find_in(rows: &[Row], process: &Process, path: &Path) -> Option<Node> {
+pub(super) fn find_in(rows: &[Row], process: &Process, path: &Path) -> Option<Node> {
     rows.iter().find(|row| path.as_os_str() == row.0).map(|row| row.1(process))
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
     find_in(ROWS, process, path).or_else(|| proc::find(process, path))
 }
 
-pub(crate) fn is_folder(process: &Process, path: &Path) -> bool {
+pub(super) fn is_folder(process: &Process, path: &Path) -> bool {
     (is_of_the_kernel(path) || path.as_os_str() == "/etc") && !names(process, path).is_empty()
 }
 

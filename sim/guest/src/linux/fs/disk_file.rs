@@ -23,7 +23,7 @@ use crate::linux::task::thread::Thread;
 use crate::linux::{Result, Waiting, withheld};
 
 pub(crate) struct DiskFile {
-    pub(crate) handle: Handle,
+    pub(super) handle: Handle,
     pub(crate) inode: Rc<Inode>,
     /// Its path when it was opened.
     pub(crate) path: PathBuf,
@@ -39,7 +39,7 @@ impl DiskFile {
     }
 
     /// Adds the tap that the program of `t` has for this path, if any.
-    pub(crate) fn tapped(self, t: &Thread) -> Self {
+    pub(super) fn tapped(self, t: &Thread) -> Self {
         let tap = t.process.program.extras.tap.as_ref().filter(|(path, _)| *path == self.path);
         Self { tap: tap.map(|(_, deliver)| Lines::new(*deliver)), ..self }
     }

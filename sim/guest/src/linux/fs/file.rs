@@ -271,7 +271,7 @@ impl Drop for Open {
 }
 
 /// An inode number that no other pipe or socket of the run has.
-pub(crate) fn next_number() -> u64 {
+pub(super) fn next_number() -> u64 {
     thread_local!(static LAST: Cell<u64> = const { Cell::new(10_000) });
     LAST.replace(LAST.get() + 1)
 }

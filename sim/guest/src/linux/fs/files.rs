@@ -28,7 +28,7 @@ pub(crate) struct State {
     pub(crate) working: RefCell<Location>,
     /// The umask.
     pub(crate) mask: Cell<u32>,
-    pub(crate) roots: OnceCell<Rc<Roots>>,
+    pub(super) roots: OnceCell<Rc<Roots>>,
 }
 
 impl Default for State {

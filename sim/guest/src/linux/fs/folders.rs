@@ -27,7 +27,7 @@ pub(crate) struct Folder {
     pub(crate) location: Location,
     node: Node,
     /// Of a stored folder.
-    pub(crate) held: Option<(Handle, Rc<Inode>)>,
+    pub(super) held: Option<(Handle, Rc<Inode>)>,
     /// The entries when it was first read, and how many of them were returned.
     entries: RefCell<Vec<(OsString, Status)>>,
     pub(crate) position: Cell<u64>,

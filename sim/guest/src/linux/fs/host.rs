@@ -28,7 +28,7 @@ use crate::linux::task::process::Process;
 use crate::linux::{Result, require};
 use crate::program::Code;
 
-pub(crate) const LINKER_CACHE: &str = "/etc/ld.so.cache";
+pub(super) const LINKER_CACHE: &str = "/etc/ld.so.cache";
 
 /// What every guest can read.
 const SYSTEM: [&str; 7] = ["/bin", "/sbin", "/lib", "/lib64", "/usr", LINKER_CACHE, "/etc/ssl"];
@@ -52,7 +52,7 @@ pub(crate) struct Roots {
 pub(crate) struct Real {
     pub(crate) mode: u32,
     pub(crate) len: u64,
-    pub(crate) modified_ns: i128,
+    pub(super) modified_ns: i128,
 }
 
 /// What the real kernel says of a path.
@@ -155,7 +155,7 @@ pub(crate) fn open(process: &Process, path: &Path) -> std::io::Result<File> {
 
 /// The list of the host's libraries, padded. The dynamic linker maps it before them, so its real
 /// size would move them all.
-pub(crate) fn linker_cache(process: &Process) -> Result<Arc<HostFile>> {
+pub(super) fn linker_cache(process: &Process) -> Result<Arc<HostFile>> {
     const BYTES: u64 = 4 << 20;
     thread_local!(static KNOWN: RefCell<BTreeMap<PathBuf, Arc<HostFile>>> = RefCell::default());
     let real = real_path(process, Path::new(LINKER_CACHE));
@@ -253,7 +253,7 @@ fn look_up(process: &Process, path: &Path) -> Option<Node> {
 }
 
 /// True for a folder above something that the process can read.
-pub(crate) fn is_above(process: &Process, path: &Path) -> bool {
+pub(super) fn is_above(process: &Process, path: &Path) -> bool {
     roots(process).all().any(|root| is_within(root, path) && root != path)
 }
 

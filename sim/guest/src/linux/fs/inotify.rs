@@ -172,7 +172,7 @@ fn of_kind(node: &Node, mask: u32) -> u32 {
 }
 
 /// Reports an event of a `file` that is open with these `flags`.
-pub(crate) fn accessed(file: &dyn FileOps, flags: i32, mask: u32) {
+pub(super) fn accessed(file: &dyn FileOps, flags: i32, mask: u32) {
     if IS_USED.get()
         && flags & libc::O_PATH == 0
         && let Some((node, path)) = file.node()
@@ -198,7 +198,7 @@ pub(crate) fn changed(node: &Node, path: &Path, mask: u32) {
 }
 
 /// Reports that `folder` has got or lost the name at the end of `path`.
-pub(crate) fn named(folder: &Stored, path: &Path, node: &Node, mask: u32) {
+pub(super) fn named(folder: &Stored, path: &Path, node: &Node, mask: u32) {
     let last = &folder.volume.watchers().last_cookie;
     last.set(last.get().wrapping_add((mask == libc::IN_MOVED_FROM).into()));
     let cookie = if mask & libc::IN_MOVE == 0 { 0 } else { last.get() };
@@ -212,7 +212,7 @@ pub(crate) fn named(folder: &Stored, path: &Path, node: &Node, mask: u32) {
 }
 
 /// Reports that `node` has another number of names.
-pub(crate) fn relinked(node: &Node) {
+pub(super) fn relinked(node: &Node) {
     let Some(stored) = node.stored().filter(|_| IS_USED.get()) else { return };
     if node.kind() != libc::S_IFDIR {
         tell(stored, Event { mask: IN_ATTRIB, ..Event::default() });
@@ -223,7 +223,7 @@ pub(crate) fn relinked(node: &Node) {
 }
 
 /// Reports the end of an inode that nobody has open, if it has no name either.
-pub(crate) fn released(stored: &Stored) {
+pub(super) fn released(stored: &Stored) {
     let is_gone = |disk: &mut Disk| disk.node(stored.number).is_none_or(|(own, _)| own.links == 0);
     if IS_USED.get() && stored.volume.with(is_gone) == Ok(true) {
         tell(stored, Event { mask: libc::IN_DELETE_SELF, ..Event::default() });

@@ -113,11 +113,11 @@ fn waits_for(t: &Thread, from: i32, to: i32) -> bool {
 }
 
 /// Ends the locks that the process `id` has on the file of `open`.
-pub(crate) fn release_for_process(open: &Open, id: i32) {
+pub(super) fn release_for_process(open: &Open, id: i32) {
     open.file.locks().inspect(|locks| locks.release_all(Owner::Process(id)));
 }
 
-pub(crate) fn release_for_description(open: &Open) {
+pub(super) fn release_for_description(open: &Open) {
     open.file.locks().inspect(|locks| locks.release_all(Owner::Description(open)));
 }
 

@@ -101,7 +101,7 @@ fn changeable_folder(found: &Found) -> Result<Stored> {
 }
 
 /// Puts a folder on the disk that has existed only as the parent of something.
-pub(crate) fn store_folder(path: &Path) -> Result<Stored> {
+pub(super) fn store_folder(path: &Path) -> Result<Stored> {
     let (volume, path) = (Volume::disk(), encode_path(path));
     Ok(volume.at(volume.with(|disk| install_folder(disk, &path))??))
 }

@@ -60,7 +60,7 @@ impl Node {
         }
     }
 
-    pub(crate) const fn stored(&self) -> Option<&Stored> {
+    pub(super) const fn stored(&self) -> Option<&Stored> {
         if let Self::Stored(stored, _) = self { Some(stored) } else { None }
     }
 
@@ -137,7 +137,7 @@ impl Found {
 #[derive(Clone)]
 pub(crate) struct Location {
     pub(crate) path: PathBuf,
-    pub(crate) stored: Option<Stored>,
+    pub(super) stored: Option<Stored>,
 }
 
 impl Location {
@@ -160,7 +160,7 @@ pub(crate) async fn look(t: &Thread, at: &At) -> Result<Found> {
 }
 
 /// Like [`resolve`], with the latency of the disk if the folder is or will be there.
-pub(crate) async fn look_to_change(t: &Thread, at: &At) -> Result<Found> {
+pub(super) async fn look_to_change(t: &Thread, at: &At) -> Result<Found> {
     let found = resolve(&t.process, at)?;
     found
         .parent
@@ -260,13 +260,13 @@ pub(crate) fn child(process: &Process, folder: &Node, path: &Path) -> Option<Nod
         .or_else(|| is_implied().then_some(Node::Implied))
 }
 
-pub(crate) fn stored(stored: Stored) -> Option<Node> {
+pub(super) fn stored(stored: Stored) -> Option<Node> {
     let mode = stored.volume.with(|disk| Some(volume::attributes(disk, stored.number)?.mode));
     Some(Node::Stored(stored, mode.ok()??))
 }
 
 /// The names right below `folder` on the ways to `paths`.
-pub(crate) fn next_names<'a>(
+pub(super) fn next_names<'a>(
     folder: &'a Path,
     paths: impl IntoIterator<Item = &'a Path>,
 ) -> impl Iterator<Item = OsString> {

@@ -13,7 +13,7 @@ use crate::linux::{Result, require};
 
 /// The bytes that a new pipe holds, and the most that a user can ask for.
 const CAPACITY: usize = 64 << 10;
-pub(crate) const CAPACITY_MAX: usize = 1 << 20;
+pub(super) const CAPACITY_MAX: usize = 1 << 20;
 
 /// The bytes in a pipe.
 pub(crate) struct Queue {
@@ -39,7 +39,7 @@ impl Queue {
         self.bytes.borrow().len()
     }
 
-    pub(crate) fn has_data(&self) -> bool {
+    pub(super) fn has_data(&self) -> bool {
         self.len() > 0
     }
 
@@ -64,12 +64,12 @@ impl Queue {
         Ok(self.capacity.get() as u64)
     }
 
-    pub(crate) fn is_shut(&self) -> bool {
+    fn is_shut(&self) -> bool {
         self.is_read_shut.get() || self.is_write_shut.get()
     }
 
     /// Shuts one end: pass `is_read_shut` or `is_write_shut`.
-    pub(crate) fn shut(&self, end: &Cell<bool>) {
+    fn shut(&self, end: &Cell<bool>) {
         end.set(true);
         self.reader.ring();
         self.writer.ring();

@@ -42,8 +42,8 @@ const OF_THE_MACHINE: &[Row] = &[
     ("/proc/mounts", |_| link("self/mounts")),
     ("/proc/net/dev", |_| {
         let lines = interfaces::all().map(|one| format!("{:>6}:{}\n", one.name, " 0".repeat(16)));
-        let head = "Inter-| Receive | Transmit\n face |bytes packets errs drop fifo frame compressed \
-                    multicast|bytes packets errs drop fifo colls carrier compressed\n";
+        let head = "Inter-| Receive | Transmit\n face |bytes packets errs drop fifo frame \
+                    compressed multicast|bytes packets errs drop fifo colls carrier compressed\n";
         text(head.to_owned() + &lines.concat())
     }),
     ("/proc/net/if_inet6", |_| text(format!("{:032x} 01 80 10 80       lo\n", 1))),
@@ -210,7 +210,7 @@ pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
 }
 
 /// The text of the link in `/proc/self/fd`.
-pub(crate) fn describe(open: &Open) -> PathBuf {
+pub(super) fn describe(open: &Open) -> PathBuf {
     let Some((node, path)) = open.file.node() else {
         let kind = match open.file.mode() {
             libc::S_IFIFO => "pipe",

@@ -20,7 +20,7 @@ use crate::linux::{Error, Result};
 const BLOCK_BYTES: u64 = 4_096;
 
 /// The start of the run, in nanoseconds since the Unix epoch.
-pub(crate) const START_NS: i128 = starling_harness::run::WALL_START_MS as i128 * 1_000_000;
+pub(super) const START_NS: i128 = starling_harness::run::WALL_START_MS as i128 * 1_000_000;
 
 /// The values of `st_dev`.
 const NO_DEVICE: u64 = 0;
@@ -63,7 +63,7 @@ impl Status {
         Self { inode: special, special, ..Self::plain(libc::S_IFCHR | 0o666) }
     }
 
-    pub(crate) fn of_stored(stored: &Stored) -> Result<Self> {
+    pub(super) fn of_stored(stored: &Stored) -> Result<Self> {
         let device = device(&stored.volume);
         let status = stored.volume.with(|disk| {
             let ((found, space), own) =
@@ -76,7 +76,7 @@ impl Status {
     }
 
     /// What is not stored has an inode number that follows from its `path`.
-    pub(crate) fn of_node(node: &Node, path: &Path) -> Result<Self> {
+    pub(super) fn of_node(node: &Node, path: &Path) -> Result<Self> {
         let inode = paths::hash(0, path.as_os_str()) >> 16 | 1;
         let of =
             |mode, len| Self { device: READ_ONLY, inode, len, space: len, ..Self::plain(mode) };
@@ -200,6 +200,6 @@ pub(crate) async fn space(t: &Thread, subject: Subject, to: Ptr<'_, statfs>) -> 
 }
 
 /// The type in a record of `getdents64`.
-pub(crate) const fn entry_type(status: &Status) -> u8 {
+pub(super) const fn entry_type(status: &Status) -> u8 {
     ((status.mode & S_IFMT) >> 12) as u8
 }

@@ -23,7 +23,7 @@ use super::{locks, status};
 use crate::linux::{Error, Result};
 
 /// Where the file system in memory is mounted. Its files have their whole paths in its model.
-pub(crate) const MEMORY_FOLDER: &str = "/dev/shm";
+pub(super) const MEMORY_FOLDER: &str = "/dev/shm";
 
 /// The most bytes that the files of one volume hold, holes included. They are all in real memory.
 pub(crate) const BYTES_MAX: u64 = 4 << 30;
@@ -53,12 +53,12 @@ thread_local! {
 
 /// What all descriptions and mappings of one file share, in all processes.
 pub(crate) struct Inode {
-    pub(crate) stored: Stored,
+    pub(super) stored: Stored,
     /// Held during a write, and during a read that moves the position.
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(super) turn: tokio::sync::Mutex<()>,
     pub(crate) locks: locks::Locks,
     pub(crate) page_cache: RefCell<Weak<PageCache>>,
-    pub(crate) fifo: RefCell<Weak<Fifo>>,
+    pub(super) fifo: RefCell<Weak<Fifo>>,
 }
 
 /// An inode of a volume.
@@ -101,13 +101,13 @@ fn empty_memory() -> Rc<RefCell<Disk>> {
 }
 
 /// The attributes of an inode that is created now.
-pub(crate) fn attributes_now(mode: u32) -> Attributes {
+pub(super) fn attributes_now(mode: u32) -> Attributes {
     let mut attributes = Attributes::default();
     (attributes.mode, attributes.times_ns) = (mode, [now_ns(); 3]);
     attributes
 }
 
-pub(crate) fn now_ns() -> i128 {
+pub(super) fn now_ns() -> i128 {
     system::wall_clock_ns().into()
 }
 
@@ -136,11 +136,11 @@ impl Volume {
         Self { is_memory: true, ..Self::disk() }
     }
 
-    pub(crate) fn watchers(&self) -> &Watchers {
+    pub(super) fn watchers(&self) -> &Watchers {
         &self.mounts.watchers
     }
 
-    pub(crate) const fn is_memory(&self) -> bool {
+    pub(super) const fn is_memory(&self) -> bool {
         self.is_memory
     }
 
@@ -218,7 +218,7 @@ impl Stored {
     }
 
     /// Changes its attributes.
-    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Attributes) -> T) -> Result<T> {
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Attributes) -> T) -> Result<T> {
         let changed = self.volume.with(|disk| {
             let own = attributes(disk, self.number)?.into_owned();
             let stored = disk.attributes_mut(self.number)?;
@@ -229,7 +229,7 @@ impl Stored {
     }
 
     /// Notes that its bytes or its names have changed.
-    pub(crate) fn touch(&self) {
+    pub(super) fn touch(&self) {
         let now = now_ns();
         // It may be gone.
         self.update(|attributes| attributes.times_ns[1..].fill(now)).ok();
@@ -279,7 +279,7 @@ pub(crate) fn encode(name: &OsStr) -> Cow<'_, str> {
     name.to_str().map_or_else(|| Cow::Owned(escaped()), Cow::Borrowed)
 }
 
-pub(crate) fn encode_path(path: &Path) -> PathBuf {
+pub(super) fn encode_path(path: &Path) -> PathBuf {
     path.iter().map(|name| encode(name).into_owned()).collect()
 }
 

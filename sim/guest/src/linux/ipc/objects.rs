@@ -12,7 +12,7 @@ use crate::linux::{Error, Result, require};
 const OBJECTS_MAX: usize = 4_096;
 
 pub(crate) struct Objects<T> {
-    pub(crate) by_id: BTreeMap<i32, Object<T>>,
+    pub(super) by_id: BTreeMap<i32, Object<T>>,
     last_id: i32,
 }
 

@@ -44,7 +44,9 @@ plain!(netlink::ifaddrmsg, netlink::ifinfomsg, netlink::nlmsghdr, netlink::rtmsg
 unsafe impl<T: Plain, const N: usize> Plain for [T; N] {}
 
 macro_rules! records {
-    ($($(#[$doc:meta])* pub(crate) struct $name:ident { $($field:ident: $type:ty),* $(,)? })*) => {$(
+    ($($(#[$doc:meta])* pub(crate) struct $name:ident {
+        $($field:ident: $type:ty),* $(,)?
+    })*) => {$(
         $(#[$doc])*
         #[derive(Clone, Copy, Default, FromBytes, IntoBytes)]
         #[repr(C)]
@@ -100,5 +102,7 @@ records! {
     }
 
     /// `struct semid64_ds`.
-    pub(crate) struct SetStatus { permissions: Permissions, times: [u64; 4], count: u64, _end: [u64; 2] }
+    pub(crate) struct SetStatus {
+        permissions: Permissions, times: [u64; 4], count: u64, _end: [u64; 2],
+    }
 }

@@ -273,23 +273,33 @@ impl Memory {
         end_of(at, len).is_ok_and(|end| self.view.within(at, end).is_empty())
     }
 
-    /// What is mapped at these addresses, in their order.
+    /// What is mapped at these addresses, in their order. Anonymous neighbours with the same
+    /// protection are one, since their borders may depend on the host.
     pub(crate) fn regions(&self, Range { start, end }: Range<u64>) -> Vec<Region> {
-        let region = |first: u64| {
-            let (one, start) = (self.view.at(first)?, start.max(first));
+        let (mut all, mut was_anonymous) = (Vec::<Region>::new(), false);
+        for one in self
+            .view
+            .within(start, end)
+            .into_iter()
+            .filter_map(|first| self.view.at(first))
+            .filter(|_| start < end)
+        {
+            let (start, protection) = (start.max(one.start), one.kind.protection);
             let pages = match &one.kind.source {
                 Source::Pages { pages, .. } => Some((Rc::clone(pages), one.offset(start))),
                 Source::Reserved | Source::Zeros | Source::Frozen(_) | Source::File(_) => None,
             };
             let (addresses, is_shared) = (start..end.min(one.end), one.is_shared());
-            (start < end).then_some(Region {
-                addresses,
-                protection: one.kind.protection,
-                pages,
-                is_shared,
-            })
-        };
-        self.view.within(start, end).into_iter().filter_map(region).collect()
+            let may_join =
+                std::mem::replace(&mut was_anonymous, one.kind.is_anonymous()) && was_anonymous;
+            match all.last_mut().filter(|last| {
+                may_join && (last.addresses.end, last.protection) == (start, protection)
+            }) {
+                Some(last) => last.addresses.end = addresses.end,
+                None => all.push(Region { addresses, protection, pages, is_shared }),
+            }
+        }
+        all
     }
 
     pub(crate) fn heap_end(&self) -> u64 {

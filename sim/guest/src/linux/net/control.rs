@@ -33,7 +33,7 @@ pub(crate) struct Control {
 }
 
 /// The `ucred` of a process.
-pub(crate) fn credentials(id: i32) -> Vec<u8> {
+pub(super) fn credentials(id: i32) -> Vec<u8> {
     ucred { pid: id as u32, uid: USER as u32, gid: USER as u32 }.bytes().into()
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct Inet {
     pub(crate) family: i32,
     pub(crate) kind: i32,
     /// True if closing it resets the connection.
-    pub(crate) resets: Cell<bool>,
+    resets: Cell<bool>,
     is_v6_only: Cell<bool>,
     reuse: Cell<Reuse>,
     is_read_shut: Cell<bool>,
@@ -144,7 +144,7 @@ impl Inet {
     }
 
     /// `tcpi_state`: established, SYN sent, closed, waiting to be closed, or listening.
-    pub(crate) fn tcp_state(&self) -> u8 {
+    fn tcp_state(&self) -> u8 {
         match &*self.state.borrow() {
             State::Connected(stream) => match self.of(stream) {
                 StreamState { is_connecting: true, .. } => 2,
@@ -195,7 +195,7 @@ impl Inet {
     }
 
     /// The outcome of [`begin`](Self::begin), or EAGAIN.
-    pub(crate) fn connected(&self) -> Result<()> {
+    fn connected(&self) -> Result<()> {
         let state = &mut *self.state.borrow_mut();
         let State::Connected(stream) = state else { return Ok(()) };
         require(!self.of(stream).is_connecting, EAGAIN)?;
@@ -206,7 +206,7 @@ impl Inet {
         errno(error)
     }
 
-    pub(crate) fn take_error(&self) -> i32 {
+    fn take_error(&self) -> i32 {
         let State::Connected(stream) = &*self.state.borrow() else { return 0 };
         system::take_error(stream).unwrap_or(0)
     }

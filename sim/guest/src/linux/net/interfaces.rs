@@ -13,11 +13,11 @@ pub(crate) struct Interface {
     pub(crate) index: u32,
     pub(crate) name: &'static str,
     pub(crate) flags: i32,
-    pub(crate) mtu: u32,
-    pub(crate) hardware_type: u16,
+    pub(super) mtu: u32,
+    pub(super) hardware_type: u16,
     pub(crate) hardware_address: [u8; 6],
     pub(crate) address: Ipv4Addr,
-    pub(crate) prefix: u8,
+    pub(super) prefix: u8,
 }
 
 /// `lo` and `eth0`.
@@ -52,7 +52,7 @@ pub(crate) fn all() -> [Interface; 2] {
 }
 
 impl Interface {
-    pub(crate) const fn is_loopback(&self) -> bool {
+    pub(super) const fn is_loopback(&self) -> bool {
         self.flags & libc::IFF_LOOPBACK != 0
     }
 

@@ -56,7 +56,7 @@ impl Options {
     }
 
     /// What they mean for the world, in a program whose TCP has this `timeout`.
-    pub(crate) fn tuning(&self, timeout: Option<Duration>) -> Tuning {
+    pub(super) fn tuning(&self, timeout: Option<Duration>) -> Tuning {
         let tcp = |name| self.number((IPPROTO_TCP, name)) as u64;
         let own_limit =
             Some(Duration::from_millis(tcp(TCP_USER_TIMEOUT))).filter(|own| !own.is_zero());

@@ -16,7 +16,7 @@ const NO_SUCH_NAME: u8 = 3;
 const RECORD: [u8; 12] = [0xc0, HEADER_BYTES as u8, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4];
 
 /// The response of RFC 1035 to `query`, with the addresses of machines. `None`: it is no query.
-pub(crate) fn respond(query: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn respond(query: &[u8]) -> Option<Vec<u8>> {
     let (mut rest, mut labels) = (query.get(HEADER_BYTES..)?, Vec::new());
     while let len @ 1.. = *rest.split_off_first()? {
         labels.push(rest.split_off(..usize::from(len))?);

@@ -23,7 +23,7 @@ use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, Waiting, errno, require};
 
 /// The default send buffer of Linux, and what it counts there for each message.
-pub(crate) const BUFFER_BYTES: usize = 212_992;
+pub(super) const BUFFER_BYTES: usize = 212_992;
 const MESSAGE_OVERHEAD: usize = 768;
 const NAME_BYTES_MAX: usize = 108;
 
@@ -32,7 +32,7 @@ pub(crate) struct State {
     /// The bound sockets, by file or abstract name.
     names: RefCell<BTreeMap<Vec<u8>, Weak<End>>>,
     /// Each descriptor in a message holds a clone.
-    pub(crate) in_flight: Rc<()>,
+    pub(super) in_flight: Rc<()>,
 }
 
 /// A socket. Others refer to its [`End`] weakly.
@@ -42,9 +42,9 @@ pub(crate) struct Unix(pub(crate) Rc<End>);
 pub(crate) struct End {
     pub(crate) kind: i32,
     /// The most that it may have in the inbox of another socket.
-    pub(crate) buffer_bytes: Cell<usize>,
+    buffer_bytes: Cell<usize>,
     /// The process that has connected to it, or listens: `SO_PEERCRED`.
-    pub(crate) peer_id: Cell<i32>,
+    peer_id: Cell<i32>,
     pub(crate) error: Cell<i32>,
     name: RefCell<Vec<u8>>,
     peer: RefCell<Option<(Weak<End>, Vec<u8>)>>,
@@ -166,7 +166,7 @@ impl Unix {
     }
 
     /// Undoes the `connect` of a datagram socket.
-    pub(crate) fn disconnect(&self) -> Result<()> {
+    fn disconnect(&self) -> Result<()> {
         require(self.0.kind == SOCK_DGRAM, EINVAL).map(|()| drop(self.0.peer.take()))
     }
 

@@ -14,7 +14,7 @@ const FRAMES_MAX: usize = 64;
 const EH_FRAME_BYTES_MAX: u64 = 256 << 20;
 
 /// One line for each function, innermost first. Files need debug information for line numbers.
-pub(crate) fn backtrace(process: &Process, context: &Context) -> String {
+pub(super) fn backtrace(process: &Process, context: &Context) -> String {
     let images = process.images.borrow();
     let (mut pointers, mut loaders, mut lines) = (context.pointers(), BTreeMap::new(), Vec::new());
     for depth in 0..FRAMES_MAX {

@@ -28,14 +28,14 @@ const fn cause(end: End) -> (i32, i32) {
 }
 
 /// Sends `parent` its signal. False if it has said that it waits for no children.
-pub(crate) fn tell_of_end(parent: &Process, child: &Entry, end: End) -> bool {
+pub(super) fn tell_of_end(parent: &Process, child: &Entry, end: End) -> bool {
     let (code, status) = cause(end);
     signals::send_info(parent, Info::child(code, child.id, status).with_signal(child.exit_signal));
     child.exit_signal != SIGCHLD || !signals::discards_children(parent)
 }
 
 /// Tells the parent that `signal` has stopped `child`, or lets it go on.
-pub(crate) fn tell_of_change(child: &Process, code: i32, signal: i32) {
+pub(super) fn tell_of_change(child: &Process, code: i32, signal: i32) {
     child.entry.change.set(Some((code, signal)));
     child.machine.changed.ring();
     let parent = child.machine.process(child.entry.parent.get());

@@ -92,7 +92,7 @@ fn interpreter(head: &[u8]) -> Result<Vec<Vec<u8>>> {
 
 /// Makes the path of the executable absolute. A bare name that is no file in the test's folder is
 /// looked for in the `PATH` of the program, or else in that of the test and in the default.
-pub(crate) fn locate(program: &mut Program) {
+pub(super) fn locate(program: &mut Program) {
     let Code::Executable(path) = &mut program.code else { return };
     let can_run = |path: &PathBuf| {
         path.metadata()

@@ -19,7 +19,7 @@ use crate::linux::memory::placement::Wish;
 use crate::linux::memory::{Memory, PAGE, pages};
 use crate::linux::{Result, require, unsupported};
 
-pub(crate) const STACK_BYTES: u64 = 8 << 20;
+pub(super) const STACK_BYTES: u64 = 8 << 20;
 const STACK_ROOM: u64 = 1 << 30;
 
 /// The top of the stack, for arguments and environment. It has this size unless they need more, so
@@ -157,12 +157,12 @@ fn map(process: &Process, file: &File, path: &Path) -> Result<Image> {
 }
 
 /// The addresses into which the stack of the first thread can grow.
-pub(crate) fn stack_addresses(memory: &Memory) -> Range<u64> {
+pub(super) fn stack_addresses(memory: &Memory) -> Range<u64> {
     memory.stack.get() + 1 - STACK_ROOM..memory.stack.get() + 1
 }
 
 /// Gives that stack the size of `RLIMIT_STACK`, if that is more than it has.
-pub(crate) fn grow_stack(process: &Process) -> Result<()> {
+pub(super) fn grow_stack(process: &Process) -> Result<()> {
     let len =
         pages(limits::soft(process, libc::RLIMIT_STACK).clamp(STACK_BYTES, STACK_ROOM - (1 << 20)));
     process.memory.protect(stack_addresses(&process.memory).end - len, len, PROT_READ | PROT_WRITE)

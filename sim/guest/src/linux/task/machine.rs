@@ -56,7 +56,7 @@ pub(crate) type Run = fn(&Thread) -> Pin<Box<dyn Future<Output = ()> + '_>>;
 pub(crate) struct Machine {
     pub(crate) run: Run,
     pub(crate) state: state::Shared,
-    pub(crate) scheduler: Scheduler,
+    pub(super) scheduler: Scheduler,
     pub(crate) budget: Budget,
     pub(crate) refusals: Refusals,
     /// Rings when a process has ended, stopped, gone on, or begun another program.
@@ -113,8 +113,10 @@ impl Entry {
 
 impl Machine {
     pub(crate) fn new(is_set_up: bool, run: Run) -> Rc<Self> {
+        /// A machine, and the number of its power losses.
+        type Boot = (MachineId, u64);
         thread_local! {
-            static LAST_IDS: RefCell<BTreeMap<(MachineId, u64), Rc<Cell<i32>>>> = RefCell::default();
+            static LAST_IDS: RefCell<BTreeMap<Boot, Rc<Cell<i32>>>> = RefCell::default();
         }
         let own = starling_world::process::current();
         let own =
@@ -214,7 +216,7 @@ impl Machine {
     }
 
     /// The process that becomes the main one if that has this `end`.
-    pub(crate) fn heir(&self, end: End) -> Option<Rc<Process>> {
+    pub(super) fn heir(&self, end: End) -> Option<Rc<Process>> {
         let mut others = self.others().into_iter();
         if self.is_stopping.get() {
             return others.next();
@@ -231,7 +233,7 @@ impl Machine {
     }
 
     /// True for a while after a fault has killed one of its processes.
-    pub(crate) fn has_lost_a_process(&self) -> bool {
+    pub(super) fn has_lost_a_process(&self) -> bool {
         starling_world::now() < self.may_end_until_ns.get()
     }
 
@@ -261,7 +263,7 @@ impl Machine {
     }
 
     /// Passes the part of the main process on, or ends all others.
-    pub(crate) fn main_ends(&self, end: End) {
+    pub(super) fn main_ends(&self, end: End) {
         match self.heir(end) {
             Some(heir) => {
                 self.main.set(heir.id);
@@ -283,7 +285,7 @@ impl Machine {
     }
 
     /// Makes a process a zombie, once it has let go of all that it had.
-    pub(crate) fn bury(&self, entry: &Entry, end: End) {
+    pub(super) fn bury(&self, entry: &Entry, end: End) {
         self.count.fetch_sub(entry.job.is_none().into(), Relaxed);
         entry.end.set(Some(end));
         let mut ancestors = std::iter::successors(self.entry(entry.parent.get()), |one| {

@@ -154,7 +154,7 @@ fn plain(bytes: &[u8]) -> String {
 }
 
 /// Ends the lines that have no line break yet.
-pub(crate) fn flush(process: &Process) {
+pub(super) fn flush(process: &Process) {
     for (kind, partial) in ["stdout", "stderr"].into_iter().zip(&process.state.output.partial) {
         let bytes = partial.take();
         if !bytes.is_empty() {
@@ -164,12 +164,12 @@ pub(crate) fn flush(process: &Process) {
 }
 
 /// A paragraph with the last lines. Empty if there are none.
-pub(crate) fn last_lines(process: &Process) -> String {
+pub(super) fn last_lines(process: &Process) -> String {
     of_process(process).paragraph()
 }
 
 /// True while a panic is being printed. The call of another thread would cut it short.
-pub(crate) fn is_panicking(process: &Process) -> bool {
+pub(super) fn is_panicking(process: &Process) -> bool {
     process.state.output.panic.borrow().is_some()
 }
 

@@ -233,7 +233,7 @@ impl Process {
         !matches!(self.stage.get(), Stage::Running)
     }
 
-    pub(crate) fn is_main(&self) -> bool {
+    pub(super) fn is_main(&self) -> bool {
         self.id == self.machine.main_id()
     }
 
@@ -265,7 +265,7 @@ impl Process {
     }
 
     /// True for a child whose crash is its parent's business.
-    pub(crate) fn may_crash(&self) -> bool {
+    pub(super) fn may_crash(&self) -> bool {
         self.program.may_exit && !self.is_main()
     }
 
@@ -282,7 +282,7 @@ impl Process {
 
     /// Notes that the task of a thread is over. After the last one, the process lets go of all
     /// that it has, and only then its parent can see that it has ended.
-    pub(crate) fn forget_thread(&self, id: i32) {
+    pub(super) fn forget_thread(&self, id: i32) {
         self.threads.borrow_mut().remove(&id);
         robust::release(self, id);
         if let Stage::Ending(end) = self.stage.get()
@@ -306,7 +306,7 @@ impl Process {
     }
 
     /// Like [`fail`](Self::fail), for a death that a refusal may explain.
-    pub(crate) fn die(&self, what: &str, place: &str) -> ! {
+    pub(super) fn die(&self, what: &str, place: &str) -> ! {
         self.fail(
             format!("{what} {}", refusals::excuse(self).unwrap_or_default()).trim_end(),
             place,

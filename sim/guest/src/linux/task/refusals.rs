@@ -76,7 +76,7 @@ pub(crate) fn expire(process: &Process) {
 
 /// Notes the `end` of a process that may end. If that is a death of the whole program, and the run
 /// then lacks progress, the harness blames the features that no start has survived.
-pub(crate) fn after_end(process: &Process, end: End) {
+pub(super) fn after_end(process: &Process, end: End) {
     if end == End::Exit(0) {
         of(process).close(|id, _| id == process.id);
     } else if let Some(job) =
@@ -92,7 +92,7 @@ pub(crate) fn after_end(process: &Process, end: End) {
 
 /// For a death that ends the run: if refusals are open, the verdict is `harness`, and this sentence
 /// names them.
-pub(crate) fn excuse(process: &Process) -> Option<String> {
+pub(super) fn excuse(process: &Process) -> Option<String> {
     let names = Vec::from_iter(&suspects(process) | &missed_files(process)).join(", ");
     (!names.is_empty()).then(|| {
         system::count(NOT_SIMULATED);

@@ -26,7 +26,7 @@ use super::thread::Thread;
 use super::{output, signals, timers};
 use crate::linux::cpu::{Access, Kind, Pace, Stop};
 
-pub(crate) const STALL_MAX: Duration = Duration::from_millis(512);
+pub(super) const STALL_MAX: Duration = Duration::from_millis(512);
 
 /// The probability of a stall at the first visit to a place: a call, an update, an atomic
 /// instruction, and another store. The C library counts as correct, so its updates are others.
@@ -148,7 +148,7 @@ impl Scheduler {
     }
 
     /// True if the machine has more than one thread.
-    pub(crate) fn has_rivals(&self) -> bool {
+    fn has_rivals(&self) -> bool {
         Rc::strong_count(&self.threads) > 2
     }
 
@@ -244,7 +244,7 @@ pub(crate) struct OfThread {
 }
 
 /// True if another thread, or the handler of a signal, could run while `t` stands still.
-pub(crate) fn can_be_overtaken(t: &Thread) -> bool {
+pub(super) fn can_be_overtaken(t: &Thread) -> bool {
     let process = &t.process;
     process.machine.scheduler.has_rivals()
         || timers::is_any_set(process)

@@ -28,7 +28,7 @@ pub(crate) struct State {
     pub(crate) limits: limits::State,
     pub(crate) output: output::State,
     /// The start and the end of its dynamic linker.
-    pub(crate) linker: Cell<(u64, u64)>,
+    pub(super) linker: Cell<(u64, u64)>,
     /// Its clock of processor time.
     pub(crate) computed: Cell<Duration>,
     pub(crate) priorities: priorities::State,
@@ -46,7 +46,7 @@ pub(crate) fn release(process: &Process) {
 
 impl State {
     /// The state of a forked child, or of the next program of the process.
-    pub(crate) fn inherited(&self) -> Self {
+    pub(super) fn inherited(&self) -> Self {
         let (files, limits) = (self.files.clone(), self.limits.clone());
         Self {
             files,

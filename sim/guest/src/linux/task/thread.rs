@@ -123,7 +123,7 @@ impl Thread {
     }
 
     /// False if it has ended, or its process is stopped.
-    pub(crate) fn may_run(&self) -> bool {
+    pub(super) fn may_run(&self) -> bool {
         let process = &self.process;
         !self.has_ended.get() && !process.has_ended() && signals::stopped_by(process).is_none()
     }

@@ -78,7 +78,7 @@ impl Deadline {
         Self { base: Base::of(clock), at }
     }
 
-    pub(crate) fn plus(self, length: Duration) -> Self {
+    pub(super) fn plus(self, length: Duration) -> Self {
         Self { at: self.at + length, ..self }
     }
 
@@ -86,7 +86,7 @@ impl Deadline {
         self.at.saturating_sub(self.base.now())
     }
 
-    pub(crate) fn overdue(self) -> Duration {
+    pub(super) fn overdue(self) -> Duration {
         self.base.now().saturating_sub(self.at)
     }
 }
