@@ -118,9 +118,9 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
-      # CPython's tests on the real kernel get a network namespace of their own.
+      # The tests of CPython and Go on the real kernel get a network namespace of their own.
       options: --cap-add SYS_ADMIN
-    timeout-minutes: 60
+    timeout-minutes: 90
     permissions:
       contents: read
     env:
@@ -133,6 +133,7 @@ jobs:
           sed -i 's/bookworm-updates/& bookworm-backports/' /etc/apt/sources.list.d/debian.sources
           apt-get update
           apt-get install -y --no-install-recommends etcd-server valkey-server nginx postgresql \
-            python3-psycopg2 libpython3.11-testsuite
-      - run: cargo test --profile sim -p starling-guest --test servers --test cpython -- --nocapture
+            python3-psycopg2 libpython3.11-testsuite golang-go iproute2 haproxy openssl \
+            mariadb-server python3-pymysql rabbitmq-server python3-pika
+      - run: cargo test --profile sim -p starling-guest --test servers --test cpython --test golang -- --nocapture
       - run: cargo test --profile sim -p starling-test --test examples -- --test-threads 1

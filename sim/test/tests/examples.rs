@@ -1,4 +1,5 @@
-//! The examples do what their comments say. They need Valkey, PostgreSQL with psycopg2, and etcd.
+//! The examples do what their comments say. They need the packages that the job `servers` of the
+//! nightly workflow installs.
 #![cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -33,4 +34,49 @@ fn postgresql_loses_updates_without_a_row_lock() {
 #[test]
 fn etcd_is_linearizable() {
     assert_eq!(run("etcd", &[], "sweep --seeds 1..11"), 0);
+}
+
+fn assert_passes_and_repeats(example: &str) {
+    assert_eq!(run(example, &[], "sweep --seeds 1..11"), 0);
+    assert_eq!(run(example, &[], "check-determinism --seeds 1..3"), 0);
+}
+
+/// Runs the command that the file of an example names for its build.
+fn build(example: &str) {
+    let folder = format!("{}/examples/{example}", env!("CARGO_MANIFEST_DIR"));
+    let file = std::fs::read_to_string(format!("{folder}/starling.yml")).unwrap();
+    let line = file.lines().find_map(|line| line.strip_prefix("# Build it first: ")).unwrap();
+    let mut shell = Command::new("sh");
+    assert!(
+        shell
+            .args(["-c", line])
+            .env_remove("RUSTFLAGS")
+            .current_dir(folder)
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+#[test]
+fn mariadb_keeps_commits_only_if_it_syncs() {
+    assert_passes_and_repeats("mariadb");
+    assert_eq!(run("mariadb", &[], "sweep --seeds 1..101 --mutant no-sync"), 1);
+}
+
+#[test]
+fn a_go_server_counts_behind_haproxy() {
+    build("haproxy");
+    assert_passes_and_repeats("haproxy");
+}
+
+#[test]
+fn rabbitmq_delivers_each_confirmed_message() {
+    assert_passes_and_repeats("rabbitmq");
+}
+
+#[test]
+fn a_server_counts_behind_rustls() {
+    build("rustls");
+    assert_passes_and_repeats("rustls");
 }

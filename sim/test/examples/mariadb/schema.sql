@@ -1,0 +1,4 @@
+CREATE DATABASE app;
+CREATE TABLE app.registers (name varchar(8) PRIMARY KEY, value text);
+CREATE USER app;
+GRANT ALL ON app.* TO app;
