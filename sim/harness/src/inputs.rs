@@ -56,6 +56,7 @@ fn note(path: &Path, input: Input) {
 
 impl Inputs {
     /// Takes what was noted since the last call.
+    #[cfg(madsim)]
     pub(crate) fn take() -> Self {
         std::mem::take(&mut NOTED.lock().unwrap_or_else(PoisonError::into_inner))
     }
