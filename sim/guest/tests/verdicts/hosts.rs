@@ -47,16 +47,41 @@ fn maps_ten_gib(sim: &mut Sim) {
 #[test]
 fn a_limit_of_the_host_is_not_the_programs_fault() {
     for (gib, parts) in [(4, ["1 harness", "ulimit -v"]), (16, ["all ok", "1 passed"])] {
-        let (mut shell, folder) = (Command::new("sh"), tempfile::tempdir().unwrap());
-        let line =
-            format!(r#"ulimit -v {}; "$0" --exact hosts::maps_ten_gib --nocapture"#, gib << 20);
-        shell.args(["-c", &line]).arg(std::env::current_exe().unwrap()).current_dir(&folder);
-        let text = String::from_utf8(
-            shell.env("STARLING_SIM", "sweep --seeds 1..2").output().unwrap().stdout,
-        )
-        .unwrap();
+        let text = sweep_in_shell(&format!("ulimit -v {};", gib << 20), "maps_ten_gib");
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
     }
+}
+
+/// The simulator's own process gets the signal `$SIGNAL`, if there is one.
+#[starling_harness::test(seeds = 1)]
+fn dies(sim: &mut Sim) {
+    sim.program("app", 1, |_| {
+        // SAFETY: it takes no pointer.
+        unsafe { libc::raise(std::env::var("SIGNAL").map_or(0, |signal| signal.parse().unwrap())) };
+        Program::new("sleep").args([99])
+    });
+}
+
+#[test]
+fn an_abort_of_the_simulator_is_exempt_only_under_a_limit() {
+    for (start, verdict) in [
+        ("SIGNAL=9", "1 harness"),
+        ("ulimit -v 16000000; SIGNAL=6", "1 harness"),
+        ("ulimit -v 16000000; SIGNAL=4", "1 crash"),
+        ("SIGNAL=6", "1 crash"),
+    ] {
+        let text = sweep_in_shell(start, "dies");
+        assert!(text.contains(verdict), "{start}: {text}");
+    }
+}
+
+/// The output of one seed of `test`, from a command line with this `start`.
+fn sweep_in_shell(start: &str, test: &str) -> String {
+    let (mut shell, folder) = (Command::new("sh"), tempfile::tempdir().unwrap());
+    let line = format!(r#"{start} "$0" --exact hosts::{test} --nocapture"#);
+    shell.args(["-c", &line]).arg(std::env::current_exe().unwrap()).current_dir(&folder);
+    String::from_utf8(shell.env("STARLING_SIM", "sweep --seeds 1..2").output().unwrap().stdout)
+        .unwrap()
 }
 
 /// With the mutant, its run depends on the real id of the simulator's process.

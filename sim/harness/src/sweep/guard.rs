@@ -41,7 +41,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     drop(panic::take_hook());
     let panicked = first.lock().unwrap_or_else(PoisonError::into_inner).take();
     match (ended, panicked) {
-        (Ok((report, more)), None) => (excused(report), Some(more)),
+        (Ok((report, more)), None) => (exempted(report), Some(more)),
         (Ok((report, more)), Some(panicked)) => {
             let explanation = format!("{panicked}\n\n{}", report.explanation).trim_end().to_owned();
             let is_ours = report.events.contains_key(NOT_SIMULATED);
@@ -57,7 +57,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
 
 /// A lack of progress is the simulation's if a program has died after the refusal of a feature, and
 /// has never survived that refusal.
-fn excused(mut report: Report) -> Report {
+fn exempted(mut report: Report) -> Report {
     let fatal = report.events.keys().filter_map(|event| event.strip_prefix("died_after_"));
     let fatal: Vec<&str> =
         fatal.filter(|name| !report.events.contains_key(&format!("survived_{name}"))).collect();

@@ -21,6 +21,19 @@ def probe():
     assert ctypes.CDLL(None).syscall(206, 1, 0) == -1
 
 
+def limit_processor_time():
+    signal.setitimer(signal.ITIMER_PROF, 3)
+
+
+def limit_real_time():
+    signal.alarm(3)
+
+
+def count():
+    signal.alarm(999)
+    sum(range(10**15))
+
+
 def grow_down():
     mmap.mmap(-1, 4096, mmap.MAP_PRIVATE | 0x100)
 

@@ -9,6 +9,7 @@ fn project(serves: bool) -> Option<Project> {
     command: ${RUN:-python3 -S kernel.py ${CASE:-}}
     restart: ${RESTART:-no}
     mem_limit: 96m
+    spin_limit: ${SPIN:-10s}
 faults: ['${FAULT:-none}']
 duration: 20s
 ";
@@ -20,13 +21,13 @@ duration: 20s
 }
 
 #[test]
-fn a_death_is_excused_only_until_the_program_copes_with_a_refusal() {
+fn a_death_is_exempt_only_until_the_program_copes_with_a_refusal() {
     let Some(project) = project(true) else { return };
-    let excuse = "just before, it refused io_setup";
+    let exemption = "just before, it refused io_setup";
     for (case, code, part) in [
-        ("CASE='probe exit'", 4, excuse),
-        ("CASE='probe 1.9 abort'", 4, excuse),
-        ("RUN='sh -c \"python3 kernel.py probe exit || exit 7\"'", 4, excuse),
+        ("CASE='probe exit'", 4, exemption),
+        ("CASE='probe 1.9 abort'", 4, exemption),
+        ("RUN='sh -c \"python3 kernel.py probe exit || exit 7\"'", 4, exemption),
         (
             "CASE='probe exit' RESTART=always",
             4,
@@ -41,10 +42,18 @@ fn a_death_is_excused_only_until_the_program_copes_with_a_refusal() {
         ("RUN='cat /proc/vmstat'", 4, "it refused /proc/vmstat"),
         ("RUN='cat /proc/nonsense'", 3, "ends with exit code 1"),
         ("RUN='sh -c \"cat /proc/vmstat; sleep 2.1; exit 1\"'", 3, "ends with exit code 1"),
+        ("CASE='limit_processor_time 9'", 4, "it refused timers_on_processor_time"),
+        ("CASE='limit_real_time 9'", 3, "ends with SIGALRM"),
         ("CASE=map_sync", 3, "Operation not supported"),
     ] {
         project.expect(&format!("{case} replay 1"), code, &[part]);
     }
+}
+
+#[test]
+fn a_counting_loop_that_no_signal_interrupts_still_spins() {
+    let Some(project) = project(false) else { return };
+    project.expect("CASE=count SPIN=300ms replay 1", 3, &["spins: a thread has computed"]);
 }
 
 #[test]

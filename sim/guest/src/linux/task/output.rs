@@ -184,8 +184,9 @@ pub(crate) fn end_panic(t: &Thread, number: u64) {
         return t.process.set_end(End::Panic);
     }
     let place = t.process.state.output.place.take();
-    let excuse = refusals::excuse(&t.process).map(|why| format!("\n{why}")).unwrap_or_default();
-    system::fail(format!("{panic}{excuse}\n\non {}, {place}", t.process.title()));
+    let exemption =
+        refusals::exemption(&t.process).map(|why| format!("\n{why}")).unwrap_or_default();
+    system::fail(format!("{panic}{exemption}\n\non {}, {place}", t.process.title()));
 }
 
 #[cfg(test)]

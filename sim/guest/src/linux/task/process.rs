@@ -257,7 +257,7 @@ impl Process {
                 "If it may end by itself, say so with {}.",
                 self.program.extras.setting("may_exit")
             );
-            let why = refusals::excuse(self).unwrap_or(advice);
+            let why = refusals::exemption(self).unwrap_or(advice);
             self.fail(&format!("ends with {end:?}. {why}"), &place());
         }
         refusals::after_end(self, end);
@@ -308,7 +308,7 @@ impl Process {
     /// Like [`fail`](Self::fail), for a death that a refusal may explain.
     pub(super) fn die(&self, what: &str, place: &str) -> ! {
         self.fail(
-            format!("{what} {}", refusals::excuse(self).unwrap_or_default()).trim_end(),
+            format!("{what} {}", refusals::exemption(self).unwrap_or_default()).trim_end(),
             place,
         )
     }

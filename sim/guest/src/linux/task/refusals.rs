@@ -1,6 +1,6 @@
 //! Keeps a program from being blamed for a death that the simulation may have caused.
 //!
-//! Programs try many features and do without them, so a refusal alone excuses nothing. It is *open*
+//! Programs try many features and do without them, so a refusal alone is no exemption. It is *open*
 //! until the program shows that it copes: its process exits with code 0, or the machine accepts a
 //! connection from another one or lives on for a while. From then on, that executable's refusals of
 //! that feature are harmless on the machine for the rest of the run.
@@ -92,7 +92,7 @@ pub(super) fn after_end(process: &Process, end: End) {
 
 /// For a death that ends the run: if refusals are open, the verdict is `harness`, and this sentence
 /// names them.
-pub(super) fn excuse(process: &Process) -> Option<String> {
+pub(super) fn exemption(process: &Process) -> Option<String> {
     let names = Vec::from_iter(&suspects(process) | &missed_files(process)).join(", ");
     (!names.is_empty()).then(|| {
         system::count(NOT_SIMULATED);

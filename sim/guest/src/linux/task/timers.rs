@@ -8,6 +8,7 @@ use std::time::Duration;
 use libc::{CLOCK_MONOTONIC, EINVAL, SIGALRM};
 
 use super::process::Process;
+use super::refusals;
 use super::signals::{self, Info};
 use super::thread::Thread;
 use crate::linux::memory::layouts::SignalEvent;
@@ -18,6 +19,9 @@ use crate::linux::{Error, Result, errno, require};
 /// The signals of `ITIMER_REAL`, `ITIMER_VIRTUAL` and `ITIMER_PROF`.
 const INTERVAL_SIGNALS: [i32; 3] = [SIGALRM, libc::SIGVTALRM, libc::SIGPROF];
 const POSIX_TIMERS_MAX: usize = 1_024;
+
+/// Such a timer follows the monotonic clock, so it expires earlier than on Linux.
+const PROCESSOR_TIME: &str = "timers_on_processor_time";
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -45,7 +49,12 @@ fn interval_timer(process: &Rc<Process>, signal: i32) -> Rc<Timer> {
     let weak = Rc::downgrade(process);
     let act = move |timer: &Timer| {
         timer.take();
-        weak.upgrade().inspect(|process| signals::send(process, signal));
+        if let Some(process) = weak.upgrade() {
+            if signal != SIGALRM {
+                refusals::note(&process, PROCESSOR_TIME);
+            }
+            signals::send(&process, signal);
+        }
     };
     let mut timers = process.state.timers.intervals.borrow_mut();
     Rc::clone(timers.entry(signal).or_insert_with(|| Timer::new(CLOCK_MONOTONIC, act)))
@@ -86,6 +95,9 @@ pub(crate) fn create(
         (Rc::downgrade(&t.process), Info::new(signal, libc::SI_TIMER, [id as u64, value]));
     let act = move |timer: &Timer| {
         if let (Some(process), expiries @ 1..) = (weak.upgrade(), timer.take()) {
+            if [libc::CLOCK_PROCESS_CPUTIME_ID, libc::CLOCK_THREAD_CPUTIME_ID].contains(&clock) {
+                refusals::note(&process, PROCESSOR_TIME);
+            }
             timer.overruns.set(info.expire(&process, thread, expiries));
         }
     };
