@@ -104,6 +104,50 @@ pub(crate) const ROWS: &[Row] = &[
         }
         assert_eq!((wait(child), own.load(SeqCst)), (0, 0));
     }),
+    ("a subreaper gets each orphan, also one that ends together with its parent", || {
+        let adopts = |_| {
+            let leader = fork(|| {
+                let started = page(MAP_SHARED);
+                call!(SYS_setpgid, 0, 0);
+                for _ in 0..3 {
+                    fork(|| started.fetch_add(1, SeqCst) < 3 && call!(SYS_pause) == 0);
+                }
+                until(|| started.load(SeqCst) == 3);
+                call!(SYS_kill, 0, SIGKILL) == 0
+            });
+            wait(leader) == SIGKILL && (0..3).all(|_| call!(SYS_wait4, -1i32, 0, 0, 0) > 0)
+        };
+        let reaper =
+            fork(|| call!(SYS_prctl, PR_SET_CHILD_SUBREAPER, 1) == 0 && (0..2).all(adopts));
+        assert_eq!(wait(reaper), 0);
+    }),
+    ("a process exists until its parent has waited for it", || {
+        let (child, mut info) = (sleeper(), [0, 0, SI_QUEUE, 0].repeat(8));
+        let read = |name| std::fs::read_to_string(format!("/proc/{child}/{name}"));
+        let (name, queued) = (read("comm").unwrap(), info.clone());
+        assert_eq!(call!(SYS_prlimit64, child, RLIMIT_NOFILE, [77u64, 88].as_ptr(), 0), 0);
+        let assert_exists = |exists: bool| {
+            let mut limit = [0u64; 2];
+            let results = [
+                call!(SYS_tgkill, child, child, 0),
+                call!(SYS_rt_sigqueueinfo, child, SIGUSR1, queued.as_ptr()),
+                call!(SYS_prlimit64, child, RLIMIT_NOFILE, 0, limit.as_mut_ptr()),
+            ];
+            assert_eq!(results, [if exists { 0 } else { error(ESRCH) }; 3]);
+            let mut all = std::fs::read_dir("/proc").unwrap();
+            let is_listed = all.any(|one| one.unwrap().file_name() == *child.to_string());
+            let has_name = read("comm").is_ok_and(|now| now == name);
+            assert_eq!([limit == [77, 88], is_listed, has_name], [exists; 3]);
+        };
+        call!(SYS_kill, child, SIGKILL);
+        assert_exists(true);
+        assert_eq!(call!(SYS_waitid, P_PID, child, info.as_mut_ptr(), WEXITED | WNOWAIT, 0), 0);
+        assert_exists(true);
+        assert!(read("stat").unwrap().contains(&format!(") Z {} ", call!(SYS_getpid))));
+        assert!(read("status").unwrap().contains("State:\tZ (zombie)\n"));
+        assert_eq!((read("cmdline").unwrap(), wait(child)), (String::new(), SIGKILL));
+        assert_exists(false);
+    }),
     ("a parent waits for one child, for any, or for a group", || {
         let mut info = [0i32; 32];
         assert_eq!(call!(SYS_wait4, -1i32, 0, 0, 0), error(ECHILD));

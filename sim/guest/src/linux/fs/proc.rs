@@ -16,7 +16,7 @@ use super::volume::Volume;
 use super::{pipes, status};
 use crate::linux::memory::{PAGE, Region};
 use crate::linux::net::interfaces;
-use crate::linux::task::machine::{MEMORY_BYTES, PROCESSORS, RELEASE, USER};
+use crate::linux::task::machine::{Entry, MEMORY_BYTES, PROCESSORS, RELEASE, USER};
 use crate::linux::task::process::Process;
 
 /// What each process claims to have in memory.
@@ -75,11 +75,42 @@ const OF_THE_MACHINE: &[Row] = &[
     ("/proc/version", |_| text(format!("Linux version {RELEASE} (Starling)\n"))),
 ];
 
-/// The files in `/proc/PID`.
-const OF_A_PROCESS: &[Row] = &[
+/// The files in `/proc/PID` that a zombie has too.
+const OF_AN_ENTRY: &[EntryRow] = &[
     ("cgroup", |_| text("0::/\n")),
-    ("cmdline", |process| text(&*process.command_line)),
-    ("comm", |process| text(format!("{}\n", command(process)))),
+    ("cmdline", |entry| {
+        text(&*entry.process().map(|one| Rc::clone(&one.command_line)).unwrap_or_default())
+    }),
+    ("comm", |entry| text(Status::of(entry).name + "\n")),
+    ("stat", |entry| {
+        let Status { name, state, threads, size, resident } = Status::of(entry);
+        let (id, state, resident, rest) = (entry.id, &state[..1], resident / PAGE, " 0".repeat(28));
+        let [parent, group, session] = [&entry.parent, &entry.group, &entry.session].map(Cell::get);
+        text(format!(
+            "{id} ({name}) {state} {parent} {group} {session} 0 -1 0 0 0 0 0 0 0 0 0 20 0 \
+             {threads} 0 0 {size} {resident}{rest}\n"
+        ))
+    }),
+    ("statm", |entry| {
+        let Status { size, resident, .. } = Status::of(entry);
+        text(format!("{} {} 0 0 0 0 0\n", size / PAGE, resident / PAGE))
+    }),
+    ("status", |entry| {
+        let Status { name, state, threads, size, resident } = Status::of(entry);
+        let (id, size, resident) = (entry.id, size >> 10, resident >> 10);
+        let (ids, parent) = (format!("\t{USER}").repeat(4), entry.parent.get());
+        text(format!(
+            "Name:\t{name}\nState:\t{state}\nTgid:\t{id}\nPid:\t{id}\nPPid:\t{parent}\n\
+             TracerPid:\t0\nUid:{ids}\nGid:{ids}\nVmSize:\t{size} kB\nVmHWM:\t{resident} kB\n\
+             VmRSS:\t{resident} kB\nThreads:\t{threads}\n"
+        ))
+    }),
+];
+
+type EntryRow = (&'static str, fn(&Entry) -> Node);
+
+/// The other files in `/proc/PID`.
+const OF_A_PROCESS: &[Row] = &[
     ("cwd", |process| {
         link(process.state.files.working.borrow().current_path().unwrap_or_default())
     }),
@@ -100,31 +131,30 @@ const OF_A_PROCESS: &[Row] = &[
     }),
     ("mounts", |_| text("/dev/root / ext4 rw,noatime 0 0\ntmpfs /dev/shm tmpfs rw 0 0\n")),
     ("root", |_| link("/")),
-    ("stat", |process| {
-        let (id, name, threads) = (process.id, command(process), process.threads().len());
-        let (size, resident, rest) = (size(process), RESIDENT_BYTES / PAGE, " 0".repeat(28));
-        let entry = &process.entry;
-        let [parent, group, session] = [&entry.parent, &entry.group, &entry.session].map(Cell::get);
-        text(format!(
-            "{id} ({name}) R {parent} {group} {session} 0 -1 0 0 0 0 0 0 0 0 0 20 0 \
-             {threads} 0 0 {size} {resident}{rest}\n"
-        ))
-    }),
-    ("statm", |process| {
-        text(format!("{} {} 0 0 0 0 0\n", size(process) / PAGE, RESIDENT_BYTES / PAGE))
-    }),
-    ("status", |process| {
-        let (id, name, threads) = (process.id, command(process), process.threads().len());
-        let (size, resident) = (size(process) >> 10, RESIDENT_BYTES >> 10);
-        let (ids, parent) = (format!("\t{USER}").repeat(4), process.entry.parent.get());
-        text(format!(
-            "Name:\t{name}\nState:\tR (running)\nTgid:\t{id}\nPid:\t{id}\nPPid:\t{parent}\n\
-             TracerPid:\t0\nUid:{ids}\nGid:{ids}\nVmSize:\t{size} kB\nVmHWM:\t{resident} kB\n\
-             VmRSS:\t{resident} kB\nThreads:\t{threads}\n"
-        ))
-    }),
     ("task", |_| Node::Implied),
 ];
+
+/// What several files say of a process. Sizes are in bytes.
+struct Status {
+    name: String,
+    state: &'static str,
+    threads: usize,
+    size: u64,
+    resident: u64,
+}
+
+impl Status {
+    fn of(entry: &Entry) -> Self {
+        // Until it is a zombie, it may hold ports and locks.
+        let state = if entry.end.get().is_some() { "Z (zombie)" } else { "R (running)" };
+        let Some(process) = entry.process() else {
+            let name = entry.exited.get().map(|one| one.command.clone()).unwrap_or_default();
+            return Self { name, state, threads: 1, size: 0, resident: 0 };
+        };
+        let (name, threads) = (process.command(), process.threads().len());
+        Self { name, state, threads, size: size(&process), resident: RESIDENT_BYTES }
+    }
+}
 
 fn each_processor(lines: impl Fn(u32) -> String) -> Node {
     text((0..PROCESSORS).map(lines).collect::<String>())
@@ -140,10 +170,6 @@ fn uuid(bits: u128) -> Node {
         &hex[17..20],
         &hex[20..]
     ))
-}
-
-fn command(process: &Process) -> String {
-    process.executable.file_name().unwrap_or_default().to_string_lossy().chars().take(15).collect()
 }
 
 fn size(process: &Process) -> u64 {
@@ -169,9 +195,9 @@ fn maps(process: &Process) -> Node {
 }
 
 /// The process whose folder holds `path`, and the rest of the path.
-fn owner<'a>(process: &Process, path: &'a Path) -> Option<(Rc<Process>, Vec<&'a str>)> {
+fn owner<'a>(process: &Process, path: &'a Path) -> Option<(Rc<Entry>, Vec<&'a str>)> {
     let mut names = path.to_str()?.strip_prefix("/proc/")?.split('/');
-    Some((process.machine.process(names.next()?.parse().ok()?)?, names.collect()))
+    Some((process.machine.entry(names.next()?.parse().ok()?)?, names.collect()))
 }
 
 pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
@@ -183,9 +209,16 @@ pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
     };
     match names[..] {
         [] => Some(Node::Implied),
-        [name] => builtin::find_in(OF_A_PROCESS, &owner, Path::new(name)),
-        ["fd", number] => owner.descriptors.get(number.parse().ok()?).ok().map(Node::Descriptor),
-        ["task", id] => owner.threads.borrow().get(&id.parse().ok()?).map(|_| Node::Implied),
+        [name] => match OF_AN_ENTRY.iter().find(|row| row.0 == name) {
+            Some((_, node)) => Some(node(&owner)),
+            None => builtin::find_in(OF_A_PROCESS, &*owner.process()?, Path::new(name)),
+        },
+        ["fd", number] => {
+            owner.process()?.descriptors.get(number.parse().ok()?).ok().map(Node::Descriptor)
+        }
+        ["task", id] => {
+            owner.process()?.threads.borrow().get(&id.parse().ok()?).map(|_| Node::Implied)
+        }
         _ => None,
     }
 }
@@ -193,18 +226,23 @@ pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
 /// The names in `folder`.
 pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
     let Some((owner, names)) = owner(process, folder) else {
-        let processes = process.machine.processes().into_iter();
+        let processes = process.machine.entries().into_iter();
         let own: Vec<String> = processes.map(|one| format!("/proc/{}", one.id)).collect();
         let all =
             OF_THE_MACHINE.iter().map(|row| Path::new(row.0)).chain(own.iter().map(Path::new));
         return paths::next_names(folder, all).collect();
     };
-    match names[..] {
-        [] => OF_A_PROCESS.iter().map(|row| row.0.into()).collect(),
-        ["fd"] => {
+    match (&names[..], owner.process()) {
+        ([], owner) => {
+            let more = OF_A_PROCESS.iter().map(|row| row.0).filter(|_| owner.is_some());
+            OF_AN_ENTRY.iter().map(|row| row.0).chain(more).map(Into::into).collect()
+        }
+        (["fd"], Some(owner)) => {
             owner.descriptors.numbers().iter().map(|number| number.to_string().into()).collect()
         }
-        ["task"] => owner.threads().iter().map(|thread| thread.id.to_string().into()).collect(),
+        (["task"], Some(owner)) => {
+            owner.threads().iter().map(|thread| thread.id.to_string().into()).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -24,6 +24,13 @@ impl Default for State {
     }
 }
 
+/// All limits of `process`, with that of its descriptors.
+pub(super) fn copy(process: &Process) -> State {
+    let all = process.state.limits.clone();
+    all.0[RLIMIT_NOFILE as usize].set(process.descriptors.limit.get());
+    all
+}
+
 /// `prlimit64`.
 pub(crate) fn exchange(
     t: &Thread,
@@ -31,11 +38,15 @@ pub(crate) fn exchange(
     resource: i32,
     new: Option<[u64; 2]>,
 ) -> Result<[u64; 2]> {
-    let process = groups::entry(t, id)?.process().ok_or(Error::Errno(libc::ESRCH))?;
-    let limit = match resource as u32 {
-        RLIMIT_NOFILE => &process.descriptors.limit,
-        _ => process.state.limits.0.get(resource as usize).ok_or(Error::Errno(EINVAL))?,
+    let entry = groups::entry(t, id)?;
+    let process = entry.process();
+    let limit = match (&process, entry.exited.get()) {
+        (Some(process), _) if resource as u32 == RLIMIT_NOFILE => Some(&process.descriptors.limit),
+        (Some(process), _) => process.state.limits.0.get(resource as usize),
+        (None, Some(exited)) => exited.limits.0.get(resource as usize),
+        (None, None) => return Err(Error::Errno(libc::ESRCH)),
     };
+    let limit = limit.ok_or(Error::Errno(EINVAL))?;
     let before = limit.get();
     if let Some([soft, hard]) = new {
         require(soft <= hard, EINVAL)?;
@@ -47,8 +58,10 @@ pub(crate) fn exchange(
         }
         require(hard <= before[1], libc::EPERM)?;
         limit.set([soft, hard]);
-        if resource as u32 == libc::RLIMIT_STACK {
-            loader::grow_stack(&process)?;
+        if resource as u32 == libc::RLIMIT_STACK
+            && let Some(process) = &process
+        {
+            loader::grow_stack(process)?;
         }
     }
     Ok(before)

@@ -4,7 +4,7 @@
 //! code 0 and leaves others behind, as a daemon does, one of them is the main process: the oldest,
 //! until another one turns out to be the server.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::ops::Range;
@@ -100,8 +100,16 @@ pub(crate) struct Entry {
     /// `Some`: it is a zombie.
     pub(crate) end: Cell<Option<End>>,
     pub(crate) process: RefCell<Weak<Process>>,
+    /// It is set when the process begins to exit.
+    pub(crate) exited: OnceCell<Exited>,
     /// `None`: it belongs to the machine's program.
     pub(crate) job: Option<Rc<Job>>,
+}
+
+/// What can still be read of a process that exits, or is a zombie.
+pub(crate) struct Exited {
+    pub(crate) command: String,
+    pub(super) limits: super::limits::State,
 }
 
 impl Entry {
@@ -174,6 +182,7 @@ impl Machine {
             orphan_signal,
             has_served: Cell::new(false),
             adopts: Cell::new(false),
+            exited: OnceCell::new(),
             has_executed,
             change,
             end,
@@ -307,8 +316,11 @@ impl Machine {
 
     /// Tells of a zombie, and removes it if nobody will wait for it.
     fn tell_parent(&self, entry: &Entry, end: End) {
-        let parent = self.process(entry.parent.get());
-        if !parent.is_some_and(|parent| children::tell_of_end(&parent, entry, end)) {
+        let is_kept = self.entry(entry.parent.get()).is_some_and(|parent| {
+            // A parent that exits passes its zombies on when it becomes one.
+            parent.process().is_none_or(|parent| children::tell_of_end(&parent, entry, end))
+        });
+        if !is_kept {
             self.remove(entry.id);
         }
     }

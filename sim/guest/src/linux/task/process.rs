@@ -15,7 +15,7 @@ use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 use starling_world::{machine, rng, system};
 
 use super::executable::{self, Command};
-use super::machine::{Entry, Job, Machine};
+use super::machine::{Entry, Exited, Job, Machine};
 use super::output::{self, Output};
 use super::thread::Thread;
 use super::{function, loader, refusals, signals, state};
@@ -229,6 +229,11 @@ impl Process {
         self.threads.borrow().values().filter_map(Weak::upgrade).collect()
     }
 
+    /// Its short name, as `ps` shows it.
+    pub(crate) fn command(&self) -> String {
+        self.executable.file_name().unwrap_or_default().to_string_lossy().chars().take(15).collect()
+    }
+
     pub(crate) fn has_ended(&self) -> bool {
         !matches!(self.stage.get(), Stage::Running)
     }
@@ -273,6 +278,10 @@ impl Process {
     pub(crate) fn set_end(&self, end: End) {
         if !self.has_ended() {
             self.stage.set(Stage::Ending(end));
+            self.entry.exited.get_or_init(|| Exited {
+                command: self.command(),
+                limits: super::limits::copy(self),
+            });
             self.threads().iter().for_each(|thread| thread.wake());
             if self.is_main() {
                 self.machine.main_ends(end);

@@ -151,7 +151,10 @@ pub(crate) fn queue(
 
 fn send_to_one(t: &Thread, id: i32, thread: Option<i32>, info: Info) -> Result {
     require(id > 0 && thread.is_none_or(|id| id > 0) && (0..=64).contains(&info.signal), EINVAL)?;
-    let target = t.process.machine.process(id).ok_or(Error::Errno(ESRCH))?;
+    let Some(target) = groups::entry(t, id)?.process() else {
+        // Of a zombie only the first thread is left, and it drops the signal.
+        return require(thread.is_none_or(|thread| thread == id), ESRCH).map(|()| 0);
+    };
     let has_room = match thread {
         None => send_info(&target, info),
         Some(id) => {
