@@ -133,10 +133,11 @@ fn misbehave() {
 
 fn main_with_deadlock() {
     static LOCKS: [Mutex<()>; 2] = [Mutex::new(()), Mutex::new(())];
+    static BOTH_HOLD_ONE: std::sync::Barrier = std::sync::Barrier::new(2);
     #[inline(never)]
     fn take_both(first: usize) {
         let _first = LOCKS[first].lock();
-        std::thread::sleep(Duration::from_millis(1));
+        BOTH_HOLD_ONE.wait();
         drop(LOCKS[1 - first].lock());
     }
     std::thread::spawn(|| take_both(0));

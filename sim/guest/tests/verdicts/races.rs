@@ -92,6 +92,7 @@ fn each_lost_update_is_found() {
 fn spinning_is_no_crash(sim: &mut Sim) {
     fn main() {
         static TURN: AtomicU64 = AtomicU64::new(0);
+        static AWAITED: AtomicU64 = AtomicU64::new(0);
         fn plain(turn: u64) {
             while TURN.load(Acquire) != turn {}
         }
@@ -113,9 +114,14 @@ fn spinning_is_no_crash(sim: &mut Sim) {
             if std::env::var_os("COUNTS").is_some() { &[counting] } else { &[plain, with_backoff] };
         for (turn, wait) in (1..).zip(loops) {
             std::thread::spawn(move || {
+                // The other thread may be stalled before it gets to its loop.
+                while AWAITED.load(Acquire) != turn {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
                 std::thread::sleep(Duration::from_millis(3));
                 TURN.store(turn, Release);
             });
+            AWAITED.store(turn, Release);
             wait(turn);
             starling_guest::observe(&turn);
         }
@@ -134,8 +140,8 @@ fn a_run_with_spin_loops_replays() {
     let run = |line| command("races::spinning_is_no_crash", line);
     let (text, passed) = run("check-determinism --seeds 1..4");
     assert!(passed && text.contains("3 seeds: deterministic"), "{text}");
-    let (text, passed) = run("sweep --seeds 1..2 -v");
+    let (text, passed) = run("sweep --seeds 1..4 -v");
     assert!(passed && text.contains("thread_spun") && !text.contains("spin_count"), "{text}");
-    let (text, passed) = run("sweep --seeds 1..2 --mutant counts");
+    let (text, passed) = run("sweep --seeds 1..4 --mutant counts");
     assert!(passed && text.contains("spin_count"), "{text}");
 }
