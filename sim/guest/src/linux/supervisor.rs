@@ -72,6 +72,7 @@ async fn kill_single_processes(machine: &Rc<Machine>) -> Infallible {
         let victim = &others[index];
         if victim.entry.parent.get() == INIT {
             // No process would start an orphan again.
+            system::count("process_kill_orphan");
             system::print("stderr", || "(the fault kills all processes)".to_owned());
             machine.kill(End::Signal(libc::SIGKILL));
             continue;

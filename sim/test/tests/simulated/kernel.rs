@@ -66,7 +66,8 @@ fn a_helper_does_not_stand_in_for_the_server() {
                 script.replace("SERVER", &format!("python3 -S kernel.py {case}"))
             )
         };
-        project.expect(&format!("{} FAULT=crash sweep --seeds 1..9", run("serve")), 0, &[]);
+        let kill = if script.ends_with('&') { "process_kill_orphan" } else { "process_kill_child" };
+        project.expect(&format!("{} FAULT=crash sweep --seeds 1..9 -v", run("serve")), 0, &[kill]);
         project.expect(
             &format!("{} replay 1", run("serve_once exit")),
             3,
