@@ -42,6 +42,11 @@ pub enum Response {
     Busy,
     /// The owner does not have it.
     Released,
+    /// The same, and the owner was told of the loss before its release. See [`Lock::renewed`].
+    Lost {
+        /// The time from the grant until it was told.
+        after_ms: u64,
+    },
 }
 
 impl Op {
@@ -72,6 +77,7 @@ impl Op {
 #[non_exhaustive]
 pub struct Lock {
     lease: Option<Duration>,
+    is_renewed: bool,
 }
 
 impl Lock {
@@ -80,6 +86,15 @@ impl Lock {
     #[must_use]
     pub const fn with_lease(mut self, lease: Duration) -> Self {
         self.lease = Some(lease);
+        self
+    }
+
+    /// The client renews the lease, and tells the owner if it cannot. So an owner relies on the lock
+    /// until its release, or until the time in [`Response::Lost`]. Without a response to its first
+    /// release, nobody knows whether it did: that is the exemption `end-unknown`.
+    #[must_use]
+    pub const fn renewed(mut self) -> Self {
+        self.is_renewed = true;
         self
     }
 }
@@ -91,6 +106,8 @@ struct Grant {
     /// The owner relies on the lock until then.
     until_ns: u64,
     release: Option<usize>,
+    /// The owner may have relied on it for longer.
+    is_end_unknown: bool,
 }
 
 impl Lock {
@@ -106,10 +123,20 @@ impl Lock {
                 }
                 (Op::Acquire { owner, .. }, Outcome::Ok(Response::Granted(token))) => {
                     let release = releases.get(&owner).copied();
-                    let expiry_ns = call.from_ns.saturating_add(lease_ns.unwrap_or(u64::MAX));
+                    let outcome = release.map(|at| &history[at].outcome);
+                    let is_end_unknown =
+                        self.is_renewed && !matches!(outcome, Some(Outcome::Ok(_)));
+                    let expiry_ns = match outcome {
+                        _ if is_end_unknown => call.to_ns,
+                        Some(Outcome::Ok(Response::Lost { after_ms })) => {
+                            call.to_ns.saturating_add(after_ms.saturating_mul(1_000_000))
+                        }
+                        _ if self.is_renewed => u64::MAX,
+                        _ => call.from_ns.saturating_add(lease_ns.unwrap_or(u64::MAX)),
+                    };
                     let until_ns =
                         release.map_or(expiry_ns, |at| history[at].from_ns.min(expiry_ns));
-                    grants.push(Grant { place, token: *token, until_ns, release });
+                    grants.push(Grant { place, token: *token, until_ns, release, is_end_unknown });
                 }
                 _ => {}
             }
@@ -132,7 +159,10 @@ impl Check<Op, Response> for Lock {
         let mut by_token = BTreeMap::new();
         for grant in &grants {
             let call = &history[grant.place];
-            if grant.until_ns < call.to_ns {
+            if grant.is_end_unknown {
+                *checked.exempt.entry("end-unknown").or_default() += 1;
+            } else if grant.until_ns < call.to_ns || grant.until_ns == call.to_ns && self.is_renewed
+            {
                 *checked.exempt.entry("expired-in-transit").or_default() += 1;
             } else if let Some(before) = holder.replace(grant) {
                 checked.cases += 1;

@@ -98,6 +98,25 @@ fn a_lock_has_one_owner_until_its_release_or_its_lease_ends() {
 }
 
 #[test]
+fn a_renewed_lock_is_held_until_its_owner_is_told_of_the_loss() {
+    use crate::lock::{Lock, Op::*, Response::*};
+    const TWO: &str = "two owners hold the lock at once";
+    let at = |ms: u64| ms * 1_000_000..ms * 1_000_000;
+    let grant = |ms, owner| (at(ms), Acquire { owner, hold_ms: 1 }, Ok(Granted(None)));
+    let release = |owner, outcome| (at(90), Release { owner }, outcome);
+    let lock = Lock::default().with_lease(Duration::from_millis(5)).renewed();
+    let ending = |first, second| {
+        verdict(lock, [grant(10, 1), grant(50, 2), release(1, first), release(2, second)])
+    };
+    assert_eq!(ending(Ok(Released), Ok(Released)), TWO);
+    assert_eq!(ending(Ok(Lost { after_ms: 41 }), Ok(Released)), TWO);
+    assert_eq!(ending(Ok(Lost { after_ms: 40 }), Ok(Released)), "1 and 0");
+    assert_eq!(ending(Ok(Released), Ok(Lost { after_ms: 1 })), TWO);
+    assert_eq!(ending(Ok(Released), Ok(Lost { after_ms: 0 })), "0 and 1");
+    assert_eq!(ending(Unknown, Ok(Released)), "0 and 1");
+}
+
+#[test]
 fn fencing_tokens_grow() {
     use crate::lock::{Lock, Op::*, Response::*};
     let is_wrong = |time, token| {

@@ -229,6 +229,7 @@ pub fn times(die: &mut Die, end: u64, nodes: usize, kind: &str) -> (u64, u64) {
             (die.within(500, end / 2), die.magnitude(1_000, 20_000))
         }
         "long_pause" => (die.within(500, end / 3), die.within(13_000, 25_000)),
+        "wrong_date" => (die.within(500, end / 2), die.within(10_000, (end / 2).max(10_000))),
         "hours_pass" => (die.within(500, end - 500), 1),
         _ => {
             let at_ms = die.within(500, end - 500);

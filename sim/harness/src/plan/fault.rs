@@ -215,6 +215,7 @@ impl<T: Field> Field for Option<T> {
 }
 
 impl Field for bool {}
+impl Field for i16 {}
 impl Field for i64 {}
 impl Field for u32 {}
 impl Field for u64 {}

@@ -519,6 +519,19 @@ enum Later {
             duplicate_ppm: d.die.within(0, 100_000) as u32,
         },
     },
+    /// The wall clock is off by days, for 10 s or more, as on a machine with a wrong date.
+    WrongDate {
+        /// The node.
+        node: NodeNo,
+        /// How far the clock is ahead.
+        days: i16,
+    } = Row {
+        name: "wrong_date",
+        words: |n| format!("the clock of {} jumps by {days} days", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::WrongDate { node: d.node, days: signed(d.die, 2, 400) as i16 },
+    },
 }
 
 } } }

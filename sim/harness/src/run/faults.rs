@@ -241,6 +241,10 @@ impl Faults {
             FaultKind::ClockStep { node, ms } => {
                 clock::step(machine(node), if begins { *ms } else { -ms });
             }
+            FaultKind::WrongDate { node, days } => {
+                let ms = i64::from(*days) * 86_400_000;
+                clock::step(machine(node), if begins { ms } else { -ms });
+            }
             FaultKind::SlowDisk { node, .. } => self.set_disk_speed(*node),
             FaultKind::FailingFsync { node, count } => disk::fail_syncs(machine(node), left(count)),
             FaultKind::FailingReads { node, count } => disk::fail_reads(machine(node), left(count)),

@@ -102,7 +102,8 @@ fn add_jobs(script: &mut Script, sim: &Sim, dice: Dice) {
     for (number, job) in (0..).zip(&sim.jobs) {
         let mut die = dice.stream("job", number, 0);
         for _ in 0..job.runs.map_or(1, |most| die.within(1, most.into())) {
-            let at_ms = job.runs.map(|_| die.within(0, script.length.faults_ms - 1));
+            let latest_ms = if job.is_continuous { 0 } else { script.length.faults_ms - 1 };
+            let at_ms = job.runs.map(|_| die.within(0, latest_ms));
             script.scripts.push(JobRun { name: job.name.clone(), at_ms });
         }
     }

@@ -15,6 +15,8 @@ pub struct Job {
     pub(super) name: String,
     /// The most runs while faults go on. `None`: it runs after them, until it comes to a result.
     pub(super) runs: Option<u32>,
+    /// It begins with the faults, and again whenever it has ended.
+    pub(super) is_continuous: bool,
     /// `run` ends within this time.
     pub(super) limit: Duration,
     pub(super) run: Arc<dyn Fn() -> Attempt + Send + Sync>,
@@ -29,6 +31,13 @@ impl Job {
         limit: Duration,
         run: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
-        Self { name: name.to_owned(), runs, limit, run: Arc::new(move || Box::pin(run())) }
+        let name = name.to_owned();
+        Self { name, runs, is_continuous: false, limit, run: Arc::new(move || Box::pin(run())) }
+    }
+
+    /// Lets it run again and again, as long as faults go on.
+    #[must_use]
+    pub fn continuous(self) -> Self {
+        Self { runs: Some(1), is_continuous: true, ..self }
     }
 }

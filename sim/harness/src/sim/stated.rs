@@ -16,6 +16,8 @@ pub struct Stated {
     pub holds: Option<bool>,
     /// Lines that help to understand a violation.
     pub details: String,
+    /// The cases that it stands for: those checked, and those exempt for a reason. Empty: one case.
+    pub cases: Vec<(Option<String>, u32)>,
 }
 
 /// What an assertion demands.
@@ -33,7 +35,7 @@ pub enum Demand {
 impl Stated {
     /// An evaluation, or with `None` a declaration.
     pub fn new(name: &str, demand: Demand, holds: Option<bool>, details: String) -> Self {
-        Self { name: name.to_owned(), demand, holds, details }
+        Self { name: name.to_owned(), demand, holds, details, cases: Vec::new() }
     }
 
     pub(super) fn is_violation(&self) -> bool {
@@ -42,10 +44,13 @@ impl Stated {
 
     /// Adds it to the counts of a run.
     pub(super) fn count(&self, report: &mut Report) {
-        let Self { name, demand, holds, .. } = self;
+        let Self { name, demand, holds, cases, .. } = self;
         if *demand != Demand::Sometimes {
             report.events.insert(format!("{INVARIANT}{name}"), 1);
-            holds.inspect(|_| report.count(name, None, 1));
+            holds.filter(|_| cases.is_empty()).inspect(|_| report.count(name, None, 1));
+            for (reason, count) in cases.iter().filter(|(_, count)| *count > 0) {
+                report.count(name, reason.as_deref(), (*count).into());
+            }
         }
         let event = match demand {
             Demand::NeverFalse => return,
@@ -53,7 +58,8 @@ impl Stated {
             Demand::Sometimes => format!("sometimes: {name}"),
         };
         report.events.insert(format!("{REQUIRED}{event}"), 1);
-        report.events.extend((*holds == Some(true)).then_some((event, 1)));
+        let has_case = !cases.contains(&(None, 0));
+        report.events.extend((*holds == Some(true) && has_case).then_some((event, 1)));
     }
 }
 

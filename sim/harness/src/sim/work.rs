@@ -20,7 +20,7 @@ use crate::run::{self, lock};
 /// After the faults, the time for operations to end, and then for each last one to succeed.
 pub(super) const PROGRESS_WITHIN: Duration = Duration::from_secs(20);
 
-/// The pause before a last operation is repeated.
+/// The pause before a last operation or a continuous job is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// What came of a call.
@@ -113,8 +113,12 @@ impl Shared {
     async fn repeat(self: Arc<Self>, job: Job, start_ns: u64) {
         let own = self.plan.scripts.iter().filter(|run| run.name == job.name);
         for at_ms in own.filter_map(|run| run.at_ms) {
-            if self.reach(start_ns, at_ms).await {
+            while self.reach(start_ns, at_ms).await {
                 self.attempt(&job).await.ok();
+                if !job.is_continuous {
+                    break;
+                }
+                time::sleep(RETRY_PAUSE).await;
             }
         }
     }

@@ -99,7 +99,7 @@ fn signs(name: &str) -> &'static [&'static str] {
         "power_loss" => &["power_loss"],
         "pause" | "pause_many" | "long_pause" => &["process_pause"],
         "clock_drift" => &["clock_drift"],
-        "clock_step" | "hours_pass" => &["clock_step"],
+        "clock_step" | "hours_pass" | "wrong_date" => &["clock_step"],
         "slow_disk" => &["disk_slow"],
         "failing_fsync" => &["disk_sync_failed"],
         "failing_reads" | "failing_writes" => &["disk_io_error"],

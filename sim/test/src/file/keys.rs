@@ -182,6 +182,7 @@ pub(super) const WORKLOAD: &[Key] = &[
     ("eventual", Text, "With `true`, only the last reads of a counter must be fresh."),
     ("lease", Text, "The time after which a lock ends by itself. Default: never."),
     ("fencing", Text, "With `true`, the result of `acquire` is a token that must grow."),
+    ("renewal", Text, "With `true`, the client [renews a lock](#locks-that-renew-themselves)."),
     (
         "redelivery",
         Text,
@@ -222,9 +223,9 @@ pub(super) const REQUEST: &[Key] = &[
 pub(super) const SCRIPT: &[Key] = &[
     (
         "when",
-        Word(&["after_healing", "during_faults"]),
+        Word(&["after_healing", "during_faults", "throughout"]),
         "`after_healing`, the default, runs it once at the end. `during_faults` runs it at \
-         drawn times.",
+         drawn times. `throughout` starts it with the faults, and again 250 ms after each end.",
     ),
     ("runs", Text, "Each seed draws 1 to so many times, for `during_faults`. Default: 10."),
     ("timeout", Text, "It is killed after this time, and is inconclusive. Default: 60s."),

@@ -95,7 +95,7 @@ fn commands(model: Model, has_acks: bool) -> Vec<String> {
         }
         Model::Set => plain(&["SMEMBERS {{key}}", "SADD {{key}} {{value}}"]),
         Model::Counter { .. } => plain(&["GET {{key}}", "INCRBY {{key}} {{amount}}"]),
-        Model::Lock { lease, has_tokens } => {
+        Model::Lock { lease, has_tokens, .. } => {
             let arguments = lease.map_or("{{owner}} NX", |_| "{{owner}} NX PX {{lease_ms}}");
             let counted =
                 "return redis.call('SET', KEYS[1], unpack(ARGV)) and redis.call('INCR', 'token')";

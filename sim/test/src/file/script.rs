@@ -20,6 +20,8 @@ pub(crate) struct Script {
     pub(crate) program: Program,
     /// The most runs under faults. `None`: it runs after them.
     pub(crate) runs: Option<u16>,
+    /// It runs again and again under faults.
+    pub(crate) is_continuous: bool,
     pub(crate) timeout: Duration,
     pub(crate) inconclusive: Vec<u16>,
     pub(crate) missing: Vec<Problem>,
@@ -38,6 +40,7 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
                 Some(runs.map_or(Ok(10), |runs| runs.number(1..=1_000))?)
             }
             (_, Some(runs)) => return runs.refuse("`runs` needs `when: during_faults`"),
+            (Some("throughout"), None) => Some(1),
             (_, None) => None,
         };
         let codes = node.optional("inconclusive", |list| {
@@ -47,6 +50,7 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
             name: label(key)?,
             program: around.main(&node)?,
             runs,
+            is_continuous: node.get("when").is_some_and(|when| when.text() == "throughout"),
             timeout: node
                 .optional("timeout", |time| time.time(1))?
                 .unwrap_or(Duration::from_secs(60)),

@@ -12,11 +12,12 @@ use super::shape::choices;
 use super::{Context, Problem, Read, keys, label, service};
 
 /// Keys that only some models or protocols have, with those.
-const ONLY_WITH: [(&str, &[&str]); 11] = [
+const ONLY_WITH: [(&str, &[&str]); 12] = [
     ("max_value_size", &["register", "set", "queue"]),
     ("eventual", &["counter"]),
     ("lease", &["lock"]),
     ("fencing", &["lock"]),
+    ("renewal", &["lock"]),
     ("redelivery", &["queue"]),
     ("requests", &["http", "resp"]),
     ("no_effect", &["http", "resp"]),
@@ -52,6 +53,7 @@ pub(crate) enum Model {
     Lock {
         lease: Option<Duration>,
         has_tokens: bool,
+        is_renewed: bool,
     },
     Queue {
         redelivery: Duration,
@@ -111,9 +113,11 @@ impl Model {
             Some("register") => Self::Register,
             Some("set") => Self::Set,
             Some("counter") => Self::Counter { is_eventual: node.is_on("eventual")? },
-            Some("lock") => {
-                Self::Lock { lease: time("lease", 1)?, has_tokens: node.is_on("fencing")? }
-            }
+            Some("lock") => Self::Lock {
+                lease: time("lease", 1)?,
+                has_tokens: node.is_on("fencing")?,
+                is_renewed: node.is_on("renewal")?,
+            },
             Some("queue") => Self::Queue {
                 redelivery: time("redelivery", 0)?.unwrap_or(Duration::from_secs(10)),
             },

@@ -16,6 +16,9 @@ use crate::file::text::shown;
 /// The most different results in a run. A name with a counter in it would have no end.
 const RESULTS_MAX: usize = 10_000;
 
+/// The most exemptions in one line.
+const REASONS_MAX: usize = 100;
+
 /// `program`, with its assertions going to the run.
 pub(super) fn tapped(program: &Program) -> Program {
     let mut program = program.clone();
@@ -23,13 +26,17 @@ pub(super) fn tapped(program: &Program) -> Program {
     program
 }
 
-/// Adds a result to the run, unless it has the same one.
+/// Adds a result to the run, unless it has the same one. One that counts its cases is always new.
 pub(super) fn state_once(stated: Stated) {
     thread_local! {
-        static SEEN: RefCell<BTreeSet<(String, Demand, Option<bool>)>> = RefCell::default();
+        static SEEN: RefCell<BTreeSet<(String, Demand, Option<bool>, usize)>> = RefCell::default();
     }
-    let result = (stated.name.clone(), stated.demand, stated.holds);
+    let number = if stated.cases.is_empty() { 0 } else { SEEN.with_borrow(BTreeSet::len) + 1 };
+    let result = (stated.name.clone(), stated.demand, stated.holds, number);
     match SEEN.with_borrow_mut(|seen| seen.insert(result).then_some(seen.len())) {
+        Some(RESULTS_MAX..) if number > 0 => {
+            fail(&format!("states {RESULTS_MAX} assertions: sum up their `cases` in fewer lines."))
+        }
         Some(RESULTS_MAX..) => fail(&format!(
             "states {RESULTS_MAX} different assertions: put what varies in `details`."
         )),
@@ -90,7 +97,26 @@ fn parse(line: &[u8]) -> Result<Option<Stated>, String> {
         .map(|file| format!("at {file}:{}", body["location"]["begin_line"]));
     let details = body.get("details").filter(|details| !details.is_null()).map(Value::to_string);
     let lines: Vec<String> = place.iter().chain(&details).map(|line| shown(line)).collect();
-    Ok(Some(Stated::new(&name, demand, holds, lines.join("\n"))))
+    let mut stated = Stated::new(&name, demand, holds, lines.join("\n"));
+    stated.cases = cases(body)?;
+    Ok(Some(stated))
+}
+
+/// The counts in `cases` and `exempt`.
+fn cases(body: &Value) -> Result<Vec<(Option<String>, u32)>, &'static str> {
+    const WRONG: &str = r#"write counts as in "cases": 9, "exempt": {"a-reason": 1}"#;
+    let count = |value: &Value| value.as_u64().and_then(|n| u32::try_from(n).ok()).ok_or(WRONG);
+    if body["cases"].is_null() && body["exempt"].is_null() {
+        return Ok(Vec::new());
+    }
+    let mut all = vec![(None, count(&body["cases"])?)];
+    if !body["exempt"].is_null() {
+        let reasons = body["exempt"].as_object().filter(|all| all.len() <= REASONS_MAX);
+        for (reason, cases) in reasons.ok_or(WRONG)? {
+            all.push((Some(shown(reason).replace(':', " ")), count(cases)?));
+        }
+    }
+    Ok(all)
 }
 
 #[cfg(test)]

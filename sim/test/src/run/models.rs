@@ -22,7 +22,7 @@ pub(super) fn add(sim: &mut Sim, workload: &'static Workload, clients: u16, rate
         Model::Register => load.register(),
         Model::Set => load.set(),
         Model::Counter { is_eventual } => load.counter(is_eventual),
-        Model::Lock { lease, has_tokens } => load.lock(lease, has_tokens),
+        Model::Lock { lease, has_tokens, is_renewed } => load.lock(lease, has_tokens, is_renewed),
         Model::Queue { redelivery } => load.queue(redelivery),
     }
 }
@@ -130,7 +130,7 @@ impl Load<'_> {
         });
     }
 
-    fn lock(&mut self, lease: Option<Duration>, has_tokens: bool) {
+    fn lock(&mut self, lease: Option<Duration>, has_tokens: bool, is_renewed: bool) {
         use starling_harness::lock::{Lock, Op, Response};
         let encode = move |op: &Op, values: Values| {
             let request = |name, owner| {
@@ -147,7 +147,10 @@ impl Load<'_> {
         };
         let decode = move |op: &Op, result: &Value, _| {
             Ok(if let Op::Release { .. } = op {
-                Response::Released
+                match result.get("lost_after_ms").filter(|ms| is_renewed && !ms.is_null()) {
+                    Some(ms) => Response::Lost { after_ms: number(ms)? },
+                    None => Response::Released,
+                }
             } else if has_tokens && !result.is_null() && *result != false {
                 Response::Granted(Some(number(result)?))
             } else if success(result)? {
@@ -160,7 +163,8 @@ impl Load<'_> {
         self.clients(Op::draw, encode, decode)
             .last(attempts.chain([Op::Release { owner: 1 }]))
             .follow(Op::next);
-        self.sim.check(lease.into_iter().fold(Lock::default(), Lock::with_lease));
+        let check = lease.into_iter().fold(Lock::default(), Lock::with_lease);
+        self.sim.check(if is_renewed { check.renewed() } else { check });
     }
 
     fn queue(&mut self, redelivery: Duration) {

@@ -11,7 +11,8 @@ use crate::file::script::Script;
 
 /// Adds `script` with at most so many `runs` under faults, or with `None` for after them.
 pub(super) fn add(sim: &mut Sim, script: &'static Script, runs: Option<u16>) {
-    sim.job(Job::new(&script.name, runs.map(u32::from), script.timeout, move || run(script)));
+    let job = Job::new(&script.name, runs.map(u32::from), script.timeout, move || run(script));
+    sim.job(if script.is_continuous && runs.is_some() { job.continuous() } else { job });
 }
 
 /// The error says why it is inconclusive.

@@ -180,3 +180,40 @@ fn programs_state_assertions() {
     project.expect("A=true S=false sweep --seeds 1", 4, &["no run reached sometimes: busy"]);
     project.expect("A=1 S=true sweep --seeds 1", 3, &["`condition` must be true or false"]);
 }
+
+#[test]
+fn a_script_runs_throughout_and_counts_its_cases() {
+    let project = Project::new(
+        "
+services: { app: { command: sleep 9999 } }
+duration: 20s
+scripts: { load: { command: sh load.sh, when: throughout, environment: [N] } }
+",
+    );
+    project.write(
+        "load.sh",
+        r#"sleep 3
+        echo '{"always": "sane", "condition": true, "cases": '$N', "exempt": {"late": 1}}' \
+          > $STARLING_ASSERTIONS"#,
+    );
+    // Seven runs begin within the 20 s.
+    let text = project.expect("N=3 sweep --seeds 1", 0, &[]);
+    let row = text.lines().find(|line| line.starts_with("  sane ")).unwrap();
+    assert!(["75", "late"].iter().all(|part| row.contains(part)), "{row}");
+    project.expect("N=0 sweep --seeds 1", 4, &["a result of: sane"]);
+    project.expect("N=-1 sweep --seeds 1", 3, &["write counts as in"]);
+}
+
+#[test]
+fn a_wrong_date_is_days_off_and_ends() {
+    let project = Project::new("services: { app: { command: sh app.sh } }\nfaults: wrong_date");
+    project.write(
+        "app.sh",
+        r#"state() { echo '{"sometimes": "'$1'", "condition": '$2'}' > $STARLING_ASSERTIONS; }
+        state back false; start=$(date +%s); days() { echo $((($(date +%s) - start) / 86400)); }
+        while [ $(days) = 0 ]; do sleep 1; done
+        until [ $(days) = 0 ]; do sleep 1; done
+        state back true; exec sleep 9999"#,
+    );
+    project.expect("sweep --seeds 1..6", 0, &[]);
+}

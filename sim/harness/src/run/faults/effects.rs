@@ -82,7 +82,9 @@ impl Faults {
                 .iter()
                 .map(|node| Effect::ClockWrong.on(*node))
                 .collect(),
-            FaultKind::ClockDrift { node, .. } | FaultKind::ClockStep { node, .. } => {
+            FaultKind::ClockDrift { node, .. }
+            | FaultKind::ClockStep { node, .. }
+            | FaultKind::WrongDate { node, .. } => {
                 vec![Effect::ClockWrong.on(*node)]
             }
             FaultKind::SlowDisk { node, .. }
