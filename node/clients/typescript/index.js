@@ -77,7 +77,7 @@ export class Bucket {
     let value = merge.write(old, await change(merge.read(old)));
     let siblings = await this.#write(key, value, found, ttl, deadline);
     while (siblings === 0) {
-      // The key had too many siblings for one more. The next write replaces them.
+      // Too many siblings, or a linearizable key has changed. The next write merges them.
       const again = await this.#read(key, deadline);
       found = again.values.length > 0 ? again : { ...again, expiresAt: found.expiresAt };
       value = merge.merge([...found.values, value]);
@@ -312,7 +312,7 @@ export class Bucket {
     return foundInAnswer(await this.#ask({ ...this.#get(key, after), signal }, deadline));
   }
 
-  /** Returns how many siblings the key has now, or 0 if it had too many for one more. */
+  /** Returns how many siblings the key has now, or 0 if it must be read and merged again. */
   async #write(key, value, found, ttl, deadline) {
     const expiresAt = ttl === undefined ? found.expiresAt : undefined;
     const request = this.#put(key, value, found.context, ttl, expiresAt);
@@ -322,7 +322,7 @@ export class Bucket {
       const answer = await this.#ask(request, deadline);
       return answer.body.siblings;
     } catch (error) {
-      if (error instanceof Refused && error.status === 409) return 0;
+      if (error instanceof Refused && [409, 412].includes(error.status)) return 0;
       if (error instanceof Refused && error.status === 413) {
         error.message += "; a linearizable bucket needs no merge, so its values need not grow";
       }

@@ -112,7 +112,8 @@ async fn start() -> Processes {
         let config = folder.path().join(name).with_extension("yml");
         let text = std::fs::read_to_string(&config).unwrap();
         let security = format!("security: {{access: required, tls: {tls}}}");
-        std::fs::write(&config, format!("{text}{BUSY_MACHINE}\n{security}\n")).unwrap();
+        let buckets = "buckets: {cas: {conflicts: linearizable}}";
+        std::fs::write(&config, format!("{text}{BUSY_MACHINE}\n{security}\n{buckets}\n")).unwrap();
         configs.push(config);
     }
     let children = configs.iter().map(|config| Some(serve(config))).collect();

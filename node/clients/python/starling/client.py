@@ -133,7 +133,7 @@ class Bucket:
         value = merge.write(old, change(merge.read(old)))
         siblings = self._write(key, value, found, ttl, deadline)
         while siblings == 0:
-            # The key had too many siblings for one more. The next write replaces them.
+            # Too many siblings, or a linearizable key has changed. The next write merges them.
             again = self._read(key, deadline)
             found = again if again.values else replace(again, expires_at=found.expires_at)
             value = merge.merge([*found.values, value])
@@ -390,7 +390,7 @@ class Bucket:
         return Found.of_answer(self._ask(self._get(key, after), deadline))
 
     def _write(self, key: str, value: Any, found: Found, ttl: int | None, deadline: float) -> int:
-        """Returns how many siblings the key has now, or 0 if it had too many for one more."""
+        """Returns how many siblings the key has now, or 0 if it must be read and merged again."""
         expires_at = found.expires_at if ttl is None else None
         request = self._put(key, value, found.context, ttl, expires_at)
         if found.is_linearizable and not found.values:
@@ -402,7 +402,7 @@ class Bucket:
             if error.status == 413:
                 advice = "a linearizable bucket needs no merge, so its values need not grow"
                 raise Refused(f"{error}; {advice}", error.status, error.kind) from error
-            if error.status != 409:
+            if error.status not in (409, 412):
                 raise
             return 0
         siblings: int = answer.body["siblings"]

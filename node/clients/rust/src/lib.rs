@@ -225,7 +225,7 @@ impl Bucket {
         let mut value = merge.write(old, wanted);
         let mut siblings = self.write(&found, &value, is_linearizable, deadline).await?;
         while siblings == 0 {
-            // The key had too many siblings for one more. The next write replaces them.
+            // Too many siblings, or a linearizable key has changed. The next write merges them.
             let expires_at = found.expires_at;
             found = self.read(key, "", deadline).await?;
             if found.values.is_empty() {
@@ -425,7 +425,7 @@ impl Bucket {
                 let written: Value = answer.parse().unwrap_or_default();
                 Ok(written["siblings"].as_u64().unwrap_or(1))
             }
-            Err(Error::Refused { status: 409, .. }) => Ok(0),
+            Err(Error::Refused { status: 409 | 412, .. }) => Ok(0),
             Err(Error::Refused { status: status @ 413, text, kind }) => {
                 let advice = "a linearizable bucket needs no merge, so its values need not grow";
                 Err(Error::Refused { text: format!("{text}; {advice}"), status, kind })
