@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::http::Method;
 use serde::Deserialize;
-use serde_json::value::RawValue;
+
 use serde_json::{Value, json};
 use starling_api::data::{Item, Results};
 
@@ -27,9 +27,6 @@ use crate::runtime::time;
 
 /// The most bytes of keys and contexts in one batch. JSON may make them six times as long.
 const BATCH_BYTES: usize = 1 << 20;
-
-/// The most reads in one batch. Its response has room for as many keys of the largest size.
-const READS_MAX: usize = 3;
 
 /// Time between two lines of progress if stderr is no terminal.
 const LOG_EVERY: Duration = Duration::from_secs(10);
@@ -61,8 +58,6 @@ struct Done {
     status: u16,
     #[serde(default)]
     detail: String,
-    /// A number after a write, and a list after a read.
-    siblings: Option<Box<RawValue>>,
 }
 
 impl Deletion<'_> {
@@ -135,8 +130,8 @@ impl Deletion<'_> {
             for batch in batches(&items) {
                 let mut kept = 0;
                 if !self.dry_run {
-                    let contested = retry(|| self.delete(batch)).await?;
-                    kept = retry(|| self.count_values(&contested)).await?;
+                    retry(|| self.delete(batch)).await?;
+                    kept = retry(|| self.count_values(batch)).await?;
                 } else if !self.json {
                     let lines = batch.iter().map(|item| format!("{}\n", Printable(&item.key)));
                     Progress::aside(|| print(&lines.collect::<String>()))?;
@@ -155,33 +150,27 @@ impl Deletion<'_> {
         }
     }
 
-    /// Returns the keys that may still have a value: another write, or an earlier attempt of this
-    /// one, came after the listing.
-    async fn delete<'i>(&self, items: &'i [Item]) -> Result<Vec<&'i Item>, Failure> {
+    async fn delete(&self, items: &[Item]) -> Result<(), Failure> {
         let delete = |Item { key, context, .. }: &Item| json!({"delete": {"bucket": self.bucket, "key": key, "context": context}});
         let results = self.batch(items.iter().map(delete).collect(), &self.query).await?;
-        let mut contested = Vec::new();
-        for (result, item) in results.into_iter().zip(items) {
-            match (result.status, result.siblings.as_deref().map(RawValue::get)) {
-                (200, None | Some("0" | "1")) => {}
-                (200 | 412, _) => contested.push(item),
-                _ => return Err(self.refused(item, &result)),
-            }
-        }
-        Ok(contested)
+        let failed = results.iter().zip(items).find(|(one, _)| !matches!(one.status, 200 | 412));
+        failed.map_or(Ok(()), |(result, item)| Err(self.refused(item, result)))
     }
 
-    /// Counts those of `items` that have a value.
-    async fn count_values(&self, items: &[&Item]) -> Result<usize, Failure> {
-        let mut count = 0;
-        // The response holds their values.
-        for items in items.chunks(READS_MAX) {
+    /// Counts those of `items` that have a value. The response to a delete does not tell: its
+    /// coordinator may have missed a newer write.
+    async fn count_values(&self, items: &[Item]) -> Result<usize, Failure> {
+        let (mut count, mut open) = (0, Vec::from_iter(items));
+        while !open.is_empty() {
+            let items = std::mem::take(&mut open);
             let get = |item: &&Item| json!({"get": {"bucket": self.bucket, "key": item.key}});
             let results = self.batch(items.iter().map(get).collect(), "r=quorum").await?;
-            for (result, item) in results.iter().zip(items) {
+            for (result, item) in results.iter().zip(&items) {
                 match result.status {
                     200 | 300 => count += 1,
                     404 => {}
+                    // The values before it have filled the response.
+                    413 if open.len() + 1 < items.len() => open.push(item),
                     _ => return Err(self.refused(item, result)),
                 }
             }

@@ -274,7 +274,7 @@ fn deletion_counts_no_key_that_was_written_after_its_listing() {
         for bucket in ["plain", "cas"] {
             fill(&cluster, (0..3).map(|at| format!("{bucket}/{at}")), "old").await;
             let newer = put(&format!("{bucket}/1"), "2").with_context(Some("*".to_owned()));
-            let (address, proxy) = proxy(cluster.http[0], newer).await;
+            let (address, proxy) = proxy(cluster.http[0], vec![newer]).await;
             let summary =
                 operator.run(&format!("delete {bucket} --all --json --node {address}"), 0, "");
             proxy.abort();
@@ -286,16 +286,31 @@ fn deletion_counts_no_key_that_was_written_after_its_listing() {
     .unwrap();
 }
 
-/// Passes connections on to `node`. Before the first POST, it sends `request` itself.
-async fn proxy(node: SocketAddr, request: Request) -> (SocketAddr, task::JoinHandle<()>) {
+#[test]
+fn deletion_counts_newer_values_that_fill_several_responses() {
+    task::block_on(2, async {
+        let settings = format!("{ALONE}limits: {{pair_bytes: 1048576}}\n");
+        let (cluster, operator) = (start(1, &settings).await, Operator::new());
+        fill(&cluster, (0..120).map(|at| format!("plain/{at}")), "old").await;
+        let large = json!("v".repeat(200_000)).to_string();
+        let newer = (0..110).map(|at| put(&format!("plain/{at}"), &large)).collect();
+        let (address, proxy) = proxy(cluster.http[0], newer).await;
+        operator.run(&format!("delete plain --all --node {address}"), 0, "kept 110 keys");
+        proxy.abort();
+    })
+    .unwrap();
+}
+
+/// Passes connections on to `node`. Before the first POST, it sends `requests` itself.
+async fn proxy(node: SocketAddr, mut requests: Vec<Request>) -> (SocketAddr, task::JoinHandle<()>) {
     let listener = net::TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
     let address = listener.local_addr().unwrap();
-    let mut request = Some(request);
+
     let running = task::spawn(async move {
         loop {
             let (mut from, mut first) = (listener.accept().await.unwrap().0, [0; 2]);
             from.read_exact(&mut first).await.unwrap();
-            if let Some(request) = request.take_if(|_| first == *b"PO") {
+            while let Some(request) = requests.pop_if(|_| first == *b"PO") {
                 assert_eq!(Client::new(node).send(request, soon()).await.unwrap().status, 200);
             }
             let mut to = net::TcpStream::connect(node).await.unwrap();
