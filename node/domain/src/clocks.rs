@@ -63,8 +63,13 @@ pub struct MajorityTime {
 impl Reading {
     /// What the clock shows at `now`; `None`: the reading is too old to tell.
     pub fn at(self, now: Instant) -> Option<Interval> {
+        self.roughly_at(now).filter(|_| now.since(self.sent) <= FRESH_FOR)
+    }
+
+    /// The same if only the response is recent, as at the end of a partition.
+    pub fn roughly_at(self, now: Instant) -> Option<Interval> {
         let since = |then| self.wall_ms.saturating_add(now.since(then).as_millis() as u64);
-        (now.since(self.sent) <= FRESH_FOR)
+        (now.since(self.heard) <= FRESH_FOR)
             .then(|| Interval { min_ms: since(self.heard), max_ms: since(self.sent) })
     }
 }
@@ -93,6 +98,18 @@ impl MajorityTime {
     /// The time by one clock alone.
     pub const fn of_one(wall_ms: u64) -> Self {
         Self { certain_ms: wall_ms, now_ms: wall_ms, latest_ms: wall_ms }
+    }
+
+    /// The time by the own clock and by `clocks` that are no majority. None of them ends a value
+    /// much earlier than another would.
+    pub fn of_few(clocks: impl Iterator<Item = Interval>, own_ms: u64) -> Self {
+        let differs = |clock: &Interval| {
+            clock.lead_ms(Interval::exactly(own_ms)).unsigned_abs() >= REPORTED_MS
+        };
+        clocks.filter(differs).fold(Self::of_one(own_ms), |time, clock| {
+            let now_ms = time.now_ms.min(clock.max_ms);
+            Self { certain_ms: now_ms, now_ms, latest_ms: time.latest_ms.max(clock.min_ms) }
+        })
     }
 
     /// The time by the `clocks` of the replicas in these slots, at a node whose clock shows
@@ -152,6 +169,20 @@ mod tests {
     fn of_three(clocks: impl Iterator<Item = Interval>, own_ms: u64) -> Option<MajorityTime> {
         let majority = Need { of: (0..3).collect(), required: 2 };
         MajorityTime::of(&clocks.enumerate().collect::<Vec<_>>(), &[majority], own_ms)
+    }
+
+    #[test]
+    fn without_a_majority_any_other_clock_keeps_a_value() {
+        let late = Reading { wall_ms: RIGHT, sent: at(0), heard: at(9_000) };
+        assert_eq!((late.at(at(9_000)), late.roughly_at(at(13_001))), (None, None));
+        for (own_ms, expected) in [
+            (SLOW, (SLOW, RIGHT)),
+            (RIGHT - 1_999, (RIGHT - 1_999, RIGHT - 1_999)),
+            (FAST, (RIGHT + 9_000, FAST)),
+        ] {
+            let time = MajorityTime::of_few(late.roughly_at(at(9_000)).into_iter(), own_ms);
+            assert_eq!((time.now_ms, time.latest_ms), expected);
+        }
     }
 
     #[test]

@@ -36,9 +36,11 @@ impl PeerClock {
     /// Notes that the response to a request from `sent` has just told `wall_ms`.
     pub(super) fn note(&mut self, peer: &str, wall_ms: u64, sent: Instant) {
         let reading = Reading { wall_ms, sent, heard: time::now() };
-        let is_newest = self.reading.is_none_or(|known| known.sent <= sent);
-        let Some(clock) = reading.at(reading.heard).filter(|_| is_newest) else { return };
+        if self.reading.is_some_and(|known| known.sent > sent) {
+            return;
+        }
         self.reading = Some(reading);
+        let Some(clock) = reading.at(reading.heard) else { return };
         let ahead_ms = clock.lead_ms(Interval::exactly(time::wall_clock_ms()));
         // The gap keeps an offset near the limit from being reported again and again.
         let limit_ms = if self.is_reported { REPORTED_MS / 4 } else { REPORTED_MS };

@@ -108,6 +108,12 @@ impl Peer {
         lock(&self.shared.channel).clock.reading?.at(now)
     }
 
+    /// The same from a response that has just come, however long it took.
+    #[doc(hidden)]
+    pub fn rough_clock(&self, now: Instant) -> Option<Interval> {
+        lock(&self.shared.channel).clock.reading?.roughly_at(now)
+    }
+
     /// True if its clock is unknown, and the next pong will tell it.
     #[doc(hidden)]
     pub fn owes_clock(&self) -> bool {

@@ -188,7 +188,9 @@ impl Import<'_> {
     ) -> Result<Value, Problem> {
         let Checked { key, mut saved, etag } = self.check(item)?;
         self.etags.check(etag)?;
-        if self.source == Source::Lines && saved.iter().any(|one| one.expires_at_ms.is_some()) {
+        let may_have_ttl =
+            self.source == Source::Lines && saved.iter().any(|one| one.expires_at_ms.is_some());
+        if may_have_ttl {
             // A TTL counts from the replicas' clocks, which a proxy may not have known yet.
             self.app.coordinator.cluster().learn_time(&key, begin_until).await;
             saved = self.check(item)?.saved;
@@ -196,9 +198,11 @@ impl Import<'_> {
         if time::now() >= begin_until {
             return Err(Problem::overloaded(Duration::from_secs(1)));
         }
+        let confirm_ttl = super::expires_at::guard_ttl(self.app, &key, may_have_ttl);
         let saved = (&*saved, self.source);
         let done =
             self.app.coordinator.restore(self.head(), &key, saved, writer, self.levels).await;
+        confirm_ttl()?;
         Ok(match done.map_err(|refusal| Problem::from_refusal(&refusal, &key))? {
             (outcome, None) => json!({"status": 200, "outcome": outcome}),
             (outcome, Some(etag)) => {

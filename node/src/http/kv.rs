@@ -335,6 +335,8 @@ pub(super) async fn write(
         let ttl = expiry.and_then(Expiry::ttl);
         return Box::pin(register::write(app, head, key, replaces, (action, ttl))).await;
     }
+    let confirm_ttl =
+        super::expires_at::guard_ttl(app, key, expiry.and_then(Expiry::ttl).is_some());
     let Seen { context: seen, newest_ms } = match replaces {
         Replaces::If(condition) => return Err(unsupported(&condition)),
         Replaces::Tombstones => Seen::default(),
@@ -349,6 +351,7 @@ pub(super) async fn write(
     let intent = Intent { seen, newest_ms, content, expires_at_ms };
     let written = app.coordinator.write(head, key, intent, wanted).await;
     let reply = written.map_err(|error| refused(app, &error, key, wanted.level))?;
+    confirm_ttl()?;
     Ok(acked(key, reply))
 }
 

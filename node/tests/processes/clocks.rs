@@ -2,8 +2,9 @@
 
 use std::io::Write as _;
 use std::process::Command;
+use std::time::Duration;
 
-use starling::runtime::task;
+use starling::runtime::{task, time};
 
 use super::linearizable::{send, starling, start};
 use super::{serve_with, until};
@@ -66,6 +67,46 @@ fn one_wrong_clock_shifts_no_expiry_and_is_named() {
             processes.children[at].take().unwrap().wait().unwrap();
             processes.boot(at);
         }
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_slow_clock_acks_no_expired_value_at_the_end_of_an_outage() {
+    let Some(library) = library() else {
+        return std::io::stderr().write_all(b"SKIPPED: put faketime on PATH.\n").unwrap();
+    };
+    task::block_on(1, async {
+        let mut processes = start().await;
+        let (right, slow) = (processes.http[0], processes.http[2]);
+        processes.kill(2);
+        let variables =
+            [("LD_PRELOAD", &*library), ("FAKETIME", "-2d"), ("DONT_FAKE_MONOTONIC", "1")];
+        processes.children[2] = Some(serve_with(&processes.configs[2], &variables));
+        processes.ready().await;
+        assert_eq!(send(right, "PUT /v1/kv/plain/old?ttl=3600", "", "1").await.0, 200);
+        (0..2).for_each(|at| processes.signal(at, "STOP"));
+        // A reading of a clock counts for 4 s, and a write waits 100 ms for a new one.
+        time::sleep(Duration::from_millis(4_100)).await;
+        let resume = async {
+            time::sleep(Duration::from_millis(400)).await;
+            (0..2).for_each(|at| processes.signal(at, "CONT"));
+        };
+        let line = r#"{"items":[{"bucket":"plain","key":"line","value":1,"ttl":3600}]}"#;
+        let (put, patch, import, ()) = tokio::join!(
+            send(slow, "PUT /v1/kv/plain/new?ttl=3600", "", "1"),
+            send(slow, "PATCH /v1/kv/plain/old?ttl=3600", "", ""),
+            send(slow, "POST /v1/import", "", line),
+            resume
+        );
+        let said = format!("{put:?} {patch:?} {import:?}");
+        let is_imported = import.1["results"][0]["status"] == 200;
+        for (key, must_stay) in [("new", put.0 == 200), ("old", true), ("line", is_imported)] {
+            let (status, ..) = send(right, &format!("GET /v1/kv/plain/{key}"), "", "").await;
+            assert!(status == 200 || !must_stay, "{key}: {said}");
+        }
+        processes.signal(2, "TERM");
+        processes.children[2].take().unwrap().wait().unwrap();
     })
     .unwrap();
 }

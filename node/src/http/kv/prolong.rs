@@ -83,6 +83,7 @@ pub(in crate::http) async fn renew(
         let action = Action::Renew(expires_at_ms);
         return register::write(app, head, key, replaces, (action, Some(ttl))).await;
     }
+    let confirm_ttl = crate::http::expires_at::guard_ttl(app, key, true);
     let seen = match &replaces {
         Replaces::Seen(seen) => Some(&seen.context),
         Replaces::All | Replaces::Tombstones => None,
@@ -107,12 +108,15 @@ pub(in crate::http) async fn renew(
         };
         return write(app, head, key, change, wanted).await;
     }
+    // The read has brought the clocks, and a wrong renewal would end the value.
+    confirm_ttl()?;
     if !mutant("keep-alive-changes-nothing") {
         let tiebreak = head.request_id as u16;
         Arc::make_mut(&mut object).renew(Renewal { expires_at_ms, now_ms, tiebreak });
     }
     let reply = app.coordinator.renew(head, key, object, wanted).await;
     let reply = reply.map_err(|error| refused(app, &error, key, wanted.level))?;
+    confirm_ttl()?;
     // Other siblings are expired or equal to the value: the client has nothing to resolve.
     Ok(acked(key, WriteReply { siblings: 1, ..reply }))
 }

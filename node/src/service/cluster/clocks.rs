@@ -23,6 +23,9 @@ const PONG_WITHIN: Duration = Duration::from_millis(100);
 /// The time between two looks whether it has come.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
+/// More than the error of any reading that counts towards a majority.
+const GUESS_MARGIN_MS: u64 = 5_000;
+
 /// The replicas whose clocks count.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Electorate {
@@ -30,6 +33,13 @@ pub(crate) enum Electorate {
     Global,
     /// Those of the datacenter in which this node reads.
     Local,
+}
+
+/// The start of a TTL, by fewer than a majority of the clocks.
+#[derive(Clone, Copy)]
+pub(crate) struct Guess {
+    ms: u64,
+    at: Instant,
 }
 
 impl Cluster {
@@ -50,13 +60,18 @@ impl Cluster {
         MajorityTime::of(&clocks, &needs, own_ms)
     }
 
-    /// The time for a request that needs no majority. Without one, it is this node's clock.
+    /// The time for a request that needs no majority. Without one, all known clocks count.
     pub(crate) fn time(&self, key: &Key) -> MajorityTime {
         let time = self.majority_time(key, Electorate::Local);
         let own_ms = time::wall_clock_ms();
-        let Some(time) = time.filter(|_| !mutant("plain-values-go-by-the-own-clock")) else {
+        if mutant("plain-values-go-by-the-own-clock") {
             return MajorityTime::of_one(own_ms);
-        };
+        }
+        let time = time.unwrap_or_else(|| {
+            let (view, now) = (self.view(), time::now());
+            let clock_of = |home: &Home| view.peer(home.node)?.rough_clock(now);
+            MajorityTime::of_few(view.homes_here(key).iter().filter_map(clock_of), own_ms)
+        });
         for ms in [time.now_ms, time.latest_ms] {
             if event::ARE_READ && ms != own_ms {
                 event::ClockOverruled { key: key.token(), by_ms: ms.wrapping_sub(own_ms) as i64 }
@@ -64,6 +79,19 @@ impl Cluster {
             }
         }
         time
+    }
+
+    /// The time from which a TTL counts now, if too few clocks are known to be sure of it.
+    pub(crate) fn guess(&self, key: &Key) -> Option<Guess> {
+        let is_known = self.majority_time(key, Electorate::Local).is_some();
+        (!is_known).then(|| Guess { ms: self.time(key).latest_ms, at: time::now() })
+    }
+
+    /// True if clocks that were heard since show that `guess` was too early. A replica that acks a
+    /// write has told its clock.
+    pub(crate) fn refutes(&self, key: &Key, guess: Guess) -> bool {
+        let passed_ms = time::now().since(guess.at).as_millis() as u64;
+        self.time(key).latest_ms > guess.ms.saturating_add(passed_ms + GUESS_MARGIN_MS)
     }
 
     /// The time by which a read hides the expired values of `object`, in Unix milliseconds.
