@@ -113,6 +113,29 @@ jobs:
       - run: STARLING_SIM="sweep --count 500" cargo programs --workspace
       - run: STARLING_SIM=demo cargo programs --workspace
 
+  # The program and its clients as guests: tests/shipped/README.md.
+  shipped:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - run: |
+          cargo shipped sweep --base "$((GITHUB_RUN_NUMBER * 1000000))" --count 1000000 \
+            --time-budget 10m --keep-going
+      # A plan replays only with the programs that ran it.
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        if: ${{ failure() }}
+        with:
+          name: shipped
+          path: |
+            target/shipped
+            tests/shipped/target/sim-failures
+
   # Servers as Debian ships them, and CPython's own tests, as guests.
   servers:
     runs-on: ubuntu-24.04

@@ -198,6 +198,12 @@ fn steps() -> Vec<Step> {
             "programs -p sqlite-example",
             Check::CountsTests,
         ),
+        step(
+            "shipped",
+            "the program and its clients as guests",
+            "shipped --smoke",
+            Check::Succeeds,
+        ),
         outside("fuzz", "the fuzz targets compile", "fuzz", "--no-default-features"),
         outside("engines", "the benchmark of engines compiles", "engine_bench", ""),
         outside("peers", "the benchmark of other stores compiles", "peer_bench", ""),

@@ -28,8 +28,9 @@ pub(super) fn tapped(program: &Program) -> Program {
 
 /// Adds a result to the run, unless it has the same one. One that counts its cases is always new.
 pub(super) fn state_once(stated: Stated) {
+    type Seen = BTreeSet<(String, Demand, Option<bool>, usize)>;
     thread_local! {
-        static SEEN: RefCell<BTreeSet<(String, Demand, Option<bool>, usize)>> = RefCell::default();
+        static SEEN: RefCell<Seen> = RefCell::default();
     }
     let number = if stated.cases.is_empty() { 0 } else { SEEN.with_borrow(BTreeSet::len) + 1 };
     let result = (stated.name.clone(), stated.demand, stated.holds, number);
