@@ -413,6 +413,7 @@ impl Client {
         let failed = |source| ClientError::Connect { address: self.address, source };
         let stream = TcpStream::connect(self.address).await.map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
+        crate::runtime::net::keep_alive(&stream).map_err(failed)?;
         let stream = match &self.trust {
             Some(trust) => trust.connect(stream).await.map_err(failed)?,
             None => Stream::plain(stream),

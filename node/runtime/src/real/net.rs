@@ -14,6 +14,17 @@ pub async fn lookup_host(host: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(tokio::net::lookup_host(host).await?.collect())
 }
 
+/// Turns TCP keepalive on. A read then fails within 30 s if the peer's machine has gone.
+#[doc(hidden)]
+pub fn keep_alive(stream: &TcpStream) -> io::Result<()> {
+    use rustix::net::sockopt;
+    const PROBE_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
+    sockopt::set_tcp_keepidle(stream, PROBE_EVERY)?;
+    sockopt::set_tcp_keepintvl(stream, PROBE_EVERY)?;
+    sockopt::set_tcp_keepcnt(stream, 5)?;
+    Ok(sockopt::set_socket_keepalive(stream, true)?)
+}
+
 /// Raises the limit of open files and sockets to what the system allows, and returns it. Processes
 /// start with a low limit, for the sake of old programs.
 pub fn descriptors_max() -> usize {

@@ -22,3 +22,9 @@ pub use udp::UdpSocket;
 pub const fn descriptors_max() -> usize {
     usize::MAX
 }
+
+/// Does nothing: only the command line waits long enough for it, and that runs as a guest.
+#[doc(hidden)]
+pub const fn keep_alive(_stream: &TcpStream) -> std::io::Result<()> {
+    Ok(())
+}
