@@ -5,7 +5,9 @@
 //! "unknown", and leads to no violation.
 
 pub(crate) mod core;
+pub(crate) mod crowd;
 pub(crate) mod data;
+pub(crate) mod engines;
 pub(crate) mod network;
 pub(crate) mod operator;
 pub(crate) mod policies;
@@ -23,7 +25,9 @@ pub(crate) struct Observed {
     pub(crate) network: network::Network,
     /// `None`: the plan has no outages.
     pub(crate) core: Option<core::Core>,
+    pub(crate) crowd: Vec<crowd::Request>,
     pub(crate) data: data::Data,
+    pub(crate) engines: engines::Engines,
     pub(crate) protocol: protocol::Protocol,
     pub(crate) operator: operator::Operator,
     pub(crate) policies: policies::Policies,

@@ -118,7 +118,9 @@ async fn save_all(folder: &Path, members: &[MemberInfo], seen: &Seen) -> io::Res
     file.write_all_at_and_sync(0, Bytes::from(text)).await?;
     drop(file);
     fs::rename(&new, &path).await?;
-    fs::sync_dir(folder).await
+    fs::sync_dir(folder).await?;
+    starling_storage::witness::trust(crate::domain::event::Promise::STATE, &path);
+    Ok(())
 }
 
 /// Saves the members of the ring again when one has moved, or the ring has changed. Never returns.

@@ -243,6 +243,7 @@ async fn fill(
     link_ring(data, folder).await?;
     fs::sync_dir(folder).await.map_err(disk("sync", folder))?;
     identity::mark(folder, copied).await.map_err(disk("finish", folder))?;
+    crate::witness::trust(event::Promise::SNAPSHOT, folder);
     event::SnapshotMade { tables: checkpoint.tables, entries: checkpoint.entries }.note();
     Ok(checkpoint)
 }

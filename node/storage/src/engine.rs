@@ -35,7 +35,7 @@ use starling_domain::key::Key;
 use starling_domain::object::Object;
 use starling_domain::recovery::Evidence;
 use starling_runtime::fs::{self, FileLock};
-use starling_runtime::task;
+use starling_runtime::{mutant, task};
 
 /// The file that an open engine holds locked.
 pub(super) const LOCK: &str = "lock";
@@ -337,19 +337,23 @@ impl Engine {
     /// # Errors
     /// [`ReadError::Closed`], [`ReadError::Disk`].
     pub async fn local_copy(&self, key: &Key) -> Result<LocalCopy, ReadError> {
+        let reading = self.shared.witness.begin_read();
+        let copy =
+            |object, is_unverified| reading.found(key, LocalCopy::new(object, is_unverified));
         let view = match self.shared.tree.look_up(key).ok_or(ReadError::Closed)? {
             MemoryLookup::Found(encoded, is_unverified) => {
-                return Ok(LocalCopy::new(Some(decode(&encoded)?), is_unverified));
+                return Ok(copy(Some(decode(&encoded)?), is_unverified));
             }
             MemoryLookup::Beneath(view) => view,
         };
         let is_unverified = view.unverified_ranges.contains(key.token());
         if let Some(encoded) = view.sealed(key) {
-            return Ok(LocalCopy::new(Some(decode(&encoded)?), is_unverified));
+            return Ok(copy(Some(decode(&encoded)?), is_unverified));
         }
         let found = view.tables(key).await.map_err(|error| ReadError::disk(&error))?;
         self.shared.note_damage(&found.damage);
-        Ok(LocalCopy::new(found.object, is_unverified || !found.damage.is_empty()))
+        let is_damaged = !found.damage.is_empty() && !mutant("read-past-damage-counts");
+        Ok(copy(found.object, is_unverified || is_damaged))
     }
 
     /// A page of the entries between two keys, in order: until they weigh `limit_bytes`, and one at
@@ -368,14 +372,16 @@ impl Engine {
     ) -> Result<Vec<(Key, Arc<Object>)>, ReadError> {
         let mut page = Page { entries: Vec::new(), left: limit_bytes.max(1) };
         loop {
+            let (reading, known) = (self.shared.witness.begin_read(), page.entries.len());
             let range = (from.as_ref(), to.as_ref());
             let memory = self.shared.tree.page(range, SCAN_STEP, page.left as u64);
             let MemoryPage { entries, view, more } = memory.ok_or(ReadError::Closed)?;
             // As far as the memtable was copied; what lies beneath is merged up to there.
             let last = entries.last().map(|(key, _)| key.clone()).filter(|_| more);
             let until = last.clone().map_or(to.clone(), Bound::Included);
-            let mut merge = Merge::of_view(&view, entries, &from, until);
+            let mut merge = Merge::of_view(&view, entries, &from, until.clone());
             page.fill(&self.shared, &mut merge).await?;
+            reading.scanned((&from, &until), &page.entries[known..], page.left == 0);
             match last {
                 Some(last) if page.left > 0 => from = Bound::Excluded(last),
                 Some(_) | None => return Ok(page.entries),

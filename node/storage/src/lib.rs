@@ -88,6 +88,8 @@ mod tree;
 mod verified;
 #[doc(hidden)]
 pub mod watermarks;
+#[doc(hidden)]
+pub mod witness;
 
 #[cfg(test)]
 #[cfg(not(madsim))]

@@ -303,6 +303,7 @@ impl Replaying {
         match record {
             // This object is in a table, or a later one is.
             Record::Put { .. } if batch <= self.flushed_through => {}
+            Record::Put { object, .. } if object.is_empty() && mutant("replay-skips-removals") => {}
             Record::Put { key, object } => {
                 let _encoded = self.memtable.insert(&key, &object);
             }

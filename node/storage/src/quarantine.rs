@@ -137,7 +137,9 @@ impl Quarantine {
             // Not every file system has hard links.
             Err(_) => self.copy(path, &kept).await?,
         }
-        self.sync_and_count().await
+        self.sync_and_count().await?;
+        crate::witness::trust(starling_domain::event::Promise::QUARANTINE, &kept);
+        Ok(())
     }
 
     async fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {

@@ -20,6 +20,7 @@ use super::tree::memtable::Memtable;
 use super::tree::version::{ObsoleteFiles, View};
 use super::verified::Verification;
 use super::verified::written_since::THIS_COPY;
+use super::witness::Witness;
 use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
@@ -65,6 +66,7 @@ pub(super) struct Shared {
     pub(super) tree: Arc<Tree>,
     pub(super) hints: HintStore,
     pub(super) verification: Verification,
+    pub(super) witness: Witness,
     written_since_refused: AtomicU64,
     /// True once the folder is free: another process may have it.
     has_ended: AtomicBool,
@@ -84,6 +86,7 @@ impl Shared {
             verification: Verification::new(commits.clone(), tree.clone()),
             commits,
             tree,
+            witness: Witness::default(),
             written_since_refused: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
             end: Notify::new(),
@@ -117,6 +120,7 @@ impl Shared {
                 apart.apply(pending);
             }
             memory.put(pending, key, object, urgency);
+            self.witness.written(key, object, pending.open_batch());
             Ok(pending.open_batch())
         })
     }

@@ -12,7 +12,9 @@ use std::path::Path;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::error::OpenError;
+use starling_domain::event;
 use starling_runtime::fs::{self, File, OpenMode};
+use starling_runtime::mutant;
 
 const HEADER_BYTES: usize = 16;
 
@@ -78,7 +80,11 @@ impl Kind {
         // Files are never renamed while open.
         drop(file);
         fs::rename(&temp, &path).await?;
-        fs::sync_dir(folder).await
+        if !(name == "watermarks" && mutant("name-of-watermarks-is-not-synced")) {
+            fs::sync_dir(folder).await?;
+        }
+        crate::witness::trust(event::Promise::STATE, &path);
+        Ok(())
     }
 
     fn whole(&self, fields: &[u8]) -> Bytes {

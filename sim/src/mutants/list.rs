@@ -53,6 +53,12 @@ const STORAGE: &[Bug] = &[
     ("log-is-released-with-hints", "the log is released though only it has some hints"),
     ("older-table-wins", "if two tables have a key, the older one wins"),
     ("folded-filter-misses-keys", "a table's filter loses keys when it is made smaller"),
+    ("name-of-merged-table-is-not-synced", "a compaction syncs its tables, and not their names"),
+    ("name-of-watermarks-is-not-synced", "new watermarks are synced, and their name is not"),
+    ("barrier-skips-repaired-objects", "an ack does not wait for what anti-entropy has written"),
+    ("compaction-drops-removals-early", "a removed key returns from a deeper level"),
+    ("replay-skips-removals", "a removed key returns after a restart"),
+    ("read-past-damage-counts", "the stale copy under a damaged block counts as verified"),
 ];
 
 const REPLICATION: &[Bug] = &[
@@ -212,6 +218,7 @@ const ANTI_ENTROPY: &[Bug] = &[
         "burnt-datacenter-answers",
         "a datacenter that lost all disks does not wait for another one before it answers",
     ),
+    ("copy-is-verified-before-its-sync", "a copy is verified before its repairs are durable"),
 ];
 
 const TOMBSTONES: &[Bug] = &[
@@ -308,6 +315,7 @@ const RINGS: &[Bug] = &[
     ("nodes-that-left-keep-voting", "a node that leaves without any replica stays a voter"),
     ("voter-forgets-its-vote", "a voter does not remember its vote"),
     ("half-of-the-voters-decide", "half of the voters are enough to decide on a ring"),
+    ("take-over-is-not-synced", "a replica is taken over before its copy is durable"),
 ];
 
 const HTTP: &[Bug] = &[
@@ -358,6 +366,11 @@ const LIVENESS: &[Bug] = &[
     ),
     ("flush-pause-is-unbounded", "after a stall, a flush rests seven times as long"),
     ("slow-replica-holds-up-a-write", "a write does not ask a fallback when a replica is slow"),
+    ("leaving-watcher-ends-all-watches", "after one watcher of a key gives up, none is woken"),
+    ("write-wakes-one-watcher", "a write wakes only one of the watchers of its key"),
+    ("unused-turn-is-not-passed-on", "waiters stay asleep if the first does not take the lock"),
+    ("key-is-locked-until-its-sync", "the writes of a hot key share no sync"),
+    ("long-queue-is-proposed-one-by-one", "the writes of a hot register share no proposal"),
 ];
 
 const SECURITY: &[Bug] = &[

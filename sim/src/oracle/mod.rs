@@ -26,6 +26,7 @@
 //! | 9 | a hint is kept until its owner has it; none is left after healing | `handoff` |
 //! | 10 | one ring of a number, one holder of a replica, one list of members | `agreement` |
 //! | 3, 7 to 9 | a healthy core serves, repairs and delivers hints in time | `core` |
+//! | 7 | many clients of one key are all served in time | `crowd` |
 //! | 12 | gauges stay within their bounds | `bounds` |
 //! | 1 to 11 | a node leaves no step out on its way to an answer | `steps/` |
 //! | 12 | a write is refused for its siblings only if there can be so many | `siblings` |
@@ -71,6 +72,7 @@ mod clocks;
 mod convergence;
 mod copies;
 mod core;
+mod crowd;
 mod detection;
 mod etag_floor;
 mod expiry;
@@ -226,6 +228,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     counted.timed_answers = latency::check(evidence, &story, &mut found);
     detection::check(evidence, &mut found);
     core::check(evidence, &mut found);
+    crowd::check(evidence, &mut found);
     handoff::check(evidence, &mut found);
     agreement::check(evidence, &mut found);
     steps::check(evidence, &story, &mut found);

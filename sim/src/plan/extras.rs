@@ -22,6 +22,8 @@ pub(crate) struct Extras {
     pub(crate) creation_clients: Vec<ClientNo>,
     /// The buckets that operators create, in the order of their times.
     pub(crate) creations: Vec<Creation>,
+    /// After healing, many clients use one key of each policy.
+    pub(crate) crowd: Option<Crowd>,
     /// The operations of each batch have one time. Otherwise a batch also takes those of the next
     /// second, and the run begins by moving them.
     pub(crate) formed_batches: bool,
@@ -35,6 +37,31 @@ pub(crate) struct Extras {
     pub(crate) registers: Option<Registers>,
     /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
     pub(crate) stops: Vec<Stop>,
+}
+
+/// The numbers of clients at one key. The seed decides which of them give up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Crowd {
+    pub(crate) watchers: u32,
+    pub(crate) writers: u32,
+}
+
+impl Crowd {
+    /// False if the plan itself may refuse or delay their requests.
+    pub(crate) fn fits(plan: &Plan) -> bool {
+        let (settings, links) = (&plan.settings, plan.links);
+        let is_clean = [links.within_zone, links.across_zones, links.clients]
+            .iter()
+            .all(|link| link.loss_ppm == 0 && link.reorder_ppm == 0);
+        is_clean
+            && links.across_datacenters.is_none()
+            && plan.clients.iter().any(|client| client.patience_ms >= 2_000)
+            && settings.requests_in_flight_max.is_none()
+            && settings.peer_requests_max.is_none()
+            && settings.peer_queue_bytes.is_none()
+            && !plan.rare.iter().any(|name| name == crate::events::node::RareRivalProposer::NAME)
+    }
 }
 
 /// The clients of the linearizable bucket. The seed decides their requests.
@@ -153,6 +180,9 @@ impl Extras {
             } else if plan.settings.requests_in_flight_max.is_some() {
                 return Err("`registers` cannot go with `requests_in_flight_max`".into());
             }
+        }
+        if self.crowd.is_some_and(|crowd| crowd.watchers > 16 || crowd.writers > 128) {
+            return Err("`crowd` takes up to 16 watchers and 128 writers".into());
         }
         for Creation { bucket, node, writers, .. } in &self.creations {
             writers.iter().chain([node]).try_for_each(|node| plan.check_node(*node))?;

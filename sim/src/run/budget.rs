@@ -116,6 +116,15 @@ pub(super) fn response_ns(plan: &Plan) -> u64 {
     2_000_000_000 + links_ns(plan)
 }
 
+/// The longest time of one among many requests for a key, if disks are so many times as `slow`. It
+/// does not depend on their number: they share syncs and proposals.
+pub(super) fn crowd_ns(plan: &Plan, slow: u64) -> u64 {
+    work_ns(plan)
+        + 20 * slow * 1_000_000
+        + links_ns(plan)
+        + 8 * plan.links.clients.delay_max_us * 1_000
+}
+
 /// The time after the last fault in which a core recovers, and finds the other nodes down.
 pub(super) fn settle_ns(plan: &Plan) -> u64 {
     calm_ns(plan).max(RECOVERY_NS + held_up_ms(plan) * 1_000_000 + links_ns(plan))

@@ -31,6 +31,7 @@ mod client;
 pub(crate) mod cluster;
 mod core;
 mod credentials;
+mod crowd;
 mod encryption;
 mod extras;
 mod faults;

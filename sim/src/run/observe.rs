@@ -1,6 +1,7 @@
 //! Fills in [`Observed`] from the plan and the trace of a run that has ended.
 
 mod data;
+mod engines;
 mod network;
 mod operator;
 mod protocol;
@@ -21,6 +22,7 @@ pub(super) fn kinds() -> Vec<&'static str> {
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     network::read(plan, trace, observed);
     data::read(plan, trace, observed);
+    engines::read(plan, trace, observed);
     protocol::read(plan, trace, observed);
     operator::read(plan, trace, observed);
 }

@@ -14,7 +14,8 @@ use super::processes::Processes;
 use super::recorder::Recorder;
 use super::ring::Changes;
 use super::{
-    Driven, buckets, budget, client, core, extras, film, lock, outsiders, policies, registers,
+    Driven, buckets, budget, client, core, crowd, extras, film, lock, outsiders, policies,
+    registers,
 };
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
@@ -40,6 +41,7 @@ pub(super) struct Workload {
     /// Sentences about clients that have not finished.
     unfinished: Vec<String>,
     core: Option<Core>,
+    crowd: Vec<crate::observed::crowd::Request>,
     healed: Healed,
     rings: Vec<Ring>,
     buckets: Option<BucketProbe>,
@@ -70,6 +72,7 @@ impl Workload {
             late: None,
             unfinished: Vec::new(),
             core: None,
+            crowd: Vec::new(),
             healed: Healed::default(),
             buckets: None,
             registers: None,
@@ -151,6 +154,7 @@ impl run::Workload for Workload {
             self.buckets = buckets::probe(plan, cluster).await;
             self.wrong = self.faults.check_snapshots().await;
             self.wrong.extend(outsiders::let_in(plan, cluster).await);
+            self.crowd = crowd::run(cluster).await;
         }
         if let Some(policies) = self.policies.as_mut().filter(|_| stuck.is_empty()) {
             policies.finish().await;
@@ -172,6 +176,7 @@ impl run::Workload for Workload {
             registers,
             policies,
             core,
+            crowd,
             ..
         } = self;
         let evidence = Evidence {
@@ -192,6 +197,7 @@ impl run::Workload for Workload {
             evidence.network.add(Incident::OperatorRequest(node), from_ns, to_ns);
         }
         evidence.core = core;
+        evidence.crowd = crowd;
         evidence.operator.buckets = buckets;
         evidence.registers = registers.map(registers::Workload::evidence).unwrap_or_default();
         evidence.policies = policies.map(policies::Workload::evidence).unwrap_or_default();

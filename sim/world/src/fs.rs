@@ -270,6 +270,13 @@ pub async fn sync_dir(path: &Path) -> io::Result<()> {
     .await
 }
 
+/// For assertions: true unless a power loss now could change `path`, or anything below it. It takes
+/// no time. Only the simulator knows that, so in production it is always true. Data that a failed
+/// sync has dropped is not noticed.
+pub fn is_durable(path: &Path) -> bool {
+    at_once(|at| at.disk().is_durable(path))
+}
+
 /// Takes the exclusive lock of the file at `path`, and creates the file if it is missing.
 ///
 /// # Errors

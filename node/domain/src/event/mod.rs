@@ -13,10 +13,11 @@ pub mod registers;
 pub mod repair;
 pub mod ring;
 pub mod storage;
+pub mod witness;
 
 pub use starling_events::{Kind, Meaning, Role};
 pub use {connections::*, copies::*, hints::*, members::*, rare::*};
-pub use {registers::*, repair::*, ring::*, storage::*};
+pub use {registers::*, repair::*, ring::*, storage::*, witness::*};
 
 use starling_events::{events, fields};
 use starling_runtime::event;
@@ -28,7 +29,7 @@ use crate::ring::{NodeIndex, ReplicaId, RingNumber};
 pub const ARE_READ: bool = event::ARE_READ;
 
 /// All events.
-pub const ALL: [&[Kind]; 9] = [
+pub const ALL: [&[Kind]; 10] = [
     connections::ALL,
     copies::ALL,
     hints::ALL,
@@ -38,6 +39,7 @@ pub const ALL: [&[Kind]; 9] = [
     repair::ALL,
     ring::ALL,
     storage::ALL,
+    witness::ALL,
 ];
 
 /// The [word](crate::key::Key::word) of a key, which tells it from others with the same token.

@@ -21,4 +21,5 @@ super::events! {
     RareSlowFlush "slows a flush down";
     RareSlowHandOver "slows the handover of a replica down";
     RareSmallBatch "ends a batch early";
+    RareDeepLevels "compacts into more levels, as with much data";
 }

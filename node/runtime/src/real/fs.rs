@@ -326,6 +326,13 @@ pub async fn sync_dir(path: &Path) -> io::Result<()> {
     on_path(path, |path| StdFile::open(path)?.sync_all()).await
 }
 
+/// For assertions: true unless a power loss now could change `path`, or anything below it. It takes
+/// no time. Only the simulator knows that, so in production it is always true. Data that a failed
+/// sync has dropped is not noticed.
+pub fn is_durable(_path: &Path) -> bool {
+    true
+}
+
 /// A lock on a file. It ends when this is dropped or the process ends.
 #[derive(Debug)]
 pub struct FileLock {

@@ -190,7 +190,8 @@ impl Poll<'_> {
         upload.add_wait(time::now().since(began));
         let Ok(mut offered) = turn else { return self.wait(until, |_| false, upload).await };
         if let Some(version) = offered.take() {
-            let until = until.min(time::now() + OFFER_FOR);
+            let is_endless = crate::runtime::mutant("unused-turn-is-not-passed-on");
+            let until = if is_endless { until } else { until.min(time::now() + OFFER_FOR) };
             self.wait(until, |register| register.version() == version, upload).await?;
         }
         let register = self.wait(until, Object::expires, upload).await?;

@@ -47,9 +47,11 @@ async fn complete(shared: &Arc<Shared>, partitions: &[u32]) {
         let copied = session::exchange_with(shared.clone(), node, &asked).await;
         complete.retain(|partition| copied.contains(partition) || !asked.contains(partition));
     }
+    let trust = engine.promise(event::Promise::COMPLETE);
     if complete.is_empty() || engine.barrier().durable().await.is_err() || epoch() != began {
         return;
     }
+    trust();
     match engine.set_incomplete(complete.iter().map(|at| (*at, false)).collect()).await {
         Ok(()) => event::CopiesCompleted { partitions: complete.len() }.note(),
         Err(error) => tracing::warn!(%error, "cannot write the file incomplete: trying again"),

@@ -304,13 +304,15 @@ fn inherited(shared: &Shared, partitions: &[u32]) -> ByPartition {
 /// Marks `ranges` as verified, once all that exchanges brought is durable. Damage that is not among
 /// the first `damages` keeps its range unverified.
 async fn mark_verified(engine: Engine, ranges: Vec<TokenRange>, marks: ByPartition, damages: u64) {
-    if engine.synced().await.is_err() {
+    let trust = engine.promise(event::Promise::VERIFIED);
+    if !mutant("copy-is-verified-before-its-sync") && engine.synced().await.is_err() {
         return;
     }
     if let Err(error) = engine.change_watermarks(|all| all.extend(marks)).await {
         tracing::warn!(%error, "cannot write the watermarks: trying again");
         return time::sleep(LOOK_MAX).await;
     }
+    trust();
     let marked =
         future::join_all(ranges.iter().map(|range| engine.mark_verified(*range, damages))).await;
     for (range, marked) in ranges.iter().zip(marked) {

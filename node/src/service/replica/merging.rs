@@ -28,7 +28,11 @@ impl Replica {
         self.partitions.writable(key.token()).await;
         let (_, ticket) = self.merge(key, object, Origin::Write(time::now())).await?;
         // A merge that changes nothing is confirmed once what was there is durable.
-        Ok(ticket.unwrap_or_else(|| self.engine.barrier()))
+        let ticket = ticket.unwrap_or_else(|| self.engine.barrier());
+        if event::ARE_READ {
+            event::TicketTaken { key: event::Word(key.word()), batch: ticket.batch() }.note();
+        }
+        Ok(ticket)
     }
 
     /// Merges `object`, which an exchange brings, into this copy, and returns what the key holds

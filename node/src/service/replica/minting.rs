@@ -96,6 +96,9 @@ impl Replica {
         };
         let ticket = self.commit(key, change)?;
         note_minted(key, dot, &intent.content, &object);
+        if mutant("key-is-locked-until-its-sync") {
+            ticket.clone().ackable().await?;
+        }
         Ok(Minted { dot, object: for_others, context, ticket, queue })
     }
 

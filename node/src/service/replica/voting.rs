@@ -190,7 +190,9 @@ impl Replica {
         began: Moment,
         floor: u64,
     ) -> io::Result<()> {
+        let trust = self.engine.promise(event::Promise::VOTING);
         self.engine.barrier().durable().await.map_err(io::Error::other)?;
+        trust();
         // A vote under way may have read the copy before the recovery ended.
         self.voting.fence(partitions.iter().copied(), false);
         event::VotingBegins.note();

@@ -62,8 +62,10 @@ impl Watches {
         if self.count.load(Ordering::SeqCst) == 0 || mutant("writes-wake-no-watchers") {
             return;
         }
-        if let Some(changed) = self.lock().get(key) {
-            changed.notify_waiters();
+        match self.lock().get(key) {
+            Some(changed) if mutant("write-wakes-one-watcher") => changed.notify_one(),
+            Some(changed) => changed.notify_waiters(),
+            None => {}
         }
     }
 
@@ -97,7 +99,7 @@ impl Drop for Watcher<'_> {
     fn drop(&mut self) {
         let mut keys = self.watches.lock();
         // One is in the map, and one is here.
-        if Arc::strong_count(&self.changed) == 2 {
+        if Arc::strong_count(&self.changed) == 2 || mutant("leaving-watcher-ends-all-watches") {
             keys.remove(self.key);
         }
         drop(keys);

@@ -124,7 +124,9 @@ impl Mover {
             }
             event::PartitionRemoved { partition: *partition }.note();
         }
+        let trust = engine.promise(event::Promise::REMOVED);
         engine.synced().await?;
+        trust();
         let cleared = self.keeper.change(partitions, |partition, holding| {
             // The ring at this moment: a newer one may want the partition back here.
             let view = self.keeper.view();

@@ -327,10 +327,14 @@ impl Mover {
         }
         // What is taken over must survive a loss of power here: the holder removes it.
         // The log gives exchanged objects time, unless a caller waits.
+        let trust = engine.promise(event::Promise::TAKE_OVER);
         let _waits = engine.barrier();
-        if engine.synced().await.is_err() || keeper.view().ring().number() != view.ring().number() {
+        let is_synced =
+            crate::runtime::mutant("take-over-is-not-synced") || engine.synced().await.is_ok();
+        if !is_synced || keeper.view().ring().number() != view.ring().number() {
             return differing;
         }
+        trust();
         let token = self.token();
         let mut wants = Vec::with_capacity(partitions.len().min(PARTITIONS_MAX));
         for partition in partitions {

@@ -121,7 +121,9 @@ impl Answering {
             }
         }
         // The answer must still be true after a loss of power.
+        let trust = engine.promise(event::Promise::SURVEY);
         time::timeout_at(deadline, engine.synced()).await.ok()?.ok()?;
+        trust();
         let generation = self.generation.now();
         self.generation.request_raise();
         let process = self.process;

@@ -260,7 +260,7 @@ impl Pending {
 
     /// Number of the batch that covers all puts so far. A caller will wait for it.
     pub(super) fn barrier(&mut self) -> u64 {
-        if !self.has_background_puts {
+        if !self.has_background_puts || mutant("barrier-skips-repaired-objects") {
             return self.awaited_through();
         }
         if self.awaited == 0 {

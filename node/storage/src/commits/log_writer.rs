@@ -131,6 +131,9 @@ async fn write<D: Device>(
     event::BatchBegun { batch: batch.number }.note();
     match persist(commits, log, &mut batch).await {
         Some(written) => {
+            if event::ARE_READ {
+                crate::witness::trust(event::Promise::BATCH, &log.path());
+            }
             event::BatchWritten { batch: batch.number }.note();
             commits.batch_durable(batch, &written);
             Ok(())

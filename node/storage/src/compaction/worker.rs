@@ -16,8 +16,8 @@ use crate::tree::version::{Live, Version};
 use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
-use starling_runtime::task;
 use starling_runtime::time::{self, Instant};
+use starling_runtime::{mutant, rare, task};
 
 /// Number of entries between two checks of the clock.
 const STEP_ENTRIES: u32 = 32;
@@ -57,7 +57,9 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
         let reclaim = shared.tree.reclaim_through();
         let version = shared.tree.view().version.clone();
         let tables = summaries(&version);
-        let usual = pick(&tables, shared.options.memtable_bytes, &last_merged);
+        let is_deep = rare::path(event::RareDeepLevels::NAME);
+        let usual =
+            pick(&tables, if is_deep { 1 } else { shared.options.memtable_bytes }, &last_merged);
         let highest = || pick_oldest(&version, tables.clone(), reclaim?);
         let Some(job) = usual.or_else(highest) else {
             drop(version);
@@ -222,6 +224,7 @@ impl<'a, D: Device> Work<'a, D> {
     /// True if a deeper level may hold a version of `key`. Then its removal still needs the marker.
     fn may_be_deeper(&self, key: &Key) -> bool {
         self.deeper.iter().any(|(first, last)| first <= key && key <= last)
+            && !mutant("compaction-drops-removals-early")
     }
 
     /// Marks damaged ranges as unverified: for reads at once, in the manifest with the next edit.

@@ -206,6 +206,9 @@ impl<D: Device> Manifest<D> {
             }
             None => self.create_file(&next).await?,
         }
+        if let Some(open) = &self.open {
+            crate::witness::trust(event::Promise::MANIFEST, &open.path);
+        }
         self.state = next;
         Ok(())
     }

@@ -21,7 +21,7 @@ use crate::table::{BlockCache, Origin, Properties, Table, TableError, TableId, t
 use crate::verified::ranges::UnverifiedRanges;
 use starling_domain::causality::NodeId;
 use starling_domain::event;
-use starling_runtime::{fs, rare};
+use starling_runtime::{fs, mutant, rare};
 
 /// The pauses between tries while the disk fails.
 pub(crate) const RETRY_MIN: Duration = Duration::from_millis(100);
@@ -141,7 +141,8 @@ impl<D: Device> Store<D> {
         level: usize,
         properties: Properties,
     ) -> Result<Live, TableError> {
-        let synced = fs::sync_dir(&self.place.folder).await;
+        let is_skipped = level > 0 && mutant("name-of-merged-table-is-not-synced");
+        let synced = if is_skipped { Ok(()) } else { fs::sync_dir(&self.place.folder).await };
         synced.map_err(|source| TableError::Write {
             doing: "sync the folder of",
             path: self.path(origin),
@@ -184,6 +185,9 @@ impl<D: Device> Store<D> {
     pub(crate) async fn install(&self, edit: Edit<'_>) -> Result<(), Closing> {
         rare::pause(event::RareLateInstall::NAME).await;
         let mut manifest = self.manifest.lock().await;
+        for live in &edit.added {
+            crate::witness::trust(event::Promise::TABLE, live.file.table.path());
+        }
         let mut changes = edit.changes;
         changes.extend(edit.removed.iter().map(|id| Change::Remove(*id)));
         changes.extend(edit.added.iter().map(|live| Change::Add(live.meta.clone())));

@@ -6,6 +6,8 @@
 //! | file | a node … |
 //! |---|---|
 //! | `log` | syncs before it acks, hands over or votes, and in time under an interval |
+//! | `promises` | relies only on what a power loss would keep |
+//! | `engines` | reads from its engine what it wrote there |
 //! | `writes` | makes one write of each request, with a name of its own |
 //! | `objects` | mints no dot twice, and gives different objects different digests |
 //! | `fallbacks` | stores a hint if a replica is slow |
@@ -25,6 +27,7 @@
 //! **Excuses** only what each file says. Runs with nodes of an older version have no steps.
 
 mod copies;
+mod engines;
 mod fallbacks;
 mod hint_log;
 mod hints;
@@ -32,6 +35,7 @@ mod log;
 mod members;
 mod objects;
 mod placement;
+mod promises;
 mod recovery;
 mod registers;
 mod repairs;
@@ -130,6 +134,10 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
             log::check_files(process, found);
             copies::check_kept_writes(process, found);
         }
+    }
+    for (node, steps) in &evidence.engines {
+        engines::check(evidence, *node, steps, found);
+        promises::check(*node, steps, found);
     }
     copies::check(evidence, &processes, found);
     writes::check(evidence, story, found);

@@ -2,7 +2,7 @@
 //! access tokens and operators' commands. Nodes of the last release need not pass these.
 
 use super::super::access::Access;
-use super::super::extras::{Adjustment, ChangeOption, Extras, Registers, Stop};
+use super::super::extras::{Adjustment, ChangeOption, Crowd, Extras, Registers, Stop};
 use super::super::{At, Fault, FaultKind, Level, NodePlan, Plan, RingChange};
 use super::size::Size;
 use super::{FAULTS_MS, Shape, creations, dead_ends, draw_shape, draw_sized, outages, recovery};
@@ -55,6 +55,7 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         change_options,
         creation_clients: draw_creation_clients(dice, plan),
         creations: creations::draw(dice, plan, &stops),
+        crowd: draw_crowd(dice, plan),
         formed_batches: plan.clients.iter().any(|client| client.together_max() > 1),
         global_clients: draw_global_clients(dice, plan),
         outages: outages::draw(dice, plan),
@@ -62,6 +63,12 @@ pub(in crate::plan) fn draw(plan: &mut Plan) -> Extras {
         registers: draw_registers(dice, plan),
         stops,
     }
+}
+
+fn draw_crowd(dice: Dice, plan: &Plan) -> Option<Crowd> {
+    let mut die = dice.stream("crowd", 0, 0);
+    Crowd::fits(plan)
+        .then(|| Crowd { watchers: die.within(2, 8) as u32, writers: die.pick(&[8, 32, 128]) })
 }
 
 fn draw_registers(dice: Dice, plan: &Plan) -> Option<Registers> {

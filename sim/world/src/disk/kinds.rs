@@ -1,8 +1,9 @@
 //! Tells the calls on a disk apart by the kind of their file, and by what waits for a sync there.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use super::names::Body;
+use super::names::{Body, InodeId};
 use super::{Disk, HandleId};
 
 /// What of a file or folder waits for a sync.
@@ -25,6 +26,25 @@ impl Disk {
             Body::Dir(_) | Body::File(_) => Dirty::Nothing,
         };
         Some((self.last_path(id), dirty))
+    }
+
+    /// True if no name on the way to `path`, and nothing at or below it, waits for a sync.
+    pub(crate) fn is_durable(&self, path: &Path) -> bool {
+        let is_named = |path: &Path| {
+            let folder = path.parent().and_then(|parent| self.dir(self.walk(parent).ok()?).ok());
+            let name = path.file_name().and_then(|name| name.to_str());
+            folder.zip(name).is_none_or(|(dir, name)| dir.live.get(name) == dir.durable.get(name))
+        };
+        path.ancestors().all(is_named) && self.walk(path).ok().is_none_or(|id| self.is_clean(id))
+    }
+
+    fn is_clean(&self, id: InodeId) -> bool {
+        match &self.inode(id).body {
+            Body::File(file) => file.dirty().1 == 0,
+            Body::Dir(dir) => {
+                dir.live == dir.durable && dir.live.values().all(|id| self.is_clean(*id))
+            }
+        }
     }
 
     pub(crate) const fn state_of_names(&self) -> Dirty {

@@ -275,3 +275,28 @@ fn equal_seeds_have_equal_digests() {
     assert_eq!(digest(5), digest(5));
     assert_ne!(digest(5), digest(6));
 }
+
+#[test]
+fn a_path_is_durable_once_its_data_and_all_names_are_synced() {
+    run(1, |m| {
+        process(m, || async {
+            let [root, folder, name] = ["/", "/d", "/d/f"].map(Path::new);
+            create_dir_all(folder).await.unwrap();
+            let file = create("/d/f").await;
+            assert!(!is_durable(name));
+            sync_dir(folder).await.unwrap();
+            sync_dir(root).await.unwrap();
+            assert!(is_durable(name) && is_durable(root));
+            file.write_all_at(0, Bytes::from_static(b"?")).await.unwrap();
+            assert!(!is_durable(name) && !is_durable(root));
+            file.sync_data().await.unwrap();
+            create("/d/g").await;
+            assert!(is_durable(name) && !is_durable(folder));
+            drop(file);
+            remove_file(name).await.unwrap();
+            assert!(!is_durable(name));
+            sync_dir(folder).await.unwrap();
+            assert!(is_durable(name));
+        })
+    });
+}

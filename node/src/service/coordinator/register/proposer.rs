@@ -110,7 +110,11 @@ impl Coordinator {
         loop {
             let commands = {
                 let mut queues = lock(&self.proposing.queues);
-                let commands = queues.get_mut(&key).map(std::mem::take).unwrap_or_default();
+                let take = |queue: &mut Vec<Waiting>| match queue.len() {
+                    9.. if mutant("long-queue-is-proposed-one-by-one") => vec![queue.remove(0)],
+                    _ => std::mem::take(queue),
+                };
+                let commands = queues.get_mut(&key).map(take).unwrap_or_default();
                 if commands.is_empty() {
                     queues.remove(&key);
                     return;

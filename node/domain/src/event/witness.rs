@@ -1,0 +1,59 @@
+//! What an engine was given, what it returned, and what a node relies on. Only the simulator gets
+//! these: it compares them with a model of each engine, and with the disk.
+
+use super::{Hash, Token, Word, event, events, fields};
+
+events! {
+    #![note(event::note)]
+    [Step]
+    /// Comes before the entries of a read. It began after so many writes of this engine.
+    EngineRead { after: u64, is_verified: bool } "reads from its engine";
+    /// Comes before the entry of a write.
+    EngineWritten { batch: u64 } "writes to its engine";
+    /// Comes before each entry.
+    EntryAt { key: Token } "its engine is at {key}";
+    /// The digest is 0 if the key has no object.
+    EntryIs { key: Word, digest: Hash } "its engine has an entry of {key}";
+    /// Comes after the entries of a scan. There are no others strictly between these tokens.
+    EntriesEnd { low: Token, high: Token } "has scanned a range of its keys";
+    /// The world says whether it is durable.
+    FileTrusted { promise: Promise, is_durable: bool } "relies on a file";
+    LogTrusted { promise: Promise, batch: u64 } "relies on its log up to batch {batch}";
+    TicketTaken { key: Word, batch: u64 } "will ack its copy of {key} after batch {batch}";
+}
+
+/// A step that is right only if something is durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Promise(u64);
+
+macro_rules! promises {
+    ($($number:literal $name:ident $words:literal,)*) => {
+        impl Promise {
+            $(#[doc = $words] pub const $name: Self = Self($number);)*
+
+            /// What the node did.
+            pub const fn words(self) -> &'static str {
+                match self.0 { $($number => $words,)* _ => "made a promise" }
+            }
+        }
+    };
+}
+
+promises! {
+    1 BATCH "took a batch of its log for written",
+    2 TABLE "put a table into its manifest",
+    3 MANIFEST "acted on an edit of its manifest",
+    4 STATE "acted on a file with its state",
+    5 QUARANTINE "took a table for quarantined",
+    6 SNAPSHOT "acked a snapshot",
+    7 TAKE_OVER "asked to take a replica over",
+    8 VERIFIED "marked a copy as verified",
+    9 COMPLETE "marked a copy as complete",
+    10 SURVEY "confirmed tombstones",
+    11 REMOVED "took a partition for removed",
+    12 VOTING "began to vote with recovered votes",
+}
+
+fields! {
+    Promise: Number, |promise| promise.0, |n| Promise(n);
+}

@@ -1,0 +1,32 @@
+//! `availability/crowd`: clients of one key neither hold each other up, nor suffer from those that
+//! give up.
+//!
+//! **Violation:** a request fails, a watch ends before the write or late after it, or a write takes
+//! more than a few syncs. The cluster is healed, so there are no exemptions.
+
+use super::story::seconds;
+use super::{Check, Ledger, Violation};
+use crate::observed::Observed;
+use crate::observed::crowd::Request;
+
+const CROWD: Check = Check::liveness(7, "crowd");
+
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+    found.count_many(CROWD, None, evidence.crowd.len() as u64);
+    let is_wrong = |one: &&Request| {
+        !one.wanted.contains(&one.status)
+            || !(one.window_ns.0..=one.window_ns.1).contains(&one.end_ns)
+    };
+    if let Some(Request { what, node, wanted, status, end_ns, window_ns }) =
+        evidence.crowd.iter().find(is_wrong)
+    {
+        let [end, from, to] = [*end_ns, window_ns.0, window_ns.1].map(seconds);
+        let explanation = format!(
+            "{what} at {node} ended with status {status} at {end}. Status {} was due from {from} \
+             to {to}. Other clients used that key too, and some gave up.",
+            wanted[0]
+        );
+        let (ops, story) = (Vec::new(), Vec::new());
+        found.report(CROWD, Violation { point: CROWD.point, key: None, ops, explanation, story });
+    }
+}

@@ -1,0 +1,56 @@
+//! `durability/durable-before-trusted`: a power loss would keep all that a node relies on.
+//!
+//! **Violation:** at a step that needs a file, the world says that its data or name waits for a
+//! sync. A step that needs earlier writes comes before their batch is in such a file. An ack waits
+//! for an earlier batch than the one with its copy.
+//!
+//! There are no exemptions.
+
+use std::collections::BTreeMap;
+
+use super::{Moment, report};
+use crate::machine::NodeNo;
+use crate::observed::engines::Step;
+use crate::oracle::{Check, Ledger};
+
+const DURABLE: Check = Check::safety(11, "durable-before-trusted");
+
+pub(super) fn check(node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {
+    let (mut logged, mut batches, mut cases, mut first) = (0, BTreeMap::new(), 0, None);
+    for &(at_ns, step) in steps {
+        let case = match step {
+            Step::FileTrusted { promise, is_durable } => Some((is_durable, promise.words())),
+            Step::LogTrusted { promise, batch } => Some((batch <= logged, promise.words())),
+            Step::TicketTaken { word, batch } => {
+                Some((batches.get(&word) <= Some(&batch.max(logged)), "let itself ack a copy"))
+            }
+            Step::Started => {
+                (logged, batches) = Default::default();
+                None
+            }
+            Step::Logged(batch) => {
+                logged = batch;
+                None
+            }
+            Step::Written { entry, batch } => {
+                batches.insert(entry.word, batch);
+                None
+            }
+            Step::Replaced
+            | Step::Rotted
+            | Step::Damaged(..)
+            | Step::Compared(..)
+            | Step::Read { .. }
+            | Step::Scanned { .. } => None,
+        };
+        cases += u64::from(case.is_some());
+        if let Some((false, words)) = case {
+            first.get_or_insert((at_ns, words));
+        }
+    }
+    found.count_many(DURABLE, None, cases);
+    if let Some((at_ns, words)) = first {
+        let words = format!("{words}, though a power loss could still undo what that rests on");
+        report(found, DURABLE, Moment(node, at_ns), &words);
+    }
+}
