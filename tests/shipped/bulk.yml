@@ -3,7 +3,7 @@ x-program: &program
   entrypoint: python3 -S
   volumes: ["${BIN:-../../target/shipped}:/usr/local/sbin:ro"]
   environment:
-    TLS: ${TLS:-off}
+    TLS: "off"
     NODES: "{{node.peers}},skewed-1"
     SPARE_BUCKETS: 8
 x-node: &node

@@ -116,7 +116,9 @@ pub(crate) fn story(plan: &Scenario, report: Report, record: &Record) -> Story {
         .extend(plan.outage_faults().iter().filter_map(crate::plan::Fault::of_common));
     let names = &Names::new(&with_outages, record);
     let focus = &Focus::new(names);
-    let events = record.events.iter().map(|event| told(names, event)).collect();
+    // There are several for each read, which would leave little room for other events.
+    let is_shown = |event: &&Event| node::witness::ALL.iter().all(|kind| kind.name != event.kind);
+    let events = record.events.iter().filter(is_shown).map(|event| told(names, event)).collect();
     let mut story = Story::new(plan, report, events);
     let history = &record.evidence.history;
     (story.sentence, story.details) = (focus.sentence.clone(), focus.details.clone());

@@ -29,7 +29,7 @@ const MODULES: [&[&[Kind]]; GROUPS.len()] = [
     &[node::members::ALL],
     &[node::ring::ALL],
     &[world::process::ALL, operator::ALL, node::rare::ALL],
-    &[node::storage::ALL],
+    &[node::storage::ALL, node::witness::ALL],
     &[world::disk::ALL],
     &[world::network::ALL, node::connections::ALL],
 ];

@@ -89,7 +89,7 @@ impl Lock {
         self
     }
 
-    /// The client renews the lease, and tells the owner if it cannot. So an owner relies on the lock
+    /// The client renews the lease, and tells the owner if it cannot. An owner relies on the lock
     /// until its release, or until the time in [`Response::Lost`]. Without a response to its first
     /// release, nobody knows whether it did: that is the exemption `end-unknown`.
     #[must_use]

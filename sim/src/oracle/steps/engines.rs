@@ -26,7 +26,7 @@ struct Slot {
     /// The digests that it may have had at the start of the process. `None`: any.
     initial: Option<Vec<u64>>,
     writes: Vec<Write>,
-    /// Damage may have taken any of the first so many writes of the engine, and what it started with.
+    /// Damage may have taken the first so many writes of the engine, and what it started with.
     damaged_through: Option<u64>,
     /// It was compared with other replicas since that damage.
     is_compared: bool,
