@@ -67,7 +67,7 @@ impl Plan {
     /// Says what is impossible in the plan.
     pub(super) fn check(&self) -> Result<(), String> {
         let settings = &self.settings;
-        if let Some(mutant) = &self.mutant {
+        for mutant in self.mutant.iter().flat_map(|names| names.split(',')) {
             mutants::find(mutant)?;
         }
         if let Some(name) = self.rare.iter().find(|name| !events::RARE.contains(&name.as_str())) {

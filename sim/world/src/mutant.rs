@@ -1,4 +1,4 @@
-//! Mutants: bugs that are planted in the node, of which a run may switch on one.
+//! Mutants: bugs that are planted in the node, of which a run may switch on some.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -18,8 +18,8 @@ enum Mode {
     Off,
     /// All are off, and their names are noted.
     Noting,
-    /// This one is on.
-    On(&'static str),
+    /// These are on.
+    On(&'static [&'static str]),
 }
 
 thread_local! {
@@ -29,8 +29,9 @@ thread_local! {
 }
 
 /// Switches on the mutant `name` until the run ends. For the harness, before it starts a node.
+/// Commas separate several names.
 pub fn switch_on(name: &'static str) {
-    MODE.set(Mode::On(name));
+    MODE.set(Mode::On(name.split(',').collect::<Vec<_>>().leak()));
 }
 
 /// Notes from now on which mutants the run comes to. For the harness.
@@ -52,7 +53,7 @@ pub fn mutant(name: &'static str) -> bool {
             NOTED.with_borrow_mut(|noted| noted.insert(name));
             return false;
         }
-        Mode::On(on) if on != name => return false,
+        Mode::On(on) if !on.contains(&name) => return false,
         Mode::On(_) => {}
     }
     let reached = world::try_with(|w| {

@@ -74,7 +74,7 @@ pub(super) struct ReplayArguments {
     /// Prints the trace: each event with its time and machine.
     #[arg(short, long)]
     pub(super) verbose: bool,
-    /// Plants this bug in all nodes; `mutants --list` shows the names.
+    /// Plants these comma-separated bugs in all nodes; `mutants --list` shows the names.
     #[arg(long)]
     pub(super) mutant: Option<String>,
     /// Stops at this time of the trace, such as 12.5s, or at the `end`. Writes each machine's disk
@@ -140,7 +140,7 @@ pub(super) struct SweepArguments<F: clap::Args> {
     pub(super) keep_going: bool,
     #[command(flatten)]
     pub(super) own: F,
-    /// Plants this bug in all nodes; `mutants --list` shows the names.
+    /// Plants these comma-separated bugs in all nodes; `mutants --list` shows the names.
     #[arg(long)]
     pub(super) mutant: Option<String>,
     /// Runs the plans in seeds/ first.

@@ -184,6 +184,11 @@ impl<S: Subject> Cli<'_, S> {
         })
     }
 
+    /// Checks that all of these comma-separated mutants exist.
+    fn check_mutants(&self, names: &str) -> Result<(), CommandError> {
+        names.split(',').try_for_each(|name| self.mutant(name).map(drop))
+    }
+
     /// The command that replays the plan in `file`.
     fn replay_line(&self, file: &Path) -> String {
         self.program.line(&["replay", &file.to_string_lossy()])

@@ -29,7 +29,7 @@ impl<S: Subject> Cli<'_, S> {
         }
         let mut plan = self.plan_of(what)?;
         if let Some(name) = mutant {
-            self.mutant(name)?;
+            self.check_mutants(name)?;
             plan = plan.with(|header| header.mutant = Some(name.clone()));
         }
         if let Some(seeds) = seeds {

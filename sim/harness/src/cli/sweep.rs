@@ -32,7 +32,7 @@ impl<S: Subject> Cli<'_, S> {
         if arguments.floors && self.subject.missed_floors(&Checks::default()).is_none() {
             return Err(CommandError::NoFloors);
         }
-        arguments.mutant.as_deref().map(|name| self.mutant(name)).transpose()?;
+        arguments.mutant.as_deref().map(|names| self.check_mutants(names)).transpose()?;
         let base = arguments.base.unwrap_or_else(base_from_clock);
         let seeds = arguments.seeds.clone().unwrap_or(base..base.saturating_add(arguments.count));
         let corpus = self.program.corpus();
