@@ -192,6 +192,8 @@ const ANTI_ENTROPY: &[Bug] = &[
     ("pulled-objects-are-not-merged", "what the other replica has is not merged"),
     ("no-exchange-is-thorough", "exchanges that must be thorough skip recent writes"),
     ("former-holder-verifies-its-copy", "a restored node verifies a replica that has moved away"),
+    ("moved-witness-is-asked-for-ever", "an unverified copy never learns that a third one moved"),
+    ("former-holder-says-to-wait", "an unverified copy waits for one that has moved away"),
     ("small-tree-costs-a-whole-turn", "a restarted node builds only 100 Merkle trees a second"),
     (
         "writes-crowd-out-repair",

@@ -107,7 +107,10 @@ impl Answering {
         let partitions = self.replica.partitions();
         let mut room = HASHES_MAX / 4;
         let mut compare = |asked: &Root| {
-            if asked.waits && lock(&self.schedule).gets_from_far(asked.partition) {
+            if asked.waits
+                && lock(&self.schedule).gets_from_far(asked.partition)
+                && (partitions.is_held(asked.partition) || mutant("former-holder-says-to-wait"))
+            {
                 return Verdict::NotReady;
             }
             let compare = |tree: &PartitionTree| answering::root(tree.tree(), *asked, &mut room);

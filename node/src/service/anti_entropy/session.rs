@@ -169,7 +169,7 @@ impl Session {
             match verdict {
                 Some(Verdict::Equal) => self.end(*partition, Outcome::Equal),
                 Some(Verdict::NotHolder) => {
-                    self.note_not_holder(*partition, RingNumber::default());
+                    self.note_not_holder(self.with, *partition, RingNumber::default());
                     self.end(*partition, Outcome::Failed);
                 }
                 Some(Verdict::NotReady) | None => self.end(*partition, Outcome::Failed),
@@ -231,9 +231,6 @@ impl Session {
                 }
             }
             Err(error) => {
-                if let SessionError::Call(CallError::Refused(Refusal::NotHolder { ring })) = error {
-                    self.note_not_holder(partition, ring);
-                }
                 tracing::debug!(partition, with = self.with.0, %error, "an exchange ended early");
                 event::ExchangeFailed { partition, with: self.with }.note();
                 Outcome::Failed
@@ -368,8 +365,19 @@ impl Session {
             deadline: time::now() + self.shared.options.ask_timeout,
         };
         let sent = bytes_of(&ask);
-        let request = message::Exchange(ask);
-        let Exchanged { clients_wait, answer } = calls::call(peer, head, &request).await?;
+        let (partition, request) = (ask.partition(), message::Exchange(ask));
+        let reply = calls::call(peer, head, &request).await;
+        if let (Some(partition), Err(CallError::Refused(Refusal::NotHolder { ring }))) =
+            (partition, &reply)
+        {
+            let node = if node != self.with && mutant("moved-witness-is-asked-for-ever") {
+                self.with
+            } else {
+                node
+            };
+            self.note_not_holder(node, partition, *ring);
+        }
+        let Exchanged { clients_wait, answer } = reply?;
         let moved_bytes = sent + bytes_of_answer(&answer);
         self.moved_bytes.fetch_add(moved_bytes as u64, Ordering::Relaxed);
         self.shared.metrics.repair_bytes.add(moved_bytes as u64);
@@ -400,12 +408,12 @@ impl Session {
         Ok(Ask::Objects { partition, put: now, get })
     }
 
-    /// Notes that the other side does not hold `partition`.
-    fn note_not_holder(&self, partition: u32, ring: RingNumber) {
+    /// Notes that `node` does not hold `partition`.
+    fn note_not_holder(&self, node: NodeIndex, partition: u32, ring: RingNumber) {
         let cluster = &self.shared.cluster;
         let partition = PartitionId(partition);
-        if let Some(home) = cluster.view().homes(partition).of_node(Some(self.with)) {
-            cluster.note_not_holder(partition, home.replica, self.with, ring);
+        if let Some(home) = cluster.view().homes(partition).of_node(Some(node)) {
+            cluster.note_not_holder(partition, home.replica, node, ring);
         }
     }
 
