@@ -105,7 +105,13 @@ impl Claims {
                 self.cleared.push(Cleared { partition: partition.into(), node, at_ns });
             },
             node::RemovedFromRing { ring } => {
-                let newer = self.rings.iter().filter(|taken| taken.number > ring.word());
+                // On a replaced directory it names an older ring than it once had.
+                let own = self.rings.iter().filter(|taken| taken.node == node);
+                let started_ns = self.processes.iter().rfind(|one| one.node == node);
+                let started_ns = started_ns.map_or(0, |process| process.start_ns);
+                let own = own.filter(|taken| taken.at_ns < started_ns).map(|taken| taken.number);
+                let last = own.fold(ring.word(), u64::max);
+                let newer = self.rings.iter().filter(|taken| taken.number > last);
                 let from_ns = newer.map(|taken| taken.at_ns).min().unwrap_or(at_ns);
                 self.removed.push(Removed { node, from_ns, heard_ns: at_ns });
             },

@@ -113,6 +113,7 @@ impl Changes {
                 time::sleep_until(time::Instant::from_nanos(at_ns)).await;
                 let began_ns = starling_world::now();
                 *lock(&begins) = Some((place, began_ns));
+                change.lost.iter().for_each(|node| world.await_given_up(*node));
                 let autojoin = is_autojoin(&plan, change);
                 let making = async {
                     if autojoin && place > 0 {

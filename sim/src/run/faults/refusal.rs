@@ -28,6 +28,20 @@ impl Faults {
         if !lock(&self.state).watched.insert(node) {
             return;
         }
+        self.at_each_end(node, move |faults| faults.heed_last_words(node, file));
+    }
+
+    /// Empties the disk of the lost `node` whenever it asks for that. A fault may bring its old
+    /// directory back, or hide the new ring from its first start.
+    pub(in crate::run) fn await_given_up(&self, node: NodeNo) {
+        self.at_each_end(node, move |faults| {
+            if faults.cluster.last_words(node).contains("up with --lost") {
+                faults.empty_disk(node);
+            }
+        });
+    }
+
+    fn at_each_end(&self, node: NodeNo, act: impl Fn(&Self) + Send + 'static) {
         let faults = self.clone();
         task::spawn(async move {
             loop {
@@ -40,7 +54,7 @@ impl Faults {
                 if ended.await.is_err() {
                     return;
                 }
-                faults.heed_last_words(node, file);
+                act(&faults);
             }
         });
     }
@@ -59,6 +73,11 @@ impl Faults {
                 format!("node {node} cannot start with a damaged {file:?} and says: {words}");
             lock(&self.state).wrong.push(text);
         }
+        self.empty_disk(node);
+    }
+
+    fn empty_disk(&self, node: NodeNo) {
+        let now_ns = starling_world::now();
         trace::add(events::FolderRefused { node }.pack());
         let machines = Arc::clone(&**self.cluster);
         machines.hold_down(node, Death::Kill);

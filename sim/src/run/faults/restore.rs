@@ -153,6 +153,14 @@ impl Faults {
                     self.until_done(|| self.request(place, at, &write)).await?;
                 }
             }
+            // W=all waits only for the replicas of one datacenter.
+            for (at, life) in lives.iter().enumerate().filter(|_| self.plan.datacenters() > 1) {
+                if !backups.unsure.contains(&at)
+                    && self.until_done(|| self.is_spread(&life.key)).await.is_err()
+                {
+                    backups.unsure.insert(at);
+                }
+            }
             if round == COLLECTED_ROUND {
                 time::sleep(Duration::from_millis(budget::collect_ms(&self.plan) / 2)).await;
             }
@@ -167,6 +175,15 @@ impl Faults {
             }
         }
         Ok(backups)
+    }
+
+    /// Fails unless all replicas of `key` are equal.
+    async fn is_spread(&self, key: &str) -> Result<(), String> {
+        let (keys, mut copies) = (vec![key.to_owned()], BTreeSet::new());
+        for node in self.cluster.homes(&keys).await?.concat() {
+            copies.extend(self.cluster.copies(node, keys.clone()).await?);
+        }
+        if copies.len() == 1 { Ok(()) } else { Err(format!("the replicas of {key} differ")) }
     }
 
     async fn snapshot(&self, place: usize, node: NodeNo) -> Result<(), String> {
@@ -234,6 +251,10 @@ impl Faults {
         .await?;
         let mut shown = Vec::new();
         for (at, life) in lives.iter().enumerate() {
+            if self.plan.datacenters() > 1 {
+                // The read asks one datacenter. If the others' data does not come, it shows that.
+                self.until_done(|| self.is_spread(&life.key)).await.ok();
+            }
             let read = Request::get(format!("/v1/kv/{}?r=all&sloppy=false", life.key));
             shown.push(self.until_done(|| self.request(place, at, &read)).await?);
         }

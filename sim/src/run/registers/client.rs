@@ -73,10 +73,10 @@ impl Client {
             let tick = now_ns / every_ns + 1;
             let late_ns = self.die.pick(&[0, 1_000_000, 10_000_000]);
             let at_ns = tick * every_ns + self.die.within(0, late_ns);
+            time::sleep(Duration::from_nanos(at_ns.min(end_ns).saturating_sub(now_ns))).await;
             if at_ns >= end_ns {
                 return;
             }
-            time::sleep(Duration::from_nanos(at_ns - now_ns)).await;
             // Most requests of a tick are for one key.
             let mut shared = Dice::new(self.cluster.plan.seed).stream("register key", tick, 0);
             let die = if self.die.chance(70) { &mut shared } else { &mut self.die };

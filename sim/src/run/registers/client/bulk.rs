@@ -29,10 +29,10 @@ impl Client {
         loop {
             let now_ns = starling_world::now();
             let at_ns = (now_ns / every_ns + 1) * every_ns + self.die.within(0, 2_000_000);
+            time::sleep(Duration::from_nanos(at_ns.min(end_ns).saturating_sub(now_ns))).await;
             if at_ns >= end_ns {
                 return floors;
             }
-            time::sleep(Duration::from_nanos(at_ns - now_ns)).await;
             let key = self.die.index(self.plan.keys as usize);
             floors.extend(match self.die.index(4) {
                 0 | 1 => self.export(key).await,
