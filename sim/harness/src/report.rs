@@ -55,6 +55,9 @@ pub struct Report {
     /// The same for the operations of a run that has failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) called_ms: Vec<(u32, u64)>,
+    /// When the plan's times began; `None`: they never did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) start_ns: Option<u64>,
 }
 
 /// Lines from a machine: its lost writes, its output, or a log file.
@@ -141,6 +144,7 @@ impl Report {
             evidence: Vec::new(),
             aimed_ms: Vec::new(),
             called_ms: Vec::new(),
+            start_ns: None,
         }
     }
 

@@ -47,6 +47,12 @@ pub trait Subject: Sync {
     /// Runs `plan`, and tells the run in words. Only a build with `cfg(madsim)` calls this.
     fn story(&self, plan: &Self::Plan) -> Story;
 
+    /// `None`: its runs cannot share a start.
+    #[doc(hidden)]
+    fn branching(&self) -> Option<&dyn Branching<Self::Plan>> {
+        None
+    }
+
     /// Applies its own flags to a plan of a sweep.
     fn adjust(&self, _plan: &mut Self::Plan, _flags: &Self::Flags) {}
 
@@ -86,6 +92,19 @@ pub trait Subject: Sync {
     fn missed_floors(&self, _checks: &Checks) -> Option<Vec<String>> {
         None
     }
+}
+
+/// Lets several seeds go on from one start of the nodes.
+#[doc(hidden)]
+pub trait Branching<P>: Sync {
+    /// False if `seed` may have faults during the start.
+    fn may_branch(&self, seed: u64) -> bool;
+
+    /// The plan with the machines and the start of `trunk`, and all the rest of `seed`.
+    fn draw_branch(&self, trunk: u64, seed: u64) -> P;
+
+    /// Runs the start of `plans`. Then `choose` gets their number, and says which one goes on.
+    fn run_one_of(&self, plans: &[P], choose: fn(usize) -> usize) -> Report;
 }
 
 /// The [flags](Subject::Flags) of a system that has none.

@@ -39,6 +39,9 @@ pub mod aim;
 #[doc(hidden)]
 pub mod allocator;
 #[cfg(madsim)]
+#[doc(hidden)]
+pub mod branch;
+#[cfg(madsim)]
 pub mod clock;
 #[cfg(any(madsim, test))]
 pub mod disk;
@@ -63,6 +66,9 @@ pub mod post_mortem;
 pub mod process;
 #[cfg(madsim)]
 pub mod rare;
+#[cfg(madsim)]
+#[doc(hidden)]
+pub mod reseed;
 #[cfg(madsim)]
 pub mod rng;
 #[cfg(madsim)]

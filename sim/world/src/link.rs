@@ -149,6 +149,13 @@ impl Links {
         Self { seed, default: LinkSpec::default(), links: BTreeMap::new() }
     }
 
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.seed = seed;
+        for ((from, to), link) in &mut self.links {
+            link.rng = rng::stream(seed, "link", &[u64::from(from.0), u64::from(to.0)]);
+        }
+    }
+
     fn link(&mut self, from: MachineId, to: MachineId) -> &mut Link {
         let seed = self.seed;
         self.links.entry((from, to)).or_insert_with(|| Link {

@@ -23,6 +23,12 @@ pub fn switch_on(name: &'static str) {
     ON.with_borrow_mut(|on| on.insert(name, rng::stream(seed, name, &[])));
 }
 
+pub(crate) fn reseed(seed: u64) {
+    ON.with_borrow_mut(|on| {
+        on.iter_mut().for_each(|(name, own)| *own = rng::stream(seed, name, &[]))
+    });
+}
+
 /// True if this run takes the path `name` although nothing asks for it: in a run that has switched
 /// it on, one time of four. Always false in tasks of the harness.
 pub fn path(name: &'static str) -> bool {

@@ -295,6 +295,9 @@ impl World {
         }
         let at_ns = self.now();
         self.trace.push(Event { at_ns, process, kind, a, b });
+        while let Some((_, seed)) = self.reseeds.pop_if(|(due_ns, _)| *due_ns <= at_ns) {
+            self.reseed(seed);
+        }
     }
 
     pub(crate) fn run_after_borrow(&mut self, action: impl FnOnce() + Send + 'static) {

@@ -72,6 +72,11 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    if crate::branch::IS_FRESH_THREAD.take() {
+        let finished = execute(config, main);
+        crate::fence::lower();
+        return finished;
+    }
     // madsim seeds the standard library's hash keys only once a thread, so each run needs its own.
     let thread = std::thread::Builder::new().name("world".into()).stack_size(STACK_BYTES);
     let world = thread.spawn(move || execute(config, main));
@@ -82,7 +87,7 @@ where
 }
 
 /// Size of the run's stack. Unoptimised futures are large, and the whole program uses this stack.
-const STACK_BYTES: usize = 32 << 20;
+pub(crate) const STACK_BYTES: usize = 32 << 20;
 
 fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F::Output>> {
     let schedule = crate::rng::number(config.seed, "schedule", &[]);
@@ -215,6 +220,8 @@ pub(crate) struct World {
     pub(crate) hooks: Vec<Hook>,
     pub(crate) hook_is_due: bool,
     pub(crate) stop: Stop,
+    /// The times and seeds of later futures. The next one is last.
+    pub(crate) reseeds: Vec<(u64, u64)>,
 }
 
 /// A scheduled step.
@@ -250,6 +257,7 @@ impl World {
             hooks: Vec::new(),
             hook_is_due: false,
             stop: Stop::requested(),
+            reseeds: Vec::new(),
         }
     }
 

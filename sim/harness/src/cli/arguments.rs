@@ -109,7 +109,11 @@ pub(super) struct ReportArguments {
     /// Explains the whole plan, without minimizing it first. This takes seconds.
     #[arg(long)]
     pub(super) whole: bool,
-    /// Ends the search after this time, with the best plan so far; default: 5m.
+    /// Reruns the failure with other futures from many moments, and shows when it became likely.
+    #[arg(long)]
+    pub(super) causality: bool,
+    /// Ends the search after this time, with the best plan so far; default: 5m. `--causality` gets
+    /// the same time again.
     #[arg(long, value_parser = parse_duration)]
     pub(super) time_budget: Option<Duration>,
 }
@@ -143,6 +147,9 @@ pub(super) struct SweepArguments<F: clap::Args> {
     /// Plants these comma-separated bugs in all nodes; `mutants --list` shows the names.
     #[arg(long)]
     pub(super) mutant: Option<String>,
+    /// Lets so many seeds share one start of the nodes, for servers that are slow to start.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=256))]
+    pub(super) branches: u64,
     /// Runs the plans in seeds/ first.
     #[arg(long)]
     pub(super) corpus: bool,

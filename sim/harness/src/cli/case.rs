@@ -7,7 +7,7 @@ use super::{Cli, CommandError, guards, known};
 use crate::output;
 use crate::plan::Plan;
 use crate::report::{Report, Verdict};
-use crate::subject::Subject;
+use crate::subject::{Keeping, Subject};
 
 /// One run of a sweep.
 pub(super) enum Case<'a, P> {
@@ -47,6 +47,30 @@ impl<P: Plan> Case<'_, P> {
     }
 }
 
+/// Puts the seeds with one trunk together. They are among the same `branches` neighbours.
+pub(super) fn grouped<'c, P: 'c>(
+    cases: impl Iterator<Item = Case<'c, P>>,
+    branches: u64,
+    trunk_of: impl Fn(u64) -> Option<u64>,
+) -> impl Iterator<Item = Vec<Case<'c, P>>> {
+    let seed_of =
+        |case: &Case<'c, P>| if let Case::Seed(seed, _) = case { Some(*seed) } else { None };
+    let block_of = move |case: &Case<'c, P>| seed_of(case).map(|seed| seed / branches);
+    let mut cases = cases.peekable();
+    let blocks = std::iter::from_fn(move || {
+        let first = cases.next()?;
+        let block = block_of(&first);
+        let rest =
+            std::iter::from_fn(|| cases.next_if(|next| block.is_some() && block_of(next) == block));
+        let (together, alone): (Vec<_>, Vec<_>) = [first]
+            .into_iter()
+            .chain(rest)
+            .partition(|case| seed_of(case).and_then(&trunk_of).is_some());
+        Some([together].into_iter().chain(alone.into_iter().map(|case| vec![case])))
+    });
+    blocks.flatten().filter(|group| !group.is_empty())
+}
+
 /// The plans of a folder, in the order of their names.
 pub(super) struct Corpus<P> {
     pub(super) passing: Vec<(PathBuf, P)>,
@@ -65,6 +89,25 @@ pub(crate) fn plan_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl<S: Subject> Cli<'_, S> {
+    /// Runs one case, or seeds with one trunk, in a child of a sweep.
+    pub(super) fn run_group(&self, group: &[Case<'_, S::Plan>]) -> Report {
+        #[cfg(madsim)]
+        if let Some(branching) = self.subject.branching().filter(|_| group.len() > 1) {
+            let plans = group.iter().filter_map(|case| {
+                if let Case::Seed(seed, draw) = case { Some(draw(*seed)) } else { None }
+            });
+            return crate::sweep::branches::run(branching, &plans.collect::<Vec<_>>());
+        }
+        let plain = |plan: &S::Plan| self.run(plan, Keeping::Nothing).0;
+        match &group[0] {
+            Case::Seed(seed, draw) => plain(&draw(*seed)),
+            Case::Mild { plan, .. } => plain(plan),
+            Case::Known(_, report) => Report::clone(report),
+            Case::File(_, plan) => guards::check_plain(plan, plain(plan)),
+            Case::Mutated(_, plan) => guards::check_mutated(plan, plain(plan)),
+        }
+    }
+
     /// Reads all plans in `folder`.
     pub(super) fn plans_in(&self, folder: &Path) -> Result<Corpus<S::Plan>, CommandError> {
         let files = plan_files(folder)

@@ -40,6 +40,7 @@ impl<S: Subject> Cli<'_, S> {
             output: Some(file.with_extension("html")),
             text: false,
             whole: false,
+            causality: false,
             time_budget: None,
         })?;
         Ok(0)

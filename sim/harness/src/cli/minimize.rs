@@ -190,7 +190,10 @@ impl<S: Subject> Cli<'_, S> {
     ) -> Result<Vec<Report>, CommandError> {
         let options = Options { jobs, time_budget: None, case_limit: RUN_LIMIT, keep_going: true };
         let mut reports: Vec<Option<Report>> = plans.iter().map(|_| None).collect();
-        let run = |place: &usize| self.run(&plans[*place], Keeping::Nothing).0;
+        let run = |place: &usize| {
+            sweep::mute();
+            self.run(&plans[*place], Keeping::Nothing).0
+        };
         let ended = |place: &usize, report: &Report| reports[*place] = Some(report.clone());
         sweep::sweep(0..plans.len(), options, run, ended, |_| {}).map_err(CommandError::System)?;
         Ok(reports
@@ -351,7 +354,7 @@ fn about(small: &Small<impl Plan>) -> String {
 
 /// What two failures must have in common to be the same: the verdict, and the check of the first
 /// finding, the place of the panic, or else its first words without names and numbers.
-fn symptom(report: &Report) -> (Verdict, String) {
+pub(super) fn symptom(report: &Report) -> (Verdict, String) {
     let text = &report.explanation;
     if let Some((check, _)) = text.split_once("] ").filter(|_| text.starts_with('[')) {
         return (report.verdict, check.to_owned());

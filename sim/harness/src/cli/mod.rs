@@ -6,6 +6,7 @@
 
 mod arguments;
 pub(crate) mod case;
+mod causality;
 mod demo;
 mod guards;
 mod known;

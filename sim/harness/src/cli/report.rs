@@ -40,6 +40,9 @@ impl<S: Subject> Cli<'_, S> {
             (plan, is_minimal) = (small.plan, small.is_minimal);
             story = self.story(&plan);
         }
+        if is_failure && arguments.causality {
+            story.causality = self.causality(&plan, &story, arguments.time_budget)?;
+        }
         let commands = if is_failure { self.commands(asked, &what, &story) } else { Vec::new() };
         let page = Page { story: &story, is_minimal, commands: &commands };
         if arguments.text {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::arguments::{OutputArguments, Shard, SweepArguments};
-use super::case::Case;
+use super::case::{self, Case};
 use super::minimize::Effort;
 use super::{Cli, CommandError, guards, known, save_failure};
 use crate::output::{self, Status};
@@ -33,6 +33,16 @@ impl<S: Subject> Cli<'_, S> {
             return Err(CommandError::NoFloors);
         }
         arguments.mutant.as_deref().map(|names| self.check_mutants(names)).transpose()?;
+        let (branches, branching) = (arguments.branches, self.subject.branching());
+        if branches > 1 && branching.is_none() {
+            let why = "--branches is for `Sim` tests and `starling-test`: leave it out";
+            return Err(CommandError::Flag(why.to_owned()));
+        }
+        let trunk_of = |seed| {
+            branching
+                .filter(|one| branches > 1 && one.may_branch(seed))
+                .map(|_| seed - seed % branches)
+        };
         let base = arguments.base.unwrap_or_else(base_from_clock);
         let seeds = arguments.seeds.clone().unwrap_or(base..base.saturating_add(arguments.count));
         let corpus = self.program.corpus();
@@ -56,7 +66,10 @@ impl<S: Subject> Cli<'_, S> {
         let planted =
             |plan: S::Plan| plan.with(|header| header.mutant.clone_from(&arguments.mutant));
         let draw = |seed| {
-            let mut plan = self.subject.draw(seed);
+            let mut plan = match branching.zip(trunk_of(seed)) {
+                Some((branching, trunk)) => branching.draw_branch(trunk, seed),
+                None => self.subject.draw(seed),
+            };
             self.subject.adjust(&mut plan, &arguments.own);
             planted(plan)
         };
@@ -64,7 +77,7 @@ impl<S: Subject> Cli<'_, S> {
         let files = files.unwrap_or_default();
         let all = files.len() as u64 + (seeds.end - seeds.start);
         let cases = files.into_iter().chain(seeds.map(|seed| Case::Seed(seed, &draw)));
-        let is_ours = |at: &u64| at % of == number - 1;
+        let is_ours = |at: &u64| at / branches % of == number - 1;
         let cases = (0..all).zip(cases).filter(|(at, _)| is_ours(at)).map(|(_, case)| case);
         let mut for_floors = 0..if arguments.floors { FLOOR_SEEDS_MAX } else { 0 };
         let cases = cases.flat_map(|case| {
@@ -77,7 +90,9 @@ impl<S: Subject> Cli<'_, S> {
             }
             [Some(case), None]
         });
-        let total = (all + of - number) / of;
+        let groups = case::grouped(cases.flatten(), branches, trunk_of);
+        let (round, first) = (of.saturating_mul(branches), (number - 1).saturating_mul(branches));
+        let total = all / round * branches + (all % round).saturating_sub(first).min(branches);
         let missed = |summary: &Summary, of_mild: &Checks| {
             let unmet = summary.unmet().map(|event| format!("no run reached {event}"));
             let floors = arguments.floors.then(|| self.subject.missed_floors(of_mild)).flatten();
@@ -86,7 +101,7 @@ impl<S: Subject> Cli<'_, S> {
             let untested = self.subject.untested(summary).filter(|_| !is_spare).into_iter();
             untested.chain(unmet).chain(floors.unwrap_or_default()).collect()
         };
-        let verdict = self.go(cases.flatten(), total, options, &arguments.outputs, missed)?;
+        let verdict = self.go(groups, total, options, &arguments.outputs, missed)?;
         if arguments.floors && verdict == Verdict::Ok {
             output::line("floors     all met");
         }
@@ -117,14 +132,15 @@ impl<S: Subject> Cli<'_, S> {
             keep_going: true,
         };
         let total = cases.len() as u64;
-        Ok(self.go(cases, total, options, outputs, |_, _| Vec::new())?.exit_code())
+        let groups = cases.into_iter().map(|case| vec![case]);
+        Ok(self.go(groups, total, options, outputs, |_, _| Vec::new())?.exit_code())
     }
 
-    /// Runs `cases`, writes the plans of those that fail, and prints the summary. If none fails,
+    /// Runs `groups`, writes the plans of those that fail, and prints the summary. If none fails,
     /// `missed` says what they lack together. It also gets the counts of the mild plans.
     fn go<'c>(
         &self,
-        cases: impl IntoIterator<Item = Case<'c, S::Plan>>,
+        groups: impl IntoIterator<Item = Vec<Case<'c, S::Plan>>>,
         total: u64,
         options: Options,
         outputs: &OutputArguments,
@@ -141,14 +157,7 @@ impl<S: Subject> Cli<'_, S> {
         let extra = std::cell::Cell::new(0);
         let mut written = Ok(());
         let mut findings = Findings::default();
-        let plain = |plan: &S::Plan| self.run(plan, Keeping::Nothing).0;
-        let run = |case: &Case<'_, S::Plan>| match case {
-            Case::Seed(seed, draw) => plain(&draw(*seed)),
-            Case::Mild { plan, .. } => plain(plan),
-            Case::Known(_, report) => Report::clone(report),
-            Case::File(_, plan) => guards::check_plain(plan, plain(plan)),
-            Case::Mutated(_, plan) => guards::check_mutated(plan, plain(plan)),
-        };
+        let run = |group: &[Case<'_, S::Plan>]| self.run_group(group);
         let ended = |case: &Case<'_, S::Plan>, report: &Report| {
             if let Case::Mild { is_extra, .. } = case {
                 of_mild.add(report);
@@ -174,8 +183,8 @@ impl<S: Subject> Cli<'_, S> {
             let at = Progress { done: at.done - extra.get(), ..at };
             status.borrow_mut().update(|| status_line(at, total));
         };
-        let took =
-            sweep::sweep(cases, options, run, ended, progress).map_err(CommandError::System)?;
+        let took = sweep::sweep_groups(groups, options, run, ended, progress)
+            .map_err(CommandError::System)?;
         status.borrow_mut().clear();
         written?;
         if outputs.digests {

@@ -3,6 +3,7 @@
 //! A subject tells the run as a [`Story`]. The page is one file that works offline. `web/` holds
 //! its markup, style and scripts, which get the story as JSON and only draw it.
 
+pub(crate) mod causality;
 mod diagram;
 mod difference;
 pub mod step;
@@ -74,6 +75,7 @@ impl Page<'_> {
         for step in steps {
             lines.push(format!("{:>10}  {:<4} {}", seconds(step.at_ns), step.who, step.text));
         }
+        lines.extend(self.story.causality.lines());
         lines.push(String::new());
         lines.extend(self.commands.iter().map(|(what, how)| format!("{how:<50} # {what}")));
         lines.join("\n")
@@ -106,6 +108,7 @@ impl Page<'_> {
             "beliefs": story.beliefs,
             "player": story.player,
             "difference": difference,
+            "causality": story.causality,
             "commands": self.commands,
         })
     }

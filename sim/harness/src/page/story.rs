@@ -6,6 +6,7 @@ use serde_json::Value;
 use starling_events::Packed;
 use starling_events::world::{FaultBegins, FaultEnds, FaultId};
 
+use super::causality::Causality;
 use super::{Step, seconds, split};
 use crate::effect::Disturbance;
 use crate::machine::{ClientNo, NodeNo};
@@ -49,6 +50,9 @@ pub struct Story {
     /// A page of the system's own, which is shown in a frame. It gets the message `{at_ms}` when
     /// the reader picks a moment.
     pub player: Option<String>,
+    /// How likely the failure was at each moment, if that was measured.
+    #[serde(skip)]
+    pub(crate) causality: Causality,
 }
 
 /// What the diagram draws.
@@ -195,13 +199,14 @@ impl Story {
             timeline,
             beliefs: None,
             player: None,
+            causality: Causality::default(),
         }
     }
 }
 
 impl Timeline {
     /// The name of a machine. Those after the observer count as the observer.
-    pub(super) fn machine(&self, number: u32) -> String {
+    pub(crate) fn machine(&self, number: u32) -> String {
         self.machines.get(number as usize).or(self.machines.last()).cloned().unwrap_or_default()
     }
 }

@@ -58,6 +58,12 @@ pub trait Plan: Clone + PartialEq {
         self.with(|header| header.seed = seed)
     }
 
+    /// The list `reseed` of its file. `None`: it has no such field.
+    #[doc(hidden)]
+    fn reseeds(&self) -> Option<&[Reseed]> {
+        None
+    }
+
     /// The aim of the fault with this id.
     #[doc(hidden)]
     fn aim(&self, _fault: u32) -> Option<aim::Aim> {
@@ -93,6 +99,16 @@ pub struct Header {
     pub expect: Option<Expect>,
     /// The [mutant](crate::mutants) that is switched on.
     pub mutant: Option<String>,
+}
+
+/// From `at_ms` on, the run has other delays, task orders and lost writes.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Reseed {
+    pub(crate) at_ms: u64,
+    pub(crate) seed: u64,
 }
 
 /// What a regression plan guards. A plan that passes proves nothing unless it reaches its target.

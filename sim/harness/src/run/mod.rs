@@ -20,7 +20,7 @@ mod text;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use starling_world::trace::{Keep, Trace};
@@ -28,7 +28,8 @@ use starling_world::{Config, time};
 
 use crate::effect::Disturbance;
 use crate::page::Event;
-use crate::plan::{Cause, Fault, Plan, Stage};
+use crate::plan::aim::Aim;
+use crate::plan::{Cause, Fault, Plan, Reseed, Stage};
 use crate::report::{Report, Verdict};
 use crate::subject::Keeping;
 use crate::sweep::Span;
@@ -57,6 +58,12 @@ pub trait Workload: Send + 'static {
     /// Looks at the system before the first fault. The plan's times have begun.
     fn prepare(&mut self) -> impl Future<Output = Vec<String>> + Send {
         std::future::ready(Vec::new())
+    }
+
+    /// Chooses one of several plans with this start, by its place. `None`: there is only one.
+    #[doc(hidden)]
+    fn branch(&mut self) -> Option<usize> {
+        None
     }
 
     /// What injects the faults whose cause is [`Cause::Own`].
@@ -107,6 +114,8 @@ pub struct Run<E> {
     logged: Vec<logs::Logged>,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
     pub(crate) hits: BTreeMap<u32, String>,
+    /// The place of its plan among those with the same start.
+    pub(crate) place: usize,
 }
 
 /// Runs `plan`. `kinds` are the events that the trace keeps in any case. `workload` is called in
@@ -117,31 +126,73 @@ pub fn run<W: Workload>(
     (keeping, kinds): (Keeping, &'static [&'static str]),
     workload: impl FnOnce(&Arc<Cluster>, &Arc<Faults>) -> W + Send + 'static,
 ) -> Run<W::Evidence> {
-    let (header, stage, mut planned) = (plan.header(), plan.stage(), plan.faults());
-    let first_outage = planned.len();
-    planned.extend(plan.outages());
-    let aims = planned.iter().map(|fault| plan.aim(fault.id)).collect();
+    run_one_of(std::slice::from_ref(plan), servers, (keeping, kinds), workload)
+}
+
+/// What the driver needs of a plan, beside its machines.
+#[derive(Clone)]
+struct Course {
+    faults: Vec<Fault<Cause>>,
+    aims: Vec<Option<Aim>>,
+    first_outage: usize,
+    reseeds: Vec<Reseed>,
+}
+
+impl Course {
+    fn of(plan: &impl Plan) -> Self {
+        let mut faults = plan.faults();
+        let first_outage = faults.len();
+        faults.extend(plan.outages());
+        let aims = faults.iter().map(|fault| plan.aim(fault.id)).collect();
+        Self { faults, aims, first_outage, reseeds: plan.reseeds().unwrap_or_default().to_vec() }
+    }
+}
+
+/// How far a run has come. It is kept outside of the world, for the report of a panic.
+#[derive(Default)]
+struct Reached {
+    /// The place of its plan.
+    place: usize,
+    injector: Option<Arc<Faults>>,
+    start_ns: Option<u64>,
+}
+
+impl Reached {
+    fn follow(&mut self, courses: &[Course], place: usize, cluster: &Arc<Cluster>) -> Arc<Faults> {
+        let Course { faults, aims, first_outage, .. } = courses[place].clone();
+        self.place = place;
+        Arc::clone(self.injector.insert(Faults::new((faults, aims), first_outage, cluster)))
+    }
+}
+
+/// Like [`run`], for `plans` with the same start. The workload [chooses](Workload::branch) one.
+pub(crate) fn run_one_of<W: Workload>(
+    plans: &[impl Plan],
+    servers: Arc<dyn Servers>,
+    (keeping, kinds): (Keeping, &'static [&'static str]),
+    workload: impl FnOnce(&Arc<Cluster>, &Arc<Faults>) -> W + Send + 'static,
+) -> Run<W::Evidence> {
+    let (header, stage) = (plans[0].header(), plans[0].stage());
+    let mut courses: Vec<Course> = plans.iter().map(Course::of).collect();
     let logs = (keeping == Keeping::TraceAndLogs).then(logs::capture);
     let keep_trace = match keeping {
         Keeping::Nothing | Keeping::Mutants => Keep::Kinds(kinds),
         Keeping::Trace | Keeping::TraceAndLogs => Keep::All,
     };
     let config = Config { seed: header.seed, wall_start_ms: WALL_START_MS, keep_trace };
-    // Kept outside of the world, for the report of a panic.
-    let injector: Arc<OnceLock<Arc<Faults>>> = Arc::default();
-    let inside = (stage.clone(), planned.clone(), Arc::clone(&injector));
+    let reached: Arc<Mutex<Reached>> = Arc::default();
+    let inside = (stage.clone(), courses.clone(), Arc::clone(&reached));
     let finished = starling_world::try_run(config, async move {
-        let (stage, planned, injector) = inside;
+        let (stage, courses, reached) = inside;
         if let Some(mutant) = header.mutant {
             starling_world::mutant::switch_on(mutant.leak());
         } else if keeping == Keeping::Mutants {
             starling_world::mutant::note_all();
         }
         let cluster = Cluster::build(stage, servers);
-        let faults = injector.get_or_init(|| Faults::new((planned, aims), first_outage, &cluster));
-        let mut workload = workload(&cluster, faults);
-        let stuck = drive(&mut workload, &cluster, faults).await;
-        faults.close_log();
+        let faults = lock(&reached).follow(&courses, 0, &cluster);
+        let mut workload = workload(&cluster, &faults);
+        let stuck = drive(&mut workload, &cluster, faults, &courses, &reached).await;
         (workload.evidence(), stuck, starling_world::mutant::noted())
     });
     let (evidence, stuck, mutants) = match finished.output {
@@ -149,7 +200,8 @@ pub fn run<W: Workload>(
         Err(panic) => (Err(panic), Vec::new(), BTreeSet::new()),
     };
     let verdict = if evidence.is_ok() { Verdict::Ok } else { Verdict::Crash };
-    let (trace, injector) = (finished.trace, injector.get());
+    let Reached { place, injector, start_ns } = std::mem::take(&mut *lock(&reached));
+    let (trace, injector) = (finished.trace, injector.as_ref());
     let counters = trace.counters().into_iter();
     let mut report = Report {
         digest: format!("{:032x}", trace.digest()),
@@ -157,6 +209,7 @@ pub fn run<W: Workload>(
         events: counters.map(|(kind, count)| (kind.to_owned(), count)).collect(),
         mutants: mutants.into_iter().map(str::to_owned).collect(),
         inputs: crate::inputs::Inputs::take(),
+        start_ns,
         ..Report::broken(verdict, String::new())
     };
     if let Some(faults) = injector {
@@ -175,16 +228,19 @@ pub fn run<W: Workload>(
         trace,
         report,
         stage,
-        faults: planned,
+        faults: courses.swap_remove(place).faults,
         logged,
         hits,
+        place,
     }
 }
 
 async fn drive(
     workload: &mut impl Workload,
     cluster: &Arc<Cluster>,
-    faults: &Arc<Faults>,
+    mut faults: Arc<Faults>,
+    courses: &[Course],
+    reached: &Mutex<Reached>,
 ) -> Vec<String> {
     let length = cluster.stage().length;
     let mut early = faults.early();
@@ -195,6 +251,17 @@ async fn drive(
     }
     crate::twins::leak();
     if stuck.is_empty() {
+        if let Some(place) = workload.branch() {
+            faults = lock(reached).follow(courses, place, cluster);
+            early.replace(&faults);
+        }
+        lock(reached).start_ns = Some(start_ns);
+        for Reseed { at_ms, seed } in &courses[lock(reached).place].reseeds {
+            starling_world::reseed::at(
+                start_ns.saturating_add(at_ms.saturating_mul(1_000_000)),
+                *seed,
+            );
+        }
         let scheduled = early.schedule(start_ns, workload.own_faults());
         workload.begin(start_ns);
         time::sleep(Duration::from_millis(length.faults_ms)).await;
@@ -206,6 +273,7 @@ async fn drive(
         stuck = workload.heal().await;
     }
     sleep_until(start_ns + length.total_ms * 1_000_000).await;
+    faults.close_log();
     stuck
 }
 

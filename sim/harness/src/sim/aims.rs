@@ -39,13 +39,19 @@ pub(super) fn add(
     if aims.rng.chance(60) {
         aims.series();
     }
-    aims.rng = dice.stream("aims", 1, 0);
-    if aims.rng.chance(25) {
+    if let Some(rng) = at_first_start(dice) {
+        aims.rng = rng;
         let count = aims.rng.magnitude(1, 3) as usize;
         for node in aims.rng.sample(fresh, count.min(fresh.len())) {
             aims.kill(node, 0, Some(Start::FirstStart));
         }
     }
+}
+
+/// The RNG of the faults during the first start, if this seed has any.
+pub(super) fn at_first_start(dice: Dice) -> Option<Die> {
+    let mut rng = dice.stream("aims", 1, 0);
+    rng.chance(25).then_some(rng)
 }
 
 struct Aims<'a> {

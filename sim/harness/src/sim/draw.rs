@@ -7,26 +7,28 @@ use super::script::{JobRun, LastOperation, Node, Operation, Planned, Script};
 use crate::dice::{Dice, Die};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::draw::Size;
-use crate::plan::{Fault, Guards, Length, Plan as _, VERSION, draw};
+use crate::plan::{Fault, Guards, Length, Plan as _, Reseed, VERSION, draw};
 
 const ZONES_MAX: u32 = 3;
 
-/// The plan of `seed`.
-pub(super) fn script(sim: &Sim, seed: u64) -> Script {
-    let dice = Dice::new(seed);
+/// The plan of `seed`, with the machines and the start of `trunk`.
+pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
+    let (machines, dice) = (Dice::new(trunk), Dice::new(seed));
+    let own = (seed != trunk).then_some(seed);
     let faults_ms = sim.length.as_millis() as u64;
     let mut script = Script {
         real_files: crate::inputs::Digests::new(),
         version: VERSION,
-        seed,
-        clients_seed: None,
+        seed: trunk,
+        clients_seed: own,
+        reseed: own.map(|seed| Reseed { at_ms: 0, seed }).into_iter().collect(),
         about: String::new(),
         guards: Guards::default(),
         expect: None,
         mutant: None,
         length: Length { faults_ms, total_ms: faults_ms },
-        nodes: nodes(sim, dice),
-        links: draw::links(dice, false),
+        nodes: nodes(sim, machines),
+        links: draw::links(machines, false),
         clients: Vec::new(),
         faults: Vec::new(),
         operations: Vec::new(),
@@ -75,7 +77,10 @@ fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
 
 fn add_operations(script: &mut Script, clients: &Clients, dice: Dice) {
     let mut die = dice.stream("clients", 0, 0);
-    script.clients = (1..).map(ClientNo).take(count(&mut die, &clients.count)).collect();
+    // Clients are machines, so their number is that of the trunk.
+    let mut of_trunk = Dice::new(script.seed).stream("clients", 0, 0);
+    let rng = if script.reseed.is_empty() { &mut die } else { &mut of_trunk };
+    script.clients = (1..).map(ClientNo).take(count(rng, &clients.count)).collect();
     let per_second = clients.per_second.unwrap_or_else(|| die.pick(&[2, 5, 10, 40]));
     let faults_ms = script.length.faults_ms;
     let all = per_second * (faults_ms / 1_000) as u32;

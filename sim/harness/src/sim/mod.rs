@@ -254,7 +254,7 @@ impl Subject for Sim {
     }
 
     fn draw(&self, seed: u64) -> Script {
-        draw::script(self, seed)
+        draw::script(self, seed, seed)
     }
 
     fn read(&self, text: &str) -> Result<Script, PlanError> {
@@ -273,6 +273,11 @@ impl Subject for Sim {
         return story::story(self, plan);
         #[cfg(not(madsim))]
         Story::new(plan, wrong_build(plan, Keeping::Trace), Vec::new())
+    }
+
+    #[cfg(madsim)]
+    fn branching(&self) -> Option<&dyn crate::subject::Branching<Script>> {
+        Some(self)
     }
 
     fn details(&self, plan: &Script) -> Vec<String> {

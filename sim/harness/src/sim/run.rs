@@ -21,11 +21,12 @@ use super::script::{Script, kind_of};
 use super::stated::Stated;
 use super::work::PROGRESS_WITHIN;
 use super::{PROGRESS, Sim};
+use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 use crate::page::seconds;
 use crate::report::{Report, Verdict};
 use crate::run::{self, BoxFuture, Cluster, Probe, Run, Servers, Workload, address, lock};
-use crate::subject::Keeping;
+use crate::subject::{Branching, Keeping};
 
 /// The folder of a server on its own disk.
 const FOLDER: &str = "/data";
@@ -70,26 +71,50 @@ pub(super) struct Shared {
 
 /// Runs `plan`, and checks the run.
 pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
-    let (roles, clients) = (sim.roles.clone(), sim.clients.clone());
-    let shared = Arc::new(Shared {
-        plan: plan.clone(),
-        roles,
-        clients,
-        jobs: sim.jobs.clone(),
-        settle: sim.settle,
-        ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
-        attempts: Mutex::default(),
-        calls: Mutex::default(),
-        called_ms: Mutex::default(),
-    });
-    let inside = Arc::clone(&shared);
-    let run = run::run(plan, shared.clone(), (keeping, &[]), move |cluster, _| {
+    run_one_of(sim, std::slice::from_ref(plan), keeping, None)
+}
+
+impl Branching<Script> for Sim {
+    fn may_branch(&self, seed: u64) -> bool {
+        self.roles.iter().all(|role| role.spares_first_start)
+            || super::aims::at_first_start(Dice::new(seed)).is_none()
+    }
+
+    fn draw_branch(&self, trunk: u64, seed: u64) -> Script {
+        super::draw::script(self, trunk, seed)
+    }
+
+    fn run_one_of(&self, plans: &[Script], choose: Choose) -> Report {
+        run_one_of(self, plans, Keeping::Nothing, Some(choose)).run.report
+    }
+}
+
+type Choose = fn(usize) -> usize;
+
+fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choose>) -> Checked {
+    let shared = |plan: &Script| {
+        Arc::new(Shared {
+            plan: plan.clone(),
+            roles: sim.roles.clone(),
+            clients: sim.clients.clone(),
+            jobs: sim.jobs.clone(),
+            settle: sim.settle,
+            ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
+            attempts: Mutex::default(),
+            calls: Mutex::default(),
+            called_ms: Mutex::default(),
+        })
+    };
+    let all: Vec<Arc<Shared>> = plans.iter().map(shared).collect();
+    let (inside, branches) = (Arc::clone(&all[0]), choose.map(|choose| (choose, all.clone())));
+    let run = run::run_one_of(plans, all[0].clone(), (keeping, &[]), move |cluster, _| {
         starling_world::fence::raise();
         for (node, planned) in NodeNo::first(inside.plan.nodes.len()).zip(&inside.plan.nodes) {
             machine::add_alias(cluster.node_machine(node), &planned.role);
         }
-        Running { shared: inside, cluster: Arc::clone(cluster), clients: Vec::new() }
+        Running { shared: inside, cluster: Arc::clone(cluster), clients: Vec::new(), branches }
     });
+    let (plan, shared) = (&plans[run.place], &all[run.place]);
     let mut calls = std::mem::take(&mut *lock(&shared.calls));
     let end_ns = (run.report.simulated_ms + 1) * 1_000_000;
     calls.iter_mut().for_each(|call| call.to_ns = call.to_ns.min(end_ns));
@@ -341,10 +366,18 @@ struct Running {
     cluster: Arc<Cluster>,
     /// Each client tells here that it is done.
     clients: Vec<(ClientNo, oneshot::Receiver<()>)>,
+    branches: Option<(Choose, Vec<Arc<Shared>>)>,
 }
 
 impl Workload for Running {
     type Evidence = ();
+
+    fn branch(&mut self) -> Option<usize> {
+        let (choose, mut all) = self.branches.take()?;
+        let place = choose(all.len());
+        self.shared = all.swap_remove(place);
+        Some(place)
+    }
 
     fn begin(&mut self, start_ns: u64) {
         for client in self.shared.plan.clients.iter().copied() {

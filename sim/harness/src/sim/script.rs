@@ -12,7 +12,7 @@ use crate::plan::aim::Aim;
 use crate::plan::text::{self, field, lines};
 use crate::plan::{
     At, Cause, Expect, Fault, FaultKind, Guards, Header, Length, Links, Place, Plan, PlanError,
-    Stage, VERSION, is_default,
+    Reseed, Stage, VERSION, is_default,
 };
 
 /// The most operations of which single fields are taken out.
@@ -26,6 +26,8 @@ pub struct Script {
     pub(super) seed: u64,
     /// The seed of what clients draw, such as the sizes of values. `None`: `seed`.
     pub(super) clients_seed: Option<u64>,
+    #[serde(default)]
+    pub(super) reseed: Vec<Reseed>,
     #[serde(default)]
     pub(super) about: String,
     #[serde(default)]
@@ -266,6 +268,10 @@ impl Plan for Script {
         Self { seed, clients_seed: self.clients_seed.or(Some(self.seed)), ..self }
     }
 
+    fn reseeds(&self) -> Option<&[Reseed]> {
+        Some(&self.reseed)
+    }
+
     fn aim(&self, fault: u32) -> Option<Aim> {
         self.faults.iter().find(|one| one.id == fault)?.aim
     }
@@ -279,6 +285,7 @@ impl Plan for Script {
     fn to_json(&self) -> String {
         let mut fields = text::header(self.version, &self.header());
         fields.extend(self.clients_seed.map(|seed| field("clients_seed", &seed)));
+        fields.extend((!self.reseed.is_empty()).then(|| lines("reseed", &self.reseed)));
         fields.extend([
             field("length", &self.length),
             lines("nodes", &self.nodes),

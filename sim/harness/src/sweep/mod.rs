@@ -5,6 +5,8 @@
 //! end in time, is a finding with its seed. What a case does is a function from the case to a
 //! [`Report`].
 
+#[cfg(madsim)]
+pub(crate) mod branches;
 mod checks;
 mod findings;
 mod guard;
@@ -13,6 +15,7 @@ mod overlaps;
 mod process;
 mod summary;
 
+use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -27,6 +30,7 @@ pub use checks::{Cases, Checks};
 pub use findings::{Finding, Findings};
 pub use guard::{guarded, guarded_with};
 pub use overlaps::Span;
+pub(crate) use process::mute;
 pub use summary::{Figures, Summary};
 
 /// How the name of an event begins if it counts steps of plans that could not apply.
@@ -74,31 +78,81 @@ pub fn sweep<C>(
     cases: impl IntoIterator<Item = C>,
     options: Options,
     run: impl Fn(&C) -> Report,
+    ended: impl FnMut(&C, &Report),
+    progress: impl FnMut(Progress),
+) -> io::Result<Duration> {
+    sweep_groups(
+        cases.into_iter().map(|case| vec![case]),
+        options,
+        |one| run(&one[0]),
+        ended,
+        progress,
+    )
+}
+
+/// The cases of one child that have no report yet.
+struct Group<C> {
+    cases: VecDeque<C>,
+    /// Of the others.
+    cpu_ms: u64,
+}
+
+/// Like [`sweep`], with a process for each group. Before `run` returns the report of a case, it may
+/// send those of all earlier ones as lines. Later cases get a new process.
+pub(crate) fn sweep_groups<C>(
+    groups: impl IntoIterator<Item = Vec<C>>,
+    options: Options,
+    run: impl Fn(&[C]) -> Report,
     mut ended: impl FnMut(&C, &Report),
     mut progress: impl FnMut(Progress),
 ) -> io::Result<Duration> {
     let started = Instant::now();
-    let mut cases = cases.into_iter();
-    let mut running: Vec<Running<C>> = Vec::new();
+    let (mut groups, mut left) = (groups.into_iter(), Vec::new());
+    let mut running: Vec<Running<Group<C>>> = Vec::new();
     let mut at = Progress { done: 0, failed: 0, simulated_ms: 0, elapsed: Duration::ZERO };
+    let stops = |at: Progress| {
+        (at.failed > 0 && !options.keep_going)
+            || options.time_budget.is_some_and(|budget| started.elapsed() >= budget)
+    };
+    let mut end = |at: &mut Progress, group: &mut Group<C>, report: &Report| {
+        let Some(case) = group.cases.pop_front() else { return };
+        group.cpu_ms += report.cpu_ms;
+        at.done += 1;
+        at.failed += u64::from(report.verdict != Verdict::Ok);
+        at.simulated_ms += report.simulated_ms;
+        ended(&case, report);
+    };
     loop {
-        let stop = (at.failed > 0 && !options.keep_going)
-            || options.time_budget.is_some_and(|budget| started.elapsed() >= budget);
+        let stop = stops(at);
         while !stop && running.len() < options.jobs.max(1) {
-            let Some(case) = cases.next() else { break };
-            let child = process::fork(|| encode(&run(&case)))?;
+            let Some(cases) = left.pop().or_else(|| groups.next()) else { break };
+            let child = process::fork(|| encode(&run(&cases)))?;
+            let case = Group { cases: cases.into(), cpu_ms: 0 };
             running.push(Running { case, child, started: Instant::now(), overdue: false });
         }
         if running.is_empty() {
             return Ok(started.elapsed());
         }
-        for ready in collect(&mut running, options.case_limit)?.into_iter().rev() {
-            let Running { case, child, started, overdue } = running.swap_remove(ready);
-            let report = outcome(child, started.elapsed(), overdue)?;
-            at.done += 1;
-            at.failed += u64::from(report.verdict != Verdict::Ok);
-            at.simulated_ms += report.simulated_ms;
-            ended(&case, &report);
+        let ready = collect(&mut running, options.case_limit)?;
+        for Running { case, child, started, .. } in &mut running {
+            while case.cases.len() > 1
+                && let Some(line) = child.take_line()
+            {
+                let real_ms =
+                    std::mem::replace(started, Instant::now()).elapsed().as_millis() as u64;
+                end(&mut at, case, &Report { real_ms, ..serde_json::from_slice(&line)? });
+                if stops(at) {
+                    case.cases.clear();
+                    child.kill();
+                }
+            }
+        }
+        for place in ready.into_iter().rev() {
+            let Running { mut case, child, started, overdue } = running.swap_remove(place);
+            let mut report = outcome(child, started.elapsed(), overdue)?;
+            report.cpu_ms = report.cpu_ms.saturating_sub(case.cpu_ms);
+            end(&mut at, &mut case, &report);
+            left.extend((!case.cases.is_empty()).then(|| case.cases.into()));
         }
         at.elapsed = started.elapsed();
         progress(at);

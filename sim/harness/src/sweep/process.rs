@@ -16,12 +16,14 @@
 //! - `poll`, `wait4` and `kill` are given memory and ids that this module owns for the time of
 //!   the call: a pid stays reserved until it is waited for, which [`Child`] does exactly once.
 
-use std::fs::File;
-use std::io::{self, PipeReader, Read as _, Write as _};
+use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
-use std::os::fd::OwnedFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+/// In a child: the pipe to its parent.
+static TO_PARENT: Mutex<Option<PipeWriter>> = Mutex::new(None);
 
 /// A running child and the pipe that it writes its output to.
 #[derive(Debug)]
@@ -79,17 +81,53 @@ fn fork_with_threads(most: usize, job: impl FnOnce() -> Vec<u8>) -> io::Result<C
         -1 => Err(io::Error::last_os_error()),
         0 => {
             drop(output);
-            let code = match catch_unwind(AssertUnwindSafe(job)) {
-                Ok(bytes) => {
-                    let written = File::from(OwnedFd::from(input)).write_all(&bytes);
-                    i32::from(written.is_err())
-                }
-                Err(_) => 101,
-            };
-            // SAFETY: always sound; it ends the process without running anything of the parent's.
-            unsafe { libc::_exit(code) }
+            *TO_PARENT.lock().unwrap_or_else(PoisonError::into_inner) = Some(input);
+            finish(job)
         }
         pid => Ok(Child { pid, output, received: Vec::new() }),
+    }
+}
+
+/// Hands `bytes` to the parent. Ends this child if that is gone.
+pub(super) fn send(bytes: &[u8]) {
+    let mut pipe = TO_PARENT.lock().unwrap_or_else(PoisonError::into_inner);
+    if pipe.as_mut().is_none_or(|pipe| pipe.write_all(bytes).is_err()) {
+        exit(1);
+    }
+}
+
+/// Hands the bytes of `job` to the parent, and ends this child.
+pub(super) fn finish(job: impl FnOnce() -> Vec<u8>) -> ! {
+    exit(catch_unwind(AssertUnwindSafe(|| send(&job()))).map_or(101, |()| 0))
+}
+
+/// For a child: drops what it writes to stderr, where madsim notes each panic.
+pub(crate) fn mute() {
+    if let Ok(null) = std::fs::File::options().write(true).open("/dev/null") {
+        // SAFETY: both descriptors are open.
+        unsafe { libc::dup2(null.as_raw_fd(), libc::STDERR_FILENO) };
+    }
+}
+
+fn exit(code: i32) -> ! {
+    // SAFETY: always sound; it ends the process without running anything of the parent's.
+    unsafe { libc::_exit(code) }
+}
+
+/// Forks in the middle of a run that [`branches`](super::branches) has started. `None`: this is the
+/// child, which goes on with the run. An error may come on either side.
+#[cfg(madsim)]
+pub(super) fn fork_run() -> io::Result<Option<Child>> {
+    use starling_world::branch::{self, Side};
+    let ((output, input), parent) = (io::pipe()?, std::process::id());
+    // SAFETY: the only other thread waits for this one, which is inside of `finish`.
+    match unsafe { branch::fork() }? {
+        Side::Parent(pid) => Ok(Some(Child { pid, output, received: Vec::new() })),
+        Side::Child(_) if std::os::unix::process::parent_id() != parent => exit(1),
+        Side::Child(restored) => {
+            *TO_PARENT.lock().unwrap_or_else(PoisonError::into_inner) = Some(input);
+            restored.map(|()| None)
+        }
     }
 }
 
@@ -151,6 +189,12 @@ impl Child {
         let count = self.output.read(&mut chunk)?;
         self.received.extend_from_slice(&chunk[..count]);
         Ok(count == 0)
+    }
+
+    /// Takes the first whole line that the child has written.
+    pub(super) fn take_line(&mut self) -> Option<Vec<u8>> {
+        let end = self.received.iter().position(|byte| *byte == b'\n')?;
+        Some(self.received.drain(..=end).collect())
     }
 
     /// Ends the child at once.

@@ -16,7 +16,7 @@ impl Project {
     }
 }
 
-fn fault(id: u32, ms: u64, what: &Value) -> Value {
+pub(super) fn fault(id: u32, ms: u64, what: &Value) -> Value {
     json!({"id": id, "at": {"ms": ms}, "for_ms": 100, "what": what})
 }
 

@@ -4,6 +4,7 @@
 
 mod causes;
 mod commands;
+mod futures;
 mod kernel;
 mod services;
 mod workloads;

@@ -78,6 +78,8 @@ pub struct Rotten {
 #[derive(Clone, Debug)]
 pub(super) struct Faults {
     pub(super) seed: u64,
+    /// The seed of new draws. It is `seed` until the run is reseeded.
+    future: u64,
     drawn: [u64; 5],
     pub(super) capacity: Option<u64>,
     /// Units that the next power failure keeps; `None`: a random set.
@@ -103,6 +105,7 @@ impl Faults {
     pub(super) fn new(seed: u64) -> Self {
         Faults {
             seed,
+            future: seed,
             drawn: [0; 5],
             capacity: None,
             kept_at_power_loss: None,
@@ -112,6 +115,12 @@ impl Faults {
             lost_writes: 0,
             deferred: None,
         }
+    }
+
+    #[cfg(madsim)]
+    pub(super) fn reseed(&mut self, seed: u64) {
+        self.future = seed;
+        self.asked().future = seed;
     }
 
     /// Where a new fault goes.
@@ -126,7 +135,7 @@ impl Faults {
     pub(super) fn rng(&mut self, kind: Kind) -> ChaCha8Rng {
         let drawn = &mut self.drawn[kind as usize];
         *drawn += 1;
-        let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
+        let mut rng = ChaCha8Rng::seed_from_u64(self.future);
         rng.set_stream((kind as u64) << 56 | *drawn);
         rng
     }
@@ -227,7 +236,7 @@ impl Disk {
             self.faults = *deferred;
         }
         if is_on {
-            let none = Faults::new(self.faults.seed);
+            let none = Faults { future: self.faults.future, ..Faults::new(self.faults.seed) };
             self.faults.deferred = Some(Box::new(std::mem::replace(&mut self.faults, none)));
         }
     }

@@ -40,6 +40,13 @@ impl Timing {
 }
 
 impl Disk {
+    /// Draws all further times and faults from `seed`.
+    #[cfg(madsim)]
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.timing.rng = Timing::new(seed).rng;
+        self.faults.reseed(seed);
+    }
+
     /// Makes every operation take `factor` times as long; 1 is normal.
     pub fn slow(&mut self, factor: f64) {
         assert!((0.0..=1e6).contains(&factor), "a disk cannot be {factor} times as slow");

@@ -5,7 +5,7 @@
 //! elsewhere nothing is checked. It catches mistakes, and is no security sandbox.
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-mod seccomp;
+pub(crate) mod seccomp;
 
 use std::backtrace::Backtrace;
 use std::cell::{Cell, OnceCell};
@@ -28,6 +28,11 @@ pub fn lifted<T>(work: impl FnOnce() -> T) -> T {
     let result = work();
     IS_LIFTED.set(before);
     result
+}
+
+/// Lifts the fence for good, on a thread that outlives its run.
+pub(crate) fn lower() {
+    IS_LIFTED.set(true);
 }
 
 pub(crate) fn has_escaped() -> bool {

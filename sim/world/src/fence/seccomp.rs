@@ -9,7 +9,7 @@ use libc::{sock_filter, sock_fprog};
 use super::{ESCAPE, IS_LIFTED};
 
 /// In the sixth argument, which none of the trapped calls has.
-const MARK: u32 = 0x5354_4152;
+pub(crate) const MARK: u32 = 0x5354_4152;
 
 /// The trapped calls: number, name, and the index of the path.
 const TRAPPED: [(i64, &str, Option<usize>); 25] = [

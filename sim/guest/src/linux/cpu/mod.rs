@@ -365,36 +365,50 @@ impl Cpu {
         let actions = SIGNALS.map(|signal| set_action(signal, &action));
         FENCE.store(actions[0][0], Ordering::Relaxed);
         let mut cpu = Self { actions, signal_stack: (stack, bytes), timer: Cell::new(None), _only };
-        let tick = libc::timespec { tv_sec: 0, tv_nsec: TICK.as_nanos() as i64 };
-        // SAFETY: all pointers are valid for the calls. The signal stack and the selector, which
-        // the kernel keeps, live until `drop` takes them back.
-        let is_ready = unsafe {
-            let (mut event, mut timer): (libc::sigevent, _) =
-                (std::mem::zeroed(), std::mem::zeroed());
-            (event.sigev_notify, event.sigev_signo) = (libc::SIGEV_THREAD_ID, libc::SIGVTALRM);
-            event.sigev_notify_thread_id = libc::gettid();
-            libc::sigaltstack(&raw const stack, &raw mut cpu.signal_stack.0);
-            if libc::timer_create(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut event, &raw mut timer)
-                == 0
-            {
-                cpu.timer.set(Some(timer));
-                let every = libc::itimerspec { it_interval: tick, it_value: tick };
-                libc::timer_settime(timer, 0, &raw const every, std::ptr::null_mut());
-            }
-            libc::prctl(SET_SYSCALL_USER_DISPATCH, 1u64, restore, 11u64, &raw const SHARED) == 0
-        };
-        if !is_ready {
-            let error = std::io::Error::last_os_error();
+        // SAFETY: the signal stack, which the kernel keeps, lives until `drop` takes it back.
+        unsafe { libc::sigaltstack(&raw const stack, &raw mut cpu.signal_stack.0) };
+        if let Err(error) = cpu.arm() {
             return Err(format!(
                 "guests need Linux 5.11 or later, for syscall user dispatch: {error}"
             ));
         }
+        starling_world::branch::set_hook(|| {
+            Ok(Box::new(|| Self::rearm().and_then(|()| super::memory::branch::unshare())))
+        });
         trap_vsyscalls();
         CAN_TRAP_CPUID.store(set_traps(true), Ordering::Relaxed);
         if !identity::is_whole() {
             system::count("leaked_cpuid");
         }
         Ok(cpu)
+    }
+
+    /// Sets up again what the child of a `fork` does not inherit.
+    fn rearm() -> std::io::Result<()> {
+        CURRENT.with(|cpu| cpu.as_ref().map_or(Ok(()), Self::arm))
+    }
+
+    /// Starts the ticks, and switches syscall user dispatch on.
+    fn arm(&self) -> std::io::Result<()> {
+        let restore = starling_guest_restore as *const () as usize;
+        let tick = libc::timespec { tv_sec: 0, tv_nsec: TICK.as_nanos() as i64 };
+        // SAFETY: all pointers are valid for the calls. The selector, which the kernel keeps, is
+        // static.
+        let is_ready = unsafe {
+            let (mut event, mut timer): (libc::sigevent, _) =
+                (std::mem::zeroed(), std::mem::zeroed());
+            (event.sigev_notify, event.sigev_signo) = (libc::SIGEV_THREAD_ID, libc::SIGVTALRM);
+            event.sigev_notify_thread_id = libc::gettid();
+            if libc::timer_create(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut event, &raw mut timer)
+                == 0
+            {
+                self.timer.set(Some(timer));
+                let every = libc::itimerspec { it_interval: tick, it_value: tick };
+                libc::timer_settime(timer, 0, &raw const every, std::ptr::null_mut());
+            }
+            libc::prctl(SET_SYSCALL_USER_DISPATCH, 1u64, restore, 11u64, &raw const SHARED) == 0
+        };
+        if is_ready { Ok(()) } else { Err(std::io::Error::last_os_error()) }
     }
 
     /// Runs the thread until it stops. Nothing in its registers tells at which pace it has run.

@@ -34,7 +34,7 @@ impl Frozen {
         offsets.extend(before.iter().map(|offset| offset - first));
         offsets.sort();
         offsets.dedup();
-        let host = real::must(HostFile::zeros(mapping.len()));
+        let host = real::must(HostFile::for_one_write(mapping.len()));
         for run in offsets.chunk_by(|one, next| one + PAGE == *next) {
             let (at, len) = ((mapping.start + run[0]) as *const u8, run.len() * PAGE as usize);
             // SAFETY: the pages are readable, and no guest runs meanwhile.

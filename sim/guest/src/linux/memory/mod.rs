@@ -5,6 +5,7 @@
 
 mod access;
 mod addresses;
+pub(crate) mod branch;
 mod frozen;
 pub(crate) mod layouts;
 mod mapping;

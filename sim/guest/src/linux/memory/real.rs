@@ -5,9 +5,7 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 
-use starling_world::fence;
-
-use super::{PAGE, pages};
+use super::{PAGE, branch, pages};
 use crate::linux::give_up;
 
 fn checked(has_failed: bool) -> io::Result<()> {
@@ -74,14 +72,12 @@ pub(super) fn touched(at: u64, len: u64, is_shared: bool) -> Vec<u64> {
     const IS_THERE: u64 = 3 << 62;
     const IS_OF_FILE: u64 = 1 << 61;
     const STEP_BYTES: u64 = 32 << 20;
-    thread_local! {
-        static PAGEMAP: Option<File> = fence::lifted(|| File::open("/proc/self/pagemap").ok());
-    }
+
     let mut offsets = Vec::new();
     for first in (0..len).step_by(STEP_BYTES as usize) {
         let mut entries = vec![0; (STEP_BYTES.min(len - first) / PAGE * 8) as usize];
         let read = |file: &File| file.read_exact_at(&mut entries, (at + first) / PAGE * 8).ok();
-        if PAGEMAP.with(|file| file.as_ref().and_then(read)).is_none() {
+        if branch::PAGEMAP.with_borrow(|file| file.as_ref().and_then(read)).is_none() {
             give_up("guests need /proc/self/pagemap on the real machine.".into());
         }
         let entries = entries.as_chunks().0.iter().map(|entry| u64::from_ne_bytes(*entry));

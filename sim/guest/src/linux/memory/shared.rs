@@ -1,11 +1,11 @@
 //! Memory that several mappings can share: a file of the real kernel, mostly one without a name.
 //!
 //! A `fork` of the simulator does not copy such a file. All of a run's are in one table, so that a
-//! snapshot can find them.
+//! [branch](super::branch) can copy them.
 
 use std::any::Any;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, RawFd};
@@ -57,6 +57,15 @@ pub(crate) struct HostFile {
 thread_local! {
     /// The end of a run leaks tasks that wait. The end of its thread closes their files.
     static FILES: RefCell<BTreeMap<RawFd, Arc<File>>> = const { RefCell::new(BTreeMap::new()) };
+    /// Those of them whose contents may change.
+    static MUTABLE: RefCell<BTreeSet<RawFd>> = const { RefCell::new(BTreeSet::new()) };
+}
+
+/// The files whose contents may change.
+pub(super) fn mutable() -> Vec<Arc<File>> {
+    FILES.with_borrow(|all| {
+        MUTABLE.with_borrow(|some| some.iter().filter_map(|fd| all.get(fd).cloned()).collect())
+    })
 }
 
 impl HostFile {
@@ -71,12 +80,20 @@ impl HostFile {
             }
         })?);
         let own = Self { file: Arc::downgrade(&file), len: len.into() };
+        MUTABLE.with_borrow_mut(|all| all.remove(&file.as_raw_fd()));
         FILES.with_borrow_mut(|all| all.insert(file.as_raw_fd(), file));
         Ok(Arc::new(own))
     }
 
     /// A file without a name, with `len` bytes of zeros.
     pub(crate) fn zeros(len: u64) -> io::Result<Arc<Self>> {
+        let own = Self::for_one_write(len)?;
+        MUTABLE.with_borrow_mut(|all| all.insert(own.file().as_raw_fd()));
+        Ok(own)
+    }
+
+    /// The same for a file that is filled at once, and never changes again.
+    pub(super) fn for_one_write(len: u64) -> io::Result<Arc<Self>> {
         Self::open(len, || unnamed(&[]).and_then(|file| file.set_len(len).map(|()| file)))
     }
 

@@ -5,14 +5,13 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::os::unix::fs::FileExt as _;
 
-use starling_world::fence;
+use std::os::unix::fs::FileExt as _;
 
 use super::schedule;
 use super::thread::Thread;
 use crate::linux::fs::volume::Volume;
+use crate::linux::memory::branch::SIZES;
 use crate::linux::memory::{self, PAGE};
 
 /// The calls of a machine after which it looks again, unless one of them maps memory.
@@ -67,11 +66,8 @@ pub(crate) fn check(t: &Thread) {
 
 /// Of the whole simulator.
 fn resident_bytes() -> u64 {
-    thread_local! {
-        static SIZES: Option<File> = fence::lifted(|| File::open("/proc/self/statm").ok());
-    }
     let mut text = [0; 128];
-    let len = SIZES.with(|file| file.as_ref()?.read_at(&mut text, 0).ok()).unwrap_or(0);
+    let len = SIZES.with_borrow(|file| file.as_ref()?.read_at(&mut text, 0).ok()).unwrap_or(0);
     let pages = String::from_utf8_lossy(&text[..len]).split(' ').nth(1).map(str::parse::<u64>);
     pages.and_then(Result::ok).unwrap_or(0) * PAGE
 }

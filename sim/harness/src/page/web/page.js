@@ -218,6 +218,49 @@ function commands() {
       make("code", {}, command), make("span", { class: "soft" }, what))));
 }
 
+/** Makes an SVG element. Strings among `children` become text. */
+function shape(tag, attributes, ...children) {
+  const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, `${value}`);
+  element.append(...children);
+  return element;
+}
+
+/** The share of other futures that fail, over time, and the events at which it rises. */
+function causality() {
+  const { about, shares, rises } = data.causality;
+  if (about === "") return null;
+  const section = make("section", { class: "causality" }, make("h2", {}, "When it became likely"),
+    make("p", { class: "soft" }, about));
+  if (shares.length < 2) return section;
+  // Nothing changes while the run heals, so most of that is cut off.
+  const isCertain = shares.at(-2)[1] === 100 && shares.length > 3;
+  const end = Math.min(shares.at(-1)[0], isCertain ? shares.at(-2)[0] * 1.15 : Infinity);
+  const x = ns => 50 + 900 * Math.min(ns / end, 1);
+  const y = percent => 190 - 1.6 * percent;
+  let numberX = 0;
+  section.append(shape("svg", { viewBox: "0 0 1000 220", role: "img", "aria-label": about },
+    ...[0, 50, 100].flatMap(percent => [
+      shape("line", { x1: x(0), x2: x(end), y1: y(percent), y2: y(percent) }),
+      shape("text", { x: 22, y: y(percent) + 4 }, `${percent} %`),
+    ]),
+    ...[0, 1, 2, 3, 4].map(at => shape("text", { x: x(end * at / 4), y: 212 },
+      seconds(end * at / 4e3))),
+    ...rises.flatMap(({ from_ns, to_ns }, at) => {
+      numberX = Math.max(numberX + 14, x(to_ns));
+      return [
+        shape("rect", { x: x(from_ns) - 4, width: x(to_ns) - x(from_ns) + 8, y: 24, height: 166 }),
+        shape("text", { x: numberX, y: 16 }, `${at + 1}`),
+      ];
+    }),
+    shape("polyline",
+      { points: shares.map(([ns, percent]) => `${x(ns)},${y(percent)}`).join(" ") }),
+    ...shares.map(([ns, percent]) => shape("circle", { cx: x(ns), cy: y(percent), r: 3 },
+      shape("title", {}, `${percent} % from ${seconds(ns / 1e3)} on`)))),
+  make("ol", {}, ...rises.map(({ title, events }) => make("li", {}, title, items(events)))));
+  return section;
+}
+
 /** The diagram, which other parts move. */
 let diagram = null;
 
@@ -227,7 +270,7 @@ function show() {
   const story = data.has_trace
     ? [counterexample(), life(), diagram.element, beliefs(), operators(), difference()]
     : [make("p", {}, "The run ended early, so no event of it is left. The commands below help.")];
-  const sections = [verdict(), evidence(), needed(), ...story, commands()];
+  const sections = [verdict(), evidence(), needed(), causality(), ...story, commands()];
   document.getElementById("page").append(...sections.filter(section => section !== null));
   diagram.draw();
   root.dataset.state = "ready";

@@ -85,6 +85,11 @@ impl Early {
         }
     }
 
+    /// Goes on with other faults. The channel stays, since its end would wake this task.
+    pub(in crate::run) fn replace(&mut self, faults: &Arc<Faults>) {
+        self.scheduled.injection.faults = Arc::clone(faults);
+    }
+
     /// Starts to inject all others. Their times count from `start_ns`.
     pub(in crate::run) fn schedule(
         self,
