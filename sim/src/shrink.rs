@@ -124,7 +124,12 @@ mod tests {
 
     #[test]
     fn node_goes_with_its_faults_and_the_others_move_up() {
-        let plan = plan::draw(0);
+        let has_room = |plan: &Plan| {
+            plan.datacenters() == 1
+                && plan.changes.is_empty()
+                && plan.owners().len() > plan.settings.replicas as usize
+        };
+        let plan = Plan { founding: None, ..(0..).map(plan::draw).find(has_room).unwrap() };
         let of = |plan: &Plan, node: u32| {
             let is_at = |op: &&plan::Operation| op.node == NodeNo(node);
             plan.operations.iter().filter(is_at).count()

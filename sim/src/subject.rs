@@ -103,14 +103,14 @@ impl Subject for Store {
     }
 
     fn adjust(&self, plan: &mut Scenario, flags: &StoreFlags) {
+        if flags.dense {
+            *plan = Scenario::draw_dense(plan.seed);
+        }
         if flags.common.small_engine {
             plan.settings.engine = Some(SMALLEST);
         }
         if flags.crossed {
             plan.cross();
-        }
-        if flags.dense {
-            plan.thicken();
         }
     }
 

@@ -27,6 +27,10 @@ impl common::Plan for Scenario {
         self.outage_faults().into_iter().map(with_cause).collect()
     }
 
+    fn reseeds(&self) -> Option<&[common::Reseed]> {
+        Some(&self.extras.reseed)
+    }
+
     fn operations(&self) -> Vec<(u64, String)> {
         let kinds = self.plan.operations.iter().map(|op| {
             let kind = match op.action {

@@ -1,6 +1,7 @@
 //! The fields of a plan file that [`Plan`] has no place for.
 
 use serde::{Deserialize, Serialize};
+use starling_harness::plan::Reseed;
 
 use super::access::Access;
 use super::outage::{self, Outage};
@@ -35,6 +36,8 @@ pub(crate) struct Extras {
     pub(crate) prefix_listings: bool,
     /// Further clients use the keys of a linearizable bucket.
     pub(crate) registers: Option<Registers>,
+    /// The moments from which on the run has another future.
+    pub(crate) reseed: Vec<Reseed>,
     /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
     pub(crate) stops: Vec<Stop>,
 }
@@ -148,11 +151,6 @@ pub(crate) struct Stop {
 }
 
 impl Extras {
-    /// Draws the extras of `plan`, and fits the plan to them.
-    pub(super) fn draw(plan: &mut Plan) -> Self {
-        super::draw::extras::draw(plan)
-    }
-
     /// The options of `change`.
     pub(crate) fn options_of(&self, change: &RingChange) -> Vec<ChangeOption> {
         self.change_options.iter().copied().filter(|option| option.at_ms == change.at_ms).collect()
@@ -262,7 +260,7 @@ mod tests {
         let others = ["replace", r#""what":{"zone""#, r#""partitions":1024"#, "n11"];
         for part in fields.into_iter().chain(others) {
             let count = texts.iter().filter(|text| text.contains(part)).count();
-            assert!((2..60).contains(&count), "{count} of 400 seeds have {part}");
+            assert!((2..120).contains(&count), "{count} of 400 seeds have {part}");
         }
     }
 

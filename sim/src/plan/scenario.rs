@@ -13,9 +13,9 @@ use serde_json::{Map, Value};
 use starling_harness::plan::text::{field, lines, object};
 use starling_harness::plan::{self as common, Guards, Plan as _};
 
+use super::draw::{self, Profile};
 use super::extras::Extras;
 use super::{At, Fault, FaultKind, Plan, PlanError};
-use crate::dice::Dice;
 use crate::mutants;
 
 /// The one kind of fault that seeds draw and [`FaultKind`] lacks.
@@ -34,18 +34,12 @@ pub struct Scenario {
 impl Scenario {
     /// The scenario of `seed`.
     pub fn draw(seed: u64) -> Self {
-        let mut scenario = Self::draw_mild(seed);
-        scenario.thicken_some();
-        scenario
+        draw::scenario(seed, Profile::Full)
     }
 
-    /// The same before it is made harder. Floors are measured on it, so a test pins its faults.
+    /// The same with fewer faults. Floors are measured on it, so a test pins its faults.
     pub(crate) fn draw_mild(seed: u64) -> Self {
-        let mut plan = super::draw(seed);
-        super::draw::races::aim(&mut plan);
-        let extras = Extras::draw(&mut plan);
-        plan.form_batches();
-        Self { extras, later: short_io(&plan).into_iter().collect(), ..plan.into() }
+        draw::scenario(seed, Profile::Mild)
     }
 
     /// Reads a plan file and checks that it can run.
@@ -107,16 +101,6 @@ impl DerefMut for Scenario {
     fn deref_mut(&mut self) -> &mut Plan {
         &mut self.plan
     }
-}
-
-/// In a quarter of the seeds, short reads and writes for the whole time of faults. They exempt
-/// nothing, so a run with them still counts as calm.
-fn short_io(plan: &Plan) -> Option<common::Fault> {
-    let (mut die, nodes) = (Dice::new(plan.seed).stream("short io", 0, 0), plan.node_numbers());
-    let what = common::draw::kind(&mut die, &nodes, 1, SHORT_IO, nodes[0]);
-    let id = plan.faults.iter().map(|fault| fault.id + 1).max().unwrap_or(0);
-    let (at, for_ms) = (common::At::Ms(0), plan.length.faults_ms);
-    die.chance(25).then_some(common::Fault { id, at, for_ms, what })
 }
 
 /// The fields of `extras` by name, the unused ones too.

@@ -11,7 +11,7 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
     let mut rare = [0; 21];
     let (mut calm, mut tied, mut strict, mut sizes) = (0, 0, 0, BTreeMap::<usize, u32>::new());
     for seed in 0..250 {
-        let plan = draw(seed);
+        let plan = Scenario::draw(seed);
         calm += u32::from(plan.faults.is_empty());
         *sizes.entry(plan.nodes.len()).or_default() += 1;
         let settings = &plan.settings;
@@ -49,23 +49,12 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
         }
     }
     for name in FaultKind::NAMES {
-        // Some shapes have a few seeds of a hundred each; a tenth of the seeds does little but
-        // damage tables.
-        let alone = [
-            "rolled_back_disk",
-            "restored_snapshot",
-            "damaged_file",
-            "wiped_disk",
-            "copied_folder",
-            "cluster_restore",
-        ];
-        let least = if alone.contains(&name) { 2 } else { 8 };
-        assert!(kinds.get(name).is_some_and(|times| *times > least), "{name}: {kinds:?}");
+        assert!(kinds.get(name).is_some_and(|times| *times > 8), "{name}: {kinds:?}");
     }
     assert_eq!(kinds.len(), FaultKind::NAMES.len(), "a fault's name is missing in NAMES");
     assert_eq!(actions.len(), 12, "{actions:?}");
     assert!(calm > 4 && tied > 5 && strict > 1_000, "{calm} calm, {tied} tied, {strict} strict");
-    assert_eq!(sizes.keys().copied().collect::<Vec<_>>(), [2, 3, 4, 5, 6, 7, 8, 9, 10]);
+    assert!((2..=10).all(|size| sizes.contains_key(&size)), "{sizes:?}");
     assert!(rare.iter().all(|times| *times > 4), "{rare:?}");
 }
 
@@ -159,8 +148,6 @@ fn neighbouring_operations_of_a_client_form_batches() {
 
 #[test]
 fn draws_do_not_depend_on_each_other() {
-    // The faults and operations of a seed are each drawn from a stream of their own, so drawing
-    // them again alone gives the same.
     let plan = draw(3);
     let again = draw(3);
     assert_eq!(plan, again);
@@ -182,7 +169,7 @@ fn plans_that_cannot_run_are_refused_by_name() {
     insta::assert_snapshot!(refusal(|p| p.operations[0].node = NodeNo(9)), @"plan cannot run: there is no node n9");
     insta::assert_snapshot!(refusal(|p| p.operations[0].client = ClientNo(9)), @"plan cannot run: there is no client c9");
     insta::assert_snapshot!(refusal(|p| p.operations[0].key = "k".into()), @r#"plan cannot run: key "k" is not of the form bucket/key"#);
-    insta::assert_snapshot!(refusal(|p| p.operations[1].id = p.operations[0].id), @"plan cannot run: two operations with id 133");
+    insta::assert_snapshot!(refusal(|p| p.operations[..2].iter_mut().for_each(|op| op.id = 133)), @"plan cannot run: two operations with id 133");
     insta::assert_snapshot!(refusal(|p| p.mutant = Some("typo".into())), @r#"plan cannot run: there is no mutant "typo": `cargo sim mutants --list` shows all"#);
     insta::assert_snapshot!(refusal(|p| p.settings.partitions = 3), @"plan cannot run: 3 partitions: use a power of two");
     insta::assert_snapshot!(refusal(|p| p.nodes.iter_mut().for_each(|n| n.proxy = true)), @"plan cannot run: it needs a node that keeps data");

@@ -139,7 +139,9 @@ pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
 /// run with the verdict `crash`.
 pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boot>) -> Finished {
     let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling)) };
+    let reseed = plan.extras.reseed.clone();
     let mut plan = Scenario::from(plan.plan.clone());
+    plan.extras.reseed = reseed;
     // A restart may be a downgrade, and c791a8d cannot read renewals.
     plan.operations.retain(|operation| !operation.is_renewal());
     // c791a8d loses keys when several directories are restored.

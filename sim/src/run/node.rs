@@ -420,6 +420,7 @@ mod tests {
     fn each_setting_of_a_plan_reaches_the_node() {
         let mut plan = plan::draw(1);
         plan.founding = None;
+        plan.nodes = [1, 2, 3].map(|zone| plan::NodePlan { zone, ..plan.nodes[0] }).into();
         plan.settings = Settings {
             tls: true,
             replicas: 2,

@@ -256,11 +256,18 @@ fn draw(seed: u64) -> Plan {
     plan
 }
 
+/// This store knows nothing of datacenters, nor of rings that change.
+fn plans() -> impl Iterator<Item = Plan> {
+    (0..).map(draw).filter(|plan| plan.datacenters() == 1 && plan.changes.is_empty())
+}
+
+fn busy_plan() -> Plan {
+    plans().find(|plan| plan.faults.is_empty() && plan.operations.len() > 400).unwrap()
+}
+
 #[test]
 fn a_store_without_bugs_passes_under_all_faults() {
-    // This store knows nothing of datacenters, nor of rings that change.
-    let is_known = |plan: &Plan| plan.datacenters() == 1 && plan.changes.is_empty();
-    for plan in (0..).map(draw).filter(is_known).take(4) {
+    for plan in plans().take(4) {
         let (seed, report) = (plan.seed, run(&plan, Bug::None));
         assert_eq!(report.verdict, Verdict::Ok, "seed {seed}: {}", report.explanation);
         assert!(report.simulated_ms >= plan.length.total_ms);
@@ -270,13 +277,13 @@ fn a_store_without_bugs_passes_under_all_faults() {
 
 #[test]
 fn a_store_that_loses_writes_is_found_unsafe() {
-    let report = run(&draw(1), Bug::LosesWrites(20));
+    let report = run(&busy_plan(), Bug::LosesWrites(20));
     assert_eq!(report.verdict, Verdict::Safety, "{}", report.explanation);
 }
 
 #[test]
 fn a_store_that_stops_is_found_stuck() {
-    let report = run(&draw(1), Bug::Stops(100));
+    let report = run(&busy_plan(), Bug::Stops(100));
     assert_eq!(report.verdict, Verdict::Liveness, "{}", report.explanation);
     assert!(report.explanation.contains("still fails after"), "{}", report.explanation);
 }
@@ -284,7 +291,7 @@ fn a_store_that_stops_is_found_stuck() {
 #[test]
 #[should_panic(expected = "planted")]
 fn a_panic_in_a_node_ends_the_run() {
-    run(&draw(1), Bug::Panics(50));
+    run(&busy_plan(), Bug::Panics(50));
 }
 
 /// The small canonical plan: three real nodes, one of which crashes right after it wrote to its

@@ -21,12 +21,12 @@ const FLOORS: &[(&str, u8)] = &[
     ("agreement/ring-change", 100),
     ("agreement/sync-before-hand-over", 100),
     ("agreement/sync-before-vote", 100),
-    ("availability", 55),
-    ("availability/copy-or-hint", 39),
+    ("availability", 58),
+    ("availability/copy-or-hint", 44),
     ("availability/core-serves", 85),
     ("availability/crowd", 100),
     ("availability/holder-found", 6),
-    ("availability/latency", 68),
+    ("availability/latency", 70),
     ("availability/may-stop", 0),
     ("availability/may-stop-full-disk", 0),
     ("availability/may-stop-majority", 0),
@@ -56,7 +56,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("durability/sync-before-ack", 99),
     ("durability/sync-interval", 99),
     ("durability/sync-new-segment", 100),
-    ("failure-detection", 25),
+    ("failure-detection", 31),
     ("failure-detection/core-up", 93),
     ("failure-detection/false-positive", 59),
     ("failure-detection/goodbye-heard", 31),
@@ -64,7 +64,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("failure-detection/own-pause-noticed", 24),
     ("failure-detection/silent-before-down", 100),
     ("failure-detection/split-ends", 95),
-    ("failure-detection/up-after-healing", 89),
+    ("failure-detection/up-after-healing", 95),
     ("hinted-handoff", 92),
     ("hinted-handoff/deliver-before-drop", 100),
     ("hinted-handoff/hint-age", 98),
@@ -72,7 +72,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("hinted-handoff/hint-kept", 94),
     ("hinted-handoff/hint-time", 83),
     ("hinted-handoff/hints-drained", 100),
-    ("linearizability", 88),
+    ("linearizability", 92),
     ("linearizability/enough-helpers", 100),
     ("linearizability/etag-floor", 50),
     ("linearizability/help-ends-rounds", 100),
@@ -184,8 +184,8 @@ mod tests {
         let outages: usize = plans.iter().map(|plan| plan.extras.outages.len()).sum();
         assert_eq!(
             (faults().count(), seconds, outages),
-            (1_133, 7_973, 320),
-            "a harder draw belongs in sim/src/plan/draw/dense.rs"
+            (741, 5_886, 300),
+            "a harder feature belongs in the class `Harsh` of sim/src/plan/draw.rs"
         );
     }
 

@@ -1,21 +1,17 @@
 //! Draws buckets that operators create while the faults go on, and writes that race them.
 
-use super::super::extras::{Conflicts, Creation, Stop};
-use super::super::{At, Plan};
-use crate::dice::Dice;
+use super::super::extras::{Conflicts, Creation};
+use super::super::{At, Scenario};
+use crate::dice::Die;
 
-/// The share of seeds that create buckets, in percent.
-const PERCENT: u64 = 25;
 /// No creation begins later than this before the faults end.
 const MARGIN_MS: u64 = 2_000;
 
 /// Draws the creations of `plan`, in the order of their times.
-pub(super) fn draw(dice: Dice, plan: &Plan, stops: &[Stop]) -> Vec<Creation> {
-    let mut die = dice.stream("creations", 0, 0);
-    // The other oracles know nothing of these requests, which count for a limit and for a stop.
-    let is_possible = plan.settings.requests_in_flight_max.is_none() && stops.is_empty();
-    if !die.chance(PERCENT) || !is_possible {
-        return Vec::new();
+pub(super) fn creations(plan: &mut Scenario, die: &mut Die) {
+    // The check of a stop knows nothing of these requests.
+    if !plan.extras.stops.is_empty() {
+        return;
     }
     let (nodes, last_ms) = (plan.node_numbers(), plan.length.faults_ms.saturating_sub(MARGIN_MS));
     let faults = plan.faults.iter().filter_map(|fault| match fault.at {
@@ -58,5 +54,5 @@ pub(super) fn draw(dice: Dice, plan: &Plan, stops: &[Stop]) -> Vec<Creation> {
         }
     }
     creations.sort_by_key(|creation| creation.at_ms);
-    creations
+    plan.extras.creations = creations;
 }

@@ -1,9 +1,6 @@
 //! Crosses plans: one gets the timed faults of three others.
-//!
-//! Each shape of plan keeps apart what its author did not think of together. Crossing joins any
-//! faults, as hand-written and shrunk plans do.
 
-use super::super::{At, Fault, Scenario};
+use super::super::{At, Scenario};
 use crate::dice::Dice;
 
 /// The number of plans that give their faults.
@@ -16,27 +13,10 @@ impl Scenario {
         for donor in 0..DONORS {
             let seed = Dice::new(self.seed).stream("crossed", 0, donor).within(0, u32::MAX.into());
             let faults = Self::draw(seed).plan.faults.into_iter();
-            self.add_faults(faults.filter(|fault| matches!(fault.at, At::Ms(_))));
-        }
-    }
-
-    /// Adds each of `faults` that the plan accepts, under a new id.
-    pub(super) fn add_faults(&mut self, faults: impl IntoIterator<Item = Fault>) {
-        // They take the most time to check, and do not matter here.
-        let operations = std::mem::take(&mut self.operations);
-        for fault in faults {
-            let ids = self
-                .faults
-                .iter()
-                .map(|fault| fault.id)
-                .chain(self.later.iter().map(|fault| fault.id));
-            let id = ids.max().map_or(0, |id| id + 1);
-            self.faults.push(Fault { id, ..fault });
-            if self.check().is_err() {
-                self.faults.pop();
+            for fault in faults.filter(|fault| matches!(fault.at, At::Ms(_))) {
+                self.add_fault(fault.at, fault.for_ms, fault.what);
             }
         }
-        self.operations = operations;
     }
 }
 

@@ -1,225 +1,206 @@
-//! Draws the faults of a plan: their kinds, when they begin, and how long they last.
+//! Draws faults that begin at a time.
 
-use starling_harness::plan::draw::{self, shuffled};
+use starling_harness::plan::draw::{self, shuffled, signed};
 
-use crate::dice::{Dice, Die};
-use crate::machine::{ClientNo, Machine, NodeNo};
+use super::{FAULTS_MS, SMALLEST, triggers};
+use crate::dice::Die;
+use crate::machine::NodeNo;
+use crate::plan::access::Edit;
+use crate::plan::{Action, At, Damage, FaultKind, Kept, Moment, Plan, Scenario};
 
-use super::super::{At, Damage, Fault, FaultKind, Kept, Moment, Plan, Trigger};
-use super::{Shape, Swarm, signed};
+/// The kinds that give a node another directory. Many of them in a run leave little to check.
+pub(super) const REPLACING: [&str; 5] =
+    ["wiped_disk", "rolled_back_disk", "restored_snapshot", "damaged_file", "copied_folder"];
 
-/// The shortest time for which nodes are away that are given up.
-const LOST_MS: u64 = 24_000;
+/// The faults of a burst begin within this time.
+const BURST_MS: u64 = 1_000;
 
-pub(super) fn draw_fault(dice: Dice, plan: &Plan, swarm: &Swarm, id: u64) -> Fault {
-    match swarm.shape {
-        Shape::OwnerAway => return owner_away(dice, plan, id),
-        Shape::HandedOver if id == 0 => return owner_away(dice, plan, id),
-        Shape::HandedOver => return all_dark(dice, plan, id),
-        Shape::HomesAway => return homes_away(dice, plan, id),
-        Shape::RolledBack => return rolled_back(dice, plan, swarm, id),
-        Shape::Wiped => return wiped(dice, plan, id),
-        Shape::Removed => return removed(dice, plan, id),
-        Shape::GivenUp => return lost(dice, plan, id),
-        Shape::Mixed
-        | Shape::Damaged
-        | Shape::Torn
-        | Shape::Calm
-        | Shape::Resized
-        | Shape::Datacenters
-        | Shape::Relocated => {}
+/// The kinds that would be other kinds, or would not apply, if they were short.
+const LONG: [&str; 5] =
+    ["away", "crash_minority", "long_pause", "rolling_restart", "copied_folder"];
+
+fn possible_kinds(plan: &Plan) -> Vec<&'static str> {
+    let mut kinds = FaultKind::NAMES.to_vec();
+    kinds.retain(|kind| *kind != "cluster_restore" && (plan.zones() > 1 || *kind != "zone_split"));
+    kinds
+}
+
+/// Faults of some kinds, at any times.
+pub(super) fn mix(plan: &mut Scenario, rng: &mut Die) {
+    let mut kinds = possible_kinds(plan);
+    kinds.retain(|kind| !REPLACING.contains(kind));
+    kinds = rng.subset(&kinds);
+    kinds.push(rng.pick(&["crash", "power_loss", "isolate", "pause"]));
+    let count = rng.magnitude(1, 15);
+    scatter(plan, rng, &kinds, count);
+}
+
+fn scatter(plan: &mut Scenario, rng: &mut Die, kinds: &[&str], count: u64) {
+    let (nodes, tied_percent) = (plan.node_numbers(), rng.pick(&[0, 50, 90]));
+    // Two faults on one node, such as a slow disk and a crash, lose data that one does not.
+    let (victim, victim_percent) = (rng.pick(&nodes), rng.pick(&[0, 75]));
+    for _ in 0..count {
+        let kind = rng.pick(kinds);
+        let node = if rng.chance(victim_percent) { victim } else { rng.pick(&nodes) };
+        let (at_ms, for_ms) = times(rng, plan, kind);
+        let is_deadly = ["crash", "power_loss", "full_restart", "long_pause"].contains(&kind);
+        let is_tied = is_deadly && plan.owners().contains(&node) && rng.chance(tied_percent);
+        let at = if is_tied { triggers::any(plan, rng, node) } else { At::Ms(at_ms) };
+        plan.add_fault(at, for_ms, of_kind(rng, plan, kind, node));
     }
-    let mut die = dice.stream("fault", 0, id);
-    let kind = die.pick(&swarm.kinds);
-    let (at_ms, for_ms) = draw_times(&mut die, plan, kind);
-    let any = die.pick(&plan.node_numbers());
-    let node = swarm.victim.filter(|_| id % 4 != 3).unwrap_or(any);
-    let what = draw_fault_kind(&mut die, plan, kind, node);
-    let tied = die.chance(swarm.tied_percent);
-    let node = *what.nodes().first().unwrap_or(&NodeNo(1));
-    let mut trigger = draw_trigger(&mut die, plan, node);
-    if dice.stream("any event", 0, 0).chance(20) {
-        trigger = draw_any_trigger(dice, node, id);
+}
+
+pub(super) fn damaged_tables(plan: &mut Scenario, rng: &mut Die) {
+    // Large tables hold older versions, so half of the seeds keep their sizes.
+    if rng.chance(50) {
+        plan.settings.engine = Some(SMALLEST);
     }
-    let deadly = matches!(
-        what,
-        FaultKind::Crash { .. }
-            | FaultKind::PowerLoss { .. }
-            | FaultKind::FullRestart { .. }
-            | FaultKind::LongPause { .. }
+    let count = rng.within(6, 16);
+    scatter(
+        plan,
+        rng,
+        &["damaged_table", "damaged_table", "damaged_table", "isolate", "crash"],
+        count,
     );
-    let at = if tied && deadly { At::On(trigger) } else { At::Ms(at_ms) };
-    Fault { id: id as u32, at, for_ms, what }
 }
 
-/// Draws the one fault of [`Shape::OwnerAway`], which is also the first of [`Shape::HandedOver`].
-fn owner_away(dice: Dice, plan: &Plan, id: u64) -> Fault {
-    let mut die = dice.stream("fault", 0, id);
-    let end = plan.length.faults_ms;
-    let at = At::Ms(die.within(1_000, end / 4));
-    let node = die.pick(&plan.owners());
-    Fault {
-        id: id as u32,
-        at,
-        for_ms: die.within(end / 4, end * 3 / 4 - 1_000),
-        what: FaultKind::Away { node },
+/// Where timestamps decide.
+pub(super) fn wrong_clocks(plan: &mut Scenario, rng: &mut Die) {
+    let count = if plan.settings.last_write.is_empty() { 0 } else { rng.within(2, 8) };
+    scatter(plan, rng, &["clock_step"], count);
+}
+
+/// An owner is down for long. All nodes may lose their power as it gets its hints.
+pub(super) fn owner_away(plan: &mut Scenario, rng: &mut Die) {
+    let owners = shuffled(rng, &plan.owners());
+    let (at_ms, for_ms) = (rng.within(1_000, 10_000), rng.within(10_000, 27_000));
+    plan.add_fault(At::Ms(at_ms), for_ms, FaultKind::Away { node: owners[0] });
+    // Acks before the sync have the most to lose.
+    if owners.len() > 1 && rng.chance(if plan.settings.sync_always { 20 } else { 80 }) {
+        let (at, nodes) =
+            (triggers::after(rng, Moment::HINT_DELIVERED, owners[1]), plan.node_numbers());
+        plan.add_fault(at, rng.magnitude(100, 5_000), FaultKind::PowerLoss { nodes });
     }
 }
 
-/// Draws the second fault of [`Shape::HandedOver`]: all nodes lose their power right after one of
-/// them delivered a hint.
-fn all_dark(dice: Dice, plan: &Plan, id: u64) -> Fault {
-    let mut die = dice.stream("fault", 0, id);
-    let trigger = Trigger {
-        event: Moment::HINT_DELIVERED,
-        machine: Machine::Node(die.pick(&plan.owners())),
-        count: die.magnitude(1, 40),
-        after_us: die.magnitude(1, 12_000),
-    };
-    let what = FaultKind::PowerLoss { nodes: plan.node_numbers() };
-    Fault { id: id as u32, at: At::On(trigger), for_ms: die.magnitude(100, 5_000), what }
+/// All home replicas of some keys are down at once, and the clocks of two other nodes jump.
+pub(super) fn homes_away(plan: &mut Scenario, rng: &mut Die) {
+    // Either hints grow old within the run, or only by a clock that jumps.
+    plan.settings.hint_age_s = rng.pick(&[Some(2), Some(4), None]);
+    let (owners, from_ms) = (shuffled(rng, &plan.owners()), rng.within(1_000, 10_000));
+    let (homes, others) = owners.split_at((owners.len() - 1).min(plan.settings.replicas as usize));
+    for &node in homes {
+        let at = At::Ms(from_ms + rng.within(0, 1_000));
+        plan.add_fault(at, rng.within(13_000, 25_000), FaultKind::Away { node });
+    }
+    for &node in others.iter().take(2) {
+        let step = FaultKind::ClockStep { node, ms: signed(rng, 10_000, 100_000_000) };
+        plan.add_fault(
+            At::Ms(from_ms + rng.within(2_000, 10_000)),
+            rng.within(1_000, 10_000),
+            step,
+        );
+    }
 }
 
-/// Draws the faults of [`Shape::HomesAway`]: as many nodes as a key has home replicas go down at
-/// about the same time, and the clocks of two others jump.
-fn homes_away(dice: Dice, plan: &Plan, id: u64) -> Fault {
-    let (mut all, mut die) = (dice.stream("homes away", 0, 1), dice.stream("fault", 0, id));
-    let (end, replicas) = (plan.length.faults_ms, u64::from(plan.settings.replicas));
-    let node = shuffled(&mut all, &plan.owners())[id as usize];
-    let at_ms = all.within(1_000, end / 4) + die.within(0, 1_000);
-    let (at_ms, for_ms, what) = if id < replicas {
-        (at_ms, die.within(end / 3, end * 5 / 8), FaultKind::Away { node })
-    } else {
-        let step = FaultKind::ClockStep { node, ms: signed(&mut die, 10_000, 100_000_000) };
-        (at_ms + die.within(2_000, end / 4), die.within(1_000, end / 4), step)
-    };
-    Fault { id: id as u32, at: At::Ms(at_ms), for_ms, what }
-}
-
-/// Draws the one fault of [`Shape::RolledBack`], which changes what a node holds.
-fn rolled_back(dice: Dice, plan: &Plan, swarm: &Swarm, id: u64) -> Fault {
-    let mut die = dice.stream("fault", 0, id);
-    let end = plan.length.faults_ms;
-    let at = At::Ms(die.within(1_000, end / 3));
-    let (node, restarted) = (die.pick(&plan.owners()), die.chance(70));
-    let file = die.pick(&[Kept::Log, Kept::Log, Kept::Manifest, Kept::Identity]);
-    let how = die.pick(&[Damage::Rot, Damage::Rot, Damage::Worn, Damage::Cut, Damage::Gone]);
-    let what = die.weighted(&[
-        (3, FaultKind::RolledBackDisk { node, restarted }),
-        (3, FaultKind::RestoredSnapshot { node }),
-        (4, FaultKind::DamagedFile { node, file, how }),
-    ]);
-    let for_ms = die.within(end / 5, end / 2);
-    let mut die = dice.stream("copied folder", 0, id);
-    if die.chance(20) {
+pub(super) fn replaced_directory(plan: &mut Scenario, rng: &mut Die) {
+    let (kind, node) = (rng.pick(&REPLACING), rng.pick(&plan.owners()));
+    let (at_ms, for_ms) = match kind {
+        "wiped_disk" => (rng.within(1_000, 26_000), rng.magnitude(100, 13_000)),
         // Long enough for both to serve apart and to meet, and for the copy to stop.
-        let what = FaultKind::CopiedFolder { node, apart: die.chance(60) };
-        return Fault { id: id as u32, at, for_ms: for_ms.max(end * 11 / 20), what };
+        "copied_folder" => (rng.within(1_000, 13_000), 22_000),
+        // Often long enough to collect what is deleted meanwhile.
+        _ => (rng.within(1_000, 13_000), rng.within(8_000, 30_000).min(23_000)),
+    };
+    plan.add_fault(At::Ms(at_ms), for_ms, of_kind(rng, plan, kind, node));
+}
+
+/// The nodes of one datacenter, and all others; `None`: there are no others.
+fn pick_datacenter(plan: &Plan, rng: &mut Die) -> Option<(Vec<NodeNo>, Vec<NodeNo>)> {
+    let sides = plan.split(&plan.node_numbers(), rng.pick(&plan.nodes).datacenter);
+    (!sides.1.is_empty()).then_some(sides)
+}
+
+/// Datacenters are cut off, in one direction or both, or have no power.
+pub(super) fn lost_datacenters(plan: &mut Scenario, rng: &mut Die) {
+    for _ in 0..rng.within(1, 3) {
+        let Some((inside, outside)) = pick_datacenter(plan, rng) else { return };
+        let what = rng.weighted(&[
+            (4, FaultKind::Partition { side: inside.clone() }),
+            (1, FaultKind::OneWay { from: inside.clone(), to: outside.clone() }),
+            (1, FaultKind::OneWay { from: outside, to: inside.clone() }),
+            (3, FaultKind::PowerLoss { nodes: inside }),
+        ]);
+        plan.add_fault(At::Ms(rng.within(1_000, 30_000)), rng.magnitude(500, 20_000), what);
     }
-    // Long enough to collect what is deleted meanwhile.
-    let for_ms = if swarm.passing { for_ms.max(end * 9 / 20) + end / 10 } else { for_ms };
-    Fault { id: id as u32, at, for_ms, what }
 }
 
-/// Draws the one fault of [`Shape::Wiped`].
-fn wiped(dice: Dice, plan: &Plan, id: u64) -> Fault {
-    let mut die = dice.stream("fault", 0, id);
-    let end = plan.length.faults_ms;
-    let at = At::Ms(die.within(1_000, end * 2 / 3));
-    let what = FaultKind::WipedDisk { node: die.pick(&plan.owners()) };
-    Fault { id: id as u32, at, for_ms: die.magnitude(100, end / 3), what }
+/// A datacenter loses all disks. It may be cut off too, and must then refuse reads of old keys.
+pub(super) fn burnt_datacenter(plan: &mut Scenario, rng: &mut Die) {
+    let Some((side, _)) = pick_datacenter(plan, rng).filter(|_| plan.datacenters() > 1) else {
+        return;
+    };
+    let (at_ms, for_ms) = (rng.within(3_000, FAULTS_MS / 2), rng.within(1_000, 10_000));
+    for node in plan.owners().into_iter().filter(|node| side.contains(node)) {
+        plan.add_fault(At::Ms(at_ms), for_ms, FaultKind::WipedDisk { node });
+    }
+    if rng.chance(50) {
+        let (cut_ms, keys) = (for_ms + rng.within(5_000, 15_000), plan.keys());
+        for op in &mut plan.operations {
+            if (at_ms + for_ms..at_ms + cut_ms).contains(&op.at_ms) && rng.chance(80) {
+                (op.key, op.node) = (rng.pick(&keys), rng.pick(&side));
+                (op.action, op.sloppy) = (Action::Get, Some(false));
+            }
+        }
+        plan.add_fault(At::Ms(at_ms - 500), cut_ms, FaultKind::Partition { side });
+    }
 }
 
-/// Draws the one fault of [`Shape::Removed`]: it begins shortly before the operator removes the
-/// node, and lasts until all others take it for down, and longer.
-fn removed(dice: Dice, plan: &Plan, id: u64) -> Fault {
-    let mut die = dice.stream("fault", 0, id);
-    let change = &plan.changes[0];
-    let node = change.remove[0];
-    let what = die.pick(&[
-        FaultKind::Away { node },
-        FaultKind::Isolate { node, clients: true },
-        FaultKind::LongPause { node },
-    ]);
-    let at = At::Ms(change.at_ms - die.within(100, 2_500));
-    Fault { id: id as u32, at, for_ms: die.within(14_000, 24_000), what }
-}
+/// Draws faults of different kinds around a fault, a ring change or a step of a rotation.
+/// They are short, so most requests of the run are still checked.
+pub(super) fn burst(plan: &mut Scenario, rng: &mut Die) {
+    let end_ms = plan.length.faults_ms;
+    let mut moments = vec![rng.within(0, end_ms)];
+    for fault in &plan.faults {
+        if let At::Ms(at_ms) = fault.at {
+            // Recovery begins when a fault ends.
+            moments.extend([rng.within(at_ms, at_ms + fault.for_ms), at_ms + fault.for_ms]);
+        }
+    }
+    moments.extend(plan.changes.iter().map(|change| change.at_ms));
+    let steps = [Edit::AddSecret, Edit::SwapSecrets, Edit::RemoveSecret];
+    let edits = steps.map(|edit| plan.extras.access?.edited_ns(NodeNo(1), edit));
+    moments.extend(edits.into_iter().flatten().map(|at_ns| at_ns / 1_000_000));
+    let from_ms = rng.pick(&moments).min(end_ms - 4 * BURST_MS).saturating_sub(BURST_MS / 2);
 
-/// Draws a fault of [`Shape::GivenUp`]. All its nodes lose their disks at one moment. They are back
-/// as new machines when the others had time to give them up.
-fn lost(dice: Dice, plan: &Plan, id: u64) -> Fault {
-    let (mut all, mut die) = (dice.stream("lost", 0, 1), dice.stream("fault", 0, id));
-    let change = &plan.changes[0];
-    let at_ms = change.at_ms - all.within(0, 1_500);
-    let what = FaultKind::WipedDisk { node: change.lost[id as usize] };
-    let for_ms = die.within(LOST_MS, plan.length.faults_ms - at_ms);
-    Fault { id: id as u32, at: At::Ms(at_ms), for_ms, what }
-}
-
-/// Draws crashes of nodes in the middle of what they do for others. A node has stored a write that
-/// another one has forwarded, and has not answered yet; or, if `collects`, it has removed some of
-/// the deleted keys that it was told to remove.
-pub(super) fn draw_interruptions(dice: Dice, plan: &Plan, collects: bool) -> Vec<Fault> {
-    let mut die = dice.stream("interrupted", 1, 0);
-    let first = plan.faults.len() as u32;
-    let crash = |id| {
-        let node = die.pick(&plan.owners());
-        let (event, most, after_us) = match collects {
-            true => (Moment::TOMBSTONE_COLLECTED, 12, 0),
-            false => (Moment::DOT_MINTED, 80, die.magnitude(1, 4_000)),
+    let count = rng.within(4, 14) as usize;
+    let victim = rng.pick(&plan.node_numbers());
+    for kind in rng.sample(&possible_kinds(plan), count) {
+        let node = if rng.chance(50) { victim } else { rng.pick(&plan.node_numbers()) };
+        let at_ms = from_ms + rng.within(0, BURST_MS);
+        let for_ms = match kind {
+            "copied_folder" => rng.within(10_000, 20_000),
+            _ if LONG.contains(&kind) => times(rng, plan, kind).1,
+            _ => rng.within(BURST_MS / 2, 3 * BURST_MS),
         };
-        let machine = Machine::Node(node);
-        let trigger = Trigger { event, machine, count: die.magnitude(1, most), after_us };
-        let for_ms = die.magnitude(100, 3_000);
-        Fault { id, at: At::On(trigger), for_ms, what: FaultKind::Crash { node } }
-    };
-    (first..first + 8).map(crash).collect()
-}
-
-fn draw_trigger(die: &mut Die, plan: &Plan, node: NodeNo) -> Trigger {
-    let client = ClientNo(die.within(1, plan.clients.len() as u64) as u32);
-    let weight =
-        |moment| if [Moment::DOT_MINTED, Moment::EDIT_BEGUN].contains(&moment) { 4 } else { 1 };
-    let own = die.weighted(&Moment::OF_NODES.map(|moment| (weight(moment), moment)));
-    let (event, machine) = if die.chance(40) {
-        (Moment::CLIENT_ACKED, Machine::Client(client))
-    } else {
-        (own, Machine::Node(node))
-    };
-    // Segments are rare events; batches and acks are frequent.
-    let frequent =
-        [Moment::DISK_WRITE, Moment::DISK_SYNC, Moment::DOT_MINTED, Moment::CLIENT_ACKED];
-    let count = die.magnitude(1, if frequent.contains(&event) { 200 } else { 20 });
-    // A write leaves for the other replicas some microseconds after its dot is minted, and is
-    // durable a millisecond or so later. So is an edit. Under an interval, hints are durable later
-    // still.
-    let named = [Moment::DOT_MINTED, Moment::EDIT_BEGUN, Moment::HINT_DELIVERED].contains(&event);
-    let after_us = if named { die.magnitude(1, 4_000) } else { 0 };
-    Trigger { event, machine, count, after_us }
-}
-
-/// Draws any event of a node, or the moment shortly after it.
-fn draw_any_trigger(dice: Dice, node: NodeNo, id: u64) -> Trigger {
-    let mut die = dice.stream("any event", 1, id);
-    let event = die.pick(&Moment::drawn());
-    let after_us = if die.chance(50) { die.magnitude(1, 4_000) } else { 0 };
-    Trigger { event, machine: Machine::Node(node), count: die.magnitude(1, 8), after_us }
+        plan.add_fault(At::Ms(at_ms), for_ms, of_kind(rng, plan, kind, node));
+    }
 }
 
 /// Draws when a fault of this kind begins, and how long it lasts.
-pub(super) fn draw_times(die: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
+fn times(rng: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
     let end = plan.length.faults_ms;
     match kind {
         // By then there are tables.
-        "damaged_table" => (die.within(end / 8, end - 3_000), die.within(100, 3_000)),
-        _ => draw::times(die, end, plan.nodes.len(), kind),
+        "damaged_table" => (rng.within(end / 8, end - 3_000), rng.within(100, 3_000)),
+        _ => draw::times(rng, end, plan.nodes.len(), kind),
     }
 }
 
-pub(super) fn draw_fault_kind(die: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> FaultKind {
+pub(super) fn of_kind(rng: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> FaultKind {
     match kind {
         "damaged_table" => {
-            let how = die.weighted(&[
+            let how = rng.weighted(&[
                 (3, Damage::Rot),
                 (5, Damage::Worn),
                 (1, Damage::Cut),
@@ -228,12 +209,16 @@ pub(super) fn draw_fault_kind(die: &mut Die, plan: &Plan, kind: &str, node: Node
             FaultKind::DamagedTable { node, how }
         }
         "snapshot" => {
-            let power_after_us = die.chance(60).then(|| die.magnitude(10, 60_000));
+            let power_after_us = rng.chance(60).then(|| rng.magnitude(10, 60_000));
             FaultKind::Snapshot { node, power_after_us }
         }
-        _ => {
-            let zones = plan.nodes.iter().map(|n| n.zone).max().unwrap_or(1);
-            draw::kind(die, &plan.node_numbers(), zones, kind, node).into()
-        }
+        "restored_snapshot" => FaultKind::RestoredSnapshot { node },
+        "copied_folder" => FaultKind::CopiedFolder { node, apart: rng.chance(60) },
+        "damaged_file" => FaultKind::DamagedFile {
+            node,
+            file: rng.pick(&[Kept::Log, Kept::Log, Kept::Manifest, Kept::Identity]),
+            how: rng.pick(&[Damage::Rot, Damage::Rot, Damage::Worn, Damage::Cut, Damage::Gone]),
+        },
+        _ => draw::kind(rng, &plan.node_numbers(), plan.zones(), kind, node).into(),
     }
 }

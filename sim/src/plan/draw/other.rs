@@ -6,7 +6,7 @@ use starling_harness::plan::draw;
 use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 
-use super::{FAULTS_MS, draw_links, signed};
+use super::FAULTS_MS;
 use crate::plan::{
     Action, ClientPlan, Fault, Length, NodePlan, Operation, Plan, Scenario, Settings, VERSION,
 };
@@ -29,7 +29,7 @@ pub(crate) fn scenario_for(
     let drifting = die.chance(50);
     let node = |at: u64| {
         let mut die = dice.stream("server", at, 0);
-        let drift_ppm = if drifting { signed(&mut die, 1, 200) } else { 0 };
+        let drift_ppm = if drifting { draw::signed(&mut die, 1, 200) } else { 0 };
         let zone = (at % zones) as u32 + 1;
         NodePlan { zone, datacenter: 1, drift_ppm, proxy: false, spare: false }
     };
@@ -52,7 +52,7 @@ pub(crate) fn scenario_for(
         nodes: (0..servers as u64).map(node).collect(),
         settings: Settings::default(),
         founding: None,
-        links: draw_links(dice, false),
+        links: draw::links(dice, false),
         clients: vec![client; die.within(2, 6) as usize],
         changes: Vec::new(),
         faults: Vec::new(),

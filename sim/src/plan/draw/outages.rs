@@ -1,18 +1,15 @@
 //! Draws the nodes that stay outside the core.
 
 use super::super::outage::{How, Outage};
-use super::super::{At, Fault, Plan};
-use crate::dice::Dice;
+use super::super::{At, Fault, Plan, Scenario};
+use crate::dice::Die;
 use crate::machine::NodeNo;
 
-/// Of a hundred plans, how many have outages. In the others, all nodes heal at once.
-const PERCENT: u64 = 96;
-
 /// Draws the outages of `plan`. Faults that last until its end are the first to stay.
-pub(super) fn draw(dice: Dice, plan: &Plan) -> Vec<Outage> {
-    let (mut die, nodes) = (dice.stream("outages", 0, 0), plan.node_numbers());
-    if nodes.len() < 3 || !die.chance(PERCENT) {
-        return Vec::new();
+pub(super) fn outages(plan: &mut Scenario, die: &mut Die) {
+    let nodes = plan.node_numbers();
+    if nodes.len() < 3 {
+        return;
     }
     let most = if die.chance(80) { (nodes.len() - 1) / 2 } else { nodes.len() - 2 };
     let count = die.within(1, most as u64) as usize;
@@ -32,7 +29,7 @@ pub(super) fn draw(dice: Dice, plan: &Plan) -> Vec<Outage> {
             outages.push(outage);
         }
     }
-    outages
+    plan.extras.outages = outages;
 }
 
 /// The outages as which `fault` can go on.

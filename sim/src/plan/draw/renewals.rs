@@ -1,35 +1,27 @@
 //! Adds PATCH requests: sessions with keep-alives and a logout, and keep-alives of other keys.
-//!
-//! It only adds operations, from RNG streams of its own, so all others stay as they are.
 
-use crate::dice::{Dice, Die};
+use crate::dice::Die;
 use crate::machine::{ClientNo, NodeNo};
 
-use super::super::{Action, Context, Level, Operation, Plan};
+use super::super::{Action, Context, Level, Operation, Plan, Scenario};
 
 /// Times to live, in seconds: some end between two requests, and one outlasts the run.
 const TTLS_S: [u32; 5] = [1, 3, 6, 15, 1_000];
 
-/// Adds the operations, in a quarter of the seeds.
-pub(super) fn add(dice: Dice, plan: &Plan, operations: &mut Vec<Operation>) {
-    let mut rng = dice.stream("renewals", 0, 0);
-    if !rng.chance(25) {
-        return;
-    }
+pub(super) fn keep_alives(plan: &mut Scenario, rng: &mut Die) {
     let mut added = Vec::new();
     let percent = rng.pick(&[0, 5, 20]);
-    for operation in operations.iter().filter(|operation| !operation.action.is_listing()) {
-        let mut rng = dice.stream("renewals", 1, u64::from(operation.id));
+    for operation in plan.operations.iter().filter(|operation| !operation.action.is_listing()) {
         if rng.chance(percent) {
-            added.push(keep_alive(&mut rng, plan, &operation.key, operation.at_ms));
+            added.push(keep_alive(rng, plan, &operation.key, operation.at_ms));
         }
     }
     for number in 0..rng.within(1, 6) {
-        added.extend(session(&mut dice.stream("renewals", 2, number), plan, number));
+        added.extend(session(rng, plan, number));
     }
     added.retain(|operation| operation.at_ms < plan.length.faults_ms);
-    let first_id = operations.iter().map(|operation| operation.id + 1).max().unwrap_or(0);
-    operations.extend((first_id..).zip(added).map(|(id, op)| Operation { id, ..op }));
+    let first_id = plan.operations.len() as u32;
+    plan.operations.extend((first_id..).zip(added).map(|(id, op)| Operation { id, ..op }));
 }
 
 /// A login, keep-alives and reads, then a write with the login's context that races a keep-alive.
@@ -80,7 +72,7 @@ fn read(rng: &mut Die, plan: &Plan, key: &str, at_ms: u64) -> Operation {
         key: key.to_owned(),
         action: Action::Get,
         ttl_s: None,
-        level: rng.pick(&[None, None, None, Some(Level::One)]),
+        level: rng.pick(&[None, None, None, Some(Level::One)]).filter(|_| !plan.changes_copies()),
         sloppy: rng.pick(&[None, Some(false)]),
         after_ms: None,
     }

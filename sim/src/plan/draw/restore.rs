@@ -2,24 +2,16 @@
 //! the restore is over, so they show that the cluster keeps its promises afterwards.
 
 use super::super::restore::ROUNDS;
-use super::super::{At, Comeback, Directory, Fault, FaultKind, Plan, TableDamage};
-use crate::dice::{Dice, Die};
+use super::super::{At, Comeback, Directory, FaultKind, Scenario, TableDamage};
+use crate::dice::Die;
 
-/// Of a hundred plans, how many are like this.
-const PERCENT: u64 = 6;
 /// Time for the writes, the collection of tombstones, and the checks.
 const RESTORE_MS: u64 = 70_000;
 /// Clients run for this long afterwards.
 const CLIENTS_MS: u64 = 10_000;
 
-/// True if the plan of this seed is like this.
-pub(super) fn is_restored(dice: Dice) -> bool {
-    dice.stream("cluster restore", 0, 0).chance(PERCENT)
-}
-
-/// Puts a restore in front of `plan`, which has no faults.
-pub(super) fn prepend(dice: Dice, plan: &mut Plan) {
-    let mut die = dice.stream("cluster restore", 1, 0);
+/// Puts a restore in front of the operations.
+pub(super) fn cluster_restore(plan: &mut Scenario, die: &mut Die) {
     let mut left = plan.node_numbers();
     // The weight of nodes that keep their own directory: none, some, or most.
     let own = die.pick(&[0, 0, 4, 16]);
@@ -27,16 +19,28 @@ pub(super) fn prepend(dice: Dice, plan: &mut Plan) {
     while !left.is_empty() {
         nodes.push(Comeback {
             node: left.swap_remove(die.index(left.len())),
-            directory: draw_directory(&mut die, own),
+            directory: draw_directory(die, own),
             damage: die.chance(20).then(|| die.pick(&[TableDamage::Footers, TableDamage::Blocks])),
             // The longest is past the time for which a new process expects the other members.
             after_ms: die.weighted(&[(3, 0), (2, 300), (2, 2_000), (2, 14_000)]),
         });
     }
+    if die.chance(25) {
+        // Only the last node has an old image, and only what the others saved can tell it so.
+        let old = die.pick(&plan.owners());
+        nodes.sort_by_key(|one| one.node == old);
+        for one in &mut nodes {
+            one.damage = None;
+            one.directory = if one.node == old { Directory::Image(0) } else { Directory::Own };
+        }
+    }
     let for_ms = RESTORE_MS + nodes.iter().map(|node| node.after_ms).sum::<u64>();
-    let what = FaultKind::ClusterRestore { nodes };
-    plan.faults = vec![Fault { id: 0, at: At::Ms(0), for_ms, what }];
-    plan.changes.clear();
+    // Other faults and moves often leave it unknown what each directory holds.
+    if die.chance(50) {
+        plan.faults.clear();
+        plan.changes.clear();
+        plan.extras.change_options.clear();
+    }
     // What a backup holds is known only if every acked write is on the disk.
     plan.settings.sync_always = true;
     plan.operations.retain(|operation| operation.at_ms < CLIENTS_MS);
@@ -45,6 +49,7 @@ pub(super) fn prepend(dice: Dice, plan: &mut Plan) {
     }
     plan.length.faults_ms = for_ms + CLIENTS_MS;
     plan.length.total_ms = plan.length.faults_ms;
+    plan.add_fault(At::Ms(0), for_ms, FaultKind::ClusterRestore { nodes });
 }
 
 fn draw_directory(die: &mut Die, own: u64) -> Directory {

@@ -1,233 +1,222 @@
-//! Draws how the ring changes: spares that join, and owners that leave. Some nodes fail right after
-//! they gave a replica away, took one over, or voted.
+//! Draws changes of the ring, and the faults that call for them.
 
-use crate::dice::Dice;
-use crate::machine::{Machine, NodeNo};
+use super::FAULTS_MS;
+use super::cluster::{self, OWNER};
+use crate::dice::Die;
+use crate::machine::NodeNo;
+use crate::plan::extras::{Adjustment, ChangeOption};
+use crate::plan::{At, FaultKind, Level, NEVER_MS, NodePlan, RingChange, Scenario};
 
-use super::super::{At, Fault, FaultKind, Moment, NodePlan, Plan, RingChange, Settings, Trigger};
-use super::{FAULTS_MS, Shape, datacenters};
+/// An empty change between these times, and the storage nodes before it.
+fn begin(plan: &Scenario, rng: &mut Die, from_ms: u64, to_ms: u64) -> (RingChange, Vec<NodeNo>) {
+    let mut at_ms = rng.within(from_ms, to_ms);
+    // Options name their change by its time.
+    while plan.changes.iter().any(|change| change.at_ms == at_ms) {
+        at_ms += 1;
+    }
+    let owners = plan.owners_after(plan.changes.partition_point(|change| change.at_ms < at_ms));
+    (RingChange { at_ms, asked: rng.sample(&plan.node_numbers(), 1), ..Default::default() }, owners)
+}
 
-/// Of a hundred plans, how many change the ring.
-const CHANGED_PERCENT: u64 = 50;
+fn add(plan: &mut Scenario, change: RingChange) {
+    plan.changes.push(change);
+    plan.changes.sort_by_key(|change| change.at_ms);
+}
 
-/// The shortest and the longest time for which a node is away that is removed while N changes.
-const AWAY_MS: (u64, u64) = (14_000, 20_000);
+/// Adds a spare in the datacenter of `node`. Now and then it brings a new zone.
+fn spare_beside(plan: &mut Scenario, rng: &mut Die, node: NodeNo) -> NodeNo {
+    let zones = plan.zones() + u32::from(rng.chance(20));
+    let (zone, datacenter) =
+        (rng.within(1, zones.into()) as u32, plan.nodes[node.index()].datacenter);
+    plan.add_node(NodePlan { zone, datacenter, spare: true, ..OWNER })
+}
 
-/// Adds spares to `nodes`, and draws the changes of the ring.
-pub(super) fn draw_changes(
-    dice: Dice,
-    mut nodes: Vec<NodePlan>,
-    settings: &Settings,
-    shape: Shape,
-) -> (Vec<NodePlan>, Vec<RingChange>) {
-    let mut die = dice.stream("ring", 0, 0);
-    if shape == Shape::Removed {
-        return draw_removal(dice, nodes, settings);
-    }
-    if shape == Shape::Resized {
-        return draw_copies(dice, nodes, settings);
-    }
-    if shape == Shape::Relocated {
-        let changes = datacenters::draw_move(dice, &nodes, settings);
-        return (nodes, changes);
-    }
-    if shape == Shape::GivenUp {
-        return draw_lost(dice, nodes, settings);
-    }
-    if shape == Shape::Datacenters || !die.chance(CHANGED_PERCENT) {
-        return (nodes, Vec::new());
-    }
-    let numbered = NodeNo::first(nodes.len()).zip(&nodes);
-    let mut inside: Vec<NodeNo> = numbered.filter(|(_, n)| !n.proxy).map(|(n, _)| n).collect();
-    let zones = nodes.iter().map(|node| u64::from(node.zone)).max().unwrap_or(1);
-    let mut outside = Vec::new();
-    for _ in 0..die.weighted(&[(1, 0u64), (4, 1), (2, 2)]) {
-        // Now and then a new node brings a new zone.
-        let zone = die.within(1, zones + u64::from(die.clone().chance(20))) as u32;
-        nodes.push(NodePlan { zone, datacenter: 1, drift_ppm: 0, proxy: false, spare: true });
-        outside.push(NodeNo(nodes.len() as u32));
-    }
-    // No node may leave where the plan takes all home replicas of a key away.
-    let least = if shape == Shape::HomesAway { inside.len() } else { settings.replicas as usize };
-    let all: Vec<NodeNo> = NodeNo::first(nodes.len()).collect();
-    let mut times: Vec<u64> =
-        (0..die.within(1, 4)).map(|_| die.within(500, FAULTS_MS * 7 / 8)).collect();
-    times.sort_unstable();
-    let mut changes = Vec::new();
-    for at_ms in times {
-        let joining = if die.chance(60) { die.within(0, outside.len() as u64) } else { 0 };
-        let join = die.sample(&outside, joining as usize);
-        let most = (inside.len() + join.len()).saturating_sub(least).min(inside.len() - 1).min(2);
-        let leaving = if die.chance(60) { die.within(0, most as u64) } else { 0 };
-        let leave = die.sample(&inside, leaving as usize);
-        let operators = die.weighted(&[(3, 1), (1, 2)]);
-        let asked = die.sample(&all, operators);
-        if join.is_empty() && leave.is_empty() {
-            continue;
+/// Adds `change`, with new nodes where too few of `owners` would be left, and sometimes more.
+fn add_with_successors(
+    plan: &mut Scenario,
+    rng: &mut Die,
+    mut change: RingChange,
+    owners: &[NodeNo],
+) {
+    let going: Vec<NodeNo> = change.leaving().copied().collect();
+    let mut left = [owners, &change.join].concat();
+    left.retain(|node| !going.contains(node));
+    for node in going {
+        let there = plan.split(&left, plan.nodes[node.index()].datacenter).0.len() as u32;
+        if there < plan.copies_max() || rng.chance(20) {
+            left.push(spare_beside(plan, rng, node));
+            change.join.extend(left.last());
         }
-        inside.retain(|node| !leave.contains(node));
-        outside.retain(|node| !join.contains(node));
-        inside.extend(&join);
-        outside.extend(&leave);
-        changes.push(RingChange { at_ms, asked, join, leave, ..RingChange::default() });
     }
-    (nodes, changes)
+    add(plan, change);
 }
 
-/// Draws other numbers of replicas. In half of the plans a single node begins.
-fn draw_copies(
-    dice: Dice,
-    mut nodes: Vec<NodePlan>,
-    settings: &Settings,
-) -> (Vec<NodePlan>, Vec<RingChange>) {
-    let mut die = dice.stream("copies", 0, 0);
-    nodes.retain(|node| !node.proxy);
-    let all: Vec<NodeNo> = NodeNo::first(nodes.len()).collect();
-    let mut join = Vec::new();
-    if settings.replicas == 1 && die.chance(50) {
-        nodes[1..].iter_mut().for_each(|node| node.spare = true);
-        join = all[1..].to_vec();
+pub(super) fn joins_and_leaves(plan: &mut Scenario, rng: &mut Die) {
+    for _ in 0..rng.magnitude(1, 3) {
+        let (mut change, owners) = begin(plan, rng, 500, FAULTS_MS * 7 / 8);
+        if rng.chance(25) {
+            change.asked = rng.sample(&plan.node_numbers(), 2);
+        }
+        let mut outside = plan.node_numbers();
+        outside.retain(|node| !owners.contains(node) && !plan.nodes[node.index()].proxy);
+        change.join = rng.subset(&outside);
+        let leaving = rng.pick(&[0, 0, 0, 1, 1, 1, 2]).min(owners.len() - 1);
+        change.leave = rng.sample(&owners, leaving);
+        plan.attempt(|plan| {
+            if leaving == 0 && change.join.is_empty() {
+                let beside = rng.pick(&owners);
+                change.join.push(spare_beside(plan, rng, beside));
+            }
+            add_with_successors(plan, rng, change, &owners);
+        });
     }
-    let mut copies = settings.replicas;
-    let mut times: Vec<u64> = (0..die.within(1, 3)).map(|_| die.within(500, 30_000)).collect();
-    times.sort_unstable();
-    let change = |at_ms| {
-        // Copies that go may be the only ones with a write.
-        let most = if settings.hint_bytes_max == Some(1) { 3 } else { nodes.len() as u32 };
-        let others: Vec<u32> = (1..=most).filter(|n| *n != copies).collect();
-        copies = die.pick(&others);
+}
+
+/// The checks of a changing N need every read to meet every write.
+fn make_quorums_meet(plan: &mut Scenario) {
+    let (is_single, settings) = (plan.datacenters() == 1, &mut plan.settings);
+    settings.read_quorum = if is_single { settings.read_quorum } else { Level::Quorum };
+    settings.write_quorum = match settings.read_quorum {
+        Level::One => Level::All,
+        Level::All => Level::One,
+        Level::Quorum | Level::Each | Level::Count(_) => Level::Quorum,
+    };
+    settings.sync_always = true;
+    settings.anti_entropy_ms.take_if(|ms| *ms == NEVER_MS);
+}
+
+/// N changes, in one datacenter. A single node may begin alone.
+pub(super) fn resize(plan: &mut Scenario, rng: &mut Die) {
+    let datacenter = (plan.datacenters() > 1).then(|| rng.within(1, 2) as u32);
+    let (owners, mut join) = (plan.owners(), Vec::new());
+    if datacenter.is_none() && rng.chance(15) {
+        (plan.settings.replicas, join) = (1, owners[1..].to_vec());
+        join.iter().for_each(|node| plan.nodes[node.index()].spare = true);
+    }
+    let (mut copies, mut from_ms) = (plan.settings.replicas, 500);
+    let most = if datacenter.is_some() { copies } else { owners.len().min(7) as u32 };
+    for _ in 0..if most > 1 { rng.within(1, 3) } else { 0 } {
+        let (change, _) = begin(plan, rng, from_ms, from_ms.midpoint(FAULTS_MS - 5_000));
+        copies = rng.pick(&(1..=most).filter(|other| *other != copies).collect::<Vec<_>>());
+        from_ms = change.at_ms;
         let join = std::mem::take(&mut join);
-        let asked = die.sample(&all, 1);
-        RingChange { at_ms, asked, join, copies: Some(copies), ..RingChange::default() }
-    };
-    let mut changes: Vec<RingChange> = times.into_iter().map(change).collect();
-    // Now and then a machine dies for good at the same time.
-    let mut die = dice.stream("removal while n changes", 0, 0);
-    let first = &changes[0];
-    let most = first.copies.unwrap_or(1).max(settings.replicas) as usize;
-    // The others have to notice that it is gone, before all faults end.
-    let has_time = first.at_ms + 2_000 + AWAY_MS.1 <= FAULTS_MS;
-    if has_time && most < nodes.len() && most > 1 && die.chance(40) {
-        let node = die.pick(&all);
-        let others: Vec<NodeNo> = all.iter().copied().filter(|other| *other != node).collect();
-        let (at_ms, asked) = (first.at_ms + die.within(0, 2_000), die.sample(&others, 1));
-        let removal = RingChange { at_ms, asked, remove: vec![node], ..RingChange::default() };
-        changes.truncate(1);
-        changes.push(removal);
+        add(plan, RingChange { join, copies: Some(copies), datacenter, ..change });
+        make_quorums_meet(plan);
     }
-    if dice.stream("proxy while n changes", 0, 0).chance(60) {
-        nodes.push(NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: true, spare: false });
-    }
-    (nodes, changes)
 }
 
-/// Draws the removal of an owner that is gone, which may be back later.
-fn draw_removal(
-    dice: Dice,
-    mut nodes: Vec<NodePlan>,
-    settings: &Settings,
-) -> (Vec<NodePlan>, Vec<RingChange>) {
-    let mut die = dice.stream("removal", 0, 0);
-    let numbered = NodeNo::first(nodes.len()).zip(&nodes);
-    let owners: Vec<NodeNo> = numbered.filter(|(_, n)| !n.proxy).map(|(n, _)| n).collect();
-    let node = die.pick(&owners);
-    let all: Vec<NodeNo> = NodeNo::first(nodes.len()).filter(|other| *other != node).collect();
-    let mut join = Vec::new();
-    if owners.len() <= settings.replicas as usize || die.chance(40) {
-        nodes.push(NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: false, spare: true });
-        join.push(NodeNo(nodes.len() as u32));
+/// A new datacenter gets replicas. Mostly the first one loses its own then, and its nodes leave.
+pub(super) fn relocation(plan: &mut Scenario, rng: &mut Die) {
+    let (from_ms, copies) =
+        (plan.changes.last().map_or(500, |last| last.at_ms), plan.settings.replicas);
+    if plan.datacenters() > 1 || from_ms > FAULTS_MS / 2 || copies > 3 {
+        return;
     }
-    let (at_ms, asked) = (die.within(3_000, FAULTS_MS / 3), die.sample(&all, 1));
-    let removal = RingChange { at_ms, asked, join, remove: vec![node], ..RingChange::default() };
-    (nodes, vec![removal])
+    cluster::wan(plan, rng);
+    make_quorums_meet(plan);
+    let new =
+        |at| plan.add_node(NodePlan { zone: 1 + at % 2, datacenter: 2, spare: true, ..OWNER });
+    let join = (0..copies).map(new).collect();
+    let (first, old) = begin(plan, rng, from_ms, from_ms + 9_000);
+    let (second, _) = begin(plan, rng, first.at_ms + 1, first.at_ms + 10_000);
+    add(plan, RingChange { join, copies: Some(copies), datacenter: Some(2), ..first });
+    if rng.chance(70) {
+        add(plan, RingChange { copies: Some(0), datacenter: Some(1), ..second.clone() });
+        add(plan, RingChange { leave: old, at_ms: second.at_ms + 1, ..second });
+    }
 }
 
-/// Draws a majority of the owners that is given up. New nodes join if too few are left.
-fn draw_lost(
-    dice: Dice,
-    mut nodes: Vec<NodePlan>,
-    settings: &Settings,
-) -> (Vec<NodePlan>, Vec<RingChange>) {
-    let mut die = dice.stream("lost", 0, 0);
-    let numbered = NodeNo::first(nodes.len()).zip(&nodes);
-    let owners: Vec<NodeNo> = numbered.filter(|(_, n)| !n.proxy).map(|(n, _)| n).collect();
-    let count = die.within(owners.len() as u64 / 2 + 1, owners.len() as u64 - 1) as usize;
-    let lost = die.sample(&owners, count);
-    let missing = (settings.replicas as usize).saturating_sub(owners.len() - count);
-    let mut join = Vec::new();
-    for _ in 0..missing + die.index(2) {
-        nodes.push(NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: false, spare: true });
-        join.push(NodeNo(nodes.len() as u32));
-    }
-    let left: Vec<NodeNo> =
-        NodeNo::first(nodes.len()).filter(|node| !lost.contains(node)).collect();
-    let (at_ms, asked) = (die.within(2_000, 8_000), die.sample(&left, 1));
-    (nodes, vec![RingChange { at_ms, asked, join, lost, ..RingChange::default() }])
-}
-
-/// Draws faults right after a replica was given or taken, or a vote.
-pub(super) fn draw_faults(dice: Dice, plan: &Plan) -> Vec<Fault> {
-    let mut faults = draw_faults_of_owners(dice, plan);
-    faults.extend(draw_faults_of_steps(dice, plan, (plan.faults.len() + faults.len()) as u32));
-    faults
-}
-
-/// Draws faults that make the steps of a change of N matter. An owner is cut off until the change
-/// begins, so it lacks what the others wrote. A proxy has no room to write the new rings down. No
-/// step waits for a node without data, so it asks with a ring that is several steps old. Its link
-/// with an owner is slow, so it asks others too.
-fn draw_faults_of_steps(dice: Dice, plan: &Plan, first: u32) -> Vec<Fault> {
-    let mut die = dice.stream("steps", 0, 0);
-    let Some(change) = plan.changes.iter().find(|change| change.copies.is_some()) else {
-        return Vec::new();
-    };
-    let (owner, other) = (die.pick(&plan.owners()), die.pick(&plan.owners()));
-    let from_ms = change.at_ms.saturating_sub(die.within(5_000, 10_000));
-    let missed_ms = change.at_ms - from_ms + die.within(0, 500);
-    let for_ms = die.within(6_000, 16_000).min(plan.length.faults_ms - change.at_ms);
-    let mut faults = Vec::new();
-    let mut add = |at_ms, for_ms, what| {
-        faults.push(Fault { id: first + faults.len() as u32, at: At::Ms(at_ms), for_ms, what });
-    };
-    if plan.settings.hint_bytes_max == Some(1) {
-        add(from_ms, missed_ms, FaultKind::Isolate { node: owner, clients: false });
-    }
-    if let Some(proxy) = plan.node_numbers().into_iter().find(|n| plan.nodes[n.index()].proxy) {
-        let extra_ms = die.magnitude(50, 1_000);
-        add(change.at_ms, for_ms, FaultKind::DiskFull { node: proxy, room_bytes: 0 });
-        add(change.at_ms, for_ms, FaultKind::SlowLink { from: proxy, to: other, extra_ms });
-    }
-    faults
-}
-
-fn draw_faults_of_owners(dice: Dice, plan: &Plan) -> Vec<Fault> {
-    let mut die = dice.stream("ring faults", 0, 0);
-    let first = plan.faults.len() as u32;
-    if let Some(removal) = plan.changes.iter().find(|change| !change.remove.is_empty()) {
-        let (id, for_ms) = (first, die.within(AWAY_MS.0, AWAY_MS.1));
-        let what = FaultKind::Away { node: removal.remove[0] };
-        return vec![Fault { id, at: At::Ms(removal.at_ms), for_ms, what }];
-    }
-    if plan.changes.is_empty() || !die.chance(60) {
-        return Vec::new();
-    }
-    let nodes = plan.node_numbers();
-    let draw = |id| {
-        let mut die = dice.stream("ring fault", 0, u64::from(id));
-        let node = die.pick(&nodes);
-        let trigger = Trigger {
-            event: die.pick(&Moment::OF_RINGS),
-            machine: Machine::Node(node),
-            count: die.magnitude(1, 60),
-            after_us: die.magnitude(1, 4_000),
-        };
-        let what = die.weighted(&[
-            (3, FaultKind::PowerLoss { nodes: vec![node] }),
-            (2, FaultKind::Crash { node }),
-            (3, FaultKind::Isolate { node, clients: false }),
-            (1, FaultKind::Pause { node }),
+/// An owner is gone for so long that an operator removes it. Then it is back.
+pub(super) fn removal(plan: &mut Scenario, rng: &mut Die) {
+    let (change, owners) = begin(plan, rng, 3_000, FAULTS_MS / 3);
+    let (node, at_ms) = (rng.pick(&owners), change.at_ms - rng.within(100, 2_500));
+    if owners.len() > 2 && plan.copies_max() > 1 {
+        add_with_successors(plan, rng, RingChange { remove: vec![node], ..change }, &owners);
+        // If clients still reach it, it must not serve them stale data.
+        let cut_off = FaultKind::Isolate { node, clients: rng.chance(30) };
+        let what = rng.weighted(&[
+            (1, FaultKind::Away { node }),
+            (1, FaultKind::LongPause { node }),
+            (2, cut_off),
         ]);
-        Fault { id, at: At::On(trigger), for_ms: die.magnitude(100, 8_000), what }
-    };
-    (first..first + die.within(1, 4) as u32).map(draw).collect()
+        if plan.datacenters() == 1 && rng.chance(40) {
+            cluster::read_one_write_all(plan, rng);
+        }
+        plan.add_fault(At::Ms(at_ms), rng.within(14_000, 24_000), what);
+    }
+}
+
+/// Most owners lose their disks at one moment. They are back when there was time to give them up.
+pub(super) fn lost_majority(plan: &mut Scenario, rng: &mut Die) {
+    let (change, owners) = begin(plan, rng, 2_000, 8_000);
+    if owners.len() > 2 {
+        let count = rng.within(owners.len() as u64 / 2 + 1, owners.len() as u64 - 1) as usize;
+        let (lost, at_ms) = (rng.sample(&owners, count), change.at_ms - rng.within(0, 1_500));
+        add_with_successors(plan, rng, RingChange { lost: lost.clone(), ..change }, &owners);
+        for node in lost {
+            plan.add_fault(
+                At::Ms(at_ms),
+                rng.within(24_000, FAULTS_MS),
+                FaultKind::WipedDisk { node },
+            );
+        }
+    }
+}
+
+/// A storage node gets another weight or zone.
+pub(super) fn adjustment(plan: &mut Scenario, rng: &mut Die) {
+    let (change, owners) = begin(plan, rng, 500, FAULTS_MS * 3 / 4);
+    let (node, vnodes) = (rng.pick(&owners), plan.settings.vnodes);
+    let weight = Adjustment::Weight(rng.pick(&[1, vnodes / 2, 2 * vnodes, 4 * vnodes]));
+    let zone = Adjustment::Zone(1 + (plan.nodes[node.index()].zone + rng.index(3) as u32) % 4);
+    let option = ChangeOption { at_ms: change.at_ms, node, what: rng.pick(&[weight, zone]) };
+    plan.extras.change_options.push(option);
+    add(plan, change);
+}
+
+/// True if the time of a change can be checked while one fault lasts.
+fn allows_dead_end(plan: &Scenario) -> bool {
+    plan.faults.is_empty() && plan.datacenters() == 1 && !plan.changes_copies()
+}
+
+/// Up to three nodes join. One of them or an owner dies for good meanwhile, and is removed.
+pub(super) fn dead_node_in_open_change(plan: &mut Scenario, rng: &mut Die) {
+    if !allows_dead_end(plan) || plan.settings.replicas < 2 {
+        return;
+    }
+    plan.changes.clear();
+    let (mut removal, owners) = begin(plan, rng, 3_000, FAULTS_MS / 3);
+    let (at_ms, mut node) = (removal.at_ms, rng.pick(&owners));
+    let from_ms = at_ms - rng.within(200, 1_500);
+    for at_ms in from_ms..from_ms + rng.within(1, 3) {
+        let join = vec![spare_beside(plan, rng, node)];
+        add(plan, RingChange { at_ms, join, ..removal.clone() });
+    }
+    if rng.chance(60) {
+        node = plan.changes[0].join[0];
+    } else if plan.changes.len() == 3 {
+        // Each other node may hold a replica of some partition already. The refusal then advises
+        // to start a new node and add `--join`.
+        removal.join.push(spare_beside(plan, rng, node));
+    }
+    add_with_successors(plan, rng, RingChange { remove: vec![node], ..removal }, &owners);
+    plan.add_fault(At::Ms(at_ms), FAULTS_MS, FaultKind::Away { node });
+}
+
+/// An owner leaves while its disk stays full.
+pub(super) fn full_node_leaves(plan: &mut Scenario, rng: &mut Die) {
+    if !allows_dead_end(plan) {
+        return;
+    }
+    plan.changes.retain(|change| change.join.is_empty() && change.leave.is_empty());
+    let (mut change, owners) = begin(plan, rng, 2_000, 12_000);
+    let (node, at_ms) = (rng.pick(&owners), rng.within(500, change.at_ms));
+    // In a small cluster with an open change, the refusal advises `--join` too.
+    if !plan.changes.is_empty() && owners.len() as u32 <= 2 * plan.settings.replicas {
+        change.join.push(spare_beside(plan, rng, node));
+    }
+    add_with_successors(plan, rng, RingChange { leave: vec![node], ..change }, &owners);
+    // The log notices a full disk when it needs another segment.
+    plan.settings.segment_bytes = rng.pick(&[4 << 10, plan.settings.segment_bytes]);
+    plan.add_fault(At::Ms(at_ms), FAULTS_MS, FaultKind::DiskFull { node, room_bytes: 0 });
 }

@@ -49,6 +49,11 @@ fn add_requests(plan: &mut Scenario) {
     plan.operations.splice(..0, added.take(40));
 }
 
+fn reseed(plan: &mut Scenario) {
+    plan.extras.reseed =
+        serde_json::from_str(&format!(r#"[{{"at_ms":{AT_MS},"seed":1}}]"#)).unwrap();
+}
+
 fn remove_all_and_end_earlier(plan: &mut Scenario) {
     plan.operations.retain(|operation| operation.at_ms < AT_MS);
     plan.faults.retain(|fault| !matches!(fault.at, At::Ms(AT_MS..)));
@@ -69,7 +74,7 @@ fn a_later_change_leaves_the_earlier_run_alone() {
         plan.extras.formed_batches = true;
         let (before, digest) = past(&plan);
         for (at, change) in
-            [add_faults, add_requests, remove_all_and_end_earlier].iter().enumerate()
+            [add_faults, add_requests, remove_all_and_end_earlier, reseed].iter().enumerate()
         {
             let mut changed = plan.clone();
             change(&mut changed);
