@@ -174,7 +174,7 @@ pub(super) fn scenario(seed: u64, profile: Profile) -> Scenario {
     for feature in FEATURES.iter().filter(|one| one.is_basic || profile != Profile::Basic) {
         let factor = match feature.class {
             Phase if is_mild => 100,
-            Ring if is_mild => u64::from(plan.changes.is_empty() && seed % 3 > 0),
+            Ring if is_mild => u64::from(plan.changes.is_empty() && !seed.is_multiple_of(3)),
             Setup | Phase | Ring => 1,
             Rough => load.min(1),
             // A dead end is checked only without other faults.

@@ -14,7 +14,9 @@ const OPEN: &[Combination] = &[
             && kinds.any(|kind| kind == "damaged_table" || REPLACING.contains(&kind))
     }),
     ("heir-of-", |plan| {
-        plan.datacenters() > 1 && plan.changes.iter().any(|change| !change.lost.is_empty())
+        let hits_several = plan.faults.iter().any(|fault| fault.what.nodes().len() > 1);
+        let mut changes = plan.changes.iter().filter(|_| plan.datacenters() > 1);
+        changes.any(|change| !change.lost.is_empty() || !change.remove.is_empty() && hits_several)
     }),
     ("given-up-", |plan| {
         let mut gone = plan.changes.iter().flat_map(|one| one.lost.iter().chain(&one.remove));

@@ -43,7 +43,9 @@ pub(super) fn operations(plan: &mut Scenario, rng: &mut Die) {
     let (pair, levels) = (plan.settings.pair_bytes_max, levels(plan));
     let bytes_max = rng.magnitude(16, pair);
     let sloppy = rng.pick(&[&[None][..], &[Some(false)], &[None, Some(false), Some(true)]]);
-    let level_percent = if levels.is_empty() { 0 } else { rng.pick(&[0, 20, 80]) };
+    // Only a request with a level of its own waits for other datacenters.
+    let least = if plan.datacenters() > 1 { 40 } else { 0 };
+    let level_percent = if levels.is_empty() { 0 } else { rng.pick(&[least, 20, 80]) };
     let list_percent = rng.weighted(&[(5, 0), (2, 3), (1, 20)]);
     let ttl_percent = rng.weighted(&[(6, 0), (2, 10), (1, 60)]);
     let replace_percent = rng.pick(&[0, 0, 30, 90]);
