@@ -67,7 +67,7 @@ fn each_branch_gets_a_verdict_however_the_others_end() {
         3,
         &["spins", "runs       1: ", "1.json"],
     );
-    let file = text.split_once(" replay ").unwrap().1.split("    (").next().unwrap();
+    let file = text.rsplit_once("' replay ").unwrap().1.split("    (").next().unwrap();
     project.expect(&format!("plan {file}"), 0, &[r#"{"at_ms":0,"seed":1}"#, "\"seed\": 0,"]);
 }
 
