@@ -29,9 +29,9 @@ thread_local! {
 }
 
 /// Switches on the mutant `name` until the run ends. For the harness, before it starts a node.
-/// Commas separate several names.
+/// Commas separate several names, and one name may have commas too.
 pub fn switch_on(name: &'static str) {
-    MODE.set(Mode::On(name.split(',').collect::<Vec<_>>().leak()));
+    MODE.set(Mode::On(name.split(',').chain([name]).collect::<Vec<_>>().leak()));
 }
 
 /// Notes from now on which mutants the run comes to. For the harness.
@@ -64,4 +64,15 @@ pub fn mutant(name: &'static str) -> bool {
         process.is_some()
     });
     reached == Some(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_with_a_comma_is_a_list_or_one_name() {
+        switch_on("a,b");
+        assert!(matches!(MODE.replace(Mode::Off), Mode::On(["a", "b", "a,b"])));
+    }
 }

@@ -187,6 +187,9 @@ impl<S: Subject> Cli<'_, S> {
 
     /// Checks that all of these comma-separated mutants exist.
     fn check_mutants(&self, names: &str) -> Result<(), CommandError> {
+        if self.mutant(names).is_ok() {
+            return Ok(());
+        }
         names.split(',').try_for_each(|name| self.mutant(name).map(drop))
     }
 

@@ -113,7 +113,8 @@ impl Script {
         if total_ms < faults_ms || u128::from(total_ms) > LENGTHS.end().as_millis() {
             return Err("it must end after its faults do, and within an hour".to_owned());
         }
-        let planted = self.mutant.iter().flat_map(|names| names.split(','));
+        let is_list = |text: &&String| sim.mutants.iter().all(|one| one.name != *text);
+        let planted = self.mutant.iter().filter(is_list).flat_map(|names| names.split(','));
         let mut mutants = planted.chain(self.guards.mutant.as_deref());
         if let Some(name) = mutants.find(|name| sim.mutants.iter().all(|one| one.name != *name)) {
             return Err(format!("there is no mutant {name:?}"));
