@@ -205,7 +205,7 @@ fn steps() -> Vec<Step> {
             Check::Succeeds,
         ),
         outside("fuzz", "the fuzz targets compile", "fuzz", "--no-default-features"),
-        outside("engines", "the benchmark of engines compiles", "engine_bench", ""),
+        outside("engines", "the benchmark of engines compiles", "engine_bench", "--all-features"),
         outside("peers", "the benchmark of other stores compiles", "peer_bench", ""),
     ]
 }

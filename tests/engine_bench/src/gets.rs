@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use starling::runtime::task;
-use starling::storage::Engine;
+use starling_runtime::task;
+use starling_storage::Engine;
 
 use crate::data::{self, Values};
 use crate::peer::{self, Peer};

@@ -6,7 +6,8 @@
 //! (none)   the table: load, overwrite, get, put with a sync each
 //! synced   one writer that syncs each put, in short turns
 //! gets     gets only, in short turns
-//! trees    writes of a replica with and without anti-entropy trees
+//! size     what a request costs with 100,000 and with 1,000,000 keys
+//! trees    writes of a replica with and without anti-entropy trees; needs `--features trees`
 //! memory   resident memory with 2,000,000 keys
 //! reopen   time to open after a crash with a full log
 //! ```
@@ -19,10 +20,14 @@ mod data;
 mod gets;
 mod peer;
 mod rows;
+mod size;
 mod starling_side;
 mod synced;
+#[cfg(feature = "trees")]
 mod trees;
 mod turns;
+#[path = "../../peer_bench/src/usage.rs"]
+mod usage;
 mod uses;
 
 use std::path::PathBuf;
@@ -62,7 +67,10 @@ enum Command {
     Synced,
     /// Gets of existing and of missing keys, in the same short turns.
     Gets,
+    /// What a request costs with 100,000 and with 1,000,000 keys.
+    Size,
     /// Writes of a replica with and without anti-entropy trees, in the same short turns.
+    #[cfg(feature = "trees")]
     Trees,
     /// Resident memory with four times as many keys.
     Memory,
@@ -91,6 +99,8 @@ fn main() {
         None => rows::run(&args.folder, args.pairs, args.rounds),
         Some(Command::Synced) => synced::run(&args.folder),
         Some(Command::Gets) => gets::run(&args.folder, args.pairs),
+        Some(Command::Size) => size::run(&args.folder),
+        #[cfg(feature = "trees")]
         Some(Command::Trees) => trees::run(&args.folder),
         Some(Command::Memory) => uses::memory(&args.folder, args.pairs * 4),
         Some(Command::Reopen) => uses::reopen(&args.folder),

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use starling::runtime::task;
-use starling::storage::{Engine, SyncPolicy};
+use starling_runtime::task;
+use starling_storage::{Engine, SyncPolicy};
 
 use crate::data::{self, Values};
 use crate::peer::{self, Peer, Syncing};

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use starling::domain::causality::{Actor, CausalContext, Dot, NodeId};
-use starling::domain::key::Key;
-use starling::domain::object::{Content, Object, Sibling};
-use starling::storage::{Engine, Options, SyncPolicy};
+use starling_domain::causality::{Actor, CausalContext, Dot, NodeId};
+use starling_domain::key::Key;
+use starling_domain::object::{Content, Object, Sibling};
+use starling_storage::{Engine, Options, SyncPolicy};
 
 const BUCKET: &str = "b";
 
@@ -64,7 +64,7 @@ pub async fn settle(engine: &Engine) {
     let mut quiet = 0;
     while quiet < 10 {
         let before = engine.stats();
-        starling::runtime::time::sleep(Duration::from_millis(100)).await;
+        starling_runtime::time::sleep(Duration::from_millis(100)).await;
         let after = engine.stats();
         let still = !after.compacting
             && after.sealed == 0

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use starling::runtime::task;
-use starling::storage::SyncPolicy;
+use starling_runtime::task;
+use starling_storage::SyncPolicy;
 
 use crate::data::{self, Values};
 use crate::peer::Peer;

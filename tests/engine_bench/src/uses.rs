@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use starling::runtime::{task, time};
+use starling_runtime::{task, time};
 
 use crate::data::{self, Values};
 use crate::starling_side as ours;

@@ -1,5 +1,6 @@
 //! The load: 64 connections on one thread, each with one request at a time and keys of its own.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -7,9 +8,9 @@ use tokio::task::spawn_local;
 
 use crate::Result;
 use crate::processes::Processes;
+use crate::usage::Usage;
 
 const CONNECTIONS: u32 = 64;
-const DURATION: Duration = Duration::from_secs(4);
 /// The keys of one batch.
 const BATCH: usize = 50;
 
@@ -31,7 +32,7 @@ pub fn name(key: u32) -> String {
 }
 
 /// A kind of request.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub enum Work {
     /// A write that is durable on two of three processes.
     Put,
@@ -53,7 +54,27 @@ pub trait Client: 'static {
 pub struct Load<C> {
     clients: Vec<C>,
     keys: u32,
-    _processes: Processes,
+    /// The store.
+    pub processes: Processes,
+}
+
+/// The result of one turn.
+#[derive(Clone, Copy)]
+pub struct Measured {
+    /// Keys a second.
+    pub rate: f64,
+    /// What the store's processes used for each key.
+    pub store: Usage,
+    /// The client's CPU time for each key. At 100 % of its one thread, the client is the limit.
+    client_us: f64,
+}
+
+impl fmt::Display for Measured {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { rate, store, client_us } = self;
+        let busy = rate * client_us / 10_000.0;
+        write!(f, "{rate:.0}/s, {store}; client {client_us:.1} us, {busy:.0} % busy")
+    }
 }
 
 impl<C: Client> Load<C> {
@@ -78,17 +99,31 @@ impl<C: Client> Load<C> {
         for task in tasks {
             clients.push(task.await??);
         }
-        Ok(Self { clients, keys, _processes: processes })
+        Ok(Self { clients, keys, processes })
     }
 
-    /// Returns the keys a second.
-    pub async fn measure(&mut self, work: Work) -> Result<f64> {
+    /// Connects again, with all connections to the first `count` processes.
+    pub async fn reconnect(
+        &mut self,
+        count: usize,
+        connect: impl AsyncFn(&[SocketAddr], usize) -> Result<C>,
+    ) -> Result<()> {
+        for (at, client) in self.clients.iter_mut().enumerate() {
+            *client = connect(&self.processes.addresses, at % count).await?;
+        }
+        Ok(())
+    }
+
+    /// Does `work` for `duration`.
+    pub async fn measure(&mut self, work: Work, duration: Duration) -> Result<Measured> {
+        let used = || [self.processes.ids(), vec![std::process::id()]].map(|ids| Usage::of(&ids));
+        let before = used();
         let (began, own) = (Instant::now(), self.keys / CONNECTIONS);
         let count = if matches!(work, Work::Batch) { BATCH } else { 1 };
         let run = |(at, mut client): (u32, C)| {
             spawn_local(async move {
                 let (mut done, mut keys) = (0, vec![0; count]);
-                while began.elapsed() < DURATION {
+                while began.elapsed() < duration {
                     keys.fill_with(|| at + CONNECTIONS * fastrand::u32(..own));
                     client.request(work, &keys).await?;
                     done += count;
@@ -103,6 +138,11 @@ impl<C: Client> Load<C> {
             self.clients.push(client);
             total += done;
         }
-        Ok(total as f64 / began.elapsed().as_secs_f64())
+        let (total, took, [store, client]) = (total as f64, began.elapsed(), used());
+        Ok(Measured {
+            rate: total / took.as_secs_f64(),
+            store: store.each(before[0], total),
+            client_us: client.each(before[1], total).cpu_us,
+        })
     }
 }

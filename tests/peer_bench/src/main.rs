@@ -13,21 +13,25 @@ mod load;
 mod pause;
 mod processes;
 mod starling;
+mod usage;
 mod valkey;
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use load::{Load, Work};
+use load::{Load, Measured, Work};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The keys of the comparison with peers.
 const KEYS: u32 = 10_000;
 /// Each store is measured so often, in turns. The median counts.
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
+const TURN: Duration = Duration::from_secs(2);
+/// Long enough for several compactions with 1,000,000 keys.
+const SUSTAINED: Duration = Duration::from_secs(40);
 
 fn main() -> ExitCode {
     let run = async {
@@ -74,14 +78,23 @@ async fn peers(binary: &Path) -> Result<()> {
     }
     if let Some(program) = processes::on_path("valkey-server") {
         let mut valkey = Load::fill(valkey::start(&program).await?, KEYS, valkey::connect).await?;
-        for (what, own, theirs) in [
-            ("PUT W=2 over Valkey", Work::Put, Work::Put),
-            ("GET R=1 over Valkey", Work::GetOne, Work::GetOne),
-            ("batch over Valkey's GET", Work::Batch, Work::GetOne),
-            ("batch over Valkey's MGET", Work::Batch, Work::Batch),
-        ] {
-            compare(what, (&mut ours, own), (&mut valkey, theirs)).await?;
+        compare("PUT W=2 over Valkey", (&mut ours, Work::Put), (&mut valkey, Work::Put)).await?;
+        // On few cores, one busy process may serve more reads than three that take turns.
+        let (mut own, mut theirs) = ([vec![], vec![]], [vec![], vec![]]);
+        for count in [1, 3] {
+            ours.reconnect(count, starling::connect).await?;
+            valkey.reconnect(count, valkey::connect).await?;
+            for (at, work) in [Work::GetOne, Work::Batch].into_iter().enumerate() {
+                let (first, second) = in_turns((&mut ours, work), (&mut valkey, work)).await?;
+                println!("{work:?} at {count} of 3 processes\n  {first}\n  {second}");
+                own[at].push(first);
+                theirs[at].push(second);
+            }
         }
+        let ([get, batch], [their_get, mget]) = (own.map(best), theirs.map(best));
+        print_ratio("GET R=1 over Valkey", get, their_get);
+        print_ratio("batch over Valkey's GET", batch, their_get);
+        print_ratio("batch over Valkey's MGET", batch, mget);
     } else {
         println!("skipped: valkey-server is not on PATH (conda-forge has it)");
     }
@@ -114,13 +127,22 @@ async fn compare<A: load::Client, B: load::Client>(
     ours: (&mut Load<A>, Work),
     theirs: (&mut Load<B>, Work),
 ) -> Result<()> {
+    let (own, other) = in_turns(ours, theirs).await?;
+    print_ratio(what, own, other);
+    Ok(())
+}
+
+/// Returns the median turn of both.
+async fn in_turns<A: load::Client, B: load::Client>(
+    ours: (&mut Load<A>, Work),
+    theirs: (&mut Load<B>, Work),
+) -> Result<(Measured, Measured)> {
     let (mut own, mut other) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        own.push(ours.0.measure(ours.1).await?);
-        other.push(theirs.0.measure(theirs.1).await?);
+        own.push(ours.0.measure(ours.1, TURN).await?);
+        other.push(theirs.0.measure(theirs.1, TURN).await?);
     }
-    print_ratio(what, median(own), median(other));
-    Ok(())
+    Ok((sorted(own)[ROUNDS / 2], sorted(other)[ROUNDS / 2]))
 }
 
 /// One cluster after the other: background work of one would slow the other down.
@@ -130,12 +152,22 @@ async fn size(binary: &Path) -> Result<()> {
         let processes = starling::start(binary).await?;
         let node = processes.addresses[0];
         let mut load = Load::fill(processes, keys, starling::connect).await?;
-        rates.push([load.measure(Work::Get).await?, load.measure(Work::Put).await?]);
+        let mut measured = Vec::new();
+        for work in [Work::Get, Work::Put] {
+            measured.push(load.measure(work, 2 * TURN).await?);
+        }
+        load.processes.settle().await;
+        usage::fill_page_cache(load.processes.folder());
+        for (work, duration) in [(Work::Get, 2 * TURN), (Work::Put, SUSTAINED)] {
+            measured.push(load.measure(work, duration).await?);
+        }
+        rates.push(measured);
+        println!("memory with {keys} keys: {} MB", usage::peak_mb(&load.processes.ids()));
         for key in 0..10 {
             starling::command(binary, node, &["put", "small", &key.to_string(), "1"])?;
         }
         for (what, command, lines) in
-            [("export", &["export", "small"][..], 10), ("count", &["buckets"], 3)]
+            [("export", &["export", "small"][..], 10), ("count", &["buckets"], 4)]
         {
             let began = Instant::now();
             let output = starling::command(binary, node, command)?;
@@ -145,16 +177,25 @@ async fn size(binary: &Path) -> Result<()> {
             println!("{what} beside {keys} keys: {:.3} s", began.elapsed().as_secs_f64());
         }
     }
-    print_ratio("GET R=2, large over small", rates[1][0], rates[0][0]);
-    print_ratio("PUT W=2, large over small", rates[1][1], rates[0][1]);
+    let rows = ["GET after loading", "PUT after loading", "GET at rest", "PUT sustained"];
+    for (at, what) in rows.into_iter().enumerate() {
+        print_ratio(&format!("{what}, large over small"), rates[1][at], rates[0][at]);
+    }
     Ok(())
 }
 
-fn print_ratio(what: &str, first: f64, second: f64) {
-    println!("{what}: {first:.0} / {second:.0} = {:.2}", first / second);
+fn print_ratio(what: &str, first: Measured, second: Measured) {
+    let (ratio, cpu) = (first.rate / second.rate, first.store.cpu_us / second.store.cpu_us);
+    println!("{what}: {:.0} / {:.0} = {ratio:.2}, CPU time {cpu:.2}", first.rate, second.rate);
+    println!("  {first}\n  {second}");
 }
 
-fn median(mut rates: Vec<f64>) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
+fn best(turns: Vec<Measured>) -> Measured {
+    sorted(turns)[0]
+}
+
+/// Sorts by rate, the highest first.
+fn sorted(mut turns: Vec<Measured>) -> Vec<Measured> {
+    turns.sort_by(|a, b| b.rate.total_cmp(&a.rate));
+    turns
 }

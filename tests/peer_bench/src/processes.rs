@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::Result;
+use crate::usage::Usage;
 
 /// Dropping it kills the processes and removes their data.
 pub struct Processes {
@@ -31,6 +32,23 @@ impl Processes {
     /// The folder in which the processes run.
     pub fn folder(&self) -> &Path {
         self.folder.path()
+    }
+
+    /// The ids of the processes.
+    pub fn ids(&self) -> Vec<u32> {
+        self.children.iter().map(Child::id).collect()
+    }
+
+    /// Waits until the processes have no background work left, or for five minutes.
+    pub async fn settle(&self) {
+        const IDLE_US: f64 = 100_000.0;
+        for _ in 0..150 {
+            let before = Usage::of(&self.ids()).cpu_us;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            if Usage::of(&self.ids()).cpu_us - before < IDLE_US {
+                return;
+            }
+        }
     }
 
     /// Starts `program` with the words of `line`.

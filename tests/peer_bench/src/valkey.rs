@@ -1,6 +1,6 @@
 //! Valkey over RESP: a primary and two replicas, which all sync each write.
 //!
-//! A write waits until the primary and one replica have it on disk. Reads go to all three.
+//! A write waits until the primary and one replica have it on disk.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
