@@ -31,6 +31,8 @@ use crate::http::import::CLIENT_PATH;
 mod csv;
 mod entry;
 mod fields;
+#[cfg(fuzzing)]
+pub(super) mod fuzzing;
 mod input;
 mod json;
 mod older;

@@ -46,6 +46,10 @@ mod status;
 mod table;
 mod token;
 
+#[cfg(fuzzing)]
+#[doc(hidden)]
+pub use import::fuzzing::fuzz_csv;
+
 use std::io::{self, Write};
 use std::process::ExitCode;
 

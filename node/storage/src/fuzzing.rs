@@ -11,8 +11,10 @@ use bytes::{Bytes, BytesMut};
 use super::log::format::{BATCH_HEADER_BYTES, BatchHeader, SegmentHeader, decode_records};
 use super::log::record::Record;
 use super::manifest::read;
+use super::ring_file::RingState;
 use starling_domain::causality::NodeId;
 use starling_domain::codec::Decoder;
+use starling_domain::recovery::DirectoryState;
 
 pub use super::table::fuzzing::{table_block, table_meta};
 
@@ -54,6 +56,37 @@ pub fn manifest(bytes: &[u8]) {
     if let Ok(Some(state)) = found {
         assert!(state.levels().is_ok(), "tables of a level overlap");
     }
+}
+
+/// Decodes the fields of an identity file, in each version.
+pub fn identity(bytes: &[u8]) {
+    use super::identity::Record;
+    for version in 1..=3 {
+        let Ok(record) = Record::decode(bytes, version) else { continue };
+        // Version 1 lacks the last field.
+        assert!(record.encode().starts_with(bytes), "an identity has two encodings: {record:?}");
+    }
+}
+
+/// Decodes the fields of a ring file, in each version.
+pub fn ring_file(bytes: &[u8]) {
+    for version in 2..=3 {
+        let Ok((state, catalog)) = RingState::decode(bytes, version) else { continue };
+        let mut again = state.encode();
+        if version == 3 {
+            catalog.encode(&mut again);
+            state.acceptor.catalog().encode(&mut again);
+        }
+        assert_eq!(RingState::decode(&again, version), Ok((state, catalog)));
+    }
+}
+
+/// Decodes the fields of a recovery file.
+pub fn recovery(bytes: &[u8]) {
+    let Ok(state) = DirectoryState::decode(bytes) else { return };
+    let mut again = Vec::new();
+    state.encode(&mut again);
+    assert_eq!(again, bytes, "a state has two encodings: {state:?}");
 }
 
 #[cfg(test)]

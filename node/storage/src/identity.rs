@@ -93,7 +93,7 @@ pub(super) struct IdentityFile {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Record {
+pub(super) struct Record {
     node: NodeId,
     generation: u64,
     reserved_through: u64,
@@ -364,7 +364,7 @@ impl Record {
         self
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut fields = Vec::new();
         fields.put_u64(self.node.0);
         fields.put_u64(self.generation);
@@ -375,7 +375,7 @@ impl Record {
         fields
     }
 
-    fn decode(bytes: &[u8], version: u32) -> Result<Self, DecodeError> {
+    pub(super) fn decode(bytes: &[u8], version: u32) -> Result<Self, DecodeError> {
         let mut from = Decoder::new(bytes);
         let node = NodeId(from.u64("node id")?);
         let generation = from.u64("generation")?;

@@ -91,7 +91,7 @@ pub async fn save_with(folder: &Path, state: &RingState, catalog: &Catalog) -> i
 }
 
 impl RingState {
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         out.put_varint(self.folder.0);
         out.put_block(&self.record.to_bytes());
@@ -100,7 +100,7 @@ impl RingState {
         out
     }
 
-    fn decode(fields: &[u8], version: u32) -> Result<(Self, Catalog), DecodeError> {
+    pub(super) fn decode(fields: &[u8], version: u32) -> Result<(Self, Catalog), DecodeError> {
         let mut from = Decoder::new(fields);
         let folder = NodeId(from.varint("folder")?);
         let record = RingRecord::from_bytes(from.block("record")?)?;
