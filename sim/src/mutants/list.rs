@@ -254,6 +254,7 @@ const MEMBERSHIP: &[Bug] = &[
     ("no-member-helps-to-ping", "a silent member is not pinged through others"),
     ("own-pause-is-not-noticed", "after a pause, a node blames the others for the silence"),
     ("goodbye-is-ignored", "a member that stops is taken for live"),
+    ("forgotten-proxy-is-not-reported", "a node that missed a proxy's death gets no second report"),
     ("forgotten-proxy-stays-out", "a proxy that was forgotten is never a member again"),
     ("generations-are-not-saved", "a restart forgets how new the folders of others are"),
     ("older-folder-is-trusted", "a node that starts on an older copy of its folder trusts it"),

@@ -3,13 +3,16 @@
 //! A proxy holds no data, and orchestrators give each one a new name. Each member forgets by
 //! itself, and keeps the last version as a tombstone. So members that still know the proxy do not
 //! bring it back, while any sign of life does.
+//!
+//! A member that was cut off meanwhile has missed the reports, and its own is not enough. So those
+//! that have forgotten the proxy report it again while another member still lists it.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Machine;
 use super::members::Entry;
 use super::types::{Health, MEMBERS_MAX};
-use super::wire::Version;
+use super::wire::{Suspicion, Version};
 use crate::event;
 use starling_runtime::mutant;
 use starling_runtime::time::Instant;
@@ -17,12 +20,17 @@ use starling_runtime::time::Instant;
 /// Intervals for which a proxy stays listed as down or stopped. All members learn of it meanwhile.
 const FORGET_INTERVALS: u32 = 60;
 
+/// Intervals for which a forgotten proxy is reported after another member has listed it.
+const REPORT_INTERVALS: u32 = 2;
+
 /// The last versions of the proxies that were forgotten last, [`MEMBERS_MAX`] at most.
 #[derive(Default)]
 pub(super) struct Forgotten {
     versions: BTreeMap<u64, Version>,
     /// Their hashes, oldest first.
     order: VecDeque<u64>,
+    /// Those that another member has listed lately, and when.
+    listed: BTreeMap<u64, Instant>,
     /// Says whether a proxy that is gone is forgotten before its time.
     is_early: Option<fn() -> bool>,
 }
@@ -36,6 +44,11 @@ impl Forgotten {
             last.incarnation == version.incarnation && version.beat <= last.beat
                 || mutant("forgotten-proxy-stays-out")
         })
+    }
+
+    /// Notes that another member lists a version that this one [covers](Self::covers).
+    pub(super) fn note_listed(&mut self, hash: u64, now: Instant) {
+        self.listed.insert(hash, now);
     }
 
     fn insert(&mut self, hash: u64, version: Version) {
@@ -57,7 +70,22 @@ impl Machine {
         self.forgotten.is_early = Some(is_early);
     }
 
+    /// This member's reports about forgotten proxies that others still list.
+    pub(super) fn forgotten_suspicions(&self) -> impl Iterator<Item = Suspicion> {
+        let is_due = |hash: &&u64| {
+            self.is_member()
+                && self.members.get(**hash).is_none()
+                && !mutant("forgotten-proxy-is-not-reported")
+        };
+        self.forgotten.listed.keys().filter(is_due).filter_map(|&target| {
+            let reporters = vec![(self.own_hash, self.own.version.beat.heartbeat())];
+            Some(Suspicion { target, version: *self.forgotten.versions.get(&target)?, reporters })
+        })
+    }
+
     pub(super) fn forget_proxies(&mut self, now: Instant) {
+        let lifetime = self.options.interval * REPORT_INTERVALS;
+        self.forgotten.listed.retain(|_, at| now.since(*at) <= lifetime);
         let after = self.options.interval * FORGET_INTERVALS;
         let is_gone = |(_, entry): &(u64, &Entry)| {
             entry.record.info.vnodes == 0

@@ -305,6 +305,9 @@ impl Machine {
     ) -> Compared {
         let Some(entry) = self.members.get_mut(hash) else {
             let is_old = self.forgotten.covers(hash, version);
+            if is_old {
+                self.forgotten.note_listed(hash, now);
+            }
             return if is_old { Compared::Same } else { Compared::RecordMissing };
         };
         let known = entry.record.version;

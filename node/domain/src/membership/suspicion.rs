@@ -217,14 +217,11 @@ impl Machine {
     /// on.
     pub(super) fn suspicions(&self, now: Instant, rng: &mut impl Rng) -> Vec<Suspicion> {
         let mut suspicions = Vec::new();
-        if self.suspects.is_empty() {
-            return suspicions;
-        }
-        let first: u64 = rng.random();
+        let first: u64 = if self.suspects.is_empty() { 0 } else { rng.random() };
         let targets = self.suspects.range(first..).chain(self.suspects.range(..first));
         let mut bytes = 0;
-        for &target in targets {
-            let Some(suspicion) = self.suspicion(target, now) else { continue };
+        let known = targets.filter_map(|&target| self.suspicion(target, now));
+        for suspicion in known.chain(self.forgotten_suspicions()) {
             bytes += suspicion_bytes(&suspicion);
             if bytes > SUSPICIONS_BYTES_MAX {
                 break;

@@ -291,3 +291,24 @@ fn proxy_that_is_gone_is_forgotten_until_it_comes_back() {
         assert_eq!([net.health(slot, crashed), net.health(slot, paused)], [Health::Up; 2]);
     }
 }
+
+#[test]
+fn member_that_missed_the_end_of_a_proxy_forgets_it_too() {
+    for says_goodbye in [false, true] {
+        let mut net = Net::settled(4, 1);
+        let proxy = net.start(MemberInfo { vnodes: 0, ..info(4, 4, 4) });
+        net.run_ms(10_000);
+        net.cuts.extend([0, 1, 2, proxy].into_iter().flat_map(|at| [(3, at), (at, 3)]));
+        if says_goodbye {
+            net.call(proxy, |machine, _, out| machine.goodbye(out));
+        }
+        net.crash(proxy);
+        net.run_ms(100_000);
+        assert_eq!([0, 3].map(|at| net.health(at, proxy)), [Health::Unknown, Health::Suspect]);
+        net.cuts.clear();
+        net.run_ms(15_000);
+        assert_eq!(net.health(3, proxy), Health::Down);
+        net.run_ms(70_000);
+        assert_eq!([0, 3].map(|at| net.health(at, proxy)), [Health::Unknown; 2]);
+    }
+}
