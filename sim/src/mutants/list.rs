@@ -52,6 +52,7 @@ const STORAGE: &[Bug] = &[
     ("flush-skips-a-batch", "after a flush, the log is read from one batch too late"),
     ("log-is-released-with-hints", "the log is released though only it has some hints"),
     ("older-table-wins", "if two tables have a key, the older one wins"),
+    ("merged-slice-leaves-an-older-table", "a slice of level 0 is merged without its oldest table"),
     ("folded-filter-misses-keys", "a table's filter loses keys when it is made smaller"),
     ("name-of-merged-table-is-not-synced", "a compaction syncs its tables, and not their names"),
     ("name-of-watermarks-is-not-synced", "new watermarks are synced, and their name is not"),

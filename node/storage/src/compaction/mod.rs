@@ -3,7 +3,7 @@
 //! # Levels
 //!
 //! ```text
-//! level 0   [ newest ][      ][      ]     whole memtables, overlapping; 2 to 8
+//! level 0   [ newest ][      ][      ]     flushed memtables, overlapping; 2 to 8 deep
 //! level 5   [  ][  ][  ]                   at most a quarter of level 6; only with much data
 //! level 6   [  ][  ][  ][  ][  ][  ]       the last level
 //! ```
@@ -16,10 +16,19 @@
 //! tables would write less, but keep several versions of everything.
 //!
 //! Level 0 is merged into the *base*, the first other level in use, once it has a quarter of the
-//! base's bytes. Each flushed byte then costs about four merged ones, one in the log and one in the
-//! flush. Up to 32 memtables of data the base is level 6, so random overwrites write about 6 bytes
-//! for each. With more data the base moves up a level, so that level 0 never needs more than 8
-//! tables. Each such level costs four more.
+//! base's bytes. To merge all of it would cost about four merged bytes for each flushed one. So
+//! tables are cut into [slices](crate::tree::slices), and a job takes only the slice that has
+//! waited longest. That one has nearly twice the mean, so the same space costs half the writes:
+//!
+//! ```text
+//!           [ ]
+//!           [ ][ ]
+//! level 0   [ ][ ][ ]        the first slice is next; the last one was just merged
+//! base      [ ][ ][ ][ ]
+//! ```
+//!
+//! Up to 32 memtables of data the base is level 6. With more data it moves up a level, so that
+//! level 0 need not be more than 8 deep.
 //!
 //! When a node has given many partitions away or removed many keys,
 //! [`reclaim`](crate::Engine::reclaim) has all levels merged into one. Else the space would be

@@ -20,7 +20,7 @@ use starling_runtime::time::Instant;
 /// Smallest share, even while clients wait: compaction makes their reads cheaper.
 const SHARE_MIN: f64 = 0.1;
 /// Largest share while clients only read, and do so busily.
-const SHARE_BESIDE_READS: f64 = 0.2;
+const SHARE_BESIDE_READS: f64 = SHARE_MIN;
 /// Reads from one step to the next that count as busy.
 const BUSY_READS: u64 = 16;
 /// Growth of the share with each step while clients do not wait.
@@ -87,7 +87,7 @@ impl Pace {
         }
     }
 
-    /// Returns the pause after a step that took `worked`, with `level0` tables in level 0.
+    /// Returns the pause after a step that took `worked`, with a level 0 that is `level0` deep.
     pub(super) fn pause(&self, worked: Duration, level0: usize) -> Duration {
         if level0 >= LEVEL0_FULL && !self.only_reads {
             // Without room for a flush, clients would wait even longer.
@@ -156,7 +156,7 @@ mod tests {
         };
         assert_eq!(step(1, 1_000), (0, 0), "writers read too");
         assert_eq!(step(1, 1_003), (0, 0));
-        assert_eq!(step(1, 2_000), (16, 16));
-        assert_eq!(step(2, 3_000), (14, 0));
+        assert_eq!(step(1, 2_000), (36, 36));
+        assert_eq!(step(2, 3_000), (29, 0));
     }
 }

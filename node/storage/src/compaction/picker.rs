@@ -1,13 +1,15 @@
 //! Picks the tables to merge next, from their sizes and keys. The rules are in the [parent](super).
 
 use crate::manifest::edit::LEVELS;
+use crate::tree::slices::Slices;
 use starling_domain::key::Key;
+use starling_runtime::mutant;
 
 /// A level holds this many times the bytes of the level above it.
 const FANOUT: u64 = 4;
-/// Level 0 is not merged while it has fewer tables than this.
+/// Level 0 is not merged while its [depth](Slices::depth) is less than this.
 const LEVEL0_MIN: usize = 2;
-/// Level 0 is merged in any case when it has this many tables.
+/// Level 0 is merged in any case at this depth.
 pub(super) const LEVEL0_FULL: usize = 8;
 
 /// A table, as far as the picker needs it.
@@ -19,6 +21,13 @@ pub(super) struct TableSummary {
     pub(super) bytes: u64,
     /// True if a block is damaged.
     pub(super) damaged: bool,
+}
+
+/// How level 0 is divided.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Level0 {
+    pub(super) slices: Slices,
+    pub(super) depth: usize,
 }
 
 /// A set of tables to merge.
@@ -37,10 +46,11 @@ pub(super) struct Job {
 /// Picks the next job; `None` if there is none.
 ///
 /// `levels` has level 0 newest first, the others by key. `memtable_bytes` is the usual size of a
-/// table of level 0. `last_merged` has the last key that was merged from each level, so that its
-/// tables take turns.
+/// flush. `last_merged` has the last key that was merged from each level, so that its tables take
+/// turns.
 pub(super) fn pick(
     levels: &[Vec<TableSummary>],
+    Level0 { slices, depth }: Level0,
     memtable_bytes: u64,
     last_merged: &[Option<Key>],
 ) -> Option<Job> {
@@ -49,18 +59,18 @@ pub(super) fn pick(
     let base = base(levels, &targets, memtable_bytes);
 
     // Tables of level 0 overlap, so none of them can be rewritten alone.
-    if levels[0].iter().any(|table| table.damaged) {
-        return Some(level0(levels, base));
+    if let Some(damaged) = levels[0].iter().find(|table| table.damaged) {
+        return Some(level0(levels, &slice_of(&levels[0], damaged, slices), base));
     }
     let damaged = |level: usize| levels[level].iter().find(|t| t.damaged).map(|t| (level, t.id));
     if let Some((level, id)) = (1..LEVELS).find_map(damaged) {
         return Some(Job { from: level, to: level, upper: vec![id], lower: Vec::new() });
     }
 
-    let count = levels[0].len();
     let grown = size(&levels[0]).saturating_mul(FANOUT) >= size(&levels[base]);
-    if count >= LEVEL0_FULL || (count >= LEVEL0_MIN && grown) {
-        return Some(level0(levels, base));
+    if depth >= LEVEL0_FULL || (depth >= LEVEL0_MIN && grown) {
+        // The slice of the oldest table has waited longest.
+        return Some(level0(levels, &slice_of(&levels[0], levels[0].last()?, slices), base));
     }
 
     // Of the levels over their target, take the one that is over it by the largest factor.
@@ -81,7 +91,7 @@ pub(super) fn pick_highest(levels: &[Vec<TableSummary>]) -> Option<Job> {
     let mut in_use = (0..levels.len()).filter(|level| !levels[*level].is_empty());
     let from = in_use.next()?;
     match (from, in_use.next()) {
-        (0, to) => Some(level0(levels, to.unwrap_or(LEVELS - 1))),
+        (0, to) => Some(level0(levels, &levels[0], to.unwrap_or(LEVELS - 1))),
         (_, None) => None,
         (_, Some(to)) => {
             let upper = levels[from].iter().map(|table| table.id).collect();
@@ -92,11 +102,29 @@ pub(super) fn pick_highest(levels: &[Vec<TableSummary>]) -> Option<Job> {
     }
 }
 
-/// Merges all of level 0 into the base.
-fn level0(levels: &[Vec<TableSummary>], base: usize) -> Job {
-    let upper = levels[0].iter().map(|table| table.id).collect();
-    let first = levels[0].iter().map(|table| &table.first).min();
-    let last = levels[0].iter().map(|table| &table.last).max();
+/// Returns the tables of level 0 in the slice of `table`. One that spans several slices brings them
+/// all in: an older table that stayed in level 0 would hide the merged versions of its keys.
+fn slice_of(level0: &[TableSummary], table: &TableSummary, slices: Slices) -> Vec<TableSummary> {
+    let span = |table: &TableSummary| (slices.of(&table.first), slices.of(&table.last));
+    let (mut low, mut high) = span(table);
+    loop {
+        let touching = level0.iter().filter(|table| span(table).0 <= high && low <= span(table).1);
+        let mut touching: Vec<TableSummary> = touching.cloned().collect();
+        let all = touching.iter().map(span).fold((low, high), |a, b| (a.0.min(b.0), a.1.max(b.1)));
+        if all == (low, high) {
+            let is_part = 1 < touching.len() && touching.len() < level0.len();
+            touching.pop_if(|_| is_part && mutant("merged-slice-leaves-an-older-table"));
+            return touching;
+        }
+        (low, high) = all;
+    }
+}
+
+/// Merges these `tables` of level 0 into the base.
+fn level0(levels: &[Vec<TableSummary>], tables: &[TableSummary], base: usize) -> Job {
+    let upper = tables.iter().map(|table| table.id).collect();
+    let first = tables.iter().map(|table| &table.first).min();
+    let last = tables.iter().map(|table| &table.last).max();
     let lower = match (first, last) {
         (Some(first), Some(last)) => overlapping(&levels[base], first, last),
         (None, _) | (_, None) => Vec::new(),
@@ -174,6 +202,36 @@ mod tests {
 
     fn job(from: usize, to: usize, upper: &[u64], lower: &[u64]) -> Option<Job> {
         Some(Job { from, to, upper: upper.to_vec(), lower: lower.to_vec() })
+    }
+
+    /// Picks in a tree of one slice.
+    fn pick(levels: &[Vec<TableSummary>], bytes: u64, after: &[Option<Key>]) -> Option<Job> {
+        let level0 = Level0 { slices: Slices::new(0, bytes), depth: levels[0].len() };
+        super::pick(levels, level0, bytes, after)
+    }
+
+    #[test]
+    fn no_table_that_stays_in_level_0_overlaps_a_merged_one() {
+        use rand::{Rng as _, SeedableRng as _};
+        let (mut rng, mut partial) = (rand_chacha::ChaCha8Rng::seed_from_u64(1), 0);
+        for _ in 0..200 {
+            let level0 = Level0 { slices: Slices::new(rng.random_range(0..24), 1), depth: 8 };
+            let random = |id| {
+                let first = rng.random_range(0..100);
+                let end = 100.min(first + rng.random_range(1..20));
+                TableSummary { damaged: rng.random_ratio(1, 20), ..table(id, first..end, MIB) }
+            };
+            let all = levels(vec![(0, (0..8).rev().map(random).collect())]);
+            let upper = super::pick(&all, level0, MIB, &NONE).unwrap().upper;
+            let urgent = all[0].iter().find(|table| table.damaged).map_or(0, |table| table.id);
+            assert!(upper.contains(&urgent));
+            for stays in all[0].iter().filter(|table| !upper.contains(&table.id)) {
+                let beside = overlapping(&all[0], &stays.first, &stays.last);
+                assert!(!beside.iter().any(|id| upper.contains(id)), "{upper:?} of {all:?}");
+            }
+            partial += usize::from(upper.len() < 8);
+        }
+        assert!(partial > 40, "{partial}");
     }
 
     #[test]

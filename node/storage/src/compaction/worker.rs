@@ -6,13 +6,14 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::pace::Pace;
-use super::picker::{Job, TableSummary, pick, pick_highest};
+use super::picker::{Job, Level0, TableSummary, pick, pick_highest};
 use crate::log::append::Device;
 use crate::manifest::edit::{Change, LEVELS};
 use crate::table::{Origin, Spec, TableError, TableWriter};
 use crate::tree::merge::Merge;
+use crate::tree::slices::Slices;
 use crate::tree::store::{Closing, Edit, RETRY_MAX, RETRY_MIN, Store};
-use crate::tree::version::{Live, Version};
+use crate::tree::version::{Live, Version, flushes};
 use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
@@ -58,8 +59,9 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
         let version = shared.tree.view().version.clone();
         let tables = summaries(&version);
         let is_deep = rare::path(event::RareDeepLevels::NAME);
-        let usual =
-            pick(&tables, if is_deep { 1 } else { shared.options.memtable_bytes }, &last_merged);
+        let bytes = shared.options.memtable_bytes;
+        let level0 = Level0 { slices: version.slices(bytes), depth: version.level0_depth(bytes) };
+        let usual = pick(&tables, level0, if is_deep { 1 } else { bytes }, &last_merged);
         let highest = || pick_oldest(&version, tables.clone(), reclaim?);
         let Some(job) = usual.or_else(highest) else {
             drop(version);
@@ -137,6 +139,9 @@ struct Work<'a, D> {
     /// Most entries of a new table.
     entries_max: u64,
     writing: Option<(Origin, TableWriter)>,
+    slices: Slices,
+    /// The slice of the last key that was added.
+    slice: usize,
     /// The encoded marker of a removed key.
     removed_marker: BytesMut,
     /// First and last key of each table in deeper levels.
@@ -168,8 +173,8 @@ impl<'a, D: Device> Work<'a, D> {
         let upper_last = upper.iter().map(|live| live.meta.last.clone()).max();
         let parts = parts(&lower, target);
         let mut groups: Vec<Vec<Live>> = match job.from {
-            // Tables of level 0 overlap, so each is a source of its own.
-            0 => upper.into_iter().map(|live| vec![live]).collect(),
+            // Flushes overlap, so each is a source of its own.
+            0 => flushes(&upper).map(|flush| flush.iter().rev().cloned().collect()).collect(),
             _ => vec![upper],
         };
         groups.push(lower);
@@ -188,6 +193,8 @@ impl<'a, D: Device> Work<'a, D> {
             batches: batches.unwrap_or_default(),
             entries_max: u64::try_from(expected).unwrap_or(u64::MAX).clamp(64, entries.max(64)),
             writing: None,
+            slices: version.slices(store.shared.options.memtable_bytes),
+            slice: 0,
             removed_marker,
             deeper: deeper.map(|live| (live.meta.first.clone(), live.meta.last.clone())).collect(),
             finished: Vec::new(),
@@ -237,6 +244,11 @@ impl<'a, D: Device> Work<'a, D> {
     }
 
     async fn add(&mut self, key: &Key, object: &[u8]) -> Result<(), Stop> {
+        if self.slices.of(key) != self.slice {
+            // A table across two slices would be rewritten with each of them.
+            self.finish_table().await?;
+            self.slice = self.slices.of(key);
+        }
         if self.writing.is_none() {
             let origin = self.store.next_table().await;
             let spec = Spec {
@@ -322,7 +334,7 @@ impl<'a, D: Device> Work<'a, D> {
             task::yield_now().await;
             return Ok(());
         }
-        let level0 = shared.tree.view().version.levels.first().map_or(0, Vec::len);
+        let level0 = shared.tree.view().version.level0_depth(shared.options.memtable_bytes);
         self.pace.record(now, shared.commits.syncs(), shared.tree.reads());
         let pause = self.pace.pause(worked, level0);
         if pause.is_zero() {

@@ -104,20 +104,22 @@ impl Builder {
         self.entries = 0;
 
         let start = out.len();
-        out.resize(start + HEADER_BYTES + get_maximum_output_size(payload.len()), 0);
-        let room = &mut out[start + HEADER_BYTES..];
+        let body = start + HEADER_BYTES;
         let misses = self.stored_in_a_row;
         let tries = misses < TRY_EVERY || misses.is_multiple_of(TRY_EVERY);
+        out.resize(body + if tries { get_maximum_output_size(payload.len()) } else { 0 }, 0);
+        let room = &mut out[body..];
         let packed = tries.then(|| compress_into_with_table(&payload, room, &mut self.table));
         let (kind, stored) = match packed {
             Some(Ok(packed)) if packed <= payload.len() - payload.len() / 8 => (LZ4, packed),
             Some(_) | None => {
-                room[..payload.len()].copy_from_slice(&payload);
+                out.truncate(body);
+                out.extend_from_slice(&payload);
                 (STORED, payload.len())
             }
         };
         self.stored_in_a_row = if kind == STORED { misses + 1 } else { 0 };
-        out.truncate(start + HEADER_BYTES + stored);
+        out.truncate(body + stored);
         let block = &mut out[start..];
         block[4] = kind;
         block[5..9].copy_from_slice(&offset(stored).to_be_bytes());

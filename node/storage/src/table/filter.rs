@@ -23,6 +23,8 @@ use starling_runtime::mutant;
 const BITS_PER_KEY: u64 = 10;
 /// Bits that a key sets: ln 2 * [`BITS_PER_KEY`], rounded, gives the fewest false positives.
 const PROBES: u8 = 7;
+/// Half of all bits are set, so this many probes exclude seven of eight absent keys.
+const FIRST_PROBES: u8 = 3;
 /// No writer uses more probes than this, so a filter with more is damaged.
 const PROBES_MAX: u8 = 32;
 /// The size is a multiple of this, so that it can be halved a few times.
@@ -69,6 +71,13 @@ impl Filter {
         let len = self.bits.len() as u64 * 8;
         probes(hashes, len, self.probes)
             .all(|bit| self.bits[(bit / 8) as usize] >> (bit % 8) & 1 == 1)
+    }
+
+    /// Loads the first bits that [`may_hold`](Self::may_hold) tests into the processor's cache. No
+    /// branch depends on them, so the cache misses of many filters overlap.
+    pub(super) fn prefetch(&self, hashes: Hashes) {
+        let bits = probes(hashes, self.bits.len() as u64 * 8, FIRST_PROBES);
+        std::hint::black_box(bits.fold(0, |all, bit| all | self.bits[(bit / 8) as usize]));
     }
 
     /// Halves the filter while that leaves ten bits for each of the `keys` that were inserted.

@@ -137,6 +137,13 @@ impl Table {
             && self.passes_filter(target.hashes)
     }
 
+    /// Makes a [`may_hold`](Self::may_hold) that follows soon faster.
+    pub(crate) fn prefetch(&self, target: &Target) {
+        if let Some(filter) = &self.filter {
+            filter.prefetch(target.hashes);
+        }
+    }
+
     /// False if the filter excludes a key with these hashes.
     pub(super) fn passes_filter(&self, hashes: Hashes) -> bool {
         self.filter.as_ref().is_none_or(|filter| filter.may_hold(hashes))

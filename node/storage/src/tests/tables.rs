@@ -555,3 +555,37 @@ fn removed_keys_stay_removed_and_free_their_room() {
         engine.close().await.unwrap();
     });
 }
+
+/// With level 0 merged as a whole, each flushed byte would cost nearly four merged ones.
+#[test]
+fn level_0_is_merged_slice_by_slice_at_half_the_cost() {
+    use rand::{Rng as _, SeedableRng as _};
+    run(async {
+        let (dir, mut rng) = (temp_dir(), rand_chacha::ChaCha8Rng::seed_from_u64(1));
+        let sizes = Options { memtable_bytes: 64 << 10, table_bytes: 48 << 10, ..plain() };
+        let (engine, mut expected) = (open(dir.path(), sizes).await, Contents::new());
+        let mut marks = Vec::new();
+        for n in 0..6_000 {
+            let value: String = (0..1000).map(|_| rng.random_range('0'..'z')).collect();
+            put(&engine, n % 1_500, &value).await;
+            expected.insert(key(n % 1_500), object(&value));
+            if n % 50 == 49 {
+                settle(&engine).await;
+                marks.push(engine.stats());
+            }
+        }
+        let (half, end) = (&marks[59], &marks[119]);
+        let flushed = end.flushed_bytes - half.flushed_bytes;
+        let merged = end.compacted_bytes - half.compacted_bytes;
+        assert!(merged * 10 < flushed * 26, "{merged} for {flushed}");
+        assert!(marks.iter().all(|stats| stats.table_bytes < 1_500 * 1_500), "{end:?}");
+        assert!(end.tables_level0 > 24, "{end:?}");
+        engine.close().await.unwrap();
+
+        // Larger memtables make fewer slices. The old tables then must not stall the flushes.
+        let engine = open(dir.path(), Options { memtable_bytes: 512 << 10, ..sizes }).await;
+        assert_eq!(contents(&engine).await, expected);
+        fill(&engine, 3_000, &"x".repeat(1000)).await;
+        assert_eq!(engine.get(&key(7)).await, Ok(Some(object(&"x".repeat(1000)))));
+    });
+}

@@ -34,6 +34,7 @@ use crate::shared::Shared;
 use crate::table::{Origin, Properties, Spec, TableError, TableWriter};
 use crate::verified::RangeChange;
 use starling_domain::event;
+use starling_domain::key::Key;
 use starling_runtime::{mutant, rare, task, time};
 
 /// Entries that are written before other tasks get a turn.
@@ -59,6 +60,16 @@ enum Job {
     /// Make a table of this memtable, the oldest.
     Flush(Arc<Sealed>),
     End,
+}
+
+/// The part of a memtable that becomes one table.
+struct Slice<'a> {
+    sealed: &'a Sealed,
+    from: Bound<Key>,
+    to: Bound<Key>,
+    entries: u64,
+    /// Entries of the memtable before this part.
+    before: u64,
 }
 
 /// Waits for the next job.
@@ -128,12 +139,18 @@ async fn write_ranges<D: Device>(
     Ok(())
 }
 
-/// Makes a table of `sealed`, however long that takes. An empty one only says that the log may lose
-/// its front.
+/// Makes a table of each [slice](super::slices) of `sealed`, however long that takes. An empty
+/// memtable only says that the log may lose its front.
 async fn flush<D: Device>(store: &Store<D>, sealed: &Arc<Sealed>) -> Result<(), Closing> {
     let mut added = Vec::new();
-    if sealed.memtable.len() > 0 {
-        added.push(make_table(store, sealed).await?);
+    let slices = store.shared.tree.view().version.slices(store.shared.options.memtable_bytes);
+    let mut before = 0;
+    for (from, to) in slices.ranges() {
+        let entries = sealed.memtable.count((from.as_ref(), to.as_ref())) as u64;
+        if entries > 0 {
+            added.push(make_table(store, &Slice { sealed, from, to, entries, before }).await?);
+        }
+        before += entries;
     }
     let through = sealed.batches.1;
     store.shared.commits.proven(through).await.map_err(|_closed| Closing)?;
@@ -160,11 +177,11 @@ async fn free<D: Device>(store: &Store<D>, sealed: Arc<Sealed>) {
     store.shared.tree.use_again(memtable.into_chunks());
 }
 
-async fn make_table<D: Device>(store: &Store<D>, sealed: &Sealed) -> Result<Live, Closing> {
+async fn make_table<D: Device>(store: &Store<D>, slice: &Slice<'_>) -> Result<Live, Closing> {
     let mut pause = RETRY_MIN;
     loop {
         let origin = store.next_table().await;
-        let error = match write(store, origin, sealed).await {
+        let error = match write(store, origin, slice).await {
             Ok(Some(live)) => return Ok(live),
             Ok(None) => {
                 store.discard(origin).await;
@@ -184,25 +201,26 @@ async fn make_table<D: Device>(store: &Store<D>, sealed: &Sealed) -> Result<Live
     }
 }
 
-/// Writes `sealed` to a table of level 0 and opens it. `None`: the engine closes.
+/// Writes `slice` to a table of level 0 and opens it. `None`: the engine closes.
 async fn write<D: Device>(
     store: &Store<D>,
     origin: Origin,
-    sealed: &Sealed,
+    slice: &Slice<'_>,
 ) -> Result<Option<Live>, TableError> {
+    let sealed = slice.sealed;
     let spec = Spec {
         origin,
-        entries_max: sealed.memtable.len() as u64,
+        entries_max: slice.entries,
         batches: sealed.batches.0..=sealed.batches.1,
         block_bytes: store.shared.options.block_bytes,
     };
-    let entries = spec.entries_max;
+    let entries = sealed.memtable.len() as u64;
     let mut writer = TableWriter::create(&store.path(origin), spec).await?;
-    let mut from = Bound::Unbounded;
+    let mut from = slice.from.clone();
     loop {
         let began = time::now();
         let mut page = Vec::with_capacity(STEP);
-        sealed.memtable.page((from.as_ref(), Bound::Unbounded), STEP, u64::MAX, &mut page);
+        sealed.memtable.page((from.as_ref(), slice.to.as_ref()), STEP, u64::MAX, &mut page);
         let Some((last, _)) = page.last() else { break };
         from = Bound::Excluded(last.clone());
         for (key, object) in &page {
@@ -214,7 +232,8 @@ async fn write<D: Device>(
         rare::pause(event::RareSlowFlush::NAME).await;
         let pause = time::now().since(began) * PAUSE_SHARE;
         let pause = if mutant("flush-pause-is-unbounded") { pause } else { pause.min(PAUSE_MAX) };
-        if pause.is_zero() || !store.shared.tree.has_time_to_flush(writer.entries(), entries) {
+        let done = slice.before + writer.entries();
+        if pause.is_zero() || !store.shared.tree.has_time_to_flush(done, entries) {
             task::yield_now().await;
         } else {
             store.shared.commits.pause(pause).await;

@@ -6,11 +6,11 @@
 //! weight, and half as much again stayed with the allocator. An overwritten entry keeps its place
 //! and its weight until the memtable goes. Then the next one uses its chunks again.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::{Bytes, BytesMut};
 
+use super::sharded::ShardedMap;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
 
@@ -26,7 +26,7 @@ const ENTRY_SHARE: usize = 4;
 /// An ordered map with a running weight, which never falls while entries are put.
 #[derive(Debug, Default)]
 pub(crate) struct Memtable {
-    map: BTreeMap<Key, Bytes>,
+    map: ShardedMap,
     bytes: u64,
     chunks: Chunks,
 }
@@ -135,7 +135,16 @@ impl Memtable {
 
     /// Drops the first entries, `count` at most. False: there was none left.
     pub(crate) fn drop_first(&mut self, count: usize) -> bool {
-        std::iter::from_fn(|| self.map.pop_first()).take(count).count() > 0
+        self.map.drop_first(count) > 0
+    }
+
+    /// The number of entries between the bounds.
+    pub(crate) fn count(&self, (from, to): (Bound<&Key>, Bound<&Key>)) -> usize {
+        match (from, to) {
+            (Bound::Unbounded, Bound::Unbounded) => self.len(),
+            _ if is_empty_range(from, to) => 0,
+            _ => self.map.range((from, to)).count(),
+        }
     }
 
     /// The first key of the last `count` entries between the bounds; `None`: there are fewer.
@@ -147,7 +156,7 @@ impl Memtable {
         if is_empty_range(from, to) {
             return None;
         }
-        let mut last = self.map.range::<Key, _>((from, to)).rev();
+        let mut last = self.map.range((from, to)).rev();
         last.nth(count.checked_sub(1)?).map(|(key, _)| key.detached())
     }
 
@@ -164,7 +173,7 @@ impl Memtable {
         if is_empty_range(from, to) {
             return budget;
         }
-        for (key, object) in self.map.range::<Key, _>((from, to)).take(count) {
+        for (key, object) in self.map.range((from, to)).take(count) {
             // Detached: a key that is kept must not keep the whole chunk.
             page.push((key.detached(), object.clone()));
             budget = budget.saturating_sub((key.raw().len() + object.len()) as u64);
@@ -190,6 +199,8 @@ fn is_empty_range(from: Bound<&Key>, to: Bound<&Key>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use rand::{Rng as _, SeedableRng as _};
     use rand_chacha::ChaCha8Rng;
 

@@ -1,7 +1,7 @@
 //! Several ordered sources read as one: each key once, as its newest source has it.
 //!
 //! Objects stay encoded, as memtables and tables have them. Sources are given newest first. A
-//! linear search for the lowest key is enough: there are a dozen sources at most, and most
+//! linear search for the lowest key is enough: there are a dozen sources or two, and most
 //! comparisons end at the token.
 
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::table::{Cursor, TableError};
 use crate::tree::memtable::Memtable;
-use crate::tree::version::{Live, Sealed, View, damage};
+use crate::tree::version::{Live, Sealed, View, damage, flushes};
 use crate::verified::salvage::Damage;
 use starling_domain::key::Key;
 use starling_runtime::mutant;
@@ -101,16 +101,15 @@ impl Merge {
             copied: VecDeque::new(),
         }));
         let levels = &view.version.levels;
-        let first = levels.first().into_iter().flatten();
-        sources.extend(first.map(|live| tables(std::slice::from_ref(live), from, &to)));
-        sources.extend(levels.iter().skip(1).map(|level| tables(level, from, &to)));
+        sources.extend(flushes(&levels[0]).map(|flush| tables(flush.iter().rev(), from, &to)));
+        sources.extend(levels.iter().skip(1).map(|level| tables(level.iter(), from, &to)));
         Self::new(sources, to)
     }
 
     /// Scans these tables: the groups newest first, each in key order without overlap.
     pub(crate) fn of_tables(groups: &[Vec<Live>]) -> Self {
         let all = Bound::Unbounded;
-        let sources = groups.iter().map(|group| tables(group, &all, &Bound::Unbounded));
+        let sources = groups.iter().map(|group| tables(group.iter(), &all, &Bound::Unbounded));
         Self::new(sources.collect(), Bound::Unbounded)
     }
 
@@ -148,13 +147,13 @@ impl Merge {
 }
 
 /// The tables of a level that may have entries between the bounds, as a source.
-fn tables(level: &[Live], from: &Bound<Key>, to: &Bound<Key>) -> Source {
+fn tables<'a>(level: impl Iterator<Item = &'a Live>, from: &Bound<Key>, to: &Bound<Key>) -> Source {
     let ends_before = |live: &&Live| match from {
         Bound::Unbounded => false,
         Bound::Included(key) => live.meta.last < *key,
         Bound::Excluded(key) => live.meta.last <= *key,
     };
-    let left = level.iter().skip_while(ends_before).take_while(|live| within(&live.meta.first, to));
+    let left = level.skip_while(ends_before).take_while(|live| within(&live.meta.first, to));
     Source::Tables { left: left.cloned().collect(), from: from.clone(), open: None }
 }
 

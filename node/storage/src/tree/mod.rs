@@ -21,6 +21,8 @@ mod backpressure;
 pub(super) mod flush;
 pub(super) mod memtable;
 pub(super) mod merge;
+mod sharded;
+pub(super) mod slices;
 pub(super) mod store;
 pub(super) mod version;
 
@@ -49,7 +51,7 @@ const SEALED_MAX: usize = 2;
 /// A memtable is sealed once this many times its largest size was logged since the last one was.
 const LOG_SHARE: u64 = 2;
 
-/// While level 0 has this many tables, none is added: compaction must catch up first.
+/// While level 0 is this deep, no table is added: compaction must catch up first.
 const LEVEL0_MAX: usize = 24;
 
 /// The result of a lookup in memory.
@@ -283,7 +285,7 @@ impl Tree {
     /// The oldest sealed memtable, if level 0 has room for its table.
     pub(super) fn next_to_flush(&self) -> Option<Arc<Sealed>> {
         let memory = self.lock();
-        let level0 = memory.view.version.levels.first().map_or(0, Vec::len);
+        let level0 = memory.view.version.level0_depth(memory.memtable_bytes_max);
         memory.view.sealed.last().filter(|_| level0 < LEVEL0_MAX).cloned()
     }
 

@@ -38,7 +38,7 @@ pub(crate) struct Edit<'a> {
     pub(crate) removed: Vec<u64>,
     /// Written to the manifest before the rest.
     pub(crate) changes: Vec<Change>,
-    /// The memtable that is in the added table.
+    /// The memtable that is in the added tables.
     pub(crate) flushed: Option<&'a Arc<Sealed>>,
 }
 

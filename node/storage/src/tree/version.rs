@@ -20,12 +20,16 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::memtable::Memtable;
+use super::slices::Slices;
 use crate::manifest::edit::{LEVELS, TableMeta};
 use crate::table::{Table, TableError, Target};
 use crate::verified::ranges::{TokenRange, UnverifiedRanges};
 use crate::verified::salvage::Damage;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
+
+/// A key is seldom in the range of more tables than this.
+const CANDIDATES: usize = 24;
 
 /// A memtable that takes no more writes and waits to become a table.
 #[derive(Debug)]
@@ -176,6 +180,18 @@ impl Version {
         self.levels.iter().flatten()
     }
 
+    /// The slices into which new tables are cut.
+    pub(crate) fn slices(&self, memtable_bytes: u64) -> Slices {
+        let merged = self.levels.iter().skip(1).flatten();
+        Slices::new(merged.map(|live| live.meta.bytes).sum(), memtable_bytes)
+    }
+
+    /// The [depth](Slices::depth) of level 0.
+    pub(crate) fn level0_depth(&self, memtable_bytes: u64) -> usize {
+        let tables = &self.levels[0];
+        self.slices(memtable_bytes).depth(tables.len(), flushes(tables).count())
+    }
+
     /// The tables that may have `key`, newest first: any number of level 0, one of each other
     /// level.
     fn candidates<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Live> {
@@ -189,6 +205,14 @@ impl Version {
         });
         first.iter().chain(deeper).filter(move |table| table.may_have(key))
     }
+}
+
+/// Groups tables of level 0 by the flush that wrote them, newest first. The tables of a group do
+/// not overlap, and are in descending key order.
+pub(crate) fn flushes(level0: &[Live]) -> impl Iterator<Item = &[Live]> {
+    level0.chunk_by(|newer, older| {
+        newer.meta.batches == older.meta.batches && older.meta.last < newer.meta.first
+    })
 }
 
 /// All that reads see beneath the memtable, at one moment.
@@ -221,7 +245,10 @@ impl View {
     pub(crate) async fn tables(&self, key: &Key) -> Result<Found, TableError> {
         let mut found = Found { object: None, damage: Vec::new() };
         let target = Target::new(key);
-        for table in self.version.candidates(key) {
+        let mut candidates = Vec::with_capacity(CANDIDATES);
+        candidates.extend(self.version.candidates(key));
+        candidates.iter().for_each(|live| live.file.table.prefetch(&target));
+        for table in candidates {
             match table.file.table.object(&target).await {
                 Ok(None) => {}
                 Ok(Some(object)) => {
