@@ -201,6 +201,7 @@ const ANTI_ENTROPY: &[Bug] = &[
         "anti-entropy is refused while writes take all places for requests",
     ),
     ("one-exchange-verifies-a-copy", "a copy is verified after an exchange with one other replica"),
+    ("unverified-leaf-counts", "an unverified replica confirms a read by its Merkle tree"),
     ("unverified-copy-is-read", "a copy that may lack acked writes counts in reads"),
     ("absence-proves-a-delete", "a restored copy drops all that a verified one lacks"),
     ("watermarks-are-not-saved", "a restart forgets which tombstones were collected"),

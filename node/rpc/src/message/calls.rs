@@ -131,7 +131,8 @@ pub struct Fetch {
     pub replica: ReplicaId,
     /// The key.
     pub key: Key,
-    /// The [digest](Object::digest) of what the asker holds: an equal object is not sent.
+    /// The [digest](Object::digest) of what the asker holds: an equal object is not sent. Or the
+    /// hash of its Merkle leaf with the key: if that is equal, the object is not even read.
     /// `None`: it holds nothing, or wants the object anyway.
     pub known: Option<u64>,
 }

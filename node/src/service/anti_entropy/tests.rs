@@ -139,3 +139,37 @@ fn new_folder_is_unverified_until_it_is_marked() {
         engine.close().await.unwrap();
     });
 }
+
+#[test]
+fn equal_leaf_confirms_a_read_without_the_disk_unless_the_copy_does_not_count() {
+    use crate::domain::refusal::Refusal;
+    use crate::rpc::message::{Fetch, Fetched, RequestHead};
+    use crate::service::replica::requests::AnsweredHere as _;
+    run(async {
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, replica) = open(dir.path()).await;
+        let (replica, key) = (Arc::new(replica), Key::new("b", "k0").unwrap());
+        for number in 0..400 {
+            write(&replica, number).await;
+        }
+        let fetch = async |asked, known| {
+            let head = RequestHead { request_id: 1, deadline: crate::runtime::time::now() };
+            let fetch = Fetch { replica: ReplicaId(asked), key: key.clone(), known };
+            fetch.answer(replica.clone(), head).await
+        };
+        let blocks = || engine.stats().cache_hits + engine.stats().cache_misses;
+        let digest = engine.get(&key).await.unwrap().map(|object| object.digest());
+        let (leaf, before) = (replica.leaf_hash(key.token()), blocks());
+        assert_eq!((fetch(0, leaf).await, blocks()), (Ok(Fetched::Same), before));
+        // As an earlier release asks.
+        assert_eq!(fetch(0, digest).await, Ok(Fetched::Same));
+        assert!(blocks() > before);
+        assert!(matches!(fetch(1, leaf).await, Err(Refusal::NotHolder { .. })));
+
+        write(&replica, 0).await;
+        assert!(matches!(fetch(0, leaf).await, Ok(Fetched::Object(_))));
+        let leaf = replica.leaf_hash(key.token());
+        engine.unverify_all().await.unwrap();
+        assert!(matches!(fetch(0, leaf).await, Err(Refusal::Unverified { .. })));
+    });
+}

@@ -200,7 +200,7 @@ impl Coordinator {
             let deadline = calls::deadline(view, [home.node], self.timeouts.slow_ack);
             let head = RequestHead { deadline: deadline.min(head.deadline), ..head };
             let source = Source { slot: 0, home, is_fallback: for_hints };
-            self.ask_source(source, &Question { head, key, own: None }).await
+            self.ask_source(source, &Question { head, key, own: None, leaf: None }).await
         };
         let mut replies = calls::fan_out(homes.iter().copied().map(ask).collect());
         let mut all_answered = true;

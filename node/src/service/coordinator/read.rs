@@ -33,6 +33,10 @@ use crate::runtime::{mutant, rare, task, time};
 use crate::service::replica::requests::AnsweredHere;
 use crate::storage::LocalCopy;
 
+/// Largest object that is compared by its Merkle leaf. If another key of the leaf differs, a
+/// replica sends its object although that is equal.
+const BY_LEAF_BYTES_MAX: usize = 16 << 10;
+
 /// A replica that a read may ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Source {
@@ -50,6 +54,8 @@ pub(super) struct Question<'a> {
     pub(super) key: &'a Key,
     /// This node's own copy, if it is a home replica.
     pub(super) own: Option<Arc<Object>>,
+    /// The hash of the Merkle leaf that has `own`. It is sent in place of the digest of `own`.
+    pub(super) leaf: Option<u64>,
 }
 
 impl Coordinator {
@@ -99,6 +105,9 @@ impl Coordinator {
         let needs = view.ring().record().read_needs(level, view.datacenter());
         let mut tally = ReadTally::new(needs);
         let mut own = None;
+        // `all` reads each copy from its disk, and the leaves of remote replicas lag behind.
+        let is_by_leaf = matches!(level, Level::Quorum | Level::Count(2..));
+        let leaf = is_by_leaf.then(|| self.replica.leaf_hash(key.token())).flatten();
         let known = view.ring().number();
         let held = self.replica.partitions().held(key.token());
         let slot = held.and_then(|held| view.ring().slot(held)).filter(|slot| tally.wants(*slot));
@@ -130,7 +139,13 @@ impl Coordinator {
         if tally.state() != TallyState::Met {
             let sources =
                 self.sources(view.partition_of(key), tally.counted(), held, wanted.sloppy);
-            self.gather_replies(&Question { head, key, own }, sources, &mut tally, times).await?;
+            // A leaf that changed during the read may stand for another object than `own`.
+            let leaf = leaf.filter(|before| {
+                own.as_ref().is_some_and(|own| own.size_bytes() <= BY_LEAF_BYTES_MAX)
+                    && self.replica.leaf_hash(key.token()) == Some(*before)
+            });
+            let question = Question { head, key, own, leaf };
+            self.gather_replies(&question, sources, &mut tally, times).await?;
         }
         let view = self.cluster.view();
         if view.ring().record().removed_after(known).any(|node| tally.has_replied(node))
@@ -252,7 +267,7 @@ impl Coordinator {
         source: Source,
         question: &Question<'_>,
     ) -> (Source, Result<Option<Arc<Object>>, NoReply>) {
-        let Question { head, key, own } = question;
+        let Question { head, key, own, leaf } = question;
         let view = self.cluster.view();
         let Source { home, is_fallback, .. } = source;
         if is_fallback {
@@ -270,7 +285,7 @@ impl Coordinator {
             };
             return (source, reply);
         }
-        let known = own.as_ref().map(|object| object.digest());
+        let known = leaf.or_else(|| own.as_ref().map(|object| object.digest()));
         let request = Fetch { replica: home.replica, key: (*key).clone(), known };
         let (node, answer) = self.ask_holder(*head, view.partition_of(key), &request).await;
         let reply = match answer {

@@ -21,8 +21,7 @@
 //! | what | a PUT | why |
 //! |---|---|---|
 //! | `recvfrom` | 1.3 | one from the client; copies and acks of several writes come together |
-//! | `writev` | 1.0 | the answer |
-//! | `sendto` | 0.3 | copies and acks of several writes leave together |
+//! | `sendto` | 1.3 | the response; copies and acks of several writes leave together |
 //! | `epoll_wait`, `write`, `futex` | 0.8 | sleeping, and waking the threads of the disk |
 //! | `preadv2` | 0.3 | old values that are in tables |
 //! | `pwritev2` | 0.07 | one sync has the writes of some 40 requests |

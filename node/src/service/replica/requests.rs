@@ -17,7 +17,7 @@ use crate::domain::ring::ReplicaId;
 use crate::rpc::message::extension::GetCensus;
 use crate::rpc::message::{Call, Fetch, Fetched, List, ListBucket, Replicate, RequestHead};
 use crate::runtime::{mutant, time};
-use crate::storage::{LocalCopy, Ticket, WriteError};
+use crate::storage::{LocalCopy, Ticket, TokenRange, WriteError};
 
 /// A request that a node can answer for itself.
 pub trait AnsweredHere: Call {
@@ -53,6 +53,28 @@ impl Replica {
             LocalCopy::Verified(Some(held)) => LocalCopy::Verified(self.readable(key, held)),
             copy @ (LocalCopy::Verified(_) | LocalCopy::Unverified(_)) => copy,
         })
+    }
+
+    /// The hash of the Merkle leaf that has `token`. Two replicas with the same one have the same
+    /// objects in that leaf. `None`: the tree is not built yet, or damage has outdated it.
+    pub(in crate::service) fn leaf_hash(&self, token: Token) -> Option<u64> {
+        self.partitions.with_tree_of(&self.engine, token, |partition| {
+            let tree = partition.tree()?;
+            Some(tree.leaf(partition.range().node_of(token, tree.bits())))
+        })
+    }
+
+    /// True if `fetch` has this copy's [leaf hash](Self::leaf_hash), and the copy counts in reads.
+    /// It reads no object.
+    fn has_same_leaf(&self, fetch: &Fetch) -> bool {
+        let token = fetch.key.token();
+        let counts = || {
+            let is_verified = self.engine.is_verified(TokenRange { first: token, last: token });
+            self.partitions.check_access(token, Access::Replica(fetch.replica)).is_ok()
+                && (self.may(Duty::Serve, token, is_verified) || mutant("unverified-leaf-counts"))
+        };
+        // Before and after: another thread may verify, damage or move the copy in between.
+        fetch.known.is_some() && counts() && fetch.known == self.leaf_hash(token) && counts()
     }
 
     /// What a read or a listing shows of `held`. A plain value in a linearizable bucket stays as it
@@ -130,6 +152,15 @@ impl AnsweredHere for Fetch {
     }
 
     async fn answer(&self, replica: Arc<Replica>, _: RequestHead) -> Result<Fetched, Refusal> {
+        if replica.has_same_leaf(self) {
+            let token = self.key.token();
+            replica.look_again(
+                self.replica,
+                token,
+                !(event::ARE_READ && replica.is_unverified(token)),
+            );
+            return Ok(Fetched::Same);
+        }
         let copy = replica.read_as(self.replica, &self.key).await?;
         let is_verified = copy.is_verified();
         let object = match copy {
