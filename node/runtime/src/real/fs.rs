@@ -25,6 +25,9 @@ use portable::{read_at_once, write_through};
 /// tasks for longer than a switch to the blocking pool takes.
 const READ_AT_ONCE_BYTES_MAX: usize = 64 << 10;
 
+/// How often a read that misses the page cache is tried again before the blocking pool gets it.
+const READ_RETRIES: usize = 2;
+
 /// Bytes that are freed at once.
 const FREE_BYTES: u64 = 1 << 20;
 
@@ -116,13 +119,22 @@ impl File {
     /// and 5.10, `RWF_NOWAIT` may return 0 before the end (readv(2), "Bugs").
     async fn read_after(
         &self,
-        at_once: impl FnOnce(&StdFile, &mut [u8], u64) -> usize,
+        at_once: impl Fn(&StdFile, &mut [u8], u64) -> usize,
         offset: u64,
         len: usize,
     ) -> io::Result<Bytes> {
         let mut buf = BytesMut::zeroed(len);
         let is_small = len <= READ_AT_ONCE_BYTES_MAX;
         let mut filled = if is_small { at_once(&self.inner, &mut buf, offset) } else { 0 };
+        // On Linux, a miss has started the read. An SSD is done before a busy thread has run its
+        // other tasks, and an idle thread loses only microseconds.
+        for _ in 0..READ_RETRIES {
+            if filled == len || !is_small {
+                break;
+            }
+            super::task::yield_now().await;
+            filled += at_once(&self.inner, &mut buf[filled..], offset + filled as u64);
+        }
         if filled == len {
             return Ok(buf.freeze());
         }
@@ -358,6 +370,19 @@ pub async fn lock_exclusive(path: &Path) -> io::Result<FileLock> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn read_that_arrives_in_parts_needs_no_blocking_read() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
+        let one_byte = |_: &StdFile, buf: &mut [u8], offset| {
+            buf[0] = offset as u8;
+            1
+        };
+        let read = crate::task::block_on(1, async {
+            File::open(&path, OpenMode::Read).await?.read_after(one_byte, 5, 3).await
+        });
+        assert_eq!(read.unwrap().unwrap()[..], [5, 6, 7]);
+    }
 
     #[test]
     fn empty_read_without_waiting_is_not_the_end_of_the_file() {
