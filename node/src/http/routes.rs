@@ -525,13 +525,15 @@ fn needs(path: &str) -> Option<Needs> {
 
 /// True if the router takes `path` to the route at `template`.
 fn matches(template: &str, path: &str) -> bool {
-    let mut parts = path.split('/');
-    for expected in template.split('/') {
+    // As bytes: each request comes through here, and short parts split faster that way.
+    let is_slash = |byte: &u8| *byte == b'/';
+    let mut parts = path.as_bytes().split(is_slash);
+    for expected in template.as_bytes().split(is_slash) {
         let Some(part) = parts.next() else { return false };
-        if expected.starts_with("{*") {
+        if expected.starts_with(b"{*") {
             return !part.is_empty() || parts.next().is_some();
         }
-        let fits = if expected.starts_with('{') { !part.is_empty() } else { part == expected };
+        let fits = if expected.starts_with(b"{") { !part.is_empty() } else { part == expected };
         if !fits {
             return false;
         }

@@ -49,6 +49,8 @@ use crate::tls::{Accepted, Stream, Tls};
 
 /// Size of the buffer for bytes that are thrown away.
 const UNREAD_BYTES: usize = 16 * 1024;
+/// Up to this size, a copy and `send` cost less than `writev`.
+const JOINED_BYTES_MAX: usize = 2048;
 /// Pause after a failed accept. Without it the loop would spin while no descriptors are left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Time between two searches for connections that are too slow.
@@ -256,6 +258,9 @@ async fn serve(stream: Stream, dispatcher: &Dispatcher, head_bytes: usize, entry
         connection.enter(Phase::Handling);
         async move {
             let answer = dispatcher.answer(request, entry).await;
+            // A send evicts the handlers from the processor's caches. So a busy thread first
+            // handles all requests that it has, and then sends all responses.
+            task::requeue_if_busy().await;
             connection.enter(Phase::Idle);
             Ok::<_, Infallible>(answer)
         }
@@ -360,6 +365,11 @@ impl AsyncWrite for Watched {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let [head, body] = bufs
+            && head.len() + body.len() <= JOINED_BYTES_MAX
+        {
+            return self.poll_write(cx, &[&**head, &**body].concat());
+        }
         let wrote = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
         self.wrote(wrote)
     }

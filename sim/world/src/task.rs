@@ -13,6 +13,10 @@ pub use madsim::task::yield_now;
 use crate::time;
 use crate::world;
 
+/// Does nothing: in production it only changes the order of tasks, which is random here.
+#[doc(hidden)]
+pub async fn requeue_if_busy() {}
+
 /// The task was aborted, or its process is ending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("task was aborted")]

@@ -1,12 +1,17 @@
 //! Tasks on tokio's scheduler.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 pub use tokio::task::yield_now;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
+
+/// A thread is busy if two tasks call [`requeue_if_busy`] within this time.
+const BUSY_WITHIN: Duration = Duration::from_micros(50);
 
 /// The task was aborted, or its process is ending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -53,6 +58,29 @@ pub fn spawn_if_running(future: impl Future<Output = ()> + Send + 'static) {
     if tokio::runtime::Handle::try_current().is_ok() {
         spawn(future);
     }
+}
+
+/// Lets the tasks that are ready run first, if another task has just called this on this thread.
+/// Tasks then take the steps before and after the call in batches.
+///
+/// Unlike [`yield_now`], it waits for no poll of the sockets. A task that is alone goes straight
+/// on: to queue it would wake another thread.
+#[doc(hidden)]
+pub async fn requeue_if_busy() {
+    thread_local! {
+        static LAST: Cell<Option<(Option<tokio::task::Id>, Instant)>> = const { Cell::new(None) };
+    }
+    let (task, now) = (tokio::task::try_id(), Instant::now());
+    let last = LAST.replace(Some((task, now)));
+    let mut waits = last.is_some_and(|(other, at)| other != task && now - at < BUSY_WITHIN);
+    std::future::poll_fn(|cx| {
+        if !std::mem::take(&mut waits) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Runs `work`, which may block, on another thread.
