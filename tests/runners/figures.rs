@@ -1,8 +1,8 @@
 //! `cargo figures`: measures how fast everything is, and writes `tests/figures.md`.
 //!
 //! Each measurement is a command that can be run by hand. `cargo figures WORD …` runs only those
-//! whose command holds one of the words, and writes nothing. All of them take some 25 minutes, on a
-//! machine that does nothing else.
+//! whose command holds one of the words, and writes nothing. Run them on a machine that
+//! does nothing else.
 #![expect(clippy::print_stdout, reason = "a command-line program")]
 
 use std::fmt::Write as _;
@@ -13,6 +13,7 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../figures.md");
 /// A cargo command, and the figures that its output holds.
 struct Measurement {
     command: &'static str,
+    /// None: the page shows the whole output.
     figures: &'static [Figure],
 }
 
@@ -43,6 +44,8 @@ const fn seconds(what: &'static str, behind: &'static [&'static str]) -> Figure 
 }
 
 const SHARE: &[&str] = &["\"share_of_first\":"];
+
+const SEEDS: &[&str] = &["\ntime ", " at once:", " to 1,"];
 
 const MEASUREMENTS: &[Measurement] = &[
     Measurement {
@@ -136,12 +139,17 @@ const MEASUREMENTS: &[Measurement] = &[
         ],
     },
     Measurement {
+        command: "run --release --manifest-path tests/engine_bench/Cargo.toml size",
+        figures: &[],
+    },
+    Measurement {
         command: "run --release --manifest-path tests/peer_bench/Cargo.toml peers",
         figures: &[
             plain("PUT, W=2, relative to etcd", &["PUT W=2 over etcd:", " = "]),
             plain("GET, R=2, relative to etcd", &["GET R=2 over etcd:", " = "]),
             plain("PUT, W=2, relative to Valkey", &["PUT W=2 over Valkey:", " = "]),
             plain("GET, R=1, relative to Valkey", &["GET R=1 over Valkey:", " = "]),
+            plain("GET, R=1: CPU time relative to Valkey", &["GET R=1 over Valkey:", "CPU time"]),
             plain("keys in batches of 50, relative to Valkey's GET", &["Valkey's GET:", " = "]),
             plain("keys in batches of 50, relative to Valkey's MGET", &["Valkey's MGET:", " = "]),
         ],
@@ -161,8 +169,17 @@ const MEASUREMENTS: &[Measurement] = &[
     Measurement {
         command: "run --release --manifest-path tests/peer_bench/Cargo.toml size",
         figures: &[
-            plain("GET, R=2: 1,000,000 keys relative to 100,000", &["GET R=2, large", " = "]),
-            plain("PUT, W=2: 1,000,000 keys relative to 100,000", &["PUT W=2, large", " = "]),
+            plain("1,000,000 keys relative to 100,000: GET, R=2, at rest", &["GET at rest", " = "]),
+            plain("the same: PUT, W=2, sustained", &["PUT sustained", " = "]),
+            plain("the same after loading, in the page cache: GET", &["GET cached", " = "]),
+            plain("the same after loading, in the page cache: PUT", &["PUT cached", " = "]),
+            plain("the same after loading, partly evicted: GET", &["GET after loading", " = "]),
+            plain("the same after loading, partly evicted: PUT", &["PUT after loading", " = "]),
+            plain("bytes from the disk for each such GET", &["GET after loading", "reads,"]),
+            Figure {
+                unit: " MB",
+                ..plain("peak memory of a node with 1,000,000 keys", &["with 1000000 keys:"])
+            },
             seconds("export of 10 keys beside 100,000 others", &["export beside 100000 keys:"]),
             seconds("export of 10 keys beside 1,000,000 others", &["export beside 1000000 keys:"]),
             seconds("count of buckets with 1,000,000 keys", &["count beside 1000000 keys:"]),
@@ -176,8 +193,12 @@ const MEASUREMENTS: &[Measurement] = &[
         )],
     },
     Measurement {
-        command: "sim-fast sweep --count 200 --base 1",
-        figures: &[plain("simulator: seeds per second", &["\ntime ", " at once:", " to 1,"])],
+        command: "sim-fast sweep --seeds 1..201",
+        figures: &[plain("`cargo sim-fast sweep`: seeds per second", SEEDS)],
+    },
+    Measurement {
+        command: "sim sweep --seeds 1..201",
+        figures: &[plain("`cargo sim sweep`: seeds per second", SEEDS)],
     },
 ];
 
@@ -188,7 +209,8 @@ fn main() -> ExitCode {
     };
     let chosen: Vec<&Measurement> = MEASUREMENTS.iter().filter(is_chosen).collect();
     let mut table = "| what | measured |\n|---|---|\n".to_owned();
-    let mut commands = String::new();
+    let (head, mut commands) = (head(), String::new());
+    let mut outputs = String::new();
     let mut failed = 0;
     for (at, measurement) in chosen.iter().enumerate() {
         println!("[{}/{}] cargo {}", at + 1, chosen.len(), measurement.command);
@@ -202,6 +224,12 @@ fn main() -> ExitCode {
             println!("{skipped}");
             let _infallible = writeln!(commands, "    # {skipped}");
         }
+        if measurement.figures.is_empty() {
+            print!("{output}");
+            let command = measurement.command;
+            let _infallible = write!(outputs, "\n```text\n$ cargo {command}\n{output}```\n");
+            continue;
+        }
         for figure in measurement.figures {
             let row = row(figure, &output);
             print!("{row}");
@@ -213,7 +241,7 @@ fn main() -> ExitCode {
     if !words.is_empty() {
         return ended;
     }
-    let text = format!("{}\n{table}\nIn this order, by:\n\n{commands}", head());
+    let text = format!("{}\n{table}\nIn this order, by:\n\n{commands}{outputs}", head);
     match std::fs::write(FILE, text) {
         Ok(()) => println!("\nwritten to tests/figures.md; `cargo manual` updates the README"),
         Err(error) => {
@@ -276,8 +304,8 @@ fn head() -> String {
     let commit = said("git", &["rev-parse", "--short", "HEAD"]);
     format!(
         "# Figures\n\nMeasured by `cargo figures` on {date}, at commit {commit}, with {cores} cores \
-         of {model}.\nLoad, nodes and disk share that machine. Trust ratios, which are of one run, \
-         more than times.\n"
+         of {model}.\n[Performance](../node/docs/performance.md) has the method, and says what \
+         limits them.\n"
     )
 }
 

@@ -76,7 +76,7 @@ impl Store {
         };
         self.row("update", UPDATES, updates).await;
         let megabytes = crate::uses::folder_bytes(folder) / 1_000_000;
-        println!("  {megabytes} MB on disk, {} MB resident at most", usage::peak_mb(&own()));
+        println!("  {megabytes} MB on disk, peak memory so far {} MB", usage::peak_mb(&own()));
     }
 
     async fn row(&self, what: &str, requests: u32, work: impl Future<Output = ()>) {

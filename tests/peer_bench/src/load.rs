@@ -69,6 +69,21 @@ pub struct Measured {
     client_us: f64,
 }
 
+impl Measured {
+    /// The result of `turns` of equal length together.
+    pub fn mean(turns: &[Self]) -> Self {
+        let rates: f64 = turns.iter().map(|turn| turn.rate).sum();
+        let mean = |of: fn(&Self) -> f64| turns.iter().map(|t| of(t) * t.rate / rates).sum();
+        let store = Usage {
+            cpu_us: mean(|turn| turn.store.cpu_us),
+            reads: mean(|turn| turn.store.reads),
+            disk_bytes: mean(|turn| turn.store.disk_bytes),
+            written_bytes: mean(|turn| turn.store.written_bytes),
+        };
+        Self { rate: rates / turns.len() as f64, store, client_us: mean(|turn| turn.client_us) }
+    }
+}
+
 impl fmt::Display for Measured {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { rate, store, client_us } = self;

@@ -12,6 +12,7 @@ mod etcd;
 mod load;
 mod pause;
 mod processes;
+mod size;
 mod starling;
 mod usage;
 mod valkey;
@@ -19,7 +20,7 @@ mod valkey;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use load::{Load, Measured, Work};
 
@@ -30,14 +31,12 @@ const KEYS: u32 = 10_000;
 /// Each store is measured so often, in turns. The median counts.
 const ROUNDS: usize = 5;
 const TURN: Duration = Duration::from_secs(2);
-/// Long enough for several compactions with 1,000,000 keys.
-const SUSTAINED: Duration = Duration::from_secs(40);
 
 fn main() -> ExitCode {
     let run = async {
         match std::env::args().nth(1).as_deref() {
             Some("peers") => peers(&binary()?).await,
-            Some("size") => size(&binary()?).await,
+            Some("size") => size::run(&binary()?).await,
             Some("cas") => cas(&binary()?).await,
             _ => Err("usage: peer-bench peers | size | cas".into()),
         }
@@ -143,45 +142,6 @@ async fn in_turns<A: load::Client, B: load::Client>(
         other.push(theirs.0.measure(theirs.1, TURN).await?);
     }
     Ok((sorted(own)[ROUNDS / 2], sorted(other)[ROUNDS / 2]))
-}
-
-/// One cluster after the other: background work of one would slow the other down.
-async fn size(binary: &Path) -> Result<()> {
-    let mut rates = Vec::new();
-    for keys in [100_000, 1_000_000] {
-        let processes = starling::start(binary).await?;
-        let node = processes.addresses[0];
-        let mut load = Load::fill(processes, keys, starling::connect).await?;
-        let mut measured = Vec::new();
-        for work in [Work::Get, Work::Put] {
-            measured.push(load.measure(work, 2 * TURN).await?);
-        }
-        load.processes.settle().await;
-        usage::fill_page_cache(load.processes.folder());
-        for (work, duration) in [(Work::Get, 2 * TURN), (Work::Put, SUSTAINED)] {
-            measured.push(load.measure(work, duration).await?);
-        }
-        rates.push(measured);
-        println!("memory with {keys} keys: {} MB", usage::peak_mb(&load.processes.ids()));
-        for key in 0..10 {
-            starling::command(binary, node, &["put", "small", &key.to_string(), "1"])?;
-        }
-        for (what, command, lines) in
-            [("export", &["export", "small"][..], 10), ("count", &["buckets"], 4)]
-        {
-            let began = Instant::now();
-            let output = starling::command(binary, node, command)?;
-            if output.lines().count() != lines {
-                return Err(format!("unexpected output of {command:?}: {output}").into());
-            }
-            println!("{what} beside {keys} keys: {:.3} s", began.elapsed().as_secs_f64());
-        }
-    }
-    let rows = ["GET after loading", "PUT after loading", "GET at rest", "PUT sustained"];
-    for (at, what) in rows.into_iter().enumerate() {
-        print_ratio(&format!("{what}, large over small"), rates[1][at], rates[0][at]);
-    }
-    Ok(())
 }
 
 fn print_ratio(what: &str, first: Measured, second: Measured) {

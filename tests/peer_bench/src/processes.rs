@@ -67,6 +67,11 @@ impl Processes {
         if is_sent { Ok(()) } else { Err(format!("{line} failed").into()) }
     }
 
+    /// Sends a signal to all processes.
+    pub fn signal_all(&self, signal: &str) -> Result<()> {
+        (0..self.children.len()).try_for_each(|at| self.signal(at, signal))
+    }
+
     /// Waits until `probe` succeeds for the process at each place.
     pub async fn ready(
         self,

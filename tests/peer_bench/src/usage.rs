@@ -13,11 +13,11 @@ pub struct Usage {
     /// CPU time, in user and kernel mode.
     pub cpu_us: f64,
     /// Calls of `read` and its kin. A block that misses the block cache takes one.
-    reads: f64,
+    pub reads: f64,
     /// Bytes that were read and were not in the page cache.
-    disk_bytes: f64,
-    /// Bytes that were written to the disk.
-    written_bytes: f64,
+    pub disk_bytes: f64,
+    /// Bytes of the page cache that were made dirty. With large pages, the disk gets fewer.
+    pub written_bytes: f64,
 }
 
 impl Usage {
@@ -47,7 +47,7 @@ impl fmt::Display for Usage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cpu_us, reads, disk_bytes, written_bytes } = self;
         write!(f, "each {cpu_us:.1} us of CPU, {reads:.2} reads, ")?;
-        write!(f, "{disk_bytes:.0} bytes from disk, {written_bytes:.0} to disk")
+        write!(f, "{disk_bytes:.0} bytes from disk, {written_bytes:.0} written")
     }
 }
 
