@@ -283,8 +283,8 @@ fn meaning(name: &str, bounds: &Bounds) -> (&'static str, Value) {
             ("timeout of the request, in milliseconds", from_to(1, bounds.timeout_max_ms))
         }
         "wait" => (
-            "with after: how long to wait for a write that it does not cover, such as 30s; at most \
-             as long as timeout_ms may be",
+            "how long to wait for a change since `after`, or without it for a value, such as 30s; \
+             it has the upper limit of `timeout_ms`",
             json!({"type": "string", "pattern": "^[0-9]+(ms|s)$"}),
         ),
         "ttl" => ("seconds until the value expires", schemas::ttl()),
