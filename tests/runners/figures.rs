@@ -13,7 +13,7 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../figures.md");
 /// A cargo command, and the figures that its output holds.
 struct Measurement {
     command: &'static str,
-    /// None: the page shows the whole output.
+    /// None: the page shows the whole output, which is Markdown.
     figures: &'static [Figure],
 }
 
@@ -227,7 +227,7 @@ fn main() -> ExitCode {
         if measurement.figures.is_empty() {
             print!("{output}");
             let command = measurement.command;
-            let _infallible = write!(outputs, "\n```text\n$ cargo {command}\n{output}```\n");
+            let _infallible = write!(outputs, "\nBy `cargo {command}`:\n\n{output}");
             continue;
         }
         for figure in measurement.figures {

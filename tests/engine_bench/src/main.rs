@@ -27,6 +27,7 @@ mod synced;
 mod trees;
 mod turns;
 #[path = "../../peer_bench/src/usage.rs"]
+#[expect(dead_code, reason = "the other benchmark uses the rest")]
 mod usage;
 mod uses;
 

@@ -20,26 +20,31 @@ const GETS: u32 = 300_000;
 /// Enough to compact the larger size more than once.
 const UPDATES: u32 = 1_000_000;
 
+const HEAD: &str = "\
+    | request | a second | CPU µs | file reads | bytes from disk | bytes written | by compaction |\n\
+    |---|---|---|---|---|---|---|";
+
 /// An engine under test.
 enum Store {
     Starling(Engine),
     Fjall { peer: Peer, _syncing: Syncing },
 }
 
-/// Prints a row for each engine, size and kind of request.
+/// Prints a Markdown table, with a row for each engine, size and kind of request.
 pub fn run(folder: &Path) {
+    println!("{HEAD}");
     let parent = folder.to_path_buf();
     let work = async move {
         for keys in [100_000, 1_000_000] {
             let folder = tempfile::tempdir_in(&parent).expect("a folder");
             let engine = ours::open(folder.path(), ours::interval()).await;
-            println!("starling, {keys} keys");
+            println!("| **starling, {keys} keys** |");
             Store::Starling(engine.clone()).measure(folder.path(), keys).await;
             engine.close().await.expect("the disk takes it");
 
             let folder = tempfile::tempdir_in(&parent).expect("a folder");
             let peer = Peer::open(folder.path());
-            println!("fjall, {keys} keys");
+            println!("| **fjall, {keys} keys** |");
             let store = Store::Fjall { _syncing: Syncing::start(&peer), peer };
             store.measure(folder.path(), keys).await;
         }
@@ -76,7 +81,7 @@ impl Store {
         };
         self.row("update", UPDATES, updates).await;
         let megabytes = crate::uses::folder_bytes(folder) / 1_000_000;
-        println!("  {megabytes} MB on disk, peak memory so far {} MB", usage::peak_mb(&own()));
+        println!("| then {megabytes} MB on disk |");
     }
 
     async fn row(&self, what: &str, requests: u32, work: impl Future<Output = ()>) {
@@ -84,10 +89,13 @@ impl Store {
         work.await;
         let requests = f64::from(requests);
         let rate = requests / began.elapsed().as_secs_f64();
-        print!("  {what:<18}{rate:>7.0}/s, {}", Usage::of(&own()).each(before, requests));
+        let Usage { cpu_us, reads, disk_bytes, written_bytes } =
+            Usage::of(&own()).each(before, requests);
+        print!("| {what} | {rate:.0} | {cpu_us:.1} | {reads:.2} | {disk_bytes:.0} ");
+        print!("| {written_bytes:.0} |");
         match self.compacted().zip(compacted) {
-            Some((now, before)) => println!(" ({:.0} by compaction)", (now - before) / requests),
-            None => println!(),
+            Some((now, before)) => println!(" {:.0} |", (now - before) / requests),
+            None => println!(" |"),
         }
     }
 
