@@ -64,7 +64,7 @@ impl Forgotten {
 }
 
 impl Machine {
-    /// Lets `is_early` decide in each round whether a proxy is forgotten at once. For simulations.
+    /// Lets `is_early` decide in each round whether a proxy is forgotten early. For simulations.
     #[doc(hidden)]
     pub fn forget_early_if(&mut self, is_early: fn() -> bool) {
         self.forgotten.is_early = Some(is_early);
@@ -91,7 +91,8 @@ impl Machine {
             entry.record.info.vnodes == 0
                 && matches!(entry.health, Health::Down | Health::Stopped)
                 && (now.since(entry.health_since) >= after
-                    || self.forgotten.is_early.is_some_and(|ask| ask()))
+                    // Not in the round that marks it: its event needs the entry.
+|| entry.health_since < now && self.forgotten.is_early.is_some_and(|ask| ask()))
         };
         let gone: Vec<u64> = self.members.range(..).filter(is_gone).map(|(hash, _)| hash).collect();
         for hash in gone {
