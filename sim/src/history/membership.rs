@@ -48,7 +48,7 @@ pub struct Process {
 pub enum Ending {
     /// The process ended by itself or was asked to. It may have said goodbye.
     Exit,
-    /// The process was killed, or its machine lost its power. It said no goodbye.
+    /// The process was killed, or its machine lost its power. It may have been stopping.
     Killed,
 }
 

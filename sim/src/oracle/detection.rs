@@ -235,6 +235,16 @@ impl Watch<'_> {
         }
     }
 
+    /// True if a node noted the goodbye of `process` before it was killed at `end_ns`.
+    fn was_heard_leaving(&self, process: &Process, end_ns: u64) -> bool {
+        let leaving = process.start_ns.max(end_ns.saturating_sub(LEAVING_NS))..end_ns;
+        self.membership.beliefs.iter().any(|belief| {
+            belief.subject == process.node
+                && belief.state == Health::Stopped
+                && leaving.contains(&belief.at_ns)
+        })
+    }
+
     /// The exemption of `belief` from rule 2, or else the nodes whose links with its subject were
     /// bad.
     fn may_mistake(&self, belief: &Belief) -> Result<BTreeSet<NodeNo>, &'static str> {
@@ -251,7 +261,7 @@ impl Watch<'_> {
                 Span { from_ns: before.from_ns.saturating_sub(self.membership.late_ns), ..before };
             let may_be_late = self.during(late).any(|d| !is_mild(d.fault));
             process.end.is_some_and(|(end_ns, how)| {
-                how == Ending::Exit
+                (how == Ending::Exit || end_ns < at_ns && self.was_heard_leaving(process, end_ns))
                     && end_ns <= said_by_ns
                     && (may_be_late || end_ns >= late.from_ns)
             })
