@@ -49,6 +49,7 @@ starling_events::events! {
     RestoreChecked "has checked a restored directory";
     RingChanged { ring: u64, joined: usize } "has changed the ring";
     SkippedFinalRingCheck { ring: u64 } "does not check the final ring";
+    SkippedGivenUpCopy { node: NodeNo } "expects no restored key from a copy that n{node} gave up";
     SkippedRemoval "lets a node that is up leave, in place of its removal";
     SkippedRestoreCheck "does not check the restored cluster";
     SkippedRestoredKey { place: usize } "does not check a restored key";

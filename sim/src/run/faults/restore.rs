@@ -4,7 +4,8 @@
 //! So it knows what each directory holds. After the restore it reads each key with R=all:
 //!
 //! - **No loss.** A key that was never deleted has its newest value that any of its replicas came
-//!   back with. A directory with damaged blocks counts as empty.
+//!   back with. A directory with damaged blocks counts as empty. So does a copy that a lower N had
+//!   given up by then.
 //! - **No resurrection.** A deleted key stays deleted if an intact replica can tell the others:
 //!   only one replica was replaced, or an intact one starts first and none is a disk image.
 //!
@@ -65,6 +66,17 @@ struct Backups {
     asked_ns: BTreeMap<NodeNo, u64>,
     /// The keys of which a write has failed. That may still take effect at any time.
     unsure: BTreeSet<usize>,
+    /// The home replicas of each key at the end of each round, in plans that change N.
+    homes: BTreeMap<u8, Vec<Vec<NodeNo>>>,
+}
+
+impl Backups {
+    /// True if N had fallen below `replicas` when the directory was saved, and its node was no
+    /// longer a replica of the key at place `at`.
+    fn is_given_up(&self, comeback: &Comeback, at: usize, replicas: usize) -> bool {
+        let homes = last_round(comeback).and_then(|round| self.homes.get(&round)?.get(at));
+        homes.is_some_and(|homes| homes.len() < replicas && !homes.contains(&comeback.node))
+    }
 }
 
 impl Faults {
@@ -110,7 +122,14 @@ impl Faults {
             if backups.unsure.contains(&at) || life.deleted.is_some() && !witnesses_speak {
                 trace::add(events::SkippedRestoredKey { place: at }.pack());
             } else {
-                life.check(&replicas.copied().collect::<Vec<_>>(), shown)?;
+                let mut replicas: Vec<Comeback> = replicas.copied().collect();
+                for one in
+                    replicas.iter_mut().filter(|one| backups.is_given_up(one, at, homes.len()))
+                {
+                    trace::add(events::SkippedGivenUpCopy { node: one.node }.pack());
+                    one.directory = Directory::Empty;
+                }
+                life.check(&replicas, shown)?;
             }
         }
         trace::add(events::RestoreChecked.pack());
@@ -172,6 +191,10 @@ impl Faults {
                     backups.asked_ns.insert(node, starling_world::now());
                     self.until_done(|| self.snapshot(place, node)).await?;
                 }
+            }
+            if self.plan.changes.iter().any(|change| change.copies.is_some()) {
+                let keys: Vec<String> = lives.iter().map(|life| life.key.clone()).collect();
+                backups.homes.extend(self.cluster.homes(&keys).await.map(|homes| (round, homes)));
             }
         }
         Ok(backups)
@@ -356,6 +379,24 @@ fn has_witness(replicas: &[Comeback]) -> bool {
 mod tests {
     use super::*;
     use Directory::{Empty, Image, Own, Snapshot};
+
+    #[test]
+    fn a_copy_counts_until_a_lower_n_gives_it_up() {
+        let rounds = [(0, vec![1, 2]), (1, vec![1, 3]), (ROUNDS - 1, vec![1])];
+        let homes =
+            rounds.map(|(round, nodes)| (round, vec![nodes.into_iter().map(NodeNo).collect()]));
+        let backups = Backups { homes: homes.into(), ..Backups::default() };
+        for (node, directory, expected) in [
+            (2, Own, true),
+            (1, Own, false),
+            (2, Snapshot(0), false),
+            (2, Image(1), false),
+            (2, Image(2), false),
+        ] {
+            let comeback = Comeback { node: NodeNo(node), directory, damage: None, after_ms: 0 };
+            assert_eq!(backups.is_given_up(&comeback, 0, 2), expected, "{comeback:?}");
+        }
+    }
 
     #[test]
     fn checks_end_where_the_directories_prove_nothing() {
