@@ -18,7 +18,7 @@
 //! Level 0 is merged into the *base*, the first other level in use, once it has a quarter of the
 //! base's bytes. To merge all of it would cost about four merged bytes for each flushed one. So
 //! tables are cut into [slices](crate::tree::slices), and a job takes only the slice that has
-//! waited longest. That one has nearly twice the mean, so the same space costs half the writes:
+//! waited longest. That one has nearly twice the mean, so the same space costs far fewer writes:
 //!
 //! ```text
 //!           [ ]
