@@ -439,6 +439,7 @@ const REGISTERS: &[Bug] = &[
         "a value that was acked under an outdated policy is never read",
     ),
     ("hung-proposer-is-awaited", "a command waits for a silent proposer until the connection ends"),
+    ("late-own-accept-is-dropped", "a proposer's replica misses a write that others accept first"),
     ("register-counts-one-datacenter", "a register needs a majority of the local replicas alone"),
     ("register-counts-only-the-new-majority", "while N changes, the old majority is not needed"),
     ("all-nodes-propose", "commands are not sent to one proposer"),

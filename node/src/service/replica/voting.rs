@@ -242,6 +242,24 @@ impl Replica {
         std::mem::take(&mut lock(&self.voting.expired))
     }
 
+    /// Takes `vote` as [`Self::vote_once`] does, once this replica can. It waits for no sync.
+    pub(in crate::service) async fn vote_unsynced(
+        &self,
+        vote: &Vote,
+    ) -> Result<(Result<Arc<Object>, u64>, bool), Refusal> {
+        let (key, offer) = (&vote.key, vote.offer.as_ref());
+        if !self.is_linearizable(key.bucket()) {
+            // The proposer has a newer ring, or the wrong policy.
+            return Err(self.partitions.not_holder());
+        }
+        self.partitions.check_access(key.token(), Access::Replica(vote.replica))?;
+        if offer.is_none() {
+            return self.vote_once(key, None).await;
+        }
+        self.partitions.writable(key.token()).await;
+        self.when_there_is_room(|| self.vote_once(key, offer)).await
+    }
+
     /// Reads the register, or votes on `offer`. Also says whether the copy is verified.
     async fn vote_once(
         &self,
@@ -286,17 +304,7 @@ impl AnsweredHere for Vote {
         let Replica { engine, partitions, voting, .. } = &*replica;
         let (key, offer, access) = (&self.key, self.offer.as_ref(), Access::Replica(self.replica));
         rare::pause(event::RareLateVote::NAME).await;
-        if !replica.is_linearizable(key.bucket()) {
-            // The proposer has a newer ring, or the wrong policy.
-            return Err(partitions.not_holder());
-        }
-        partitions.check_access(key.token(), access)?;
-        let (mut state, is_verified) = if offer.is_some() {
-            partitions.writable(key.token()).await;
-            replica.when_there_is_room(|| replica.vote_once(key, offer)).await?
-        } else {
-            replica.vote_once(key, None).await?
-        };
+        let (mut state, is_verified) = replica.vote_unsynced(self).await?;
         if let Ok(state) = &mut state {
             let batch = voting.batch_of(key).load(Ordering::Acquire);
             if !mutant("vote-is-not-synced") {

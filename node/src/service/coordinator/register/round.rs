@@ -4,9 +4,10 @@
 //! if one is slow or does not count.
 
 use std::sync::Arc;
+use std::task::Poll;
 
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 
 use super::{Coordinator, lock};
 use crate::domain::event;
@@ -19,7 +20,7 @@ use crate::domain::ring::{Home, NodeIndex};
 use crate::rpc::Peer;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{Moment, Vote, Voted};
-use crate::runtime::{mutant, time};
+use crate::runtime::{mutant, task, time};
 use crate::service::cluster::View;
 
 /// A round that got its majorities.
@@ -146,6 +147,10 @@ impl Coordinator {
                     if event::ARE_READ {
                         note_win(view, key, offer.unwrap_or(&state), tally.voted());
                     }
+                    if let Some(offer) = offer {
+                        drop(waiting);
+                        self.finish_own_accept(view, head, key, offer, tally.voted());
+                    }
                     return Ok(Some(Won { state, fence: record.fence() }));
                 }
                 Progress::Repeat => return Ok(None),
@@ -155,6 +160,46 @@ impl Coordinator {
                 }
                 Progress::Waiting => {}
             }
+        }
+    }
+
+    /// Stores a chosen `offer` in this node's replica, unless that is among those that `voted`.
+    ///
+    /// The end of a round cancels the own vote, while peers go on with theirs. Watchers of this
+    /// replica would then miss the write.
+    fn finish_own_accept(
+        &self,
+        view: &View,
+        head: RequestHead,
+        key: &Key,
+        offer: &Arc<Object>,
+        voted: Slots,
+    ) {
+        let is_late =
+            |replica: &_| view.ring().slot(*replica).is_some_and(|slot| !voted.contains(slot));
+        let Some(replica) = self.replica.partitions().held(key.token()).filter(is_late) else {
+            return;
+        };
+        if offer.register().accepted == Proposal::default() || mutant("late-own-accept-is-dropped")
+        {
+            return;
+        }
+        let vote =
+            Vote { replica, key: key.clone(), offer: Some(offer.clone()), known: Vec::new() };
+        let own = self.replica.clone();
+        let mut storing = Box::pin(async move { drop(own.vote_unsynced(&vote).await) });
+        // Past the deadline, as after a pause, the key may be deleted and collected.
+        let mut in_time = std::future::poll_fn(move |cx| {
+            if time::now() < head.deadline { storing.poll_unpin(cx) } else { Poll::Ready(()) }
+        });
+        // Most often it is stored already, and only its sync was late.
+        if (&mut in_time).now_or_never().is_none()
+            && let Some(permit) = self.background_permit()
+        {
+            task::spawn(async move {
+                let _late = time::timeout_at(head.deadline, in_time).await;
+                drop(permit);
+            });
         }
     }
 
