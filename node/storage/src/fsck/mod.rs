@@ -245,7 +245,8 @@ async fn folder_id(dir: &Path, files: &Files, report: &mut Report) -> Option<Nod
             report.empty = true;
             return None;
         }
-        Ok(None) if let Some(seen) = marker => {
+        Ok(None) if marker.is_some() => {
+            let seen = marker?;
             report.cluster = Some(seen.cluster);
             report.notes.push("it is a snapshot: a node that uses it gets a new id".to_owned());
             return Some(seen.folder);

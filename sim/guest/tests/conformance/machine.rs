@@ -71,7 +71,9 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(call!(SYS_chroot, 0), error(EPERM));
         // SAFETY: it only reads numbers.
         assert_eq!(unsafe { getauxval(AT_HWCAP2) }, 0);
-        assert_eq!(__cpuid_count(0x8000_0002, 0).eax, u32::from_le_bytes(*b"Star"));
+        // Only newer versions of Rust declare it safe.
+        let cpuid: unsafe fn(u32, u32) -> _ = __cpuid_count;
+        assert_eq!(unsafe { cpuid(0x8000_0002, 0) }.eax, u32::from_le_bytes(*b"Star"));
         assert!(!is_x86_feature_detected!("rdrand") && !is_x86_feature_detected!("rdseed"));
         if std::env::var("HAS_VSYSCALL").unwrap() == "true" {
             // SAFETY: the kernel has `time` at this address.

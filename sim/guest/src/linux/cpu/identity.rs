@@ -21,8 +21,12 @@ pub(crate) const fn hardware_capabilities() -> [u64; 2] {
 fn host() -> ([u32; 5], u32) {
     static HOST: OnceLock<([u32; 5], u32)> = OnceLock::new();
     *HOST.get_or_init(|| {
+        // Only newer versions of Rust declare it safe.
+        let cpuid: unsafe fn(u32, u32) -> _ = __cpuid_count;
+        #[expect(unsafe_code, reason = "an instruction of the processor")]
+        // SAFETY: each x86-64 processor has this instruction.
         let [basic, more, extended, xsave] =
-            [1, 7, 0x8000_0001, 0xd].map(|leaf| __cpuid_count(leaf, 0));
+            [1, 7, 0x8000_0001, 0xd].map(|leaf| unsafe { cpuid(leaf, 0) });
         // The bits of `edx` in leaf 1 are older than x86-64, or only matter to kernels.
         let has = [basic.ecx, u32::MAX, more.ebx, extended.ecx, extended.edx];
         (std::array::from_fn(|at| has[at] & FEATURES[at]), xsave.ebx)
