@@ -8,6 +8,7 @@
 //! | `write` | makes the call that each key names | the key, then `done`, `unknown` or `refused` |
 
 use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
@@ -74,6 +75,16 @@ pub(super) fn languages() -> Vec<&'static str> {
     players.map(|player| player.name).chain(["rust"]).collect()
 }
 
+/// A shell for `starling lock`, in a process group of its own.
+///
+/// Its command has a parent in another group. In a session without job control, as in CI, the end
+/// of that command orphans its group. If any test has paused a process there, all get SIGHUP.
+pub(super) fn shell_for_lock() -> Command {
+    let mut shell = Command::new("sh");
+    shell.process_group(0);
+    shell
+}
+
 pub(super) fn send_signal(signal: &str, pid: impl std::fmt::Display) {
     let line = format!("kill -{signal} {pid}");
     assert!(Command::new("sh").arg("-c").arg(line).status().unwrap().success());
@@ -131,7 +142,7 @@ impl Actor {
                 command.arg(folder.join("actor.mjs"));
             }
             "command" => {
-                command = Command::new("sh");
+                command = shell_for_lock();
                 command.args(["-c", SHELL, env!("CARGO_BIN_EXE_starling")]);
             }
             _ => {

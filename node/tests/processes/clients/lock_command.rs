@@ -2,11 +2,11 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 
 use starling::runtime::task;
 
-use super::actors::{cluster, send_signal, store, urls};
+use super::actors::{cluster, send_signal, shell_for_lock, store, urls};
 
 /// `starling lock`, whose command is a shell script.
 struct Run {
@@ -22,7 +22,7 @@ impl Run {
     /// `setup` runs in the shell that then becomes `starling lock`.
     fn start_after(setup: &str, urls: &str, arguments: &str, script: &str) -> Self {
         let line = format!("{setup}\nexec \"$0\" lock {arguments} --node {urls} -- sh -c \"$1\"");
-        let mut command = Command::new("sh");
+        let mut command = shell_for_lock();
         command.args(["-c", &line, env!("CARGO_BIN_EXE_starling"), script]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
@@ -74,7 +74,8 @@ fn command_gets_input_token_and_signals_and_gives_its_exit_code() {
         assert_eq!(run.end(), (Some(7), String::new()));
         assert!(locks.get_raw("k").await.unwrap().values.is_empty());
 
-        let mut missing = Command::new(env!("CARGO_BIN_EXE_starling"));
+        let mut missing = shell_for_lock();
+        missing.args(["-c", r#"exec "$0" "$@""#, env!("CARGO_BIN_EXE_starling")]);
         missing.args(["lock", "cas", "k", "--node", &urls, "--", "/no/such/program"]);
         assert_eq!(missing.output().unwrap().status.code(), Some(127));
 
