@@ -94,19 +94,11 @@ fn a_plan_has_one_digest_alone_and_as_the_17th_of_a_sweep() {
     assert_eq!(in_sweep.len(), 32, "{in_sweep}");
 }
 
-/// Twins differ if something leaks into the simulated world, and only then.
 #[cfg(madsim)]
 #[test]
-fn twins_find_each_leak() {
-    use starling_sim::twins::{LEAK, LEAKS};
-    let twins = || sim(&["twins", "--seeds", "3"]);
-    assert!(sim(&["check-determinism", "--seeds", "3"]).output().unwrap().status.success());
-    for (leak, is_found) in LEAKS {
-        let output = twins().env(LEAK, leak).output().unwrap();
-        let told = text(&output);
-        assert_eq!(!output.status.success(), is_found, "{leak}: {told}");
-        assert_eq!(told.contains("the other  "), is_found, "{leak}: {told}");
-    }
+fn the_store_is_deterministic() {
+    let output = sim(&["check-determinism", "--seeds", "3"]).output().unwrap();
+    assert!(output.status.success() && text(&output).contains("deterministic"), "{output:?}");
 }
 
 #[cfg(madsim)]

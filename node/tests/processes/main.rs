@@ -49,6 +49,9 @@ const NODES: usize = 3;
 /// Long timeouts, so that no request fails because the machine is busy.
 const BUSY_MACHINE: &str = "timeouts: {request_ms: 60000, drain_ms: 600000}";
 
+/// Saves a debug build seconds at each start. The tests of `init` and `dev` keep the default.
+const FEW_PARTITIONS: &str = "ring: {partitions: 64}\n";
+
 struct Processes {
     folder: tempfile::TempDir,
     configs: Vec<PathBuf>,
@@ -80,9 +83,11 @@ impl Processes {
         let mut configs = Vec::new();
         for (at, ((http, rpc), settings)) in addresses.iter().zip(settings).enumerate() {
             let data = folder.path().join(format!("data{at}"));
+            let ring = if settings.contains("ring:") { "" } else { FEW_PARTITIONS };
             let config = format!(
                 "cluster: test\nnode: n{at}\ndata: {}\nhttp: \"{http}\"\nrpc: \"{rpc}\"\nthreads: 1\n\
-                 log: {{level: warn}}\n{BUSY_MACHINE}\nfounders: [{founders}]\nseeds: [{seeds}]\n{settings}",
+                 log: {{level: warn}}\n{BUSY_MACHINE}\nfounders: [{founders}]\nseeds: [{seeds}]\n\
+                 {ring}{settings}",
                 data.display()
             );
             configs.push(folder.path().join(format!("n{at}.yml")));
@@ -429,7 +434,10 @@ fn copy_of_a_live_nodes_folder_is_refused() {
         std::fs::create_dir(&copy).unwrap();
         for entry in std::fs::read_dir(&data).unwrap() {
             let entry = entry.unwrap();
-            std::fs::copy(entry.path(), copy.join(entry.file_name())).unwrap();
+            // The node may have renamed a temporary file meanwhile.
+            if let Err(error) = std::fs::copy(entry.path(), copy.join(entry.file_name())) {
+                assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
+            }
         }
         // The same configuration with another folder and other addresses.
         let text = std::fs::read_to_string(folder.join("n0.yml")).unwrap();
@@ -492,7 +500,7 @@ fn snapshot_of_a_running_node_can_be_restored() {
         let fsck = |folder: &Path| starling(&format!("fsck --data {}", folder.display()));
         let (code, text) = fsck(&folder);
         assert!(code == Some(0) && text.contains("healthy: 1 table with"), "{code:?} {text}");
-        assert!(text.contains("ring 1: n0, n1, n2; 3 copies of a key, 1024 partitions"), "{text}");
+        assert!(text.contains("ring 1: n0, n1, n2; 3 copies of a key, 64 partitions"), "{text}");
         let (code, text) = fsck(&data);
         assert!(code == Some(3) && text.contains("a node runs on it"), "{code:?} {text}");
         assert_eq!(fsck(&processes.folder.path().join("none")).0, Some(64));

@@ -11,10 +11,13 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) async fn until<T>(what: &str, mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
     let deadline = time::now() + TIMEOUT;
     loop {
+        let began = time::now();
         match check().await {
             Ok(value) => return value,
             Err(state) => assert!(time::now() < deadline, "waited in vain until {what}: {state}"),
         }
-        time::sleep(Duration::from_millis(5)).await;
+        // A costly check leaves most of the processor to the nodes that it waits for.
+        let pause = time::now().since(began) * 10;
+        time::sleep(pause.clamp(Duration::from_millis(5), Duration::from_millis(100))).await;
     }
 }

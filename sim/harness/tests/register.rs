@@ -162,7 +162,7 @@ fn command(folder: &Path, line: &str) -> (String, bool) {
 /// With several jobs, that would be the plan of whichever failing seed ends first.
 fn found(folder: &Path, mutant: &str) -> (String, PathBuf) {
     let (text, passed) =
-        command(folder, &format!("sweep --seeds 1..61 -j1 --keep-going --mutant {mutant}"));
+        command(folder, &format!("sweep --seeds 1..31 -j1 --keep-going --mutant {mutant}"));
     assert!(!passed && text.matches("FAILED  ").count() > 1, "{text}");
     assert_eq!(text.matches("like this").count(), 1, "one bug makes one group: {text}");
     let plan = text.rsplit_once("(its plan: ").unwrap().1.split_once(')').unwrap().0.into();

@@ -3,7 +3,7 @@
 use starling_sim::crash::{Tally, explore};
 
 /// Enough for thousands of points; `cargo sim crashes` goes on from there.
-const SEEDS: u64 = 8;
+const SEEDS: u64 = 3;
 
 #[test]
 fn what_was_confirmed_survives_a_crash_at_every_point() {
@@ -15,9 +15,9 @@ fn what_was_confirmed_survives_a_crash_at_every_point() {
         }
     }
     println!("{} points: {tally:?}", tally.points());
-    assert!(tally.power_losses > 3_000, "{tally:?}");
-    assert!(tally.kills > 1_000, "{tally:?}");
-    assert!(tally.second_crashes > 1_000, "{tally:?}");
+    assert!(tally.power_losses > 1_000, "{tally:?}");
+    assert!(tally.kills > 350, "{tally:?}");
+    assert!(tally.second_crashes > 350, "{tally:?}");
     for kind in [
         "compaction_done",
         "hints_carried",

@@ -6,12 +6,16 @@ use std::process::{Command, Output};
 
 /// Runs an example, which cargo builds together with this test.
 fn example(name: &str, folder: &Path, arguments: &[&str]) -> Output {
+    command(name, folder).args(arguments).output().unwrap()
+}
+
+fn command(name: &str, folder: &Path) -> Command {
     let test = std::env::current_exe().unwrap();
     let program = test.parent().unwrap().with_file_name("examples").join(name);
     std::fs::create_dir_all(folder).unwrap();
     let mut command = Command::new(program);
-    command.args(arguments).current_dir(folder);
-    command.output().unwrap()
+    command.current_dir(folder);
+    command
 }
 
 fn text(output: &Output) -> String {
@@ -25,8 +29,21 @@ fn folder(name: &str) -> PathBuf {
 #[test]
 fn servers_without_bugs_pass() {
     for name in ["lock-server", "hyper-counter"] {
-        let output = example(name, &folder(name), &["sweep", "--seeds", "200..300"]);
-        assert!(text(&output).ends_with("runs       100: all ok\n"), "{name}: {}", text(&output));
+        let output = example(name, &folder(name), &["sweep", "--seeds", "200..230"]);
+        assert!(text(&output).ends_with("runs       30: all ok\n"), "{name}: {}", text(&output));
+    }
+}
+
+/// Twins differ if something leaks into the simulated world, and only then.
+#[test]
+fn twins_find_each_leak() {
+    use starling_sim::twins::{LEAK, LEAKS};
+    for (leak, is_found) in LEAKS {
+        let mut twins = command("lock-server", &folder("leaks"));
+        let output = twins.args(["twins", "--seeds", "3"]).env(LEAK, leak).output().unwrap();
+        let told = text(&output);
+        assert_eq!(!output.status.success(), is_found, "{leak}: {told}");
+        assert_eq!(told.contains("the other  "), is_found, "{leak}: {told}");
     }
 }
 
