@@ -26,19 +26,7 @@ pub struct Browser {
 
 /// The program; `None`: there is none, and stderr says that a test was skipped.
 pub fn find() -> Option<PathBuf> {
-    let on_path = || {
-        let path = std::env::var_os("PATH")?;
-        let mut programs = std::env::split_paths(&path).map(|folder| folder.join("chromium"));
-        programs.find(|program| program.is_file())
-    };
-    let found = std::env::var_os("CHROMIUM").map(PathBuf::from).or_else(on_path);
-    if found.is_none() {
-        // Not a macro: the test harness would hide what that prints.
-        let why = "SKIPPED: no browser. Put chromium on PATH, or its file name in CHROMIUM.";
-        let mut stderr = std::io::stderr();
-        writeln!(stderr, "{why}").unwrap();
-    }
-    found
+    crate::needs::CHROMIUM.find()
 }
 
 impl Browser {

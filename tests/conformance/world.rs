@@ -157,7 +157,9 @@ mod real {
         /// SIGTERM.
         pub(crate) fn ask_to_stop(&self) {
             let id = self.child.id().to_string();
-            assert!(Command::new("kill").args(["-TERM", &id]).status().unwrap().success());
+            assert!(
+                Command::new("sh").args(["-c", "kill -TERM $0", &id]).status().unwrap().success()
+            );
         }
     }
 

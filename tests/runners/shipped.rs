@@ -6,6 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use starling_runners::{REAL, needs};
+
 const USAGE: &str = "usage: cargo shipped [--starling PATH] [FILE]... COMMAND [OPTION]...
        cargo shipped --smoke
 
@@ -15,8 +17,6 @@ Runs a command of starling-test, such as `sweep --time-budget 1m`, for each FILE
 
 const FILES: [&str; 7] = ["operator", "backup", "register", "counter", "lock", "set", "bulk"];
 
-/// Each build has the features of the one in `cargo verify`, so it finds that one done.
-const BUILD_DEBUG: &str = "build --workspace --exclude starling-sim --bins --examples";
 const BUILD_QUICK: &str = "build --profile quick -p starling-node -p starling-shipped";
 const BUILD_TESTER: &str =
     "build --config build.rustflags=['--cfg','madsim'] --profile sim -p starling-test";
@@ -39,6 +39,9 @@ fn run() -> Result<ExitCode, Box<dyn Error>> {
     let command: Vec<String> = words.collect();
     if is_smoke != command.is_empty() || command.first().is_some_and(|word| word.starts_with('-')) {
         return Err(format!("{USAGE}\nFILE             one of {}", FILES.join(", ")).into());
+    }
+    if !needs::HAS_GUESTS {
+        return Err(format!("guests need {}", needs::GUEST_PLATFORM).into());
     }
     let ledger = root().join("tests/shipped/test_ledger.py");
     if is_smoke
@@ -80,7 +83,9 @@ fn root() -> &'static Path {
 
 /// Builds the programs, and puts the guests where the files look for them.
 fn prepare(is_debug: bool, starling: Option<PathBuf>) -> Result<(), Box<dyn Error>> {
-    let (build, profile) = if is_debug { (BUILD_DEBUG, "debug") } else { (BUILD_QUICK, "quick") };
+    // With the examples it has the features of the tests, so it finds their build done.
+    let debug = format!("build {REAL} --bins --examples");
+    let (build, profile) = if is_debug { (&*debug, "debug") } else { (BUILD_QUICK, "quick") };
     for (line, target) in [(build, "target"), (BUILD_TESTER, "target/sim")] {
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(line.split(' ')).args(["--target-dir", target]).env_remove("RUSTFLAGS");

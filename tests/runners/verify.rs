@@ -1,14 +1,16 @@
-//! `cargo verify` runs all checks, quick ones first.
+//! `cargo verify` runs the lints and tests, quick ones first.
 //!
 //! CI runs it, and developers do before a commit. Each step is a cargo command. A failing step
-//! prints its command and its output. `cargo verify NAME …` runs only these steps, and `cargo
-//! verify --list` lists all steps. With `--keep-going`, a failing step does not end the run.
+//! prints its command and its output. [`USAGE`] has the options.
 //!
-//! A test that lacks a program prints `SKIPPED: ` and what to install. Each step lists these, and
-//! with `CI=true` it fails.
+//! It begins by naming the programs that are missing, and with `CI=true` it fails there. A test
+//! that lacks something prints `SKIPPED: ` and the reason. Each step lists these, and with
+//! `CI=true` it fails.
 #![expect(clippy::print_stdout, reason = "a command-line program")]
 
 mod background;
+mod preflight;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, IsTerminal, Write};
@@ -16,7 +18,17 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use starling_runners::needs;
+
 use background::Background;
+use preflight::Preflight;
+use steps::{Check, Step, WAITING, steps};
+
+const USAGE: &str = "usage: cargo verify [OPTION]... [STEP]...
+
+--all         also the steps that run each night
+--keep-going  a failing step does not end the run
+--list        lists the steps";
 
 /// A step is stuck if it prints nothing and its processes hardly use the processor for this long. A
 /// step that works may be silent for longer.
@@ -32,226 +44,99 @@ const WORK_S_MIN: f64 = 2.0;
 /// Time between two checks whether a step has ended.
 const CHECK_END_EVERY: Duration = Duration::from_millis(200);
 
-/// One step of the verification.
-struct Step {
-    name: &'static str,
-    what: &'static str,
-    cargo: Vec<String>,
-    check: Check,
-}
-
-impl Step {
-    /// Makes its command report all failures, not only the first.
-    fn keep_going(&mut self) {
-        let (at, flag) = match (self.cargo[0].as_str(), self.name) {
-            ("test" | "programs", _) => (1, "--no-fail-fast"),
-            ("clippy" | "check" | "doc", _) => (1, "--keep-going"),
-            (_, "sweep") => (self.cargo.len(), "--keep-going"),
-            _ => return,
-        };
-        self.cargo.insert(at, flag.to_owned());
-    }
-
-    /// The command that builds for this step and runs nothing. `None` if it has nothing of its own
-    /// to build, or builds in the usual folder, whose lock other steps need.
-    fn build(&self) -> Option<Vec<String>> {
-        let is_elsewhere = |word: &String| word.contains("target-dir") || word == "programs";
-        let only_build = match self.cargo[0].as_str() {
-            "test" | "programs" => Some("--no-run".to_owned()),
-            "check" => None,
-            _ => return None,
-        };
-        let words = self.cargo.iter().cloned().chain(only_build).collect();
-        self.cargo.iter().any(is_elsewhere).then_some(words)
-    }
-}
-
-/// What a step needs to pass, besides exit status 0.
-enum Check {
-    /// Nothing else.
-    Succeeds,
-    /// At least one test ran.
-    CountsTests,
-    /// The output names none of these packages.
-    NamesNoneOf(&'static [&'static str]),
-    /// Nothing else, and the output is shown.
-    Shows,
-}
-
-/// Packages that must not be in the production build: the simulator, and sources of randomness or
-/// time that the runtime facade does not control.
-const NOT_IN_PRODUCTION: &[&str] = &[
-    "madsim",
-    "madsim-tokio",
-    "starling-world",
-    "turmoil",
-    "turmoil-fs",
-    "getrandom v0.2",
-    "fastrand",
-    "ahash",
-    "async-std",
-    "smol",
-    "rayon",
-];
-
-/// The packages of the store. Those that are not named depend on one of these.
-const STORE: &[&str] =
-    &["starling-api", "starling-cryptography", "starling-domain", "starling-http1"];
-
-/// Options of the alias `cargo sim`.
-const SIM: [&str; 6] = [
-    "--config",
-    "build.rustflags=['--cfg','madsim']",
-    "--config",
-    "build.target-dir='target/sim'",
-    "--profile",
-    "sim",
-];
-
-/// Options for the crates that are no part of the workspace. They share their dependencies.
-const OUTSIDE: &str = "--config build.rustflags=['--cfg','fuzzing'] --target-dir target/outside";
-
-/// The step whose tests mostly wait for nodes. Later steps are built in the meantime.
-const BUILD_AHEAD_FROM: &str = "test";
-
-fn steps() -> Vec<Step> {
-    let step = |name, what, words: &str, check| Step {
-        name,
-        what,
-        cargo: words.split_whitespace().map(str::to_owned).collect(),
-        check,
-    };
-    let in_sim = |mut step: Step| {
-        step.cargo.splice(1..1, SIM.map(str::to_owned));
-        step
-    };
-    let outside = |name, what, folder: &str, options: &str| {
-        let words =
-            format!("check -q --manifest-path tests/{folder}/Cargo.toml {options} {OUTSIDE}");
-        step(name, what, &words, Check::Succeeds)
-    };
-    vec![
-        step("format", "rustfmt", "fmt --all --check", Check::Succeeds),
-        step(
-            "tree",
-            "the production build holds no simulation code",
-            "tree -p starling-node -e normal --prefix none",
-            Check::NamesNoneOf(NOT_IN_PRODUCTION),
-        ),
-        step(
-            "harness",
-            "the harness holds no code of the store",
-            "tree -p starling-harness -p starling-guest -p starling-test -e normal --prefix none \
-             --config build.rustflags=['--cfg','madsim']",
-            Check::NamesNoneOf(STORE),
-        ),
-        step(
-            "lint",
-            "clippy, real world, with the failure detectors for comparison",
-            "clippy -q --workspace --all-targets --features starling-sim/compare -- -D warnings",
-            Check::Succeeds,
-        ),
-        in_sim(step(
-            "lint-sim",
-            "clippy, simulated world",
-            "clippy -q --workspace --all-targets -- -D warnings",
-            Check::Succeeds,
-        )),
-        step("docs", "rustdoc, every link", "doc -q --workspace --no-deps", Check::Succeeds),
-        step(
-            "test",
-            "unit tests, real sockets and files",
-            "test --workspace --exclude starling-sim",
-            Check::CountsTests,
-        ),
-        step(
-            "no-world",
-            "the simulator, built without its world",
-            "test --workspace --test command",
-            Check::CountsTests,
-        ),
-        step(
-            "aws-lc",
-            "encryption with the other cryptography",
-            "test -p starling-cryptography -p starling-domain -p starling-rpc \
-             --features starling-cryptography/aws-lc-rs --lib -- every_other_library tls:: seal",
-            Check::CountsTests,
-        ),
-        in_sim(step(
-            "test-sim",
-            "tests in the simulated world",
-            "test -p starling-world -p starling-harness -p starling-guest -p starling-sim \
-             -p starling-test -p starling-tests",
-            Check::CountsTests,
-        )),
-        step("corpus", "regression plans in seeds/", "sim corpus", Check::Shows),
-        step(
-            "mutants",
-            "planted bugs are still found",
-            "sim mutants --quick --seeds 64",
-            Check::Shows,
-        ),
-        step("sweep", "seeds 1 to 200", "sim sweep --seeds 1..201 --floors", Check::Shows),
-        step(
-            "guests",
-            "axum with SQLite, unmodified",
-            "programs -p sqlite-example",
-            Check::CountsTests,
-        ),
-        step(
-            "shipped",
-            "the program and its clients as guests",
-            "shipped --smoke",
-            Check::Succeeds,
-        ),
-        outside("fuzz", "the fuzz targets compile", "fuzz", "--no-default-features"),
-        outside("engines", "the benchmark of engines compiles", "engine_bench", "--all-features"),
-        outside("peers", "the benchmark of other stores compiles", "peer_bench", ""),
-    ]
-}
-
 fn main() -> ExitCode {
     let mut names: Vec<String> = std::env::args().skip(1).collect();
-    let keep_going = names.extract_if(.., |name| name == "--keep-going").count() > 0;
-    let all = steps();
-    if names.iter().any(|name| name == "--list") {
-        for step in &all {
-            println!("{:10} {}: cargo {}", step.name, step.what, step.cargo.join(" "));
+    let [with_extra, keep_going, lists, helps] = ["--all", "--keep-going", "--list", "--help"]
+        .map(|flag| names.extract_if(.., |name| name == flag).count() > 0);
+    let mut steps = steps();
+    if helps {
+        println!("{USAGE}");
+        return ExitCode::SUCCESS;
+    }
+    if lists {
+        for step in &steps {
+            let when = if step.is_extra { " (with --all)" } else { "" };
+            println!("{:10} {}{when}: cargo {}", step.name, step.what, quoted(&step.cargo));
         }
         return ExitCode::SUCCESS;
     }
-    if let Some(unknown) = names.iter().find(|name| all.iter().all(|step| step.name != **name)) {
-        println!("there is no step {unknown}: see cargo verify --list");
+    if let Some(unknown) = names.iter().find(|name| steps.iter().all(|step| step.name != **name)) {
+        println!("there is no step {unknown}\n{USAGE}");
         return ExitCode::from(64);
     }
-    let mut chosen: Vec<Step> =
-        all.into_iter().filter(|s| names.is_empty() || names.iter().any(|n| n == s.name)).collect();
+    steps.retain(|step| match names.is_empty() {
+        true => with_extra || !step.is_extra,
+        false => names.iter().any(|name| name == step.name),
+    });
     if keep_going {
-        chosen.iter_mut().for_each(Step::keep_going);
+        steps.iter_mut().for_each(Step::keep_going);
     }
+    verify(steps, keep_going)
+}
+
+/// Says what will be skipped, and runs the rest.
+fn verify(mut steps: Vec<Step>, keep_going: bool) -> ExitCode {
     let started = Instant::now();
-    let (passed, failed) = run_all(&chosen, keep_going);
+    let preflight = Preflight::of(&steps, needs::HAS_GUESTS, |need| (need.search)().is_some());
+    if let Some(advice) = preflight.advice() {
+        println!("{advice}");
+        if is_ci() {
+            println!("with CI=true, no test may skip");
+            return ExitCode::FAILURE;
+        }
+    }
+    let chosen = steps.len();
+    steps.retain(|step| {
+        let obstacle = preflight.obstacle(step);
+        obstacle.inspect(|what| println!("skipped: the step {} needs {what}", step.name)).is_none()
+    });
+    let (tests, failed) = run_all(&steps, keep_going);
     println!();
     for step in &failed {
         println!("{} failed. By hand: cargo {}", step.name, quoted(&step.cargo));
     }
+    let skipped = tests.skipped + (chosen - steps.len()) as u64;
     if failed.is_empty() {
-        println!("verified in {} s", started.elapsed().as_secs());
+        let but = if skipped > 0 { ", except for what was skipped" } else { "" };
+        println!("verified in {} s{but}", started.elapsed().as_secs());
     }
-    println!("{passed} passed, {} failed", failed.len());
+    let skipped = if skipped > 0 { format!(", {skipped} skipped") } else { String::new() };
+    println!("{} passed, {} failed{skipped}", tests.passed, failed.len());
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Runs the steps. Returns the number of tests that passed, and the steps that failed.
-fn run_all(steps: &[Step], keep_going: bool) -> (u64, Vec<&Step>) {
-    let (mut passed, mut failed) = (0, Vec::new());
+fn is_ci() -> bool {
+    std::env::var_os("CI").is_some_and(|value| value == "true")
+}
+
+/// Numbers of tests. One that skips a part has not passed.
+#[derive(Debug, Default, PartialEq)]
+struct Tests {
+    passed: u64,
+    skipped: u64,
+}
+
+impl Tests {
+    /// `ended` tests did not fail, and printed these `skips`.
+    fn of(ended: u64, skips: &BTreeSet<String>) -> Self {
+        let names = BTreeSet::from_iter(skips.iter().map(|why| why.split(" needs ").next()));
+        Self { passed: ended.saturating_sub(names.len() as u64), skipped: names.len() as u64 }
+    }
+}
+
+/// Runs the steps. Returns the tests of those that passed, and those that failed.
+fn run_all(steps: &[Step], keep_going: bool) -> (Tests, Vec<&Step>) {
+    let (mut all, mut failed) = (Tests::default(), Vec::new());
     let mut _ahead = None;
     for (at, step) in steps.iter().enumerate() {
-        if step.name == BUILD_AHEAD_FROM {
+        if step.name == WAITING {
             _ahead = Some(Background::start(steps[at..].iter().filter_map(Step::build).collect()));
         }
         match run(step, at + 1, steps.len()) {
-            Ok(tests) => passed += tests,
+            Ok(tests) => {
+                all.passed += tests.passed;
+                all.skipped += tests.skipped;
+            }
             Err(report) => {
                 println!("{report}");
                 failed.push(step);
@@ -261,7 +146,7 @@ fn run_all(steps: &[Step], keep_going: bool) -> (u64, Vec<&Step>) {
             }
         }
     }
-    (passed, failed)
+    (all, failed)
 }
 
 fn quoted(words: &[String]) -> String {
@@ -275,8 +160,8 @@ fn set_variables(cargo: &mut Command) {
     cargo.env("RUSTDOCFLAGS", "-D warnings").env("CARGO_TERM_COLOR", "never");
 }
 
-/// Runs one step. Returns the number of tests that passed, or the output of a failed step.
-fn run(step: &Step, at: usize, of: usize) -> Result<u64, String> {
+/// Runs one step. Returns its tests, or the output of a failed step.
+fn run(step: &Step, at: usize, of: usize) -> Result<Tests, String> {
     let head = format!("[{at}/{of}] {:9} {}", step.name, step.what);
     let shows = matches!(step.check, Check::Shows);
     print!("{head} … {}", if shows { "\n" } else { "" });
@@ -284,22 +169,25 @@ fn run(step: &Step, at: usize, of: usize) -> Result<u64, String> {
     let started = Instant::now();
     let mut cargo = Command::new(env!("CARGO"));
     set_variables(cargo.args(&step.cargo));
+    if step.name == WAITING && std::env::var_os("RUST_TEST_THREADS").is_none() {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        cargo.env("RUST_TEST_THREADS", (cores + 2).to_string());
+    }
     if shows {
         let status = cargo.status().map_err(|e| format!("cargo cannot be run: {e}"))?;
         let seconds = started.elapsed().as_secs();
         println!("{head}: {} ({seconds} s)", if status.success() { "ok" } else { "FAILED" });
-        return if status.success() { Ok(0) } else { Err(String::new()) };
+        return if status.success() { Ok(Tests::default()) } else { Err(String::new()) };
     }
     let (output, success) = capture(&mut cargo, &head)?;
     let seconds = started.elapsed().as_secs();
     let skipped = skips(&output);
-    let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
     let verdict = match success {
-        true if is_ci && !skipped.is_empty() => Err("with CI=true, no test may skip".to_owned()),
-        true => judge(step, &output),
+        true if is_ci() && !skipped.is_empty() => Err("with CI=true, no test may skip".to_owned()),
+        true => judge(step, &output).map(|ended| Tests::of(ended, &skipped)),
         false => Err(output),
     };
-    match &verdict {
+    match verdict.as_ref().map(|tests| tests.passed) {
         Ok(0) => println!("ok ({seconds} s)"),
         Ok(tests) => println!("ok, {tests} tests ({seconds} s)"),
         Err(_) => println!("FAILED ({seconds} s)"),
@@ -497,23 +385,9 @@ mod tests {
     }
 
     #[test]
-    fn builds_ahead_run_no_test_and_leave_the_usual_folder_alone() {
-        let ahead = |step: &Step| Some((step.name, step.build()?));
-        let builds: BTreeMap<_, _> = steps().iter().filter_map(ahead).collect();
-        assert!(builds.keys().eq(&["engines", "fuzz", "guests", "peers", "test-sim"]));
-        for words in builds.values() {
-            assert!(words[0] == "check" || words.ends_with(&["--no-run".to_owned()]), "{words:?}");
-        }
-    }
-
-    #[test]
     fn keep_going_reports_each_failing_step() {
-        let steps = ["--wrong", "--version", "--wrong-too"].map(|name| Step {
-            name,
-            what: "",
-            cargo: vec![name.to_owned()],
-            check: Check::Succeeds,
-        });
+        let steps = ["--wrong", "--version", "--wrong-too"]
+            .map(|name| Step::new(name, "", name, Check::Succeeds));
         let failed =
             |keep_going| Vec::from_iter(run_all(&steps, keep_going).1.iter().map(|s| s.name));
         assert_eq!(failed(false), ["--wrong"]);
@@ -525,6 +399,12 @@ mod tests {
         let output =
             "test a ... ok\nSKIPPED: no nginx\ntest b ... SKIPPED: no npm\nSKIPPED: no nginx\n";
         assert_eq!(Vec::from_iter(skips(output)), ["no nginx", "no npm"]);
+    }
+
+    #[test]
+    fn test_that_skips_has_not_passed() {
+        let skips = skips("SKIPPED: a needs curl\nSKIPPED: a needs nginx\nSKIPPED: b needs curl\n");
+        assert_eq!(Tests::of(5, &skips), Tests { passed: 3, skipped: 2 });
     }
 
     #[test]

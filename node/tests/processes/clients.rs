@@ -2,10 +2,9 @@
 //! and count one key up together while a node is killed.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
@@ -13,6 +12,7 @@ use starling::runtime::net::{TcpListener, TcpStream};
 use starling::runtime::task;
 use starling_client::merges::Counter;
 use starling_client::{Options, Store};
+use starling_tests::needs::{self, Need};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::encryption::new_secret;
@@ -35,23 +35,17 @@ struct Player {
     /// Its folder in `node/clients`.
     name: &'static str,
     program: &'static str,
-    /// Code that ends with an error if the program is too old.
-    check: [&'static str; 2],
+    need: Need,
     /// Its file in `node/clients`.
     file: &'static str,
 }
 
 const PLAYERS: &[Player] = &[
-    Player {
-        name: "python",
-        program: "python3",
-        check: ["-c", "import sys; sys.exit(sys.version_info < (3, 9))"],
-        file: "python/run_cases.py",
-    },
+    Player { name: "python", program: "python3", need: needs::PYTHON, file: "python/run_cases.py" },
     Player {
         name: "typescript",
         program: "node",
-        check: ["-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)"],
+        need: needs::NODE,
         file: "typescript/run_cases.js",
     },
 ];
@@ -59,14 +53,7 @@ const PLAYERS: &[Player] = &[
 impl Player {
     /// True if this machine has its program.
     fn can_play(&self) -> bool {
-        let checked = Command::new(self.program).args(self.check).stderr(Stdio::null()).status();
-        let can_play = checked.is_ok_and(|status| status.success());
-        if !can_play {
-            // Not a macro: the test harness would hide what that prints.
-            let why = format!("SKIPPED: {}. Put a newer {} on PATH.\n", self.file, self.program);
-            std::io::stderr().write_all(why.as_bytes()).unwrap();
-        }
-        can_play
+        !self.need.is_missing()
     }
 
     /// Starts to play `table` with the files in `folder`. Returns the file with its errors too.

@@ -1,26 +1,24 @@
 //! One member with a wrong clock, through libfaketime.
 
-use std::io::Write as _;
 use std::process::Command;
 use std::time::Duration;
 
 use starling::runtime::{task, time};
+use starling_tests::needs;
 
 use super::linearizable::{send, starling, start};
 use super::{serve_with, until};
 
 /// The library that `faketime` preloads.
 fn library() -> Option<String> {
-    let done = Command::new("faketime").args(["-m", "now", "printenv", "LD_PRELOAD"]).output();
-    Some(String::from_utf8(done.ok()?.stdout).unwrap().trim().to_owned())
+    let faketime = needs::FAKETIME.find()?;
+    let done = Command::new(faketime).args(["-m", "now", "printenv", "LD_PRELOAD"]).output();
+    Some(String::from_utf8(done.unwrap().stdout).unwrap().trim().to_owned())
 }
 
 #[test]
 fn one_wrong_clock_shifts_no_expiry_and_is_named() {
-    let Some(library) = library() else {
-        // Not a macro: the test harness would hide what that prints.
-        return std::io::stderr().write_all(b"SKIPPED: put faketime on PATH.\n").unwrap();
-    };
+    let Some(library) = library() else { return };
     task::block_on(1, async {
         let mut processes = start().await;
         processes.add("vnodes: 0").await;
@@ -73,9 +71,7 @@ fn one_wrong_clock_shifts_no_expiry_and_is_named() {
 
 #[test]
 fn a_slow_clock_acks_no_expired_value_at_the_end_of_an_outage() {
-    let Some(library) = library() else {
-        return std::io::stderr().write_all(b"SKIPPED: put faketime on PATH.\n").unwrap();
-    };
+    let Some(library) = library() else { return };
     task::block_on(1, async {
         let mut processes = start().await;
         let (right, slow) = (processes.http[0], processes.http[2]);

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use starling::client::{Client, Request};
 use starling::runtime::task;
 use starling_client::{Bucket, Error, Options, Store};
+use starling_tests::needs;
 
 use super::{Processes, soon, until};
 
@@ -251,10 +252,11 @@ fn all_clients_compare_and_set_and_the_recipes_work() {
         python.env("PYTHONPATH", root.join("clients/python"));
         let mut node = Command::new("node");
         node.arg(root.join("tests/processes/linearizable/client.mjs"));
-        for mut program in [python, node] {
-            // The tests of the clients say so if a program is missing.
-            let Ok(done) = program.arg(&url).output() else { continue };
-            let (code, text) = outcome(done);
+        for (need, mut program) in [(needs::PYTHON, python), (needs::NODE, node)] {
+            if need.is_missing() {
+                continue;
+            }
+            let (code, text) = outcome(program.arg(&url).output().unwrap());
             assert_eq!(code, 0, "{text}");
         }
     })

@@ -5,7 +5,7 @@
 //! package has it. Without it, only the names are compared.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -14,6 +14,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use starling::client::{Client, Request};
 use starling::runtime::task;
+use starling_tests::needs;
 
 use super::{free_row, ports, soon, until};
 
@@ -55,12 +56,12 @@ fn prometheus(folder: &Path, at: SocketAddr, nodes: &[SocketAddr]) -> Option<Pro
          starling\n    static_configs: [{{targets: [{targets}]}}]\n"
     );
     std::fs::write(&config, text).unwrap();
-    let mut command = Command::new("prometheus");
+    let mut command = Command::new(needs::PROMETHEUS.find()?);
     command.arg(format!("--config.file={}", config.display()));
     command.arg(format!("--storage.tsdb.path={}", folder.join("series").display()));
     command.arg(format!("--web.listen-address={at}"));
     let log = std::fs::File::create(folder.join("prometheus.log")).unwrap();
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().ok().map(Program)
+    Some(Program(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap()))
 }
 
 /// All queries of the dashboard, with its variables filled in.
@@ -121,9 +122,6 @@ fn dashboard_and_alerts_find_their_metrics() {
         .await;
 
         if prometheus.is_none() {
-            // Not a macro: the test harness would hide what that prints.
-            let why = "SKIPPED: no Prometheus. Put prometheus on PATH to run the queries.";
-            writeln!(std::io::stderr(), "{why}").unwrap();
             return;
         }
         let mut asking = Client::new(at);

@@ -1,12 +1,12 @@
 //! What was made for a release works with today's node. `tests/releases/README.md` says how.
 
-use std::io::{ErrorKind, Write as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use starling::client::{Client, Request};
 use starling::runtime::task;
+use starling_tests::needs;
 
 use super::{Processes, ports, soon, until};
 
@@ -30,15 +30,9 @@ fn released(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases").join(file)
 }
 
-/// Runs a program, which must succeed. A machine without that interpreter skips it.
+/// Runs a program, which must succeed.
 fn run(command: &mut Command) {
-    let done = command.env("PYTHONDONTWRITEBYTECODE", "1").output();
-    if done.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-        // Not a macro: the test harness would hide what that prints.
-        let why = format!("SKIPPED: {command:?}. Put it on PATH.\n");
-        return std::io::stderr().write_all(why.as_bytes()).unwrap();
-    }
-    let done = done.unwrap();
+    let done = command.env("PYTHONDONTWRITEBYTECODE", "1").output().unwrap();
     assert!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
 }
 
@@ -59,9 +53,10 @@ async fn until_verified(node: SocketAddr) {
 
 #[test]
 fn data_credentials_and_interfaces_of_each_release_still_work() {
+    let Some(python) = needs::PYTHON.find() else { return };
     std::thread::scope(|threads| {
         for release in include_str!("../../../tests/releases/list").lines() {
-            let mut check = Command::new("python3");
+            let mut check = Command::new(&python);
             check.arg(released("check.py")).arg(STARLING).arg(released(release));
             check.args([(); 6].map(|()| ports::free().port().to_string()));
             threads.spawn(move || run(&mut check));
@@ -84,8 +79,9 @@ fn programs_of_c791a8d_embed_a_node_and_use_each_client() {
     let url = format!("http://{}", addresses[0]);
     let clients = async {
         until_verified(addresses[0]).await;
-        let for_scripts = url.clone();
-        task::run_blocking(move || import_merges_and_run_scripts(&for_scripts)).await.unwrap();
+        let for_import = url.clone();
+        task::run_blocking(move || import_merges(&for_import)).await.unwrap();
+        run_scripts("c791a8d", &url).await;
         client_c791a8d::run(&url).await.unwrap();
     };
     task::block_on(2, embed_c791a8d::run(folder.path(), addresses, clients)).unwrap().unwrap();
@@ -99,8 +95,7 @@ fn programs_of_8b81fa9f_and_4092c866_embed_a_node_and_use_each_client() {
     let clients = async {
         until_verified(addresses[0]).await;
         for release in ["8b81fa9f", "4092c866"] {
-            let url = url.clone();
-            task::run_blocking(move || run_scripts(release, &url)).await.unwrap();
+            run_scripts(release, &url).await;
         }
         client_8b81fa9f::run(&url).await.unwrap();
         client_4092c866::run(&url).await.unwrap();
@@ -109,19 +104,21 @@ fn programs_of_8b81fa9f_and_4092c866_embed_a_node_and_use_each_client() {
 }
 
 /// Gives each client a bucket with the values that the release's merges stored.
-fn import_merges_and_run_scripts(url: &str) {
+fn import_merges(url: &str) {
     for bucket in ["python", "typescript", "rust"] {
         let lines = std::fs::File::open(released("c791a8d/merges.ndjson")).unwrap();
         run(Command::new(STARLING).args(["import", bucket, "--node", url]).stdin(lines));
     }
-    run_scripts("c791a8d", url);
 }
 
-fn run_scripts(release: &str, url: &str) {
-    let mut python = Command::new("python3");
-    python.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python"));
-    run(python.arg(released(release).join("client.py")).arg(url));
-    run(Command::new("node").arg(released(release).join("client.mjs")).arg(url));
+async fn run_scripts(release: &str, url: &str) {
+    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python");
+    for (need, script) in [(needs::PYTHON, "client.py"), (needs::NODE, "client.mjs")] {
+        let Some(program) = need.find() else { continue };
+        let mut command = Command::new(program);
+        command.env("PYTHONPATH", client).arg(released(release).join(script)).arg(url);
+        task::run_blocking(move || run(&mut command)).await.unwrap();
+    }
 }
 
 #[test]

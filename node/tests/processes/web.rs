@@ -1,32 +1,18 @@
 //! A node with TLS and access tokens, as browsers, curl and nginx meet it.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use starling::domain::causality::{Actor, CausalContext, Dot, NodeId};
 use starling::domain::context_token;
 use starling::domain::key::Key;
 use starling_tests::browser::{self, Browser};
+use starling_tests::needs;
 
 use super::*;
 
 /// Is in `security.names`, and in the certificates of the fixtures.
 const NAME: &str = "kv.example";
 const NGINX_CONFIG: &str = include_str!("../../deploy/nginx/starling.conf");
-
-/// Finds a program. `None`: there is none, and stderr says that a test was skipped.
-fn find(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
-    let found = folders.map(|folder| folder.join(name)).find(|program| program.is_file());
-    if found.is_none() {
-        // Not `eprintln!`: the test harness would hide what that prints.
-        let mut stderr = std::io::stderr();
-        let package = if name == "certutil" { "libnss3-tools" } else { name };
-        writeln!(stderr, "SKIPPED: no {name}. Install the package {package}.").unwrap();
-    }
-    found
-}
 
 fn stdout(command: &mut Command) -> String {
     let done = command.output().unwrap();
@@ -67,7 +53,9 @@ impl Secured {
 
     /// Imports `ca` as the manual says, opens the page at `origin`, and writes a key from there.
     async fn use_page(&self, ca: &Path, origin: &str) {
-        let (Some(chromium), Some(certutil)) = (browser::find(), find("certutil")) else { return };
+        let (Some(chromium), Some(certutil)) = (browser::find(), needs::CERTUTIL.find()) else {
+            return;
+        };
         let store = self.folder().join(".pki/nssdb");
         std::fs::create_dir_all(&store).unwrap();
         let store = format!("sql:{}", store.display());
@@ -178,13 +166,13 @@ fn long_context(key: &Key, writers: u64) -> String {
 
 #[test]
 fn nginx_passes_long_contexts_odd_keys_and_large_batches() {
-    let Some(program) = find("nginx") else { return };
+    let (Some(program), Some(curl)) = (needs::NGINX.find(), needs::CURL.find()) else { return };
     task::block_on(1, async {
         let node = Secured::start().await;
         let nginx = Nginx::start(&program, &node).await;
         let port = nginx.at.port();
         let curl = |target: &str, arguments: &[&str]| {
-            let mut curl = Command::new("curl");
+            let mut curl = Command::new(&curl);
             curl.args(["-sS", "--tlsv1.3", "--path-as-is", "--noproxy", "*", "--cacert"]);
             curl.arg(fixture("authority.pem")).current_dir(node.folder());
             curl.args(["--resolve", &format!("{NAME}:{port}:127.0.0.1")]);

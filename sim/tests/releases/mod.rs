@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
 use starling_sim::plan::{Plan, Scenario};
+use starling_tests::keeps;
 
 use super::{sim, text};
 
@@ -13,17 +13,6 @@ const RELEASES: &str = include_str!("../../../tests/releases/list");
 fn folders() -> impl Iterator<Item = PathBuf> {
     let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases");
     RELEASES.lines().map(move |release| all.join(release))
-}
-
-/// True if `new` is `old`, perhaps with more fields.
-fn keeps(old: &Value, new: &Value) -> bool {
-    match (old, new) {
-        (Value::Object(old), _) => old.iter().all(|(name, value)| keeps(value, &new[name])),
-        (Value::Array(old), Value::Array(new)) => {
-            old.len() == new.len() && old.iter().zip(new).all(|(old, new)| keeps(old, new))
-        }
-        _ => old == new,
-    }
 }
 
 #[test]

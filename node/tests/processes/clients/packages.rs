@@ -1,9 +1,10 @@
 //! Installs the clients as users get them: from a wheel and from a tarball. A file that a package
 //! lacks then fails the client's tests.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use starling_tests::needs;
 
 use super::{Player, clients};
 
@@ -18,10 +19,7 @@ pub(super) fn install_with_tests(player: &Player, folder: &Path) -> PathBuf {
     run(Command::new("cp").arg("-R").arg(clients().join(player.name)).arg(&source));
     std::fs::create_dir(&target).unwrap();
     let install = if player.name == "python" { install_wheel } else { install_tarball };
-    if let Err(lacking) = install(&source, &target) {
-        // Not a macro: the test harness would hide what that prints.
-        let why = format!("SKIPPED: the package of {}. It needs {lacking}.\n", player.name);
-        std::io::stderr().write_all(why.as_bytes()).unwrap();
+    if install(&source, &target).is_none() {
         return clients().join(tests);
     }
     for file in ["values.json", &tests] {
@@ -30,14 +28,15 @@ pub(super) fn install_with_tests(player: &Player, folder: &Path) -> PathBuf {
     folder.join(tests)
 }
 
-fn install_wheel(source: &Path, target: &Path) -> Result<(), &'static str> {
+fn install_wheel(source: &Path, target: &Path) -> Option<()> {
+    needs::PIP.find()?;
     // Fetched once. This version is the first that builds wheels without another package.
     let backend = Path::new(env!("CARGO_TARGET_TMPDIR")).join("setuptools-70.1.0");
     let mut fetch = Command::new("python3");
     fetch.args(PIP).args(["install", "--retries=0", "--timeout=10", "setuptools==70.1.0"]);
     fetch.arg("--target").arg(&backend);
     if !backend.exists() && !fetch.output().is_ok_and(|done| done.status.success()) {
-        return Err("pip, and setuptools from PyPI");
+        return needs::skip("setuptools from PyPI");
     }
     let build = "from setuptools import build_meta; build_meta.build_wheel('.')";
     run(Command::new("python3").args(["-c", build]).env("PYTHONPATH", backend).current_dir(source));
@@ -45,22 +44,23 @@ fn install_wheel(source: &Path, target: &Path) -> Result<(), &'static str> {
     install.args(PIP).args(["install", "--no-index", "--no-compile", "--target"]).arg(target);
     run(install.arg(built(source, "whl")));
     assert!(target.join("starling/py.typed").exists());
-    Ok(())
+    Some(())
 }
 
-fn install_tarball(source: &Path, target: &Path) -> Result<(), &'static str> {
+fn install_tarball(source: &Path, target: &Path) -> Option<()> {
+    needs::NPM.find()?;
     let npm = |folder: &Path| {
         let mut npm = Command::new("npm");
         npm.args(["--offline", "--no-audit", "--no-update-notifier", "--cache"]);
         npm.arg(source.with_file_name("cache")).current_dir(folder);
         npm
     };
-    let packed = npm(source).arg("pack").output().map_err(|_| "npm")?;
+    let packed = npm(source).arg("pack").output().unwrap();
     assert!(packed.status.success(), "{}", String::from_utf8_lossy(&packed.stderr));
     std::fs::write(target.join("package.json"), r#"{"type":"module"}"#).unwrap();
     run(npm(target).arg("install").arg(built(source, "tgz")));
     assert!(target.join("node_modules/starling-client/index.d.ts").exists());
-    Ok(())
+    Some(())
 }
 
 fn built(folder: &Path, extension: &str) -> PathBuf {

@@ -5,6 +5,8 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use starling_tests::needs;
+
 use super::{commands, path, read};
 use crate::free_row;
 
@@ -26,6 +28,9 @@ fn shell_lines(page: &str) -> impl Iterator<Item = &str> {
 /// A comment `# → TEXT` in the README says that the command prints TEXT. `…` stands for anything.
 #[test]
 fn readme_commands_print_what_it_says() {
+    if needs::CURL.is_missing() {
+        return;
+    }
     let readme = read("README.md");
     let (_, store) = readme.split_once("\n## The store\n").unwrap();
     let mut lines = shell_lines(store).filter(|line| !line.starts_with("cargo "));

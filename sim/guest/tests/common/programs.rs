@@ -1,4 +1,4 @@
-//! What the tests of installed programs share: finding one, and checking registers over HTTP.
+//! What the tests of installed programs share: a macro, and checks of registers over HTTP.
 
 /// Like `#[starling_harness::test]`, for a simulation that needs a program. `$find` returns its
 /// path, or `None` to skip the test. `$describe` gets the `Sim` and that path.
@@ -19,36 +19,12 @@ macro_rules! simulation {
     };
 }
 
-use std::io::{Read as _, Write as _};
-use std::path::PathBuf;
-
 use starling_guest::{Guests as _, Program};
 use starling_harness::register::{Op, Register, Response};
 use starling_harness::{Outcome, Sim, linearizable};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::common;
-
-/// The executable `name` in `/usr/bin`, in `/usr/sbin` or on `PATH`. Scripts, such as the shims of
-/// version managers, do not count. If there is none, it says that the test is skipped.
-pub(crate) fn find(name: &str, package: &str) -> Option<PathBuf> {
-    let is_elf = |path: &PathBuf| {
-        let mut head = [0; 4];
-        let read = std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut head));
-        read.is_ok() && head == *b"\x7fELF"
-    };
-    let folders = format!("/usr/bin:/usr/sbin:{}", std::env::var("PATH").unwrap_or_default());
-    let found = std::env::split_paths(&folders).map(|folder| folder.join(name)).find(is_elf);
-    found.or_else(|| skip(name, package))
-}
-
-/// Says that a test is skipped, since `name` is missing.
-pub(crate) fn skip<T>(name: &str, package: &str) -> Option<T> {
-    // The test runner would capture `eprintln!`.
-    let why = format!("SKIPPED: no {name}. Install the package {package}.\n");
-    std::io::stderr().write_all(why.as_bytes()).unwrap();
-    None
-}
 
 /// Runs `program` as the machine `server-1` under the usual faults, and checks its registers.
 pub(crate) fn serve_registers(

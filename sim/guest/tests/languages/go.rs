@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 
 use starling_guest::{Guests as _, Program, mutant};
 use starling_harness::Sim;
+use starling_tests::needs;
 
 fn server() -> Option<PathBuf> {
-    let go = crate::find("go", "golang-go")?;
+    let go = needs::GO.find()?;
     let folder = crate::built(("server.go", include_str!("server.go")), &go, &["build"]);
     Some(folder.join("server"))
 }
@@ -37,7 +38,7 @@ fn a_panic_is_shown_with_its_cause_and_its_whole_stack() {
 }
 
 fn busy() -> Option<PathBuf> {
-    let go = crate::find("go", "golang-go")?;
+    let go = needs::GO.find()?;
     Some(crate::built(("busy.go", include_str!("busy.go")), &go, &["build"]).join("busy"))
 }
 

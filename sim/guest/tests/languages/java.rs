@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use starling_guest::{Program, mutant};
 use starling_harness::Sim;
+use starling_tests::needs;
 
 /// The folder of the classes. It links to the JDK that has compiled them.
 fn classes() -> Option<PathBuf> {
-    let compiler = crate::find("javac", "default-jdk-headless")?.canonicalize().unwrap();
+    let compiler = needs::JAVA.find()?.canonicalize().unwrap();
     let folder = crate::built(("Server.java", include_str!("Server.java")), &compiler, &[]);
     std::os::unix::fs::symlink(compiler.parent()?.parent()?, folder.join("jdk")).ok();
     Some(folder)

@@ -19,7 +19,7 @@ mod shell;
 
 use std::path::{Path, PathBuf};
 
-use programs::{assert_replays, find, serve_registers};
+use programs::{assert_replays, serve_registers};
 
 /// Compiles a source file, unless that was done before. Returns the folder with the result.
 fn built((name, text): (&str, &str), compiler: &Path, arguments: &[&str]) -> PathBuf {

@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 
 use starling_guest::{Program, mutant};
 use starling_harness::Sim;
+use starling_tests::needs;
 
 fn node() -> Option<PathBuf> {
-    crate::find("node", "nodejs")
+    needs::GUEST_NODE.find()
 }
 
 simulation!(keeps_registers, seeds = 2, node(), |sim: &mut Sim, node: &'static Path| {

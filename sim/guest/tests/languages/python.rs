@@ -4,12 +4,11 @@ use std::path::{Path, PathBuf};
 
 use starling_guest::{Program, mutant};
 use starling_harness::{Fault, Faults, Sim};
+use starling_tests::needs;
 
 /// `STARLING_PYTHON` names another build.
 fn python() -> Option<PathBuf> {
-    std::env::var_os("STARLING_PYTHON")
-        .map(PathBuf::from)
-        .or_else(|| crate::find("python3", "python3"))
+    std::env::var_os("STARLING_PYTHON").map(PathBuf::from).or_else(|| needs::SYSTEM_PYTHON.find())
 }
 
 simulation!(keeps_registers, seeds = 2, python(), |sim: &mut Sim, python: &'static Path| {

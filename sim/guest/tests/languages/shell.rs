@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use starling_guest::{Guests as _, Program, mutant};
 use starling_harness::{Fault, Faults, Sim};
+use starling_tests::needs;
 
 const START: &str = "#!/bin/sh
 busybox nc -ll -p 8080 -e /app/serve.sh &";
@@ -30,7 +31,7 @@ $SYNC .
 printf 'HTTP/1.0 200 OK\r\n\r\n%s\n' "$text""#;
 
 fn busybox() -> Option<PathBuf> {
-    crate::find("busybox", "busybox-static")
+    needs::BUSYBOX.find()
 }
 
 simulation!(keeps_registers, seeds = 2, busybox(), |sim: &mut Sim, busybox: &'static Path| {

@@ -8,7 +8,8 @@ use starling_harness::register::{Op, Register, Response};
 use starling_harness::{Outcome, Sim, linearizable};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::programs::{assert_replays, find};
+use crate::find;
+use crate::programs::assert_replays;
 
 fn etcd() -> Option<PathBuf> {
     find("etcd", "etcd-server")

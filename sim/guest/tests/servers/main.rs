@@ -12,3 +12,10 @@ mod etcd;
 mod nginx;
 mod postgresql;
 mod valkey;
+
+use starling_tests::needs;
+
+/// The executable `name`. If there is none, it says that the test is skipped.
+fn find(name: &str, package: &str) -> Option<std::path::PathBuf> {
+    needs::guest(name).or_else(|| needs::skip(&format!("the package {package}")))
+}

@@ -8,7 +8,8 @@ use std::sync::Mutex;
 use starling_guest::{Guests as _, Program, mutant};
 use starling_harness::{Fault, Faults, Sim};
 
-use crate::programs::{assert_finds, assert_replays, find, serve_registers};
+use crate::find;
+use crate::programs::{assert_finds, assert_replays, serve_registers};
 
 const CONFIGURATION: &str = "
 worker_processes 3;

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use starling_guest::{Guests as _, Program, mutant};
 use starling_harness::{Fault, Faults, Sim};
 
-use crate::programs::{assert_finds, assert_replays, find, serve_registers, skip};
+use crate::find;
+use crate::programs::{assert_finds, assert_replays, serve_registers};
 
 /// A kill or a power loss just after PostgreSQL has created its lock file leaves that without a
 /// pid. PostgreSQL then refuses to start until someone removes the file.
@@ -18,7 +19,7 @@ fn postgres() -> Option<PathBuf> {
     let python = find("python3", "python3")?;
     let import = std::process::Command::new(python).args(["-c", "import psycopg2"]).output();
     if !import.unwrap().status.success() {
-        return skip("psycopg2", "python3-psycopg2");
+        return starling_tests::needs::skip("the package python3-psycopg2");
     }
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let installed = versions.map(|version| version.path().join("bin/postgres"));

@@ -12,7 +12,8 @@ use starling_harness::{Outcome, Sim, linearizable};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::programs::{assert_finds, assert_replays, find};
+use crate::find;
+use crate::programs::{assert_finds, assert_replays};
 
 /// `STARLING_VALKEY` names another build, or Redis.
 fn valkey() -> Option<PathBuf> {

@@ -3,8 +3,9 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::{Value, json};
+use starling_tests::needs;
 
-use super::{Project, lacks};
+use super::Project;
 
 impl Project {
     /// Writes `my app/plan.json`: the plan of seed 1 with these faults and its first operations.
@@ -22,7 +23,7 @@ pub(super) fn fault(id: u32, ms: u64, what: &Value) -> Value {
 
 #[test]
 fn a_lost_write_is_shown_beside_its_ack_and_has_a_rate() {
-    if lacks("redis-server") {
+    if needs::REDIS.is_missing() {
         return;
     }
     let project = Project::new(

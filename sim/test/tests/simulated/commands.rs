@@ -1,6 +1,8 @@
 //! `init`, `doctor`, and the harness's commands from another folder.
 
-use crate::{Project, lacks};
+use starling_tests::needs;
+
+use crate::Project;
 
 #[test]
 fn init_writes_a_file_that_works_and_overwrites_none() {
@@ -11,7 +13,7 @@ fn init_writes_a_file_that_works_and_overwrites_none() {
     std::fs::remove_file(project.path("starling.yml")).unwrap();
     project.expect("sweep", 64, &["init` writes one"]);
     project.expect("init", 0, &[]);
-    if !lacks("python3") {
+    if !needs::SYSTEM_PYTHON.is_missing() {
         project.expect("doctor", 0, &["ok         workload"]);
     }
     let schema: serde_json::Value =
@@ -21,7 +23,7 @@ fn init_writes_a_file_that_works_and_overwrites_none() {
 
 #[test]
 fn doctor_says_all_that_is_in_the_way() {
-    if lacks("python3") {
+    if needs::SYSTEM_PYTHON.is_missing() {
         return;
     }
     let project = Project::new(

@@ -1,9 +1,10 @@
 //! Runs that share a start, and the moments at which a failure became likely.
 
 use serde_json::json;
+use starling_tests::needs;
 
+use super::Project;
 use super::causes::fault;
-use super::{Project, lacks};
 
 /// A service with shared memory, a mapped file, a private view of that, and a child. What they hold
 /// decides when it writes, so the digest shows a page that another branch has changed.
@@ -39,7 +40,7 @@ faults: ['${FAULT:-power_loss}', -first_start]
 duration: 20s",
     );
     project.write("mapper.py", MAPPER);
-    (!lacks("python3")).then_some(project)
+    (!needs::SYSTEM_PYTHON.is_missing()).then_some(project)
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Which programs are blamed and which are not, and what a replay depends on.
 
-use crate::{Project, lacks};
+use starling_tests::needs;
+
+use crate::Project;
 
 /// A service that runs `$CASE` of `kernel.py`, or else `$RUN`. A workload uses it if it `serves`.
 fn project(serves: bool) -> Option<Project> {
@@ -17,7 +19,7 @@ duration: 20s
         "workload: { protocol: http, target: 'app:80', rate: 2, requests: { a: GET / } }";
     let project = Project::new(&format!("{service}{}", if serves { workload } else { "" }));
     project.write("kernel.py", include_str!("kernel.py"));
-    (!lacks("python3")).then_some(project)
+    (!needs::SYSTEM_PYTHON.is_missing()).then_some(project)
 }
 
 #[test]

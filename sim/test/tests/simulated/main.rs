@@ -9,8 +9,7 @@ mod kernel;
 mod services;
 mod workloads;
 
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 /// The folder `my app` with a file. Commands run in the folder above it.
@@ -52,15 +51,4 @@ impl Project {
         }
         text
     }
-}
-
-/// True if `program` is missing. It then says that the test is skipped.
-fn lacks(program: &str) -> bool {
-    let is_missing = !Path::new("/usr/bin").join(program).exists();
-    if is_missing {
-        // The test runner would capture `eprintln!`.
-        let why = format!("SKIPPED: no {program}. Install that package.\n");
-        std::io::stderr().write_all(why.as_bytes()).unwrap();
-    }
-    is_missing
 }

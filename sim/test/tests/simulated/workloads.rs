@@ -1,6 +1,8 @@
 //! Each model passes a correct service and fails a wrong one, in each protocol.
 
-use crate::{Project, lacks};
+use starling_tests::needs;
+
+use crate::Project;
 
 const REDIS: &str = "
 services:
@@ -15,7 +17,7 @@ mutants: { no-sync: { FSYNC: no } }
 
 #[test]
 fn redis_keeps_each_model_only_if_it_syncs() {
-    if lacks("redis-server") {
+    if needs::REDIS.is_missing() {
         return;
     }
     for (model, violation) in [
@@ -36,7 +38,7 @@ fn redis_keeps_each_model_only_if_it_syncs() {
 
 #[test]
 fn redis_refuses_a_log_with_zeros() {
-    if lacks("redis-server") {
+    if needs::REDIS.is_missing() {
         return;
     }
     let workload =
@@ -48,7 +50,7 @@ fn redis_refuses_a_log_with_zeros() {
 
 #[test]
 fn a_command_is_a_client() {
-    if lacks("redis-server") || lacks("python3") {
+    if needs::REDIS.is_missing() || needs::SYSTEM_PYTHON.is_missing() {
         return;
     }
     let project = Project::new(&format!(
@@ -65,7 +67,7 @@ fn a_command_is_a_client() {
 
 #[test]
 fn http_templates_fit_each_model() {
-    if lacks("python3") {
+    if needs::SYSTEM_PYTHON.is_missing() {
         return;
     }
     let read = "read: { path: '/read/{{key}}', result: /it }";
@@ -105,7 +107,7 @@ fn http_templates_fit_each_model() {
 
 #[test]
 fn only_a_body_without_a_length_may_be_cut_short() {
-    if lacks("python3") {
+    if needs::SYSTEM_PYTHON.is_missing() {
         return;
     }
     let project = Project::new(
@@ -132,7 +134,7 @@ while True:
 
 #[test]
 fn a_sweep_that_tests_nothing_is_not_green() {
-    if lacks("redis-server") {
+    if needs::REDIS.is_missing() {
         return;
     }
     let workload = "protocol: resp, target: 'db:6379', model: lock, requests: { acquire: $ASK }";

@@ -4,7 +4,7 @@
 //! are declared here, and `zerocopy` proves that they have none.
 
 use linux_raw_sys::{general, net, netlink};
-use zerocopy::{FromBytes, IntoBytes};
+use zerocopy_derive::{FromBytes, IntoBytes};
 
 /// A type of which every bit pattern is a value.
 ///

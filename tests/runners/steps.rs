@@ -1,0 +1,290 @@
+//! The steps of `cargo verify`.
+
+use starling_runners::REAL;
+use starling_runners::needs::{self, Need};
+
+/// One step of the verification.
+pub(crate) struct Step {
+    pub(crate) name: &'static str,
+    pub(crate) what: &'static str,
+    pub(crate) cargo: Vec<String>,
+    pub(crate) check: Check,
+    /// It runs only by its name, or with `--all`.
+    pub(crate) is_extra: bool,
+    /// It runs only on the platform of guests.
+    pub(crate) is_of_guests: bool,
+    /// Without one of these, the whole step is skipped.
+    pub(crate) requires: Vec<Need>,
+    /// Without one of these, some of its tests skip.
+    pub(crate) uses: Vec<Need>,
+}
+
+impl Step {
+    /// A step of each run, which needs only cargo.
+    pub(crate) fn new(name: &'static str, what: &'static str, words: &str, check: Check) -> Self {
+        let cargo = words.split_whitespace().map(str::to_owned).collect();
+        let (requires, uses) = (Vec::new(), Vec::new());
+        Self { name, what, cargo, check, is_extra: false, is_of_guests: false, requires, uses }
+    }
+
+    fn in_sim(mut self) -> Self {
+        self.cargo.splice(1..1, SIM.map(str::to_owned));
+        self
+    }
+
+    fn of_guests(self) -> Self {
+        Self { is_of_guests: true, ..self }
+    }
+
+    fn requires(mut self, needs: &[Need]) -> Self {
+        self.requires.extend(needs);
+        self
+    }
+
+    fn uses(mut self, needs: &[Need]) -> Self {
+        self.uses.extend(needs);
+        self
+    }
+
+    /// Makes its command report all failures, not only the first.
+    pub(crate) fn keep_going(&mut self) {
+        let (at, flag) = match (self.cargo[0].as_str(), self.name) {
+            ("test" | "programs", _) => (1, "--no-fail-fast"),
+            ("clippy" | "check" | "doc", _) => (1, "--keep-going"),
+            (_, "sweep") => (self.cargo.len(), "--keep-going"),
+            _ => return,
+        };
+        self.cargo.insert(at, flag.to_owned());
+    }
+
+    /// The command that builds for this step and runs nothing. `None` if it has nothing of its own
+    /// to build, or builds in the usual folder, whose lock other steps need.
+    pub(crate) fn build(&self) -> Option<Vec<String>> {
+        let is_elsewhere = |word: &String| word.contains("target-dir") || word == "programs";
+        let only_build = match self.cargo[0].as_str() {
+            "test" | "programs" => Some("--no-run".to_owned()),
+            "check" => None,
+            _ => return None,
+        };
+        let words = self.cargo.iter().cloned().chain(only_build).collect();
+        self.cargo.iter().any(is_elsewhere).then_some(words)
+    }
+}
+
+/// What a step needs to pass, besides exit status 0.
+pub(crate) enum Check {
+    /// Nothing else.
+    Succeeds,
+    /// At least one test ran.
+    CountsTests,
+    /// The output names none of these packages.
+    NamesNoneOf(&'static [&'static str]),
+    /// Nothing else, and the output is shown.
+    Shows,
+}
+
+/// Packages that must not be in the production build: the simulator, and sources of randomness or
+/// time that the runtime facade does not control.
+const NOT_IN_PRODUCTION: &[&str] = &[
+    "madsim",
+    "madsim-tokio",
+    "starling-world",
+    "turmoil",
+    "turmoil-fs",
+    "getrandom v0.2",
+    "fastrand",
+    "ahash",
+    "async-std",
+    "smol",
+    "rayon",
+];
+
+/// The packages of the store. Those that are not named depend on one of these.
+const STORE: &[&str] =
+    &["starling-api", "starling-cryptography", "starling-domain", "starling-http1"];
+
+/// Options of the alias `cargo sim`.
+const SIM: [&str; 6] = [
+    "--config",
+    "build.rustflags=['--cfg','madsim']",
+    "--config",
+    "build.target-dir='target/sim'",
+    "--profile",
+    "sim",
+];
+
+/// Options for the crates that are no part of the workspace. They share their dependencies.
+const OUTSIDE: &str = "--config build.rustflags=['--cfg','fuzzing'] --target-dir target/outside";
+
+/// The packages whose tests run in the simulated world.
+const SIMULATED: &str = "-p starling-world -p starling-harness -p starling-guest -p starling-sim \
+                         -p starling-test -p starling-tests";
+
+/// The step whose tests often wait for nodes. It runs more of them than there are cores, and later
+/// steps are built in the meantime.
+pub(crate) const WAITING: &str = "test";
+
+/// All steps, in their order.
+pub(crate) fn steps() -> Vec<Step> {
+    let extra = extra().into_iter().map(|step| Step { is_extra: true, ..step });
+    usual().into_iter().chain(extra).collect()
+}
+
+fn usual() -> Vec<Step> {
+    let step = Step::new;
+    vec![
+        step("format", "rustfmt", "fmt --all --check", Check::Succeeds).requires(&[needs::RUSTFMT]),
+        step(
+            "tree",
+            "the production build holds no simulation code",
+            "tree -p starling-node -e normal --prefix none",
+            Check::NamesNoneOf(NOT_IN_PRODUCTION),
+        ),
+        step(
+            "harness",
+            "the harness holds no code of the store",
+            "tree -p starling-harness -p starling-guest -p starling-test -e normal --prefix none \
+             --config build.rustflags=['--cfg','madsim']",
+            Check::NamesNoneOf(STORE),
+        ),
+        lint("lint", "clippy, real world", REAL),
+        lint("lint-sim", "clippy, simulated world", SIMULATED).in_sim(),
+        step("docs", "rustdoc, every link", "doc -q --workspace --no-deps", Check::Succeeds),
+        step(
+            "test",
+            "unit tests, real sockets and files",
+            &format!("test {REAL}"),
+            Check::CountsTests,
+        )
+        .uses(needs::OF_REAL_WORLD),
+        step(
+            "test-sim",
+            "tests in the simulated world",
+            &format!("test {SIMULATED}"),
+            Check::CountsTests,
+        )
+        .in_sim()
+        .uses(&[needs::CHROMIUM])
+        .uses(needs::OF_GUESTS),
+        step("corpus", "regression plans in seeds/", "sim corpus", Check::Shows),
+        step(
+            "mutants",
+            "planted bugs are still found",
+            "sim mutants --quick --seeds 64",
+            Check::Shows,
+        ),
+        step("sweep", "seeds 1 to 200", "sim sweep --seeds 1..201 --floors", Check::Shows),
+        step(
+            "shipped",
+            "the program and its clients as guests",
+            "shipped --smoke",
+            Check::Succeeds,
+        )
+        .of_guests()
+        .requires(needs::OF_SHIPPED)
+        .requires(&[needs::NODE]),
+    ]
+}
+
+/// All but the first compile our crates once more: in the other world, with other features, or
+/// outside the workspace.
+fn extra() -> Vec<Step> {
+    let step = Step::new;
+    let outside = |name, what, folder: &str, options: &str| {
+        let words =
+            format!("check -q --manifest-path tests/{folder}/Cargo.toml {options} {OUTSIDE}");
+        step(name, what, &words, Check::Succeeds)
+    };
+    vec![
+        step(
+            "crashes",
+            "the storage engine, crashed at every point",
+            "sim crashes --seeds 0..8",
+            Check::Shows,
+        ),
+        lint(
+            "detectors",
+            "clippy, the simulator without its world, with foca and chitchat",
+            "--workspace --features starling-sim/compare",
+        ),
+        step(
+            "no-world",
+            "the simulator, built without its world",
+            "test --workspace --test command",
+            Check::CountsTests,
+        ),
+        step(
+            "aws-lc",
+            "encryption with the other cryptography",
+            "test -p starling-cryptography -p starling-domain -p starling-rpc \
+             --features starling-cryptography/aws-lc-rs --lib -- every_other_library tls:: seal",
+            Check::CountsTests,
+        ),
+        step(
+            "guests",
+            "axum with SQLite, unmodified",
+            "programs -p sqlite-example",
+            Check::CountsTests,
+        )
+        .of_guests(),
+        outside("fuzz", "the fuzz targets compile", "fuzz", "--no-default-features"),
+        outside("engines", "the benchmark of engines compiles", "engine_bench", "--all-features"),
+        outside("peers", "the benchmark of other stores compiles", "peer_bench", ""),
+    ]
+}
+
+fn lint(name: &'static str, what: &'static str, packages: &str) -> Step {
+    let words = format!("clippy -q {packages} --all-targets -- -D warnings");
+    Step::new(name, what, &words, Check::Succeeds).requires(&[needs::CLIPPY])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn builds_ahead_run_no_test_and_leave_the_usual_folder_alone() {
+        let ahead = |step: &Step| Some((step.name, step.build()?));
+        let builds: BTreeMap<_, _> = steps().iter().filter_map(ahead).collect();
+        assert!(builds.keys().eq(&["engines", "fuzz", "guests", "peers", "test-sim"]));
+        for words in builds.values() {
+            assert!(words[0] == "check" || words.ends_with(&["--no-run".to_owned()]), "{words:?}");
+        }
+    }
+
+    /// Each crate that is built for `packages`, with its features.
+    fn crates(world: &[&str], edges: &str, packages: &str) -> BTreeSet<String> {
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["tree", "--prefix=none", "--format={p} {f}", "--edges", edges]);
+        crate::set_variables(cargo.args(world).args(packages.split_whitespace()));
+        let done = cargo.output().unwrap();
+        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        let text = String::from_utf8(done.stdout).unwrap();
+        text.lines().map(|line| line.trim_end_matches("(*)").trim().to_owned()).collect()
+    }
+
+    /// Cargo compiles a crate once for each set of its features, and all that depends on it too.
+    #[test]
+    fn each_world_has_one_set_of_features() {
+        for (world, whole, edges, part) in [
+            (&SIM[..2], SIMULATED, "no-dev", "-p starling-sim"),
+            (&SIM[..2], SIMULATED, "no-dev", "-p starling-test"),
+            (&[], "--workspace", "normal,build,dev", REAL),
+        ] {
+            let (all, own) = (crates(world, "normal,build,dev", whole), crates(world, edges, part));
+            let pair = |line: &String| {
+                let is_same =
+                    |other: &&String| other.split(' ').take(2).eq(line.split(' ').take(2));
+                format!(
+                    "{line}, but the tests have {:?}",
+                    Vec::from_iter(all.iter().filter(is_same))
+                )
+            };
+            let twice = Vec::from_iter(own.difference(&all).map(pair));
+            assert!(own.len() > 50 && twice.is_empty(), "`{part}` builds\n{}", twice.join("\n"));
+        }
+    }
+}
