@@ -10,6 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import catalog
+import incomplete
 import interface
 import recovery
 from cluster import NODES, Cluster, Response, run, until_empty
@@ -161,7 +162,10 @@ def main() -> None:
             if has_recovery:
                 # Replicas that had forgotten their votes would wait for the third.
                 cluster.until_status("/v1/kv/cas/replaced", 200)
-            cluster.start("n3")
+            if (folder / "incomplete.json").exists():
+                incomplete.check(cluster)
+            else:
+                cluster.start("n3")
             cluster.wait_until_ready()
             check_hints(cluster)
             if (folder / "shop.ndjson").exists():

@@ -13,6 +13,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 import catalog
+import incomplete
 import interface
 import recovery
 from cluster import NODES, Cluster, run
@@ -33,6 +34,8 @@ TRANSIENT = re.compile(
 )
 
 TTL_S = 99 * 365 * 86_400
+
+RESEED = {"at_ms": 900, "seed": 4}
 
 WRITE_MERGES = """
 import sys
@@ -97,7 +100,7 @@ def write_credentials(program: Path, folder: Path) -> None:
             secret.write_text(secret.read_text() + re.findall(r"revoke \w{16}", advice)[0] + "\n")
 
 
-def write_values(cluster: Cluster) -> list[str]:
+def write_values(cluster: Cluster, source: Path) -> list[str]:
     """Writes each kind of value, and returns the keys."""
     values = {f"shop/k{at}": json.dumps({"at": at, "text": f"{at} " * 99}) for at in range(80)}
     values["shop/gr%C3%BC%C3%9Fe/%7Btag%7D"] = '["ü", null, 1318796827993409899, 1.50]'
@@ -112,6 +115,8 @@ def write_values(cluster: Cluster) -> list[str]:
     cluster.command("snapshot", "--name", "released")
     # From here on n3 misses writes, so the others keep hints and tombstones.
     cluster.stop("n3")
+    if (source / "node/storage/src/incomplete.rs").exists():
+        incomplete.record(cluster)
     deleted = cluster.send("DELETE", "/v1/kv/shop/deleted", context=contexts["shop/deleted"])
     assert deleted.status < 300, deleted
     cluster.put("shop/hinted", "1")
@@ -144,7 +149,8 @@ def record_cluster(cluster: Cluster, source: Path, out: Path) -> set[str]:
     cluster.wait_until_ready()
     paths = interface.plain_routes(set(interface.documented(cluster)))
     lines = interface.of_http(cluster, paths)
-    reads = {key: asdict(cluster.send("GET", f"/v1/kv/{key}")) for key in write_values(cluster)}
+    keys = write_values(cluster, source)
+    reads = {key: asdict(cluster.send("GET", f"/v1/kv/{key}")) for key in keys}
     (cluster.folder / "reads.json").write_text(json.dumps(reads))
     if "export" in interface.commands(cluster.program):
         credentials = (cluster.folder / "token").read_text(), cluster.folder / "ca.pem"
@@ -176,6 +182,15 @@ def record_plans(simulator: Path, out: Path) -> None:
         (out / "plans" / f"{seed}.json").write_text(plans[seed])
 
 
+def record_tester_and_reseed(tester: Path, simulator: Path, out: Path) -> None:
+    """Records what 98e2077f added to the simulators. No seed draws a reseed, so a plan gets one."""
+    write_list(out / "test-flags.txt", all_flags(tester))
+    (out / "test-schema.json").write_text(json.dumps(json.loads(run(tester, "schema"))) + "\n")
+    file = min(out.glob("plans/*.json"))
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"reseed": [RESEED]}))
+    file.write_text(run(simulator, "plan", file))
+
+
 def all_flags(program: Path) -> set[str]:
     return {flag for name in interface.commands(program) for flag in interface.flags(program, name)}
 
@@ -193,6 +208,7 @@ def main() -> None:
     parser.add_argument("program", type=Path, help="its starling")
     parser.add_argument("simulator", type=Path, help="its starling-sim")
     parser.add_argument("out", type=Path, help="folder for the files")
+    parser.add_argument("--tester", type=Path, help="its starling-test, from 98e2077f on")
     parser.add_argument("--port", type=int, default=23001, help="first of six free ports")
     arguments = parser.parse_args()
     program, out = arguments.program.resolve(), arguments.out
@@ -212,6 +228,8 @@ def main() -> None:
     write_list(out / "interface.txt", lines | all_flags(program))
     write_list(out / "sim-flags.txt", all_flags(arguments.simulator))
     record_plans(arguments.simulator, out)
+    if arguments.tester:
+        record_tester_and_reseed(arguments.tester, arguments.simulator, out)
 
 
 if __name__ == "__main__":

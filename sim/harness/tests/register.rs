@@ -6,6 +6,8 @@
 
 #[path = "../../../tests/releases/8b81fa9f/harness.rs"]
 mod release_8b81fa9f;
+#[path = "../../../tests/releases/98e2077f/harness.rs"]
+mod release_98e2077f;
 
 #[path = "register/aims.rs"]
 mod aims;

@@ -6,6 +6,7 @@ mod causes;
 mod commands;
 mod futures;
 mod kernel;
+mod releases;
 mod services;
 mod workloads;
 

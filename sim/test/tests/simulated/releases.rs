@@ -1,0 +1,81 @@
+//! The files, plans and flags of each release still work: see `tests/releases/README.md`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use starling_tests::{keeps, needs};
+
+use super::Project;
+
+/// The folders of the releases that have `starling-test`.
+fn folders() -> Vec<PathBuf> {
+    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases");
+    let list = read(all.join("list"));
+    list[list.find("98e2077f").unwrap()..].lines().map(|release| all.join(release)).collect()
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    fs::read_to_string(path).unwrap()
+}
+
+fn files(folder: PathBuf) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    entries.filter(|path| path.is_file()).collect()
+}
+
+/// A digest depends on the machine's programs, so only the verdict must be the recorded one.
+#[test]
+fn saved_plans_are_read_whole_and_keep_their_verdicts() {
+    if needs::SYSTEM_PYTHON.is_missing() {
+        return;
+    }
+    for folder in folders() {
+        let project = Project::new("");
+        for file in files(folder.join("service")) {
+            project.write(file.file_name().unwrap().to_str().unwrap(), &read(&file));
+        }
+        for text in files(folder.join("service/plans")).iter().map(read) {
+            let mut old: Value = text.parse().unwrap();
+            project.write("../plan.json", &text);
+            let new = project.expect("plan plan.json", 0, &[]);
+            assert!(keeps(&old, &new.parse().unwrap()), "{new}");
+            assert_eq!(old["expect"]["verdict"], "safety");
+            project.expect("replay plan.json", 1, &["plan.json: safety", "aimed:"]);
+
+            old["mutant"] = Value::Null;
+            project.write("../plan.json", &old.to_string());
+            project.expect("replay plan.json", 0, &["plan.json: ok", "aimed:"]);
+        }
+    }
+}
+
+/// The keys that a JSON Schema allows, such as `.services.ready.port`.
+fn keys(path: &str, schema: &Value) -> BTreeSet<String> {
+    let mut found = BTreeSet::from([path.to_owned()]);
+    for (name, inner) in schema["properties"].as_object().into_iter().flatten() {
+        found.extend(keys(&format!("{path}.{name}"), inner));
+    }
+    let forms = schema["anyOf"].as_array().into_iter().flatten();
+    for inner in forms.chain(schema.get("items")).chain(schema.get("additionalProperties")) {
+        found.extend(keys(path, inner));
+    }
+    found
+}
+
+#[test]
+fn released_keys_and_flags_exist() {
+    let project = Project::new("");
+    let today = keys("", &project.expect("schema", 0, &[]).parse().unwrap());
+    for folder in folders() {
+        let released = keys("", &read(folder.join("test-schema.json")).parse().unwrap());
+        assert!(released.contains(".services.ready.port"), "{released:?}");
+        assert_eq!(&released - &today, BTreeSet::new(), "these keys are gone");
+        for line in read(folder.join("test-flags.txt")).lines() {
+            let (command, flag) = line.strip_prefix("flag ").unwrap().split_once(": ").unwrap();
+            let help = project.expect(&format!("{command} --help"), 0, &[]);
+            assert!(help.split([' ', ',', ']', '\n']).any(|word| word == flag), "{line} is gone");
+        }
+    }
+}
