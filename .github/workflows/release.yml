@@ -1,5 +1,5 @@
-# Builds a release when a tag such as v0.2.0 is pushed: static programs, Debian packages, their
-# checksums, and the images. It uses no actions of third parties.
+# Builds a release when a tag such as v0.2.0 is pushed: the programs, Debian packages, their
+# checksums, and the images. It uses no actions of third parties, and ships nothing from a cache.
 name: release
 on:
   push:
@@ -73,6 +73,40 @@ jobs:
           name: starling-test
           path: out
 
+  # The store's simulator, with the regression plans.
+  starling-sim:
+    needs: verify
+    strategy:
+      matrix:
+        include:
+          - { machine: ubuntu-24.04, name: linux-x86_64 }
+          - { machine: ubuntu-24.04-arm, name: linux-aarch64 }
+    runs-on: ${{ matrix.machine }}
+    container:
+      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - name: Build
+        run: |
+          RUSTFLAGS="--cfg madsim" cargo build --locked --profile sim-fast -p starling-sim
+          mkdir out
+          tar --create --gzip --file "out/starling-sim-${{ matrix.name }}.tar.gz" \
+            LICENSE seeds --directory target/sim-fast starling-sim
+      - name: The archive works
+        run: |
+          cd "$(mktemp -d)"
+          tar --extract --file "$GITHUB_WORKSPACE"/out/*.tar.gz
+          ./starling-sim sweep --corpus --seeds 1..21
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        with:
+          name: starling-sim-${{ matrix.name }}
+          path: out
+
   images:
     needs: verify
     runs-on: ubuntu-24.04
@@ -97,7 +131,7 @@ jobs:
           docker push "$image-kubernetes"
 
   publish:
-    needs: [build, starling-test, images]
+    needs: [build, starling-test, starling-sim, images]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

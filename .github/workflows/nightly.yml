@@ -1,0 +1,114 @@
+# What takes too long for a pull request, and the sweeps of guests. A guest's schedule depends on its
+# executable, so even fixed seeds are new ones after each build or update of a package.
+name: nightly
+on:
+  schedule:
+    - cron: "47 2 * * *"
+  workflow_dispatch:
+
+permissions: {}
+
+jobs:
+  verify-all:
+    runs-on: ubuntu-24.04
+    container: rust:1.95-trixie # zizmor: ignore[unpinned-images]
+    timeout-minutes: 90
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
+      - run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          rustup component add clippy rustfmt
+          .ci/run --all --keep-going
+
+  # Unmodified programs as guests: each passes its seeds, and its mistake is found.
+  programs:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
+      - run: STARLING_SIM="sweep --count 500" cargo programs --workspace
+      - run: STARLING_SIM=demo cargo programs --workspace
+
+  # The program and its clients as guests: tests/shipped/README.md.
+  shipped:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
+      - run: |
+          cargo shipped sweep --base "$((GITHUB_RUN_NUMBER * 1000000))" --count 1000000 \
+            --time-budget 10m --keep-going
+      # A plan replays only with the programs that ran it.
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        if: ${{ failure() }}
+        with:
+          name: shipped
+          path: |
+            target/shipped
+            tests/shipped/target/sim-failures
+
+  # Servers as Debian ships them, and CPython's own tests, as guests.
+  servers:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      # The tests of CPython and Go on the real kernel get a network namespace of their own.
+      options: --cap-add SYS_ADMIN
+    timeout-minutes: 90
+    permissions:
+      contents: read
+    env:
+      RUSTFLAGS: --cfg madsim
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
+      - run: |
+          sed -i 's/bookworm-updates/& bookworm-backports/' /etc/apt/sources.list.d/debian.sources
+          apt-get update
+          apt-get install -y --no-install-recommends etcd-server valkey-server nginx postgresql \
+            python3-psycopg2 libpython3.11-testsuite golang-go iproute2 haproxy openssl \
+            mariadb-server python3-pymysql rabbitmq-server python3-pika
+      - run: cargo test --profile sim -p starling-guest --test servers --test cpython --test golang -- --nocapture
+      - run: cargo test --profile sim -p starling-test --test examples -- --test-threads 1
+
+  bugs:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+    timeout-minutes: 90
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
+      - run: |
+          apt-get update
+          apt-get install -y --no-install-recommends etcd-server nats-server redis-server \
+            postgresql zookeeper libslf4j-java python3-kazoo python3-psycopg2 python3-pip
+      - uses: mamba-org/setup-micromamba@v2 # zizmor: ignore[unpinned-uses]
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: sim/test/bugs/run.py
+      - run: |
+          rustup component add clippy
+          cargo clippy --locked --all-features --manifest-path sim/test/bugs/crates/buggy/Cargo.toml -- -D warnings
