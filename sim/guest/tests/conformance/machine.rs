@@ -73,6 +73,7 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(unsafe { getauxval(AT_HWCAP2) }, 0);
         // Only newer versions of Rust declare it safe.
         let cpuid: unsafe fn(u32, u32) -> _ = __cpuid_count;
+        // SAFETY: each x86-64 processor has this instruction.
         assert_eq!(unsafe { cpuid(0x8000_0002, 0) }.eax, u32::from_le_bytes(*b"Star"));
         assert!(!is_x86_feature_detected!("rdrand") && !is_x86_feature_detected!("rdseed"));
         if std::env::var("HAS_VSYSCALL").unwrap() == "true" {
