@@ -3,12 +3,12 @@
 //! ```text
 //! starling lock      acquires and renews the lease, and receives signals
 //!   └ guard          ends the command and its descendants when its orders stop coming
-//!       └ COMMAND    in the process group of `starling lock`, so it can use the terminal
+//!       ├ COMMAND    in the process group of `starling lock`, so it can use the terminal
+//!       └ listener   in that group too: it tells which signals the command has got already
 //! ```
 //!
 //! Either of the first two ends the command if the other is killed or paused. The lock is released
-//! as that of `flock(1)` is: when the last process has closed a descriptor that the command
-//! inherits.
+//! when the command and its descendants have exited, except for daemons.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -23,7 +23,9 @@ use crate::http::query;
 use crate::runtime::time;
 
 mod guard;
+mod holders;
 mod lease;
+mod listener;
 mod signals;
 mod tree;
 
@@ -131,7 +133,13 @@ async fn run_command(
     let cause = tokio::select! {
         biased;
         ended = supervise(&mut guard, signals, held, &told) => match ended {
-            Ok(code) => return Ok(code),
+            Ok(code) => {
+                // The command may have exited of a signal before the guard was told of it.
+                let stop = signals.stop().filter(|_| !args.close);
+                let Some(signal) = stop else { return Ok(code) };
+                let was_cut_short = guard.end_orphans(now().min(told.get()) + grace).await;
+                return Ok(if was_cut_short && code == 0 { 128 + signal as u8 } else { code });
+            }
             Err(cause) => cause,
         },
         cause = lease.keep(held) => cause,

@@ -3,23 +3,24 @@
 //! It reads orders from a pipe. When the pipe closes or the lease runs out, it sends SIGTERM to all
 //! its descendants, and SIGKILL after a grace period.
 //!
-//! Otherwise it exits with the command's code, once no background process holds the lock. Those
-//! hold it through a second pipe that they inherit, so a daemon that closes its descriptors does
-//! not.
+//! Otherwise it exits with the command's code, once no [background process](super::holders) holds
+//! the lock.
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
+use std::io::{self, ErrorKind, PipeWriter, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 use std::time::Duration;
 
 use rustix::fs::{OFlags, fcntl_setfl};
-use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{self, Pid, Signal, WaitOptions};
 
 use super::super::note;
+use super::holders::Holders;
+use super::listener::{self, Listener};
 use super::{Args, LOST, Signals, TICK, now, tree};
 use crate::domain::key::Printable;
 use crate::runtime::time;
@@ -47,6 +48,8 @@ pub(in crate::cli) enum Stage {
         #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
+    /// The listener
+    Listen,
     /// Ties its life to that of the guard, and becomes the command
     Exec {
         guard: i32,
@@ -116,16 +119,23 @@ impl Guard {
         while matches!(self.exit_code(), Ok(None)) && now() < kill_at {
             time::sleep(TICK).await;
         }
-        if matches!(self.exit_code(), Ok(Some(_))) {
-            return;
+        if !matches!(self.exit_code(), Ok(Some(_))) {
+            self.end_orphans(now()).await;
         }
-        let give_up_at = now() + KILL_TIMEOUT;
+    }
+
+    /// Sends SIGTERM to all that the guard has left, and SIGKILL at `kill_at`. False: there is
+    /// none.
+    pub(super) async fn end_orphans(&self, kill_at: Duration) -> bool {
+        let found = tree::descendants(&self.foreign);
+        tree::signal(&found, Signal::TERM);
         loop {
             let left = tree::descendants(&self.foreign);
-            if left.is_empty() || now() >= give_up_at {
-                return;
+            if left.is_empty() || now() >= kill_at + KILL_TIMEOUT {
+                return !found.is_empty();
+            } else if now() >= kill_at {
+                tree::signal(&left, Signal::KILL);
             }
-            tree::signal(&left, Signal::KILL);
             time::sleep(TICK).await;
             while let Ok(Some(_)) = process::wait(WaitOptions::NOHANG) {}
         }
@@ -163,6 +173,7 @@ pub(in crate::cli) fn run(stage: &Stage) -> u8 {
         Stage::Watch { orders, grace_ms, close, command } => {
             (command, watch(*orders, Duration::from_millis(*grace_ms), *close, command))
         }
+        Stage::Listen => return listener::run().is_err().into(),
         Stage::Exec { guard, command } => (command, exec(*guard, command)),
     };
     ended.unwrap_or_else(|error| {
@@ -176,32 +187,45 @@ fn watch(orders: u32, grace: Duration, close: bool, command: &[OsString]) -> io:
     let orders = File::open(format!("/dev/fd/{orders}"))?;
     fcntl_setfl(&orders, OFlags::NONBLOCK)?;
     // Only `starling lock` decides what a signal means.
-    let _ignored = Signals::catch()?;
+    let mut own_signals = Signals::catch()?;
     tree::adopt_orphans()?;
+    let mut listener = Some(Listener::start(stage(&["listen"], &[])?)?);
     let mut told = Told::default();
-    if !obey(&orders, &mut told, None) {
+    if !obey(&orders, &mut told) {
         return Ok(LOST);
     }
     let guard = process::getpid().as_raw_nonzero().to_string();
-    let (pid, holders) = spawn(stage(&["exec", &guard], command)?, close)?;
-    // The command has the old group. A Ctrl-Z or SIGKILL for that must not reach the guard.
-    process::setpgid(None, None)?;
-    let (mut code, mut kill_at) = (None, None);
+    let (pid, mut holders) = Holders::spawn(stage(&["exec", &guard], command)?, close)?;
+    // The command has the old group. A Ctrl-Z or SIGKILL for that must not reach the guard. With
+    // the guard in the same session, the command's exit could orphan the group, and hang it up.
+    process::setsid()?;
+    // The group got these before the command was in it.
+    own_signals.pending().into_iter().for_each(|signal| listener::send(signal, pid));
+    let (mut code, mut kill_at, mut was_killed) = (None, None, false);
     loop {
         match process::wait(WaitOptions::NOHANG) {
             Ok(Some((ended, status))) if ended == pid => {
                 let of_signal = status.terminating_signal().map(|signal| 128 + signal);
                 code = status.exit_status().or(of_signal).map(|code| code as u8);
+                was_killed = of_signal.is_some();
+                listener.take().into_iter().for_each(Listener::end);
                 continue;
             }
             Ok(Some(_)) => continue,
             Ok(None) => {}
             Err(_no_child) => return Ok(code.unwrap_or(CANNOT_RUN)),
         }
-        let may_run = obey(&orders, &mut told, code.is_none().then_some(pid));
-        if let Some(code) = code.filter(|_| may_run && kill_at.is_none() && is_closed(&holders)) {
+        let may_run = obey(&orders, &mut told);
+        let signals = std::mem::take(&mut told.signals);
+        if let Some(listener) = &mut listener {
+            listener.forward(signals, pid);
+        }
+        let is_over = code.is_some() && (close || told.stop.is_some() || holders.are_gone());
+        // A command that was cut short has not meant to leave a daemon.
+        let may_leave = close || !was_killed && told.stop.is_none();
+        if let Some(code) = code.filter(|_| may_run && kill_at.is_none() && is_over && may_leave) {
             return Ok(code);
-        } else if kill_at.is_none() && (!may_run || code.is_some() && told.stop.is_some()) {
+        } else if kill_at.is_none() && (!may_run || is_over) {
             // Work that is cut short is no success.
             if let (Some(0), Some(signal)) = (code, told.stop) {
                 code = Some(128 + signal as u8);
@@ -215,32 +239,17 @@ fn watch(orders: u32, grace: Duration, close: bool, command: &[OsString]) -> io:
     }
 }
 
-/// Starts the command. Also returns a pipe that is open while one of its processes holds the lock.
-fn spawn(mut command: Command, close: bool) -> io::Result<(Pid, PipeReader)> {
-    /// Shell scripts use the lower descriptors for themselves.
-    const LOWEST: i32 = 10;
-    let (holders, held) = io::pipe()?;
-    fcntl_setfl(&holders, OFlags::NONBLOCK)?;
-    let held = fcntl_dupfd_cloexec(held, LOWEST)?;
-    if !close {
-        fcntl_setfd(&held, FdFlags::empty())?;
-    }
-    Ok((Pid::from_child(&command.spawn()?), holders))
-}
-
-fn is_closed(mut pipe: &PipeReader) -> bool {
-    matches!(pipe.read(&mut [0; 512]), Ok(0))
-}
-
 /// What the orders have said so far.
 #[derive(Default)]
 struct Told {
     lost_at: Duration,
     stop: Option<i32>,
+    /// Those that the command is still to get.
+    signals: Vec<i32>,
 }
 
-/// Carries out the orders that have come. True if the command may still run.
-fn obey(mut orders: &File, told: &mut Told, command: Option<Pid>) -> bool {
+/// Takes the orders that have come. True if the command may still run.
+fn obey(mut orders: &File, told: &mut Told) -> bool {
     // Read first, so that each order that was sent before this time counts.
     let time = now();
     let mut bytes = [0; Order::BYTES];
@@ -248,11 +257,7 @@ fn obey(mut orders: &File, told: &mut Told, command: Option<Pid>) -> bool {
         match orders.read_exact(&mut bytes).map(|()| Order::decode(bytes)) {
             Ok(Order::RunUntil(until)) => told.lost_at = until,
             Ok(Order::Stop(signal)) => told.stop = Some(signal),
-            Ok(Order::Signal(signal)) => {
-                if let Some(signal) = Signal::from_named_raw(signal) {
-                    tree::signal(command.as_slice(), signal);
-                }
-            }
+            Ok(Order::Signal(signal)) => told.signals.push(signal),
             Err(error) => return error.kind() == ErrorKind::WouldBlock && time < told.lost_at,
         }
     }

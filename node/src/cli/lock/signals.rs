@@ -4,19 +4,16 @@ use std::io;
 
 use signal_hook::consts::{SIGALRM, SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::SignalsInfo;
-use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 
 use super::Order;
 
 const FORWARDED: [i32; 7] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
 
-/// `si_code` on Linux of a signal from the terminal.
-const SI_KERNEL: i32 = 0x80;
-
 /// While this exists, those signals do not end the process.
 pub(super) struct Signals {
-    caught: SignalsInfo<WithRawSiginfo>,
+    caught: SignalsInfo,
     is_interrupted: bool,
+    stop: Option<i32>,
 }
 
 impl Signals {
@@ -25,26 +22,36 @@ impl Signals {
         let ignored = ignored().unwrap_or(0);
         let caught = FORWARDED.into_iter().filter(|signal| ignored >> (signal - 1) & 1 == 0);
         // If SIGCHLD stayed ignored, children would leave no exit status.
-        SignalsInfo::new(caught.chain([SIGCHLD]))
-            .map(|caught| Self { caught, is_interrupted: false })
+        SignalsInfo::new(caught.chain([SIGCHLD])).map(|caught| Self {
+            caught,
+            is_interrupted: false,
+            stop: None,
+        })
     }
 
-    /// Returns the orders for those that have come since the last call. Ctrl-C and Ctrl-\ are not
-    /// forwarded: the terminal sends them to the command too, and many programs take a second one
-    /// as "abort".
+    /// Returns those that have come since the last call, each once.
+    pub(super) fn pending(&mut self) -> Vec<i32> {
+        self.caught.pending().filter(|signal| *signal != SIGCHLD).collect()
+    }
+
+    /// Returns the orders for them.
     pub(super) fn take(&mut self) -> Vec<Order> {
         let mut orders = Vec::new();
-        for info in self.caught.pending().filter(|info| info.si_signo != SIGCHLD) {
-            let signal = info.si_signo;
+        for signal in self.pending() {
             self.is_interrupted |= signal == SIGINT;
             if matches!(signal, SIGHUP | SIGINT | SIGQUIT | SIGTERM) {
+                self.stop = Some(signal);
                 orders.push(Order::Stop(signal));
             }
-            if !matches!(signal, SIGINT | SIGQUIT) || info.si_code != SI_KERNEL {
-                orders.push(Order::Signal(signal));
-            }
+            orders.push(Order::Signal(signal));
         }
         orders
+    }
+
+    /// Returns the last signal that has asked for an end.
+    pub(super) fn stop(&mut self) -> Option<i32> {
+        self.take();
+        self.stop
     }
 
     /// Dies of SIGINT if that has come. A shell takes any exit code, even 130, as a sign that the

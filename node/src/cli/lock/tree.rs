@@ -1,6 +1,6 @@
 //! The descendants of this process. A process group would miss those that start one of their own.
 
-use rustix::process::{Pid, Signal, getpid, kill_process};
+use rustix::process::{Pid, Signal, getpgid, getpid, getsid, kill_process};
 
 /// Makes orphans among the descendants children of this process, so that they stay descendants.
 /// Only Linux can do that.
@@ -29,15 +29,35 @@ pub(super) fn signal(processes: &[Pid], signal: Signal) {
     }
 }
 
+/// Returns the id of the process group of `pid`. It is 0 if that began outside of this container.
+pub(super) fn group(pid: Pid) -> Option<i32> {
+    match cfg!(target_os = "linux") {
+        true => stat(pid, 2),
+        false => Some(getpgid(Some(pid)).ok()?.as_raw_nonzero().get()),
+    }
+}
+
+/// The same for its session.
+pub(super) fn session(pid: Pid) -> Option<i32> {
+    match cfg!(target_os = "linux") {
+        true => stat(pid, 3),
+        false => Some(getsid(Some(pid)).ok()?.as_raw_nonzero().get()),
+    }
+}
+
+/// Returns a field of `pid (name) state parent group session …`, counted from the state.
+fn stat(pid: Pid, field: usize) -> Option<i32> {
+    let stat = std::fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
+    // The name may hold any bytes.
+    String::from_utf8_lossy(&stat).rsplit_once(')')?.1.split_whitespace().nth(field)?.parse().ok()
+}
+
 /// Returns each process with its parent.
 #[cfg(target_os = "linux")]
 fn processes() -> Vec<(Pid, Pid)> {
     let of_entry = |entry: std::fs::DirEntry| {
         let pid = parse(entry.file_name().to_str()?)?;
-        // `pid (name) state parent …`, and the name may hold any bytes.
-        let stat = std::fs::read(entry.path().join("stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        Some((pid, parse(stat.rsplit_once(')')?.1.split_whitespace().nth(1)?)?))
+        Some((pid, Pid::from_raw(stat(pid, 1)?)?))
     };
     std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(of_entry).collect()
 }

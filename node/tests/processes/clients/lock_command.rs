@@ -8,6 +8,10 @@ use starling::runtime::task;
 
 use super::actors::{cluster, send_signal, shell_for_lock, store, urls};
 
+/// Closes what bash has inherited, as Python and Node.js do for their children.
+#[cfg(target_os = "linux")]
+const CLOSE_ALL: &str = "for n in {4..99}; do exec {n}>&-; done;";
+
 /// `starling lock`, whose command is a shell script.
 struct Run {
     child: Child,
@@ -130,18 +134,21 @@ fn no_descendant_outlives_the_lock() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn background_processes_hold_the_lock_unless_they_close_its_descriptor() {
+fn background_processes_hold_the_lock_unless_they_are_daemons() {
     task::block_on(1, async {
         let node = cluster(1).await;
         let (urls, locks) = (urls(&node), store(&urls(&node), 60).bucket("cas"));
         // It goes on once the command has exited, and then waits for a line.
         let work = "while kill -0 $0 2>&-; do sleep 0.05; done; echo alone; read x <&3; echo done";
-        for (option, closes, is_held) in [
-            ("", "", true),
-            ("--close", "", false),
-            ("", "for n in {4..99}; do exec {n}>&-; done;", false),
+        for (option, detach, closes, is_held) in [
+            ("", "", "", true),
+            ("--close", "", "", false),
+            ("", "", CLOSE_ALL, true),
+            ("", "setsid", "", true),
+            ("", "setsid", CLOSE_ALL, false),
         ] {
-            let script = format!("exec 3<&0; bash -c '{closes} {work}' $$ & exit 5");
+            let script =
+                format!("exec 3<&0; {detach} bash -c '{closes} sleep 0.2; {work}' $$ & exit 5");
             let mut run = Run::start(&urls, &format!("cas k {option}"), &script);
             let mut stdin = run.child.stdin.take().unwrap();
             assert_eq!(run.line(), "alone");
@@ -178,6 +185,57 @@ fn the_caller_learns_of_an_interrupt_and_of_a_loss_before_any_renewal() {
         run.child.stdin.take().unwrap().write_all(b"\n").unwrap();
         let (code, text) = run.end();
         assert!(code == Some(75) && text.contains("deleted or replaced"), "{code:?} {text}");
+    })
+    .unwrap();
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_job_that_is_cut_short_leaves_no_worker_whatever_that_has_closed() {
+    task::block_on(1, async {
+        let node = cluster(1).await;
+        for (target, trap, detach) in [
+            ("lock", "", ""),
+            ("lock", "", "setsid"),
+            ("group", "trap 'exit 0' TERM;", "setsid"),
+            ("job", "", "setsid"),
+        ] {
+            let work = format!("bash -c '{CLOSE_ALL} echo $0; sleep 20 & wait; echo survived' $$");
+            let mut run =
+                Run::start(&urls(&node), "cas k", &format!("{trap} {detach} {work} & wait"));
+            let (job, lock) = (run.line(), run.child.id());
+            match target {
+                "lock" => send_signal("TERM", lock),
+                "group" => send_signal("TERM", format!("-{lock}")),
+                _ => send_signal("TERM", job),
+            }
+            assert_eq!(run.end(), (Some(143), String::new()), "{target} {detach}");
+        }
+    })
+    .unwrap();
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn each_signal_reaches_the_job_once_also_in_a_group_of_its_own() {
+    task::block_on(1, async {
+        let node = cluster(1).await;
+        let job =
+            "trap 'echo one' USR1; trap 'echo two' USR2; echo ready; until read x; do :; done";
+        for detach in ["", "setsid"] {
+            let mut run =
+                Run::start(&urls(&node), "cas k", &format!("exec {detach} sh -c \"{job}\""));
+            assert_eq!(run.line(), "ready");
+            // A second USR1 would be forwarded before the USR2 that follows it.
+            for group in ["", "-", "", "-", "-", ""] {
+                send_signal("USR1", format!("{group}{}", run.child.id()));
+                assert_eq!(run.line(), "one");
+                send_signal("USR2", run.child.id());
+                assert_eq!(run.line(), "two", "{detach} {group}");
+            }
+            run.child.stdin.as_ref().unwrap().write_all(b"\n").unwrap();
+            assert_eq!(run.end(), (Some(0), String::new()));
+        }
     })
     .unwrap();
 }
