@@ -126,6 +126,7 @@ export class Bucket {
     const requests = {
       name: check.name(key, "key"),
       timeout: this.#timeout,
+      hasSeveralNodes: this.#nodes.areSeveral,
       create: (value, ttl, deadline) =>
         this.#writeIf(undefined, this.#put(key, value, undefined, ttl), deadline),
       prolong: (etag, ttl, deadline) => this.#prolongIf(key, etag, ttl, deadline),

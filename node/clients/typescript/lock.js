@@ -12,6 +12,7 @@ import { LockLost, Locked, Refused, Unavailable } from "./errors.js";
  * @typedef {object} Key
  * @property {string} name
  * @property {number} timeout Of the store.
+ * @property {boolean} hasSeveralNodes
  * @property {(value: unknown, ttl: number, deadline: number) => Promise<string | null>} create
  * @property {(etag: string, ttl: number, deadline: number) => Promise<string | null>} prolong
  * @property {(etag: string, deadline: number) => Promise<boolean>} remove
@@ -30,6 +31,9 @@ const LOST_AT = 3 / 4;
 
 /** Part of the TTL that one request may take, so that a renewal outlasts a node that hangs. */
 const REQUEST_TIME = 1 / 5;
+
+/** The least time for a request, however little of the wait is left. */
+const REQUEST_MIN_MS = 1000;
 
 /** Pause after a request that failed. */
 const PAUSE_MS = 50;
@@ -149,8 +153,10 @@ export async function acquire(key, { ttl = 30, wait = Infinity, owner = "", sign
   }
   const lease = new Lease(key, ttl, owner);
   const end = performance.now() + wait;
-  // Even without a wait, a failover gets the time of any other call.
-  const giveUpAt = Math.max(end, performance.now() + key.timeout);
+  // Without a wait for other holders, a failover gets the time of any other call.
+  lease.giveUpAt = performance.now() + (wait > 0 ? Math.max(wait, REQUEST_MIN_MS) : key.timeout);
+  // One node that hangs must not use up the wait.
+  let mayFailOver = key.hasSeveralNodes;
   /**
    * What the key holds; null: that is unknown. The first guess is that it is free.
    * @type {Found | null}
@@ -172,10 +178,13 @@ export async function acquire(key, { ttl = 30, wait = Infinity, owner = "", sign
       found = null;
       const etag = await (own ? lease.prolong(own) : lease.create());
       if (etag && performance.now() < sentAt + lease.ttlMs * RENEW_AT) {
+        lease.giveUpAt = Infinity;
         return new Lock(lease, etag, sentAt);
       }
     } catch (error) {
-      if (!(error instanceof Unavailable) || performance.now() >= giveUpAt) throw error;
+      if (!(error instanceof Unavailable)) throw error;
+      if (performance.now() + PAUSE_MS >= lease.giveUpAt && !mayFailOver) throw error;
+      mayFailOver = false;
       found = null;
       await pause();
     }
@@ -184,6 +193,7 @@ export async function acquire(key, { ttl = 30, wait = Infinity, owner = "", sign
 
 /** The key of a lock, for one holder. A random id tells its value from all others. */
 class Lease {
+  giveUpAt = Infinity;
   #ttl;
   #value;
   #requestMs;
@@ -224,7 +234,8 @@ class Lease {
    * @param {number} end
    */
   async nextAfter(found, end) {
-    return (await this.key.poll(found.context, end, this.#requestMs)) ?? found;
+    const timeout = this.#timeFrom(performance.now() + this.key.timeout);
+    return (await this.key.poll(found.context, end, timeout)) ?? found;
   }
 
   /** @param {Found} found */
@@ -262,7 +273,12 @@ class Lease {
   }
 
   #deadline() {
-    return performance.now() + this.#requestMs;
+    return performance.now() + this.#timeFrom(performance.now());
+  }
+
+  /** @param {number} start */
+  #timeFrom(start) {
+    return Math.min(this.#requestMs, Math.max(this.giveUpAt - start, REQUEST_MIN_MS));
   }
 }
 

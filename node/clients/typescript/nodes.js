@@ -46,6 +46,7 @@ export class Nodes {
       throw new TypeError("the token has a line break or another invalid character: copy it again");
     }
     this.#headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
+    this.areSeveral = urls.length > 1;
     // In random order, so that clients spread over the nodes.
     const nodes = urls.map((url) => ({
       url: originOf(url),

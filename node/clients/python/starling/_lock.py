@@ -5,6 +5,7 @@ All clients and `starling lock` follow one protocol, which node/docs/locks.md de
 
 from __future__ import annotations
 
+import math
 import os
 import secrets
 import threading
@@ -30,6 +31,9 @@ LOST_AT = 3 / 4
 
 REQUEST_TIME = 1 / 5
 """Part of the TTL that one request may take, so that a renewal outlasts a node that hangs."""
+
+REQUEST_MIN_S = 1.0
+"""The least time for a request, however little of the wait is left."""
 
 PAUSE_S = 0.05
 """Pause after a request that failed."""
@@ -145,8 +149,10 @@ def acquire(bucket: Bucket, key: str, ttl: int, wait: float, owner: str) -> Lock
         raise Refused(cause, 400, "bad-parameter")
     lease = _Lease(bucket, key, ttl, owner)
     end = time.monotonic() + wait
-    # Even without a wait, a failover gets the time of any other call.
-    give_up_at = max(end, bucket._deadline())
+    # Without a wait for other holders, a failover gets the time of any other call.
+    lease.give_up_at = time.monotonic() + (max(wait, REQUEST_MIN_S) if wait else bucket._timeout_s)
+    # One node that hangs must not use up the wait.
+    may_fail_over = bucket._nodes.are_several
     # What the key holds; `None`: that is unknown. The first guess is that it is free.
     found: Found | None = Found([], "")
     while True:
@@ -163,11 +169,12 @@ def acquire(bucket: Bucket, key: str, ttl: int, wait: float, owner: str) -> Lock
             sent_at, found = time.monotonic(), None
             etag = lease.prolong(own) if own else lease.create()
             if etag and time.monotonic() < sent_at + ttl * RENEW_AT:
+                lease.give_up_at = math.inf
                 return Lock(lease, etag, sent_at)
         except Unavailable:
-            if time.monotonic() >= give_up_at:
+            if time.monotonic() >= lease.give_up_at and not may_fail_over:
                 raise
-            found = None
+            found, may_fail_over = None, False
             time.sleep(PAUSE_S)
 
 
@@ -177,6 +184,7 @@ class _Lease:
     def __init__(self, bucket: Bucket, key: str, ttl: int, owner: str) -> None:
         self.key = key
         self.ttl = ttl
+        self.give_up_at = math.inf
         self._bucket = bucket
         self._value = {"lock": secrets.token_hex(16), "owner": owner}
         self._request_s = min(ttl * REQUEST_TIME, bucket._timeout_s)
@@ -197,7 +205,8 @@ class _Lease:
 
     def next_after(self, found: Found, end: float) -> Found:
         """Waits a while for its turn, and returns what the key holds then."""
-        return self._bucket._poll(self.key, found.context, end, self._request_s, "turn") or found
+        timeout_s = self._time_from(self._bucket._deadline())
+        return self._bucket._poll(self.key, found.context, end, timeout_s, "turn") or found
 
     def own_etag(self, found: Found) -> str | None:
         value = found.values[0] if found.values else None
@@ -228,4 +237,7 @@ class _Lease:
         return bool(etag) or may_have_deleted
 
     def _deadline(self) -> float:
-        return time.monotonic() + self._request_s
+        return time.monotonic() + self._time_from(time.monotonic())
+
+    def _time_from(self, start: float) -> float:
+        return min(self._request_s, max(self.give_up_at - start, REQUEST_MIN_S))

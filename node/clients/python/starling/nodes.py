@@ -84,6 +84,7 @@ class Nodes:
     def __init__(self, urls: Iterable[str], token: str | None, tls: ssl.SSLContext) -> None:
         headers = _authorization(token)
         addresses = list(urls)
+        self.are_several = len(addresses) > 1
 
         def create() -> list[_Node]:
             nodes = [_Node(url, headers, tls) for url in addresses]

@@ -14,6 +14,9 @@ use crate::{Bucket, Error, RawEntry, arguments, refused};
 /// Longest lease. A holder that dies blocks the others for so long.
 const TTL_MAX_S: u64 = 24 * 3600;
 
+/// The least time for a request, however little of the wait is left.
+const REQUEST_MIN: Duration = Duration::from_secs(1);
+
 /// Pause after a request that failed.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 
@@ -51,6 +54,8 @@ struct Lease {
     key: String,
     ttl: Duration,
     value: Value,
+    /// When the wait for the lease ends, also in an outage.
+    give_up_at: Option<Instant>,
 }
 
 /// What a contender knows of the key.
@@ -98,9 +103,13 @@ impl Bucket {
     /// [`Error::Refused`] if the bucket is not linearizable. [`Error::Unavailable`] if the wait
     /// ends in an outage.
     pub async fn lock(&self, key: &str, options: LockOptions) -> Result<Option<Lock>, Error> {
-        let (lease, began) = (Lease::new(self, key, &options)?, Instant::now());
-        // Even without a wait, a failover gets the time of any other call.
-        let give_up_after = options.wait.max(self.nodes.timeout);
+        let (mut lease, began) = (Lease::new(self, key, &options)?, Instant::now());
+        // Without a wait for other holders, a failover gets the time of any other call.
+        let limit =
+            if options.wait.is_zero() { self.nodes.timeout } else { options.wait.max(REQUEST_MIN) };
+        lease.give_up_at = began.checked_add(limit);
+        // One node that hangs must not use up the wait.
+        let mut may_fail_over = self.nodes.are_several();
         let mut known = Known::Free;
         loop {
             let (left, sent_at) = (options.wait.saturating_sub(began.elapsed()), Instant::now());
@@ -110,13 +119,15 @@ impl Bucket {
                 Known::Taken(context) => lease.next_after(context, left).await,
                 Known::Free | Known::Own(_) => match lease.start(known).await {
                     Ok(Some(etag)) if Instant::now() < lease.renew_at(sent_at) => {
-                        return Lock::new(lease, etag, sent_at).map(Some);
+                        return Lock::new(Lease { give_up_at: None, ..lease }, etag, sent_at)
+                            .map(Some);
                     }
                     written => written.map(|_| Known::Nothing),
                 },
             };
             known = match next {
-                Err(Error::Unavailable { .. }) if began.elapsed() < give_up_after => {
+                Err(Error::Unavailable { .. }) if began.elapsed() < limit || may_fail_over => {
+                    may_fail_over = false;
                     sleep(PAUSE).await;
                     Known::Nothing
                 }
@@ -193,7 +204,13 @@ impl Lease {
             .map_err(|error| Error::Invalid(format!("a lock needs a random id: {error}")))?;
         let id = format!("{:032x}", u128::from_le_bytes(id));
         let value = json!({ "lock": id, "owner": options.owner });
-        Ok(Self { bucket: bucket.clone().expiring_after(ttl), key: key.to_owned(), ttl, value })
+        Ok(Self {
+            bucket: bucket.clone().expiring_after(ttl),
+            key: key.to_owned(),
+            ttl,
+            value,
+            give_up_at: None,
+        })
     }
 
     fn renew_at(&self, sent_at: Instant) -> Instant {
@@ -205,13 +222,14 @@ impl Lease {
         sent_at + self.ttl / 4 * 3
     }
 
-    /// The time for one request. It lets a renewal outlast a node that hangs.
-    fn request_time(&self) -> Duration {
-        (self.ttl / 5).min(self.bucket.nodes.timeout)
+    /// The time for a request from `start` on. It lets a renewal outlast a node that hangs.
+    fn request_time(&self, start: Instant) -> Duration {
+        let left = self.give_up_at.map_or(Duration::MAX, |at| at.saturating_duration_since(start));
+        (self.ttl / 5).min(self.bucket.nodes.timeout).min(left.max(REQUEST_MIN))
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + self.request_time()
+        Instant::now() + self.request_time(Instant::now())
     }
 
     /// Starts the lease, and returns its ETag. If a create has worked unnoticed, a renewal gives it
@@ -236,8 +254,8 @@ impl Lease {
 
     /// Waits a while for its turn, and returns what the key holds then.
     async fn next_after(&self, context: String, wait: Duration) -> Result<Known, Error> {
-        let found =
-            self.bucket.poll(&self.key, &context, wait, self.request_time(), Some("turn")).await?;
+        let timeout = self.request_time(self.bucket.nodes.deadline());
+        let found = self.bucket.poll(&self.key, &context, wait, timeout, Some("turn")).await?;
         found.map_or(Ok(Known::Taken(context)), |found| self.classify(found))
     }
 

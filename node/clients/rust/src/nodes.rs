@@ -180,6 +180,10 @@ struct State {
 type Failure = Box<dyn StdError + Send + Sync>;
 
 impl Nodes {
+    pub(crate) fn are_several(&self) -> bool {
+        self.nodes.len() > 1
+    }
+
     pub(crate) fn new(
         urls: &[String],
         token: Option<&str>,

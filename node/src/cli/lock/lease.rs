@@ -24,6 +24,9 @@ pub(super) const TTL_MAX_S: i64 = 24 * 3600;
 /// Time for a failover, and the bound of one request or long poll. It is the clients' default.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The least time for a request, however little of the wait is left.
+const REQUEST_MIN: Duration = Duration::from_secs(1);
+
 /// Pause after a request that failed.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -38,6 +41,8 @@ pub(super) struct Lease<'a> {
     failures: Cell<usize>,
     /// True if the last of them may have taken effect.
     is_outcome_unknown: Cell<bool>,
+    /// When the wait for the lease ends, also in an outage.
+    give_up_at: Cell<Duration>,
 }
 
 /// A lease that was acquired.
@@ -78,7 +83,13 @@ impl<'a> Lease<'a> {
     pub(super) fn new(args: &'a Args) -> Self {
         let id = format!("{:032x}", rng::fork("lock").random::<u128>());
         let value = json!({ "lock": id, "owner": args.owner.as_deref().unwrap_or_default() });
-        Self { args, value, failures: Cell::new(0), is_outcome_unknown: Cell::new(false) }
+        Self {
+            args,
+            value,
+            failures: Cell::new(0),
+            is_outcome_unknown: Cell::new(false),
+            give_up_at: Duration::MAX.into(),
+        }
     }
 
     pub(super) fn name(&self) -> String {
@@ -97,6 +108,12 @@ impl<'a> Lease<'a> {
     ) -> Result<Option<Held>, Failure> {
         let (began, mut known, mut on_wait) = (now(), Known::Free, Some(on_wait));
         let mut is_outage_reported = false;
+        // Without a wait for other holders, a failover gets the time of any other call.
+        let limit = if wait.is_zero() { TIMEOUT } else { wait.max(REQUEST_MIN) };
+        self.give_up_at.set(began.saturating_add(limit));
+        // One node that hangs must not use up the wait.
+        let may_retry =
+            || now() - began < limit || self.failures.get() < self.args.node.len().min(2);
         loop {
             let sent_at = now();
             let left = wait.saturating_sub(sent_at - began);
@@ -113,6 +130,7 @@ impl<'a> Lease<'a> {
                 }
                 Known::Free | Known::Own(_) => match self.start(known).await {
                     Ok(Some(etag)) if now() < self.renew_at(sent_at) => {
+                        self.give_up_at.set(Duration::MAX);
                         return Ok(Some(Held {
                             token: etag,
                             lost_at: self.lost_at(sent_at).into(),
@@ -125,7 +143,7 @@ impl<'a> Lease<'a> {
                 },
             };
             known = match next {
-                Err(failed) if is_outage(&failed) && now() - began < wait.max(TIMEOUT) => {
+                Err(failed) if is_outage(&failed) && may_retry() => {
                     // Otherwise a wrong address would look like a lock that is never free.
                     if now() - began >= TIMEOUT && !std::mem::replace(&mut is_outage_reported, true)
                     {
@@ -247,8 +265,9 @@ impl<'a> Lease<'a> {
         condition: Option<(HeaderName, Option<u64>)>,
         wait: Option<Duration>,
     ) -> Result<(Response, Option<u64>), Failure> {
+        let left = self.give_up_at.get().saturating_sub(now() + wait.unwrap_or_default());
         // So short that a renewal outlasts a node that hangs.
-        let timeout = (self.ttl() / 5).min(TIMEOUT);
+        let timeout = (self.ttl() / 5).min(left.clamp(REQUEST_MIN, TIMEOUT));
         // The node gives up a little earlier, so that it can say why.
         let timeout_ms = (timeout.as_millis() * 9 / 10).to_string();
         let ttl = matches!(method, Method::PUT | Method::PATCH).then(|| self.args.ttl.to_string());

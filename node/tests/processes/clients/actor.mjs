@@ -4,7 +4,7 @@ import { appendFileSync, existsSync } from "node:fs";
 import { argv } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Refused, Store, merges } from "../../../clients/typescript/index.js";
+import { Refused, Store, Unavailable, merges } from "../../../clients/typescript/index.js";
 
 const [role, urls, key, log, ttl] = argv.slice(2);
 const store = new Store(urls.split(","), { timeout: role === "follow" ? 1000 : 60_000 });
@@ -29,6 +29,13 @@ async function hold() {
   while (!lock.signal.aborted && !existsSync(`${log}.stop`)) await sleep(10);
   say(`leave ${lock.token}`);
   say((await lock.release()) ? "released" : "lost");
+}
+
+async function attempt() {
+  const lock = await cas.lock(key, { ttl, wait: 1000 }).catch((error) => {
+    say(error instanceof Unavailable ? "unavailable" : error);
+  });
+  if (await lock?.release()) say("acquired");
 }
 
 async function follow() {
@@ -70,4 +77,4 @@ async function oneWrite(bucket, call, key) {
   }[call]();
 }
 
-await { contend, hold, follow, write }[role]();
+await { contend, hold, attempt, follow, write }[role]();

@@ -39,6 +39,14 @@ def hold() -> None:
     say("released" if lock.release() else "lost")
 
 
+def attempt() -> None:
+    try:
+        with cas.lock(key, ttl=int(ttl), wait=1):
+            say("acquired")
+    except Unavailable:
+        say("unavailable")
+
+
 def follow() -> None:
     for entry in store.bucket(key).follow("k", on_error=lambda _: say("outage")):
         say(f"sees {entry.value if entry else 'nothing'}")
@@ -84,4 +92,4 @@ def one_write(bucket: str, call: str, key: str) -> Any:
     }[call]()
 
 
-{"contend": contend, "hold": hold, "follow": follow, "write": write}[role]()
+{"contend": contend, "hold": hold, "attempt": attempt, "follow": follow, "write": write}[role]()

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `contend` | takes a lock eight times | `ready`, `enter TOKEN`, `leave TOKEN` |
 //! | `hold` | holds a lock until it is lost or told to stop | those, then `lost` or `released` |
+//! | `attempt` | waits a second for a lock | `acquired` or `unavailable` |
 //! | `follow` | follows the key `k` of a bucket | `sees VALUE`, `outage` |
 //! | `write` | makes the call that each key names | the key, then `done`, `unknown` or `refused` |
 
@@ -33,6 +34,11 @@ leave='echo "command leave $FENCING_TOKEN" >> "$LOG"'
 [ "$1" = hold ] && exec "$0" lock cas "$3" --node "$2" --ttl "$5" -- sh -c "
     leave() { $leave; exit; }; trap leave TERM; $enter
     until [ -e \"\$LOG.stop\" ]; do sleep 0.05; done; leave"
+if [ "$1" = attempt ]; then
+    "$0" lock cas "$3" --node "$2" --ttl "$5" --wait 1s -- true 2>/dev/null
+    case $? in 0) echo command acquired;; 3) echo command unavailable;; esac >> "$LOG"
+    exit
+fi
 echo "command ready" >> "$LOG"
 for round in 1 2 3 4 5 6 7 8; do
     "$0" lock cas "$3" --node "$2" --ttl "$5" -- sh -c "$enter; sleep 0.02; $leave" || exit
@@ -76,9 +82,6 @@ pub(super) fn languages() -> Vec<&'static str> {
 }
 
 /// A shell for `starling lock`, in a process group of its own.
-///
-/// Its command has a parent in another group. In a session without job control, as in CI, the end
-/// of that command orphans its group. If any test has paused a process there, all get SIGHUP.
 pub(super) fn shell_for_lock() -> Command {
     let mut shell = Command::new("sh");
     shell.process_group(0);
@@ -203,6 +206,7 @@ impl InRust {
         match role {
             "contend" => self.contend().await,
             "hold" => self.hold().await,
+            "attempt" => self.attempt().await,
             "follow" => self.follow().await,
             _ => self.write().await,
         }
@@ -213,6 +217,15 @@ impl InRust {
         let lock = lock.unwrap().unwrap();
         self.log.say(&format!("rust enter {}", lock.token()));
         lock
+    }
+
+    async fn attempt(&self) {
+        let options = self.options.clone().wait(Duration::from_secs(1));
+        self.log.say(match self.store.bucket("cas").lock(&self.key, options).await {
+            Ok(Some(_)) => "rust acquired",
+            Err(Error::Unavailable { .. }) => "rust unavailable",
+            Ok(None) | Err(_) => "rust refused",
+        });
     }
 
     async fn contend(&self) {

@@ -1,8 +1,9 @@
 //! What clients do when a response is lost or the store is down.
 
 use std::process::Command;
+use std::time::Duration;
 
-use starling::runtime::task;
+use starling::runtime::{task, time};
 use starling_client::merges::Counter;
 
 use super::actors::{Actor, Log, cluster, languages, store, urls};
@@ -144,6 +145,41 @@ fn follow_and_locks_outlast_a_restart_of_the_only_node() {
         for holder in &mut holders {
             assert!(!holder.has_lost(&held).await, "{}", holder.name);
             assert!(locks.get_raw(holder.name).await.unwrap().values.is_empty(), "{}", holder.name);
+        }
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_short_wait_for_a_lock_ends_in_an_outage_but_outlasts_one_node() {
+    task::block_on(1, async {
+        let node = cluster(1).await;
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (live, hung) = (urls(&node), format!("http://{}", silent.local_addr().unwrap()));
+        // It is bound and does not listen, so connections are refused.
+        let bound = tokio::net::TcpSocket::new_v4().unwrap();
+        bound.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let down = format!("http://{}", bound.local_addr().unwrap());
+        let names = [languages(), vec!["command"]].concat();
+        for (case, urls, said) in [
+            ("hung", hung.clone(), "unavailable"),
+            ("down", down, "unavailable"),
+            ("spare", format!("{hung},{live}"), "acquired"),
+        ] {
+            // On a busy machine, a live node may be too slow for such a wait too.
+            let mut attempts = 0;
+            crate::until(case, async || {
+                attempts += 1;
+                let log = Log::new(&node, &format!("{case}{attempts}"));
+                let start = |name: &&'static str| {
+                    Actor::start(name, ["attempt", &urls, &format!("{name}{attempts}")], &log, 600)
+                };
+                let _actors: Vec<Actor> = names.iter().map(start).collect();
+                // Less than the timeout of any of them.
+                let all = time::timeout(Duration::from_secs(9), log.has(names.len(), said)).await;
+                all.map(drop).map_err(|_| log.text())
+            })
+            .await;
         }
     })
     .unwrap();
