@@ -91,9 +91,10 @@ class Player:
     def call(self, step: dict[str, Any]) -> Any:
         merge: Any = getattr(merges, step["merge"]) if "merge" in step else None
         if "update" in step:
+            first = iter(step.get("first", []))
 
             def change(value: Any) -> Any:
-                for other in step.get("meanwhile", []):
+                for other in step.get("meanwhile", first):
                     self.play(other)
                 return changed(value, step["change"])
 

@@ -64,7 +64,8 @@ export class Bucket {
    *
    * `change` gets the present value and returns another. It runs once. If the answer to the write
    * is lost, the same write is repeated, and `merge` makes one value of the two. It also merges
-   * what others write at the same time.
+   * what others write at the same time. Only in a linearizable bucket can it run again: on the new
+   * state, if what it has read may have been deleted or replaced meanwhile.
    *
    * With `ttl` the key lives for so many seconds. Without, it keeps its expiry. A last-write-wins
    * bucket is {@link Refused}: it drops concurrent writes before they can be merged.

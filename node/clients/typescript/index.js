@@ -8,6 +8,7 @@ import { Refused, StarlingError, Unavailable } from "./errors.js";
 import { stringify } from "./json.js";
 import { acquire } from "./lock.js";
 import { Nodes, WAIT_MIN_MS, hasNoNews } from "./nodes.js";
+import { carriesOver } from "./retry.js";
 import { canRequest } from "./transport.js";
 
 export * from "./errors.js";
@@ -73,14 +74,21 @@ export class Bucket {
         "use put, or a bucket that keeps siblings";
       throw new Refused(message, { status: 400, kind: "lww-bucket" });
     }
-    const old = merge.merge(found.values);
+    let old = merge.merge(found.values);
     let value = merge.write(old, await change(merge.read(old)));
     let siblings = await this.#write(key, value, found, ttl, deadline);
     while (siblings === 0) {
-      // Too many siblings, or a linearizable key has changed. The next write merges them.
+      // Too many siblings, or a linearizable key has changed.
       const again = await this.#read(key, deadline);
-      found = again.values.length > 0 ? again : { ...again, expiresAt: found.expiresAt };
-      value = merge.merge([...found.values, value]);
+      const next = merge.merge(again.values);
+      if (found.etag && !(again.etag && carriesOver(merge, old, value, next))) {
+        found = again;
+        value = merge.write(next, await change(merge.read(next)));
+      } else {
+        found = again.values.length > 0 ? again : { ...again, expiresAt: found.expiresAt };
+        value = merge.merge([...found.values, value]);
+      }
+      old = next;
       siblings = await this.#write(key, value, found, ttl, deadline);
     }
     if (siblings > 1) {

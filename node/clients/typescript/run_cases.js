@@ -82,8 +82,9 @@ class Player {
   async #call(step) {
     const merge = merges[step.merge];
     if ("update" in step) {
+      const first = (step.first ?? []).values();
       const change = async (value) => {
-        for (const other of step.meanwhile ?? []) await this.play(other);
+        for (const other of step.meanwhile ?? first) await this.play(other);
         return changed(value, step.change);
       };
       return this.#bucket.update(this.#key(step.update), change, merge);

@@ -19,6 +19,7 @@ from ._entry import Entry as Entry
 from ._entry import Found, not_found
 from ._json import dumps
 from ._lock import Lock
+from ._retry import carries_over
 from .errors import Refused, StarlingError, Unavailable
 from .merges import Merge
 from .nodes import WAIT_MIN_S, Answer, Nodes, Request, has_no_news
@@ -108,7 +109,8 @@ class Bucket:
 
         `change` gets the present value and returns another. It runs once. If the answer to the
         write is lost, the same write is repeated, and `merge` makes one value of the two. It also
-        merges what others write at the same time.
+        merges what others write at the same time. Only in a linearizable bucket can it run again:
+        on the new state, if what it has read may have been deleted or replaced meanwhile.
 
         With `ttl` the key lives for so many seconds. Without, it keeps its expiry. A
         last-write-wins bucket is refused: it drops concurrent writes before they can be merged.
@@ -133,10 +135,15 @@ class Bucket:
         value = merge.write(old, change(merge.read(old)))
         siblings = self._write(key, value, found, ttl, deadline)
         while siblings == 0:
-            # Too many siblings, or a linearizable key has changed. The next write merges them.
+            # Too many siblings, or a linearizable key has changed.
             again = self._read(key, deadline)
-            found = again if again.values else replace(again, expires_at=found.expires_at)
-            value = merge.merge([*found.values, value])
+            new = merge.merge(again.values)
+            if found.etag and not (again.etag and carries_over(merge, old, value, new)):
+                found, value = again, merge.write(new, change(merge.read(new)))
+            else:
+                found = again if again.values else replace(again, expires_at=found.expires_at)
+                value = merge.merge([*found.values, value])
+            old = new
             siblings = self._write(key, value, found, ttl, deadline)
         if siblings > 1:
             # Others wrote at the same time. If this fails, the next update merges. The change is

@@ -30,6 +30,7 @@ pub mod merges;
 mod nodes;
 mod quorum;
 mod raw;
+mod retry;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -196,7 +197,8 @@ impl Bucket {
     ///
     /// `change` gets the present value and returns another. It runs once. If the answer to the
     /// write is lost, the same write is repeated, and `merge` makes one value of the two. It also
-    /// merges what others write at the same time.
+    /// merges what others write at the same time. In a linearizable bucket it is refused with 412
+    /// if what it has read was deleted or replaced meanwhile: call it again.
     ///
     /// The key keeps its expiry, unless [`expiring_after`](Self::expiring_after) sets a new one. A
     /// last-write-wins bucket is refused: it drops concurrent writes before they can be merged.
@@ -226,8 +228,11 @@ impl Bucket {
         let mut siblings = self.write(&found, &value, is_linearizable, deadline).await?;
         while siblings == 0 {
             // Too many siblings, or a linearizable key has changed. The next write merges them.
-            let expires_at = found.expires_at;
-            found = self.read(key, "", deadline).await?;
+            let again = self.read(key, "", deadline).await?;
+            if is_linearizable {
+                retry::check_is_kept(&found, &again, merge)?;
+            }
+            let expires_at = std::mem::replace(&mut found, again).expires_at;
             if found.values.is_empty() {
                 found.expires_at = expires_at;
             }

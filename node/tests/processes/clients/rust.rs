@@ -148,14 +148,20 @@ impl<'a> Player<'a> {
             return Ok(json!(entry.merged(merge)?));
         };
         let Self { case, cluster, .. } = *self;
-        let change = |seen: M::Seen| {
-            if let Some(steps) = step.get("meanwhile") {
+        let change_with = |others, seen: M::Seen| {
+            if let Some(steps) = step.get(others) {
                 // In a thread of its own, since this one waits for the change.
                 let others = || task::block_on(1, play_steps(case, steps, cluster)).unwrap();
                 std::thread::scope(|scope| scope.spawn(others).join()).unwrap();
             }
             serde_json::from_value(changed(&json!(seen), &step["change"])).unwrap()
         };
+        if step.get("first").is_some() {
+            let key = self.key(&step["update"]);
+            let first = self.bucket.update(&key, |seen| change_with("first", seen), merge).await;
+            assert!(matches!(first, Err(Error::Refused { status: 412, .. })), "{step}");
+        }
+        let change = |seen| change_with("meanwhile", seen);
         Ok(json!(self.bucket.update(&self.key(&json!(key)), change, merge).await?))
     }
 
