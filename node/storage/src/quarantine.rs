@@ -9,12 +9,17 @@
 //!
 //! The names are the whole state, so the counts survive a restart. The node deletes none of these
 //! files. Unacknowledged values are bounded. Tables are not: each took its room before.
+//!
+//! Values often come one by one. Those that wait are written together, and while the last file is
+//! small it is written again with them. So the number of files follows their bytes.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::small::Kind;
+use tokio::sync::oneshot;
+
+use super::small::{HEADER_BYTES, Kind};
 use super::{Engine, OpenError, RECORD_BYTES_MAX};
 use starling_domain::codec::{DecodeError, Decoder};
 use starling_domain::key::Key;
@@ -27,8 +32,8 @@ pub const FOLDER: &str = "quarantine";
 
 /// The most room for unacknowledged values.
 const VALUE_BYTES_MAX: u64 = 256 << 20;
-/// A file counts as at least one block of the disk, which bounds the number of files.
-const FILE_BYTES_MIN: u64 = 4096;
+/// A shorter file takes the next values too.
+const FILE_BYTES_MIN: usize = 64 << 10;
 /// A file takes no more objects once it is this long.
 const FILE_BYTES: usize = 1 << 20;
 const TEMP: &str = "new.tmp";
@@ -67,8 +72,17 @@ pub(super) struct Quarantine {
     folder: PathBuf,
     value_bytes_max: u64,
     counts: Mutex<Counts>,
+    /// Values that are to be written, each with the caller that waits for that.
+    waiting: Mutex<Vec<(Entries, oneshot::Sender<io::Result<()>>)>>,
     /// Held while the folder changes.
-    changing: tokio::sync::Mutex<()>,
+    changing: tokio::sync::Mutex<Tail>,
+}
+
+/// The content of the last file of values, if that takes more.
+#[derive(Debug, Default)]
+struct Tail {
+    fields: Vec<u8>,
+    values: usize,
 }
 
 impl Engine {
@@ -86,8 +100,14 @@ impl Engine {
         if entries.is_empty() {
             return Ok(());
         }
-        let quarantine = self.quarantine.clone();
-        self.in_folder(async move { quarantine.add_values(&entries).await }).await
+        let (quarantine, (written, outcome)) = (self.quarantine.clone(), oneshot::channel());
+        quarantine.waiting.lock().unwrap_or_else(PoisonError::into_inner).push((entries, written));
+        self.in_folder(async move {
+            quarantine.add_waiting().await;
+            Ok(())
+        })
+        .await?;
+        outcome.await.map_err(io::Error::other)?
     }
 
     /// Ends the report of all that is in the quarantine. Returns what that was.
@@ -107,6 +127,7 @@ impl Quarantine {
             counts: Mutex::new(count(&list(&folder).await?)),
             folder,
             value_bytes_max: VALUE_BYTES_MAX,
+            waiting: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
         })
     }
@@ -156,26 +177,50 @@ impl Quarantine {
         fs::rename(&temp, to).await
     }
 
+    async fn add_waiting(&self) {
+        let waiting =
+            std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+        let (entries, callers): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
+        let outcome = self.add_values(&entries.concat()).await;
+        for caller in callers {
+            let copy = outcome.as_ref().map_err(|e| io::Error::new(e.kind(), e.to_string()));
+            // An error says that the caller has gone.
+            caller.send(copy.copied()).ok();
+        }
+    }
+
     async fn add_values(&self, mut entries: &[(Key, Arc<Object>)]) -> io::Result<()> {
-        let _changing = self.changing.lock().await;
-        self.create().await?;
+        let mut tail = self.changing.lock().await;
         while !entries.is_empty() {
-            let mut fields = Vec::new();
-            let mut taken = 0;
+            // After a failure, the next values begin a new file.
+            let Tail { mut fields, values } = std::mem::take(&mut *tail);
+            let (mut counts, bytes, mut taken) = (*self.counts(), fields.len(), 0);
             while let Some((key, object)) = entries.get(taken).filter(|_| fields.len() < FILE_BYTES)
             {
                 key.encode(&mut fields);
                 object.encode(&mut fields);
                 taken += 1;
             }
-            let mut counts = *self.counts();
-            counts.add_file(counts.last_file + 1, taken as u64, fields.len() as u64);
+            let is_new = values == 0;
+            let more = fields.len() - bytes + if is_new { HEADER_BYTES } else { 0 };
+            counts.add_file(counts.last_file + u64::from(is_new), taken as u64, more as u64);
             if counts.value_bytes > self.value_bytes_max {
+                fields.truncate(bytes);
+                *tail = Tail { fields, values };
                 return self.add_overflow(entries.len() as u64).await;
             }
-            let name = format!("values-{:06}-{taken}", counts.last_file);
-            KIND.replace(&self.folder, (TEMP, &name), &fields).await?;
+            let [old, new] =
+                [values, values + taken].map(|n| format!("values-{:06}-{n}", counts.last_file));
+            // A crash after the rename leaves a count that is too high, never one that is too low.
+            match is_new {
+                true => self.create().await?,
+                false => fs::rename(&self.folder.join(old), &self.folder.join(&new)).await?,
+            }
+            KIND.replace(&self.folder, (TEMP, &new), &fields).await?;
             *self.counts() = counts;
+            if fields.len() < FILE_BYTES_MIN {
+                *tail = Tail { fields, values: values + taken };
+            }
             entries = &entries[taken..];
         }
         Ok(())
@@ -184,6 +229,7 @@ impl Quarantine {
     async fn add_overflow(&self, more: u64) -> io::Result<()> {
         let before = self.counts().overflow;
         let path = |count: u64| self.folder.join(format!("overflow-{count}"));
+        self.create().await?;
         touch(&path(before)).await?;
         fs::rename(&path(before), &path(before + more)).await?;
         self.counts().overflow += more;
@@ -191,7 +237,8 @@ impl Quarantine {
     }
 
     async fn acknowledge(&self) -> io::Result<Counts> {
-        let _changing = self.changing.lock().await;
+        let mut tail = self.changing.lock().await;
+        *tail = Tail::default();
         let counts = *self.counts();
         if counts == Counts::default() {
             return Ok(counts);
@@ -214,16 +261,27 @@ impl Counts {
     fn add_file(&mut self, number: u64, values: u64, bytes: u64) {
         self.last_file = self.last_file.max(number);
         self.values += values;
-        self.value_bytes += bytes.max(FILE_BYTES_MIN);
+        self.value_bytes += bytes;
     }
 }
 
 /// Reads a file of a quarantine. It has no entries unless it is a file of values.
 #[doc(hidden)]
 pub async fn read_values(folder: &Path, name: &str) -> Result<Entries, OpenError> {
-    let path = folder.join(name);
-    let found = if values_name(name).is_some() { KIND.read(&path).await? } else { None };
-    let fields = found.map(|(_, fields)| fields).unwrap_or_default();
+    let Some((number, _)) = values_name(name) else { return Ok(Vec::new()) };
+    let mut path = folder.join(name);
+    let fields = loop {
+        if let Some((_, fields)) = KIND.read(&path).await? {
+            break fields;
+        }
+        // A running node may have added values to it.
+        let mut files = list(folder).await.map_err(OpenError::disk("list", folder))?.into_iter();
+        let renamed = files.find(|file| values_name(&file.name).is_some_and(|is| is.0 == number));
+        match renamed.map(|file| folder.join(file.name)) {
+            Some(renamed) if renamed != path => path = renamed,
+            Some(_) | None => return Ok(Vec::new()),
+        }
+    };
     let invalid = |_: DecodeError| OpenError::damaged(&path, 0, "its values are not valid");
     let mut from = Decoder::new(&fields);
     let mut entries = Vec::new();
@@ -283,8 +341,11 @@ mod tests {
         let entries = vec![(Key::new("b", "k").unwrap(), Arc::new(Object::new())); 3];
         task::block_on(1, async {
             let open = async || Quarantine::open(data.path()).await.unwrap();
-            let small = Quarantine { value_bytes_max: 2 * FILE_BYTES_MIN, ..open().await };
-            for _ in 0..5 {
+            let mut small = open().await;
+            small.add_values(&entries).await.unwrap();
+            let bytes = small.counts().value_bytes;
+            small.value_bytes_max = 2 * bytes - HEADER_BYTES as u64;
+            for _ in 0..4 {
                 small.add_values(&entries).await.unwrap();
             }
             let counts = *small.counts();
@@ -292,7 +353,9 @@ mod tests {
             assert_eq!(open().await.acknowledge().await.unwrap(), counts);
             assert_eq!(*open().await.counts(), Counts::default());
             let archive = small.folder.join("acknowledged-1");
-            assert_eq!(read_values(&archive, "values-000002-3").await.unwrap(), entries);
+            for name in ["values-000001-6", "values-000001-3"] {
+                assert_eq!(read_values(&archive, name).await.unwrap(), [&entries[..]; 2].concat());
+            }
         })
         .unwrap();
     }

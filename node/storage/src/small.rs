@@ -16,7 +16,7 @@ use starling_domain::event;
 use starling_runtime::fs::{self, File, OpenMode};
 use starling_runtime::mutant;
 
-const HEADER_BYTES: usize = 16;
+pub(super) const HEADER_BYTES: usize = 16;
 
 /// A kind of small file.
 #[derive(Debug)]

@@ -144,6 +144,7 @@ impl Answering {
             *lock(&self.filled_at) = time::now();
         }
         let is_read_back = matches!((put.first(), get), (Some((key, _)), [only]) if key == only);
+        self.replica.prepare_merges(&put).await?;
         for (key, object) in put {
             steps.add(key.size_bytes() + object.size_bytes()).await;
             let merged = self.replica.merge_exchanged(&key, object.clone()).await?;

@@ -320,6 +320,7 @@ impl Session {
     ) -> Result<Vec<(Key, Arc<Object>)>, SessionError> {
         let replica = &self.shared.replica;
         replica.engine().caught_up().await.map_err(Refusal::from)?;
+        replica.prepare_merges(&objects).await?;
         let mut steps = Steps::default();
         let mut others = Vec::new();
         for (key, object) in objects {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::commit::{Change, Origin};
+use super::displaced::merged_across_policies;
 use super::{Replica, lock};
 use crate::domain::event;
 use crate::domain::key::{Key, Token};
@@ -87,13 +88,8 @@ impl Replica {
         let policy = self.policies.of(key.bucket());
         let (mut state, mut object) = (before.clone(), object);
         if let Some(held) = &before
-            && (held.is_register() != object.is_register()
-                || held.is_adopted()
-                || object.is_adopted())
+            && let Some(next) = merged_across_policies(policy, held, &object)
         {
-            let mut next = policy.fitted(held.clone());
-            Arc::make_mut(&mut next)
-                .merge_under(policy.merge_rule(), &policy.fitted(object.clone()));
             self.keep_displaced(key, Some(held), &next).await?;
             self.keep_displaced(key, Some(&object), &next).await?;
             (state, object) = (state.filter(|held| policy.fits(held)), next);

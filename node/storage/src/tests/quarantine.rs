@@ -96,3 +96,25 @@ fn hints_of_a_restored_snapshot_are_quarantined() {
         assert_eq!((restored.stats().hints, restored.quarantined().values), (0, 1));
     });
 }
+
+#[test]
+fn values_that_come_one_by_one_share_their_files() {
+    run(async {
+        let dir = temp_dir();
+        let (engine, folder) = (open(dir.path(), plain()).await, dir.path().join("quarantine"));
+        let entries: Vec<_> = (0..100).map(|n| (key(n), object(&"1".repeat(1_000)))).collect();
+        engine.quarantine(entries[..1].to_vec()).await.unwrap();
+        engine.acknowledge_quarantine().await.unwrap();
+        for pair in entries.chunks(2) {
+            let add = |at: usize| engine.quarantine(vec![pair[at].clone()]);
+            tokio::try_join!(biased; add(0), add(1)).unwrap();
+        }
+        let (files, mut found) = (starling_runtime::fs::read_dir(&folder).await.unwrap(), vec![]);
+        for file in &files {
+            found.extend(crate::quarantine::read_values(&folder, &file.name).await.unwrap());
+        }
+        assert!(found == entries && files.len() == 3, "{files:?}");
+        engine.close().await.unwrap();
+        assert_eq!(open(dir.path(), plain()).await.quarantined(), engine.quarantined());
+    });
+}
