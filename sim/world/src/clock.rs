@@ -1,7 +1,7 @@
 //! The clocks of a machine. Drift changes both clocks; a step changes only the wall clock.
 //!
 //! The monotonic clock never goes back. A process reads it from its own start. The wall clock is
-//! the run's start, plus the monotonic clock, plus all steps so far.
+//! the run's start, plus the monotonic clock, plus all steps and suspends so far.
 
 use starling_events::world as events;
 
@@ -35,11 +35,17 @@ pub fn drift(machine: MachineId, ppm: i32) {
 #[derive(Debug)]
 pub(crate) struct Clock {
     ppm: i64,
-    /// Simulated time of the last change of drift, and the monotonic clock at that time.
+    /// Simulated time of the last change of drift, and the [ticks](Self::ticks) until then.
     since: (u64, u64),
+    /// The ticks of all suspends that are over.
+    slept: u64,
+    /// The ticks at the start of the present suspend.
+    suspended_at: Option<u64>,
     offset_ms: i64,
     /// The monotonic clock when the power last came on.
     pub(crate) booted_reading: u64,
+    /// The ticks at that time.
+    pub(crate) booted_ticks: u64,
     pub(crate) step_waiters: Waiters,
 }
 
@@ -48,14 +54,30 @@ impl Clock {
         Self {
             ppm: 0,
             since: (0, 0),
+            slept: 0,
+            suspended_at: None,
             offset_ms: 0,
             booted_reading: 0,
+            booted_ticks: 0,
             step_waiters: Waiters::default(),
         }
     }
 
     /// Returns the monotonic clock at simulated time `now`, in nanoseconds.
     pub(crate) fn monotonic(&self, now: u64) -> u64 {
+        self.suspended_at.unwrap_or_else(|| self.ticks(now)) - self.slept
+    }
+
+    /// Stops the monotonic clock, or lets it go on. True if that is a change.
+    pub(crate) fn set_suspended(&mut self, now: u64, is_suspended: bool) -> bool {
+        let ticks = self.ticks(now);
+        let began = std::mem::replace(&mut self.suspended_at, is_suspended.then_some(ticks));
+        self.slept += began.map_or(0, |began| ticks - began);
+        began.is_some() != is_suspended
+    }
+
+    /// Returns the nanoseconds that the machine's oscillator has counted, also in suspends.
+    pub(crate) fn ticks(&self, now: u64) -> u64 {
         // In two parts, since a division of 128 bits is slow.
         let (passed, rate) = (now - self.since.0, (1_000_000 + self.ppm).cast_unsigned());
         self.since.1 + passed / 1_000_000 * rate + passed % 1_000_000 * rate / 1_000_000
@@ -63,6 +85,7 @@ impl Clock {
 
     /// Returns the first simulated time at which the monotonic clock reads at least `reading`.
     pub(crate) fn when(&self, reading: u64) -> u64 {
+        let reading = reading.saturating_add(self.slept);
         if self.ppm == 0 {
             return self.since.0.saturating_add(reading.saturating_sub(self.since.1));
         }
@@ -73,11 +96,11 @@ impl Clock {
 
     /// Returns the wall clock in milliseconds since the Unix epoch.
     pub(crate) fn wall_ms(&self, now: u64, start_ms: u64) -> u64 {
-        (start_ms + self.monotonic(now) / 1_000_000).saturating_add_signed(self.offset_ms)
+        (start_ms + self.ticks(now) / 1_000_000).saturating_add_signed(self.offset_ms)
     }
 
     fn set_drift(&mut self, now: u64, ppm: i32) {
-        self.since = (now, self.monotonic(now));
+        self.since = (now, self.ticks(now));
         self.ppm = i64::from(ppm);
     }
 }

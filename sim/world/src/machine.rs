@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`kill_process`], or the process exits | page cache stays | closed by the kernel |
 //! | [`power_loss`] | unsynced data is lost | gone without a packet; the machine does not answer |
-//! | [`pause`] | stays | open; the kernel still acknowledges |
+//! | [`pause`], [`suspend`] | stays | open; the kernel still acknowledges |
 //!
 //! The kernel closes a socket with FIN, or with RST if unread data was left. Packets that were sent
 //! before still arrive in all cases.
@@ -94,10 +94,20 @@ pub fn power_loss(machine: MachineId) {
 /// continues. Does nothing without a process.
 pub fn pause(machine: MachineId) {
     set_paused(machine, true);
+    set_suspended(machine, false);
 }
 
-/// Resumes a paused process. Does nothing if it is not paused.
+/// Pauses the machine's process, and stops its monotonic clock and its timers, as a laptop's sleep
+/// does. The wall clock stays right. The clock goes on at [`resume`] or [`pause`], or with the next
+/// process. Does nothing without a process.
+pub fn suspend(machine: MachineId) {
+    set_paused(machine, true);
+    set_suspended(machine, is_running(machine));
+}
+
+/// Resumes a paused or suspended process. Does nothing if it is neither.
 pub fn resume(machine: MachineId) {
+    set_suspended(machine, false);
     set_paused(machine, false);
 }
 
@@ -231,6 +241,18 @@ fn end(process: ProcessId, how: End) {
     }
 }
 
+fn set_suspended(machine: MachineId, is_suspended: bool) {
+    world::with(|w| {
+        let now = w.now();
+        let clock = &mut w.machines[machine.0 as usize].clock;
+        if clock.set_suspended(now, is_suspended) && is_suspended {
+            // They run when the process does.
+            clock.step_waiters.wake(&mut w.wake);
+            w.emit_of_machine(machine, events::ClockSuspend.pack());
+        }
+    });
+}
+
 fn set_paused(machine: MachineId, paused: bool) {
     let change = world::with(|w| {
         let running = w.machine_mut(machine).process.as_mut().filter(|p| p.paused != paused)?;
@@ -261,7 +283,9 @@ impl World {
     fn process_starts(&mut self, id: MachineId, node: NodeId) -> ProcessId {
         let now = self.now();
         let machine = self.machine_mut(id);
+        machine.clock.set_suspended(now, false);
         if !machine.powered {
+            machine.clock.booted_ticks = machine.clock.ticks(now);
             machine.clock.booted_reading = machine.clock.monotonic(now);
         }
         machine.clock.step_waiters = Waiters::default();

@@ -29,6 +29,7 @@ crate::events! {
     MutantReached "reaches a mutant";
     ClockStep { ms: i64 } "its clock jumps";
     ClockDrift { ppm: i64 } "its clock changes its rate";
+    ClockSuspend "its monotonic clock stops";
     NodeEnded { node: u32 } "n{node} has ended by itself";
     FaultBegins { fault: FaultId } "{fault}";
     FaultEnds { fault: FaultId } "over: {fault}";

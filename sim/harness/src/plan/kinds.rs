@@ -532,6 +532,17 @@ enum Later {
         needs: Node,
         draw: |d| FaultKind::WrongDate { node: d.node, days: signed(d.die, 2, 400) as i16 },
     },
+    /// The machine sleeps: a pause that its monotonic clock does not count.
+    Suspend {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "suspend",
+        words: |n| format!("the machine of {} is suspended", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::Suspend { node: d.node },
+    },
 }
 
 } } }

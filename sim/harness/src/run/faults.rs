@@ -232,7 +232,9 @@ impl Faults {
                     self.set_down(place, nodes, Death::Stop, false);
                 }
             }
-            FaultKind::Pause { node } | FaultKind::LongPause { node } => self.set_pause(*node),
+            FaultKind::Pause { node }
+            | FaultKind::LongPause { node }
+            | FaultKind::Suspend { node } => self.set_pause(*node),
             FaultKind::PauseMany { nodes } => nodes.iter().for_each(|n| self.set_pause(*n)),
             FaultKind::ClockDrift { node, .. } => self.set_drift(*node),
             // The clocks stay as they are.
@@ -278,7 +280,9 @@ impl Faults {
             matches!(kind, FaultKind::Pause { node: n } | FaultKind::LongPause { node: n } if *n == node)
                 || matches!(kind, FaultKind::PauseMany { nodes } if nodes.contains(&node))
         };
-        if self.active().iter().any(paused) {
+        if self.active().contains(&&FaultKind::Suspend { node }) {
+            machine::suspend(self.cluster.node_machine(node));
+        } else if self.active().iter().any(paused) {
             machine::pause(self.cluster.node_machine(node));
         } else {
             machine::resume(self.cluster.node_machine(node));

@@ -98,6 +98,7 @@ fn signs(name: &str) -> &'static [&'static str] {
         "rolling_restart" => &["process_stop_asked"],
         "power_loss" => &["power_loss"],
         "pause" | "pause_many" | "long_pause" => &["process_pause"],
+        "suspend" => &["process_pause", "clock_suspend"],
         "clock_drift" => &["clock_drift"],
         "clock_step" | "hours_pass" | "wrong_date" => &["clock_step"],
         "slow_disk" => &["disk_slow"],

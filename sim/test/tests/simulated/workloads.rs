@@ -219,3 +219,30 @@ fn a_wrong_date_is_days_off_and_ends() {
     );
     project.expect("sweep --seeds 1..6", 0, &[]);
 }
+
+#[test]
+fn only_the_boot_time_and_the_wall_clock_count_a_suspend() {
+    if needs::SYSTEM_PYTHON.is_missing() {
+        return;
+    }
+    let project =
+        Project::new("services: { app: { command: /usr/bin/python3 -S app.py } }\nfaults: suspend");
+    project.write(
+        "app.py",
+        r#"import ctypes, json, os, time
+def read(): return time.monotonic(), time.clock_gettime(time.CLOCK_BOOTTIME), time.time()
+def state(**fields): print(json.dumps(fields), file=open(os.environ["STARLING_ASSERTIONS"], "a"))
+while True:
+    for clock in time.CLOCK_MONOTONIC, time.CLOCK_BOOTTIME:
+        before = read()
+        ctypes.CDLL(None).clock_nanosleep(clock, 0, (ctypes.c_long * 2)(2, 0), None)
+        awake, boot, wall = (now - then for now, then in zip(read(), before))
+        state(always="wall clock", condition=abs(wall - boot) < 0.2)
+        if clock == time.CLOCK_MONOTONIC:
+            state(always="whole sleep", condition=2 <= awake < 2.5)
+            state(sometimes="suspended", condition=boot > 3)
+        else:
+            state(sometimes="shorter sleep", condition=awake < 1.8 and boot >= 2)"#,
+    );
+    project.expect("sweep --seeds 1..21", 0, &[]);
+}

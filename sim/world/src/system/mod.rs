@@ -42,21 +42,31 @@ pub fn wall_clock_ns() -> u64 {
     world::with(|w| {
         let clock = &w.machines[w.current().machine.0 as usize].clock;
         let ms = clock.wall_ms(w.now(), w.wall_start_ms);
-        ms.saturating_mul(1_000_000).saturating_add(clock.monotonic(w.now()) % 1_000_000)
+        ms.saturating_mul(1_000_000).saturating_add(clock.ticks(w.now()) % 1_000_000)
     })
 }
 
+/// The time that a machine takes to boot.
+const BOOT_NS: u64 = 10_000_000_000;
+
 /// Returns the monotonic clock of the machine in nanoseconds. It starts when the power comes on.
 pub fn uptime_ns() -> u64 {
-    /// The time that a machine takes to boot.
-    const BOOT_NS: u64 = 10_000_000_000;
     world::with(|w| {
         let machine = &w.machines[w.current().machine.0 as usize];
         BOOT_NS + machine.clock.monotonic(w.now()) - machine.clock.booted_reading
     })
 }
 
-/// Wakes `cx` at the next step of the machine's wall clock.
+/// Returns [`uptime_ns`] plus the time for which the machine was suspended, as `CLOCK_BOOTTIME`
+/// does.
+pub fn boot_time_ns() -> u64 {
+    world::with(|w| {
+        let clock = &w.machines[w.current().machine.0 as usize].clock;
+        BOOT_NS + clock.ticks(w.now()) - clock.booted_ticks
+    })
+}
+
+/// Wakes `cx` at the next step of the machine's wall clock, or after its next suspend.
 pub fn wake_at_clock_step(cx: &std::task::Context<'_>) {
     world::with(|w| {
         let machine = w.current().machine;

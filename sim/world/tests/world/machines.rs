@@ -257,3 +257,24 @@ fn finished_tasks_and_dropped_timers_are_removed() {
         exited(&[a]).await;
     });
 }
+
+#[test]
+fn a_suspend_stops_timers_and_the_monotonic_clock_but_not_the_wall_clock() {
+    world(1, async {
+        let (notes, (a, _)) = (Notes::default(), two());
+        let inside = notes.clone();
+        machine::start(a, || async move {
+            let (began, wall_ms) = (time::now(), time::wall_clock_ms());
+            ms(2_500).await;
+            let wall_s = (time::wall_clock_ms() - wall_ms) / 1_000;
+            inside.add(format!("{} s of {wall_s}", time::now().since(began).as_secs()));
+        });
+        // A pause that follows a suspend counts.
+        for change in [machine::suspend, machine::suspend, machine::pause, machine::resume] {
+            ms(1_000).await;
+            change(a);
+        }
+        ms(1_000).await;
+        assert_eq!(notes.all(), ["2 s of 4"]);
+    });
+}

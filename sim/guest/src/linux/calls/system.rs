@@ -12,7 +12,7 @@ pub(super) fn names(t: &Thread) -> [[u8; 65]; 6] {
 }
 
 pub(super) fn info() -> SystemInfo {
-    let uptime_s = starling_world::system::uptime_ns() / 1_000_000_000;
+    let uptime_s = starling_world::system::boot_time_ns() / 1_000_000_000;
     let (memory, free) = (MEMORY_BYTES, MEMORY_BYTES / 2);
     SystemInfo { uptime_s, memory, free, processes: 1, unit: 1, ..SystemInfo::default() }
 }

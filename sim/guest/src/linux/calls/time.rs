@@ -39,7 +39,8 @@ pub(super) async fn sleep(
     left: Ptr<'_, timespec>,
 ) -> Result {
     let is_absolute = flags & libc::TIMER_ABSTIME != 0;
-    let end = if is_absolute { Deadline::at(clock, wanted) } else { Deadline::after(wanted) };
+    let end =
+        if is_absolute { Deadline::at(clock, wanted) } else { Deadline::after_on(clock, wanted) };
     let slept = t.wait_until(Some(end), |_| None::<()>).await;
     if slept.is_err() && !is_absolute {
         left.write_optional(&Time::of(end.left()))?;

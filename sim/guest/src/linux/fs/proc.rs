@@ -69,7 +69,7 @@ const OF_THE_MACHINE: &[Row] = &[
     ("/proc/sys/vm/max_map_count", |_| text("262144\n")),
     ("/proc/sys/vm/overcommit_memory", |_| text("1\n")),
     ("/proc/uptime", |_| {
-        let centis = starling_world::time::now().as_nanos() / 10_000_000;
+        let centis = starling_world::system::boot_time_ns() / 10_000_000;
         text(format!("{}.{:02} 0.00\n", centis / 100, centis % 100))
     }),
     ("/proc/version", |_| text(format!("Linux version {RELEASE} (Starling)\n"))),

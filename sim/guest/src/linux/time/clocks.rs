@@ -37,12 +37,15 @@ fn lead() -> u64 {
 enum Base {
     Wall,
     Machine,
+    /// Like `Machine`, but it counts a suspend.
+    Boot,
 }
 
 impl Base {
     const fn of(clock: i32) -> Self {
         match clock {
             CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_REALTIME_ALARM | CLOCK_TAI => Self::Wall,
+            libc::CLOCK_BOOTTIME | libc::CLOCK_BOOTTIME_ALARM => Self::Boot,
             _ => Self::Machine,
         }
     }
@@ -51,6 +54,7 @@ impl Base {
         Duration::from_nanos(match self {
             Self::Wall => system::wall_clock_ns(),
             Self::Machine => system::uptime_ns(),
+            Self::Boot => system::boot_time_ns(),
         })
     }
 }
@@ -71,7 +75,13 @@ impl Deadline {
     pub(crate) const PAST: Self = Self::at(libc::CLOCK_MONOTONIC, Duration::ZERO);
 
     pub(crate) fn after(length: Duration) -> Self {
-        Self::at(libc::CLOCK_MONOTONIC, reading(libc::CLOCK_MONOTONIC) + length)
+        Self::after_on(libc::CLOCK_MONOTONIC, length)
+    }
+
+    /// A relative time on `clock`. On the wall clock that counts neither steps nor suspends.
+    pub(crate) fn after_on(clock: i32, length: Duration) -> Self {
+        let clock = if Base::of(clock) == Base::Boot { clock } else { libc::CLOCK_MONOTONIC };
+        Self::at(clock, reading(clock) + length)
     }
 
     pub(crate) const fn at(clock: i32, at: Duration) -> Self {
@@ -91,7 +101,7 @@ impl Deadline {
     }
 }
 
-/// Wakes a task at a deadline, also if a step of the wall clock moves it.
+/// Wakes a task at a deadline, also if a step of the wall clock or a suspend moves it.
 #[derive(Default)]
 pub(crate) struct Alarm {
     sleep: Option<Pin<Box<dyn Future<Output = ()>>>>,
@@ -105,7 +115,7 @@ impl Alarm {
             if left.is_zero() {
                 return Poll::Ready(());
             }
-            if deadline.base == Base::Wall {
+            if deadline.base != Base::Machine {
                 system::wake_at_clock_step(cx);
             }
             let end = time::now() + left;

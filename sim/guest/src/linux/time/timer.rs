@@ -41,7 +41,9 @@ impl Timer {
             if next.is_some_and(|next| alarm.poll(next, cx).is_ready()) {
                 act(&timer);
                 next = timer.next.get().filter(|later| Some(*later) != next);
-                next.map(|next| alarm.poll(Deadline::after(next.left().max(PERIOD_MIN)), cx));
+                next.map(|next| {
+                    alarm.poll(Deadline::after_on(clock, next.left().max(PERIOD_MIN)), cx)
+                });
             }
             Poll::Pending
         }));
@@ -56,8 +58,11 @@ impl Timer {
     /// Returns the setting from before.
     pub(crate) fn set(&self, [interval, first]: Setting, is_absolute: bool) -> Setting {
         let before = self.get();
-        let next =
-            if is_absolute { Deadline::at(self.clock, first) } else { Deadline::after(first) };
+        let next = if is_absolute {
+            Deadline::at(self.clock, first)
+        } else {
+            Deadline::after_on(self.clock, first)
+        };
         self.next.set((!first.is_zero()).then_some(next));
         self.interval.set(interval);
         self.waker.borrow().wake_by_ref();

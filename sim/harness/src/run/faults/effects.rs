@@ -68,7 +68,9 @@ impl Faults {
             | FaultKind::CrashMinority { .. }
             | FaultKind::RollingRestart { .. }
             | FaultKind::FullRestart { .. } => Vec::new(),
-            FaultKind::Pause { node } | FaultKind::LongPause { node } => {
+            FaultKind::Pause { node }
+            | FaultKind::LongPause { node }
+            | FaultKind::Suspend { node } => {
                 vec![Effect::Paused.on(*node)]
             }
             FaultKind::PauseMany { nodes } => {
