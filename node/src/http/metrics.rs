@@ -257,6 +257,10 @@ fn repair(app: &App, stats: &Stats, text: &mut Text) {
     let help = "Writes beside a damaged table that were not kept apart, as hints.bytes_max was \
                 reached.";
     text.counter("starling_unsalvaged_objects", help, stats.unsalvaged);
+    let (open, most) = app.replica.engine().open_tables();
+    text.gauge("starling_open_tables", "Tables whose file is open.", open as u64);
+    let help = "The most tables that may be open, by the limit of open files.";
+    text.gauge("starling_open_tables_max", help, most as u64);
     let kept = app.replica.engine().quarantined();
     let help = "Damaged or missing tables that no operator has acknowledged.";
     text.gauge("starling_quarantined_tables", help, kept.tables);

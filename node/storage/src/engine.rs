@@ -223,6 +223,12 @@ impl Engine {
         }
     }
 
+    /// The number of tables whose file is open, and the most that there may be.
+    #[doc(hidden)]
+    pub fn open_tables(&self) -> (usize, usize) {
+        self.cache.files.usage()
+    }
+
     /// Runs `change` to its end, even if the caller gives up, while no other change of a small file
     /// runs and no other process can have the folder.
     pub(super) async fn in_folder<T: Send + 'static>(

@@ -21,6 +21,7 @@ use super::manifest::read::{Found, find};
 use super::manifest::{Manifest, manifest_number, manifest_path};
 use super::quarantine::Quarantine;
 use super::shared::{Contents, Shared};
+use super::table::files::FileCache;
 use super::table::{BlockCache, TableError, TableId, table_number, table_path};
 use super::tree::memtable::Memtable;
 use super::tree::store::{Place, Store, remove};
@@ -94,7 +95,8 @@ pub(super) async fn open<D: Device + Clone>(
         let path = manifest_path(dir, files.manifests.last().copied().unwrap_or(1));
         return Err(OpenError::damaged(&path, 0, "no manifest is whole, and tables are there"));
     }
-    let cache = Arc::new(BlockCache::new(options.cache_bytes));
+    let cache =
+        Arc::new(BlockCache::with_files(options.cache_bytes, FileCache::within_the_limit()));
     let place = Place {
         folder: dir.to_path_buf(),
         id,

@@ -22,6 +22,7 @@ mod clocks;
 mod datacenters;
 mod debug;
 mod deploy;
+mod descriptors;
 mod embedded;
 mod encryption;
 mod export;

@@ -22,7 +22,7 @@ async fn cluster(nodes: usize) -> Processes {
 }
 
 impl Processes {
-    fn directory(&self, at: usize) -> PathBuf {
+    pub(super) fn directory(&self, at: usize) -> PathBuf {
         self.folder.path().join(format!("data{at}"))
     }
 
@@ -38,7 +38,7 @@ impl Processes {
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     }
 
-    async fn until_printed(&self, at: usize, words: &str, text: &str) {
+    pub(super) async fn until_printed(&self, at: usize, words: &str, text: &str) {
         until(text, async || {
             let printed = self.command_at(at, words, Stdio::null());
             // Long lines are wrapped.
@@ -51,7 +51,7 @@ impl Processes {
         .await;
     }
 
-    async fn until_metric(&self, at: usize, line: &str) {
+    pub(super) async fn until_metric(&self, at: usize, line: &str) {
         let mut client = Client::new(self.http[at]);
         until(line, async || {
             time::sleep(Duration::from_millis(100)).await;

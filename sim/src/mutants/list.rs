@@ -54,6 +54,7 @@ const STORAGE: &[Bug] = &[
     ("older-table-wins", "if two tables have a key, the older one wins"),
     ("merged-slice-leaves-an-older-table", "a slice of level 0 is merged without its oldest table"),
     ("folded-filter-misses-keys", "a table's filter loses keys when it is made smaller"),
+    ("closed-table-is-skipped", "a read passes over a table whose file is not open"),
     ("name-of-merged-table-is-not-synced", "a compaction syncs its tables, and not their names"),
     ("name-of-watermarks-is-not-synced", "new watermarks are synced, and their name is not"),
     ("barrier-skips-repaired-objects", "an ack does not wait for what anti-entropy has written"),

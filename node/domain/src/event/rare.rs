@@ -22,4 +22,5 @@ super::events! {
     RareSlowHandOver "slows the handover of a replica down";
     RareSmallBatch "ends a batch early";
     RareDeepLevels "compacts into more levels, as with much data";
+    RareFewOpenTables "keeps few files of tables open";
 }

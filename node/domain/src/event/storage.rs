@@ -48,4 +48,5 @@ events! {
     LogCut { _, first_batch: u64 } "no longer needs the start of its log";
     RecoveryEnded "ends the recovery of its old folder";
     UnverifiedWriteRefused { key: Token } "has no room for a write to its unverified copy of {key}";
+    TableFileClosed "closes the file of a table, to open another";
 }

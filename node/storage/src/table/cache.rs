@@ -33,6 +33,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::{Bytes, BytesMut};
 
 use super::TableId;
+use super::files::FileCache;
 use starling_domain::event;
 use starling_domain::hash::fmix64;
 use starling_runtime::rare;
@@ -60,6 +61,7 @@ pub struct BlockCache {
     buffers: Mutex<Vec<BytesMut>>,
     hits: AtomicU64,
     misses: AtomicU64,
+    pub(crate) files: FileCache,
 }
 
 /// The result of a lookup.
@@ -87,6 +89,11 @@ pub struct CacheStats {
 impl BlockCache {
     /// Creates a cache that holds at most `budget_bytes`; 0: nothing.
     pub fn new(budget_bytes: u64) -> Self {
+        Self::with_files(budget_bytes, FileCache::new(usize::MAX))
+    }
+
+    /// The same for tables whose files may be closed, and so must stay until they are dropped.
+    pub(crate) fn with_files(budget_bytes: u64, files: FileCache) -> Self {
         let count = (budget_bytes / SHARD_BYTES_MIN).clamp(1, SHARDS_MAX);
         let shard = || Mutex::new(Shard::new(budget_bytes / count));
         let shards = (0..count).map(|_| shard()).collect();
@@ -95,6 +102,7 @@ impl BlockCache {
             buffers: Mutex::default(),
             hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),
+            files,
         }
     }
 

@@ -93,6 +93,10 @@ impl Cursor {
             let read = self.stored(at).await;
             // Not before the read: a call that is dropped while it waits must not skip the block.
             self.next += 1;
+            if let Err(TableError::Missing(_)) = read {
+                // That error stands for all blocks.
+                self.next = self.table.index().len();
+            }
             let payload = self.table.unpack(at, &read?)?;
             let opened = self.open(at, payload);
             self.block = Some(opened.map_err(|flaw| self.table.block_error(at, flaw))?);

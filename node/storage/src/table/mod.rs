@@ -111,6 +111,7 @@ mod cache;
 pub(crate) mod check;
 mod cursor;
 mod error;
+pub(crate) mod files;
 mod filter;
 mod footer;
 #[cfg(any(test, fuzzing))]

@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use super::block::{self, Block, Flaw};
 use super::cache::Lookup;
 use super::cursor::Cursor;
+use super::files::Slot;
 use super::filter::{Filter, Hashes};
 use super::footer::{FOOTER_BYTES, Footer, NoFooter, VERSION};
 use super::index::Index;
@@ -18,6 +19,7 @@ use super::{ALL_TOKENS, BlockCache, Origin, Properties, TableError};
 use starling_domain::key::{Key, Token};
 use starling_domain::object::Object;
 use starling_runtime::fs::{File, OpenMode};
+use starling_runtime::mutant;
 
 /// A key with its hashes, for lookups in any number of tables.
 #[derive(Clone, Debug)]
@@ -38,11 +40,12 @@ impl Target {
     }
 }
 
-/// An open table. It holds the file open, so the file may be removed while it is read.
+/// An open table. With a [`BlockCache::new`] it holds the file open, so the file may be removed
+/// while it is read.
 #[derive(Debug)]
 pub struct Table {
     path: PathBuf,
-    file: File,
+    slot: Arc<Slot>,
     origin: Origin,
     properties: Properties,
     index: Index,
@@ -63,13 +66,15 @@ impl Table {
         cache: Arc<BlockCache>,
     ) -> Result<Self, TableError> {
         let path = path.to_path_buf();
-        let file = match File::open(&path, OpenMode::Read).await {
-            Ok(file) => file,
+        let slot = Arc::default();
+        let open = match cache.files.get(&slot, &path).await {
+            Ok(open) => open,
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(TableError::Missing(path)),
             Err(e) => return Err(unreadable(&path, 0, ALL_TOKENS, e)),
         };
+        let file = &open.file;
         let file_bytes = file.len().await.map_err(|e| unreadable(&path, 0, ALL_TOKENS, e))?;
-        let footer = read_footer(&path, &file, file_bytes).await?;
+        let footer = read_footer(&path, file, file_bytes).await?;
         if footer.origin != origin {
             let expected = origin;
             return Err(TableError::Foreign { path, found: footer.origin, expected });
@@ -81,7 +86,7 @@ impl Table {
             return Err(damaged(&path, footer.filter_at, ALL_TOKENS, "it ends too early"));
         }
         let (filter, index, properties) = decode_meta(&path, &footer, &meta, file_bytes)?;
-        Ok(Self { path, file, origin, properties, index, filter, cache })
+        Ok(Self { path, slot, origin, properties, index, filter, cache })
     }
 
     /// Opens the whole blocks of a table that [`open`](Self::open) finds damaged; `None`: it has
@@ -96,7 +101,15 @@ impl Table {
         let bytes = file.read_at(0, file.len().await?.min(expected.file_bytes) as usize).await?;
         let Some((index, properties)) = rebuild(&bytes, origin, expected) else { return Ok(None) };
         let path = path.to_path_buf();
-        Ok(Some(Self { path, file, origin, properties, index, filter: None, cache }))
+        Ok(Some(Self {
+            path,
+            slot: Arc::default(),
+            origin,
+            properties,
+            index,
+            filter: None,
+            cache,
+        }))
     }
 
     /// Folder and number of the table.
@@ -154,7 +167,8 @@ impl Table {
     /// # Errors
     /// [`TableError::Damaged`], [`TableError::Unreadable`]: the table may or may not hold the key.
     pub async fn object(&self, target: &Target) -> Result<Option<Arc<Object>>, TableError> {
-        if !self.may_hold(target) {
+        if !self.may_hold(target) || mutant("closed-table-is-skipped") && self.slot.file().is_none()
+        {
             return Ok(None);
         }
         let token = target.key.token();
@@ -212,7 +226,13 @@ impl Table {
     /// Reads the bytes at `place`, which starts with the block `at`. Returns at least that block.
     pub(super) async fn read(&self, at: usize, place: Range<u64>) -> Result<Bytes, TableError> {
         let len = (place.end - place.start) as usize;
-        let stored = self.file.read_at(place.start, len).await;
+        let stored = match self.cache.files.get(&self.slot, &self.path).await {
+            Ok(open) => open.file.read_at(place.start, len).await,
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {
+                return Err(TableError::Missing(self.path.clone()));
+            }
+            Err(e) => Err(e),
+        };
         let stored =
             stored.map_err(|e| unreadable(&self.path, place.start, self.tokens_of_block(at), e))?;
         let block = self.index.place(at);
