@@ -1,4 +1,5 @@
-//! The time by which values expire: what a majority of their replicas' wall clocks say.
+//! The store's one source of time. [`Clocks`] says by which time a key's values are stamped and
+//! expire: that of a majority of its replicas' wall clocks.
 //!
 //! A node reads the clock of a peer with each ping and each vote. The peer looked at its clock at
 //! some moment of that round trip, so a [`Reading`] is an interval (Cristian, 1989). A delay or a
@@ -14,6 +15,10 @@
 //!
 //! So a minority of wrong clocks ends no value early. It can delay an end only while too few right
 //! clocks are known.
+//!
+//! A reading is counted on with the monotonic clock, which stands still while the machine is
+//! suspended. A node cannot tell a suspend from a step of its wall clock. So a reading is void once
+//! the two [local clocks](LocalTime) have parted, and the node has to ask again.
 
 use std::time::Duration;
 
@@ -28,18 +33,40 @@ const FRESH_FOR: Duration = Duration::from_secs(4);
 /// A clock that may be this close to the own one counts as equal to it. So among right clocks, the
 /// delays of links shift nothing.
 const TOLERANCE_MS: u64 = 100;
-/// The offset from which on a clock is reported to operators.
+/// The local clocks have parted if one has gained more than this. Time services slew both alike.
+const PARTED_MS: u64 = 20;
+/// The offset from which on a clock or a timestamp counts as wrong.
 pub const REPORTED_MS: u64 = 2_000;
 
-/// What a peer's wall clock showed at some moment between a request and its response.
+/// Both clocks of this machine, at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalTime {
+    /// It does not count a suspend.
+    pub monotonic: Instant,
+    /// In Unix milliseconds.
+    pub wall_ms: u64,
+}
+
+/// What a wall clock showed at some moment between a request and its response.
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
     /// In Unix milliseconds.
     pub wall_ms: u64,
     /// When the request was sent.
-    pub sent: Instant,
+    pub sent: LocalTime,
     /// When the response came.
     pub heard: Instant,
+}
+
+/// What a node knows of the clocks of one key's replicas.
+#[derive(Clone, Debug)]
+pub struct Clocks {
+    /// The moment for which it gives the time.
+    pub now: LocalTime,
+    /// The last reading of each replica, of any age, with its slot.
+    pub replicas: Vec<(usize, Reading)>,
+    /// The slots that make a majority.
+    pub majorities: Vec<Need>,
 }
 
 /// The bounds of what one clock shows, in Unix milliseconds.
@@ -58,19 +85,80 @@ pub struct MajorityTime {
     pub now_ms: u64,
     /// A majority has not passed this. A TTL counts from it.
     pub latest_ms: u64,
+    /// The best estimate between those two. Writes are stamped with it.
+    pub stamp_ms: u64,
+}
+
+impl LocalTime {
+    /// The milliseconds that one clock has gained on the other since `earlier`.
+    fn gap_ms(self, earlier: Self) -> u64 {
+        let lead = |at: Self| at.wall_ms.wrapping_sub(at.monotonic.as_nanos() / 1_000_000);
+        (lead(self).wrapping_sub(lead(earlier)) as i64).unsigned_abs()
+    }
+
+    /// True if there was a suspend or a step of the wall clock since `earlier`, or both.
+    pub fn has_parted_since(self, earlier: Self) -> bool {
+        self.gap_ms(earlier) > PARTED_MS
+    }
+
+    /// True if that may have been a suspend of seconds. Deadlines from before it have not passed,
+    /// however old the data is that they were to bound.
+    pub fn may_have_slept_since(self, earlier: Self) -> bool {
+        self.gap_ms(earlier) >= REPORTED_MS && !mutant("read-outlasts-a-suspend")
+    }
 }
 
 impl Reading {
-    /// What the clock shows at `now`; `None`: the reading is too old to tell.
-    pub fn at(self, now: Instant) -> Option<Interval> {
-        self.roughly_at(now).filter(|_| now.since(self.sent) <= FRESH_FOR)
+    /// The reading of the own clock.
+    pub const fn own(now: LocalTime) -> Self {
+        Self { wall_ms: now.wall_ms, sent: now, heard: now.monotonic }
+    }
+
+    /// What the clock shows at `now`; `None`: the reading is too old to tell, or void.
+    pub fn at(self, now: LocalTime) -> Option<Interval> {
+        self.counted_on(now).filter(|_| now.monotonic.since(self.sent.monotonic) <= FRESH_FOR)
     }
 
     /// The same if only the response is recent, as at the end of a partition.
-    pub fn roughly_at(self, now: Instant) -> Option<Interval> {
-        let since = |then| self.wall_ms.saturating_add(now.since(then).as_millis() as u64);
-        (now.since(self.heard) <= FRESH_FOR)
-            .then(|| Interval { min_ms: since(self.heard), max_ms: since(self.sent) })
+    pub fn roughly_at(self, now: LocalTime) -> Option<Interval> {
+        self.counted_on(now).filter(|_| now.monotonic.since(self.heard) <= FRESH_FOR)
+    }
+
+    /// What the clock shows at `now`, unless it was set since; `None`: the reading is void.
+    fn counted_on(self, now: LocalTime) -> Option<Interval> {
+        let since =
+            |then| self.wall_ms.saturating_add(now.monotonic.since(then).as_millis() as u64);
+        (!now.has_parted_since(self.sent) || mutant("clock-readings-outlast-a-suspend"))
+            .then(|| Interval { min_ms: since(self.heard), max_ms: since(self.sent.monotonic) })
+    }
+}
+
+impl Clocks {
+    /// The time by fresh readings; `None`: they make no majority.
+    pub fn majority(&self) -> Option<MajorityTime> {
+        self.vote(Reading::at)
+    }
+
+    /// The time for a request that needs no majority. Without one, a value lives as long as any of
+    /// these allows: the own clock, those that are still `heard`, and the last majority.
+    pub fn time<I: IntoIterator<Item = Reading>>(&self, heard: impl FnOnce() -> I) -> MajorityTime {
+        let majority = self.majority();
+        if let Some(time) = majority.filter(|time| time.is_undisputed()) {
+            return time;
+        }
+        let own_ms = self.now.wall_ms;
+        let remembered_ms = self.vote(Reading::counted_on).map_or(own_ms, |time| time.stamp_ms);
+        let time = majority.unwrap_or_else(|| {
+            let heard = heard().into_iter().filter_map(|reading| reading.roughly_at(self.now));
+            MajorityTime::of_few(heard.chain([Interval::exactly(remembered_ms)]), own_ms)
+        });
+        time.nearest_to(remembered_ms)
+    }
+
+    fn vote(&self, read: fn(Reading, LocalTime) -> Option<Interval>) -> Option<MajorityTime> {
+        let clock = |&(slot, reading): &(usize, Reading)| Some((slot, read(reading, self.now)?));
+        let clocks: Vec<_> = self.replicas.iter().filter_map(clock).collect();
+        MajorityTime::of(&clocks, &self.majorities, self.now.wall_ms)
     }
 }
 
@@ -97,24 +185,24 @@ impl Interval {
 impl MajorityTime {
     /// The time by one clock alone.
     pub const fn of_one(wall_ms: u64) -> Self {
-        Self { certain_ms: wall_ms, now_ms: wall_ms, latest_ms: wall_ms }
+        Self { certain_ms: wall_ms, now_ms: wall_ms, latest_ms: wall_ms, stamp_ms: wall_ms }
     }
 
     /// The time by the own clock and by `clocks` that are no majority. None of them ends a value
     /// much earlier than another would.
-    pub fn of_few(clocks: impl Iterator<Item = Interval>, own_ms: u64) -> Self {
+    fn of_few(clocks: impl Iterator<Item = Interval>, own_ms: u64) -> Self {
         let differs = |clock: &Interval| {
             clock.lead_ms(Interval::exactly(own_ms)).unsigned_abs() >= REPORTED_MS
         };
         clocks.filter(differs).fold(Self::of_one(own_ms), |time, clock| {
             let now_ms = time.now_ms.min(clock.max_ms);
-            Self { certain_ms: now_ms, now_ms, latest_ms: time.latest_ms.max(clock.min_ms) }
+            Self { certain_ms: now_ms, now_ms, latest_ms: time.latest_ms.max(clock.min_ms), ..time }
         })
     }
 
     /// The time by the `clocks` of the replicas in these slots, at a node whose clock shows
     /// `own_ms`. `None`: they do not make the `majorities`.
-    pub fn of(clocks: &[(usize, Interval)], majorities: &[Need], own_ms: u64) -> Option<Self> {
+    fn of(clocks: &[(usize, Interval)], majorities: &[Need], own_ms: u64) -> Option<Self> {
         let suffice = |agrees: &dyn Fn(Interval) -> bool| {
             let slots = clocks.iter().filter(|(_, clock)| agrees(*clock)).map(|(slot, _)| *slot);
             is_quorum(majorities, slots.collect::<Slots>())
@@ -132,11 +220,22 @@ impl MajorityTime {
         };
         let latest = |clock: Interval| clock.or_own(own_ms).max_ms;
         let is_not_passed = |at_ms: &u64| suffice(&|clock| latest(clock) <= *at_ms);
-        Some(Self {
+        let time = Self {
             certain_ms: reached(&|clock| clock.min_ms)?,
             now_ms: reached(&nearest)?,
             latest_ms: all().map(latest).filter(is_not_passed).min()?,
-        })
+            stamp_ms: own_ms,
+        };
+        Some(time.nearest_to(own_ms))
+    }
+
+    fn nearest_to(self, ms: u64) -> Self {
+        Self { stamp_ms: ms.min(self.latest_ms).max(self.now_ms), ..self }
+    }
+
+    /// True if only a wrong clock explains the timestamp `ms`.
+    pub const fn is_future(self, ms: u64) -> bool {
+        ms >= self.stamp_ms.saturating_add(REPORTED_MS)
     }
 
     /// True if the clocks agree, so that a further one would change nothing.
@@ -155,78 +254,4 @@ pub fn offset_ms(clock: Interval, all: &[Interval]) -> Option<i64> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SLOW: u64 = 3_600_000;
-    const RIGHT: u64 = 2 * SLOW;
-    const FAST: u64 = 3 * SLOW;
-
-    fn at(ms: u64) -> Instant {
-        Instant::from_nanos(ms * 1_000_000)
-    }
-
-    fn of_three(clocks: impl Iterator<Item = Interval>, own_ms: u64) -> Option<MajorityTime> {
-        let majority = Need { of: (0..3).collect(), required: 2 };
-        MajorityTime::of(&clocks.enumerate().collect::<Vec<_>>(), &[majority], own_ms)
-    }
-
-    #[test]
-    fn without_a_majority_any_other_clock_keeps_a_value() {
-        let late = Reading { wall_ms: RIGHT, sent: at(0), heard: at(9_000) };
-        assert_eq!((late.at(at(9_000)), late.roughly_at(at(13_001))), (None, None));
-        for (own_ms, expected) in [
-            (SLOW, (SLOW, RIGHT)),
-            (RIGHT - 1_999, (RIGHT - 1_999, RIGHT - 1_999)),
-            (FAST, (RIGHT + 9_000, FAST)),
-        ] {
-            let time = MajorityTime::of_few(late.roughly_at(at(9_000)).into_iter(), own_ms);
-            assert_eq!((time.now_ms, time.latest_ms), expected);
-        }
-    }
-
-    #[test]
-    fn no_minority_ends_a_value_early_whatever_the_own_clock_shows() {
-        for (known, expected) in [
-            (&[RIGHT, RIGHT, FAST][..], Some((RIGHT, RIGHT))),
-            (&[SLOW, RIGHT, RIGHT], Some((RIGHT, RIGHT))),
-            (&[FAST, SLOW, RIGHT], Some((RIGHT, RIGHT))),
-            (&[RIGHT, FAST], Some((RIGHT, FAST))),
-            (&[SLOW, RIGHT], Some((SLOW, RIGHT))),
-            (&[FAST], None),
-        ] {
-            let expected = expected.map(|(now_ms, latest_ms)| MajorityTime {
-                certain_ms: now_ms,
-                now_ms,
-                latest_ms,
-            });
-            for own_ms in [SLOW, RIGHT, FAST] {
-                let time = of_three(known.iter().copied().map(Interval::exactly), own_ms);
-                assert_eq!(time, expected, "{known:?} at {own_ms}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_late_response_neither_shortens_a_ttl_nor_outvotes_a_right_clock() {
-        let late = Reading { wall_ms: RIGHT, sent: at(0), heard: at(3_000) };
-        let time = |own_ms| of_three([late.at(at(3_000)).unwrap(); 2].into_iter(), own_ms).unwrap();
-        let now_ms = RIGHT + 3_000;
-        assert_eq!(time(now_ms), MajorityTime { certain_ms: RIGHT, now_ms, latest_ms: now_ms });
-        assert_eq!((time(SLOW).latest_ms, time(FAST).certain_ms), (now_ms, RIGHT));
-        assert!(late.at(at(4_000)).is_some() && late.at(at(4_001)).is_none());
-    }
-
-    #[test]
-    fn only_a_clock_that_half_of_all_contradict_is_off() {
-        for (all, expected) in [
-            (&[RIGHT, RIGHT, RIGHT + 2_000][..], &[None, None, Some(2_000)][..]),
-            (&[RIGHT, RIGHT, RIGHT + 1_999], &[None; 3]),
-            (&[RIGHT - 5_000, RIGHT, RIGHT, RIGHT], &[Some(-5_000), None, None, None]),
-            (&[RIGHT, RIGHT + 5_000], &[Some(-5_000), Some(5_000)]),
-        ] {
-            let all: Vec<_> = all.iter().copied().map(Interval::exactly).collect();
-            assert_eq!(all.iter().map(|one| offset_ms(*one, &all)).collect::<Vec<_>>(), expected);
-        }
-    }
-}
+mod tests;

@@ -1,13 +1,15 @@
 //! The wall clock of a peer. It comes with the response to each ping of the connection.
 //!
-//! That response is a [`Reply::Report`] of eight bytes. Callers from [`FormatLevel::CATALOG`] on
-//! take any reply for a pong. Earlier ones get a plain pong.
+//! That response is a [`Reply::Report`] of two numbers of eight bytes: the clock, and the highest
+//! timestamp that the peer has in a last-write-wins bucket. 98e2077f sends and reads only the
+//! first. Callers from [`FormatLevel::CATALOG`] on take any reply for a pong. Earlier ones get a
+//! plain pong.
 
 use super::identity::PeerInfo;
 use super::message::Reply;
-use starling_domain::clocks::{Interval, REPORTED_MS, Reading};
+use starling_domain::clocks::{Interval, LocalTime, REPORTED_MS, Reading};
 use starling_domain::formats::FormatLevel;
-use starling_runtime::time::{self, Instant};
+use starling_runtime::time;
 
 /// What is known of one peer's clock.
 #[derive(Default)]
@@ -15,33 +17,46 @@ pub(super) struct PeerClock {
     pub(super) reading: Option<Reading>,
     /// True if its last pong had no clock: it runs an earlier release.
     pub(super) is_withheld: bool,
+    pub(super) highest_stamp_ms: u64,
     is_reported: bool,
 }
 
+/// Reads both clocks of this machine.
+#[doc(hidden)]
+pub fn local_time() -> LocalTime {
+    let read = || LocalTime { monotonic: time::now(), wall_ms: time::wall_clock_ms() };
+    let first = read();
+    // A pause between the two would look like a suspend.
+    if time::now().since(first.monotonic).as_millis() > 0 { read() } else { first }
+}
+
 /// The response to a ping of `caller`.
-pub(super) fn pong(caller: &PeerInfo) -> Reply {
+pub(super) fn pong(caller: &PeerInfo, highest_stamp_ms: u64) -> Reply {
+    let numbers = [time::wall_clock_ms(), highest_stamp_ms];
     match FormatLevel::of_nonce(caller.sighting.process) >= FormatLevel::CATALOG {
-        true => Reply::Report(time::wall_clock_ms().to_be_bytes().into()),
+        true => Reply::Report(numbers.map(u64::to_be_bytes).concat()),
         false => Reply::Pong,
     }
 }
 
-/// The clock that `pong` carries.
-pub(super) fn of_pong(pong: Reply) -> Option<u64> {
+/// The clock and the highest timestamp that `pong` carries.
+pub(super) fn of_pong(pong: Reply) -> Option<(u64, u64)> {
     let Reply::Report(bytes) = pong else { return None };
-    bytes.first_chunk().copied().map(u64::from_be_bytes)
+    let mut numbers = bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes);
+    Some((numbers.next()?, numbers.next().unwrap_or(0)))
 }
 
 impl PeerClock {
     /// Notes that the response to a request from `sent` has just told `wall_ms`.
-    pub(super) fn note(&mut self, peer: &str, wall_ms: u64, sent: Instant) {
-        let reading = Reading { wall_ms, sent, heard: time::now() };
-        if self.reading.is_some_and(|known| known.sent > sent) {
+    pub(super) fn note(&mut self, peer: &str, wall_ms: u64, sent: LocalTime) {
+        let now = local_time();
+        let reading = Reading { wall_ms, sent, heard: now.monotonic };
+        if self.reading.is_some_and(|known| known.sent.monotonic > sent.monotonic) {
             return;
         }
         self.reading = Some(reading);
-        let Some(clock) = reading.at(reading.heard) else { return };
-        let ahead_ms = clock.lead_ms(Interval::exactly(time::wall_clock_ms()));
+        let Some(clock) = reading.at(now) else { return };
+        let ahead_ms = clock.lead_ms(Interval::exactly(now.wall_ms));
         // The gap keeps an offset near the limit from being reported again and again.
         let limit_ms = if self.is_reported { REPORTED_MS / 4 } else { REPORTED_MS };
         let is_off = ahead_ms.unsigned_abs() >= limit_ms;

@@ -224,7 +224,11 @@ impl Connection {
             if number == PING && head.request_id > 0 {
                 self.server.handler.note_clock(&self.peer, head.request_id);
             }
-            let pong = if number == PING { super::clock::pong(&self.peer) } else { Reply::Pong };
+            let pong = if number == PING {
+                super::clock::pong(&self.peer, self.server.handler.highest_stamp_ms())
+            } else {
+                Reply::Pong
+            };
             return Ok(self.reply(number, &Ok(pong)));
         }
         count(&counters.requests);

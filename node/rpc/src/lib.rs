@@ -61,6 +61,8 @@ mod server;
 mod status;
 mod strangers;
 
+#[doc(hidden)]
+pub use clock::local_time;
 pub use error::{CallError, NotSent};
 pub use options::Options;
 pub use peer::{Peer, PendingReply, Retry};

@@ -31,7 +31,7 @@ use super::pending::Pending;
 use super::reconnect::{self, LinkError, PING, SignsOfLife};
 use super::status::{PeerCounters, PeerState, PeerStatus};
 use crate::tls::Stream;
-use starling_domain::clocks::Interval;
+use starling_domain::clocks::{LocalTime, Reading};
 use starling_domain::event;
 use starling_domain::formats::FormatLevel;
 use starling_domain::refusal::Refusal;
@@ -102,27 +102,42 @@ impl Peer {
         lock(&self.shared.channel).steady_rtt
     }
 
-    /// What the peer's wall clock shows at `now`; `None`: it has not told lately.
+    /// The last reading of the peer's wall clock.
     #[doc(hidden)]
-    pub fn clock(&self, now: Instant) -> Option<Interval> {
-        lock(&self.shared.channel).clock.reading?.at(now)
+    pub fn clock(&self) -> Option<Reading> {
+        lock(&self.shared.channel).clock.reading
     }
 
-    /// The same from a response that has just come, however long it took.
+    /// True if it runs a release whose pongs have no clock.
     #[doc(hidden)]
-    pub fn rough_clock(&self, now: Instant) -> Option<Interval> {
-        lock(&self.shared.channel).clock.reading?.roughly_at(now)
+    pub fn withholds_clock(&self) -> bool {
+        lock(&self.shared.channel).clock.is_withheld
     }
 
-    /// True if its clock is unknown, and the next pong will tell it.
+    /// Pings the peer, or connects it, if its clock is unknown. True if a pong is to be expected.
     #[doc(hidden)]
-    pub fn owes_clock(&self) -> bool {
-        self.clock(time::now()).is_none() && !lock(&self.shared.channel).clock.is_withheld
+    pub fn ask_for_clock(&self) -> bool {
+        let is_known = self.clock().and_then(|reading| reading.at(clock::local_time())).is_some();
+        if is_known || self.withholds_clock() {
+            return false;
+        }
+        if self.is_idle() {
+            self.shared.wanted.notify_one()
+        } else {
+            self.shared.ping_now()
+        }
+        self.is_usable()
+    }
+
+    /// The highest timestamp that the peer had in a last-write-wins bucket at its last pong.
+    #[doc(hidden)]
+    pub fn highest_stamp_ms(&self) -> u64 {
+        lock(&self.shared.channel).clock.highest_stamp_ms
     }
 
     /// Notes the wall clock that has just come with the response to a request from `sent`.
     #[doc(hidden)]
-    pub fn note_clock(&self, wall_ms: u64, sent: Instant) {
+    pub fn note_clock(&self, wall_ms: u64, sent: LocalTime) {
         lock(&self.shared.channel).clock.note(&self.shared.name, wall_ms, sent);
     }
 
@@ -192,6 +207,7 @@ impl Peer {
         retry: Retry,
     ) -> Result<C::Reply, CallError> {
         let give_up_at = retry.give_up_at.min(head.deadline);
+        let began = clock::local_time();
         self.wait_attempt(give_up_at).await;
         loop {
             let result = self.call(head, request).await;
@@ -207,6 +223,9 @@ impl Peer {
             }
             time::sleep(retry.pause).await;
             self.wait_usable(give_up_at).await;
+            if clock::local_time().may_have_slept_since(began) {
+                return result;
+            }
         }
     }
 

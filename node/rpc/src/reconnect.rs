@@ -24,6 +24,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use rand::Rng;
 
+use super::clock::local_time;
 use super::frame::{FrameError, FrameReader, Kind};
 use super::identity::PeerInfo;
 use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRefusal};
@@ -33,6 +34,7 @@ use super::options::Options;
 use super::peer::{Channel, Shared, run_connection};
 use super::status::PeerState;
 use crate::tls::{Stream, Tls};
+use starling_domain::clocks::LocalTime;
 use starling_domain::codec::DecodeError;
 use starling_domain::event;
 use starling_runtime::net::{self, TcpStream};
@@ -88,7 +90,7 @@ pub(super) struct SignsOfLife {
     /// When the last ping was sent; `None`: it is answered.
     ping_sent: Option<Instant>,
     /// The same, but a pause of this process does not move it.
-    clock_asked: Instant,
+    clock_asked: LocalTime,
 }
 
 /// Keeps the peer connected until it is stopped.
@@ -241,7 +243,7 @@ impl Shared {
             heard_before_ping: now,
             next_ping: now,
             ping_sent: None,
-            clock_asked: now,
+            clock_asked: local_time(),
         };
         channel.signs_of_life = Some(signs_of_life);
         channel.info = Some(info);
@@ -261,12 +263,22 @@ impl Shared {
         }
     }
 
-    /// Notes the clock that has come with a pong, if any.
-    pub(super) fn on_clock(&self, wall_ms: Option<u64>) {
+    /// Notes the clock and the highest timestamp that have come with a pong, if any.
+    pub(super) fn on_clock(&self, told: Option<(u64, u64)>) {
         let channel = &mut *lock(&self.channel);
-        channel.clock.is_withheld = wall_ms.is_none();
-        if let Some((wall_ms, signs)) = wall_ms.zip(channel.signs_of_life.as_ref()) {
+        channel.clock.is_withheld = told.is_none();
+        if let Some(((wall_ms, stamp_ms), signs)) = told.zip(channel.signs_of_life.as_ref()) {
             channel.clock.note(&self.name, wall_ms, signs.clock_asked);
+            channel.clock.highest_stamp_ms = stamp_ms;
+        }
+    }
+
+    /// Sends the next ping at once, unless one is under way.
+    pub(super) fn ping_now(&self) {
+        let mut channel = lock(&self.channel);
+        if let Some(signs) = channel.signs_of_life.as_mut().filter(|s| s.ping_sent.is_none()) {
+            signs.next_ping = time::now();
+            self.earlier_deadline.notify_one();
         }
     }
 
@@ -346,7 +358,7 @@ impl Shared {
             (signs.ping_sent, signs.heard_before_ping) = (Some(now), signs.last_heard);
             let frames = &mut channel.outbox.frames;
             let max = self.options.payload_bytes_max;
-            signs.clock_asked = now;
+            signs.clock_asked = local_time();
             message::encode_request(PING, (0, 0), dead_after, &Ping, max, frames)?;
             self.has_frames.notify_one();
             return Ok(now + (silent_after - ping_interval));

@@ -65,6 +65,12 @@ pub trait Handler: Send + Sync + 'static {
     #[doc(hidden)]
     fn note_clock(&self, _from: &PeerInfo, _wall_ms: u64) {}
 
+    /// The highest timestamp that this node has in a last-write-wins bucket. Each pong tells it.
+    #[doc(hidden)]
+    fn highest_stamp_ms(&self) -> u64 {
+        0
+    }
+
     /// True if the cluster has a member of this name. Other callers are refused.
     fn is_member(&self, name: &str) -> bool {
         !name.is_empty()

@@ -206,8 +206,8 @@ settings! {
         vector_actors: usize = Number(50), Between(2, 10_000);
         /// Age from which on actors beyond vector_actors are pruned. The same on all nodes.
         vector_age_s: u64 = Number(86_400), Between(1, 31_536_000);
-        /// Time that a context may be ahead of this node's clock, where the last write wins.
-        /// Others are refused.
+        /// Time that a context may be in the future, where the last write wins. Others are
+        /// refused, unless a replica has such a timestamp.
         lww_skew_ms: u64 = Number(86_400_000), Between(1, 31_536_000_000);
         /// Open connections of clients. Beyond it the slowest are closed.
         connections: usize = Number(4_096), Between(1, 1_000_000);

@@ -9,12 +9,10 @@ use axum::http::HeaderMap;
 use jiff::Timestamp;
 use jiff::fmt::temporal::Pieces;
 
-use super::App;
 use super::EXPIRES_AT;
 use super::problem::Problem;
 use super::query::TTL_MAX_S;
 use crate::domain::clocks::MajorityTime;
-use crate::domain::key::Key;
 use crate::runtime::mutant;
 
 /// When a client wants a value to expire.
@@ -73,21 +71,6 @@ pub(crate) fn parse(text: &str) -> Result<u64, &'static str> {
         Ok(time) if time.offset().is_some() && time.date().year() == 9999 => Ok(u64::MAX),
         Ok(time) if time.time().is_some() => Err("add the time zone, such as Z or +01:00"),
         Ok(_) | Err(_) => Err("write a date, a time and a zone, such as 2030-01-31T12:00:00Z"),
-    }
-}
-
-/// Call this when a TTL begins to count, and its result before the ack. That fails if this node's
-/// clock has turned out slow, so that the value would expire early.
-pub(super) fn guard_ttl<'a>(
-    app: &'a App,
-    key: &'a Key,
-    has_ttl: bool,
-) -> impl Fn() -> Result<(), Problem> + use<'a> {
-    let cluster = app.coordinator.cluster();
-    let guess = has_ttl.then(|| cluster.guess(key)).flatten();
-    move || match guess.is_some_and(|guess| cluster.refutes(key, guess)) {
-        true => Err(Problem::clock_behind()),
-        false => Ok(()),
     }
 }
 

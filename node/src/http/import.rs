@@ -34,13 +34,14 @@ use super::{App, expires_at, kv, query};
 use crate::config::OBJECT_BYTES_MAX;
 use crate::domain::access::rights::Right;
 use crate::domain::causality::NodeId;
+use crate::domain::clocks::MajorityTime;
 use crate::domain::key::{Key, Token};
 use crate::domain::object::Content;
 use crate::domain::quorum::Level;
 use crate::domain::restore::{Saved, Source};
 use crate::rpc::message::RequestHead;
 use crate::runtime::{rng, time};
-use crate::service::coordinator::ScanError;
+use crate::service::coordinator::{ScanError, Wanted};
 
 /// Path of the route for backups.
 pub(crate) const PATH: &str = "/v1/admin/import";
@@ -191,18 +192,17 @@ impl Import<'_> {
         let may_have_ttl =
             self.source == Source::Lines && saved.iter().any(|one| one.expires_at_ms.is_some());
         if may_have_ttl {
-            // A TTL counts from the replicas' clocks, which a proxy may not have known yet.
-            self.app.coordinator.cluster().learn_time(&key, begin_until).await;
-            saved = self.check(item)?.saved;
+            // The import reads the key first, so it needs that many replicas in any case.
+            let wanted = Wanted { level: self.levels.0, sloppy: false, datacenter: None };
+            let time = kv::write_time(self.app, self.head(), &key, wanted).await?;
+            saved = self.check_at(item, time)?.saved;
         }
         if time::now() >= begin_until {
             return Err(Problem::overloaded(Duration::from_secs(1)));
         }
-        let confirm_ttl = super::expires_at::guard_ttl(self.app, &key, may_have_ttl);
         let saved = (&*saved, self.source);
         let done =
             self.app.coordinator.restore(self.head(), &key, saved, writer, self.levels).await;
-        confirm_ttl()?;
         Ok(match done.map_err(|refusal| Problem::from_refusal(&refusal, &key))? {
             (outcome, None) => json!({"status": 200, "outcome": outcome}),
             (outcome, Some(etag)) => {
@@ -217,6 +217,11 @@ impl Import<'_> {
 
     /// Reads an item, and checks it against the client's rights and the node's limits.
     fn check(&self, item: &RawValue) -> Result<Checked, Problem> {
+        self.check_at(item, MajorityTime::of_one(0))
+    }
+
+    /// The same, with TTLs that count from `time`.
+    fn check_at(&self, item: &RawValue, time: MajorityTime) -> Result<Checked, Problem> {
         let coordinators = if self.source == Source::Backup { COORDINATORS_MAX } else { 1 };
         let most = self.app.config.limits.siblings * coordinators;
         let item = Item::parse(item.get(), most)
@@ -227,7 +232,7 @@ impl Import<'_> {
         if !(1..=most).contains(&item.versions().count()) {
             return Err(invalid(format!("an item needs a value, or 1 to {most} siblings")));
         }
-        let shared = self.expiry(&key, &item.own)?;
+        let shared = self.expiry(time, &item.own)?;
         let saved = item.versions().map(|version| {
             let content =
                 version.json().map(|json| kv::content_of(self.app, &key, json.as_bytes()));
@@ -235,7 +240,7 @@ impl Import<'_> {
             Ok(Saved {
                 content: content.transpose()?.unwrap_or(Content::Tombstone),
                 written_at_ms: written_at.as_deref().map_or(Ok(0), time_of)?,
-                expires_at_ms: self.expiry(&key, version)?.or(shared),
+                expires_at_ms: self.expiry(time, version)?.or(shared),
             })
         });
         let saved: Vec<Saved> = saved.collect::<Result<_, Problem>>()?;
@@ -251,7 +256,7 @@ impl Import<'_> {
     }
 
     /// As in a PUT, `expires_at` wins over `ttl`.
-    fn expiry(&self, key: &Key, version: &Version<'_>) -> Result<Option<u64>, Problem> {
+    fn expiry(&self, time: MajorityTime, version: &Version<'_>) -> Result<Option<u64>, Problem> {
         let ttl = match version.ttl {
             None => None,
             Some(_) if self.source == Source::Backup => {
@@ -262,8 +267,7 @@ impl Import<'_> {
                 Some(query::ttl_of_json(seconds)?)
             }
         };
-        let of_ttl =
-            ttl.map(|ttl| Expiry::After(ttl).at_ms(self.app.coordinator.cluster().time(key)));
+        let of_ttl = ttl.map(|ttl| Expiry::After(ttl).at_ms(time));
         Ok(version.expires_at.as_deref().map(time_of).transpose()?.or(of_ttl))
     }
 }

@@ -39,6 +39,7 @@ use super::upload::Upload;
 use super::{App, CAUSAL_CONTEXT, EXPIRES_AT};
 use crate::domain::access::rights::Right;
 use crate::domain::causality::CausalContext;
+use crate::domain::clocks::MajorityTime;
 use crate::domain::context_token;
 use crate::domain::key::Key;
 use crate::domain::object::{Content, Object, Sibling};
@@ -322,12 +323,12 @@ pub(super) async fn write(
     wanted: Wanted,
 ) -> Result<Answer, Problem> {
     let Change { replaces, content, expiry } = change;
-    let cluster = app.coordinator.cluster();
-    let expires_at_ms = match expiry {
-        Some(expiry) => Some(expiry.at_ms(cluster.learn_time(key, head.deadline).await)),
-        None => None,
-    };
     if app.replica.is_linearizable(key.bucket()) {
+        let cluster = app.coordinator.cluster();
+        let expires_at_ms = match expiry {
+            Some(expiry) => Some(expiry.at_ms(cluster.learn_time(key, head.deadline).await)),
+            None => None,
+        };
         let action = match content {
             Content::Value(value) => Action::Put(value, expires_at_ms),
             Content::Tombstone => Action::Delete,
@@ -335,8 +336,6 @@ pub(super) async fn write(
         let ttl = expiry.and_then(Expiry::ttl);
         return Box::pin(register::write(app, head, key, replaces, (action, ttl))).await;
     }
-    let confirm_ttl =
-        super::expires_at::guard_ttl(app, key, expiry.and_then(Expiry::ttl).is_some());
     let Seen { context: seen, newest_ms } = match replaces {
         Replaces::If(condition) => return Err(unsupported(&condition)),
         Replaces::Tombstones => Seen::default(),
@@ -348,11 +347,28 @@ pub(super) async fn write(
         Replaces::Seen(seen) => seen,
         Replaces::All => Box::pin(read_context(app, head, key, wanted.sloppy)).await?,
     };
+    let expires_at_ms = match expiry {
+        Some(expiry) => Some(expiry.at_ms(write_time(app, head, key, wanted).await?)),
+        None => None,
+    };
     let intent = Intent { seen, newest_ms, content, expires_at_ms };
     let written = app.coordinator.write(head, key, intent, wanted).await;
     let reply = written.map_err(|error| refused(app, &error, key, wanted.level))?;
-    confirm_ttl()?;
     Ok(acked(key, reply))
+}
+
+/// The time from which the TTL of a write counts.
+///
+/// # Errors
+/// 503, 504: nothing was written.
+pub(super) async fn write_time(
+    app: &App,
+    head: RequestHead,
+    key: &Key,
+    wanted: Wanted,
+) -> Result<MajorityTime, Problem> {
+    let time = Box::pin(app.coordinator.write_time(head, key, wanted)).await;
+    time.map_err(|error| refused(app, &error, key, wanted.level))
 }
 
 /// The refusal of a condition in a bucket that is not linearizable.

@@ -148,12 +148,6 @@ impl Problem {
         Self::unavailable("no-majority", detail).with("required", required).with("outcome", outcome)
     }
 
-    /// 503: a TTL has counted from a clock that is behind those of the replicas.
-    pub(super) fn clock_behind() -> Self {
-        let detail = "this node's clock was behind, so the value may expire early: write it again";
-        Self::unavailable("clock-behind", detail).with("outcome", "unknown")
-    }
-
     /// 400: the body is not JSON. The error is at byte `offset`.
     pub fn invalid_json(offset: usize, what: impl Display) -> Self {
         let detail =

@@ -25,13 +25,14 @@ use super::cluster::Cluster;
 use super::secrets::CurrentSecrets;
 use crate::domain::access::secret::Secret;
 use crate::domain::causality::NodeId;
+use crate::domain::clocks::LocalTime;
 use crate::domain::event;
 use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::membership::{
     Counters, DropReason, Effects, Event, Health, JoinState, Machine, MemberInfo, View,
 };
 use crate::domain::ring::RingNumber;
-use crate::rpc::Peers;
+use crate::rpc::{Peers, local_time};
 use crate::runtime::net::{self, UdpSocket};
 use crate::runtime::rng::{self, Rng};
 use crate::runtime::time;
@@ -77,6 +78,7 @@ struct Inner {
 struct State {
     machine: Machine,
     rng: Rng,
+    last_call: LocalTime,
 }
 
 /// A configured seed, and what is known of it.
@@ -110,7 +112,7 @@ impl Gossip {
         let pause = if addresses.is_empty() { RESOLVE_AGAIN } else { RESOLVE_EVERY };
         machine.set_seeds(addresses);
         let inner = Arc::new(Inner {
-            state: Mutex::new(State { machine, rng: rng::fork("gossip") }),
+            state: Mutex::new(State { machine, rng: rng::fork("gossip"), last_call: local_time() }),
             socket,
             changed: Notify::new(),
             tick_moved: Notify::new(),
@@ -459,8 +461,11 @@ impl Inner {
     /// Calls the machine, and returns what it wants done.
     fn call(&self, step: impl FnOnce(&mut Machine, &mut Rng, &mut Effects)) -> Effects {
         let mut effects = Effects::default();
-        let State { machine, rng } = &mut *self.lock();
-        let pauses = machine.counters().pauses;
+        let State { machine, rng, last_call } = &mut *self.lock();
+        let (pauses, now) = (machine.counters().pauses, local_time());
+        if now.has_parted_since(std::mem::replace(last_call, now)) {
+            machine.notice_suspend(now.monotonic);
+        }
         step(machine, rng, &mut effects);
         if machine.counters().pauses > pauses {
             event::PauseNoticed.note();

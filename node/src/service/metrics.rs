@@ -213,6 +213,7 @@ counters! {
     read_repairs: "Outdated replicas updated after a read.",
     background_skipped: "Read repairs skipped, and writes whose pending copies became hints, because too many were running.",
     fallback_writes: "Writes coordinated by this node as a fallback.",
+    lww_reads: "Writes in last-write-wins buckets that first read their key, because a replica has a timestamp from the future.",
     hedged_reads: "Reads that asked one more replica because the first ones were slow.",
     quorum_unmet: "Requests that failed because too few replicas answered.",
     deadline_exceeded: "Requests that failed at their deadline.",

@@ -163,6 +163,10 @@ impl Handler for PeerService {
         })
     }
 
+    fn highest_stamp_ms(&self) -> u64 {
+        self.replica.highest_stamp_ms()
+    }
+
     fn is_member(&self, name: &str) -> bool {
         let view = self.coordinator.cluster().view();
         view.ring().index_of(name).is_some() || self.gossip.knows(name)

@@ -16,6 +16,7 @@
 //! | [`partitions`] | what this node holds of each partition, and who may use it |
 //! | [`requests`] | answers for one replica |
 //! | `minting` | clients' writes: each gets a new dot |
+//! | `stamps` | the timestamps of writes, and the highest one here |
 //! | `listing` | pages of listings |
 //! | `contents` | whether this node holds anything of a bucket |
 //! | `merging` | what other nodes send |
@@ -36,6 +37,7 @@ use rand::RngCore;
 
 use self::collected::Collected;
 use self::partitions::Partitions;
+pub(in crate::service) use self::stamps::Stamping;
 use self::voting::Voting;
 use super::policies::BucketPolicies;
 use crate::config;
@@ -62,6 +64,7 @@ mod minting;
 pub mod partitions;
 mod replacing;
 pub mod requests;
+mod stamps;
 mod voting;
 pub mod watches;
 
@@ -146,6 +149,7 @@ pub struct Replica {
     rules: WriteRules,
     policies: BucketPolicies,
     pruned: AtomicU64,
+    highest_stamp_ms: AtomicU64,
     collected: Mutex<Collected>,
     /// What was displaced and quarantined a moment ago.
     displaced: Mutex<Collected>,
@@ -188,6 +192,7 @@ impl Replica {
             policies: BucketPolicies::new(Catalog::of_config(&rules.policies)),
             rules,
             pruned: AtomicU64::new(0),
+            highest_stamp_ms: AtomicU64::new(0),
             collected: Mutex::default(),
             displaced: Mutex::default(),
             voting: Voting::new(),
@@ -266,6 +271,7 @@ impl Replica {
         key: &Key,
         object: Arc<Object>,
     ) -> Result<Ticket, Refusal> {
+        self.note_stamp(key, &object);
         let _allowed = self.policies.allow_store(key.bucket())?;
         let ticket = self.engine.put_hint(owner, key, object.clone(), self.engine.hint_now_ms())?;
         if event::ARE_READ {

@@ -49,8 +49,18 @@ impl<T> Notes<T> {
 
     /// The events with the key and node of `op`, from its start until `until_ns`.
     pub(crate) fn during(&self, op: &Operation, until_ns: u64) -> &[(u64, T)] {
-        let notes = self.0.get(&(op.key, op.node)).map_or(&[][..], Vec::as_slice);
-        let notes = &notes[notes.partition_point(|note| note.0 < op.start_ns)..];
+        self.between((op.key, op.node), op.start_ns, until_ns)
+    }
+
+    /// The events of a key at a node, between these times.
+    pub(crate) fn between(
+        &self,
+        of: (KeyIndex, NodeNo),
+        from_ns: u64,
+        until_ns: u64,
+    ) -> &[(u64, T)] {
+        let notes = self.0.get(&of).map_or(&[][..], Vec::as_slice);
+        let notes = &notes[notes.partition_point(|note| note.0 < from_ns)..];
         &notes[..notes.partition_point(|note| note.0 <= until_ns)]
     }
 }

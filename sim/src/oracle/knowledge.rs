@@ -189,7 +189,7 @@ impl<'a> KeyView<'a> {
             key,
             last_write: evidence.history.keys.get(key.0 as usize).is_some_and(|k| k.last_write),
             clocks: Clocks::new(evidence),
-            stamps: Stamps::new(evidence, key, begins.clone().count()),
+            stamps: Stamps::new(evidence, time, (key, ops), begins.clone().count()),
             copies: Copies::new(evidence, key),
             attempts: Vec::new(),
             readings: Vec::new(),
@@ -235,6 +235,7 @@ impl<'a> KeyView<'a> {
     pub(super) fn expiry(&self, op: &Operation, until_ns: u64) -> Option<Span> {
         let ttl_ns = i128::from(op.asked.ttl_ns?);
         let Span { min_ns, max_ns } = self.time.read(op, until_ns);
+        let min_ns = min_ns.max(self.time.witnessed_ns(op, until_ns).unwrap_or(min_ns));
         Some(Span { min_ns: min_ns + ttl_ns, max_ns: max_ns + ttl_ns })
     }
 

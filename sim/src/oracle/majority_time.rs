@@ -5,7 +5,7 @@
 
 use super::availability::health::Faults;
 use super::clocks::{Clocks, Span, TICK_NS};
-use crate::history::{Effect, Operation};
+use crate::history::{Effect, KeyIndex, Operation};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 
@@ -42,9 +42,15 @@ impl<'a> MajorityTime<'a> {
 
     /// What the node of `op` may take for the time of its plain key, until `to_ns`.
     pub(super) fn read(&self, op: &Operation, to_ns: u64) -> Span {
-        let homes = self.evidence.history.keys.get(op.key.0 as usize).map(|key| &key.homes[..]);
-        let notes = self.evidence.data.corrections.as_ref().map(|all| all.during(op, to_ns));
-        self.read_at((op.node, notes), homes.unwrap_or_default(), op.start_ns, to_ns)
+        self.of_key((op.key, op.node), op.start_ns, to_ns)
+    }
+
+    /// What `node` may take for the time of `key`, between these times.
+    pub(super) fn of_key(&self, (key, node): (KeyIndex, NodeNo), from_ns: u64, to_ns: u64) -> Span {
+        let homes = self.evidence.history.keys.get(key.0 as usize).map(|key| &key.homes[..]);
+        let notes = self.evidence.data.corrections.as_ref();
+        let notes = notes.map(|all| all.between((key, node), from_ns, to_ns));
+        self.read_at((node, notes), homes.unwrap_or_default(), from_ns, to_ns)
     }
 
     /// `corrections`: by how much the node says that it has left its own clock.
@@ -65,15 +71,14 @@ impl<'a> MajorityTime<'a> {
         };
         // Empty: any node may be one.
         let voters: Vec<NodeNo> = homes.iter().copied().filter(is_voter).collect();
-        let known = self.known_of(voters.iter().copied(), from_ns, to_ns);
-        let Some(known) = known.or_else(|| self.known(from_ns, to_ns)) else { return own };
+        let Some(widest) = self.without_majority(&voters, from_ns, to_ns) else { return own };
         let clock = &self.evidence.data.clocks[node.index()];
         let (own_min, own_max) = clock.offsets(from_ns, to_ns);
         let since_ns = from_ns.saturating_sub(REMEMBERED_NS);
         let drift_ns = clock.drift_ns(since_ns, to_ns, REMEMBERED_NS) + 2 * TICK_NS;
         let is_below = |min_ns: i128| min_ns - drift_ns < own_max - TOLERANCE_NS;
         let is_above = |max_ns: i128| max_ns + drift_ns > own_min + TOLERANCE_NS;
-        if !is_below(known.lowest[0]) && !is_above(known.highest[0]) {
+        if !is_below(widest.min_ns) && !is_above(widest.max_ns) {
             return own;
         }
         let error_of =
@@ -84,7 +89,7 @@ impl<'a> MajorityTime<'a> {
             .zip(self.known_of(heard, from_ns, to_ns))
             .map(|(outvoted, heard)| heard.without(outvoted));
         let error_ns = majority.and(errors.into_iter().max()).unwrap_or(REMEMBERED_NS.into());
-        let Span { min_ns, max_ns } = majority.unwrap_or_else(|| known.without(0));
+        let Span { min_ns, max_ns } = majority.unwrap_or(widest);
         // A node leaves its own clock only towards one that certainly differs.
         let min = if is_below(min_ns) { own_min.min(min_ns - drift_ns) } else { own_min };
         let max = if is_above(max_ns) { max_ns + error_ns + drift_ns } else { own_max };
@@ -105,6 +110,32 @@ impl<'a> MajorityTime<'a> {
             min_ns: i128::from(from_ns) + min - TICK_NS,
             max_ns: i128::from(to_ns) + max + TICK_NS,
         }
+    }
+
+    /// The offsets that count at a node which hears no majority of `voters`: those of all nodes
+    /// that it may hear, and any that a majority has had.
+    fn without_majority(&self, voters: &[NodeNo], from_ns: u64, to_ns: u64) -> Option<Span> {
+        let heard = self.known(from_ns, to_ns)?.without(0);
+        let ever = self.known_of(voters.iter().copied(), 0, to_ns).or_else(|| self.known(0, to_ns));
+        let ever = ever?.without(voters.len().max(self.evidence.data.replicas?) / 2);
+        Some(Span { min_ns: heard.min_ns.min(ever.min_ns), max_ns: heard.max_ns.max(ever.max_ns) })
+    }
+
+    /// The earliest start of the TTL of a write that needs several acks. Its node has heard another
+    /// clock first, though perhaps by a response that was long under way.
+    pub(super) fn witnessed_ns(&self, write: &Operation, until_ns: u64) -> Option<i128> {
+        let data = &self.evidence.data;
+        let applies = self.has_clock_fault && data.corrections.is_some() && !data.changes_ring;
+        let others = NodeNo::first(data.clocks.len()).filter(|node| *node != write.node);
+        let others =
+            (applies && write.asked.need > 1 && data.replicas > Some(1)).then_some(others)?;
+        Some(self.known_of(others, 0, until_ns)?.lowest[0] - i128::from(REMEMBERED_NS))
+    }
+
+    /// True if `node` has worked for long enough to be heard, and all its data is intact.
+    pub(super) fn is_sound(&self, node: NodeNo, op: &Operation) -> bool {
+        self.link_error_ns(node, node, op.start_ns, op.end_ns).is_some()
+            && !self.faults.during(op).is_damaged(node)
     }
 
     /// All clocks between these times; `None`: the evidence lacks them.
@@ -233,6 +264,21 @@ pub(super) mod tests {
                 at_ns,
             );
             assert_eq!(read.min_ns - i128::from(at_ns), i128::from(expected_ms) * TICK_NS);
+        }
+    }
+
+    #[test]
+    fn a_clock_that_is_right_again_is_remembered_only_in_a_majority_and_by_a_node_that_is_cut_off()
+    {
+        for (wrong, is_cut_off, is_remembered) in
+            [(2, true, true), (1, true, false), (2, false, false)]
+        {
+            let (mut evidence, at_ns) = (three(&vec![HOUR_MS; wrong], is_cut_off), 20_000 * MS);
+            evidence.data.clocks[..wrong].iter_mut().for_each(|one| one.step(9_000 * MS, -HOUR_MS));
+            let (notes, homes) = ([(at_ns, HOUR_MS)], [1, 2, 3].map(NodeNo));
+            let time = MajorityTime::new(&evidence);
+            let read = time.read_at((NodeNo(3), Some(&notes)), &homes, at_ns, at_ns);
+            assert_eq!(read.max_ns > i128::from(at_ns + MS), is_remembered, "{wrong} {is_cut_off}");
         }
     }
 

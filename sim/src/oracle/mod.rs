@@ -102,6 +102,7 @@ mod stale;
 mod stamps;
 mod steps;
 mod story;
+mod timestamps;
 mod undone;
 mod waiting;
 mod wellformed;
@@ -207,6 +208,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     for (key, ops) in by_key(evidence) {
         let view = KeyView::new(evidence, &time, key, &ops);
         lost::check(evidence, &view, &story, &mut found);
+        timestamps::check(evidence, &view, &story, &mut found);
         phantom::check(evidence, &view, &story, &mut found);
         resurrection::check(&view, &story, &mut found);
         expiry::check(evidence, &view, &story, &mut found);

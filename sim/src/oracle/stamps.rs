@@ -1,8 +1,8 @@
 //! Bounds on the timestamps of a key's writes, which decide the winner in an LWW bucket.
 //!
-//! A timestamp is a hybrid logical clock: at least the wall clock of the coordinator, and at most
-//! that or one tick above every earlier timestamp of the key. So a write can lose to an earlier one
-//! only within the skew of their coordinators.
+//! A timestamp is a hybrid logical clock: at least the [time](super::majority_time) at the
+//! coordinator during the request, and at most that or one tick above every earlier timestamp of
+//! the key. So a write can lose to an earlier one only within the skew of those times.
 //!
 //! Nodes tell where and when they minted a write, and its timestamp. That narrows the bounds only
 //! if it lies within them. Without these events, any node may have minted the write at any time of
@@ -10,7 +10,9 @@
 
 use super::clocks::{Clocks, Span, TICK_NS};
 use super::knowledge::effective_until;
+use super::majority_time::MajorityTime;
 use crate::history::{KeyIndex, Kind, Operation, ValueId};
+use crate::machine::NodeNo;
 use crate::observed::Observed;
 
 /// The writes that nodes minted for one key.
@@ -29,21 +31,39 @@ struct Mint {
     /// `None`: a delete.
     value: Option<ValueId>,
     stamp: Span,
+    node: NodeNo,
+    /// By how much the reported timestamp lies outside of its bounds; `None`: there is no report.
+    error_ns: Option<i128>,
 }
 
 impl<'a> Stamps<'a> {
-    pub(super) fn new(evidence: &'a Observed, key: KeyIndex, attempts: usize) -> Self {
+    pub(super) fn new(
+        evidence: &'a Observed,
+        time: &MajorityTime<'_>,
+        (key, ops): (KeyIndex, &[&Operation]),
+        attempts: usize,
+    ) -> Self {
+        let is_lww = evidence.history.keys.get(key.0 as usize).is_some_and(|key| key.last_write);
         let clocks = Clocks::new(evidence);
         let mut max_ns = i128::MIN;
         let mut reports = evidence.data.spread.get(&key).into_iter().flatten();
         let mints = evidence.writes.iter().filter(|write| write.key == key).map(|write| {
-            let wall = clocks.of(write.node).read(write.at_ns, write.at_ns);
+            let kind = write.value.map_or(Kind::Delete, |value| Kind::Put { value });
+            let requests =
+                ops.iter().filter(|op| op.kind == kind && effective_until(op) >= write.at_ns);
+            let from_ns = || requests.map(|op| op.start_ns).fold(write.at_ns, u64::min);
+            let wall = match is_lww {
+                true => time.of_key((key, write.node), from_ns(), write.at_ns),
+                false => clocks.of(write.node).read(write.at_ns, write.at_ns),
+            };
             max_ns = wall.max_ns.max(max_ns + TICK_NS);
-            let stamp = match reports.next().and_then(|report| report.stamp_ns) {
+            let reported = reports.next().and_then(|report| report.stamp_ns);
+            let error_ns = reported.map(|ns| ns - ns.min(max_ns).max(wall.min_ns));
+            let stamp = match reported {
                 Some(ns) if (wall.min_ns..=max_ns).contains(&ns) => Span { min_ns: ns, max_ns: ns },
                 Some(_) | None => Span { max_ns, ..wall },
             };
-            Mint { at_ns: write.at_ns, value: write.value, stamp }
+            Mint { at_ns: write.at_ns, value: write.value, stamp, node: write.node, error_ns }
         });
         Self { clocks, mints: (!evidence.writes.is_empty()).then(|| mints.collect()), attempts }
     }
@@ -61,6 +81,18 @@ impl<'a> Stamps<'a> {
         }
         let wall = self.clocks.read(0, effective_until(write).min(at_ns));
         Some(wall.max_ns + TICK_NS * self.attempts as i128)
+    }
+
+    /// Each reported timestamp's distance from its bounds, with the node and the time of its mint.
+    pub(super) fn errors(&self) -> impl Iterator<Item = (i128, NodeNo, u64)> {
+        let mints = self.mints.iter().flatten();
+        mints.filter_map(|mint| Some((mint.error_ns?, mint.node, mint.at_ns)))
+    }
+
+    /// The node that has minted `write`; `None`: it is not known.
+    pub(super) fn coordinator(&self, write: &Operation) -> Option<NodeNo> {
+        let mut nodes = self.mints_of(write, u64::MAX).map(|mint| mint.node);
+        nodes.next().filter(|first| nodes.all(|node| node == *first))
     }
 
     /// The latest time until `at_ns` at which `write` can have been minted; `None`: it was not.

@@ -1,8 +1,9 @@
 //! Access tokens, and the edits of the secret file that revoke one and rotate the secret.
 
 use serde::{Deserialize, Serialize};
+use starling_harness::plan::{Cause, Fault, Plan as _};
 
-use super::{Fault, Plan};
+use super::Scenario;
 use crate::machine::NodeNo;
 
 /// An edit of the secret file reaches the nodes in four groups, this far apart.
@@ -15,7 +16,7 @@ const DELAYING: [&str; 5] =
     ["slow_disk", "disk_full", "failing_reads", "failing_writes", "failing_fsync"];
 
 /// Faults that delay an edit by their length.
-const PAUSES: [&str; 3] = ["pause", "pause_many", "long_pause"];
+const PAUSES: [&str; 4] = ["pause", "pause_many", "long_pause", "suspend"];
 /// A node that is paused for this long in all still reloads its file before the next step.
 const PAUSED_MS_MAX: u64 = 4_000;
 
@@ -66,18 +67,18 @@ impl Access {
     }
 
     /// Says what is impossible with `plan`.
-    pub(super) fn check(self, plan: &Plan) -> Result<(), String> {
+    pub(super) fn check(self, plan: &Scenario) -> Result<(), String> {
         if !plan.settings.tls {
             return Err("`access` needs a cluster secret: set \"tls\": true in `settings`".into());
         }
         let mut paused_ms = 0_u64;
-        let delays = |fault: &&Fault| {
+        let delays = |fault: &&Fault<Cause>| {
             if PAUSES.contains(&fault.what.name()) {
                 paused_ms = paused_ms.saturating_add(fault.for_ms);
             }
             paused_ms > PAUSED_MS_MAX || DELAYING.contains(&fault.what.name())
         };
-        match plan.faults.iter().find(delays) {
+        match plan.faults().iter().find(delays) {
             Some(fault) if self.has_edits() => Err(format!(
                 "fault {} would delay edits of the secret file: remove it, or `revoke_ms` and \
                  `rotate_ms`",

@@ -19,9 +19,12 @@ mod restore;
 mod ring;
 mod triggers;
 
-use self::Class::{Faults, Harsh, Phase, Ring, Rough, Setup};
+use starling_harness::plan as common;
+
+use self::Class::{Faults, Harsh, Phase, Ring, Rough, Setup, Subtle};
 use super::{At, EngineSettings, Fault, FaultKind, Plan, Scenario};
 use crate::dice::{Dice, Die};
+use crate::machine::NodeNo;
 
 pub use self::other::draw_for;
 pub(crate) use self::other::scenario_for;
@@ -58,6 +61,8 @@ enum Class {
     Faults,
     /// The same, but a mild plan has none.
     Harsh,
+    /// Those that are neither calm nor mild, whatever their load: other faults would hide its bugs.
+    Subtle,
 }
 
 struct Feature {
@@ -131,6 +136,8 @@ const FEATURES: &[Feature] = features! {
      12 Setup  false extras::access,
      20 Harsh  false fault::burst,
      25 Harsh  false triggers::second_strikes,
+     10 Harsh  false fault::suspends,
+     25 Subtle false races::race_return,
      80 Setup  false extras::replacements,
      30 Setup  false extras::autojoin,
      70 Setup  false extras::stops,
@@ -183,7 +190,8 @@ pub(super) fn scenario(seed: u64, profile: Profile) -> Scenario {
             Faults if feature.name == "mix" && plan.faults.is_empty() => 100 * load,
             Faults | Harsh if !is_mild => load,
             Faults if plan.faults.is_empty() => load.min(1),
-            Faults | Harsh => 0,
+            Subtle if !is_mild => load.min(1),
+            Faults | Harsh | Subtle => 0,
         };
         let mut rng = dice.stream(feature.name, 0, 0);
         if rng.chance(feature.percent * factor) {
@@ -232,6 +240,14 @@ impl Scenario {
         let id = self.next_fault_id();
         self.attempt(|plan| plan.faults.push(Fault { id, at, for_ms, what }));
         self.operations = operations;
+    }
+
+    /// The same for a suspend, which a [`Plan`] cannot hold.
+    fn add_suspend(&mut self, at_ms: u64, for_ms: u64, node: NodeNo) {
+        let what = common::FaultKind::Suspend { node };
+        let fault =
+            common::Fault { id: self.next_fault_id(), at: common::At::Ms(at_ms), for_ms, what };
+        self.attempt(|plan| plan.later.push(fault));
     }
 
     fn next_fault_id(&self) -> u32 {

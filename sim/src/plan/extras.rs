@@ -163,7 +163,7 @@ impl Extras {
     }
 
     /// Says what is impossible with `plan`.
-    pub(super) fn check(&self, plan: &Plan) -> Result<(), String> {
+    pub(super) fn check(&self, plan: &super::Scenario) -> Result<(), String> {
         self.access.map_or(Ok(()), |access| access.check(plan))?;
         let mut clients = self.global_clients.iter().chain(&self.creation_clients);
         clients.try_for_each(|client| plan.check_client(*client))?;

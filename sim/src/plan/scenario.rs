@@ -79,7 +79,7 @@ impl Scenario {
         self.plan.check().map_err(PlanError::Contradiction)?;
         common::Fault::check_all(&self.faults(), &self.stage())
             .map_err(PlanError::Contradiction)?;
-        self.extras.check(&self.plan).map_err(PlanError::Contradiction)
+        self.extras.check(self).map_err(PlanError::Contradiction)
     }
 }
 

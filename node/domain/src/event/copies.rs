@@ -58,6 +58,7 @@ events! {
     SearchPassedOwnNode { key: Token } "skips itself in the search for a moving replica of {key}";
     StampedBy { id: Hash, epoch: u64 } "stamps a write with its actor";
     StampedWith { unix_ms: u64, counter: u64 } "stamps a write with its clock";
+    TimestampsRead { key: Token } "reads {key} before a write: a timestamp is in the future";
     TokenShortened { key: Token, actors: usize } "shortens the context of {key} for a client";
     WatchedReplicaRetired { key: Token } "stops watching {key} on a retired replica";
 

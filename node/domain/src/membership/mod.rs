@@ -460,6 +460,16 @@ impl Machine {
         self.own.version.incarnation = incarnation.min(INCARNATION_MAX);
     }
 
+    /// Notes a pause that `now` has not counted. The others get a heartbeat at once, and suspicions
+    /// that have waited in the socket are not taken. That is brief, since a step of the wall clock
+    /// looks the same.
+    #[doc(hidden)]
+    pub fn notice_suspend(&mut self, now: Instant) {
+        self.counters.pauses += 1;
+        self.round_due = self.round_due.min(now);
+        self.recovering_until = self.recovering_until.max(now + self.options.interval / 10);
+    }
+
     /// Detects a pause of this process: a round is more than an interval late. Nothing could be
     /// heard meanwhile, so the silence of other members in that time does not count.
     fn notice_pause(&mut self, now: Instant) {

@@ -45,7 +45,8 @@
 //!    before it is verified ([`verification`](super::anti_entropy::verification)), and its old
 //!    hints are dropped.
 //! 5. **A proxy.** It stores nothing. If its process was paused, the deadlines of its requests have
-//!    passed when it runs on. So it is not asked.
+//!    passed when it runs on. After a suspend it reads again, and repeats no call. So it is not
+//!    asked.
 //!
 //! If a home replica misses the last message, or a crash undoes the removal, `T` stays there. An
 //! exchange gives it back to the others, and a later round collects it again. `T` still replaces
@@ -59,6 +60,8 @@
 //! - A rolled-back folder counts as verified until it meets a node that knows a later generation.
 //! - A process may answer the second survey and then be paused for longer than the quiet time. It
 //!   could still send an old value that it had read before.
+//! - A proxy may be suspended for that long in the middle of a PATCH, an import or a proposal. It
+//!   could still send what it had read, since its deadlines do not count that time.
 //! - If two copies of a partition are unverified at one time and there is no third one, each takes
 //!   what the other holds.
 //!

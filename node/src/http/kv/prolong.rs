@@ -78,19 +78,18 @@ pub(in crate::http) async fn renew(
     wanted: Wanted,
 ) -> Result<Answer, Problem> {
     let (cluster, expiry) = (app.coordinator.cluster(), Expiry::After(ttl));
-    let expires_at_ms = expiry.at_ms(cluster.learn_time(key, head.deadline).await);
     if app.replica.is_linearizable(key.bucket()) {
-        let action = Action::Renew(expires_at_ms);
+        let action = Action::Renew(expiry.at_ms(cluster.learn_time(key, head.deadline).await));
         return register::write(app, head, key, replaces, (action, Some(ttl))).await;
     }
-    let confirm_ttl = crate::http::expires_at::guard_ttl(app, key, true);
     let seen = match &replaces {
         Replaces::Seen(seen) => Some(&seen.context),
         Replaces::All | Replaces::Tombstones => None,
         Replaces::If(condition) => return Err(unsupported(condition)),
     };
     let mut object = read_current(app, head, key, seen, wanted.sloppy).await?;
-    let now_ms = cluster.time(key).now_ms;
+    let time = super::write_time(app, head, key, wanted).await?;
+    let (now_ms, expires_at_ms) = (time.now_ms, expiry.at_ms(time));
     let value = lifetime::value_of(&object, seen, now_ms);
     let value = value.map_err(|why| not_prolonged(why, key, token_of(app, key, &object)))?;
     if event::ARE_READ {
@@ -108,15 +107,12 @@ pub(in crate::http) async fn renew(
         };
         return write(app, head, key, change, wanted).await;
     }
-    // The read has brought the clocks, and a wrong renewal would end the value.
-    confirm_ttl()?;
     if !mutant("keep-alive-changes-nothing") {
         let tiebreak = head.request_id as u16;
         Arc::make_mut(&mut object).renew(Renewal { expires_at_ms, now_ms, tiebreak });
     }
     let reply = app.coordinator.renew(head, key, object, wanted).await;
     let reply = reply.map_err(|error| refused(app, &error, key, wanted.level))?;
-    confirm_ttl()?;
     // Other siblings are expired or equal to the value: the client has nothing to resolve.
     Ok(acked(key, WriteReply { siblings: 1, ..reply }))
 }

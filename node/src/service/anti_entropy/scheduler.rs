@@ -337,7 +337,8 @@ async fn build_tree(shared: Arc<Shared>, partition: u32) {
     partitions.begin_build(partition);
     loop {
         let turn = shared.governor.turn().await;
-        match partitions.build_page(engine, partition, PAGE_BYTES).await {
+        let note = |key: &_, object: &_| shared.replica.note_stamp(key, object);
+        match partitions.build_page(engine, partition, PAGE_BYTES, note).await {
             Ok((Progress::Reading, bytes)) => shared.spent(turn, bytes, false),
             Ok((Progress::Ready, bytes)) => {
                 if !mutant("small-tree-costs-a-whole-turn") {

@@ -70,7 +70,10 @@ fn trees_match_the_data_during_writes_and_after_restarts() {
                     assert_eq!(partitions.is_right(&engine, partition).await.unwrap(), None);
                     partitions.begin_build(partition);
                     loop {
-                        let page = partitions.build_page(&engine, partition, 1000).await.unwrap();
+                        let page = partitions
+                            .build_page(&engine, partition, 1000, |_, _| {})
+                            .await
+                            .unwrap();
                         if page.0 == Progress::Ready {
                             break;
                         }

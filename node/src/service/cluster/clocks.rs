@@ -1,4 +1,4 @@
-//! Gathers the clocks of a key's replicas, whose [majority](crate::domain::clocks) decides expiry.
+//! Gathers the clocks of a key's replicas, whose [majority](crate::domain::clocks) gives its time.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::{Cluster, Homes, View};
-use crate::domain::clocks::{Interval, MajorityTime};
+use crate::domain::clocks::{Clocks, LocalTime, MajorityTime, Reading};
 use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
-use crate::domain::quorum::Level;
+use crate::domain::quorum::{self, Level};
 use crate::domain::register::tally::majorities;
-use crate::domain::ring::Home;
-use crate::rpc::Peer;
+use crate::domain::ring::{Home, NodeIndex};
+use crate::rpc::{Peer, local_time};
 use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
 use crate::service::calls;
@@ -22,9 +22,6 @@ use crate::service::calls;
 const PONG_WITHIN: Duration = Duration::from_millis(100);
 /// The time between two looks whether it has come.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
-
-/// More than the error of any reading that counts towards a majority.
-const GUESS_MARGIN_MS: u64 = 5_000;
 
 /// The replicas whose clocks count.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,68 +32,41 @@ pub(crate) enum Electorate {
     Local,
 }
 
-/// The start of a TTL, by fewer than a majority of the clocks.
-#[derive(Clone, Copy)]
-pub(crate) struct Guess {
-    ms: u64,
-    at: Instant,
-}
-
 impl Cluster {
     /// The time at the replicas of `key`; `None`: too few of their clocks are known.
     pub(crate) fn majority_time(&self, key: &Key, electorate: Electorate) -> Option<MajorityTime> {
-        let (view, now, own_ms) = (self.view(), time::now(), time::wall_clock_ms());
-        let record = view.ring().record();
-        let needs = match electorate {
-            Electorate::Global => majorities(record, view.datacenter()),
-            Electorate::Local => record.read_needs(Level::Quorum, view.datacenter()),
-        };
-        let clock_of = |home: &Home| {
-            let own = Some(Interval::exactly(own_ms));
-            let clock = view.peer(home.node).map_or(own, |peer| peer.clock(now));
-            view.ring().slot(home.replica).zip(clock)
-        };
-        let clocks: Vec<_> = electorate.of(&view, key).iter().filter_map(clock_of).collect();
-        MajorityTime::of(&clocks, &needs, own_ms)
+        self.view().clocks(key, electorate).majority()
     }
 
-    /// The time for a request that needs no majority. Without one, all known clocks count.
+    /// The time for a request that needs no majority.
     pub(crate) fn time(&self, key: &Key) -> MajorityTime {
-        let time = self.majority_time(key, Electorate::Local);
-        let own_ms = time::wall_clock_ms();
-        if mutant("plain-values-go-by-the-own-clock") {
-            return MajorityTime::of_one(own_ms);
-        }
-        let time = time.unwrap_or_else(|| {
-            let (view, now) = (self.view(), time::now());
-            let clock_of = |home: &Home| view.peer(home.node)?.rough_clock(now);
-            MajorityTime::of_few(view.homes_here(key).iter().filter_map(clock_of), own_ms)
-        });
-        for ms in [time.now_ms, time.latest_ms] {
-            if event::ARE_READ && ms != own_ms {
-                event::ClockOverruled { key: key.token(), by_ms: ms.wrapping_sub(own_ms) as i64 }
-                    .note();
-            }
-        }
-        time
+        let view = self.view();
+        view.time(key, &view.clocks(key, Electorate::Local))
     }
 
-    /// The time from which a TTL counts now, if too few clocks are known to be sure of it.
-    pub(crate) fn guess(&self, key: &Key) -> Option<Guess> {
-        let is_known = self.majority_time(key, Electorate::Local).is_some();
-        (!is_known).then(|| Guess { ms: self.time(key).latest_ms, at: time::now() })
-    }
-
-    /// True if clocks that were heard since show that `guess` was too early. A replica that acks a
-    /// write has told its clock.
-    pub(crate) fn refutes(&self, key: &Key, guess: Guess) -> bool {
-        let passed_ms = time::now().since(guess.at).as_millis() as u64;
-        self.time(key).latest_ms > guess.ms.saturating_add(passed_ms + GUESS_MARGIN_MS)
+    /// The same, if a majority of the clocks are known, or those of so many `others`. If not, this
+    /// asks for them.
+    pub(in crate::service) fn witnessed_time(&self, key: &Key, others: u8) -> Option<MajorityTime> {
+        let view = self.view();
+        let clocks = view.clocks(key, Electorate::Local);
+        if clocks.majority().is_some() || view.heard(key, clocks.now).count() >= others.into() {
+            return Some(view.time(key, &clocks));
+        }
+        let live = view.witnesses(key).filter(|(node, _)| view.is_live(*node));
+        for (_, peer) in live.take(usize::from(view.copies() + others)) {
+            peer.ask_for_clock();
+        }
+        None
     }
 
     /// The time by which a read hides the expired values of `object`, in Unix milliseconds.
     pub(crate) fn now_ms(&self, key: &Key, object: &Object) -> u64 {
         if object.expires() { self.time(key).now_ms } else { time::wall_clock_ms() }
+    }
+
+    /// The time up to which values of `key` have certainly expired; 0 without a majority.
+    pub(in crate::service) fn expired_until_ms(&self, key: &Key) -> u64 {
+        self.majority_time(key, Electorate::Local).map_or(0, |time| time.certain_ms)
     }
 
     /// [`time`](Self::time), after a [wait](Self::await_clocks) for missing clocks.
@@ -129,6 +99,59 @@ impl Cluster {
     }
 }
 
+impl View {
+    fn clocks(&self, key: &Key, electorate: Electorate) -> Clocks {
+        let (record, now) = (self.ring().record(), local_time());
+        let majorities = match electorate {
+            Electorate::Global => majorities(record, self.datacenter()),
+            Electorate::Local => record.read_needs(Level::Quorum, self.datacenter()),
+        };
+        let reading = |home: &Home| {
+            let reading = self.peer(home.node).map_or(Some(Reading::own(now)), Peer::clock);
+            self.ring().slot(home.replica).zip(reading)
+        };
+        let replicas = electorate.of(self, key).iter().filter_map(reading).collect();
+        Clocks { now, replicas, majorities }
+    }
+
+    fn time(&self, key: &Key, clocks: &Clocks) -> MajorityTime {
+        let own_ms = clocks.now.wall_ms;
+        if mutant("plain-values-go-by-the-own-clock") {
+            return MajorityTime::of_one(own_ms);
+        }
+        let time = clocks
+            .time(|| self.heard(key, clocks.now).take(quorum::required(&clocks.majorities).into()));
+        for ms in [time.now_ms, time.latest_ms] {
+            if event::ARE_READ && ms != own_ms {
+                event::ClockOverruled { key: key.token(), by_ms: ms.wrapping_sub(own_ms) as i64 }
+                    .note();
+            }
+        }
+        time
+    }
+
+    /// The other nodes that may ack a write of `key`: home replicas, fallbacks, and remote
+    /// replicas.
+    pub(in crate::service) fn witnesses(
+        &self,
+        key: &Key,
+    ) -> impl Iterator<Item = (NodeIndex, &Peer)> {
+        let mut nodes = self.nodes_of(key, self.read_in());
+        for home in self.homes(self.partition_of(key)).iter() {
+            nodes.extend((!nodes.contains(&home.node)).then_some(home.node));
+        }
+        nodes.into_iter().filter_map(|node| Some((node, self.peer(node)?)))
+    }
+
+    /// Their recent readings. A release that tells no clock is taken to agree with this node.
+    fn heard(&self, key: &Key, now: LocalTime) -> impl Iterator<Item = Reading> {
+        self.witnesses(key).filter_map(move |(_, peer)| {
+            let recent = peer.clock().filter(|reading| reading.roughly_at(now).is_some());
+            recent.or_else(|| peer.withholds_clock().then(|| Reading::own(now)))
+        })
+    }
+}
+
 impl Electorate {
     fn of(self, view: &View, key: &Key) -> Homes {
         match self {
@@ -140,7 +163,7 @@ impl Electorate {
 
 async fn await_clock(peer: &Peer, until: Instant) {
     calls::connect(peer, until).await;
-    while peer.is_usable() && peer.owes_clock() && time::now() < until {
+    while peer.ask_for_clock() && time::now() < until {
         time::sleep(LOOK_EVERY).await;
     }
 }

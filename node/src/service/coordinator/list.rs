@@ -21,6 +21,7 @@ use crate::domain::listing::{self, Listing, Merged};
 use crate::domain::quorum::{Level, Need, ReadAnswer, ReadTally, TallyState};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
+use crate::rpc::local_time;
 use crate::rpc::message::{List, ListBucket, RequestHead};
 use crate::runtime::time;
 use crate::service::replica::requests::AnsweredHere;
@@ -94,6 +95,7 @@ impl Coordinator {
         listing: &Listing,
         (level, counted): (Level, Counted),
     ) -> Result<Merged, Refusal> {
+        let began = local_time();
         self.confirm_ring(head, Some(listing.prefix.token()), level).await?;
         let request = |replica| List { replica, listing: listing.clone() };
         let pages = self
@@ -101,7 +103,9 @@ impl Coordinator {
             .await?;
         let policy = self.replica.policy(listing.prefix.bucket());
         let merged = listing::merge(listing, policy, &pages);
-        self.repair_some(head, &merged.entries);
+        if !local_time().may_have_slept_since(began) {
+            self.repair_some(head, &merged.entries);
+        }
         self.learn_time_of_page(head, &merged.entries).await;
         Ok(merged)
     }

@@ -8,6 +8,7 @@
 //! PUT   a home replica coordinates: mint and log here, send a copy to every other home replica,
 //!       or to a fallback if that one is away; answer after W durable acks.
 //!                                                                       write, sending, copies
+//!       It takes its time first.                                                       stamping
 //!       Any other node forwards to the first home replica that takes the write. If that one is
 //!       lost before it answers, the sender gathers the acks itself.                     forward
 //!       One node of each other datacenter gets the copy for all replicas there.            far
@@ -49,6 +50,7 @@ mod register;
 mod renew;
 mod restore;
 mod sending;
+mod stamping;
 mod timeline;
 mod voters;
 mod watch;
@@ -74,7 +76,7 @@ use crate::domain::key::{Key, Token};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring};
 use crate::rpc::message::RequestHead;
-use crate::rpc::{CallError, NotSent, Retry};
+use crate::rpc::{CallError, NotSent, Retry, local_time};
 use crate::runtime::rng;
 use crate::runtime::time::{self, Instant};
 
@@ -276,19 +278,23 @@ impl Coordinator {
     }
 
     /// Calls `ask`, which asks replicas, until N does not change meanwhile. Nodes may have answered
-    /// under the next step of such a change, which needs the answers of others.
+    /// under the next step of such a change, which needs the answers of others. Replies from before
+    /// a suspend do not count either: their values may be deleted and collected by now.
     async fn repeat_if_resized<T, F: Future<Output = Result<T, Refusal>>>(
         &self,
         ask: impl Fn() -> F,
     ) -> Result<T, Refusal> {
         loop {
-            let view = self.cluster.view();
+            let (view, began) = (self.cluster.view(), local_time());
             let is_resized = |ring: &Ring| ring.record().resized != view.ring().record().resized;
             tokio::select! {
                 biased;
-                answer = ask() => if !is_resized(self.cluster.view().ring()) {
-                    return answer;
-                },
+                answer = ask() => {
+                    let has_slept = local_time().may_have_slept_since(began);
+                    if !is_resized(self.cluster.view().ring()) && !has_slept {
+                        return answer;
+                    }
+                }
                 // Replies that will not count are not worth a round trip over the WAN.
                 () = self.await_ring(is_resized), if view.has_far_replicas() => {}
             }

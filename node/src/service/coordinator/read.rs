@@ -28,7 +28,7 @@ use crate::domain::quorum::{Level, ReadAnswer, ReadTally, Slots, TallyState};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, PartitionId, ReplicaId};
 use crate::rpc::message::{Fetch, FetchHinted, Fetched, Replicate, RequestHead};
-use crate::rpc::{CallError, Peer};
+use crate::rpc::{CallError, Peer, local_time};
 use crate::runtime::{mutant, rare, task, time};
 use crate::service::replica::requests::AnsweredHere;
 use crate::storage::LocalCopy;
@@ -99,7 +99,7 @@ impl Coordinator {
         if !wanted.sloppy {
             self.confirm_ring(head, Some(key.token()), wanted.level).await?;
         }
-        let view = self.cluster.view();
+        let (view, began) = (self.cluster.view(), local_time());
         let is_hasty = wanted.sloppy && mutant("sloppy-read-asks-one-replica");
         let level = if is_hasty { Level::One } else { wanted.level };
         let needs = view.ring().record().read_needs(level, view.datacenter());
@@ -160,7 +160,10 @@ impl Coordinator {
         }
         // After a pause of this process the replies may be old, and hold values whose tombstones
         // were collected since. A repair would bring those values back.
-        if time::now() < head.deadline || mutant("old-reads-repair") {
+        let now = local_time();
+        if now.monotonic < head.deadline && !now.may_have_slept_since(began)
+            || mutant("old-reads-repair")
+        {
             self.repair(head.request_id, key, &answer);
         }
         Ok(answer.object)

@@ -176,10 +176,11 @@ impl Coordinator {
         times: &mut Timeline,
     ) -> Result<WriteReply, Refusal> {
         self.metrics.writes.increment();
+        let stamping = self.stamping(head, key, intent, wanted).await?;
         let held =
             self.own_replica(key.token()).ok_or_else(|| self.replica.partitions().not_holder())?;
         let since = time::now();
-        let minted = self.replica.write(key, intent).await;
+        let minted = self.replica.write_at(key, intent, &stamping).await;
         let queue =
             minted.as_ref().map_or_else(|_| time::now().since(since), |minted| minted.queue);
         times.has_read(since, queue);
@@ -220,11 +221,12 @@ impl Coordinator {
         times: &mut Timeline,
     ) -> Result<WriteReply, Refusal> {
         self.metrics.fallback_writes.increment();
+        let stamping = self.stamping(head, key, intent, wanted).await?;
         let view = self.cluster.view();
         let owner = view.homes_here(key)[0];
         event::FallbackCoordinates { key: key.token(), owner: owner.node }.note();
         let name = view.name(owner.node);
-        let minted = self.replica.write_hinted(key, intent, name).await;
+        let minted = self.replica.write_hinted_at(key, intent, name, &stamping).await;
         hints::count(&self.metrics, name, key, minted.as_ref());
         let minted = minted.inspect_err(|refusal| self.count_refusal(refusal))?;
         let Minted { dot, object, context, ticket, .. } = minted;

@@ -3,13 +3,14 @@
 
 use super::{Finding, Node};
 use crate::domain::clocks::{self, Interval};
-use crate::runtime::time;
+use crate::rpc::local_time;
 use crate::service::cluster::Cluster;
 
 /// One finding for each of `nodes` whose clock differs from at least half of all.
 pub(super) fn findings(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
-    let (now, own) = (time::now(), Interval::exactly(time::wall_clock_ms()));
-    let clock_of = |name| cluster.peer_called(name).map_or(Some(own), |peer| peer.clock(now));
+    let now = local_time();
+    let own = Interval::exactly(now.wall_ms);
+    let clock_of = |name| cluster.peer_called(name).map_or(Some(own), |peer| peer.clock()?.at(now));
     let there = nodes.iter().filter(|node| !node.is_away());
     let (names, all): (Vec<&str>, Vec<Interval>) =
         there.filter_map(|node| Some((&*node.name, clock_of(&node.name)?))).unzip();

@@ -51,6 +51,7 @@ impl Replica {
             Origin::Exchange => (Urgency::Soon, None, Access::Copied),
             Origin::Removal => (Urgency::Soon, None, Access::Released),
         };
+        self.note_stamp(key, after);
         let _allowed = match after.is_empty() {
             true => None,
             false => Some(self.policies.allow_store(key.bucket())?),

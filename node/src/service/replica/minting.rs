@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::commit::{Change, Origin};
-use super::{Intent, Minted, Replica, lock, losses, now_s};
+use super::{Intent, Minted, Replica, Stamping, lock, losses, now_s};
 use crate::domain::catalog::BucketPolicy;
 use crate::domain::causality::{Actor, CausalContext, Dot};
 use crate::domain::event;
@@ -51,16 +51,27 @@ impl Replica {
     /// # Errors
     /// [`Refusal`]; nothing was minted.
     pub async fn write(&self, key: &Key, intent: &Intent) -> Result<Minted, Refusal> {
+        self.write_at(key, intent, &Stamping::at(time::wall_clock_ms())).await
+    }
+
+    /// [`write`](Self::write) by the time of the cluster, not by this node's clock.
+    pub(in crate::service) async fn write_at(
+        &self,
+        key: &Key,
+        intent: &Intent,
+        stamping: &Stamping,
+    ) -> Result<Minted, Refusal> {
         self.check_not_register(key)?;
         let since = time::now();
         self.partitions.writable(key.token()).await;
-        self.when_there_is_room(|| self.write_once(key, intent, since)).await
+        self.when_there_is_room(|| self.write_once(key, intent, stamping, since)).await
     }
 
     async fn write_once(
         &self,
         key: &Key,
         intent: &Intent,
+        stamping: &Stamping,
         since: Instant,
     ) -> Result<Minted, Refusal> {
         self.keep_epochs_reserved().await?;
@@ -84,7 +95,7 @@ impl Replica {
         }
         let reusable_from = *reusable_from;
         let base = Base { state: state.as_deref(), is_unverified, reusable_from, ..NOTHING };
-        let (dot, object, context) = self.write_on(key, base, &intent).await?;
+        let (dot, object, context) = self.write_on(key, base, &intent, stamping).await?;
         let written_since = is_unverified.then(|| self.alone(&object, dot, &intent.seen));
         // Other replicas do not hear of what an unverified copy held before.
         let for_others = written_since.clone().unwrap_or_else(|| object.clone());
@@ -113,6 +124,17 @@ impl Replica {
         intent: &Intent,
         owner: &str,
     ) -> Result<Minted, Refusal> {
+        self.write_hinted_at(key, intent, owner, &Stamping::at(time::wall_clock_ms())).await
+    }
+
+    /// [`write_hinted`](Self::write_hinted) by the time of the cluster, not by this node's clock.
+    pub(in crate::service) async fn write_hinted_at(
+        &self,
+        key: &Key,
+        intent: &Intent,
+        owner: &str,
+        stamping: &Stamping,
+    ) -> Result<Minted, Refusal> {
         self.check_not_register(key)?;
         self.keep_epochs_reserved().await?;
         // Hints are merged without the policy.
@@ -127,7 +149,7 @@ impl Replica {
         };
         let state = hinted.as_deref().filter(|_| mutant("fallback-mints-on-its-hint"));
         let base = Base { state, hinted: hinted.as_deref(), replaces_hints, ..NOTHING };
-        let (dot, object, context) = self.write_on(key, base, intent).await?;
+        let (dot, object, context) = self.write_on(key, base, intent, stamping).await?;
         let ticket = self.store_hint(owner, key, object.clone())?;
         note_minted(key, dot, &intent.content, &object);
         event::MintedForHint { key: key.token(), actor: event::Hash(dot.actor.word()) }.note();
@@ -142,12 +164,12 @@ impl Replica {
         key: &Key,
         base: Base<'_>,
         intent: &Intent,
+        stamping: &Stamping,
     ) -> Result<(Dot, Arc<Object>, CausalContext), Refusal> {
         let policy = self.policy(key.bucket());
-        let mut now_ms = time::wall_clock_ms();
         let seen = lww::Seen { context: &intent.seen, newest_ms: intent.newest_ms };
         if policy == Policy::LastWrite {
-            lww::check(base.state, seen, now_ms, self.rules.skew_max_ms)?;
+            stamping.check(base.state, seen, self.rules.skew_max_ms)?;
         }
         let mut intent = Cow::Borrowed(intent);
         if let Some(hinted) = base.hinted.filter(|_| base.replaces_hints) {
@@ -162,8 +184,6 @@ impl Replica {
                 // The block ran out since the check.
                 Err(EpochsExhausted) => self.reserve().await?,
             }
-            // That waited for the disk. The write gets the time at which it is minted.
-            now_ms = time::wall_clock_ms();
         };
         let old_expiry = base.state.and_then(|state| state.siblings().first()?.expires_at_ms);
         let old_expiry = old_expiry.filter(|_| mutant("new-value-keeps-the-old-expiry"));
@@ -171,8 +191,8 @@ impl Replica {
             dot,
             content: intent.content.clone(),
             written_at_ms: match policy {
-                Policy::Siblings => now_ms,
-                Policy::LastWrite => lww::stamp(base.state, seen, now_ms, dot),
+                Policy::Siblings => stamping.now_ms,
+                Policy::LastWrite => stamping.stamp(base.state, seen, dot),
             },
             expires_at_ms: intent.expires_at_ms.or(old_expiry),
         };

@@ -92,6 +92,32 @@ fn a_timestamp_inherits_the_skew_of_earlier_writes() {
 }
 
 #[test]
+fn a_timestamp_from_the_future_beats_no_later_quorum_write_that_can_read_it() {
+    for (lead_ms, later, paused, expected) in [
+        (60_000, "9000-9005", None, "violation"),
+        (11_100, "9000-9005", None, "violation"),
+        (10_900, "9000-9005", None, "no case"),
+        (60_000, "9000-9149", Some(2), "violation"),
+        (60_000, "9000-9150", None, "replicas-unread"),
+        (60_000, "9000-9005", Some(3), "replicas-unread"),
+    ] {
+        let mut run = observed(&format!("a: put 1 @1-5 => acked \n b: put 2 @{later} => acked"));
+        run.history.keys[0].last_write = true;
+        run.writes = vec![minted(1, 1, 2), minted(2, 2, 9_002)];
+        run.data.clocks[0].step(0, lead_ms);
+        run.data.corrections = Some(Notes::default());
+        run.disturbances = vec![during(0, 10_000, Effect::ClockWrong.on(node(1)))];
+        run.disturbances.extend(paused.map(|at| during(8_000, 8_900, Effect::Paused.on(node(at)))));
+        let report = |ms: i64| {
+            let stamp_ns = Some(i128::from(ms) * i128::from(MS));
+            Spread { minted_ns: 0, stamp_ns, stored: Vec::new() }
+        };
+        run.data.spread.insert(KeyIndex(0), [lead_ms + 2, 9_002].map(report).to_vec());
+        assert_eq!(verdict(&run, "future-timestamp"), expected, "{lead_ms} {later} {paused:?}");
+    }
+}
+
+#[test]
 fn a_watch_is_not_told_that_an_expired_value_is_unchanged() {
     for (watch, expected) in [
         ("from a ~100 @700-805 => refused 304", "violation"),

@@ -70,6 +70,13 @@ pub(super) fn wrong_clocks(plan: &mut Scenario, rng: &mut Die) {
     scatter(plan, rng, &["clock_step"], count);
 }
 
+pub(super) fn suspends(plan: &mut Scenario, rng: &mut Die) {
+    for _ in 0..rng.within(1, 4) {
+        let (at_ms, for_ms) = times(rng, plan, "suspend");
+        plan.add_suspend(at_ms, for_ms, rng.pick(&plan.node_numbers()));
+    }
+}
+
 /// An owner is down for long. All nodes may lose their power as it gets its hints.
 pub(super) fn owner_away(plan: &mut Scenario, rng: &mut Die) {
     let owners = shuffled(rng, &plan.owners());

@@ -3,6 +3,8 @@
 //! Each aim widens its window with a fault, and sends requests throughout it. Those come from a
 //! client of their own, so that other operations do not delay them.
 
+use starling_harness::plan::draw::signed;
+
 use super::super::{
     Action, At, ClientPlan, Context, FaultKind, Level, Moment, Operation, Plan, Scenario, Trigger,
 };
@@ -78,6 +80,46 @@ pub(super) fn interrupt_requests(plan: &mut Scenario, rng: &mut Die) {
             plan.add_fault(At::Ms(at_ms + 80), timeout_ms, FaultKind::Pause { node });
             add_operation(plan, (at_ms + 1, client, node), key.clone(), Action::Get, all);
             add_operation(plan, (at_ms + 50, rival, replica), key, put, Some(Level::One));
+        }
+    }
+}
+
+/// A node misses writes, and gets requests for their keys as it returns. Its clock may be wrong by
+/// then, or those of all others meanwhile.
+pub(super) fn race_return(plan: &mut Scenario, rng: &mut Die) {
+    let Some((node, others)) = pick_owner(rng, plan) else { return };
+    let (from_ms, for_ms) = (rng.within(2_000, 18_000), rng.within(2_000, 14_000));
+    let isolate = FaultKind::Isolate { node, clients: false };
+    match rng.pick(&[None, Some(FaultKind::Crash { node }), Some(isolate)]) {
+        Some(what) => plan.add_fault(At::Ms(from_ms), for_ms, what),
+        None => plan.add_suspend(from_ms, for_ms, node),
+    }
+    let ms = signed(rng, 60_000, 100_000_000);
+    let own = (vec![node], for_ms + WINDOW_MS, ms);
+    let (wrong, wrong_ms, ms) =
+        rng.pick(&[(vec![], 0, 0), own, (others.clone(), for_ms / 3, ms.abs())]);
+    for node in wrong {
+        plan.add_fault(At::Ms(from_ms), wrong_ms, FaultKind::ClockStep { node, ms });
+    }
+    plan.settings.last_write.push("timed".to_owned());
+    let (clients, put) =
+        ([(); 6].map(|()| add_client(plan)), |context| Action::Put { bytes: 16, context });
+    for (number, client) in (0..24_u64).zip(clients.into_iter().cycle()) {
+        let key = format!("{}/missed{number}", rng.pick(&["b", "timed", "timed"]));
+        let back_ms = from_ms + for_ms - 20 + 40 * (number / 6).pow(3);
+        let context = rng.weighted(&[(4, Context::None), (1, Context::Last), (1, Context::All)]);
+        let (action, ttl_s) = rng.weighted(&[
+            (3, (put(context), None)),
+            (4, (put(context), Some(3))),
+            (1, (Action::Delete { context }, None)),
+        ]);
+        for (at_ms, node, action, ttl_s) in [
+            (from_ms + 1_200, rng.pick(&others), put(Context::None), None),
+            (back_ms, node, action, ttl_s),
+            (from_ms + for_ms + 1_500, rng.pick(&others), Action::Get, None),
+        ] {
+            add_operation(plan, (at_ms, client, node), key.clone(), action, None);
+            plan.operations.last_mut().into_iter().for_each(|op| op.ttl_s = ttl_s);
         }
     }
 }

@@ -52,7 +52,7 @@ pub(in super::super) async fn hand_off(
     let (mut dropped, mut to_send) = (Vec::new(), Vec::new());
     for (at, (key, own)) in entries.iter().enumerate() {
         let Reconciled { keep, send } = first.decide(key, own, &witnesses, at);
-        let now_ms = shared.cluster.now_ms(key, own);
+        let now_ms = shared.cluster.expired_until_ms(key);
         dropped.extend(drops_a_value(own, &keep, now_ms).then(|| (key.clone(), own.clone())));
         to_send.extend((!send.is_empty()).then(|| (key.clone(), Arc::new(send))));
     }
@@ -77,7 +77,7 @@ impl Session {
             let Reconciled { keep, send } = self.decide(key, &own, &witnesses, at);
             // A replica that moves here drops only what it has copied from its holder.
             if !self.is_copying()
-                && drops_a_value(&own, &keep, self.shared.cluster.now_ms(key, &own))
+                && drops_a_value(&own, &keep, self.shared.cluster.expired_until_ms(key))
             {
                 dropped.push((key.clone(), own.clone()));
             }

@@ -82,7 +82,7 @@ impl Coordinator {
         }
         let mut unasked = self.requests(view, key, offer).into_iter();
         let ask = |(slot, request): (usize, Vote)| async move {
-            let sent = time::now();
+            let sent = crate::rpc::local_time();
             let (node, voted) = self.ask_holder(head, partition, &request).await;
             if let (Some(node), Ok(voted)) = (node, &voted)
                 && let Some(peer) = self.cluster.view().peer(node)

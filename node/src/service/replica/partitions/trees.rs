@@ -156,7 +156,7 @@ impl Partitions {
     }
 
     /// Reads the next `page_bytes` or so of a scan. Returns how far it is, and the bytes that it
-    /// read.
+    /// read. `visit` sees each object.
     ///
     /// # Errors
     /// [`ReadError`]: the page may be tried again.
@@ -165,6 +165,7 @@ impl Partitions {
         engine: &Engine,
         partition: u32,
         page_bytes: usize,
+        visit: impl Fn(&Key, &Object),
     ) -> Result<(Progress, usize), ReadError> {
         let (from, last, is_driver) = {
             let mut held = self.lock(partition);
@@ -180,6 +181,7 @@ impl Partitions {
         if self.check_damage(engine) {
             return Ok((Progress::Abandoned, 0));
         }
+        entries.iter().for_each(|(key, object)| visit(key, object));
         let size = |(key, object): &(Key, Arc<Object>)| key.size_bytes() + object.size_bytes();
         let bytes = entries.iter().map(size).sum();
         for (key, object) in
