@@ -8,6 +8,8 @@ read adds those up:
 | 0 | a merge, in `siblings` | the same |
 | 1 | a merge, in `linearizable` | the same |
 | 2 | a key for each element, in `lww` | compare-and-set, in `linearizable` |
+
+Each element also goes into the set `cleared`, slowly enough for `delete.py` to come in between.
 """
 
 import os

@@ -16,7 +16,7 @@ x-node: &node
 faults: [usual, -clock_step]
 services:
   node: { <<: *node, replicas: 3 }
-  skewed: &skewed { <<: *node, faults: [usual, wrong_date] }
+  skewed: &skewed { <<: *node, faults: [usual, wrong_date, suspend] }
   proxy: { <<: *skewed, command: machine.py proxy main node-1 node-2 skewed-1 }
 duration: ${DURATION:-90s}
 ready_timeout: 5m

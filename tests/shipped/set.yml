@@ -18,7 +18,7 @@ x-node: &node
 faults: [usual, -clock_step]
 services:
   node: { <<: *node, replicas: 2 }
-  skewed: &skewed { <<: *node, faults: [usual, wrong_date] }
+  skewed: &skewed { <<: *node, faults: [usual, wrong_date, suspend] }
   proxy: { <<: *skewed, command: machine.py proxy main node-1 node-2 skewed-1 }
 duration: ${DURATION:-40s}
 
@@ -31,4 +31,5 @@ workload:
   timeout: 20s
 scripts:
   write: { <<: *program, command: write.py, when: throughout }
+  delete: { <<: *program, command: delete.py, when: throughout }
   last-audit: { <<: *program, command: audit.py last, timeout: 10m }

@@ -7,8 +7,11 @@ import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 from starling import Bucket, Entry, Lock, Locked, NotFound, Store, Unavailable, merges
+
+T = TypeVar("T")
 
 store = Store(
     os.environ["URLS"].split(","),
@@ -40,10 +43,16 @@ def register(op: dict) -> object:
             return True
 
 
+def slowly(value: T) -> T:
+    time.sleep(0.1)
+    return value
+
+
 def elements(op: dict) -> object:
     if op["op"] == "read":
         found = [one for bucket in merged for one in get(bucket, "set", [], merges.set).value]
         return found + [entry.value for entry in lww.list("set/")]
+    exact.update("cleared", lambda old: slowly(old | {op["value"]}), merges.set)
     if op["id"] % 3 == 2:
         lww.put(f"set/{op['value']}", op["value"])
     else:

@@ -55,6 +55,14 @@ impl Client {
     async fn set(&self, op: Op) -> Result<Value, Error> {
         if op.op == "add" {
             let add = |old: BTreeSet<String>| &old | &BTreeSet::from([op.value.clone()]);
+            let slowly = |old| {
+                std::thread::sleep(Duration::from_millis(100));
+                add(old)
+            };
+            match self.exact.update("cleared", slowly, &merges::Set).await {
+                Ok(_) | Err(Error::Refused { status: 412, .. }) => {}
+                Err(error) => return Err(error),
+            }
             match self.merged.get(op.id % 3) {
                 Some(bucket) => drop(bucket.update("set", add, &merges::Set).await?),
                 None => drop(self.lww.put(&format!("set/{}", op.value), &op.value, "").await?),

@@ -1,6 +1,7 @@
 // The operations of each model, with the TypeScript client.
 
 import { createInterface } from "node:readline";
+import { setTimeout } from "node:timers/promises";
 import { Locked, NotFound, Store, Unavailable, merges } from "/opt/clients/typescript/index.js";
 
 const { MODEL, STARLING_TOKEN, URLS } = process.env;
@@ -30,6 +31,7 @@ async function register({ op, key, value, expected }) {
 
 async function set({ op, id, value }) {
   if (op === "add") {
+    await exact.update("cleared", (old) => setTimeout(100, new Set([...old, value])), merges.set);
     if (id % 3 === 2) return lww.put(`set/${value}`, value);
     return merged[id % 3].update("set", (old) => new Set([...old, value]), merges.set);
   }
