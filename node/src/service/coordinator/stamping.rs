@@ -21,8 +21,8 @@ use crate::domain::policy::Policy;
 use crate::domain::quorum::Level;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex};
-use crate::rpc::Peer;
 use crate::rpc::message::{Fetch, Fetched, RequestHead};
+use crate::rpc::{CallError, Peer};
 use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::cluster::{Electorate, Homes};
@@ -130,7 +130,8 @@ impl Coordinator {
         let (view, now) = (self.cluster.view(), time::now());
         let (acks, majority) = (usize::from(self.acks_needed(wanted.level)), homes.len() / 2 + 1);
         let mut deadline = now + head.deadline.since(now) / 2;
-        if acks < majority {
+        let live = homes.iter().filter(|home| view.is_live(home.node)).count();
+        if acks < majority || wanted.sloppy && live < acks {
             deadline = deadline.min(now + self.timeouts.slow_read);
         } else if wanted.sloppy {
             let nodes = homes.iter().map(|home| home.node);
@@ -144,11 +145,17 @@ impl Coordinator {
         let asked = homes.iter().filter(|home| !view.is_down(home.node));
         let mut replies = calls::fan_out(asked.map(fetch).collect());
         let mut rival = self.replica.hinted(key).as_deref().cloned().unwrap_or_default();
-        let mut missing = acks.max(majority);
+        let (mut missing, mut unverified) = (acks.max(majority), 0);
         while missing > 0
-            && let Some(reply) = replies.next().await
+            && let Ok(Some(reply)) = time::timeout_at(deadline, replies.next()).await
         {
             missing -= usize::from(reply.is_ok());
+            unverified +=
+                usize::from(matches!(reply, Err(CallError::Refused(Refusal::Unverified { .. }))));
+            if unverified >= missing {
+                // Such copies tell nothing, but they ack.
+                deadline = deadline.min(time::now() + self.timeouts.slow_read);
+            }
             if let Ok(Fetched::Object(object)) = reply {
                 rival.merge_under(Policy::LastWrite, &object);
             }
