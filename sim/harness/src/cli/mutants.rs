@@ -2,6 +2,9 @@
 //!
 //! A few plans are taken at a time. Each first runs without a mutant, and notes which mutants it
 //! comes to. With any other mutant the run would be the same, so it is left out.
+//!
+//! A mutant also changes the schedule, so its run may meet another bug. A failure counts at once if
+//! it comes again with another schedule. Otherwise the plan must pass without the mutant on many.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,6 +29,9 @@ const RUN_LIMIT: Duration = Duration::from_secs(90);
 /// fewer, processors are often idle.
 const AT_A_TIME: usize = 16;
 
+/// The schedules on which a plan must pass, if it fails with its mutant only now and then.
+const CONTROLS: u64 = 32;
+
 /// A plan that is tried with each mutant.
 enum Source<P> {
     Seed(u64),
@@ -42,6 +48,7 @@ impl<P> Source<P> {
 }
 
 /// One run: a plan, by its place, with the mutant of a hunt.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Case {
     hunt: usize,
     place: usize,
@@ -159,7 +166,18 @@ impl<S: Subject> Search<'_, S> {
                     }
                 }
             }
-            self.run_mutated(cases, options)?;
+            while !cases.is_empty() {
+                for (case, report) in self.run_mutated(&mut cases, options)? {
+                    if self.hunts.borrow()[case.hunt].catch().is_some() {
+                        continue;
+                    }
+                    match self.other_bug(&case, &report)? {
+                        Some(file) => failing.push(file.display().to_string()),
+                        None => self.add(&case, &report)?,
+                    }
+                }
+                cases.retain(|case| self.hunts.borrow()[case.hunt].catch().is_none());
+            }
         }
         self.status.borrow_mut().clear();
         Ok(failing)
@@ -185,19 +203,30 @@ impl<S: Subject> Search<'_, S> {
         Ok(reports)
     }
 
-    fn run_mutated(&self, cases: Vec<Case>, options: Options) -> Result<(), CommandError> {
-        // Asked before each run, so that a mutant that was found gets no more of them.
-        let is_open = |case: &Case| self.hunts.borrow()[case.hunt].catch().is_none();
+    /// Runs `cases`, and returns those that fail. The further cases of their mutants stay.
+    fn run_mutated(
+        &self,
+        cases: &mut Vec<Case>,
+        options: Options,
+    ) -> Result<BTreeMap<Case, Report>, CommandError> {
+        let failed: RefCell<BTreeMap<Case, Report>> = RefCell::default();
+        let all = std::mem::take(cases);
+        let is_open = |case: &Case| {
+            let has_failed = failed.borrow().keys().any(|other| other.hunt == case.hunt);
+            cases.extend(has_failed.then_some(*case));
+            !has_failed
+        };
         let run = |case: &Case| {
             let mutant = self.hunts.borrow()[case.hunt].mutant.name;
             self.cli.run(&self.plan(case.place, Some(mutant)), Keeping::Nothing).0
         };
-        let mut saved = Ok(());
+
         let at = Cell::new((0, 0));
         let ended = |case: &Case, report: &Report| {
             at.set((case.hunt, case.place));
-            if let Err(error) = self.add(case, report) {
-                saved = Err(error);
+            match Run::new(case.place, report) {
+                run @ Run { found_by: None, .. } => self.hunts.borrow_mut()[case.hunt].add(run),
+                Run { .. } => drop(failed.borrow_mut().insert(*case, report.clone())),
             }
         };
         let progress = |_: Progress| {
@@ -208,9 +237,33 @@ impl<S: Subject> Search<'_, S> {
                 format!("plan {}, {left} mutants left: {name}", place + 1)
             });
         };
-        let cases = cases.into_iter().filter(is_open);
+        let cases = all.into_iter().filter(is_open);
         sweep::sweep(cases, options, run, ended, progress).map_err(CommandError::System)?;
-        saved
+        Ok(failed.into_inner())
+    }
+
+    /// Saves the plan of `case` if it fails without its mutant as in `report`, on some schedule.
+    fn other_bug(&self, case: &Case, report: &Report) -> Result<Option<PathBuf>, CommandError> {
+        let name = self.hunts.borrow()[case.hunt].mutant.name;
+        let fails_alike =
+            |other: &Report| Run::new(0, other).found_by == Run::new(0, report).found_by;
+        let reseeded = |step: u64, mutant| {
+            self.plan(case.place, mutant)
+                .with(|header| header.seed = header.seed.wrapping_add(step << 32))
+        };
+        let jobs = self.options.jobs;
+        if self.cli.run_all(vec![reseeded(1, Some(name))], jobs)?.iter().any(fails_alike) {
+            return Ok(None);
+        }
+        let plans: Vec<_> = (1..=CONTROLS).map(|step| reseeded(step, None)).collect();
+        let reports = self.cli.run_all(plans.clone(), jobs)?;
+        let mut runs = plans.into_iter().zip(reports);
+        let Some((plan, report)) = runs.find(|(_, other)| fails_alike(other)) else {
+            return Ok(None);
+        };
+        let file = self.cli.program.failures().join(format!("{}.json", plan.header().seed));
+        save_failure(&file, &recorded(plan, &report))?;
+        Ok(Some(file))
     }
 
     /// Adds a run to its hunt. Saves its plan if it is the first one that found the mutant.

@@ -31,7 +31,8 @@ pub struct Run {
 impl Run {
     /// What `report` says of the run of the plan at `place`.
     pub fn new(place: usize, report: &Report) -> Self {
-        let is_found = report.verdict != Verdict::Ok;
+        // A run that the harness could not judge says nothing.
+        let is_found = !matches!(report.verdict, Verdict::Ok | Verdict::Harness);
         Self {
             place,
             cpu_ms: report.cpu_ms,
@@ -49,8 +50,12 @@ impl Run {
     }
 }
 
-/// The points of the oracle that accuse the run, or how else it failed.
+/// The check that leads the report, else the violated invariants, or how else the run failed.
 fn found_by(report: &Report) -> String {
+    let lead = report.explanation.lines().next().and_then(|line| line.strip_prefix('['));
+    if let Some((check, _)) = lead.and_then(|line| line.split_once("] ")) {
+        return check.to_owned();
+    }
     let points: Vec<&str> = report.violated.values().map(String::as_str).collect();
     match report.verdict {
         Verdict::Crash => "crash".to_owned(),
@@ -131,6 +136,9 @@ mod tests {
             Run::new(0, &Report { violated: points.iter().map(name).collect(), ..report }).found_by
         };
         assert_eq!(found_by(Verdict::Ok, &[]), None);
+        assert_eq!(found_by(Verdict::Harness, &[]), None);
+        let named = Report::broken(Verdict::Safety, "[rule/step] it is wrong".to_owned());
+        assert_eq!(Run::new(0, &named).found_by.as_deref(), Some("rule/step"));
         assert_eq!(found_by(Verdict::Safety, &[1, 11]).as_deref(), Some("rule-1, rule-11"));
         assert_eq!(found_by(Verdict::Safety, &[]).as_deref(), Some("operator"));
         assert_eq!(found_by(Verdict::Liveness, &[]).as_deref(), Some("stuck"));
