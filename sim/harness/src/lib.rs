@@ -79,6 +79,8 @@ pub use starling_macros::test;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::output::plain;
+    pub use crate::plan::aim::Aim;
+    pub use crate::sim::aims::aimed_faults;
     pub use crate::sim::clients::explain;
     pub use crate::sim::job::Job;
     pub use crate::sim::role::{address_of, check_name};

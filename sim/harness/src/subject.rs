@@ -77,6 +77,12 @@ pub trait Subject: Sync {
         String::new()
     }
 
+    /// The checks with which the page of a sweep begins, each behind its title.
+    #[doc(hidden)]
+    fn headlines(&self) -> &'static [(&'static str, &'static str)] {
+        &[]
+    }
+
     /// Sums up [`Report::figures`] for the page of a sweep.
     fn figures(&self) -> Option<Box<dyn Figures>> {
         None

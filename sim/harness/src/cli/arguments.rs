@@ -156,9 +156,7 @@ pub(super) struct SweepArguments<F: clap::Args> {
     /// Runs one part of all, such as 2/8: every eighth, from the second on.
     #[arg(long, default_value = "1/1", value_parser = parse_shard)]
     pub(super) shard: Shard,
-    /// Fails if a check exempts more of its cases than its floor allows. Needs 200 seeds or more.
-    ///
-    /// Floors are measured on mild plans. A seed with a harder plan runs in both forms.
+    /// Fails if a check has checked too few cases. Needs 200 seeds or more.
     #[arg(long)]
     pub(super) floors: bool,
     #[command(flatten)]

@@ -151,8 +151,10 @@ impl<S: Subject> Cli<'_, S> {
     {
         let folder = outputs.failures.clone().unwrap_or_else(|| self.program.failures());
         let status = std::cell::RefCell::new(Status::default());
-        let (mut summary, mut figures) =
-            (Summary::expecting(&self.catalog), self.subject.figures());
+        let (mut summary, mut figures) = (
+            Summary::expecting(&self.catalog).led_by(self.subject.headlines()),
+            self.subject.figures(),
+        );
         let mut of_mild = Checks::default();
         let extra = std::cell::Cell::new(0);
         let mut written = Ok(());

@@ -24,6 +24,24 @@ pub struct Aim {
     pub(crate) from: Option<Start>,
 }
 
+impl Aim {
+    /// Says what is impossible with it, as the aim of the fault `id` among so many `nodes`.
+    ///
+    /// # Errors
+    /// A sentence that says what to correct.
+    pub fn check(&self, id: u32, at: &super::At, nodes: usize) -> Result<(), String> {
+        if self.node.index() >= nodes {
+            Err(format!("there is no node {}", self.node))
+        } else if self.count == 0 {
+            Err(format!("fault {id} aims at the step 0: the first is 1"))
+        } else if matches!(at, super::At::On(_)) {
+            Err(format!("fault {id} has both `on` and an `aim`: give it `ms`"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
 /// The steps that count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -48,6 +48,22 @@ pub(super) fn add(
     }
 }
 
+/// A few aimed faults of all kinds on `nodes`, for a system that draws its own plans.
+#[doc(hidden)]
+pub fn aimed_faults(
+    dice: Dice,
+    stage: &Stage,
+    nodes: &[NodeNo],
+) -> Vec<(crate::plan::Fault, Option<Aim>)> {
+    let names = TARGETS.iter().map(|row| row.1).chain([Fault::SlowDisk]).map(Fault::name);
+    let (kinds, mut faults): (Vec<_>, _) =
+        (names.map(|name| (name, nodes.to_vec())).collect(), Vec::new());
+    Aims { rng: dice.stream("aims", 0, 0), stage, kinds: &kinds, faults: &mut faults }.series();
+    let split =
+        |Planned { id, at, aim, for_ms, what }| (crate::plan::Fault { id, at, for_ms, what }, aim);
+    faults.into_iter().map(split).collect()
+}
+
 /// The RNG of the faults during the first start, if this seed has any.
 pub(super) fn at_first_start(dice: Dice) -> Option<Die> {
     let mut rng = dice.stream("aims", 1, 0);

@@ -1,6 +1,6 @@
 //! [`Sim`]: a system that is described by its roles, its clients, and what must hold.
 
-mod aims;
+pub(crate) mod aims;
 mod assertion;
 pub(crate) mod check;
 pub(crate) mod clients;

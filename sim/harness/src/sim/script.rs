@@ -157,14 +157,7 @@ impl Script {
             }
         }
         for Planned { id, at, aim, .. } in &self.faults {
-            let Some(Aim { node, count, .. }) = aim else { continue };
-            if node.index() >= self.nodes.len() {
-                return Err(format!("there is no node {node}"));
-            } else if *count == 0 {
-                return Err(format!("fault {id} aims at the step 0: the first is 1"));
-            } else if matches!(at, At::On(_)) {
-                return Err(format!("fault {id} has both `on` and an `aim`: give it `ms`"));
-            }
+            aim.map_or(Ok(()), |aim| aim.check(*id, at, self.nodes.len()))?;
         }
         Fault::check_all(&self.faults(), &stage)
     }

@@ -79,6 +79,12 @@ impl Checks {
         }
     }
 
+    /// The number of runs in which `check` has checked a case.
+    #[doc(hidden)]
+    pub fn runs_of(&self, check: &str) -> u64 {
+        self.0.get(check).map_or(0, |cases| cases.checked_runs)
+    }
+
     /// A table with the main check of each invariant. No lines if nothing was counted.
     pub(super) fn brief(&self, invariants: &[String]) -> Vec<String> {
         if self.0.is_empty() {

@@ -31,6 +31,8 @@ pub struct Summary {
     events: BTreeMap<String, Counter>,
     required: BTreeSet<String>,
     invariants: Vec<String>,
+    /// Titles and checks, each with the number of runs that violated its invariant.
+    headlines: Vec<(&'static str, &'static str, u64)>,
     checks: Checks,
     overlaps: Overlaps,
     requests: BTreeMap<String, Outcomes>,
@@ -59,6 +61,16 @@ impl Summary {
             invariants: catalog.invariants.clone(),
             overlaps: Overlaps::expecting(&catalog.faults),
             ..Self::default()
+        }
+    }
+
+    /// Lets the page begin with these checks, each behind its title.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn led_by(self, headlines: &[(&'static str, &'static str)]) -> Self {
+        Self {
+            headlines: headlines.iter().map(|(title, check)| (*title, *check, 0)).collect(),
+            ..self
         }
     }
 
@@ -120,6 +132,10 @@ impl Summary {
         for (asked, outcomes) in &report.requests {
             self.requests.entry(asked.clone()).or_default().add(*outcomes);
         }
+        for (_, check, violated) in &mut self.headlines {
+            let is_its = |name: &String| check.split('/').next() == Some(name);
+            *violated += u64::from(report.violated.values().any(is_its));
+        }
         self.checks.add(report);
         self.overlaps.add(report);
         self.simulated_ms += report.simulated_ms;
@@ -145,7 +161,7 @@ impl Summary {
     /// The page. Its last line is the verdict. Only `took` and the times of runs differ from sweep
     /// to sweep. `figures` are the lines of the system's own [`Figures`].
     pub fn render(&self, figures: &str, took: Duration, jobs: usize) -> String {
-        let mut page = String::new();
+        let mut page = self.render_headlines();
         render_counters(&mut page, "faults", &self.faults);
         render_counters(&mut page, "events", &self.events);
         self.render_overlaps(&mut page);
@@ -168,7 +184,8 @@ impl Summary {
 
     /// The page on one screen: what ran, the faults, the invariants, the verdict.
     pub fn render_brief(&self, took: Duration, jobs: usize) -> String {
-        let mut page = String::new();
+        let mut page = self.render_headlines();
+        put(&mut page, "");
         let mut all = Outcomes::default();
         self.requests.values().for_each(|outcomes| all.add(*outcomes));
         if all.total() > 0 {
@@ -206,6 +223,18 @@ impl Summary {
         put(&mut page, &format!("\ndigest     {}", self.digest()));
         self.render_verdict(&mut page, took, jobs);
         page.trim_start().to_owned()
+    }
+
+    fn render_headlines(&self) -> String {
+        let mut page = String::new();
+        for (title, check, violated) in &self.headlines {
+            let (checked, runs) = (self.checks.runs_of(check), self.runs.len());
+            put(
+                &mut page,
+                &format!("{title:<21} checked in {checked} of {runs} runs, violated in {violated}"),
+            );
+        }
+        page
     }
 
     /// The faults of plans that did not begin, by reason.
