@@ -31,7 +31,8 @@
 //! - The actor's counter is used up.
 //! - The actor may have been [pruned](super::object::pruning) from the state. An older copy may
 //!   have brought back only some of its dots. Pruning keeps the `actors_max` youngest actors, so a
-//!   pruned actor always has that many younger ones in the state.
+//!   pruned actor always has that many younger ones in the state. A caller can also tell the minter
+//!   what it prunes.
 //! - The actor is old by the rules of pruning, and half of `actors_max` are younger. Its new dots
 //!   would count as old too, and be pruned too early.
 //!
@@ -49,6 +50,8 @@
 
 use std::collections::BTreeSet;
 
+use starling_runtime::mutant;
+
 use super::causality::{Actor, CausalContext, Dot, NodeId};
 use super::object::Object;
 use super::object::pruning::{Pruning, rank};
@@ -64,6 +67,8 @@ pub struct Minter {
     /// Last epoch that is durably reserved for this process.
     reserved_through: u64,
     pruning: Pruning,
+    /// No own actor from this epoch on was pruned from any state.
+    unpruned_from: u64,
     /// Latest time from [`advance_clock`](Self::advance_clock), in Unix seconds.
     now_s: u64,
 }
@@ -84,6 +89,7 @@ impl Minter {
             next_epoch: first_epoch,
             reserved_through,
             pruning: Pruning::default(),
+            unpruned_from: u64::MAX,
             now_s: 0,
         }
     }
@@ -91,6 +97,22 @@ impl Minter {
     /// Sets the pruning rules of the objects that it mints for.
     pub fn with_pruning(self, pruning: Pruning) -> Self {
         Self { pruning, ..self }
+    }
+
+    /// For a caller that passes all that it prunes to [`note_pruned`](Self::note_pruned).
+    /// Otherwise each write of a key with many protected actors takes a new one, as they all count
+    /// as younger.
+    #[doc(hidden)]
+    pub fn told_of_pruning(self) -> Self {
+        Self { unpruned_from: 0, ..self }
+    }
+
+    /// Notes that `actors` were pruned from the state of some key.
+    #[doc(hidden)]
+    pub fn note_pruned(&mut self, actors: &[Actor]) {
+        let own =
+            actors.iter().filter(|actor| actor.node == self.node && actor.epoch < self.next_epoch);
+        self.unpruned_from = own.map(|actor| actor.epoch + 1).fold(self.unpruned_from, u64::max);
     }
 
     /// Sets the time to `now_s` (Unix seconds), so that the epochs of new actors tell when they
@@ -207,7 +229,9 @@ impl Minter {
         let younger = state.context().actors().filter(|other| state.rank(*other) > rank(actor));
         let younger = younger.collect::<BTreeSet<Actor>>().len();
         let is_old = actor.born_s().saturating_add(self.pruning.age_s) <= self.now_s;
-        younger < self.pruning.actors_max && !(is_old && younger >= self.pruning.actors_max / 2)
+        let is_whole = younger < self.pruning.actors_max
+            || actor.epoch >= self.unpruned_from && !mutant("hot-key-takes-new-actors");
+        is_whole && !(is_old && younger >= self.pruning.actors_max / 2)
     }
 
     /// Hands out the next epoch that neither context names.

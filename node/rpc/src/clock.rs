@@ -1,9 +1,9 @@
 //! The wall clock of a peer. It comes with the response to each ping of the connection.
 //!
-//! That response is a [`Reply::Report`] of two numbers of eight bytes: the clock, and the highest
-//! timestamp that the peer has in a last-write-wins bucket. 98e2077f sends and reads only the
-//! first. Callers from [`FormatLevel::CATALOG`] on take any reply for a pong. Earlier ones get a
-//! plain pong.
+//! That response is a [`Reply::Report`] of three numbers of eight bytes: the clock, the highest
+//! timestamp that the peer has in a last-write-wins bucket, and the floor of its registers.
+//! 98e2077f sends and reads only the first. Callers from [`FormatLevel::CATALOG`] on take any reply
+//! for a pong. Earlier ones get a plain pong.
 
 use super::identity::PeerInfo;
 use super::message::Reply;
@@ -18,6 +18,8 @@ pub(super) struct PeerClock {
     /// True if its last pong had no clock: it runs an earlier release.
     pub(super) is_withheld: bool,
     pub(super) highest_stamp_ms: u64,
+    /// The floor of its registers, and when the ping for it was sent.
+    pub(super) floor: Option<(u64, LocalTime)>,
     is_reported: bool,
 }
 
@@ -31,19 +33,19 @@ pub fn local_time() -> LocalTime {
 }
 
 /// The response to a ping of `caller`.
-pub(super) fn pong(caller: &PeerInfo, highest_stamp_ms: u64) -> Reply {
-    let numbers = [time::wall_clock_ms(), highest_stamp_ms];
+pub(super) fn pong(caller: &PeerInfo, [highest_stamp_ms, floor]: [u64; 2]) -> Reply {
+    let numbers = [time::wall_clock_ms(), highest_stamp_ms, floor];
     match FormatLevel::of_nonce(caller.sighting.process) >= FormatLevel::CATALOG {
         true => Reply::Report(numbers.map(u64::to_be_bytes).concat()),
         false => Reply::Pong,
     }
 }
 
-/// The clock and the highest timestamp that `pong` carries.
-pub(super) fn of_pong(pong: Reply) -> Option<(u64, u64)> {
+/// The clock, the highest timestamp and the floor that `pong` carries.
+pub(super) fn of_pong(pong: Reply) -> Option<[u64; 3]> {
     let Reply::Report(bytes) = pong else { return None };
     let mut numbers = bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes);
-    Some((numbers.next()?, numbers.next().unwrap_or(0)))
+    Some([numbers.next()?, numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)])
 }
 
 impl PeerClock {

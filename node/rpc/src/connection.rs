@@ -225,7 +225,8 @@ impl Connection {
                 self.server.handler.note_clock(&self.peer, head.request_id);
             }
             let pong = if number == PING {
-                super::clock::pong(&self.peer, self.server.handler.highest_stamp_ms())
+                let handler = &self.server.handler;
+                super::clock::pong(&self.peer, [handler.highest_stamp_ms(), handler.floor()])
             } else {
                 Reply::Pong
             };

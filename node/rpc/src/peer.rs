@@ -135,6 +135,18 @@ impl Peer {
         lock(&self.shared.channel).clock.highest_stamp_ms
     }
 
+    /// The floor of the peer's registers, if a ping from `within` this time has brought it. Earlier
+    /// releases tell none, which counts as 0.
+    #[doc(hidden)]
+    pub fn recent_floor(&self, within: Duration) -> Option<u64> {
+        let now = clock::local_time();
+        let told = &lock(&self.shared.channel).clock;
+        let is_recent = |(_, sent): &(u64, LocalTime)| {
+            now.monotonic.since(sent.monotonic) < within && !now.has_parted_since(*sent)
+        };
+        told.floor.filter(is_recent).map(|(floor, _)| floor).or(told.is_withheld.then_some(0))
+    }
+
     /// Notes the wall clock that has just come with the response to a request from `sent`.
     #[doc(hidden)]
     pub fn note_clock(&self, wall_ms: u64, sent: LocalTime) {

@@ -106,7 +106,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn keep_connected(shared: &Shared) {
     let Options { backoff_min, backoff_max, .. } = *shared.options;
     let mut dice = rng::fork(&format!("rpc backoff of {}", shared.name));
-    let mut backoff = backoff_min;
+    let (mut backoff, mut slowed) = (backoff_min, Duration::ZERO);
     let tls = shared.local.tls();
     let is_transition = tls.is_some_and(Tls::is_transition);
     let mut encrypts = tls.is_some();
@@ -142,6 +142,12 @@ async fn keep_connected(shared: &Shared) {
         shared.disconnected(&error, PeerState::Down, time::now());
         if needs_configuration(&error) {
             backoff = backoff_max;
+        }
+        if backoff == backoff_max && mutant("backoff-outlasts-the-outage") {
+            slowed += backoff_max / 2;
+        }
+        if !slowed.is_zero() {
+            time::sleep(slowed).await;
         }
         let whole = u64::try_from(backoff.as_nanos()).unwrap_or(u64::MAX);
         let pause = Duration::from_nanos(dice.random_range(whole / 2..=whole));
@@ -263,13 +269,15 @@ impl Shared {
         }
     }
 
-    /// Notes the clock and the highest timestamp that have come with a pong, if any.
-    pub(super) fn on_clock(&self, told: Option<(u64, u64)>) {
+    /// Notes the numbers that have come with a pong, if any.
+    pub(super) fn on_clock(&self, told: Option<[u64; 3]>) {
         let channel = &mut *lock(&self.channel);
         channel.clock.is_withheld = told.is_none();
-        if let Some(((wall_ms, stamp_ms), signs)) = told.zip(channel.signs_of_life.as_ref()) {
+        if let Some(([wall_ms, stamp_ms, floor], signs)) = told.zip(channel.signs_of_life.as_ref())
+        {
             channel.clock.note(&self.name, wall_ms, signs.clock_asked);
             channel.clock.highest_stamp_ms = stamp_ms;
+            channel.clock.floor = Some((floor, signs.clock_asked));
         }
     }
 

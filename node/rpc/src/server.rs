@@ -71,6 +71,12 @@ pub trait Handler: Send + Sync + 'static {
         0
     }
 
+    /// The highest round of a register's ballot that this node refuses. Each pong tells it.
+    #[doc(hidden)]
+    fn floor(&self) -> u64 {
+        0
+    }
+
     /// True if the cluster has a member of this name. Other callers are refused.
     fn is_member(&self, name: &str) -> bool {
         !name.is_empty()

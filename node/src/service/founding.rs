@@ -3,7 +3,8 @@
 //! ```text
 //! the data folder knows a ring       that one; gossip brings a later one
 //! another member has a ring          its ring
-//! the file lists all members         the first ring follows from the list
+//! the file lists all members         the first ring follows from the list, once all have
+//!                                    responded or a second has passed
 //! the file lists founders            the first founder by name builds the ring, once all were
 //!                                    heard of and none has one; the others get it from there
 //! the file lists neither             the node waits until it hears of a member that has a ring
@@ -207,7 +208,12 @@ async fn first_ring(
             return Ok(record);
         }
         if !listed.is_empty() {
-            return found(&listed);
+            let names = listed.iter().map(|member| member.name.as_str());
+            let others: Vec<&str> = names.filter(|name| *name != config.node).collect();
+            if !gossip.awaits_rings(&others) {
+                return found(&listed);
+            }
+            gossip.ask_for_ring(&others).await;
         }
         let is_first = founders.first() == Some(&config.node);
         let others: Vec<&str> =

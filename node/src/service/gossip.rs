@@ -104,6 +104,7 @@ impl Gossip {
     ) -> Self {
         machine.set_keys(&gossip_keys(&secrets));
         machine.forget_early_if(|| rare::path(event::RareEarlyForgetting::NAME));
+        machine.ping_needlessly_if(|| rare::path(event::RareNeedlessPing::NAME));
         if secrets.is_transition() {
             machine.let_in_members_without_secret();
         }
@@ -213,6 +214,11 @@ impl Gossip {
     pub async fn ask_for_ring(&self, names: &[&str]) {
         let effects = self.inner.call(|machine, _, out| machine.ask_for_ring(names, out));
         self.inner.carry_out(effects).await;
+    }
+
+    /// True while a member, or one of `names`, may be about to tell its ring for the first time.
+    pub(crate) fn awaits_rings(&self, names: &[&str]) -> bool {
+        self.inner.lock().machine.awaits_rings(names, time::now())
     }
 
     /// Tells others that this node has the ring `number`.

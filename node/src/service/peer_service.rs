@@ -167,6 +167,10 @@ impl Handler for PeerService {
         self.replica.highest_stamp_ms()
     }
 
+    fn floor(&self) -> u64 {
+        self.replica.floor()
+    }
+
     fn is_member(&self, name: &str) -> bool {
         let view = self.coordinator.cluster().view();
         view.ring().index_of(name).is_some() || self.gossip.knows(name)

@@ -180,8 +180,9 @@ impl Replica {
         // own the same epochs, so with one id two writes would share a dot. It costs no room, since
         // a process never uses the actors of an earlier one.
         let writer = NodeId(rng::fork("writer-id").next_u64());
-        let minter =
-            Minter::new(writer, block.first, block.through).with_pruning(rules.policies.pruning());
+        let minter = Minter::new(writer, block.first, block.through)
+            .with_pruning(rules.policies.pruning())
+            .told_of_pruning();
         Ok(Self {
             losses_seen: Mutex::new(losses(&engine)),
             engine,
@@ -300,6 +301,9 @@ impl Replica {
             return false;
         }
         let dropped = Arc::make_mut(object).prune(pruning);
+        if !dropped.is_empty() {
+            lock(&self.minter).note_pruned(&dropped);
+        }
         self.pruned.fetch_add(dropped.len() as u64, Ordering::Relaxed);
         for actor in &dropped {
             event::VectorPruned { key: key.token(), actor: event::Hash(actor.word()) }.note();

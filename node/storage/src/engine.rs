@@ -541,6 +541,12 @@ impl Engine {
         self.shared.hints.merged(key)
     }
 
+    /// The limit on the bytes of hints. Only simulations change it.
+    #[doc(hidden)]
+    pub fn hint_limit(&self) -> &std::sync::atomic::AtomicU64 {
+        &self.shared.hints.bytes_max
+    }
+
     /// The members for which hints are kept, by name, and how much.
     pub fn hint_owners(&self) -> Vec<HintStats> {
         self.shared.hints.owners()

@@ -111,6 +111,10 @@ pub(super) async fn open<D: Device + Clone>(
     if known.tables.keys().any(|id| files.tables.binary_search(id).is_err()) {
         // The manifest may have lost the edit that replaced the missing table by these.
         for path in unlisted(dir, files, &known) {
+            // A crash may have come before its sync.
+            let sync =
+                async { fs::File::open(&path, fs::OpenMode::ReadWrite).await?.sync_data().await };
+            sync.await.map_err(OpenError::disk("sync", &path))?;
             quarantine.add_table(&path).await.map_err(OpenError::disk("quarantine", &path))?;
         }
     }
@@ -131,6 +135,9 @@ pub(super) async fn open<D: Device + Clone>(
         remove(path).await;
     }
 
+    if replaying.sealed.len() > 1 {
+        event::LongLogReplayed { memtables: replaying.sealed.len() + 1 }.note();
+    }
     let view = View {
         sealed: replaying.sealed,
         version: version.into(),
@@ -324,7 +331,8 @@ impl Replaying {
     fn seal(&mut self) {
         let batches = (self.first_batch, self.batch);
         let memtable = std::mem::take(&mut self.memtable);
-        self.sealed.insert(0, Arc::new(Sealed { memtable, batches }));
+        let at = if !self.sealed.is_empty() && mutant("replayed-memtables-swap") { 1 } else { 0 };
+        self.sealed.insert(at, Arc::new(Sealed { memtable, batches }));
         self.first_batch = self.batch + 1;
     }
 }

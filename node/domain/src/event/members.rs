@@ -20,6 +20,9 @@ events! {
         "outbids an earlier process of its name";
 
     [Step]
+    MemberProbed { member: Member } "pings {member}, which is silent";
+    HelperAsked { helper: Member, member: Member } "asks {helper} to ping {member}";
+    PongTaken { member: Member } "has the response of {member} to a ping";
     PlaceholderSilent { member: Member } "misses {member}, which only its ring names";
     GoodbyeToAbsent { _, members: usize } "says goodbye while members are not up: {members}";
     OldSuspicionsIgnored { _, suspicions: usize } "ignores suspicions from before its pause";

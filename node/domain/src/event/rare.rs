@@ -23,4 +23,5 @@ super::events! {
     RareSmallBatch "ends a batch early";
     RareDeepLevels "compacts into more levels, as with much data";
     RareFewOpenTables "keeps few files of tables open";
+    RareNeedlessPing "has a member pinged that is not silent";
 }

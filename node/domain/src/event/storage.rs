@@ -37,6 +37,9 @@ events! {
     TornEditCut { _, bytes: usize } "cut {bytes} torn bytes off the end of its manifest";
     TornTailCut { _, bytes: u64 } "cut {bytes} torn bytes off the end of its log";
 
+    [Counted]
+    LongLogReplayed { _, memtables: usize } "has read a log of {memtables} memtables";
+
     [Step]
     BatchBegun { _, batch: u64 } "begins to write a batch";
     BatchHurried { _, batch: u64 } "ends a batch early: a caller waits for it";

@@ -54,10 +54,12 @@ impl Machine {
         }
     }
 
-    /// A member of `datacenter` was heard: takes those that were unreachable for up.
+    /// A member of `datacenter` was heard: takes those that were unreachable for up, if they ever
+    /// were.
     pub(super) fn note_reachable(&mut self, datacenter: &str, now: Instant, out: &mut Effects) {
         for hash in self.members_in(datacenter, &[Health::Unreachable]) {
-            self.set_health(hash, Health::Up, now, out);
+            let was_heard = self.members.get(hash).is_some_and(|entry| entry.arrivals.heard);
+            self.set_health(hash, if was_heard { Health::Up } else { Health::Unknown }, now, out);
         }
     }
 

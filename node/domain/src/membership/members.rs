@@ -32,6 +32,8 @@ pub(super) struct Entry {
     pub(super) is_far: bool,
     /// Number of its ring, if this member heard it directly.
     pub(super) ring: Option<u64>,
+    /// True if another member has listed a newer incarnation of it than that of its record.
+    pub(super) is_listed: bool,
     pub(super) health: Health,
     pub(super) health_since: Instant,
     /// When its heartbeats arrived.
@@ -54,6 +56,7 @@ impl Entry {
             record,
             is_far: false,
             ring: None,
+            is_listed: false,
             health,
             health_since: now,
             arrivals: Arrivals::new(now),

@@ -115,6 +115,9 @@ const AHEAD_MS_MAX: u64 = 100 * 365 * 86_400_000;
 /// Intervals for which the ring of a process counts that is not known as a member. A process that
 /// is starting sends once an interval.
 const RECENT_RING_INTERVALS: u32 = 3;
+/// Time after a start in which all members that can be reached have responded, on any continent.
+const RINGS_WITHIN: Duration = Duration::from_secs(1);
+
 /// Number of own pauses that are remembered at most.
 const RECENT_PAUSES_MAX: u32 = 8;
 
@@ -157,8 +160,12 @@ pub struct Machine {
     recovering_until: Instant,
     /// Number of own pauses lately. Each gives probed members one more interval to answer.
     recent_pauses: u32,
+    /// Rounds so far. Pings raise the heartbeat too, so that would skip some numbers.
+    rounds: u64,
     /// The storage nodes that had no record when the ring last changed, and since when.
     unheard: BTreeMap<u64, (MemberInfo, Instant)>,
+    /// Says whether a helper pings a member that is not silent.
+    pings_needlessly: Option<fn() -> bool>,
     counters: Counters,
 }
 
@@ -203,7 +210,9 @@ impl Machine {
             learning_until: now,
             recovering_until: now,
             recent_pauses: 0,
+            rounds: 0,
             unheard: BTreeMap::new(),
+            pings_needlessly: None,
             counters: Counters::default(),
         }
     }
@@ -312,6 +321,17 @@ impl Machine {
     /// True if the member called `name` itself told this one that it has no ring yet.
     pub fn has_no_ring(&self, name: &str) -> bool {
         self.members.get(hash_of(name)).is_some_and(|entry| entry.ring == Some(0))
+    }
+
+    /// True while a member, or one of `names`, may be about to tell its ring for the first time.
+    /// The first one to respond may be on an empty folder too, and know less than a remote one.
+    #[doc(hidden)]
+    pub fn awaits_rings(&self, names: &[&str], now: Instant) -> bool {
+        let is_unknown = |name: &&str| self.members.get(hash_of(name)).is_none();
+        now < self.recovering_until.max(self.created + RINGS_WITHIN)
+            && (names.iter().any(is_unknown)
+                || self.members.values().any(|entry| entry.ring.is_none()))
+            && !mutant("first-response-decides-the-ring")
     }
 
     /// Asks the members in `names` that have not told it yet whether they have a ring.

@@ -24,6 +24,7 @@
 use std::time::Duration;
 
 use super::types::Rule;
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
 /// Gaps kept of each member.
@@ -79,6 +80,11 @@ impl Arrivals {
             let longest = u64::from(detector.interval_us) * intervals;
             let longest = longest.max(mean * 2).min(u64::from(GAP_US_MAX));
             let gap = u64::try_from(now.since(self.last).as_micros()).unwrap_or(u64::MAX);
+            let longest = if gap > longest && mutant("long-silence-slows-detection") {
+                GAP_US_MAX.into()
+            } else {
+                longest
+            };
             self.push(u32::try_from(gap.min(longest)).unwrap_or(GAP_US_MAX));
         }
         self.note_restart(now);

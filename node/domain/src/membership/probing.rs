@@ -21,6 +21,7 @@ use super::members::Slot;
 use super::types::{Effects, Health};
 use super::wire::{Message, Version};
 use super::{Machine, SPREAD_MAX, sample};
+use crate::event::{self, Member};
 use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
@@ -157,6 +158,7 @@ impl Machine {
                     let until = now + interval.mul_f64(DIRECT_WAIT);
                     entry.probe = Probe::Direct { until };
                     self.counters.probes += 1;
+                    event::MemberProbed { member: Member(hash) }.note();
                     self.send(to, &Message::Ping { origin: self.own_hash }, out);
                 }
                 false
@@ -168,7 +170,7 @@ impl Machine {
                 let helpers = HELPERS * usize::from(!mutant("no-member-helps-to-ping"));
                 for helper in self.random_live(hash, helpers, rng) {
                     self.counters.indirect_probes += 1;
-                    self.send(helper, &Message::PingRequest { target: hash }, out);
+                    self.ask_to_ping(helper, hash, out);
                 }
                 false
             }
@@ -181,6 +183,35 @@ impl Machine {
             }
             Probe::Failed => false,
         }
+    }
+
+    /// Lets `is_due` decide in each round whether a helper pings some member. For simulations:
+    /// gossip alone rarely leaves a helper anything to do.
+    #[doc(hidden)]
+    pub fn ping_needlessly_if(&mut self, is_due: fn() -> bool) {
+        self.pings_needlessly = Some(is_due);
+    }
+
+    pub(super) fn ping_needlessly(&mut self, rng: &mut impl Rng, out: &mut Effects) {
+        if !self.is_member() || !self.pings_needlessly.is_some_and(|ask| ask()) {
+            return;
+        }
+        let mut all: Vec<u64> = self.members.range(..).map(|(hash, _)| hash).collect();
+        for target in sample(&mut all, 1, rng) {
+            for helper in self.random_live(target, 1, rng) {
+                self.ask_to_ping(helper, target, out);
+            }
+        }
+    }
+
+    fn ask_to_ping(&mut self, helper: SocketAddr, target: u64, out: &mut Effects) {
+        if event::ARE_READ
+            && let Some((hash, _)) =
+                self.members.range(..).find(|(_, entry)| entry.record.info.gossip == helper)
+        {
+            event::HelperAsked { helper: Member(hash), member: Member(target) }.note();
+        }
+        self.send(helper, &Message::PingRequest { target }, out);
     }
 
     /// Sends a summary with the suspicions to some members now, before the next round.
@@ -234,8 +265,17 @@ impl Machine {
     ) {
         self.drop_placeholder(target);
         self.receive_version(target, version, now, out);
+        if event::ARE_READ
+            && origin == self.own_hash
+            && self.members.get(target).is_some_and(|entry| {
+                entry.record.version >= version
+                    || entry.record.version.incarnation < version.incarnation
+            })
+        {
+            event::PongTaken { member: Member(target) }.note();
+        }
         let to = self.members.get(origin).map(|entry| entry.record.info.gossip);
-        if let Some(to) = to.filter(|_| origin != target) {
+        if let Some(to) = to.filter(|_| origin != target && !mutant("helper-keeps-the-pong")) {
             self.send(to, &Message::Pong { origin, target, version }, out);
         }
     }

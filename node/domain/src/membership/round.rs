@@ -80,12 +80,17 @@ impl Machine {
         if self.is_member() {
             self.own.version.beat = self.own.version.beat.next();
         }
-        if self.recent_pauses > 0 && self.own.version.beat.heartbeat().is_multiple_of(8) {
+        self.rounds += 1;
+        if self.recent_pauses > 0
+            && self.rounds.is_multiple_of(8)
+            && !mutant("own-pauses-are-never-forgotten")
+        {
             self.recent_pauses -= 1;
         }
         self.expire_reports(now, out);
         self.forget_proxies(now);
         self.add_placeholders(now);
+        self.ping_needlessly(rng, out);
         let mut partners = self.partners(rng);
         let mut summaries = vec![self.summary(now, rng)];
         if now < self.learning_until && summaries[0].is_partial() {
@@ -124,7 +129,10 @@ impl Machine {
         let mut chosen = sample(&mut alive, self.options.fanout, rng);
         // The chance grows with the share of members that are gone, as in Cassandra's gossiper.
         let chances = gone.len().max(alive.len().div_ceil(8));
-        if !gone.is_empty() && rng.random_range(0..=alive.len()) < chances {
+        if !gone.is_empty()
+            && rng.random_range(0..=alive.len()) < chances
+            && !mutant("only-seeds-mend-a-split")
+        {
             chosen.extend(sample(&mut gone, 1, rng));
         }
         let mut seeds = self.seeds.clone();
@@ -275,6 +283,9 @@ impl Machine {
                 }
                 continue;
             }
+            if self.ignores_hearsay(hash, version) {
+                continue;
+            }
             match self.receive_version(hash, version, now, out) {
                 Compared::Same => {}
                 Compared::SenderIsBehind { beats, known } => newer.push((beats, hash, known)),
@@ -312,6 +323,7 @@ impl Machine {
         };
         let known = entry.record.version;
         if version.incarnation > known.incarnation {
+            entry.is_listed = true;
             if self.is_possible(version, now) {
                 return Compared::RecordMissing;
             }
@@ -330,6 +342,14 @@ impl Machine {
             self.note_alive(hash, version.beat, now, out);
         }
         Compared::Same
+    }
+
+    /// True only for a planted bug.
+    fn ignores_hearsay(&self, hash: u64, version: Version) -> bool {
+        mutant("heartbeats-are-not-passed-on")
+            && self.members.get(hash).is_some_and(|entry| {
+                !entry.is_far && entry.record.version.incarnation == version.incarnation
+            })
     }
 
     /// Members from `first` to `last` that `versions` lacks, without the sender. `versions` is
@@ -476,6 +496,9 @@ impl Machine {
         out: &mut Effects,
     ) {
         let Some(entry) = self.members.get_mut(hash) else { return };
+        if !header.is_from(hash) && !entry.is_far && mutant("restart-is-not-passed-on") {
+            return;
+        }
         let known = &entry.record.info;
         // A member that was only remembered may have run all the time.
         let was_remembered = entry.record.version.incarnation == 0;

@@ -173,7 +173,10 @@ impl Machine {
             return;
         }
         let suspected_here = entry.probe == Probe::Failed;
-        let reporters = self.reporters(entry, now);
+        let mut reporters = self.reporters(entry, now);
+        if suspected_here && reporters.is_empty() {
+            reporters.extend(self.stranger_to(entry, now));
+        }
         let is_near = |reporter: &u64| {
             let reporter = self.members.get(*reporter);
             reporter.is_some_and(|reporter| reporter.is_near(entry))
@@ -189,6 +192,9 @@ impl Machine {
             Health::Down
         } else if suspected_here && entry.is_far && recovered && self.is_away(entry, now) {
             let datacenter = entry.record.info.datacenter.clone();
+            if !entry.arrivals.heard && !mutant("unheard-remote-member-stays-unknown") {
+                self.set_health(hash, Health::Suspect, now, out);
+            }
             return self.note_unreachable(&datacenter, now, out);
         } else if suspected_here {
             Health::Suspect

@@ -3,9 +3,13 @@
 //! Records are passed on only once they were heard. So if a node is dead while all others restart,
 //! those that have lost `members.json` never learn of it. They could neither report it nor take it
 //! for down. A *placeholder* without an address lets the usual probe find that out.
+//!
+//! A node outside the ring gets no placeholder, so the one member that remembers it would get no
+//! second report. A live member that has never heard of it counts as one.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use super::Health;
 use super::members::Entry;
 use super::types::{MEMBERS_MAX, MemberInfo};
 use super::wire::{Record, Version};
@@ -61,6 +65,27 @@ impl Machine {
                 self.checks.insert((*since, hash));
             }
         }
+    }
+
+    /// A live member that would have told of the remembered `entry` by now, had it heard of it. One
+    /// of the same datacenter comes first.
+    pub(super) fn stranger_to(&self, entry: &Entry, now: Instant) -> Option<u64> {
+        let is_remembered =
+            entry.record.version.incarnation == 0 && !entry.record.info.is_placeholder();
+        if !is_remembered
+            || entry.is_listed
+            || now < self.learning_until
+            || mutant("remembered-member-stays-suspect")
+        {
+            return None;
+        }
+        let had_time = |(_, other): &(u64, &Entry)| {
+            other.health == Health::Up
+                && other.arrivals.last.since(other.health_since)
+                    >= self.options.interval * RECORD_INTERVALS * other.arrivals.factor
+        };
+        let strangers = self.members.range(..).filter(had_time);
+        strangers.max_by_key(|(_, other)| other.is_near(entry)).map(|(hash, _)| hash)
     }
 
     /// Stops watching a placeholder: its node has left the ring, or answers a helper.

@@ -325,3 +325,16 @@ fn old_actor_is_not_reused_once_others_are_younger() {
     let next = minter.mint(Some(&state), &none).unwrap();
     assert_eq!((next.actor.born_s(), next.counter), (1200, 1));
 }
+
+#[test]
+fn an_actor_among_many_younger_ones_goes_on_until_one_of_its_age_is_pruned() {
+    let pruning = Pruning { actors_max: 2, age_s: 9 };
+    let mut minter = Minter::new(NODE, 5, 99).with_pruning(pruning).told_of_pruning();
+    let first = minter.mint(None, &context(&[])).unwrap();
+    let other = |epoch| Dot { actor: Actor { node: NodeId(8), epoch }, counter: 1 };
+    let state = object(&[first, other(50), other(51)]);
+    minter.note_pruned(&[actor(4), other(5).actor]);
+    assert_eq!(minter.mint(Some(&state), &context(&[])), Ok(dot(5, 2)));
+    minter.note_pruned(&[actor(5)]);
+    assert_eq!(minter.mint(Some(&state), &context(&[])), Ok(dot(6, 1)));
+}

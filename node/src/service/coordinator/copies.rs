@@ -284,7 +284,19 @@ impl Copies {
             view = cluster.view();
         }
         if !view.is_owner() {
-            // Only nodes that hold data keep hints.
+            // Only nodes that hold data keep hints, so a home replica must. That is no further ack.
+            let homes = view.homes_here(key);
+            let keeps = |node: &NodeIndex| {
+                *node != holder
+                    && view.is_live(*node)
+                    && view.ring().member(*node).vnodes > 0
+                    && !mutant("leaving-node-drops-hints")
+            };
+            if let Some(home) = homes.iter().map(|home| home.node).find(keeps)
+                && let Err(error) = self.send_hint(home, &hint).await
+            {
+                tracing::debug!(request_id, %key, node = home.0, %error, "hint was not stored");
+            }
             return CopyOutcome::Failed;
         }
         match hints::keep(replica, metrics, &owner, key, object.clone()) {

@@ -4,8 +4,13 @@
 //! rounds up to its *floor*. So once a majority of each partition has a floor, all new ETags are
 //! above it: those of restored keys, of keys that were deleted before, and of new ones. Handover
 //! and recovery pass the floor on.
+//!
+//! A proposer that leads a key skips the prepare, so no majority can stop it from storing a low
+//! version, which a later round would choose. So leading is a *lease*: it needs the recent floors
+//! of a majority. If a node does not confirm a new floor, the import waits until its lease is over.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 
@@ -22,6 +27,12 @@ use crate::rpc::message::register::GetStanding;
 use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
+
+/// The time for which a proposer relies on the floor that a replica has told. Pongs renew it.
+pub(super) const LEASE: Duration = Duration::from_secs(2);
+
+/// The same by another node's clock. Both may be a tenth off.
+const LEASE_OVER: Duration = Duration::from_millis(2_500);
 
 /// What a node did with the request to raise its floor.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,7 +75,13 @@ impl Coordinator {
         if !is_same_ring || !are_majorities(&view, &responded) {
             return Err(self.no_majority());
         }
-        Ok(are_majorities(&view, &raised))
+        if !are_majorities(&view, &raised) {
+            return Ok(false);
+        }
+        if raised.len() < view.owners().len() && !mutant("import-waits-for-no-lease") {
+            time::sleep_until(self.proposing.in_force_since(floor) + LEASE_OVER).await;
+        }
+        Ok(true)
     }
 
     async fn raise_at(

@@ -53,6 +53,17 @@ pub(super) struct Proposing {
     slow: Mutex<BTreeMap<NodeIndex, Instant>>,
     /// When each node was last pinged because a command waits for it.
     pinged: Mutex<BTreeMap<NodeIndex, Instant>>,
+    /// The highest floor that this node has brought to the majorities, and when.
+    raised: Mutex<Option<(u64, Instant)>>,
+}
+
+impl Proposing {
+    /// Notes that the majorities have `floor` now. Returns since when they are known to have it.
+    pub(super) fn in_force_since(&self, floor: u64) -> Instant {
+        let mut raised = lock(&self.raised);
+        raised.take_if(|(known, _)| *known < floor);
+        raised.get_or_insert((floor, time::now())).1
+    }
 }
 
 /// A poisoned lock means that a task panicked, which ends the process.

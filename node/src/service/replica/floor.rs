@@ -22,6 +22,9 @@ impl Replica {
         let raised =
             self.engine.change_registers(move |saved| saved.floor = saved.floor.max(floor));
         let reason = |error| format!("cannot write the file registers: {error}");
-        raised.await.map_err(|error| Refusal::Storage { reason: reason(error) })
+        let raised = raised
+            .await
+            .or_else(|error| if mutant("floor-needs-a-disk") { Ok(()) } else { Err(error) });
+        raised.map_err(|error| Refusal::Storage { reason: reason(error) })
     }
 }

@@ -12,6 +12,7 @@
 mod clock;
 pub(super) mod kept;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
@@ -41,6 +42,8 @@ const CARRY_STEP_BYTES: usize = 128 << 10;
 /// The hints of an open engine.
 #[derive(Debug)]
 pub(super) struct HintStore {
+    /// [`Options::hint_bytes_max`], unless a simulation has lifted it.
+    pub(super) bytes_max: AtomicU64,
     options: Options,
     commits: Arc<Commits>,
     tree: Arc<Tree>,
@@ -117,7 +120,8 @@ impl HintStore {
             event::HintsOpened.note();
         }
         let clock = HintClock::after(&hints);
-        Self { options, commits, tree, clock, hints: Mutex::new(hints) }
+        let bytes_max = AtomicU64::new(options.hint_bytes_max);
+        Self { bytes_max, options, commits, tree, clock, hints: Mutex::new(hints) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Hints> {
@@ -139,7 +143,7 @@ impl HintStore {
         now_ms: u64,
     ) -> Option<Update<'a>> {
         let hints = self.lock();
-        let hint_bytes_max = self.options.hint_bytes_max;
+        let hint_bytes_max = self.bytes_max.load(Ordering::Relaxed);
         let Some(held) = hints.get(owner, key) else {
             return Some(Update { hints, hint_bytes_max, owner, key, object, since_ms: now_ms });
         };

@@ -102,3 +102,16 @@ fn gossip_stays_mostly_inside_the_datacenter() {
     // Ten nodes send a summary to the other datacenter every fifth second, and get an answer.
     assert!((300..500).contains(&net.far_datagrams), "{}", net.far_datagrams);
 }
+
+#[test]
+fn a_member_that_only_one_remembers_is_found_wherever_it_was() {
+    for (datacenter, expected) in
+        [("here", Health::Down), ("there", Health::Down), ("elsewhere", Health::Unreachable)]
+    {
+        let (mut net, mut gone) = (two_datacenters(2, 2, 3), info(9, 9, 9));
+        gone.datacenter = datacenter.into();
+        net.nodes[0].machine.remember(gone.clone());
+        net.run_ms(45_000);
+        assert_eq!(net.nodes[0].machine.health(&gone.name), expected, "{datacenter}");
+    }
+}

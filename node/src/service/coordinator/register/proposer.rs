@@ -126,7 +126,7 @@ impl Coordinator {
     }
 
     /// Proposes `batch` until each of its commands has a response.
-    async fn settle(&self, key: &Key, mut batch: Batch) {
+    async fn settle(self: &Arc<Self>, key: &Key, mut batch: Batch) {
         let (mut refusals, mut give_up_at) = (0, time::now() + self.timeouts.unreachable);
         loop {
             let began = time::now();
@@ -158,7 +158,7 @@ impl Coordinator {
 
     /// One proposal, after a prepare unless this node leads the key.
     async fn attempt_batch(
-        &self,
+        self: &Arc<Self>,
         head: RequestHead,
         key: &Key,
         batch: &mut Batch,
@@ -211,7 +211,7 @@ impl Coordinator {
             && register.promised == register.accepted.ballot
             && register.promised.round > self.replica.floor()
             // A prepare that fails leaves no doubt about the outcome.
-            && self.has_live_majority(key)
+            && self.has_lease(key, register.promised)
     }
 
     fn ballot_id(&self) -> u64 {

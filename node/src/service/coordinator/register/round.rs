@@ -9,17 +9,19 @@ use std::task::Poll;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
+use super::super::floor::LEASE;
 use super::{Coordinator, lock};
+use crate::domain::clocks::LocalTime;
 use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::quorum::{Level, Slots};
 use crate::domain::register::tally::{Progress, Response, Tally, is_quorum, majorities};
-use crate::domain::register::{Proposal, Register};
-use crate::domain::ring::{Home, NodeIndex};
-use crate::rpc::Peer;
+use crate::domain::register::{Ballot, Proposal, Register};
+use crate::domain::ring::{Home, NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{Moment, Vote, Voted};
+use crate::rpc::{Peer, local_time};
 use crate::runtime::{mutant, task, time};
 use crate::service::cluster::View;
 
@@ -42,7 +44,7 @@ pub(super) enum Lost {
 impl Coordinator {
     /// Sends `offer` to the home replicas of `key`. Without one, it reads them.
     pub(super) async fn round(
-        &self,
+        self: &Arc<Self>,
         head: RequestHead,
         key: &Key,
         offer: Option<&Arc<Object>>,
@@ -66,9 +68,20 @@ impl Coordinator {
         is_majority(&view, key, |node| view.is_live(node))
     }
 
+    /// True if majorities of the home replicas of `key` are likely to respond, and have lately had
+    /// floors below `ballot`.
+    pub(super) fn has_lease(&self, key: &Key, ballot: Ballot) -> bool {
+        let view = self.cluster.view();
+        let grants = |peer: &Peer| {
+            peer.recent_floor(LEASE).is_some_and(|floor| floor < ballot.round)
+                || mutant("proposer-needs-no-lease")
+        };
+        is_majority(&view, key, |node| view.is_live(node) && view.peer(node).is_none_or(grants))
+    }
+
     /// `None`: the round has to begin again.
     async fn try_round(
-        &self,
+        self: &Arc<Self>,
         view: &View,
         head: RequestHead,
         key: &Key,
@@ -76,22 +89,12 @@ impl Coordinator {
     ) -> Result<Option<Won>, Lost> {
         let (record, partition) = (view.ring().record(), view.partition_of(key));
         let majorities = majorities(record, view.datacenter());
-        let mut tally = Tally::new(&majorities);
+        let (mut tally, began) = (Tally::new(&majorities), local_time());
         if event::ARE_READ {
             event::RoundBegun { key: key.token(), request: head.request_id }.note();
         }
         let mut unasked = self.requests(view, key, offer).into_iter();
-        let ask = |(slot, request): (usize, Vote)| async move {
-            let sent = crate::rpc::local_time();
-            let (node, voted) = self.ask_holder(head, partition, &request).await;
-            if let (Some(node), Ok(voted)) = (node, &voted)
-                && let Some(peer) = self.cluster.view().peer(node)
-            {
-                // A release that tells no clock leaves expiry to the proposer's.
-                peer.note_clock(voted.clock.unwrap_or_else(time::wall_clock_ms), sent);
-            }
-            (slot, node.zip(voted.ok()))
-        };
+        let ask = |request| self.clone().ask_acceptor(head, partition, request);
         let (mut asked, mut waiting) = (Slots::default(), FuturesUnordered::new());
         while (offer.is_some() || !is_quorum(&majorities, asked))
             && let Some(request) = unasked.next()
@@ -147,9 +150,10 @@ impl Coordinator {
                     if event::ARE_READ {
                         note_win(view, key, offer.unwrap_or(&state), tally.voted());
                     }
-                    if let Some(offer) = offer {
-                        drop(waiting);
-                        self.finish_own_accept(view, head, key, offer, tally.voted());
+                    let is_accept =
+                        offer.is_some_and(|offer| offer.register().accepted != Proposal::default());
+                    if is_accept && lacks_live_vote(view, partition, tally.voted()) {
+                        self.finish_accepts(head, began, waiting.count().map(drop));
                     }
                     return Ok(Some(Won { state, fence: record.fence() }));
                 }
@@ -163,36 +167,41 @@ impl Coordinator {
         }
     }
 
-    /// Stores a chosen `offer` in this node's replica, unless that is among those that `voted`.
-    ///
-    /// The end of a round cancels the own vote, while peers go on with theirs. Watchers of this
-    /// replica would then miss the write.
-    fn finish_own_accept(
-        &self,
-        view: &View,
+    /// Sends `request` to the holder of the replica in `slot`.
+    async fn ask_acceptor(
+        self: Arc<Self>,
         head: RequestHead,
-        key: &Key,
-        offer: &Arc<Object>,
-        voted: Slots,
-    ) {
-        let is_late =
-            |replica: &_| view.ring().slot(*replica).is_some_and(|slot| !voted.contains(slot));
-        let Some(replica) = self.replica.partitions().held(key.token()).filter(is_late) else {
-            return;
-        };
-        if offer.register().accepted == Proposal::default() || mutant("late-own-accept-is-dropped")
+        partition: PartitionId,
+        (slot, request): (usize, Vote),
+    ) -> (usize, Option<(NodeIndex, Voted)>) {
+        let sent = local_time();
+        let (node, voted) = self.ask_holder(head, partition, &request).await;
+        if let (Some(node), Ok(voted)) = (node, &voted)
+            && let Some(peer) = self.cluster.view().peer(node)
         {
+            // A release that tells no clock leaves expiry to the proposer's.
+            peer.note_clock(voted.clock.unwrap_or_else(time::wall_clock_ms), sent);
+        }
+        (slot, node.zip(voted.ok()))
+    }
+
+    /// Lets the `accepts` of a round that is won go on in the background. One may still wait for
+    /// its key's lock, a connection or a hand-over. Watchers of that replica would miss the write.
+    fn finish_accepts(
+        &self,
+        head: RequestHead,
+        began: LocalTime,
+        mut accepts: impl Future<Output = ()> + Unpin + Send + 'static,
+    ) {
+        if mutant("late-own-accept-is-dropped") {
             return;
         }
-        let vote =
-            Vote { replica, key: key.clone(), offer: Some(offer.clone()), known: Vec::new() };
-        let own = self.replica.clone();
-        let mut storing = Box::pin(async move { drop(own.vote_unsynced(&vote).await) });
-        // Past the deadline, as after a pause, the key may be deleted and collected.
+        // After a pause or a suspend, the key may be deleted and collected.
         let mut in_time = std::future::poll_fn(move |cx| {
-            if time::now() < head.deadline { storing.poll_unpin(cx) } else { Poll::Ready(()) }
+            let now = local_time();
+            let is_late = now.monotonic >= head.deadline || now.has_parted_since(began);
+            if is_late { Poll::Ready(()) } else { accepts.poll_unpin(cx) }
         });
-        // Most often it is stored already, and only its sync was late.
         if (&mut in_time).now_or_never().is_none()
             && let Some(permit) = self.background_permit()
         {
@@ -243,6 +252,13 @@ pub(super) fn is_majority(view: &View, key: &Key, counts: impl Fn(NodeIndex) -> 
     let counted = homes.iter().filter(|home| counts(home.node));
     let slots = counted.filter_map(|home| view.ring().slot(home.replica)).collect();
     is_quorum(&majorities(view.ring().record(), view.datacenter()), slots)
+}
+
+/// True if a home replica that is likely to respond has not `voted`.
+fn lacks_live_vote(view: &View, partition: PartitionId, voted: Slots) -> bool {
+    let has_voted =
+        |home: &Home| view.ring().slot(home.replica).is_some_and(|slot| voted.contains(slot));
+    view.homes(partition).iter().any(|home| !has_voted(home) && view.is_live(home.node))
 }
 
 /// Tells the simulator that `voted` have decided for `state`. A promise has no proposal.
