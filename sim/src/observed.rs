@@ -4,6 +4,7 @@
 //! [`judge`](crate::oracle::judge) without the parts here. So the default of each part means
 //! "unknown", and leads to no violation.
 
+pub(crate) mod contract;
 pub(crate) mod core;
 pub(crate) mod crowd;
 pub(crate) mod data;
@@ -22,6 +23,7 @@ use crate::history::Evidence;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) evidence: Evidence,
+    pub(crate) terms: contract::Terms,
     pub(crate) network: network::Network,
     /// `None`: the plan has no outages.
     pub(crate) core: Option<core::Core>,

@@ -82,7 +82,11 @@ pub(crate) fn details(plan: &Scenario) -> Vec<String> {
     let Ok(text) = serde_json::from_str::<Value>(&plan.to_json()) else { return Vec::new() };
     let mut found: Vec<String> = (0..plan.rare.len()).map(|at| format!("/rare/{at}")).collect();
     found.push("/founding".to_owned());
-    for (name, value) in scenario::fields_of(&plan.extras) {
+    found.extend((0..plan.faults.len()).map(|at| format!("/faults/{at}/aim")));
+    // Another contract would promise other things.
+    for (name, value) in
+        scenario::fields_of(&plan.extras).iter().filter(|field| field.0 != "contract")
+    {
         match value.as_array() {
             Some(list) => found.extend((0..list.len()).map(|at| format!("/{name}/{at}"))),
             None => found.push(format!("/{name}")),

@@ -78,10 +78,6 @@ impl Subject for Store {
         plan.into()
     }
 
-    fn draw_mild(&self, seed: u64) -> Scenario {
-        Scenario::draw_mild(seed)
-    }
-
     fn read(&self, text: &str) -> Result<Scenario, PlanError> {
         Scenario::from_json(text)
     }
@@ -128,6 +124,10 @@ impl Subject for Store {
         let mut focused = plan.clone();
         focused.operations.retain(|op| first.contains(&format!("] key {}: ", op.key)));
         (!focused.operations.is_empty() && focused.check().is_ok()).then_some(focused)
+    }
+
+    fn headlines(&self) -> &'static [(&'static str, &'static str)] {
+        if self.is_mixed() { &[] } else { &sweep::floors::HEADLINES }
     }
 
     fn figures(&self) -> Option<Box<dyn Figures>> {

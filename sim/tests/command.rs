@@ -199,15 +199,19 @@ fn a_known_failure_must_fail_as_it_says_and_excuses_no_other_run() {
 
 #[cfg(madsim)]
 #[test]
-fn harder_plans_do_not_move_the_floors() {
+fn one_seed_misses_the_floors_and_the_summary_begins_with_three_invariants() {
     let lines = |flags: &[&str], start: &str| {
         let output = sim(&["sweep", "--seeds", "3"]).args(flags).output().unwrap();
         Vec::from_iter(text(&output).lines().filter(|l| l.starts_with(start)).map(str::to_owned))
     };
     let missed = lines(&["--floors"], "FAILED");
-    assert!(missed.iter().any(|line| line.contains("below its floor")), "{missed:?}");
-    assert_eq!(lines(&["--floors", "--dense"], "FAILED"), missed);
-    assert_eq!(lines(&["--floors", "--dense"], "digest"), lines(&["--dense"], "digest"));
+    assert!(missed.iter().any(|line| line.contains("had no case")), "{missed:?}");
+    let all = lines(&[], "");
+    let page = all.iter().skip_while(|line| !line.starts_with("eventual")).take(3);
+    let titles: Vec<_> = page
+        .map(|line| line.trim_end_matches("checked in 1 of 1 runs, violated in 0").trim())
+        .collect();
+    assert_eq!(titles, ["eventual consistency", "hinted handoff", "gossip detection"]);
 }
 
 /// The plan of a seed, cut to a tenth of its length.

@@ -128,7 +128,12 @@ impl Evidence {
 
     /// The rings that a request may have met: the last closed one that the `asked` node had when it
     /// began, and all later ones that any node had by its end.
-    fn rings_met(&self, asked: NodeNo, from_ns: u64, to_ns: u64) -> impl Iterator<Item = &Ring> {
+    pub(crate) fn rings_met(
+        &self,
+        asked: NodeNo,
+        from_ns: u64,
+        to_ns: u64,
+    ) -> impl Iterator<Item = &Ring> {
         let taken = |ring: &Ring, by: Option<NodeNo>, until_ns: u64| {
             let is_it = |taken: &&RingTaken| {
                 taken.number == ring.number && by.is_none_or(|by| by == taken.node)

@@ -12,6 +12,18 @@ pub(crate) struct Core {
     pub(crate) from_ns: u64,
     pub(crate) until_ns: u64,
     pub(crate) waits: Vec<Wait>,
+    pub(crate) missed: Vec<Missed>,
+}
+
+/// A write that the core acked while a home replica was outside.
+#[derive(Clone, Debug)]
+pub(crate) struct Missed {
+    pub(crate) key: String,
+    pub(crate) token: u64,
+    /// That replica.
+    pub(crate) owner: NodeNo,
+    /// When the write began.
+    pub(crate) from_ns: u64,
 }
 
 /// Something for which the harness waited.
@@ -39,6 +51,8 @@ pub(crate) enum Awaited {
     Vote,
     /// Hints reach owners that are up.
     Hints,
+    /// The [`Missed`] write at this place reaches its owner.
+    Handoff(usize),
     /// Replicas that are up become equal.
     Repair,
     /// After the outages, all nodes see each other as up.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Observed;
-use crate::history::{Effect, KeyIndex};
+use crate::history::Effect;
 use crate::machine::{Machine, NodeNo};
 use crate::plan::{Level, Link, Links, NodePlan};
 
@@ -29,12 +29,8 @@ pub(crate) struct Layout {
     pub(crate) write_level: Level,
     /// The replication factors that each datacenter has at any time, 0 included.
     pub(crate) factors: BTreeMap<u32, BTreeSet<u32>>,
-    /// True if `limits.peer_requests` leaves too few watches for the clients, so that nodes poll.
-    pub(crate) refuses_watches: bool,
     /// When all nodes were ready for the first time.
     pub(crate) ready_ns: u64,
-    /// The longest time that a request spends inside idle nodes.
-    pub(crate) work_ns: u64,
 }
 
 /// Something that may delay a request or make it fail, and is no fault of the plan.
@@ -55,18 +51,10 @@ pub(crate) enum Incident {
     UnverifiedBytes(NodeNo),
     /// The node was at its limit of background work, and kept hints for pending copies.
     Background(NodeNo),
-    /// The node closed a client's connection at `timeouts.idle_ms`.
-    IdleTimeout(NodeNo),
-    /// The first R replies to a read at the node did not cover its `after`.
-    Behind(NodeNo, KeyIndex),
-    /// The node found damage, or a request there met an unverified copy.
-    Unverified(NodeNo),
     /// The first node changed its belief about the second, of which it had no record.
     Unheard(NodeNo, NodeNo),
     /// A process of the node ran, and did not serve yet.
     Starting(NodeNo),
-    /// An operator's request was at the node. The history has only those of clients.
-    OperatorRequest(NodeNo),
 }
 
 /// Intervals in the order of their starts.

@@ -53,6 +53,14 @@ pub(crate) enum Noted {
     LogCut(u64),
     /// It stored a hint; `owner` is `None` if that is a datacenter.
     HintStored { token: u64, owner: Option<NodeNo> },
+    /// It dropped a hint of a key with this token for its age.
+    HintExpired(u64),
+    /// It pinged a member that is silent.
+    Probed(NodeNo),
+    /// It asked a helper to ping a member.
+    HelperAsked { helper: NodeNo, member: NodeNo },
+    /// It got the response of a member to a ping.
+    Pong(NodeNo),
     /// It put a hint into a batch.
     HintLogged { hint: u64, batch: u64 },
     /// It put the removal of a hint into a batch.

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
+use super::disaster::{DISASTER, has_lost_voters};
 use super::old_ring::is_unaware;
 use super::steps::first_of;
 use crate::history::{Cleared, Effect, Health, Held, Listed, Membership, RingTaken, Rings, View};
@@ -24,8 +25,7 @@ const ONE_HOLDER: Check = Check::safety(10, "one-holder");
 const HELD_ELSEWHERE: Check = Check::safety(10, "hand-over-before-delete");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
-    found.count_many(ONE_RING, None, evidence.rings.taken.len() as u64);
-    report(found, ONE_RING, two_rings(&evidence.rings.taken));
+    two_rings(evidence, found);
     two_holders(evidence, found);
     cleared_early(evidence, found);
     let Some(membership) = &evidence.membership else { return };
@@ -46,18 +46,21 @@ fn report(found: &mut Ledger, check: Check, problem: Option<String>) {
 }
 
 /// Two rings with the same number.
-fn two_rings(taken: &[RingTaken]) -> Option<String> {
+fn two_rings(evidence: &Observed, found: &mut Ledger) {
     let mut first: BTreeMap<u64, &RingTaken> = BTreeMap::new();
-    for ring in taken {
+    for ring in &evidence.rings.taken {
         let one = first.entry(ring.number).or_insert(ring);
-        if one.digest != ring.digest {
-            return Some(format!(
+        let is_forgotten = has_lost_voters(evidence, one.at_ns..=ring.at_ns);
+        if !found.count(ONE_RING, is_forgotten.then_some(DISASTER)) {
+            *one = ring;
+        } else if one.digest != ring.digest {
+            let problem = format!(
                 "{} and {} took different rings with the number {}.",
                 one.node, ring.node, ring.number
-            ));
+            );
+            return report(found, ONE_RING, Some(problem));
         }
     }
-    None
 }
 
 /// True if the node of `held` was removed while it held the replica, and had not heard of it yet.

@@ -1,157 +1,229 @@
-//! `availability`: a request fails only if too few of the nodes that it needs are reachable.
+//! `availability`, `availability/latency`: a request that the plan marks succeeds, and in time.
 //!
-//! **Violation:** a request fails although it had a working [`route`], and a timeout that is long
-//! enough for it. A failure is a 5xx, a 408, a 429, a broken or refused connection, or a client's
-//! timeout. ([`refusals`](super::refusals) checks every other 4xx.)
+//! **Cases:** the requests that a [`Deadline`] marks, and whose timeouts allow for it. Each
+//! operation of a batch is one. A listing is one, however many keys it covers. A run without a
+//! contract also has the requests before which nothing was wrong for
+//! [`Rules::recovery_ns`](crate::history::Rules::recovery_ns).
 //!
-//! **Cases:** all requests, failed or not. Each operation of a batch is one. A listing is one,
-//! however many keys it covers.
-//!
-//! **Exemptions** rest on what happened to the machines and links of that route while the request
-//! ran ([`health`]). Two more allow only one kind of failure each:
-//!
-//! - `overload`: a 429 or 503 from a node that may have been at its limit of requests in flight.
-//! - `idle-timeout`: a broken connection while the node closed an idle one.
-//!
-//! Evidence without a trace says nothing of packets and limits. There the times of
-//! [`Rules`](crate::history::Rules) apply, and rough links and tight limits count all the time.
+//! **Violation:** a 5xx, a 408, a 429, a broken or refused connection, a client's timeout, or a
+//! late response. Requests wait for each other, so each also gets the time of those that ran with
+//! it. ([`refusals`](super::refusals) checks every other 4xx.) There are no exemptions.
 
 pub(super) mod health;
 pub(super) mod placement;
-pub(super) mod route;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::health::{Faults, Health};
-use self::placement::Placement;
-use self::route::Cost;
+use self::placement::{Placement, Site, counts, datacenter, quorums};
 use super::story::{Story, answer, request, seconds};
 use super::{Check, Ledger};
-use crate::history::{Operation, Outcome, Target};
+use crate::history::{Disturbance, Effect, Kind, Operation, Outcome};
+use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::observed::network::Incident;
+use crate::plan::Level;
+use crate::plan::deadlines::Deadline;
 
 const AVAILABILITY: Check = Check::liveness(7, "availability");
+const LATENCY: Check = Check::liveness(7, "latency");
 
-/// The reason why a case is not checked.
-pub(super) type Exemption = &'static str;
+const MS: u64 = 1_000_000;
 
-/// A request, and the cost of its route or why it must not count on one.
-pub(super) type Routed<'a> = (&'a Operation, Result<Cost, Exemption>);
+/// The most reads for one page of a listing, which passes over deleted keys.
+const LISTING_ROUNDS: u64 = 8;
 
-pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
-    let faults = Faults::new(evidence);
-    for together in requests(evidence, &faults) {
-        let may_time_out = together.iter().any(|routed| in_time(evidence, *routed).is_err());
-        for (op, cost) in together {
-            let health = faults.during(op);
-            let exemption = in_time(evidence, (op, cost)).err();
-            let exemption = exemption.or_else(|| allowed_failure(health, op, may_time_out));
-            if found.count(AVAILABILITY, exemption) && has_failed(op) {
-                let explanation = format!(
-                    "{} ({}) failed at {}: {}. Enough replicas were reachable to respond within \
-                     {}, and the timeout was {}. {}",
+/// Returns the number of responses whose time it checked.
+pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) -> u64 {
+    let (requests, mut timed) = (requests(evidence), 0);
+    for together in &requests {
+        let dues = together.iter().map(|op| due_ns(evidence, op));
+        let Some(dues) = dues.collect::<Option<Vec<u64>>>() else { continue };
+        let longest_ns = dues.into_iter().max().unwrap_or(0);
+        for op in together {
+            let mut report = |check, what: String| {
+                let without = evidence
+                    .terms
+                    .mark(op.node, op.start_ns)
+                    .iter()
+                    .flat_map(|mark| &mark.without)
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join(", ");
+                let why = match without.is_empty() {
+                    true => "All nodes were well".to_owned(),
+                    false => {
+                        format!("Only {without} had a fault, and its level needs no such node")
+                    }
+                };
+                let text = format!(
+                    "{} ({}) began at {} and {what}. {why}.",
                     op.id,
                     request(op),
-                    seconds(op.end_ns),
-                    answer(&op.outcome),
-                    seconds(cost.unwrap_or_default().service_ns(evidence, op)),
-                    seconds(op.asked.timeout_ns),
-                    circumstances(health, op),
+                    seconds(op.start_ns)
                 );
-                found.report(AVAILABILITY, story.violation(7, op.key, vec![op.id], explanation));
+                found.report(check, story.violation(7, op.key, vec![op.id], text));
+            };
+            let is_timed = matches!(op.outcome, Outcome::Got(_) | Outcome::Acked { .. })
+                && !op.asked.lists_bucket();
+            let took_ns = (op.end_ns - op.start_ns).saturating_sub(waits_ns(op));
+            if has_failed(op) {
+                report(
+                    AVAILABILITY,
+                    format!("failed at {}: {}", seconds(op.end_ns), answer(&op.outcome)),
+                );
+            } else if is_timed && took_ns > longest_ns {
+                let overlaps =
+                    |other: &&&Operation| other.start_ns < op.end_ns && other.end_ns > op.start_ns;
+                let allowed_ns =
+                    longest_ns * requests.iter().flatten().filter(overlaps).count() as u64;
+                if took_ns > allowed_ns {
+                    report(
+                        LATENCY,
+                        format!(
+                            "took {}, with a deadline of {}",
+                            seconds(took_ns),
+                            seconds(allowed_ns)
+                        ),
+                    );
+                }
             }
+            found.count(AVAILABILITY, None);
+            timed += u64::from(is_timed);
         }
     }
+    found.count_many(LATENCY, None, timed);
+    timed
+}
+
+/// The time that `op` may take by itself, beside its wait; `None`: it need not succeed.
+pub(super) fn due_ns(evidence: &Observed, op: &Operation) -> Option<u64> {
+    let terms = &evidence.terms;
+    let Some(mut mark) = terms.mark(op.node, op.start_ns) else { return calm_ns(evidence, op) };
+    let mut due_ms = marked_ms(evidence, op, mark)?;
+    while terms.ns(mark.to_ms) < op.end_ns {
+        mark = terms.mark(op.node, terms.ns(mark.to_ms))?;
+        due_ms = due_ms.max(marked_ms(evidence, op, mark)?);
+    }
+    Some(due_ms * MS).filter(|due_ns| *due_ns <= op.asked.timeout_ns)
+}
+
+/// The node's clock measures a wait, and may be a tenth too slow.
+const fn waits_ns(op: &Operation) -> u64 {
+    op.asked.waits_ns + op.asked.waits_ns / 9
+}
+
+/// The time that `mark` gives `op`; `None`: it needs one of the nodes that fail.
+fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64> {
+    let (placement, here) = (Placement::of(evidence, op), datacenter(evidence, op.node));
+    let (serving, needed) = (placement.serving(here), placement.needed(evidence, op));
+    let is_remote = |sites: &[&Site]| sites.iter().any(|site| site.datacenter != here);
+    let wan_ms = |is_needed: bool| if is_needed { mark.wan_ms } else { 0 };
+    let fails = |node: &NodeNo| mark.without.contains(node);
+    let healthy = |site: &Site| {
+        let lost = match op.asked.lists_bucket() {
+            true => site.owners.iter().filter(|node| fails(node)).count(),
+            false => site.replicas.iter().filter(|nodes| nodes.iter().any(fails)).count(),
+        };
+        site.replicas.len().saturating_sub(lost)
+    };
+    // A read of one replica has two storage nodes confirm the ring.
+    let can_read = |site: &Site, quorums: &[(usize, usize)]| {
+        let witnesses = site.owners.intersection(&placement.stayers).filter(|node| !fails(node));
+        let is_confirmed = op.asked.sloppy
+            || quorums.iter().all(|(r, _)| *r > 1)
+            || witnesses.count() >= site.owners.len().min(2);
+        is_confirmed && healthy(site) >= site.enough(quorums)
+    };
+    let is_global = evidence.is_global(op);
+    let own = |site: &Site| if is_global { Vec::new() } else { quorums(evidence, op, site) };
+    if is_global && needed.iter().map(|site| healthy(site)).sum::<usize>() < op.asked.need.into() {
+        return None;
+    }
+
+    if op.is_read() {
+        needed.iter().all(|site| can_read(site, &own(site))).then_some(())?;
+        let read_ms = mark.read_ms + wan_ms(is_remote(&needed)) + wan_ms(is_remote(&serving));
+        if op.kind == Kind::Get && op.context_from.is_some() {
+            // Any storage node may be the only one with the write, as a hint.
+            let search_ms = 3 * (mark.read_ms + wan_ms(placement.sites.len() > 1));
+            return (!placement.owners.iter().any(fails)).then_some(read_ms + search_ms);
+        }
+        return Some(read_ms * if op.asked.listed { LISTING_ROUNDS } else { 1 });
+    }
+
+    let mut ms = mark.write_ms + wan_ms(is_remote(&serving)) + wan_ms(needed.len() > 1);
+    if op.asked.reads.is_some() {
+        let level = evidence.network.layout.as_ref().map_or(Level::All, |all| all.read_level);
+        serving
+            .iter()
+            .all(|site| can_read(site, &counts(&[Level::Quorum, level], site)))
+            .then_some(())?;
+        ms += mark.read_ms + 2 * wan_ms(is_remote(&serving));
+    }
+    let mut needs_fallbacks = false;
+    for site in needed {
+        // A write is never forwarded twice, so it fails with the replica that gets it.
+        let is_forwarded =
+            site.factors.len() > 1 || !site.replicas.contains(&BTreeSet::from([op.node]));
+        let is_trap = |nodes: &BTreeSet<NodeNo>| {
+            nodes.iter().any(fails) && (mark.unnoticed || nodes.len() > 1)
+        };
+        // That is the first one that is live. Their order is known while the ring stays.
+        let choices = if evidence.rings.seen.is_empty() { 1 } else { usize::MAX };
+        let stands_in = |node: &&NodeNo| {
+            op.asked.sloppy && !fails(node) && !(op.is_renewal() && **node == op.node)
+        };
+        let (homes, need) = (healthy(site), site.enough(&own(site)));
+        let has_coordinator =
+            homes > 0 || site.datacenter == here && !is_global && !placement.is_changing;
+        if is_forwarded && site.replicas.iter().take(choices).any(is_trap)
+            || !has_coordinator
+            || homes + site.fallbacks.iter().filter(stands_in).count() < need
+        {
+            return None;
+        }
+        needs_fallbacks |= homes < need;
+    }
+    Some(ms + if needs_fallbacks { mark.fallback_ms } else { 0 })
+}
+
+/// The time of `op` in a run without a contract, if nothing at all has been wrong for a while.
+fn calm_ns(evidence: &Observed, op: &Operation) -> Option<u64> {
+    let rules = evidence.rules;
+    let from_ns = op.start_ns.saturating_sub(rules.recovery_ns);
+    let is_wrong = |d: &Disturbance| {
+        d.overlaps(from_ns, op.end_ns)
+            && !matches!(d.fault.what, Effect::ClockWrong | Effect::DatagramsRough)
+    };
+    let is_limited = rules.tight || rules.in_flight_max < u64::MAX;
+    if evidence.terms.named.is_some()
+        || is_limited
+        || evidence.disturbances.iter().any(is_wrong)
+        || Placement::of(evidence, op).is_changing
+    {
+        return None;
+    }
+    let has_two_parts = op.asked.reads.is_some() || op.is_read() && op.context_from.is_some();
+    let rounds = if op.asked.listed { LISTING_ROUNDS } else { 1 + u64::from(has_two_parts) };
+    let due_ns = rules.answer_ns.saturating_add(rules.far_ns).saturating_mul(rounds);
+    (rules.service_ns.saturating_mul(rounds) <= op.asked.timeout_ns).then_some(due_ns)
 }
 
 /// All requests in the order of their starts. Those of one batch or pipeline are together.
-pub(super) fn requests<'a>(evidence: &'a Observed, faults: &Faults<'_>) -> Vec<Vec<Routed<'a>>> {
+fn requests(evidence: &Observed) -> Vec<Vec<&Operation>> {
     let mut groups: BTreeMap<_, Vec<&Operation>> = BTreeMap::new();
     for op in &evidence.history.ops {
         groups.entry((op.start_ns, op.client, op.asked.listed)).or_default().push(op);
     }
-    let routed = |op: &'a Operation| (op, route::cost(faults.during(op), op));
-    let of_group = |((.., is_listing), ops): ((_, _, bool), Vec<&'a Operation>)| {
-        if !is_listing {
-            return ops.into_iter().map(routed).collect();
-        }
-        let telling = ops.into_iter().max_by_key(|op| (has_failed(op), op.end_ns));
-        Vec::from_iter(telling.map(routed))
-    };
-    groups.into_iter().map(of_group).collect()
+    for (_, keys) in groups.iter_mut().filter(|((.., is_listing), _)| *is_listing) {
+        *keys = Vec::from_iter(keys.iter().copied().max_by_key(|op| (has_failed(op), op.end_ns)));
+    }
+    groups.into_values().collect()
 }
 
-pub(super) fn has_failed(op: &Operation) -> bool {
+fn has_failed(op: &Operation) -> bool {
     match op.outcome {
         Outcome::Got(_) | Outcome::Acked { .. } | Outcome::NextPage => false,
         Outcome::Refused { status } => status.is_none_or(|code| matches!(code, 408 | 429 | 500..)),
         Outcome::Unknown { .. } => true,
     }
-}
-
-/// Sentences about the replicas of `op` and the last fault, for a violation.
-pub(super) fn circumstances(health: Health<'_>, op: &Operation) -> String {
-    let placement = Placement::of(health.evidence, op);
-    let sites = placement.needed(health.evidence, op);
-    let state =
-        |node| format!("{node} ({})", health.call(op.node, node).err().unwrap_or("healthy"));
-    let homes: Vec<String> = sites.iter().flat_map(|site| site.holders()).map(state).collect();
-    let mut text = format!("The home replicas, seen from {}: {}.", op.node, homes.join(", "));
-    if placement.is_changing {
-        text += " The ring was being changed.";
-    }
-    if let Some(last) = health.last_fault() {
-        let place = match last.fault.at {
-            Target::Machine(machine) => machine.to_string(),
-            Target::Link { from, to } => format!("the link from {from} to {to}"),
-        };
-        text += &format!(" The last fault was on {place}, until {}.", seconds(last.end_ns));
-    }
-    text
-}
-
-fn in_time(evidence: &Observed, (op, cost): Routed<'_>) -> Result<(), Exemption> {
-    if cost?.service_ns(evidence, op) > op.asked.timeout_ns { Err("short-timeout") } else { Ok(()) }
-}
-
-/// Why `op` may fail in the way that it did, or in some way if it succeeded. `may_time_out`:
-/// another operation of its batch may take until the deadline.
-fn allowed_failure(health: Health<'_>, op: &Operation, may_time_out: bool) -> Option<Exemption> {
-    let evidence = health.evidence;
-    let is_shed = matches!(op.outcome, Outcome::Refused { status: Some(429 | 503) });
-    if (is_shed || !has_failed(op)) && may_be_full(evidence, op) {
-        return Some("overload");
-    }
-    if !has_failed(op) || matches!(op.outcome, Outcome::Unknown { status: None, .. }) {
-        let link_ns = route::CLIENT * health.delay_ns(op.client.into(), op.node.into());
-        let from_ns = op.start_ns.saturating_sub(link_ns);
-        if evidence.network.has(Incident::IdleTimeout(op.node), from_ns, op.end_ns) {
-            return Some("idle-timeout");
-        }
-        // A client waits a quarter longer than its timeout. A slow clock may take half of that.
-        if (may_time_out || op.asked.lists_bucket()) && link_ns > op.asked.timeout_ns / 8 {
-            return Some("short-timeout");
-        }
-    }
-    None
-}
-
-/// True if the contacted node may have been at its limit of requests in flight. A request whose
-/// client gave up counts for one more timeout.
-fn may_be_full(evidence: &Observed, op: &Operation) -> bool {
-    if evidence.rules.in_flight_max == u64::MAX {
-        return false;
-    }
-    let is_there = |other: &&Operation| {
-        let is_abandoned = matches!(other.outcome, Outcome::Unknown { status: None, .. });
-        let linger_ns = if is_abandoned { other.asked.timeout_ns } else { 0 };
-        other.node == op.node && other.end_ns.saturating_add(linger_ns) >= op.start_ns
-    };
-    let begun = evidence.history.ops.iter().take_while(|other| other.start_ns <= op.end_ns);
-    let requests: BTreeSet<_> =
-        begun.filter(is_there).map(|other| (other.client, other.start_ns)).collect();
-    let of_operators =
-        evidence.network.overlapping(Incident::OperatorRequest(op.node), op.start_ns, op.end_ns);
-    (requests.len() + of_operators.count()) as u64 > evidence.rules.in_flight_max
 }

@@ -20,7 +20,7 @@
 //! 3. **In the end.** *Accuses* a node that does not take another for up at the end of the run, if
 //!    both have run for the bound and nothing was wrong in that time.
 //!
-//! The phase with a healthy core has stricter rules, in `outages`.
+//! Rule 1 is for runs without a contract. Outages and incidents have stricter rules of their own.
 //!
 //! Why rule 1 is right: only news of a heartbeat clears a suspicion. Old heartbeats
 //! of a dead node can wait only in nodes that were cut off or paused, or on slow links, and arrive
@@ -28,12 +28,13 @@
 //! their own links and through other nodes, and a report expires within the bound. Wrong clocks
 //! excuse nothing: the bound leaves room for a clock that is a tenth too slow.
 
+mod incidents;
 mod outages;
 
 use std::collections::BTreeSet;
 
 use super::Violation;
-use super::steps::first_of;
+
 use super::story::seconds;
 use crate::history::{
     Belief, Disturbance, Effect, Ending, Fault, Health, Membership, Process, Target,
@@ -58,8 +59,9 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
     let watch =
         Watch { membership, disturbances: &evidence.disturbances, core: evidence.core.as_ref() };
-    watch.judge_outages(evidence, found);
-    for node in watch.nodes() {
+    evidence.core.iter().for_each(|core| watch.judge_outages(evidence, core, found));
+    watch.judge_incidents(evidence, found);
+    for node in watch.nodes().into_iter().filter(|_| evidence.terms.named.is_none()) {
         watch.judge_deaths(node, found);
     }
     let gone = |belief: &&Belief| is_gone(belief.state);
@@ -106,18 +108,10 @@ impl Watch<'_> {
             let dead = Span { from_ns: died_ns, to_ns: back.unwrap_or(self.membership.end_ns) };
             let mut unaware = BTreeSet::new();
             let spans = self.quiet_spans(node, dead);
-            let is_short = dead.to_ns.saturating_sub(died_ns) <= self.membership.down_within_ns;
             let knew = |span: &Span| {
                 self.running(*span).any(|observer| self.knew(observer, node, span.to_ns))
             };
-            found.count(
-                FOUND,
-                first_of([
-                    (is_short, "back-within-bound"),
-                    (spans.is_empty(), "other-faults"),
-                    (!spans.iter().any(knew), "too-few-observers"),
-                ]),
-            );
+            found.count_many(FOUND, None, spans.iter().any(knew).into());
             for span in spans {
                 for observer in self.running(span).filter(|observer| observer.node != node) {
                     if self.is_unaware(observer, node, span.to_ns) && unaware.insert(observer.node)

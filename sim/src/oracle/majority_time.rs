@@ -178,7 +178,7 @@ impl<'a> MajorityTime<'a> {
         // Runs with an earlier release, which tells no clocks, have no such notes.
         self.evidence.data.corrections.as_ref().filter(|_| !self.evidence.data.changes_ring)?;
         let health = self.faults.between(from_ns.saturating_sub(REMEMBERED_NS), to_ns);
-        health.call(node, peer).ok()?;
+        health.can_call(node, peer).then_some(())?;
         Some(READING_NS + i128::from(health.delay_ns(node.into(), peer.into())))
     }
 

@@ -21,6 +21,7 @@
 use std::collections::BTreeSet;
 
 use super::bits::Bits;
+use super::disaster::{DISASTER, has_lost_copies};
 use super::knowledge::{KeyView, effective_until};
 use super::undone::{Acks, Loss};
 use crate::history::{Effect, Fault, Operation};
@@ -127,7 +128,7 @@ impl<'a> Replies<'a> {
         let intact = acks.intact.iter().filter(|(node, since_ns)| {
             *since_ns < op.start_ns && (self.is_global || evidence.are_near(op.node, *node))
         });
-        intact.count() + usize::from(need) > op.asked.n.into()
+        !evidence.rules.n_changes && intact.count() + usize::from(need) > op.asked.n.into()
     }
 
     /// The least number of replicas that both acked `write` and replied.
@@ -160,10 +161,12 @@ impl<'a> Replies<'a> {
         let losses = acks.losses(end_ns);
         let home_acks = usize::from(acks.received.saturating_sub(acks.hinted));
         let last_of_all = losses.get(home_acks.saturating_sub(1));
-        let last_of_fewer = || view.copies.last_after_resize(write, losses, end_ns);
+
         let last_silent = losses.iter().filter(|loss| loss.is_silent).nth(overlap - 1);
-        if let Some(loss) = last_of_all.or(last_silent).or_else(last_of_fewer) {
+        if let Some(loss) = last_of_all.or(last_silent) {
             return Some(loss.reason);
+        } else if has_lost_copies(evidence, write, end_ns) {
+            return Some(DISASTER);
         }
         if losses.len() < overlap {
             return None;

@@ -19,7 +19,7 @@
 //! | 6 | R home replicas say "not found", never a fallback | `not_found` |
 //! | 6 | the count of a bucket and a listing by prefix agree with the whole listing | `buckets` |
 //! | 7 | a request fails only if too few nodes that it needs can be reached | `availability` |
-//! | 7 | where nothing is wrong, answers come soon | `latency` |
+//! | 7 | where nothing is wrong, answers come soon | `availability` |
 //! | 7, 12 | a valid request is never refused with a 4xx, an invalid one always | `refusals` |
 //! | 8 | nodes that are down are found in time, and no others | `detection` |
 //! | 9 | k acks mean k home replicas with the write, once hints are delivered | `copies` |
@@ -30,7 +30,7 @@
 //! | 12 | gauges stay within their bounds | `bounds` |
 //! | 1 to 11 | a node leaves no step out on its way to an answer | `steps/` |
 //! | 12 | a write is refused for its siblings only if there can be so many | `siblings` |
-//! | 7 | a stop that `may-stop` allows fails no request | `may_stop` |
+//! | 7 | a stop that `may-stop` allows leaves each key its quorum | `may_stop` |
 //! | 10 | the final ring is the one that operators asked for | `ring_change` |
 //! | 13 | a token has its rights while it is valid, and no others | `access` |
 //! | 14 | the requests for a register have one order | `linearizable` |
@@ -74,11 +74,12 @@ mod copies;
 mod core;
 mod crowd;
 mod detection;
+mod disaster;
 mod etag_floor;
 mod expiry;
 mod handoff;
 mod knowledge;
-mod latency;
+
 mod ledger;
 mod linearizable;
 mod lost;
@@ -224,10 +225,10 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
         counted.false_siblings += pruned::excused(evidence, view, &story);
     }
     convergence::check(evidence, &story, &mut found);
-    availability::check(evidence, &story, &mut found);
+    counted.timed_answers = availability::check(evidence, &story, &mut found);
     not_found::check(evidence, &story, &mut found);
     refusals::check(evidence, &story, &mut found);
-    counted.timed_answers = latency::check(evidence, &story, &mut found);
+
     detection::check(evidence, &mut found);
     core::check(evidence, &mut found);
     crowd::check(evidence, &mut found);
@@ -236,7 +237,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     steps::check(evidence, &story, &mut found);
     bounds::check(evidence, &mut found);
     // Safety first, so that the limit never hides the worst verdict.
-    may_stop::check(evidence, &story, &mut found);
+    may_stop::check(evidence, &mut found);
     ring_change::check(evidence, &mut found);
     ring_change::check_loss(evidence, &mut found);
     buckets::check(evidence, &mut found);

@@ -10,8 +10,7 @@
 use std::collections::BTreeSet;
 
 use super::availability::health::Faults;
-use super::availability::placement::{Placement, Site};
-use super::availability::route::quorums;
+use super::availability::placement::{Placement, Site, quorums};
 use super::story::Story;
 use super::{Check, Ledger};
 use crate::history::Outcome;

@@ -2,13 +2,14 @@
 //!
 //! A case is a run with ring changes. Its storage nodes, with their weights and zones, must follow
 //! from the changes in their order. They are also its voters: a node that has left may be switched
-//! off. There is no exemption.
+//! off. After a [disaster](super::disaster), only that is checked.
 //!
 //! `agreement/claimed-loss`: the plan of `--lost` counts each partition that loses all replicas.
 //! The oracle knows those that have a key of the run.
 
 use std::collections::BTreeSet;
 
+use super::disaster::{DISASTER, has_lost_voters};
 use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
 use crate::observed::operator::{Operator, Placement};
@@ -21,8 +22,10 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     if final_ring.is_empty() {
         return;
     }
-    found.count(RING_CHANGE, None);
-    let mut nodes = wanted_ring.keys().chain(final_ring.keys());
+    let second = evidence.rings.taken.iter().find(|taken| taken.number > 1);
+    let is_forgotten = second.is_some_and(|ring| has_lost_voters(evidence, ring.at_ns..=u64::MAX));
+    found.count(RING_CHANGE, is_forgotten.then_some(DISASTER));
+    let mut nodes = wanted_ring.keys().chain(final_ring.keys()).filter(|_| !is_forgotten);
     let explanation = match nodes.find(|node| wanted_ring.get(node) != final_ring.get(node)) {
         Some(node) => format!(
             "after all ring changes {node} should have {}, but the ring gives it {}.",

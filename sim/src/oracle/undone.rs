@@ -118,54 +118,34 @@ impl<'a> Copies<'a> {
         Acks { received, hinted, kept, losses, intact }
     }
 
-    /// The fewest replicas that the key has in a closed ring which a node took after `op` began.
+    /// The fewest replicas that the key has in a ring which a node took after `op` began.
     fn fewest_replicas_after(&self, op: &Operation) -> u8 {
         let rings = &self.evidence.rings;
         let is_later = |ring: &&Ring| {
             let first = rings.taken.iter().find(|taken| taken.number == ring.number);
-            ring.is_closed && first.is_some_and(|taken| taken.at_ns >= op.start_ns)
+            first.is_some_and(|taken| taken.at_ns >= op.start_ns)
         };
         let replicas =
             rings.seen.iter().filter(is_later).map(|r| r.holders[op.key.0 as usize].len());
         replicas.min().and_then(|count| count.try_into().ok()).unwrap_or(u8::MAX)
     }
 
-    /// The loss that took the last copy of `op` that a lower N had left by `at_ns`. The copies that
-    /// are given up repair nothing from the moment when a node has that ring.
-    pub(super) fn last_after_resize<'l>(
-        &self,
-        op: &Operation,
-        losses: &'l [Loss],
-        at_ns: u64,
-    ) -> Option<&'l Loss> {
-        let rings = &self.evidence.rings;
-        if !self.evidence.rules.n_changes || losses.is_empty() {
-            return None;
-        }
-        rings.seen.iter().find_map(|ring| {
-            let first = rings.taken.iter().find(|taken| taken.number == ring.number)?;
-            let holders = &ring.holders[op.key.0 as usize];
-            let mut kept =
-                losses.iter().filter(|loss| holders.iter().any(|at| at.contains(&loss.node)));
-            let last = kept.nth(holders.len().checked_sub(1)?);
-            last.filter(|_| (op.start_ns..=at_ns).contains(&first.at_ns))
-        })
-    }
-
     /// The home replicas that `op` has reached, that stayed in place and kept all their data. Each
     /// comes with the time from which on it surely had the write.
     fn intact(&self, op: &Operation) -> Vec<(NodeNo, u64)> {
         let evidence = self.evidence;
-        if evidence.rules.n_changes {
-            return Vec::new();
-        }
+
         let holders = evidence.holders(op.key, op.node, 0, u64::MAX);
         let keeps = |&(node, at_ns): &(NodeNo, u64)| {
             let is_harmful = |d: &Disturbance| {
                 matches!(d.fault.what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss)
                     || d.fault.hits(node.into()) && d.overlaps(at_ns, at_ns + SYNCED_WITHIN_NS)
             };
-            holders.iter().any(|nodes| nodes == &[node]) && !self.faults_of(node).any(is_harmful)
+            let holds = |replicas: &[Vec<NodeNo>]| replicas.iter().any(|nodes| nodes == &[node]);
+            let mut rings = evidence.rings.seen.iter();
+            holds(&holders)
+                && rings.all(|ring| holds(&ring.holders[op.key.0 as usize]))
+                && !self.faults_of(node).any(is_harmful)
         };
         // Any write that was minted during the request may be its own.
         let writes = evidence.data.spread.get(&op.key).into_iter().flatten();

@@ -3,18 +3,13 @@
 //! **Cases:** reads with `wait` that got a response, and before whose end an acked write began that
 //! their token cannot cover. Without a token: of a key whose values have all stayed so far.
 //!
-//! **Violation:** the read ends later than [`WAKE_NS`] and its service time after the ack, be it
-//! with the write or with "nothing new".
+//! The plan must mark both, with no storage node failing: a read watches only one home replica.
+//! The replicas must keep the write, and the wait must outlast the bound.
 //!
-//! **Exemptions:** a read watches one home replica, which hears of nothing while it is cut off. So
-//! each call that may carry the write there and to the reader must work. Replicas may also have
-//! forgotten the write (`forgotten`), or the wait may end before the bound (`short-wait`).
+//! **Violation:** the read ends later than [`WAKE_NS`] and its own deadline after the ack, be it
+//! with the write or with "nothing new".
 
-use std::collections::BTreeSet;
-
-use super::availability::health::Faults;
-use super::availability::placement::{Placement, datacenter};
-use super::availability::{Exemption, route};
+use super::availability;
 use super::knowledge::{Attempt, Item, KeyView, Known};
 use super::story::{Story, seconds};
 use super::{Check, Ledger};
@@ -28,9 +23,6 @@ const WAITING_READ: Check = Check::liveness(7, "waiting-read");
 /// The time in which a write wakes a request, without the links.
 const WAKE_NS: u64 = 500_000_000;
 
-/// Link crossings from the coordinator to the reader's node, which may have to connect first.
-const CROSSINGS: u64 = 10;
-
 pub(super) fn check(
     evidence: &Observed,
     view: &KeyView<'_>,
@@ -38,7 +30,6 @@ pub(super) fn check(
     story: &Story<'_>,
     found: &mut Ledger,
 ) {
-    let mut faults = None;
     for read in ops.iter().filter(|op| op.asked.waits_ns > 0 && !op.asked.listed) {
         let stays = |write: &Attempt<'_>| {
             let may_go = write.item == Item::Deleted || write.op.asked.ttl_ns.is_some();
@@ -55,15 +46,14 @@ pub(super) fn check(
             }
             _ => continue,
         };
-        let faults = faults.get_or_insert_with(|| Faults::new(evidence));
+
         let news = view.attempts.iter().enumerate().filter(|(at, write)| {
             write.op.is_acked() && write.op.start_ns <= read.end_ns && !sent.may.contains(*at)
         });
-        // The earliest bound counts, and `Ok` is less than `Err`.
-        let bounds = news.map(|(_, write)| (due_ns(faults, write, read), write.op));
+        let bounds = news.filter_map(|(_, write)| Some((due_ns(evidence, write, read)?, write.op)));
         let Some((due_ns, write)) = bounds.min_by_key(|(due_ns, _)| *due_ns) else { continue };
-        found.count(WAITING_READ, due_ns.err());
-        if due_ns.is_ok_and(|due_ns| due_ns < read.end_ns) {
+        found.count(WAITING_READ, None);
+        if due_ns < read.end_ns {
             let explanation = format!(
                 "{} waited for a write until {}. {} is one, and was acked at {}. The home replicas \
                  were reachable since.",
@@ -79,43 +69,26 @@ pub(super) fn check(
 }
 
 /// When `read` must have ended because of `write`.
-fn due_ns(faults: &Faults<'_>, write: &Attempt<'_>, read: &Operation) -> Result<u64, Exemption> {
+fn due_ns(evidence: &Observed, write: &Attempt<'_>, read: &Operation) -> Option<u64> {
     let from_ns = write.op.start_ns.min(read.start_ns);
-    let health = faults.between(from_ns, read.end_ns);
-    let evidence = health.evidence;
     let is_since = |at_ns: &u64| (from_ns..=read.end_ns).contains(at_ns);
     let is_collected = evidence.collected.iter().any(|(key, at)| *key == read.key && is_since(at));
-    if !write.acked || is_collected || write.dropped_ns.iter().any(is_since) {
-        return Err("forgotten");
-    }
-    let mut homes: BTreeSet<NodeNo> = BTreeSet::new();
-    for op in [write.op, read] {
-        let both = Operation { start_ns: from_ns, end_ns: read.end_ns, ..op.clone() };
-        let placement = Placement::of(evidence, &both);
-        let sites = placement.serving(datacenter(evidence, op.node));
-        homes.extend(sites.iter().flat_map(|site| site.holders()));
-    }
-    health.contact(write.op)?;
-    let is_local = homes.contains(&read.node) && evidence.rings.seen.is_empty();
-    if !is_local && evidence.network.layout.as_ref().is_some_and(|layout| layout.refuses_watches) {
-        return Err("limit-reached");
-    }
-    let mut slowest_ns = 0;
-    for &home in &homes {
-        if health.is_damaged(home) {
-            return Err("unverified");
-        }
-        if health.has(Incident::Background(home)) || health.has(Incident::UnverifiedBytes(home)) {
-            return Err("limit-reached");
-        }
-        for &caller in homes.iter().chain([&write.op.node, &read.node]) {
-            health.call(caller, home)?;
-            slowest_ns = slowest_ns.max(health.delay_ns(caller.into(), home.into()));
-        }
-    }
-    let service_ns = route::cost(faults.during(read), read)?.service_ns(evidence, read);
-    let woken_ns = write.op.end_ns.max(read.start_ns) + WAKE_NS + CROSSINGS * slowest_ns;
-    let due_ns = woken_ns.saturating_add(service_ns);
-    let last_ns = read.end_ns.max(read.start_ns + read.asked.waits_ns);
-    if due_ns < last_ns { Ok(due_ns) } else { Err("short-wait") }
+    let is_kept = write.acked && !is_collected && !write.dropped_ns.iter().any(is_since);
+    // At a buggify point, copies become hints.
+    let mut nodes = NodeNo::first(evidence.datacenters.len());
+    let is_sent =
+        !nodes.any(|node| evidence.network.has(Incident::Background(node), from_ns, read.end_ns));
+    let is_calm = |op: &Operation| {
+        [op.start_ns, op.end_ns]
+            .iter()
+            .filter_map(|at_ns| evidence.terms.mark(op.node, *at_ns))
+            .all(|mark| mark.without.is_empty())
+    };
+    (is_kept && is_sent && is_calm(write.op) && is_calm(read)).then_some(())?;
+    availability::due_ns(evidence, write.op)?;
+    let wan_ns =
+        if evidence.are_near(write.op.node, read.node) { 0 } else { evidence.rules.far_ns };
+    let own_ns = availability::due_ns(evidence, &Operation { context_from: None, ..read.clone() })?;
+    let due_ns = write.op.end_ns.max(read.start_ns) + WAKE_NS + wan_ns + 2 * own_ns;
+    (due_ns < read.end_ns.max(read.start_ns + read.asked.waits_ns)).then_some(due_ns)
 }

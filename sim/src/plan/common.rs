@@ -23,6 +23,10 @@ impl common::Plan for Scenario {
         self.plan.causes().into_iter().chain(self.later.iter().cloned().map(with_cause)).collect()
     }
 
+    fn aim(&self, fault: u32) -> Option<starling_harness::internal::Aim> {
+        self.aims.get(&fault).copied()
+    }
+
     fn outages(&self) -> Vec<common::Fault<Cause>> {
         self.outage_faults().into_iter().map(with_cause).collect()
     }

@@ -2,14 +2,18 @@
 //!
 //! This is swarm testing (Groce et al., 2012). A seed has each of the [`FEATURES`] by a draw of its
 //! own, so any two can meet, and most seeds lack most. A feature sees only the plan so far.
+//!
+//! A third of the seeds have the contract `availability`, and incidents in place of other faults.
+//! For the others, the data that their faults destroy decides between `safety` and `disaster`.
 
 mod cluster;
 mod creations;
 mod crossed;
 mod extras;
 mod fault;
+mod incidents;
 mod odd;
-mod open;
+
 mod other;
 mod outages;
 mod races;
@@ -21,7 +25,8 @@ mod triggers;
 
 use starling_harness::plan as common;
 
-use self::Class::{Faults, Harsh, Phase, Ring, Rough, Setup, Subtle};
+use self::Class::{Faults, Incidents, Ring, Rough, Setup};
+use super::contract::Contract;
 use super::{At, EngineSettings, Fault, FaultKind, Plan, Scenario};
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
@@ -40,8 +45,8 @@ pub const SMALLEST: EngineSettings = EngineSettings {
     cache_bytes: 0,
 };
 
-/// When a mild plan ends at the earliest. Others end when they have healed.
-const MILD_TOTAL_MS: u64 = 60_000;
+/// When a basic plan ends at the earliest. Others end when they have healed.
+const BASIC_TOTAL_MS: u64 = 60_000;
 
 /// Faults may hold up all changes of the ring. Healing has the time for so many.
 const CHANGES_MAX: usize = 4;
@@ -51,18 +56,14 @@ const CHANGES_MAX: usize = 4;
 enum Class {
     /// All.
     Setup,
-    /// All, but a mild plan has at most one such feature, and every third has none.
+    /// All. A basic plan, and one with incidents, has at most one such feature.
     Ring,
-    /// All, and every mild plan has it: a phase after the faults, with checks of its own.
-    Phase,
-    /// Those that are not calm.
+    /// Those with the contract `availability`.
+    Incidents,
+    /// All others.
     Rough,
-    /// The same, and the seed's load multiplies its chance. A mild plan has one such feature.
+    /// The same, and the seed's load multiplies its chance. A basic plan has one such feature.
     Faults,
-    /// The same, but a mild plan has none.
-    Harsh,
-    /// Those that are neither calm nor mild, whatever their load: other faults would hide its bugs.
-    Subtle,
 }
 
 struct Feature {
@@ -90,78 +91,83 @@ macro_rules! features {
 
 /// In the order in which they are added.
 const FEATURES: &[Feature] = features! {
-      1 Setup  false cluster::many_nodes,
-     30 Setup  true  cluster::datacenters,
-      1 Setup  false cluster::large_datacenters,
-     35 Setup  true  cluster::proxy,
-    100 Setup  true  cluster::settings,
-      1 Setup  false cluster::many_partitions,
-     20 Setup  true  cluster::read_one_write_all,
-    100 Rough  true  cluster::tight_limits,
-     10 Rough  true  cluster::no_hints,
-     65 Rough  true  cluster::rare_paths,
-     20 Ring   true  ring::resize,
-     35 Ring   true  ring::joins_and_leaves,
-     10 Faults true  ring::removal,
-      6 Faults true  ring::lost_majority,
-      5 Ring   true  ring::relocation,
-      2 Rough  false ring::dead_node_in_open_change,
-     15 Ring   false ring::adjustment,
-      4 Rough  false ring::full_node_leaves,
-     25 Setup  false cluster::slow_wan,
-     40 Setup  true  cluster::founding,
-    100 Setup  true  requests::clients,
-    100 Setup  true  requests::operations,
-     10 Setup  true  requests::fresh_keys,
-     50 Setup  true  odd::odd_writes,
-     15 Setup  true  odd::piles,
-     40 Setup  true  renewals::keep_alives,
-     60 Setup  true  requests::reads_after,
-     14 Faults true  fault::replaced_directory,
-     10 Faults true  fault::owner_away,
-      6 Faults true  fault::homes_away,
-      7 Faults true  fault::damaged_tables,
-     30 Faults true  fault::lost_datacenters,
-     10 Faults true  fault::burnt_datacenter,
-     15 Faults true  fault::wrong_clocks,
-      5 Faults true  triggers::torn_writes,
-     10 Faults true  triggers::interruptions,
-     10 Faults false races::race_collection,
-      8 Faults false races::race_hand_over,
-      5 Faults false races::interrupt_requests,
-     35 Faults false races::race_resize,
-     20 Faults false races::interrupt_refill,
-     35 Faults true  fault::mix,
-      7 Rough  true  restore::cluster_restore,
-     12 Setup  false extras::access,
-     20 Harsh  false fault::burst,
-     25 Harsh  false triggers::second_strikes,
-     10 Harsh  false fault::suspends,
-     25 Subtle false races::race_return,
-     80 Setup  false extras::replacements,
-     30 Setup  false extras::autojoin,
-     70 Setup  false extras::stops,
-     60 Setup  false extras::global_level,
-     25 Setup  false creations::creations,
-     60 Setup  false extras::registers,
-     60 Phase  false extras::crowd,
-    100 Setup  false extras::client_options,
-     35 Phase  false outages::outages,
-     25 Setup  false extras::short_io,
+      1 Setup     false cluster::many_nodes,
+     30 Setup     true  cluster::datacenters,
+      1 Setup     false cluster::large_datacenters,
+     35 Setup     true  cluster::proxy,
+    100 Setup     true  cluster::settings,
+      1 Setup     false cluster::many_partitions,
+     20 Setup     true  cluster::read_one_write_all,
+    100 Rough     true  cluster::tight_limits,
+     10 Rough     true  cluster::no_hints,
+     65 Setup     true  cluster::rare_paths,
+     20 Ring      true  ring::resize,
+     15 Incidents false incidents::more_resizes,
+     35 Ring      true  ring::joins_and_leaves,
+     10 Faults    true  ring::removal,
+      6 Faults    true  ring::lost_majority,
+      5 Ring      true  ring::relocation,
+      3 Rough     false ring::dead_node_in_open_change,
+     15 Ring      false ring::adjustment,
+      5 Rough     false ring::full_node_leaves,
+     25 Setup     false cluster::slow_wan,
+     40 Setup     true  cluster::founding,
+    100 Incidents false incidents::clean_setup,
+    100 Setup     true  requests::clients,
+    100 Setup     true  requests::operations,
+     10 Setup     true  requests::fresh_keys,
+     50 Setup     true  odd::odd_writes,
+     15 Setup     true  odd::piles,
+     40 Setup     true  renewals::keep_alives,
+     60 Setup     true  requests::reads_after,
+     82 Incidents false incidents::incidents,
+    100 Incidents false incidents::busy_change,
+     14 Faults    true  fault::replaced_directory,
+     10 Faults    true  fault::owner_away,
+      6 Faults    true  fault::homes_away,
+      7 Faults    true  fault::damaged_tables,
+     30 Faults    true  fault::lost_datacenters,
+     10 Faults    true  fault::burnt_datacenter,
+     15 Faults    true  fault::wrong_clocks,
+      5 Faults    true  triggers::torn_writes,
+     10 Faults    true  triggers::interruptions,
+     10 Faults    false races::race_collection,
+      8 Faults    false races::race_hand_over,
+      5 Faults    false races::interrupt_requests,
+     35 Faults    false races::race_resize,
+     20 Faults    false races::interrupt_refill,
+     35 Faults    true  fault::mix,
+      7 Rough     true  restore::cluster_restore,
+     12 Setup     false extras::access,
+     20 Faults    false fault::burst,
+     25 Faults    false triggers::second_strikes,
+     15 Faults    false triggers::aims,
+     10 Faults    false fault::suspends,
+     30 Rough     false races::race_return,
+     25 Setup     false extras::long_log,
+    100 Setup     false outages::outages,
+     30 Rough     false outages::split_without_seeds,
+     80 Setup     false extras::replacements,
+     30 Setup     false extras::autojoin,
+     90 Incidents false extras::stops,
+     60 Setup     false extras::global_level,
+     25 Setup     false creations::creations,
+     60 Setup     false extras::registers,
+     60 Setup     false extras::crowd,
+    100 Setup     false extras::client_options,
+     25 Setup     false extras::short_io,
 };
 
-/// The loads of seeds, with their weights. A seed with the load 0 is calm.
-const LOADS: [(u64, u64); 4] = [(7, 0), (53, 1), (28, 2), (12, 4)];
+/// The loads of seeds, with their weights. A seed with the load 0 has only incidents.
+const LOADS: [(u64, u64); 4] = [(33, 0), (29, 1), (27, 2), (11, 4)];
 
 /// What a plan is drawn for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Profile {
-    /// With the combinations that have known failures too.
+    /// With faults of any kinds in each seed.
     Dense,
     Full,
-    /// For the floors of checks.
-    Mild,
-    /// Mild, and with basic features alone.
+    /// With few faults, and basic features alone.
     Basic,
 }
 
@@ -173,36 +179,42 @@ pub fn draw(seed: u64) -> Plan {
 pub(super) fn scenario(seed: u64, profile: Profile) -> Scenario {
     let dice = Dice::new(seed);
     let load = dice.stream("load", 0, 0).weighted(&LOADS);
+    let is_basic = profile == Profile::Basic;
+    let load = match profile {
+        Profile::Dense => load.max(1),
+        Profile::Full => load,
+        Profile::Basic => dice.stream("load", 0, 0).weighted(&[(7, 0), (93, 1)]),
+    };
     let mut plan = cluster::empty(seed, load == 0);
-    let is_mild = matches!(profile, Profile::Mild | Profile::Basic);
-    if is_mild {
-        plan.length.total_ms = MILD_TOTAL_MS;
+    if is_basic {
+        plan.length.total_ms = BASIC_TOTAL_MS;
     }
-    for feature in FEATURES.iter().filter(|one| one.is_basic || profile != Profile::Basic) {
+    plan.extras.contract = Some(if load == 0 { Contract::Availability } else { Contract::Safety });
+    for feature in FEATURES.iter().filter(|one| one.is_basic || !is_basic) {
         let factor = match feature.class {
-            Phase if is_mild => 100,
-            Ring if is_mild => u64::from(plan.changes.is_empty() && !seed.is_multiple_of(3)),
-            Setup | Phase | Ring => 1,
-            Rough => load.min(1),
+            Ring if is_basic || load == 0 => {
+                u64::from(plan.changes.is_empty() && !seed.is_multiple_of(3))
+            }
+            Setup | Ring => 1,
+            Incidents => u64::from(load == 0),
             // A dead end is checked only without other faults.
             _ if plan.lasting_faults().is_some() => 0,
-            // The last chance for a seed that is not calm.
+            Rough => load.min(1),
+            // The last chance for a seed that is to have faults.
             Faults if feature.name == "mix" && plan.faults.is_empty() => 100 * load,
-            Faults | Harsh if !is_mild => load,
-            Faults if plan.faults.is_empty() => load.min(1),
-            Subtle if !is_mild => load.min(1),
-            Faults | Harsh | Subtle => 0,
+            Faults if is_basic && !plan.faults.is_empty() => 0,
+            Faults => load,
         };
         let mut rng = dice.stream(feature.name, 0, 0);
         if rng.chance(feature.percent * factor) {
             let before = plan.clone();
             (feature.add)(&mut plan, &mut rng);
-            let is_held_back = profile != Profile::Dense && open::may_fail(&plan);
-            if is_held_back || plan.changes.len() > CHANGES_MAX || plan.check().is_err() {
+            if plan.changes.len() > CHANGES_MAX || plan.check().is_err() {
                 plan = before;
             }
         }
     }
+    plan.extras.contract = plan.contract();
     plan.operations.sort_by_key(|op| (op.at_ms, op.id));
     if plan.extras.formed_batches {
         plan.form_batches();
@@ -217,6 +229,7 @@ impl Scenario {
             (scenario(seed, Profile::Dense), Dice::new(seed).stream("dense", 0, 0));
         fault::burst(&mut plan, &mut rng);
         triggers::second_strikes(&mut plan, &mut rng);
+        plan.extras.contract = plan.contract();
         plan
     }
 
@@ -285,9 +298,24 @@ mod tests {
     }
 
     #[test]
+    fn seeds_have_each_contract_and_nearly_all_an_outage_of_a_storage_node() {
+        let plans: Vec<_> = (0..400).map(Scenario::draw).collect();
+        for contract in [Contract::Safety, Contract::Availability, Contract::Disaster] {
+            let count = plans.iter().filter(|plan| plan.extras.contract == Some(contract)).count();
+            assert!(count >= 40, "{count} of 400 seeds have {contract:?}");
+        }
+        let has_outage = |plan: &&Scenario| {
+            let owners = plan.owners_after(plan.changes.len());
+            plan.extras.outages.iter().any(|outage| owners.contains(&outage.node))
+        };
+        let count = plans.iter().filter(has_outage).count();
+        assert!(count >= 380, "only {count} of 400 seeds check detection and hinted handoff");
+    }
+
+    #[test]
     fn a_dense_plan_has_more_faults() {
         for plan in (0..20).map(Scenario::draw_dense) {
-            let before = Scenario::draw(plan.seed).faults.len();
+            let before = scenario(plan.seed, Profile::Dense).faults.len();
             assert!(plan.faults.len() > before && plan.check().is_ok(), "seed {}", plan.seed);
         }
     }

@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 use starling_harness::plan::Reseed;
 
 use super::access::Access;
+use super::contract::Contract;
+use super::deadlines::Deadline;
 use super::outage::{self, Outage};
 use super::{Plan, RingChange};
 use crate::machine::{ClientNo, NodeNo};
@@ -19,12 +21,18 @@ pub(crate) struct Extras {
     pub(crate) autojoin_s: Option<u64>,
     /// Further options of ring changes.
     pub(crate) change_options: Vec<ChangeOption>,
+    /// What the store must do during the faults.
+    pub(crate) contract: Option<Contract>,
     /// The clients whose reads send no token when they wait, and so wait for a value.
     pub(crate) creation_clients: Vec<ClientNo>,
     /// The buckets that operators create, in the order of their times.
     pub(crate) creations: Vec<Creation>,
     /// After healing, many clients use one key of each policy.
     pub(crate) crowd: Option<Crowd>,
+    /// Requests that must succeed, beside those that the contract marks.
+    pub(crate) deadlines: Vec<Deadline>,
+    /// The size of memtables until a node's first restart. A larger one leaves it a long log.
+    pub(crate) first_memtable_bytes: Option<u64>,
     /// The operations of each batch have one time. Otherwise a batch also takes those of the next
     /// second, and the run begins by moving them.
     pub(crate) formed_batches: bool,
@@ -169,6 +177,19 @@ impl Extras {
         clients.try_for_each(|client| plan.check_client(*client))?;
         let mut named = self.stops.iter().flat_map(|stop| [stop.node, stop.asked]);
         named.try_for_each(|node| plan.check_node(node))?;
+        for mark in &self.deadlines {
+            mark.at.iter().chain(&mark.without).try_for_each(|node| plan.check_node(*node))?;
+            let times = [mark.to_ms, mark.read_ms, mark.write_ms, mark.fallback_ms, mark.wan_ms];
+            if mark.from_ms > mark.to_ms || times.iter().any(|ms| *ms > 86_400_000) {
+                return Err(
+                    "each of `deadlines` needs `from_ms` before `to_ms`, and no time over a day"
+                        .into(),
+                );
+            }
+        }
+        if self.first_memtable_bytes.is_some_and(|bytes| !(1 << 10..=1 << 30).contains(&bytes)) {
+            return Err("`first_memtable_bytes` takes 1 KiB to 1 GiB".into());
+        }
         if plan.changes_copies() && !(self.global_clients.is_empty() && self.stops.is_empty()) {
             return Err("`global_clients` and `stops` need a constant replication factor".into());
         }

@@ -21,8 +21,8 @@ impl Plan {
     /// # Errors
     /// [`PlanError`] says what to correct.
     pub fn from_json(text: &str) -> Result<Self, PlanError> {
-        let Scenario { plan, extras, later, guards: _ } = Scenario::from_json(text)?;
-        if extras != Extras::default() || !later.is_empty() {
+        let Scenario { plan, extras, later, aims, guards: _ } = Scenario::from_json(text)?;
+        if extras != Extras::default() || !later.is_empty() || !aims.is_empty() {
             let why = "it has parts that a `Plan` lacks: read it with `Scenario::from_json`";
             return Err(PlanError::Contradiction(why.to_owned()));
         }

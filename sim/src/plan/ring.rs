@@ -43,6 +43,11 @@ impl RingChange {
         self.leave.iter().chain(&self.remove).chain(&self.lost)
     }
 
+    /// When operators may begin it. Their clock is a second ahead of the plan.
+    pub(super) const fn earliest_ms(&self) -> u64 {
+        self.at_ms.saturating_sub(1_000)
+    }
+
     /// True if nodes join, and nothing else changes.
     pub(super) fn only_joins(&self) -> bool {
         !self.join.is_empty() && self.leaving().next().is_none() && self.copies.is_none()

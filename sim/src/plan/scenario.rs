@@ -3,6 +3,7 @@
 //! Programs build a [`Plan`] as a struct literal, so it cannot gain fields, nor its
 //! [`FaultKind`] variants. A [`Scenario`] holds a plan and all further parts of its file.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
@@ -10,6 +11,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
+use starling_harness::internal::Aim;
 use starling_harness::plan::text::{field, lines, object};
 use starling_harness::plan::{self as common, Guards, Plan as _};
 
@@ -28,6 +30,8 @@ pub struct Scenario {
     pub(crate) extras: Extras,
     /// The faults of kinds that [`FaultKind`] lacks. In the file they follow those of the plan.
     pub(crate) later: Vec<common::Fault>,
+    /// The steps for which faults wait, by their ids. In the file each is a field of its fault.
+    pub(crate) aims: BTreeMap<u32, Aim>,
     pub(crate) guards: Guards,
 }
 
@@ -35,11 +39,6 @@ impl Scenario {
     /// The scenario of `seed`.
     pub fn draw(seed: u64) -> Self {
         draw::scenario(seed, Profile::Full)
-    }
-
-    /// The same with fewer faults. Floors are measured on it, so a test pins its faults.
-    pub(crate) fn draw_mild(seed: u64) -> Self {
-        draw::scenario(seed, Profile::Mild)
     }
 
     /// Reads a plan file and checks that it can run.
@@ -64,7 +63,9 @@ impl Scenario {
             Some(_) | None => field(name, value),
         });
         let faults = self.plan.faults.iter().cloned().map(Listed::Released);
-        let faults: Vec<_> = faults.chain(self.later.iter().cloned().map(Listed::Later)).collect();
+        let aimed = |fault: Listed| Aimed { aim: self.aim(fault.id()), fault };
+        let faults: Vec<_> =
+            faults.chain(self.later.iter().cloned().map(Listed::Later)).map(aimed).collect();
         object(&self.plan.fields(&self.header(), extras, &faults))
     }
 
@@ -77,15 +78,20 @@ impl Scenario {
             mutants::find(mutant).map_err(PlanError::Contradiction)?;
         }
         self.plan.check().map_err(PlanError::Contradiction)?;
-        common::Fault::check_all(&self.faults(), &self.stage())
-            .map_err(PlanError::Contradiction)?;
+        let faults = self.faults();
+        common::Fault::check_all(&faults, &self.stage()).map_err(PlanError::Contradiction)?;
+        for common::Fault { id, at, .. } in &faults {
+            let checked = self.aim(*id).map_or(Ok(()), |aim| aim.check(*id, at, self.nodes.len()));
+            checked.map_err(PlanError::Contradiction)?;
+        }
         self.extras.check(self).map_err(PlanError::Contradiction)
     }
 }
 
 impl From<Plan> for Scenario {
     fn from(plan: Plan) -> Self {
-        Self { plan, extras: Extras::default(), later: Vec::new(), guards: Guards::default() }
+        let (extras, later, aims, guards) = Default::default();
+        Self { plan, extras, later, aims, guards }
     }
 }
 
@@ -130,15 +136,16 @@ impl<'de> Visitor<'de> for File {
             faults: None,
         };
         let mut plan = Plan::deserialize(MapAccessDeserializer::new(&mut split))?;
-        let mut later = Vec::new();
-        for fault in split.faults.unwrap_or_default() {
+        let (mut later, mut aims) = (Vec::new(), BTreeMap::new());
+        for Aimed { fault, aim } in split.faults.unwrap_or_default() {
+            aims.extend(aim.map(|aim| (fault.id(), aim)));
             match fault {
                 Listed::Released(fault) => plan.faults.push(fault),
                 Listed::Later(fault) => later.push(fault),
             }
         }
         let extras = Extras::deserialize(split.extras).map_err(de::Error::custom)?;
-        Ok(Scenario { plan, extras, later, guards: split.guards.unwrap_or_default() })
+        Ok(Scenario { plan, extras, later, aims, guards: split.guards.unwrap_or_default() })
     }
 }
 
@@ -150,7 +157,7 @@ struct Split<A> {
     guards: Option<Guards>,
     /// True if the next value is the list of faults.
     is_at_faults: bool,
-    faults: Option<Vec<Listed>>,
+    faults: Option<Vec<Aimed>>,
 }
 
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for Split<A> {
@@ -191,25 +198,45 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Split<A> {
 
 /// An element of the list `faults`.
 #[derive(Serialize)]
+struct Aimed {
+    #[serde(flatten)]
+    fault: Listed,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    aim: Option<Aim>,
+}
+
+/// A fault of any kind.
+#[derive(Serialize)]
 #[serde(untagged)]
 enum Listed {
     Released(Fault),
     Later(common::Fault),
 }
 
-impl<'de> Deserialize<'de> for Listed {
+impl Listed {
+    const fn id(&self) -> u32 {
+        match self {
+            Self::Released(fault) => fault.id,
+            Self::Later(fault) => fault.id,
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Aimed {
     /// Goes by the name of the kind. `#[serde(untagged)]` would lose the cause of an error.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let fault = Value::deserialize(deserializer)?;
+        let mut fault = Value::deserialize(deserializer)?;
+        let aim = fault.as_object_mut().and_then(|fields| fields.remove("aim"));
+        let aim = Option::deserialize(aim.unwrap_or_default()).map_err(de::Error::custom)?;
         let kinds = starling_harness::Fault::ALL.iter().map(|kind| kind.name());
         let mut later = kinds.filter(|name| !FaultKind::NAMES.contains(name));
         let listed = if later.any(|name| fault["what"].get(name).is_some()) {
             // Only Starling's `At` knows which events there are.
             let at = At::deserialize(&fault["at"]);
-            common::Fault::deserialize(&fault).and_then(|fault| at.map(|_| Self::Later(fault)))
+            common::Fault::deserialize(&fault).and_then(|fault| at.map(|_| Listed::Later(fault)))
         } else {
-            Fault::deserialize(&fault).map(Self::Released)
+            Fault::deserialize(&fault).map(Listed::Released)
         };
-        listed.map_err(de::Error::custom)
+        Ok(Self { fault: listed.map_err(de::Error::custom)?, aim })
     }
 }

@@ -104,6 +104,11 @@ pub(super) fn hints_ns(plan: &Plan, count: u64) -> u64 {
     1_250_000_000 + links_ns(plan) + count * (2 * slowest_us(plan) * 1_000 + work_ns(plan))
 }
 
+/// The longest time from an ack until there is a hint for a replica that is down.
+pub(super) fn hinted_ns(plan: &Plan) -> u64 {
+    500_000_000 + links_ns(plan) / 4
+}
+
 /// The longest time until a node is connected to one that it sees as up: an attempt that was under
 /// way fails, and the next one follows a pause. A hint that needs several nodes has failed while
 /// one was down, and pauses for up to 5 s.

@@ -46,8 +46,6 @@ pub(super) struct Cluster {
     /// The machines from which the ring is changed.
     ring_operators: Vec<MachineId>,
     samples: Mutex<Vec<Sample>>,
-    /// The requests of those who cause faults: the node, and from when until when it may have them.
-    pub(super) operator_requests: Mutex<Vec<(NodeNo, u64, u64)>>,
     pub(super) founding: Mutex<Founding>,
 }
 
@@ -79,7 +77,7 @@ impl Cluster {
             operators: Mutex::default(),
             ring_operators,
             samples: Mutex::default(),
-            operator_requests: Mutex::default(),
+
             founding: Mutex::default(),
         });
         task::spawn(sample(Arc::clone(&cluster)));
@@ -150,7 +148,7 @@ impl Cluster {
         let (tell, told) = oneshot::channel();
         let (_nobody_asks, questions) = mpsc::unbounded_channel();
         let (plan, elsewhere) = (Arc::clone(&self.plan), Some(machine::ip(machine)));
-        let site = Site { plan, node, elsewhere, questions };
+        let site = Site { is_first: false, plan, node, elsewhere, questions };
         let cluster = Arc::clone(self);
         machine::start(machine, move || async move {
             // An error says that the fault is over.
@@ -206,6 +204,11 @@ impl Cluster {
         Ok(left.into_iter().map(row).collect())
     }
 
+    /// Sends what has no answer, if `node` runs.
+    pub(super) fn tell(&self, node: NodeNo, order: Question) {
+        self.processes.send(node, order);
+    }
+
     pub(super) async fn ask<T>(
         &self,
         node: NodeNo,
@@ -235,12 +238,14 @@ impl Cluster {
         let limit = Duration::from_millis(budget::SAMPLE_MS / 2);
         let Ok(Ok(gauges)) = time::timeout(limit, answered).await else { return };
         let at_ns = starling_world::now();
+        // A start replays all that the larger memtables of the first process held.
+        let replayed = self.plan.extras.first_memtable_bytes.unwrap_or(0) * 13 / 4;
         lock(&self.samples).extend(gauges.into_iter().map(|gauge| Sample {
             at_ns,
             node,
             gauge: gauge.name.to_owned(),
             value: gauge.value,
-            bound: gauge.bound,
+            bound: gauge.bound + if gauge.name == "memtable_bytes" { replayed } else { 0 },
         }));
     }
 }

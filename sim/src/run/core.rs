@@ -5,6 +5,7 @@
 //!   the core recovers, and marks the other nodes down
 //!   each of its nodes serves requests whose quorums are in the core
 //!   planted hints are delivered, planted writes are repaired, all keys converge
+//!   with a contract: it acks writes for the other nodes, and keeps hints
 //! outages end
 //!   all nodes see each other as up, then get their hints and the planted writes
 //! ```
@@ -13,6 +14,7 @@
 //! [oracle](crate::oracle) compares each wait with its bound.
 
 mod goal;
+mod missed;
 mod requests;
 #[cfg(test)]
 mod tests;
@@ -63,15 +65,22 @@ pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     waits
         .extend([early, hints].map(|wait| Wait { obstacle: wait.obstacle.or(redirected), ..wait }));
     waits.push(repair);
+    let missed = match plan.extras.contract {
+        Some(_) => missed::write(cluster, &nodes).await,
+        None => Vec::new(),
+    };
     let outside = plan.extras.outages.iter().map(|outage| outage.node).collect();
-    Core { nodes, outside, from_ns, until_ns: starling_world::now(), waits }
+    Core { nodes, outside, from_ns, until_ns: starling_world::now(), waits, missed }
 }
 
 /// Watches the nodes outside the `core` come back.
 pub(super) async fn reunite(cluster: &Cluster, core: &mut Core) {
     let (plan, nodes) = (&cluster.plan, cluster.plan.node_numbers());
     core.waits.push(Goal::AllUp.wait(cluster, &nodes, budget::down_within_ns(plan)).await);
-    core.waits.extend(catch_up(cluster, &nodes, planted("write"), budget::resume_ns(plan)).await);
+    let catching_up = catch_up(cluster, &nodes, planted("write"), budget::resume_ns(plan));
+    let (caught_up, arrived) =
+        future::join(catching_up, missed::arrive(cluster, &core.missed)).await;
+    core.waits.extend(caught_up.into_iter().chain(arrived));
     // They must stay up, too.
     sleep_until(core.until_ns + budget::calm_ns(plan)).await;
 }
@@ -132,10 +141,7 @@ async fn catch_up(
             Wait { obstacle: has_changed.then_some("ring-change"), ..wait }
         }
     };
-    let hints = goal::hints(cluster, nodes).await.unwrap_or_default();
-    let of_holder =
-        |node: &NodeNo| hints.iter().filter(|row| row.holder == *node).map(|row| row.count).sum();
-    let hints_ns = budget::hints_ns(plan, nodes.iter().map(of_holder).max().unwrap_or(0));
+    let hints_ns = goal::hints_ns(cluster, nodes).await;
     let homes = ring.iter().flat_map(|ring| &ring.holders).map(|holders| among(holders, nodes));
     let equal = Goal::Equal(keys.iter().cloned().zip(homes).collect());
     let mut holders = ring.iter().flat_map(|ring| &ring.holders);

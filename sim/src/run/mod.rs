@@ -77,6 +77,7 @@ use crate::history::{Disturbance, Effect, Evidence, Kind, Outcome, ValueId};
 use crate::machine::NodeNo;
 use crate::measure::quality::Quality;
 use crate::observed::Observed;
+
 use crate::oracle::{self, Violation};
 use crate::page::Record;
 use crate::plan::{FaultKind, Plan, Scenario};
@@ -245,6 +246,9 @@ fn execute(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Finished
     if panic.is_none() {
         take_claims(plan, &mut driven, &run.trace);
         observe::read(plan, &run.trace, &mut driven.evidence);
+        if let Value::String(name) = serde_json::json!(plan.contract()) {
+            report.events.insert(format!("contract_{name}"), 1);
+        }
         violations = judge(&driven, &mut report);
         report.requests = requests(&driven.evidence);
         measured.detector = Quality::measure(&driven.evidence);

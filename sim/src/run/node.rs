@@ -4,6 +4,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 
 use starling::config::{
     Access, Advertise, AntiEntropy, Bucket, Config, Conflicts, Detector, Gossip, Hints, Limits,
@@ -78,6 +79,9 @@ pub(super) async fn prepare(site: &Site) -> Result<Config, String> {
         config.advertise = Advertise { rpc: config.rpc.clone(), http: config.http.clone() };
     }
     let extras = &site.plan.extras;
+    if let Some(bytes) = extras.first_memtable_bytes.filter(|_| site.is_first) {
+        config.storage.memtable_bytes = bytes;
+    }
     if extras.access.is_some() {
         config.security.access = Access::Required;
     }
@@ -294,6 +298,7 @@ async fn answer(node: &Node, question: Question) {
             plant(node, &key(&name), owner).await;
             answer.send(()).ok();
         }
+        Question::LiftHintLimit => node.storage().hint_limit().store(u64::MAX, Ordering::Relaxed),
         Question::Id(answer) => {
             answer.send(node.storage().identity().node).ok();
         }

@@ -46,6 +46,8 @@ pub(super) struct Abilities {
 
 /// What a node's process gets.
 pub(super) struct Site {
+    /// True for the first process of its node.
+    pub(super) is_first: bool,
     /// The plan.
     pub(super) plan: Arc<Scenario>,
     /// The node.
@@ -65,6 +67,8 @@ pub(super) enum Question {
     /// Stores a write of this key on this node alone, as if its copies were lost on the way. With
     /// an owner, it is a hint for that one. The answer comes once it is stored or refused.
     Plant(String, Option<NodeNo>, oneshot::Sender<()>),
+    /// Lets this process keep any amount of hints.
+    LiftHintLimit,
     /// The id of the node.
     Id(oneshot::Sender<NodeId>),
     /// Is some of what it holds unverified? Only for nodes that heal.

@@ -14,12 +14,12 @@ use starling_world::process::MachineId;
 use starling_world::{disk, machine, time};
 use tokio::sync::oneshot;
 
+use super::budget;
 use super::cluster::Cluster;
 use super::encryption::client;
 use super::faults::{snapshot_folder, snapshot_name};
 use super::node;
 use super::nodes::Question;
-use super::{budget, lock};
 use crate::machine::NodeNo;
 
 /// A snapshot that was opened.
@@ -65,13 +65,7 @@ impl Cluster {
             // An error says that the harness has given up waiting.
             answer.send(heard.ok()).ok();
         });
-        let (start_ns, at) = (starling_world::now(), lock(&self.operator_requests).len());
-        // Without a response, the node may work on it for one more timeout.
-        let linger = limit + Duration::from_millis(self.plan.settings.request_timeout_ms);
-        lock(&self.operator_requests).push((node, start_ns, start_ns + linger.as_nanos() as u64));
-        let response = answered.await.ok().flatten()?;
-        lock(&self.operator_requests)[at].2 = starling_world::now();
-        Some(response)
+        answered.await.ok().flatten()
     }
 
     /// Makes the snapshot of the fault at `place` the data folder of `node`, which must be down.

@@ -1,6 +1,6 @@
 //! Starts the processes of Starling's nodes for the harness, each with a channel for questions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
@@ -19,13 +19,15 @@ use crate::plan::Scenario;
 pub(super) struct Processes {
     pub(super) plan: Arc<Scenario>,
     pub(super) nodes: Arc<dyn Nodes>,
+    /// The nodes that have had a process.
+    started: Mutex<BTreeSet<NodeNo>>,
     /// Where each running process takes questions.
     questions: Mutex<BTreeMap<NodeNo, mpsc::UnboundedSender<Question>>>,
 }
 
 impl Processes {
     pub(super) fn new(plan: Arc<Scenario>, nodes: Arc<dyn Nodes>) -> Arc<Self> {
-        Arc::new(Self { plan, nodes, questions: Mutex::default() })
+        Arc::new(Self { plan, nodes, questions: Mutex::default(), started: Mutex::default() })
     }
 
     /// Sends `question` to the process of `node`. False: none runs.
@@ -38,7 +40,13 @@ impl Servers for Processes {
     fn process(&self, node: NodeNo) -> BoxFuture<'static, String> {
         let (sender, questions) = mpsc::unbounded_channel();
         lock(&self.questions).insert(node, sender);
-        let site = Site { plan: Arc::clone(&self.plan), node, elsewhere: None, questions };
+        let site = Site {
+            is_first: lock(&self.started).insert(node),
+            plan: Arc::clone(&self.plan),
+            node,
+            elsewhere: None,
+            questions,
+        };
         let nodes = Arc::clone(&self.nodes);
         Box::pin(async move { nodes.boot(site).await })
     }

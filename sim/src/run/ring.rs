@@ -77,7 +77,11 @@ impl Made {
             return false;
         }
         for node in cluster.plan.node_numbers() {
-            if cluster.ring(node, self.ring.saturating_sub(1)).await != Ok(None) {
+            // Operators see the number of a ring without its era.
+            let is_older = |ring: Option<Ring>| {
+                ring.is_none_or(|ring| u64::from(ring.number as u32) < self.ring)
+            };
+            if !cluster.ring(node, 0).await.is_ok_and(is_older) {
                 return false;
             }
         }
@@ -237,7 +241,9 @@ impl Changes {
                 && let Some(ring) = newest.filter(|ring| ring.is_closed)
             {
                 lock(&self.seen).insert(ring.number, ring.clone());
-                match last.is_undone(cluster, &self.faults).await {
+                // A voter may bring back a change that the operators have given up.
+                let has_skipped = last.count < cluster.plan.changes.len();
+                match last.is_undone(cluster, &self.faults).await || has_skipped {
                     true => trace::add(events::SkippedFinalRingCheck { ring: ring.number }.pack()),
                     false => cluster.note_owners().await?,
                 }

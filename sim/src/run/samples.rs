@@ -14,6 +14,7 @@
 //! | `siblings_after_write`, from the history | `limits.siblings` |
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use starling::domain::object::DOT_BYTES;
 use starling::domain::object::pruning::YOUNG_MAX;
@@ -48,7 +49,8 @@ pub(super) fn gauges(node: &Node) -> Vec<Gauge> {
     let actors_max = limits.vector_actors + YOUNG_MAX + limits.siblings;
     let object_max = (limits.siblings * limits.pair_bytes + 2 * actors_max * DOT_BYTES) as u64;
     let memtables_max = app.config.storage.memtable_bytes * 13 / 4 + 3 * object_max;
-    let hints_max = app.config.hints.bytes_max;
+    let is_lifted = node.storage().hint_limit().load(Ordering::Relaxed) == u64::MAX;
+    let hints_max = if is_lifted { u64::MAX } else { app.config.hints.bytes_max };
     let pending_max = storage::Options::default().pending_bytes_max as u64;
     let connections_max = limits.connections + EXTRA_CONNECTIONS;
     let bodies_max = limits.body_bytes + connections_max * ALWAYS_GRANTED_BYTES;

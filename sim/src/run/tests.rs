@@ -103,6 +103,7 @@ async fn answer_questions(
             | Question::HintsLeft(_)
             | Question::Trees(_)
             | Question::Plant(..)
+            | Question::LiftHintLimit
             | Question::Id(_) => {}
             Question::UnverifiedRanges(answer) => {
                 answer.send(false).ok();

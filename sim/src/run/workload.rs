@@ -14,15 +14,15 @@ use super::processes::Processes;
 use super::recorder::Recorder;
 use super::ring::Changes;
 use super::{
-    Driven, buckets, budget, client, core, crowd, extras, film, lock, outsiders, policies,
-    registers,
+    Driven, buckets, budget, client, core, crowd, extras, film, outsiders, policies, registers,
 };
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
 use crate::observed::Observed;
+use crate::observed::contract::Terms;
 use crate::observed::core::Core;
-use crate::observed::network::Incident;
+
 use crate::observed::operator::BucketProbe;
 use crate::plan::Scenario;
 
@@ -40,6 +40,7 @@ pub(super) struct Workload {
     late: Option<String>,
     /// Sentences about clients that have not finished.
     unfinished: Vec<String>,
+    terms: Terms,
     core: Option<Core>,
     crowd: Vec<crate::observed::crowd::Request>,
     healed: Healed,
@@ -71,6 +72,7 @@ impl Workload {
             changes: None,
             late: None,
             unfinished: Vec::new(),
+            terms: Terms::default(),
             core: None,
             crowd: Vec::new(),
             healed: Healed::default(),
@@ -114,6 +116,11 @@ impl run::Workload for Workload {
     }
 
     fn begin(&mut self, start_ns: u64) {
+        self.terms = Terms::of(&self.plan, start_ns);
+        if !self.abilities.tells_steps {
+            // Nodes of an earlier release do not promise today's times.
+            (self.terms.deadlines, self.terms.incidents) = Default::default();
+        }
         self.cluster.used_keys.begin(start_ns);
         self.registers.iter_mut().for_each(|registers| registers.begin(start_ns));
         self.policies = policies::Workload::begin(&self.cluster, start_ns);
@@ -175,6 +182,7 @@ impl run::Workload for Workload {
             buckets,
             registers,
             policies,
+            terms,
             core,
             crowd,
             ..
@@ -193,9 +201,7 @@ impl run::Workload for Workload {
             ..Evidence::default()
         };
         let mut evidence = Observed::from(evidence);
-        for (node, from_ns, to_ns) in lock(&cluster.operator_requests).drain(..) {
-            evidence.network.add(Incident::OperatorRequest(node), from_ns, to_ns);
-        }
+        evidence.terms = terms;
         evidence.core = core;
         evidence.crowd = crowd;
         evidence.operator.buckets = buckets;

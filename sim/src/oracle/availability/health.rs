@@ -1,11 +1,11 @@
-//! Which machines and links worked during a request.
+//! Which nodes surely heard each other during a request, and which surely did not. Safety checks
+//! ask this: whose clocks a node had to know, and whose replies it cannot have had.
 //!
 //! A fault counts from its start until a fixed time after its end. Baseline loss and lowered limits
 //! count only where and while they struck. Wrong clocks and up to 1 % of lost datagrams do not.
 
 use std::collections::BTreeMap;
 
-use super::Exemption;
 use crate::history::{Disturbance, Effect, Operation, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
@@ -37,9 +37,6 @@ const BACKOFF_MIN_NS: u64 = SECOND / 10;
 /// Link crossings until two nodes are connected both ways: one connects when the other has.
 const RECONNECT: u64 = 12;
 
-/// The longest time for which a node sends requests to a peer that is silent.
-const SILENT_NS: u64 = 2 * SECOND;
-
 /// The faults of a run, by where they were.
 pub(in crate::oracle) struct Faults<'a> {
     evidence: &'a Observed,
@@ -48,7 +45,7 @@ pub(in crate::oracle) struct Faults<'a> {
     by_place: BTreeMap<(Machine, Machine), Vec<&'a Disturbance>>,
 }
 
-/// The state of the cluster in one window of time. Each error is the reason of an exemption.
+/// The state of the cluster in one window of time.
 #[derive(Clone, Copy)]
 pub(in crate::oracle) struct Health<'a> {
     faults: &'a Faults<'a>,
@@ -132,39 +129,30 @@ impl<'a> Faults<'a> {
 }
 
 impl Health<'_> {
-    /// Checks the client of `op`, the node that it contacted, and their link.
-    pub(in crate::oracle) fn contact(self, op: &Operation) -> Result<(), Exemption> {
-        let (client, node) = (Machine::Client(op.client), Machine::Node(op.node));
-        self.faultless((node, node), None, "contacted-node-fault")?;
-        self.faultless((client, client), None, "client-fault")?;
-        self.faultless((client, node), None, "client-fault")?;
-        self.has_rejoined(op.node)?;
-        self.lossless(client, node)
-    }
-
-    /// Checks that `to` works, and that `from` can call it.
-    pub(in crate::oracle) fn call(self, from: NodeNo, to: NodeNo) -> Result<(), Exemption> {
-        let caller = Some((from, to));
-        self.faultless((to.into(), to.into()), caller, "replica-fault")?;
-        self.has_rejoined(to)?;
-        if from == to {
-            return Ok(());
-        }
-        self.faultless((from.into(), to.into()), caller, "link-fault")?;
-        self.faultless((from.into(), from.into()), caller, "replica-fault")?;
-        self.is_admitted(from, to)?;
-        self.lossless(from.into(), to.into())?;
-        let limits = [Incident::PeerRequests(to), Incident::PeerQueue(from, to)];
-        if limits.into_iter().any(|limit| self.has(limit)) { Err("limit-reached") } else { Ok(()) }
-    }
-
-    pub(in crate::oracle) fn has(self, incident: Incident) -> bool {
-        self.evidence.network.has(incident, self.from_ns, self.to_ns)
-    }
-
-    /// True if the incident happened, or if incidents are unknown.
-    pub(super) fn may_have(self, incident: Incident) -> bool {
-        self.evidence.network.layout.is_none() || self.has(incident)
+    /// True if `to` works, and `from` can call it.
+    pub(in crate::oracle) fn can_call(self, from: NodeNo, to: NodeNo) -> bool {
+        let network = &self.evidence.network;
+        let is_starting = network.has(
+            Incident::Starting(to),
+            self.from_ns.saturating_sub(RESTART_NS),
+            self.to_ns,
+        );
+        let incidents = [
+            Incident::Loss(from.into(), to.into()),
+            Incident::Loss(to.into(), from.into()),
+            Incident::PeerRequests(to),
+            Incident::PeerQueue(from, to),
+        ];
+        let has_lost_data = || {
+            self.faults
+                .of_node(to)
+                .any(|d| matches!(d.fault.what, Effect::RolledBack | Effect::SilentLoss))
+        };
+        self.is_faultless(from, to)
+            && !(is_starting && has_lost_data())
+            && (from == to
+                || self.is_admitted(from, to)
+                    && !incidents.iter().any(|one| network.has(*one, self.from_ns, self.to_ns)))
     }
 
     /// The longest time of a message between the two; 0 if links are unknown. A large one may have
@@ -176,17 +164,7 @@ impl Health<'_> {
         late.map(|late| network.covered_ns(late, self.from_ns, self.to_ns)).fold(usual_ns, u64::max)
     }
 
-    /// True if `node` connects to its peers on demand.
-    pub(super) fn is_proxy(self, node: NodeNo) -> bool {
-        self.evidence.network.layout.as_ref().is_some_and(|all| all.nodes[node.index()].proxy)
-    }
-
-    /// True if gossip had told the process of `node` about `other` before this window.
-    pub(super) fn has_heard(self, node: NodeNo, other: NodeNo) -> bool {
-        self.heard_ns(node, other).is_some()
-    }
-
-    /// When it first did so.
+    /// When gossip first told the process of `node` about `other`, before this window.
     fn heard_ns(self, node: NodeNo, other: NodeNo) -> Option<u64> {
         let since = self.started_ns(node)..self.from_ns;
         let beliefs = self.evidence.membership.iter().flat_map(|members| &members.beliefs);
@@ -208,59 +186,6 @@ impl Health<'_> {
         let from_ns = self.from_ns.saturating_sub(self.evidence.rules.recovery_ns);
         let mut faults = self.faults.of_node(node);
         faults.any(|d| d.fault.what == Effect::Damaged && d.overlaps(from_ns, self.to_ns))
-    }
-
-    /// True if `node` has lost its data, and faults have not left it the time to recover since: its
-    /// own, those of its links, and those of the nodes that it `needs`.
-    pub(super) fn is_recovering(self, node: NodeNo, needs: impl Fn(NodeNo) -> bool) -> bool {
-        let bound_ns = self.evidence.rules.recovery_ns;
-        let interrupts = |d: &&Disturbance| match d.fault.at {
-            Target::Machine(at @ Machine::Node(other)) => {
-                d.fault.hits(at) && (other == node || needs(other))
-            }
-            Target::Link { from: Machine::Node(from), to: Machine::Node(to) } => {
-                d.fault.broken_link().is_some() && [from, to].contains(&node)
-            }
-            Target::Machine(_) | Target::Link { .. } => false,
-        };
-        let is_loss = |d: &&Disturbance| {
-            matches!(d.fault.what, Effect::RolledBack | Effect::SilentLoss)
-                && d.end_ns <= self.to_ns
-        };
-        self.faults.of_node(node).filter(is_loss).any(|loss| {
-            // The outage in which the data was lost interrupts nothing.
-            let (mut back_ns, mut since_ns) = (loss.end_ns, loss.end_ns);
-            for fault in self.evidence.disturbances.iter().filter(interrupts) {
-                if fault.start_ns <= since_ns.saturating_add(bound_ns).min(self.to_ns) {
-                    since_ns = since_ns.max(fault.end_ns);
-                }
-                if fault.start_ns <= loss.end_ns && fault.fault == Effect::Down.on(node) {
-                    back_ns = back_ns.max(fault.end_ns);
-                }
-            }
-            since_ns > back_ns && since_ns.saturating_add(bound_ns) >= self.from_ns
-        })
-    }
-
-    /// True if `to` has been silent for so long that `from` sends it no request.
-    pub(in crate::oracle) fn is_absent(self, from: NodeNo, to: NodeNo) -> bool {
-        let silent_ns = match self.evidence.network.layout {
-            Some(_) => SILENT_NS + self.delay_ns(from.into(), to.into()),
-            None => self.evidence.rules.detection_ns,
-        };
-        // Packets that were on a slow link still arrive after their sender is gone.
-        let late_ns = self.evidence.membership.as_ref().map_or(0, |members| members.late_ns);
-        let since_ns = self.from_ns.saturating_sub(silent_ns + late_ns);
-        let was_slow = self
-            .faults
-            .of_link(from.into(), to.into())
-            .any(|d| d.fault.what == Effect::LinkBad && d.overlaps(since_ns, self.to_ns));
-        self.earlier(silent_ns + if was_slow { late_ns } else { 0 }).is_cut_off(from, to)
-    }
-
-    /// This window, extended by `ns` into the past.
-    pub(super) fn earlier(self, ns: u64) -> Self {
-        Self { from_ns: self.from_ns.saturating_sub(ns), ..self }
     }
 
     /// True if `to` surely responded to no call of `from` in the whole window.
@@ -285,53 +210,29 @@ impl Health<'_> {
             && faults.any(|d| d.start_ns <= self.from_ns && d.end_ns >= self.to_ns && silences(d))
     }
 
-    /// The fault anywhere that ended last among those that had begun.
-    pub(in crate::oracle) fn last_fault(&self) -> Option<&Disturbance> {
-        let begun = self.evidence.disturbances.iter().filter(|d| d.start_ns <= self.to_ns);
-        let is_traced = self.evidence.network.layout.is_some();
-        let is_harmless = |what| {
-            matches!(what, Effect::ClockWrong | Effect::DatagramsRough)
-                || (is_traced && what == Effect::LinkRough)
-        };
-        begun.filter(|d| !is_harmless(d.fault.what)).max_by_key(|d| d.end_ns)
-    }
-
-    /// Fails with `active` if the place has a fault, or with `recovery` if it had one just before.
-    /// For a `call` between two nodes, recovery includes the time of a new connection.
-    fn faultless(
-        self,
-        (one, other): (Machine, Machine),
-        call: Option<(NodeNo, NodeNo)>,
-        active: Exemption,
-    ) -> Result<(), Exemption> {
-        let layout = self.evidence.network.layout.as_ref();
-        let delay_ns = layout.zip(call).map_or(0, |(all, (a, b))| all.delay_ns(a.into(), b.into()));
-        let needs_gossip = call.is_some_and(|(from, _)| self.is_proxy(from));
-        let mut verdict = Ok(());
-        for fault in self.faults.of_link(one, other).filter(|d| d.start_ns <= self.to_ns) {
-            let Some(recovery_ns) = self.faults.recovery_ns(fault) else { continue };
-            if fault.end_ns >= self.from_ns {
-                return Err(active);
-            }
-            let recovery_ns = if needs_gossip && fault.end_ns > 0 {
-                self.faults.with_gossip(GOSSIP_NS)
-            } else {
-                recovery_ns
-            };
-            if fault.end_ns.saturating_add(recovery_ns).saturating_add(RECONNECT * delay_ns)
-                >= self.from_ns
-            {
-                verdict = Err("recovery");
-            }
-        }
-        verdict
+    /// True if the two nodes and their link have recovered from all faults, and are connected.
+    fn is_faultless(self, from: NodeNo, to: NodeNo) -> bool {
+        let (faults, layout) = (self.faults, self.evidence.network.layout.as_ref());
+        let connect_ns = RECONNECT * layout.map_or(0, |all| all.delay_ns(from.into(), to.into()));
+        let is_proxy = layout.is_some_and(|all| all.nodes[from.index()].proxy);
+        let mut all = faults
+            .of_node(from)
+            .chain(faults.of_node(to))
+            .chain(faults.of_link(from.into(), to.into()));
+        !all.any(|fault| {
+            faults.recovery_ns(fault).is_some_and(|ns| {
+                let ns =
+                    if is_proxy && fault.end_ns > 0 { faults.with_gossip(GOSSIP_NS) } else { ns };
+                fault.overlaps(self.from_ns.saturating_sub(ns + connect_ns), self.to_ns)
+            })
+        })
     }
 
     /// A node that started outside the ring is refused until gossip has told its peer of it. Gossip
     /// has its own bound for that. The node backs off meanwhile: for at most twice as long as it
     /// has run, and no longer than after a restart.
-    fn is_admitted(self, from: NodeNo, to: NodeNo) -> Result<(), Exemption> {
-        let Some(layout) = &self.evidence.network.layout else { return Ok(()) };
+    fn is_admitted(self, from: NodeNo, to: NodeNo) -> bool {
+        let Some(layout) = &self.evidence.network.layout else { return true };
         let caller = &layout.nodes[from.index()];
         let is_recent = |d: &Disturbance| {
             matches!(d.fault.what, Effect::Down | Effect::PowerLoss)
@@ -347,23 +248,6 @@ impl Health<'_> {
         let is_unknown = (caller.spare || caller.proxy)
             && self.faults.of_node(to).any(is_recent)
             && !self.heard_ns(to, from).is_some_and(has_retried);
-        if is_unknown { Err("recovery") } else { Ok(()) }
-    }
-
-    fn lossless(self, one: Machine, other: Machine) -> Result<(), Exemption> {
-        let has_loss = self.has(Incident::Loss(one, other)) || self.has(Incident::Loss(other, one));
-        if has_loss { Err("packet-loss") } else { Ok(()) }
-    }
-
-    /// Fails for a node that was just removed from the ring, and for one that has lost data and
-    /// could not claim its name and get the ring yet.
-    fn has_rejoined(self, node: NodeNo) -> Result<(), Exemption> {
-        let evidence = self.evidence;
-        let mut removals = evidence.rings.removed.iter().filter(|removed| removed.node == node);
-        if removals.any(|r| r.from_ns <= self.to_ns && r.heard_ns + GOSSIP_NS >= self.from_ns) {
-            return Err("removed-node");
-        }
-        let is_starting = self.earlier(RESTART_NS).may_have(Incident::Starting(node));
-        if is_starting && self.is_recovering(node, |_| true) { Err("recovery") } else { Ok(()) }
+        !is_unknown
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Operation, Ring, RingTaken};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
+use crate::plan::Level;
 
 /// The longest time for which reachable nodes use a ring after another node has the next one.
 const RING_LAG_NS: u64 = 5_000_000_000;
@@ -15,8 +16,6 @@ pub(in crate::oracle) struct Placement {
     pub(in crate::oracle) sites: Vec<Site>,
     /// The nodes that may have held data or hints, in datacenters without replicas too.
     pub(super) owners: BTreeSet<NodeNo>,
-    /// Those of them that joined the ring meanwhile.
-    pub(super) joiners: BTreeSet<NodeNo>,
     /// Those of them that neither joined nor left.
     pub(super) stayers: BTreeSet<NodeNo>,
     /// True if the ring was being changed.
@@ -70,10 +69,8 @@ impl Placement {
         let listed = rings.iter().flat_map(|ring| &ring.owners);
         let owners: BTreeSet<NodeNo> =
             sites.values().flat_map(|site| &site.owners).chain(listed).copied().collect();
-        let is_new = |node: &NodeNo| rings.first().is_some_and(|ring| !ring.owners.contains(node));
-        let joiners = owners.iter().copied().filter(is_new).collect();
         let stayers = owners.iter().copied().filter(stays).collect();
-        Self { sites: sites.into_values().collect(), owners, joiners, stayers, is_changing }
+        Self { sites: sites.into_values().collect(), owners, stayers, is_changing }
     }
 
     /// The datacenters whose replicas may count for `op`.
@@ -97,10 +94,38 @@ impl Placement {
 }
 
 impl Site {
-    /// The nodes that may have held a replica.
-    pub(in crate::oracle) fn holders(&self) -> impl Iterator<Item = NodeNo> {
-        self.replicas.iter().flatten().copied()
+    /// The number of healthy replicas with which all `quorums` are met, whichever they are.
+    pub(super) fn enough(&self, quorums: &[(usize, usize)]) -> usize {
+        quorums.iter().map(|(need, n)| need + self.replicas.len() - n).max().unwrap_or(0)
     }
+}
+
+/// The numbers of replies that `op` may have needed from `site`, each with its replication factor.
+pub(in crate::oracle) fn quorums(
+    evidence: &Observed,
+    op: &Operation,
+    site: &Site,
+) -> Vec<(usize, usize)> {
+    if !evidence.rules.n_changes {
+        return vec![(op.asked.need.into(), site.replicas.len())];
+    }
+    // `Asked` has the numbers of the highest factor. Only final reads and `each` name a level.
+    let levels = match &evidence.network.layout {
+        None => vec![Level::One, Level::All],
+        Some(_) if op.asked.each.is_some() => vec![Level::Each],
+        Some(layout) if !op.is_read() => vec![layout.write_level],
+        Some(layout) if layout.read_level.count(op.asked.n.into()) == u32::from(op.asked.need) => {
+            vec![layout.read_level]
+        }
+        Some(_) => vec![Level::All],
+    };
+    counts(&levels, site)
+}
+
+/// The same for these `levels`.
+pub(super) fn counts(levels: &[Level], site: &Site) -> Vec<(usize, usize)> {
+    let of = |n: u32| levels.iter().map(move |level| (level.count(n).min(n) as usize, n as usize));
+    site.factors.range(1..).copied().flat_map(of).collect()
 }
 
 pub(in crate::oracle) fn datacenter(evidence: &Observed, node: NodeNo) -> u32 {

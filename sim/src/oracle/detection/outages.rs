@@ -10,11 +10,14 @@ use crate::history::{Disturbance, Effect, Health, Process};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::core::Core;
+use crate::observed::network::Incident;
+use crate::observed::protocol::Noted;
 use crate::oracle::core::circumstances;
-use crate::oracle::steps::first_of;
+
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Ledger};
 
+const PROBE: Check = Check::liveness(8, "probe-time");
 const CORE_UP: Check = Check::liveness(8, "core-up");
 
 /// The bound in gossip intervals while heartbeats are regular: 1 for the last one to spread, 5 of
@@ -33,9 +36,11 @@ const GAPS_MAX: usize = 2;
 /// For so many intervals after a start or a pause, a detector is more patient.
 const FRESH_INTERVALS: u64 = 12;
 
+/// For so many intervals, each pause of a node lets its probes take longer: 8 rounds of gossip.
+const PAUSE_INTERVALS: u64 = 10;
+
 impl Watch<'_> {
-    pub(super) fn judge_outages(&self, evidence: &Observed, found: &mut Ledger) {
-        let Some(core) = self.core else { return };
+    pub(super) fn judge_outages(&self, evidence: &Observed, core: &Core, found: &mut Ledger) {
         let end = Span { from_ns: core.until_ns, to_ns: core.until_ns };
         let observers: Vec<&Process> =
             self.running(end).filter(|process| core.nodes.contains(&process.node)).collect();
@@ -47,21 +52,31 @@ impl Watch<'_> {
                 && self
                     .processes_of(node)
                     .any(|own| own.start_ns > core.from_ns && own.start_ns < core.until_ns);
+            // A storage node must be missed even by those that have never heard it.
+            let plan = evidence.network.layout.as_ref().map(|all| &all.nodes[node.index()]);
+            let is_in_ring = evidence.rings.seen.is_empty()
+                && plan.is_some_and(|plan| !plan.proxy && !plan.spare);
+            let has_ring = |observer: &Process| {
+                !evidence.network.has(
+                    Incident::Starting(observer.node),
+                    core.until_ns,
+                    core.until_ns,
+                )
+            };
             let knowing = || {
                 observers.iter().filter(|observer| {
-                    self.beliefs(observer, node).any(|b| b.at_ns < core.until_ns)
+                    !has_run
+                        && healthy_ns + self.bound_ns(evidence, core, observer.node, node)
+                            <= core.until_ns
+                        && (self.beliefs(observer, node).any(|b| b.at_ns < core.until_ns)
+                            || is_in_ring && has_ring(observer))
                 })
             };
-            let why = first_of([
-                (due_ns > core.until_ns || has_run, "other-faults"),
-                (knowing().next().is_none(), "too-few-observers"),
-            ]);
-            if !found.count(FOUND, why) {
-                continue;
-            }
+            found.count_many(FOUND, None, knowing().next().is_some().into());
             for observer in knowing() {
                 let bound_ns = self.bound_ns(evidence, core, observer.node, node);
                 let span = Span { from_ns: healthy_ns + bound_ns, to_ns: core.until_ns };
+                self.judge_probe(evidence, (observer, node), healthy_ns, span, found);
                 if let Some(wrong) = self.wrong_belief(observer, node, span, is_gone) {
                     let bound = seconds(bound_ns);
                     let words = format!(
@@ -76,12 +91,66 @@ impl Watch<'_> {
         for observer in &observers {
             for &node in core.nodes.iter().filter(|node| **node != observer.node) {
                 let is_live = |state| matches!(state, Health::Up | Health::Suspect);
-                if found.count(CORE_UP, (due_ns > core.until_ns).then_some("other-faults"))
+                if due_ns <= core.until_ns
+                    && found.count(CORE_UP, None)
                     && let Some(wrong) = self.wrong_belief(observer, node, span, is_live)
                 {
                     found.report(CORE_UP, violation(format!("{wrong}. {}", circumstances(core))));
                 }
             }
+        }
+    }
+
+    /// Checks the last probe of the silent `node` by one `observer` of its datacenter, whose slowness
+    /// the reports of two others would hide. The node must be down throughout `down`.
+    fn judge_probe(
+        &self,
+        evidence: &Observed,
+        (observer, node): (&Process, NodeNo),
+        healthy_ns: u64,
+        down: Span,
+        found: &mut Ledger,
+    ) {
+        let notes = evidence.protocol.notes.iter();
+        let mut own = notes.filter(|note| {
+            note.node == observer.node && (healthy_ns..down.to_ns).contains(&note.at_ns)
+        });
+        let is_near = evidence.datacenters.get(observer.node.index())
+            == evidence.datacenters.get(node.index());
+        let Some(probe) = own.clone().rfind(|note| is_near && note.what == Noted::Probed(node))
+        else {
+            return;
+        };
+        let interval_ns = self.membership.interval_ns;
+        let life = Span { from_ns: observer.start_ns, to_ns: down.to_ns };
+        let pauses = self.during(life).filter(|d| d.fault == Effect::Paused.on(observer.node));
+        let (count, last_ns) = pauses.fold((0, 0), |(count, ns), d| (count + 1, d.end_ns.max(ns)));
+        let is_rested = last_ns + count * PAUSE_INTERVALS * interval_ns <= probe.at_ns;
+        let is_helped = |what| matches!(what, Noted::HelperAsked { member, .. } if member == node);
+        let help = own.find(|note| note.at_ns >= probe.at_ns && is_helped(note.what));
+        let help_ns = help.map_or(0, |note| note.at_ns - probe.at_ns);
+        // Without a helper that is up, it asks none.
+        let is_up = |other: &NodeNo| {
+            *other != node
+                && self
+                    .wrong_belief(
+                        observer,
+                        *other,
+                        Span { from_ns: probe.at_ns, to_ns: probe.at_ns + interval_ns },
+                        |state| state == Health::Up,
+                    )
+                    .is_none()
+        };
+        found.count(PROBE, None);
+        if probe.at_ns > down.from_ns
+            || is_rested && help_ns > interval_ns * 9 / 10 && self.nodes().iter().any(is_up)
+        {
+            let [since, at, later] = [healthy_ns, probe.at_ns, help_ns].map(seconds);
+            let words = format!(
+                "{node} is silent from {since} on. {} pings it at {at}, and asks a helper {later} later.",
+                observer.node
+            );
+            found.report(PROBE, violation(words));
         }
     }
 
@@ -106,7 +175,7 @@ impl Watch<'_> {
         let has_reporters =
             is_near(&observer) && core.nodes.iter().filter(|other| is_near(other)).count() >= 2;
         match &evidence.network.layout {
-            Some(layout) if has_reporters => {
+            Some(layout) if has_reporters && !self.came_over_the_wan(evidence, core, node) => {
                 let intervals = if self.is_regular(core, node) {
                     REGULAR_INTERVALS
                 } else {
@@ -123,6 +192,32 @@ impl Watch<'_> {
         }
     }
 
+    /// True if heartbeats of `node` may lately have reached its own datacenter through another one.
+    /// Detectors have learned that slower pace.
+    fn came_over_the_wan(&self, evidence: &Observed, core: &Core, node: NodeNo) -> bool {
+        let from_ns =
+            core.from_ns.saturating_sub(REMEMBERED_INTERVALS * self.membership.interval_ns);
+        let cuts = || {
+            self.disturbances.iter().filter(|d| {
+                d.fault.what == Effect::LinkCut && d.start_ns < core.from_ns && d.end_ns >= from_ns
+            })
+        };
+        let (near, far): (Vec<NodeNo>, Vec<NodeNo>) = self.nodes().iter().partition(|other| {
+            evidence.datacenters.get(other.index()) == evidence.datacenters.get(node.index())
+        });
+        cuts().any(|cut| {
+            let is_open = |from: NodeNo, to: NodeNo| {
+                !cuts().any(|d| {
+                    d.start_ns == cut.start_ns && d.fault == Effect::LinkCut.on_link(from, to)
+                })
+            };
+            near.iter().any(|to| {
+                cut.fault == Effect::LinkCut.on_link(node, *to)
+                    && far.iter().any(|via| is_open(node, *via) && is_open(*via, *to))
+            })
+        })
+    }
+
     /// False if the core may wait longer for `node`: one of them has just started or paused, or its
     /// heartbeats have had more than a few gaps.
     fn is_regular(&self, core: &Core, node: NodeNo) -> bool {
@@ -130,7 +225,7 @@ impl Watch<'_> {
             let ago_ns = intervals * self.membership.interval_ns;
             let span = Span { from_ns: core.from_ns.saturating_sub(ago_ns), to_ns: core.until_ns };
             self.during(span).filter(|d| {
-                !is_mild(d.fault) && (d.start_ns, d.end_ns) != (core.from_ns, core.until_ns)
+                !is_mild(d.fault) && (d.start_ns < core.from_ns || d.end_ns < core.until_ns)
             })
         };
         let is_of = |d: &Disturbance, at: &NodeNo| d.fault.silences((*at).into());
@@ -142,7 +237,7 @@ impl Watch<'_> {
     }
 
     /// The first belief of `observer` about `node` in `span` that is not right, in words.
-    fn wrong_belief(
+    pub(super) fn wrong_belief(
         &self,
         observer: &Process,
         node: NodeNo,

@@ -1,23 +1,25 @@
-//! Availability, latency and waiting reads in traced runs: both sides of each exemption's edge.
+//! Which requests a mark covers, and their deadlines: both sides of each edge.
 
 use std::collections::BTreeMap;
 
-use super::notation::{MS, client, during, node, parse};
-use crate::history::{
-    Belief, Disturbance, Effect, Health, KeyIndex, Membership, OpId, Process, Removed, Ring,
-    RingTaken,
-};
+use super::notation::{MS, parse};
+use crate::history::{KeyIndex, OpId, Ring, RingTaken};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout};
+use crate::observed::registers::{Asked, Got, Request};
 use crate::oracle::judge_observed;
+use crate::plan::contract::Contract;
+use crate::plan::deadlines::Deadline;
+use crate::plan::incidents::{self, Failure};
 use crate::plan::{Level, Link, Links, NodePlan};
 
 const VIOLATION: &str = "violation";
 const CHECKED: &str = "checked";
+const UNMARKED: &str = "unmarked";
 
 /// A traced history with timeouts of 1 s. n1 to n3 are home replicas, n4 and n5 fallbacks, and n6
-/// is a proxy. Links take 1 ms.
+/// is a proxy. Links take 1 ms. The first 30 s are marked.
 #[derive(Clone)]
 pub(super) struct Run(pub(super) Observed);
 
@@ -39,9 +41,18 @@ pub(super) fn run(text: &str) -> Run {
         write_level: Level::Quorum,
         factors: BTreeMap::from([(1, [2, 3].into())]),
         ready_ns: 0,
-        refuses_watches: false,
-        work_ns: 20 * MS,
     });
+    observed.datacenters = vec![1; 6];
+    (observed.terms.named, observed.terms.faults_ms) = (Some(Contract::Availability), 40_000);
+    observed.terms.deadlines = vec![Deadline {
+        to_ms: 30_000,
+        at: NodeNo::first(6).collect(),
+        read_ms: 20,
+        write_ms: 30,
+        fallback_ms: 700,
+        wan_ms: 100,
+        ..Deadline::default()
+    }];
     Run(observed)
 }
 
@@ -67,13 +78,20 @@ impl Run {
         self
     }
 
-    fn fault(self, fault: Disturbance) -> Self {
-        self.with(|observed| observed.disturbances.push(fault))
+    fn mark(self, change: impl FnOnce(&mut Deadline)) -> Self {
+        self.with(|observed| change(&mut observed.terms.deadlines[0]))
     }
 
     /// The node has been down for long.
     fn down(self, number: u32) -> Self {
-        self.fault(during(5_000, 30_000, Effect::Down.on(node(number))))
+        self.mark(|mark| {
+            mark.without.push(NodeNo(number));
+            mark.at.retain(|node| node.0 != number);
+        })
+    }
+
+    fn unnoticed(self) -> Self {
+        self.mark(|mark| mark.unnoticed = true)
     }
 
     fn incident(self, incident: Incident, from_ms: u64, to_ms: u64) -> Self {
@@ -113,7 +131,7 @@ impl Run {
             return VIOLATION;
         }
         let cases = ledger.cases.keys().filter(|(check, _)| check.name == name);
-        cases.map(|(_, why)| *why).max().expect("a case is counted").unwrap_or(CHECKED)
+        cases.map(|(_, why)| *why).max().map_or(UNMARKED, |why| why.unwrap_or(CHECKED))
     }
 
     #[track_caller]
@@ -123,235 +141,146 @@ impl Run {
 }
 
 #[test]
-fn requests_that_succeed_are_counted_alike() {
-    let read = || run("a: get @20000-20010 => none");
-    read().down(2).is(CHECKED);
-    read().down(2).down(3).is("replica-fault");
-    read().down(1).is("contacted-node-fault");
-    read().fault(during(0, 30_000, Effect::Paused.on(client(1)))).is("client-fault");
-}
-
-#[test]
-fn baseline_loss_counts_only_where_and_while_a_packet_was_lost() {
-    let rough = during(0, 30_000, Effect::LinkRough.on_link(client(1), node(1)));
-    failed("get").fault(rough).is(VIOLATION);
-    let lost = Incident::Loss(node(1), client(1));
-    failed("get").incident(lost, 19_800, 20_000).is("packet-loss");
-    failed("get").incident(lost, 19_799, 19_999).is(VIOLATION);
-    failed("get").incident(lost, 20_051, 20_251).is(VIOLATION);
-    let lost = Incident::Loss(node(2), node(1));
-    failed("get").incident(lost, 20_000, 20_200).is(VIOLATION);
-    failed("get r3").incident(lost, 20_000, 20_200).is("packet-loss");
-    let late = Incident::Delay(node(2), node(1));
-    failed("get r3").incident(late, 20_000, 20_100).is(VIOLATION);
-    failed("get r3").incident(late, 20_000, 20_500).is("short-timeout");
-}
-
-#[test]
-fn a_lowered_limit_counts_only_where_and_when_it_was_reached() {
-    let tight = |request| failed(request).with(|observed| observed.rules.tight = true);
-    for limit in [Incident::PeerRequests(NodeNo(2)), Incident::PeerQueue(NodeNo(1), NodeNo(2))] {
-        tight("get r3").incident(limit, 20_010, 20_010).is("limit-reached");
-        tight("get r3").incident(limit, 19_990, 19_990).is(VIOLATION);
-        tight("get").incident(limit, 20_010, 20_010).is(VIOLATION);
-    }
-    let full = Incident::UnverifiedBytes(NodeNo(2));
-    tight("put 1 w3").incident(full, 20_010, 20_010).is("limit-reached");
-    tight("put 1").incident(full, 20_010, 20_010).is(VIOLATION);
-    tight("get r3").incident(full, 20_010, 20_010).is(VIOLATION);
-    let sloppy = tight("put 1 sloppy").down(2).down(3);
-    let one_full = sloppy.incident(Incident::HintBytes(NodeNo(4)), 20_010, 20_010);
-    one_full.is(VIOLATION);
-    one_full.incident(Incident::HintBytes(NodeNo(5)), 20_010, 20_010).is("limit-reached");
-
-    let idle = Incident::IdleTimeout(NodeNo(1));
-    let broken = || run("a: get @20000-20050 => unknown");
-    broken().incident(idle, 19_999, 19_999).is("idle-timeout");
-    broken().incident(idle, 19_900, 19_900).is(VIOLATION);
-    failed("get").incident(idle, 19_999, 19_999).is(VIOLATION);
-}
-
-#[test]
-fn each_kind_of_fault_has_its_recovery_time() {
-    // The new connections take 12 ms.
-    let ended =
-        |request, fault, ago_ms: u64| failed(request).fault(during(1, 19_988 - ago_ms, fault));
-    for (request, fault, bound_ms) in [
-        ("get r3", Effect::Down.on(node(2)), 3_000),
-        ("get r3", Effect::Paused.on(node(2)), 3_000),
-        ("get r3", Effect::PowerLoss.on(node(1)), 5_000),
-        ("get r3", Effect::LinkCut.on_link(node(2), node(1)), 5_000),
-        ("get r3", Effect::DiskTrouble.on(node(2)), 6_000),
-        ("get r3 n6", Effect::Down.on(node(2)), 10_000),
+fn a_request_is_marked_if_its_level_needs_no_failing_node() {
+    run("a: get @20000-20010 => none").down(2).is(CHECKED);
+    for (request, down, expected) in [
+        ("get", &[2][..], VIOLATION),
+        ("get", &[1], UNMARKED),
+        ("get sloppy", &[2, 3], UNMARKED),
+        ("get r1", &[2, 3, 4], VIOLATION),
+        ("get r1", &[2, 3, 4, 5], UNMARKED),
+        ("get r1 sloppy", &[2, 3, 4, 5], VIOLATION),
+        ("put 1", &[2, 3], UNMARKED),
+        ("put 1 sloppy", &[2, 3, 4], VIOLATION),
+        ("put 1 sloppy", &[2, 3, 4, 5], UNMARKED),
+        ("put 1 sloppy *", &[2, 3], UNMARKED),
+        ("put 1 sloppy n6", &[1, 2, 3], VIOLATION),
+        ("put 1 sloppy n4 w3", &[1, 2, 3], UNMARKED),
     ] {
-        ended(request, fault, bound_ms).is("recovery");
-        ended(request, fault, bound_ms + 1).is(VIOLATION);
-    }
-    failed("get r3")
-        .fault(during(1, 20_000, Effect::LinkCut.on_link(node(2), node(1))))
-        .is("link-fault");
-    let wiped = during(0, 1, Effect::RolledBack.on(node(2)));
-    ended("get r3", Effect::Down.on(node(2)), 10_000).fault(wiped).is("recovery");
-    ended("get r3", Effect::Down.on(node(2)), 10_001).fault(wiped).is(VIOLATION);
-}
-
-#[test]
-fn a_fault_delays_the_start_on_a_replaced_directory() {
-    let wiped = during(0, 1, Effect::RolledBack.on(node(1)));
-    for fault in [
-        Effect::Paused.on(node(1)),
-        Effect::Down.on(node(1)),
-        Effect::Down.on(node(2)),
-        Effect::LinkCut.on_link(node(1), node(2)),
-    ] {
-        let write = |from_ms, to_ms, started_ms| {
-            failed("put 1 w1")
-                .with(|observed| observed.rules.recovery_ns = 11_000 * MS)
-                .fault(during(from_ms, to_ms, fault))
-                .incident(Incident::Starting(NodeNo(1)), 1, started_ms)
-        };
-        write(1_000, 9_000, 17_000).fault(wiped).is("recovery");
-        write(1_000, 9_000, 16_999).fault(wiped).is(VIOLATION);
-        write(1_000, 8_999, 17_000).fault(wiped).is(VIOLATION);
-        write(11_002, 12_000, 17_000).fault(wiped).is(VIOLATION);
-        write(1_000, 9_000, 17_000).is(VIOLATION);
+        let run = down.iter().fold(failed(request), |run, node| run.down(*node));
+        assert_eq!(run.verdict("availability"), expected, "{request} without {down:?}");
     }
 }
 
 #[test]
-fn the_request_of_an_operator_takes_a_place_too() {
-    let shed = |at, to_ms| {
-        run("a: get @20000-20050 => refused 503")
-            .with(|observed| observed.rules.in_flight_max = 1)
-            .incident(Incident::OperatorRequest(NodeNo(at)), 19_000, to_ms)
-    };
-    shed(1, 20_000).is("overload");
-    shed(1, 19_999).is(VIOLATION);
-    shed(2, 20_000).is(VIOLATION);
+fn nothing_that_happens_in_the_run_exempts_a_marked_request() {
+    failed("get r3").incident(Incident::PeerRequests(NodeNo(2)), 20_010, 20_010).is(VIOLATION);
 }
 
 #[test]
-fn only_a_write_depends_on_the_node_that_it_is_forwarded_to() {
-    let paused = |at, from_ms| during(from_ms, 30_000, Effect::Paused.on(node(at)));
-    failed("put 1 n4").fault(paused(1, 18_100)).is("forwarded-to-fault");
-    failed("put 1 n4").fault(paused(1, 17_900)).is(VIOLATION);
-    failed("put 1 n4").fault(paused(2, 19_900)).is(VIOLATION);
-    failed("get n4").fault(paused(1, 19_900)).is(VIOLATION);
+fn a_request_must_be_marked_from_its_start_to_its_end_and_have_the_time() {
+    failed("get").mark(|mark| (mark.from_ms, mark.to_ms) = (20_000, 20_050)).is(VIOLATION);
+    failed("get").mark(|mark| mark.from_ms = 20_001).is(UNMARKED);
+    failed("get").mark(|mark| mark.to_ms = 20_049).is(UNMARKED);
+    for (request, expected) in [("get", VIOLATION), ("get r3", UNMARKED)] {
+        let next = failed(request).down(2).mark(|mark| mark.from_ms = 20_010).0.terms.deadlines;
+        failed(request)
+            .mark(|mark| mark.to_ms = 20_010)
+            .with(|all| all.terms.deadlines.extend(next))
+            .is(expected);
+    }
+    failed("get").mark(|mark| mark.read_ms = 1_000).is(VIOLATION);
+    failed("get").mark(|mark| mark.read_ms = 1_001).is(UNMARKED);
+}
+
+#[test]
+fn only_a_forwarded_write_depends_on_a_failure_that_is_unnoticed() {
+    failed("put 1 n4").down(1).unnoticed().is(UNMARKED);
+    failed("put 1 n4").down(1).is(VIOLATION);
+    failed("put 1 n4").down(2).unnoticed().is(VIOLATION);
+    failed("put 1").down(2).unnoticed().is(VIOLATION);
+    failed("get n4").down(2).unnoticed().is(VIOLATION);
 }
 
 #[test]
 fn remote_datacenters_count_only_for_requests_that_need_them() {
     failed("put 1").wan(500).down(4).down(5).down(6).is(VIOLATION);
     let each = || failed("put 1").with(|observed| observed.history.ops[0].asked.each = Some(2));
-    each().wan(500).is("short-timeout");
+
     each().wan(150).down(3).down(4).is(VIOLATION);
-    each().wan(150).down(4).down(5).is("replica-fault");
+    each().wan(150).down(4).down(5).is(UNMARKED);
     let global = failed("get r4").wan(150).down(4).down(5).with(|observed| {
         observed.history.ops[0].asked.n = 6;
         observed.operator.global.insert(OpId(0));
     });
     global.is(VIOLATION);
-    global.down(2).is("replica-fault");
-}
-
-#[test]
-fn a_read_with_after_needs_all_owners_only_if_it_is_behind() {
-    let read = || run("a: put 1 @10-15 => acked \n b: get from a @20000-20050 => unknown 503");
-    let behind = || read().incident(Incident::Behind(NodeNo(1), KeyIndex(0)), 20_010, 20_010);
-    read().down(5).is(VIOLATION);
-    behind().down(5).is("after-unreachable");
-    behind().down(6).is(VIOLATION);
+    global.down(2).is(UNMARKED);
 }
 
 #[test]
 fn the_listing_of_a_bucket_bears_as_many_faults_as_any_partition() {
     let listing = failed("get ~9000").with(|observed| observed.history.ops[0].asked.listed = true);
     listing.clone().down(4).down(6).is(VIOLATION);
-    listing.down(4).down(5).is("replica-fault");
+    listing.down(4).down(5).is(UNMARKED);
 }
 
 #[test]
-fn a_strict_read_of_one_replica_needs_a_second_owner() {
-    let few = |request| failed(request).down(2).down(3).down(4);
-    few("get r1").is(VIOLATION);
-    few("get r1").down(5).is("ring-unconfirmed");
-    few("get r1 sloppy").down(5).is(VIOLATION);
+fn a_read_with_after_needs_all_storage_nodes() {
+    let read = || run("a: put 1 n5 @10-15 => acked \n b: get from a @20000-20050 => unknown 503");
+    read().down(5).is(UNMARKED);
+    read().down(6).is(VIOLATION);
 }
 
 #[test]
-fn an_unverified_copy_counts_only_after_damage_and_if_the_read_met_it() {
-    let damage = during(1, 30_000, Effect::Damaged.on(node(2)));
-    let met = failed("get r3").incident(Incident::Unverified(NodeNo(1)), 20_010, 20_010);
-    failed("get r3").fault(damage).is(VIOLATION);
-    met.is(VIOLATION);
-    met.fault(damage).is("unverified");
-    let wiped = during(0, 1, Effect::RolledBack.on(node(2)));
-    let slow = |to_ms| during(1, to_ms, Effect::LinkBad.on_link(node(3), node(2)));
-    let read = || {
-        failed("get r3").with(|observed| {
-            (observed.rules.recovery_ns, observed.datacenters) = (11_000 * MS, vec![1; 6]);
-        })
-    };
-    let met = || read().incident(Incident::Unverified(NodeNo(1)), 20_010, 20_010);
-    met().fault(wiped).fault(slow(20_000)).is("unverified");
-    met().fault(wiped).fault(slow(8_999)).is(VIOLATION);
-    met().fault(slow(20_000)).is(VIOLATION);
-    read().fault(wiped).fault(slow(20_000)).is(VIOLATION);
-    let down = |from_ms, to_ms| during(from_ms, to_ms, Effect::Down.on(node(2)));
-    met().fault(wiped).fault(down(11_001, 12_000)).is("unverified");
-    met().fault(wiped).fault(down(11_002, 12_000)).is(VIOLATION);
-    met().fault(wiped).fault(down(8_000, 8_999)).is(VIOLATION);
-    met().fault(wiped).fault(down(1, 9_500)).is(VIOLATION);
-    read().fault(wiped).fault(down(11_001, 12_000)).is(VIOLATION);
-    let of = |need| {
-        met()
-            .fault(during(0, 1, Effect::RolledBack.on(node(1))))
-            .with(|all| all.history.ops[0].asked.need = need)
-    };
-    of(1).down(2).down(3).is("replica-fault");
-    of(2).down(2).is(VIOLATION);
-}
-
-#[test]
-fn a_change_of_the_ring_counts_only_while_it_lasts() {
+fn a_replica_that_moves_needs_both_of_its_nodes() {
     let moving = || failed("get r3").ring(0, true, &[3]).ring(9_000, false, &[3, 4]);
     moving().is(VIOLATION);
-    moving().down(3).ring(15_001, true, &[4]).is("replica-fault");
+    moving().down(3).ring(15_001, true, &[4]).is(UNMARKED);
     moving().down(3).ring(15_000, true, &[4]).is(VIOLATION);
-    let removed = Removed { node: NodeNo(3), from_ns: 9_000 * MS, heard_ns: 9_500 * MS };
-    let rebuilt = moving().with(|observed| observed.rings.removed.push(removed));
-    rebuilt.is("removed-node");
-    rebuilt.ring(15_000, true, &[4]).is(VIOLATION);
-
     let three = failed("put 1 w3").ring(0, true, &[3]).with(|all| all.rules.n_changes = true);
     three.clone().down(2).is(VIOLATION);
-    let shrinking = three.ring(9_000, false, &[3]);
-    shrinking.clone().down(5).is(VIOLATION);
-    shrinking.down(2).is("replica-fault");
+    three.ring(9_000, false, &[3]).down(2).is(UNMARKED);
 }
 
 #[test]
-fn a_patch_needs_an_unreachable_owner_only_until_it_was_heard() {
-    let refused = run("a: patch t500 * @20000-20050 => refused 503");
-    refused.is(VIOLATION);
-    refused.clone().down(5).is("release-unknown");
-    let heard = Belief { observer: NodeNo(1), subject: NodeNo(5), at_ns: MS, state: Health::Down };
-    let membership = Membership { beliefs: vec![heard], ..Membership::default() };
-    let refused = refused.down(5).with(|observed| observed.membership = Some(membership));
-    refused.is(VIOLATION);
-    refused.incident(Incident::Unheard(NodeNo(1), NodeNo(5)), 1, 1).is("release-unknown");
+fn a_deadline_has_only_the_parts_that_its_request_needs() {
+    for (request, due_ms) in [("put 1", 30), ("put 1 *", 50), ("put 1 sloppy w3", 730)] {
+        let took = |ms| run(&format!("a: {request} @0-{ms} => acked")).down(2).verdict("latency");
+        assert_eq!([took(due_ms), took(due_ms + 1)], [CHECKED, VIOLATION], "{request}");
+    }
 }
 
 #[test]
-fn latency_is_checked_during_faults_too() {
-    let took = |ms: u64| run(&format!("a: put 1 @20000-{} => acked", 20_000 + ms));
-    assert_eq!(took(28).wan(150).verdict("latency"), CHECKED);
-    assert_eq!(took(29).wan(150).verdict("latency"), VIOLATION);
-    assert_eq!(took(208).down(2).verdict("latency"), CHECKED);
-    assert_eq!(took(209).down(2).verdict("latency"), VIOLATION);
-    assert_eq!(took(209).down(2).down(3).verdict("latency"), "replica-fault");
-    let listing = run("a: get ~9000 => none").with(|all| all.history.ops[0].asked.listed = true);
-    assert_eq!(listing.verdict("latency"), "many-pages");
+fn a_register_works_with_a_majority_and_soon_gives_up_on_a_silent_replica() {
+    let read = |start_ms: u64, end_ms: u64| {
+        run("").with(|Observed { registers, terms, .. }| {
+            (registers.homes, registers.timeout_ns) =
+                (vec![NodeNo::first(3).collect()], 1_000 * MS);
+            let (client, node, start_ns, end_ns) =
+                (crate::machine::ClientNo(1), NodeNo(1), start_ms * MS, end_ms * MS);
+            let (asked, got) = (Asked::Read, Got::Failed(503));
+            registers.requests = vec![Request {
+                client,
+                node,
+                key: 0,
+                asked,
+                ttl_ns: None,
+                is_long: false,
+                got,
+                start_ns,
+                end_ns,
+            }];
+            let (nodes, span) = ([NodeNo(3)].into(), 20_010..30_000);
+            terms.incidents = vec![incidents::Incident {
+                nodes,
+                steady: span.clone(),
+                span,
+                recovered_ms: 0,
+                how: Failure::Silent,
+            }];
+        })
+    };
+    for (run, expected) in [
+        (read(3_024, 3_050).down(3), VIOLATION),
+        (read(3_023, 3_050).down(3), UNMARKED),
+        (read(3_024, 3_050).down(3).unnoticed(), UNMARKED),
+        (read(3_024, 3_050).down(4).unnoticed(), VIOLATION),
+        (read(3_024, 3_050).down(2).down(3), UNMARKED),
+    ] {
+        assert_eq!(run.verdict("register-progress"), expected);
+    }
+    let hung = |end_ms| read(20_000, end_ms).down(3).unnoticed().verdict("register-failover");
+    assert_eq!([hung(20_734), hung(20_735)], [CHECKED, VIOLATION]);
 }
 
 #[test]
@@ -364,26 +293,16 @@ fn a_write_wakes_the_reads_that_wait() {
         ))
     };
     let slept = || waited(20_901, "refused 304", 20_100);
-    let polled = |at| {
-        slept().with(|all| {
-            all.history.ops[1].node = NodeNo(at);
-            all.network.layout.as_mut().unwrap().refuses_watches = true;
-        })
-    };
     let full = |at| slept().incident(Incident::Background(NodeNo(at)), 20_104, 20_104);
     let collected = |at_ms: u64| slept().with(|all| all.collected.push((KeyIndex(0), at_ms * MS)));
     for (case, run, expected) in [
         ("it slept on", slept(), VIOLATION),
         ("it woke too late", waited(20_901, "1,2", 20_100), VIOLATION),
         ("it woke", waited(20_111, "1,2", 20_100), CHECKED),
-        ("the write came at the end", waited(20_901, "refused 304", 20_800), "short-wait"),
-        ("a home replica is down", slept().down(2), "replica-fault"),
-        ("a fallback is down", slept().down(4), VIOLATION),
-        ("no watches for peers", polled(4), "limit-reached"),
-        ("a home replica watches itself", polled(1), VIOLATION),
-        ("copies became hints", full(2), "limit-reached"),
-        ("those of another write did", full(4), VIOLATION),
-        ("collected meanwhile", collected(20_500), "forgotten"),
+        ("the write came at the end", waited(20_901, "refused 304", 20_800), UNMARKED),
+        ("a home replica is down", slept().down(2), UNMARKED),
+        ("copies became hints", full(2), UNMARKED),
+        ("collected meanwhile", collected(20_500), UNMARKED),
         ("collected before", collected(15_000), VIOLATION),
     ] {
         assert_eq!(run.verdict("waiting-read"), expected, "{case}");
@@ -408,30 +327,6 @@ fn a_patch_is_refused_only_for_what_its_key_may_hold() {
         );
         assert_eq!(run(&text).verdict("patch-refusal"), expected, "{text}");
     }
-}
-
-#[test]
-fn a_node_outside_the_ring_is_served_once_gossip_has_introduced_it() {
-    let read = |ready_ms: u64, heard_ms: u64| {
-        failed("get r3 n6").fault(during(0, 0, Effect::Down.on(node(2)))).with(|observed| {
-            observed.network.layout.as_mut().unwrap().ready_ns = ready_ms * MS;
-            let (observer, subject) = (NodeNo(2), NodeNo(6));
-            let heard = Belief { observer, subject, at_ns: heard_ms * MS, state: Health::Up };
-            observed.membership =
-                Some(Membership { beliefs: vec![heard], ..Membership::default() });
-        })
-    };
-    read(10_000, 17_000).is("recovery");
-    read(10_000, 16_999).is(VIOLATION);
-    read(9_999, 17_000).is(VIOLATION);
-    let young = |heard_ms: u64| {
-        read(10_000, heard_ms).with(|observed| {
-            let process = Process { node: NodeNo(6), start_ns: 19_000 * MS, end: None };
-            observed.membership.as_mut().unwrap().processes.push(process);
-        })
-    };
-    young(19_300).is("recovery");
-    young(19_250).is(VIOLATION);
 }
 
 #[test]

@@ -6,8 +6,11 @@ use super::{availability, membership};
 use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::observed::core::{Awaited, Core, Wait};
+use crate::observed::core::{Awaited, Core, Missed, Wait};
 use crate::observed::network::Incident;
+use crate::observed::protocol::{Note, Noted};
+use crate::observed::registers::RegisterStep;
+use crate::plan::incidents::{self, Failure};
 
 /// n3 is paused from 5 s to 9 s. Gossip has an interval of 100 ms, and links take 1 ms.
 fn phase(beliefs: &str, faults: &[Disturbance]) -> Observed {
@@ -17,10 +20,102 @@ fn phase(beliefs: &str, faults: &[Disturbance]) -> Observed {
     (members.interval_ns, members.down_within_ns) = (100 * MS, 1_510 * MS);
     run.rules.recovery_ns = 1_000 * MS;
     run.disturbances = [faults, &[during(5_000, 9_000, Effect::Paused.on(node(3)))]].concat();
+    let votes = Noted::Register(RegisterStep::VotesStored { missing: 0 });
+    run.protocol.notes = vec![note(0, 1, votes), note(0, 2, votes)];
     let (nodes, outside) = (vec![NodeNo(1), NodeNo(2)], vec![NodeNo(3)]);
     run.core =
-        Some(Core { nodes, outside, from_ns: 5_000 * MS, until_ns: 9_000 * MS, waits: vec![] });
+        Some(Core { nodes, outside, from_ns: 5_000 * MS, until_ns: 9_000 * MS, ..Core::default() });
     run
+}
+
+fn note(at_ms: u64, node: u32, what: Noted) -> Note {
+    Note { at_ns: at_ms * MS, node: NodeNo(node), what }
+}
+
+/// A wait of 500 ms from 9 s on, for something that was last seen undone at `undone_ms`.
+fn waiting(what: Awaited, undone_ms: u64) -> Observed {
+    let mut run = phase("", &[]);
+    let core = run.core.as_mut().unwrap();
+    let (nodes, undone) = (core.nodes.clone(), Some((undone_ms * MS, String::new())));
+    core.waits =
+        vec![Wait { what, nodes, from_ns: 9_000 * MS, bound_ns: 500 * MS, undone, obstacle: None }];
+    core.missed =
+        vec![Missed { key: String::new(), token: 7, owner: NodeNo(3), from_ns: 8_000 * MS }];
+    run
+}
+
+#[test]
+fn a_missed_write_has_a_hint_and_arrives_unless_that_expires() {
+    let hint = |token| note(8_001, 1, Noted::HintStored { token, owner: Some(NodeNo(3)) });
+    let expired = |at_ms, token| note(at_ms, 1, Noted::HintExpired(token));
+    for (undone_ms, notes, expected) in [
+        (9_500, vec![hint(7)], "ok"),
+        (9_500, vec![hint(8)], "violation"),
+        (9_501, vec![hint(7)], "violation"),
+        (9_501, vec![hint(7), expired(9_500, 7)], "limit-reached"),
+        (9_501, vec![hint(7), expired(9_501, 7)], "violation"),
+        (9_501, vec![hint(7), expired(9_500, 8)], "violation"),
+    ] {
+        let mut run = waiting(Awaited::Handoff(0), undone_ms);
+        run.protocol.notes.extend(&notes);
+        assert_eq!(verdict(&run, "hint-arrives"), expected, "{notes:?}");
+    }
+    for (start_ms, expected) in [(5_000, "violation"), (5_001, "node-fault")] {
+        let mut run = waiting(Awaited::Handoff(0), 9_500);
+        run.membership.as_mut().unwrap().processes[2].start_ns = start_ms * MS;
+        assert_eq!(verdict(&run, "hint-arrives"), expected, "n3 has run since {start_ms}");
+    }
+}
+
+#[test]
+fn a_register_needs_replicas_that_have_got_their_first_votes() {
+    for (at_ms, expected) in [(8_999, "violation"), (9_000, "unverified")] {
+        let mut run = waiting(Awaited::Vote, 9_501);
+        run.protocol.notes[1].at_ns = at_ms * MS;
+        assert_eq!(verdict(&run, "core-serves"), expected);
+    }
+}
+
+#[test]
+fn heartbeats_that_came_over_the_wan_have_the_widest_bound() {
+    for (cut_from, to_ms, expected) in
+        [(&[1][..], 1_800, "ok"), (&[1], 1_799, "violation"), (&[1, 4], 1_800, "violation")]
+    {
+        let cuts: Vec<_> = cut_from
+            .iter()
+            .map(|to| during(1, to_ms, Effect::LinkCut.on_link(node(3), node(*to))))
+            .collect();
+        let mut run = phase("1>3:down@6000 2>3:down@6000", &cuts);
+        run.datacenters[3] = 2;
+        run.membership.as_mut().unwrap().processes.push(crate::history::Process {
+            node: NodeNo(4),
+            start_ns: 0,
+            end: None,
+        });
+        assert_eq!(verdict(&run, "failure-detection"), expected, "{cuts:?}");
+    }
+}
+
+#[test]
+fn an_incident_is_a_case_of_gossip_only_if_it_outlasts_the_bound() {
+    for (how, to_ms, beliefs, check, expected) in [
+        (Failure::Silent, 5_810, "", "failure-detection", "no case"),
+        (Failure::Silent, 5_811, "", "failure-detection", "violation"),
+        (Failure::Silent, 9_000, "1>3:down@5810 2>3:down@5810", "failure-detection", "ok"),
+        (Failure::Bridged, 9_000, "1>3:suspect@5500 1>3:up@5800", "bridged", "ok"),
+        (Failure::Bridged, 9_000, "1>3:suspect@5500 1>3:up@5801", "bridged", "violation"),
+    ] {
+        let (mut run, span) = (phase(beliefs, &[]), 5_000..to_ms);
+        run.core = None;
+        run.terms.incidents = vec![incidents::Incident {
+            nodes: [NodeNo(3)].into(),
+            steady: span.clone(),
+            span,
+            recovered_ms: 0,
+            how,
+        }];
+        assert_eq!(verdict(&run, check), expected, "{how:?} until {to_ms}: {beliefs}");
+    }
 }
 
 #[test]
@@ -42,7 +137,7 @@ fn earlier_faults_choose_the_bound_and_exempt_nothing() {
             assert_eq!(verdict(&run, "failure-detection"), expected, "{at_ms}: {faults:?}");
         }
     }
-    assert_eq!(verdict(&phase("", &[paused(7_491)]), "failure-detection"), "other-faults");
+    assert_eq!(verdict(&phase("", &[paused(7_491)]), "failure-detection"), "no case");
     let revived = phase("1>3:down@5400 2>3:down@5400 2>3:up@8000", &[]);
     assert_eq!(verdict(&revived, "failure-detection"), "violation");
 }

@@ -352,7 +352,14 @@ fn a_lower_replication_factor_leaves_fewer_copies_to_lose() {
         run.rings.taken =
             vec![RingTaken { node: NodeNo(1), number: 2, digest: 0, at_ns: 200 * MS }];
         assert_eq!(verdict(&run, "lost-write"), expected, "{homes:?}");
-        assert_eq!(verdict(&run, "stale-read"), expected, "{homes:?}");
+        assert_eq!(
+            verdict(&run, "stale-read"),
+            expected.replace("data-lost", "disaster"),
+            "{homes:?}"
+        );
+        run.terms.has_budget = true;
+        assert_eq!(verdict(&run, "stale-read"), "violation", "the plan is within the budget");
+        run.terms.has_budget = false;
         run.rings.taken[0].at_ns = 611 * MS;
         assert_eq!(verdict(&run, "stale-read"), "violation", "N falls after the read");
         (run.rings.taken[0].at_ns, run.rings.seen[1]) = (200 * MS, ring(2, &[2]));

@@ -35,41 +35,21 @@ fn cut(from: Machine, to: Machine) -> Fault {
     Effect::LinkCut.on_link(from, to)
 }
 
-/// Recovery takes 100 ms, detection 500 ms, a failover 50 ms, a request 100 ms of its 300 ms at the
-/// most.
+/// Recovery takes 100 ms.
 #[test]
-fn failures_need_an_excuse() {
-    const NONE: [u8; 0] = [];
-    // A home replica (n1) is asked; n2 and n3 are the others, n4 and n5 are none.
-    assert_eq!(fails("get", &[]), [7]);
-    assert_eq!(fails("put 1", &[]), [7]);
-    assert_eq!(fails("get", &[during(900, 950, Effect::Down.on(node(1)))]), NONE, "the asked node");
-    assert_eq!(fails("get", &[during(600, 850, Effect::Down.on(node(1)))]), [7], "long recovered");
-    assert_eq!(fails("get", &[during(1051, 1060, Effect::Down.on(node(1)))]), [7], "only later");
-    assert_eq!(fails("get", &[during(900, 950, Effect::Paused.on(client(1)))]), NONE, "the client");
-    assert_eq!(
-        fails("get", &[during(900, 950, Effect::Paused.on(client(2)))]),
-        [7],
-        "another client"
-    );
-    assert_eq!(fails("get", &[during(900, 950, cut(client(1), node(1)))]), NONE, "their link");
-    assert_eq!(fails("get", &[during(900, 950, cut(node(1), client(1)))]), NONE, "either way");
-    assert_eq!(fails("get", &[during(0, 2000, Effect::ClockWrong.on(node(1)))]), [7], "no excuse");
-    let one = during(900, 2000, Effect::Isolated.on(node(2)));
-    let two = during(900, 2000, Effect::DiskTrouble.on(node(3)));
-    assert_eq!(fails("get", &[one]), [7], "two of three are enough");
-    assert_eq!(fails("get", &[one, two]), NONE, "one of three is not");
-    assert_eq!(fails("get r1 sloppy", &[one, two]), [7], "unless one is asked for");
-    assert_eq!(fails("get r3", &[one]), NONE);
-    let unverified = during(900, 2000, Effect::Damaged.on(node(2)));
-    assert_eq!(fails("get r3", &[unverified]), NONE, "its answer counts for no R");
-    assert_eq!(fails("put 1 w3", &[unverified]), [7], "its ack counts for W");
-    assert_eq!(fails("get", &[unverified]), [7], "two are left");
-    let bad = Effect::LinkBad.on_link(node(2), node(1));
-    assert_eq!(fails("get r3", &[during(0, 2000, bad)]), NONE);
-    let elsewhere = Effect::LinkBad.on_link(node(2), node(3));
-    assert_eq!(fails("get r3", &[during(0, 2000, elsewhere)]), [7], "a home replica coordinates");
-    assert_eq!(fails("get", &[during(0, 2000, Effect::Down.on(node(4)))]), [7], "not needed");
+fn without_a_plan_a_request_succeeds_if_nothing_is_wrong() {
+    for (fault, expected) in [
+        (during(600, 899, Effect::Down.on(node(1))), &[7][..]),
+        (during(600, 900, Effect::Down.on(node(1))), &[]),
+        (during(1_050, 1_060, cut(client(1), node(1))), &[]),
+        (during(1_051, 1_060, Effect::Down.on(node(1))), &[7]),
+        (during(0, 2_000, Effect::ClockWrong.on(node(1))), &[7]),
+    ] {
+        assert_eq!([fails("get", &[fault]), fails("put 1", &[fault])], [expected; 2], "{fault:?}");
+    }
+    let mut tight = parse("a: put 1 @1000-1050 => unknown");
+    tight.rules.tight = true;
+    assert_eq!(points(&tight), [0; 0], "limits may strike at any time");
 }
 
 /// The datacenter of n1 and n2 loses all disks while it is cut off from that of n3.
@@ -119,90 +99,6 @@ fn only_invalid_requests_are_refused() {
         let expected = if text.ends_with("408") { &NONE } else { expected };
         assert_eq!(points(&evidence), *expected, "{text}, by a client that stood still");
     }
-}
-
-#[test]
-fn only_a_full_node_may_refuse_for_being_full() {
-    let text = "b: get @0-690 => unknown 504
-                a: get @900-950 => none
-                c: get n2 @900-1100 => none
-                e: get @1000-1050 => refused 503
-                d: get @1010-1060 => none";
-    let judged = |in_flight_max| {
-        let mut evidence = parse(text);
-        evidence.rules.in_flight_max = in_flight_max;
-        // What fails is judged for `e` alone.
-        evidence.history.ops[0].outcome = evidence.history.ops[1].outcome.clone();
-        points(&evidence)
-    };
-    assert_eq!(judged(u64::MAX), [7]);
-    assert_eq!(judged(2), [7], "a and b have their responses, c is with another node");
-    assert_eq!(judged(1), [0; 0], "d is there");
-}
-
-#[test]
-fn a_forwarding_node_needs_a_coordinator() {
-    const NONE: [u8; 0] = [];
-    assert_eq!(fails("put 1 n4", &[]), [7]);
-    assert_eq!(
-        fails("put 1 n4", &[during(700, 2000, Effect::Paused.on(node(1)))]),
-        NONE,
-        "not noticed yet"
-    );
-    assert_eq!(
-        fails("put 1 n4", &[during(400, 2000, Effect::Paused.on(node(1)))]),
-        [7],
-        "long noticed"
-    );
-    assert_eq!(
-        fails("put 1 n4", &[during(400, 1040, Effect::Paused.on(node(1)))]),
-        NONE,
-        "it came back"
-    );
-    assert_eq!(
-        fails("put 1 n4", &[during(0, 2000, Effect::DiskTrouble.on(node(1)))]),
-        NONE,
-        "half alive"
-    );
-    let apart = during(0, 2000, cut(node(1), node(2)));
-    assert_eq!(fails("put 1 n4", &[apart]), [7], "both still reach n3");
-    let alone = [apart, during(0, 2000, cut(node(3), node(1)))];
-    assert_eq!(fails("put 1 n4", &alone), NONE, "n1 may be chosen and reaches nobody");
-    assert_eq!(fails("put 1 w1 n4", &alone), [7]);
-}
-
-/// Runs [`fails`] where n4 and n5 may take writes for n1, n2 and n3.
-fn fails_sloppy(request: &str, faults: &[Disturbance]) -> Vec<u8> {
-    let mut evidence = parse(&format!("a: {request} @1000-1050 => unknown 503"));
-    evidence.history.keys[0].fallbacks = vec![NodeNo(4), NodeNo(5)];
-    evidence.history.ops[0].asked.timeout_ns = 600 * super::notation::MS;
-    evidence.disturbances = faults.to_vec();
-    points(&evidence)
-}
-
-#[test]
-fn sloppy_writes_need_any_w_nodes() {
-    const NONE: [u8; 0] = [];
-    let gone = |n| during(100, 2000, Effect::Down.on(node(n)));
-    assert_eq!(fails_sloppy("put 1 sloppy", &[gone(2), gone(3)]), [7], "n4 and n5 stand in");
-    assert_eq!(fails_sloppy("put 1", &[gone(2), gone(3)]), NONE, "not for a strict write");
-    assert_eq!(fails_sloppy("get sloppy", &[gone(2), gone(3)]), NONE, "nor for a read");
-    assert_eq!(fails_sloppy("del sloppy", &[gone(2), gone(3)]), [7]);
-    let most = [gone(2), gone(3), gone(4), gone(5)];
-    assert_eq!(fails_sloppy("put 1 sloppy", &most), NONE, "nobody is left");
-    assert_eq!(fails_sloppy("put 1 sloppy w1", &most), [7]);
-    let paused = during(900, 2000, Effect::Paused.on(node(2)));
-    assert_eq!(fails_sloppy("put 1 sloppy w3", &[paused]), [7], "not noticed, and replaced");
-    // Asked of a fallback.
-    let homes = [gone(1), gone(2), gone(3)];
-    assert_eq!(fails_sloppy("put 1 sloppy n4", &homes), [7], "a fallback coordinates");
-    assert_eq!(fails_sloppy("put 1 sloppy n4 w3", &homes), NONE, "two of three");
-    assert_eq!(fails_sloppy("put 1 sloppy n6", &homes), [7], "a proxy forwards it to a fallback");
-    let half = [gone(1), gone(2), during(900, 2000, Effect::Paused.on(node(3)))];
-    assert_eq!(fails_sloppy("put 1 sloppy n4", &half), NONE, "forwarded to one that is not absent");
-    let mut tight = parse("a: put 1 @1000-1050 => unknown");
-    tight.rules.tight = true;
-    assert_eq!(points(&tight), NONE, "limits that may strike at any time");
 }
 
 #[test]

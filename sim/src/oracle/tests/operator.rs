@@ -12,7 +12,10 @@ use crate::plan::access::Access;
 fn verdict(evidence: &Observed, name: &str) -> &'static str {
     let (found, _) = judge_observed(evidence).unwrap();
     let cases: Vec<_> = found.cases.iter().filter(|((check, _), _)| check.name == name).collect();
-    let [((_, exemption), 1)] = cases[..] else { panic!("{cases:?}") };
+    let [((_, exemption), 1)] = cases[..] else {
+        assert_eq!(cases, []);
+        return "no case";
+    };
     let is_violated = found.violations.iter().any(|(check, _)| check.name == name);
     if is_violated { "violation" } else { exemption.unwrap_or("ok") }
 }
@@ -64,11 +67,11 @@ fn a_token_has_its_rights_while_it_is_valid() {
     }
 }
 
-/// The verdict on a run that asks at 20 s whether n3 may stop, and has a failed read at 21 s.
+/// The verdict on a run that asks at 20 s whether n3 may stop.
 fn stopped(is_yes: bool, change: impl FnOnce(&mut Observed)) -> &'static str {
-    let mut evidence = Observed::from(parse("a: get @21000-21005 => unknown 503"));
+    let mut evidence = Observed::from(parse(""));
     evidence.datacenters = vec![1; 3];
-    evidence.rules.answer_ns = 50 * MS;
+
     let (start_ns, end_ns, back_ns) = (20_000 * MS, 20_001 * MS, is_yes.then_some(25_000 * MS));
     evidence.disturbances.extend(is_yes.then(|| during(20_001, 25_000, Effect::Down.on(node(3)))));
     let operator = &mut evidence.operator;
@@ -94,40 +97,25 @@ fn ring_at(at_ms: u64) -> impl FnOnce(&mut Observed) {
 }
 
 #[test]
-fn an_approved_stop_fails_no_request() {
-    assert_eq!(stopped(true, |_| {}), "violation");
-    assert_eq!(stopped(true, down(2, 18_000, 30_000)), "violation");
-    assert_eq!(stopped(true, down(2, 18_001, 30_000)), "other-fault");
-    assert_eq!(stopped(true, down(1, 10_000, 18_999)), "violation");
-    let is_no_home = |run: &mut Observed| run.history.keys[0].homes.retain(|home| home.0 != 3);
-    assert_eq!(stopped(true, is_no_home), "violation");
-    let and_a_home_is_down = |run: &mut Observed| {
-        is_no_home(run);
-        down(2, 18_000, 30_000)(run);
+fn an_approved_stop_leaves_each_key_its_quorum() {
+    assert_eq!(stopped(true, down(2, 20_000, 30_000)), "violation");
+    assert_eq!(stopped(true, down(2, 20_001, 30_000)), "no case");
+    assert_eq!(stopped(true, down(4, 20_000, 30_000)), "no case");
+    let one_is_enough = |run: &mut Observed| {
+        run.operator.default_need = 1;
+        down(2, 20_000, 30_000)(run);
     };
-    assert_eq!(stopped(true, and_a_home_is_down), "other-fault");
-    assert_eq!(stopped(true, down(1, 10_000, 19_000)), "asked-node-down");
-    assert_eq!(stopped(true, ring_at(17_999)), "violation");
-    assert_eq!(stopped(true, ring_at(18_000)), "ring-change");
-    assert_eq!(stopped(true, |run| run.history.ops[0].asked.need = 3), "above-default-quorum");
-    assert_eq!(stopped(true, |run| run.history.ops[0].asked.timeout_ns = 100 * MS), "violation");
-    assert_eq!(stopped(true, |run| run.history.ops[0].asked.timeout_ns = 99 * MS), "short-timeout");
-    assert_eq!(stopped(true, |run| run.rules.in_flight_max = 1), "violation");
-    assert_eq!(stopped(true, |run| run.rules.in_flight_max = 0), "limit-reached");
-    for (to_ms, expected) in [(20_999, "violation"), (21_000, "packet-loss")] {
-        let lossy = during(0, to_ms, Effect::LinkRough.on_link(node(1), node(2)));
-        assert_eq!(stopped(true, |run| run.disturbances.push(lossy)), expected);
-    }
+    assert_eq!(stopped(true, one_is_enough), "no case");
 }
 
 #[test]
 fn may_stop_says_yes_while_all_is_well() {
     assert_eq!(stopped(false, down(2, 0, 9_999)), "violation");
-    assert_eq!(stopped(false, down(2, 0, 10_000)), "other-fault");
+    assert_eq!(stopped(false, down(2, 0, 10_000)), "no case");
     assert_eq!(stopped(false, ring_at(9_999)), "violation");
-    assert_eq!(stopped(false, ring_at(10_000)), "ring-change");
-    assert_eq!(stopped(false, |run| run.operator.default_need = 3), "no-spare-replica");
-    assert_eq!(stopped(false, |run| run.registers.replicas = 2), "no-spare-replica");
+    assert_eq!(stopped(false, ring_at(10_000)), "no case");
+    assert_eq!(stopped(false, |run| run.operator.default_need = 3), "no case");
+    assert_eq!(stopped(false, |run| run.registers.replicas = 2), "no case");
     assert_eq!(stopped(false, |run| run.registers.replicas = 3), "violation");
 }
 
@@ -144,6 +132,28 @@ fn the_final_ring_is_what_operators_asked_for() {
     for wrong in [ring(2, 8, 1), ring(1, 9, 1), ring(1, 8, 2)] {
         evidence.operator.final_ring = wrong;
         assert_eq!(verdict(&evidence, "ring-change"), "violation");
+    }
+}
+
+#[test]
+fn a_ring_is_forgotten_only_beyond_the_budget_and_with_half_of_its_voters() {
+    for (wiped, at_ms, has_budget, expected) in [
+        (2, 100, false, "disaster"),
+        (2, 99, false, "violation"),
+        (1, 100, false, "violation"),
+        (2, 100, true, "violation"),
+    ] {
+        let mut run = Observed::from(parse(""));
+        ring_at(100)(&mut run);
+        run.rings.taken.push(RingTaken { node: NodeNo(2), number: 2, digest: 1, at_ns: 200 * MS });
+        run.disturbances =
+            (1..=wiped).map(|at| during(0, at_ms, Effect::RolledBack.on(node(at)))).collect();
+        run.terms.has_budget = has_budget;
+        run.operator.final_ring = [(NodeNo(1), Placement { vnodes: 8, zone: 1 })].into();
+        run.operator.final_voters = [NodeNo(1)].into();
+        for check in ["one-ring-per-number", "ring-change"] {
+            assert_eq!(super::data::verdict(&run, check), expected, "{check}: {wiped} at {at_ms}");
+        }
     }
 }
 

@@ -10,6 +10,7 @@ impl Scenario {
     /// Adds the timed faults of three other plans, which follow from the seed. Leaves out those
     /// with which the plan would be refused, such as one of a node that it lacks.
     pub(crate) fn cross(&mut self) {
+        self.extras.contract = Some(crate::plan::contract::Contract::Safety);
         for donor in 0..DONORS {
             let seed = Dice::new(self.seed).stream("crossed", 0, donor).within(0, u32::MAX.into());
             let faults = Self::draw(seed).plan.faults.into_iter();

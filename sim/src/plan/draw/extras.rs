@@ -25,6 +25,13 @@ pub(super) fn registers(plan: &mut Scenario, rng: &mut Die) {
     });
 }
 
+/// Nodes restart with smaller memtables, so that their logs fill several.
+pub(super) fn long_log(plan: &mut Scenario, rng: &mut Die) {
+    let engine = plan.settings.engine;
+    plan.extras.first_memtable_bytes =
+        engine.map(|engine| engine.memtable_bytes * rng.within(6, 24));
+}
+
 pub(super) fn client_options(plan: &mut Scenario, rng: &mut Die) {
     let waiting = plan.operations.iter().find(|op| op.after_ms > Some(0)).map(|op| op.client);
     plan.extras.creation_clients.extend(waiting.filter(|_| rng.chance(20)));
@@ -71,7 +78,9 @@ pub(super) fn global_level(plan: &mut Scenario, rng: &mut Die) {
 pub(super) fn replacements(plan: &mut Scenario, rng: &mut Die) {
     let replacement = |change: &RingChange| {
         // `--replace` removes a node that is down, and with it the writes that it alone has.
-        let stays_up = |node: &&NodeNo| !plan.faults.iter().any(|fault| may_hide(fault, **node));
+        let stays_up = |node: &&NodeNo| {
+            plan.core().contains(node) && !plan.faults.iter().any(|fault| may_hide(fault, **node))
+        };
         let node = *change.remove.first().or_else(|| change.leave.iter().find(stays_up))?;
         let new = *plan.split(&change.join, plan.nodes[node.index()].datacenter).0.first()?;
         let option = ChangeOption { at_ms: change.at_ms, node, what: Adjustment::Replace(new) };
@@ -106,7 +115,7 @@ pub(super) fn access(plan: &mut Scenario, rng: &mut Die) {
 /// Draws stops in plans with few faults, where a failed request can be blamed on a stop.
 pub(super) fn stops(plan: &mut Scenario, rng: &mut Die) {
     let is_replacing = |one: &ChangeOption| matches!(one.what, Adjustment::Replace(_));
-    if plan.faults.len() > 3
+    if plan.faults.len() > 1
         || plan.length.faults_ms > FAULTS_MS
         || plan.changes.iter().any(|change| change.remove.len() + change.lost.len() > 0)
         || plan.lasting_faults().is_some()
@@ -115,7 +124,7 @@ pub(super) fn stops(plan: &mut Scenario, rng: &mut Die) {
         return;
     }
     let (nodes, owners) = (plan.node_numbers(), plan.owners());
-    if plan.changes.is_empty() && rng.chance(40) {
+    if plan.changes.is_empty() && plan.faults.is_empty() && rng.chance(50) {
         // The log notices a full disk when it needs another segment.
         plan.settings.segment_bytes = 4 << 10;
         let full = FaultKind::DiskFull { node: rng.pick(&owners), room_bytes: 0 };

@@ -6,11 +6,8 @@ use super::{FAULTS_MS, SMALLEST, triggers};
 use crate::dice::Die;
 use crate::machine::NodeNo;
 use crate::plan::access::Edit;
+use crate::plan::contract::REPLACING;
 use crate::plan::{Action, At, Damage, FaultKind, Kept, Moment, Plan, Scenario};
-
-/// The kinds that give a node another directory. Many of them in a run leave little to check.
-pub(super) const REPLACING: [&str; 5] =
-    ["wiped_disk", "rolled_back_disk", "restored_snapshot", "damaged_file", "copied_folder"];
 
 /// The faults of a burst begin within this time.
 const BURST_MS: u64 = 1_000;

@@ -205,7 +205,7 @@ fn pick_owner(rng: &mut Die, plan: &Plan) -> Option<(NodeNo, Vec<NodeNo>)> {
     (owners.len() > 2).then(|| (owners.remove(rng.index(owners.len())), owners))
 }
 
-fn add_client(plan: &mut Plan) -> ClientNo {
+pub(super) fn add_client(plan: &mut Plan) -> ClientNo {
     plan.clients.push(ClientPlan { patience_ms: plan.settings.request_timeout_ms, ..PLAIN_CLIENT });
     ClientNo(plan.clients.len() as u32)
 }

@@ -1,11 +1,14 @@
 //! Draws faults that begin right after an event. A fault whose event never comes tests nothing, so
 //! most wait for one that the plan causes.
 
+use starling_harness::internal::aimed_faults;
+
 use super::SMALLEST;
-use super::fault::{REPLACING, of_kind};
-use crate::dice::Die;
+use super::fault::of_kind;
+use crate::dice::{Dice, Die};
 use crate::machine::{Machine, NodeNo};
-use crate::plan::{At, Directory, FaultKind, Moment, Plan, Scenario, Trigger};
+use crate::plan::contract::REPLACING;
+use crate::plan::{At, Directory, Fault, FaultKind, Moment, Plan, Scenario, Trigger};
 
 /// The kinds of second strikes.
 const STRIKES: [&str; 8] = [
@@ -85,6 +88,17 @@ pub(super) fn second_strikes(plan: &mut Scenario, rng: &mut Die) {
             let (event, what) = (rng.pick(events), of_kind(rng, plan, kind, node));
             plan.add_fault(after(rng, event, at), rng.magnitude(10, 4_000), what);
         }
+    }
+}
+
+/// Faults that wait for any response, message or call to the disk, as those of other servers do.
+pub(super) fn aims(plan: &mut Scenario, _: &mut Die) {
+    for (fault, aim) in aimed_faults(Dice::new(plan.seed), &plan.stage(), &plan.owners()) {
+        let id = plan.next_fault_id();
+        plan.attempt(|plan| {
+            plan.faults.extend(Fault::of_common(&fault).map(|fault| Fault { id, ..fault }));
+            plan.aims.extend(aim.map(|aim| (id, aim)));
+        });
     }
 }
 

@@ -4,7 +4,7 @@ use super::super::cluster::Cluster;
 use super::{are_near, begin, goes_on};
 use crate::history::{Health, HintsLeft};
 use crate::machine::NodeNo;
-use crate::observed::core::{Awaited, Wait};
+use crate::observed::core::{Awaited, Missed, Wait};
 
 /// A state of some nodes.
 pub(super) enum Goal {
@@ -12,6 +12,8 @@ pub(super) enum Goal {
     AllUp,
     /// None has a hint for another one.
     NoHints,
+    /// The owner of the write at this place has it, or may have given its replica away.
+    Arrived(usize, Missed),
     /// Each of these keys has been equal on these replicas.
     Equal(Vec<(String, Vec<NodeNo>)>),
 }
@@ -21,6 +23,7 @@ impl Goal {
         match self {
             Self::AllUp => Awaited::Reunion,
             Self::NoHints => Awaited::Hints,
+            Self::Arrived(at, _) => Awaited::Handoff(*at),
             Self::Equal(_) => Awaited::Repair,
         }
     }
@@ -58,6 +61,15 @@ impl Goal {
                     return Err(format!("{holder} has {count} hints for {owner}, which is up"));
                 }
             }
+            Self::Arrived(_, Missed { key, owner, .. }) => {
+                let lacks = cluster.copies(*owner, vec![key.clone()]).await? == [None];
+                let ring = cluster.ring_of([key.clone()].into(), *owner, 0).await?;
+                if lacks && ring.is_none_or(|ring| ring.holders[0].contains(&vec![*owner])) {
+                    return Err(format!(
+                        "{owner} lacks {key}, which was written while it was away"
+                    ));
+                }
+            }
             Self::Equal(keys) => {
                 while let Some((key, homes)) = keys.last() {
                     let mut first = None;
@@ -73,6 +85,14 @@ impl Goal {
         }
         Ok(())
     }
+}
+
+/// The time in which `nodes` must deliver the hints that they have for each other.
+pub(super) async fn hints_ns(cluster: &Cluster, nodes: &[NodeNo]) -> u64 {
+    let hints = hints(cluster, nodes).await.unwrap_or_default();
+    let of_holder =
+        |node: &NodeNo| hints.iter().filter(|row| row.holder == *node).map(|row| row.count).sum();
+    crate::run::budget::hints_ns(&cluster.plan, nodes.iter().map(of_holder).max().unwrap_or(0))
 }
 
 /// The hints that `nodes` have for each other. Those for a remote datacenter are for all its nodes.

@@ -16,10 +16,13 @@ use super::{
     settled_ring,
 };
 use crate::machine::NodeNo;
-use crate::observed::core::{Awaited, Wait};
+use crate::observed::core::{Awaited, Missed, Wait};
 
 /// The number of the client's machine.
 const MACHINE: u32 = 3;
+
+/// That of the client whose writes the nodes outside miss.
+const HANDOFF_MACHINE: u32 = 9;
 
 /// Writes and reads two keys, and writes a register, at each node of the `core`.
 pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
@@ -51,6 +54,28 @@ pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
         waits
     };
     let done = registers::start(add_machine("core client", MACHINE), work);
+    done.await.expect("its machine is never stopped")
+}
+
+/// Sends each write to its node at `w=1`. Returns those that are acked.
+pub(super) async fn write_once(
+    cluster: &Arc<Cluster>,
+    writes: Vec<(NodeNo, Missed)>,
+) -> Vec<Missed> {
+    let cluster = Arc::clone(cluster);
+    let work = async move {
+        let (timeout_ms, mut acked) = (budget::request_max_ms(&cluster.plan), Vec::new());
+        for (node, write) in writes {
+            let request =
+                Request::put(format!("/v1/kv/{}?w=1&timeout_ms={timeout_ms}", write.key), "0");
+            let deadline = time::now() + Duration::from_millis(2 * timeout_ms);
+            let heard =
+                client(&cluster.plan, cluster.http_address(node)).send(request, deadline).await;
+            acked.extend(heard.is_ok_and(|response| response.status == 200).then_some(write));
+        }
+        acked
+    };
+    let done = registers::start(add_machine("handoff client", HANDOFF_MACHINE), work);
     done.await.expect("its machine is never stopped")
 }
 

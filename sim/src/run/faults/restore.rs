@@ -259,7 +259,8 @@ impl Faults {
         Ok(losses)
     }
 
-    /// Waits until all copies are verified. Returns the round that a read of each key shows.
+    /// Waits until all copies are verified and handed off.
+    /// Returns the round that a read of each key shows.
     async fn read_restored(&self, place: usize, lives: &[Life]) -> Result<Vec<Option<u8>>, String> {
         // An older image learns of its age from the first connection.
         time::sleep(Duration::from_secs(3)).await;
@@ -267,6 +268,8 @@ impl Faults {
             for node in self.plan.node_numbers() {
                 if self.cluster.has_unverified(node).await != Ok(false) {
                     return Err(format!("{node} does not verify its copy in time"));
+                } else if !self.files(node, |name| name == "recovery").is_empty() {
+                    return Err(format!("{node} does not end its recovery in time"));
                 }
             }
             Ok(())

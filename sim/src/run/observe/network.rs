@@ -11,7 +11,6 @@ use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout, Network};
 use crate::plan::{Plan, Scenario};
-use crate::run::budget;
 
 /// TCP's first retransmission timeout. It doubles with each further loss.
 const RETRANSMIT_NS: u64 = 200_000_000;
@@ -105,20 +104,10 @@ fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Inc
         node::KeptWriteRefused if limits.hint_bytes_max.is_some() => {
             vec![Incident::UnverifiedBytes(node)]
         },
-        node::HttpConnectionTimedOut if limits.http_idle_ms.is_some() => {
-            vec![Incident::IdleTimeout(node)]
-        },
         node::PlaceholderSilent { member } => {
             Vec::from_iter(words.nodes.get(&member.0).map(|other| Incident::Unheard(node, *other)))
         },
         node::RareBackgroundFull => vec![Incident::Background(node)],
-        node::ReadBehind { key } => {
-            let keys = words.sharing.get(&key.0).into_iter().flatten();
-            keys.map(|key| Incident::Behind(node, *key)).collect()
-        },
-        node::ReadUnverified | node::ListingUnverified | node::RangeUnverified => {
-            vec![Incident::Unverified(node)]
-        },
         _ => Vec::new(),
     })
 }
@@ -155,11 +144,5 @@ fn layout(plan: &Plan, history: &History) -> Layout {
         write_level: plan.settings.write_quorum,
         factors,
         ready_ns: first_ns.saturating_sub(first_ms * 1_000_000),
-        // An eighth of these requests may be watches.
-        refuses_watches: plan
-            .settings
-            .peer_requests_max
-            .is_some_and(|max| max as usize / 8 < plan.clients.len()),
-        work_ns: budget::work_ns(plan),
     }
 }

@@ -123,6 +123,12 @@ impl Reader {
             node::HintLogged { hint, batch } => Noted::HintLogged { hint: hint.0, batch },
             node::HintUnlogged { hint, batch } => Noted::HintUnlogged { hint: hint.0, batch },
             node::HintRecovered { hint, batch } => Noted::HintRecovered { hint: hint.0, batch },
+            node::HintExpired { key } => Noted::HintExpired(key.0),
+            node::MemberProbed { member } => Noted::Probed(local(member)?),
+            node::HelperAsked { helper, member } => {
+                Noted::HelperAsked { helper: local(helper)?, member: local(member)? }
+            },
+            node::PongTaken { member } => Noted::Pong(local(member)?),
             node::HintsOpened => Noted::HintsOpened,
             node::HintSent { owner } => {
                 Noted::RemoteHintSent { key: remote(owner)?, owner: owner.0 }

@@ -1,0 +1,117 @@
+//! Gossip during the incidents of a plan, and between them. There are no exemptions.
+//!
+//! - A silent node is an [outage](super::outages) for the others. Afterwards all are one core.
+//! - `bridged`: while some links of a node are cut, all nodes stay up for each other. Others pass
+//!   its heartbeats on, so few probes are needed.
+//! - `relayed-ping`: a node that asks another one to ping a third gets the response.
+
+use super::{Span, Watch, violation};
+use crate::history::{Health, Process};
+use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::observed::core::Core;
+use crate::observed::protocol::Noted;
+use crate::oracle::story::seconds;
+use crate::oracle::{Check, Ledger};
+use crate::plan::incidents::Failure;
+
+const BRIDGED: Check = Check::liveness(8, "bridged");
+const RELAYED: Check = Check::liveness(8, "relayed-ping");
+
+/// The intervals in which all hear of a node that has restarted behind cut links.
+const SPREAD_INTERVALS: u64 = 8;
+
+/// A node that hears a member only when it asks probes it more often than once in so many
+/// intervals.
+const PROBE_INTERVALS: u64 = 6;
+
+/// A fault begins and ends within this time of when the plan says.
+const SLACK_NS: u64 = 1_000_000;
+
+impl Watch<'_> {
+    pub(super) fn judge_incidents(&self, evidence: &Observed, found: &mut Ledger) {
+        let terms = &evidence.terms;
+        let core = |outside: Vec<NodeNo>, from_ms, to_ms| Core {
+            nodes: self.nodes().into_iter().filter(|node| !outside.contains(node)).collect(),
+            outside,
+            from_ns: terms.ns(from_ms),
+            until_ns: terms.ns(to_ms).saturating_sub(SLACK_NS),
+            ..Core::default()
+        };
+        for (at, one) in terms.incidents.iter().enumerate() {
+            let steady =
+                core(one.nodes.iter().copied().collect(), one.steady.start, one.steady.end);
+            if one.how == Failure::Silent && steady.nodes.len() >= 2 {
+                self.judge_outages(evidence, &steady, found);
+            } else if one.how == Failure::Bridged {
+                self.judge_bridge(evidence, &steady, found);
+            }
+            let next_ms = terms.incidents.get(at + 1).map_or(u64::MAX, |next| next.span.start);
+            self.judge_outages(evidence, &core(Vec::new(), one.span.end, next_ms), found);
+        }
+        self.judge_pings(evidence, found);
+    }
+
+    fn judge_bridge(&self, evidence: &Observed, core: &Core, found: &mut Ledger) {
+        let interval_ns = self.membership.interval_ns;
+        let span =
+            Span { from_ns: core.from_ns + SPREAD_INTERVALS * interval_ns, to_ns: core.until_ns };
+        let Some(length_ns) = span.to_ns.checked_sub(span.from_ns) else { return };
+        let hidden = self.hidden_from(core.outside[0], span);
+        if core.nodes.iter().all(|node| hidden.contains(node)) {
+            return;
+        }
+        for observer in self.running(span) {
+            let notes = evidence.protocol.notes.iter().filter(|note| {
+                note.node == observer.node && (span.from_ns..span.to_ns).contains(&note.at_ns)
+            });
+            for node in self.nodes().into_iter().filter(|node| *node != observer.node) {
+                found.count(BRIDGED, None);
+                let probes = notes.clone().filter(|note| note.what == Noted::Probed(node)).count();
+                let is_often = probes as u64 > 3.max(length_ns / interval_ns / PROBE_INTERVALS);
+                let often =
+                    is_often.then(|| format!("{} probes {node} {probes} times", observer.node));
+                if let Some(wrong) =
+                    self.wrong_belief(observer, node, span, |state| state == Health::Up).or(often)
+                {
+                    let (from, until) = (seconds(core.from_ns), seconds(core.until_ns));
+                    found.report(BRIDGED, violation(format!("{wrong}. From {from} to {until}, only links of {} were cut, and another node reached both sides.", core.outside[0])));
+                }
+            }
+        }
+    }
+
+    fn judge_pings(&self, evidence: &Observed, found: &mut Ledger) {
+        let (notes, Some(layout)) = (&evidence.protocol.notes, &evidence.network.layout) else {
+            return;
+        };
+        for (at, note) in notes.iter().enumerate() {
+            let Noted::HelperAsked { helper, member } = note.what else { continue };
+            let Some(mark) = evidence.terms.mark(note.node, note.at_ns) else { continue };
+            let delay_ns = |to: NodeNo| layout.delay_ns(helper.into(), to.into());
+            let to_ns = note.at_ns + 2 * (delay_ns(note.node) + delay_ns(member)) + 10 * SLACK_NS;
+            let knows = |node: NodeNo, other: NodeNo| {
+                let knew = |process: &Process| {
+                    process.node == node && self.knew(process, other, note.at_ns)
+                };
+                !mark.without.contains(&other)
+                    && self.running(Span { from_ns: note.at_ns, to_ns }).any(knew)
+            };
+            let pairs = [(note.node, helper), (helper, member), (helper, note.node)];
+            if to_ns > evidence.terms.ns(mark.to_ms) || !pairs.iter().all(|(a, b)| knows(*a, *b)) {
+                continue;
+            }
+            found.count(RELAYED, None);
+            let mut later = notes[at..].iter().take_while(|later| later.at_ns <= to_ns);
+            if !later.any(|later| (later.node, later.what) == (note.node, Noted::Pong(member))) {
+                let (node, at) = (note.node, seconds(note.at_ns));
+                found.report(
+                    RELAYED,
+                    violation(format!(
+                        "at {at}, {node} asked {helper} to ping {member}, and got no response."
+                    )),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! What the store must do in a plan, and the budget for lost data on which that depends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Directory, FaultKind, NodeNo, Plan, Scenario, TableDamage};
+
+/// The kinds that give a node another directory.
+pub(super) const REPLACING: [&str; 5] =
+    ["wiped_disk", "rolled_back_disk", "restored_snapshot", "damaged_file", "copied_folder"];
+
+/// What is checked in a run, beside safety and the recovery after all faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Contract {
+    /// Nothing: it has any faults, within the budget.
+    Safety,
+    /// The [deadlines](super::deadlines) of its [incidents](super::incidents).
+    Availability,
+    /// Less: it has no budget, so the cluster may forget a ring or all complete copies of a key.
+    Disaster,
+}
+
+impl Scenario {
+    /// The contract by which it is judged; `None`: it names none, and is within the budget.
+    pub(crate) fn contract(&self) -> Option<Contract> {
+        if self.is_within_budget() { self.extras.contract } else { Some(Contract::Disaster) }
+    }
+}
+
+impl Plan {
+    /// True if, in each ring of the plan, each partition has a replica that never loses data, and
+    /// most storage nodes never lose their directories.
+    pub(super) fn is_within_budget(&self) -> bool {
+        let (replaced, harmed) = self.losses();
+        let datacenter = |node: &NodeNo| self.nodes[node.index()].datacenter;
+        let mut copies: BTreeMap<u32, u32> =
+            self.owners().iter().map(|node| (datacenter(node), self.settings.replicas)).collect();
+        let first = copies.keys().next().copied().unwrap_or(1);
+        (0..=self.changes.len()).all(|made| {
+            if let Some(change) = self.changes[..made].last() {
+                copies.extend(change.copies.map(|n| (change.datacenter.unwrap_or(first), n)));
+            }
+            let keeps_a_copy = |(at, n): (&u32, &u32)| {
+                harmed.iter().filter(|node| datacenter(node) == *at).count() < *n as usize
+            };
+            let voters = self.owners_after(made);
+            let forgetful = voters.iter().filter(|node| replaced.contains(node)).count();
+            copies.iter().any(keeps_a_copy) && 2 * forgetful < voters.len()
+        })
+    }
+
+    /// The nodes that may lose their directories, and those that may lose any data.
+    fn losses(&self) -> (BTreeSet<NodeNo>, BTreeSet<NodeNo>) {
+        let mut replaced: BTreeSet<_> =
+            self.changes.iter().flat_map(|change| change.lost.clone()).collect();
+        let mut harmed: BTreeSet<_> =
+            self.changes.iter().flat_map(|change| change.remove.clone()).collect();
+        for what in self.faults.iter().map(|fault| &fault.what) {
+            if let FaultKind::ClusterRestore { nodes } = what {
+                for one in nodes {
+                    replaced.extend((one.directory != Directory::Own).then_some(one.node));
+                    harmed.extend((one.damage == Some(TableDamage::Blocks)).then_some(one.node));
+                }
+            } else if let FaultKind::DamagedTable { node, .. } = what {
+                harmed.insert(*node);
+            } else if REPLACING.contains(&what.name()) {
+                replaced.extend(what.nodes());
+            }
+        }
+        harmed.extend(&replaced);
+        harmed.retain(|node| !self.nodes[node.index()].proxy);
+        (replaced, harmed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{At, Damage, Fault, RingChange};
+    use super::*;
+
+    #[test]
+    fn a_plan_beyond_the_budget_is_a_disaster_whatever_it_says() {
+        let wiped = |node| FaultKind::WipedDisk { node: NodeNo(node) };
+        let damaged = |node| FaultKind::DamagedTable { node: NodeNo(node), how: Damage::Rot };
+        for (kinds, copies, expected) in [
+            (vec![wiped(1), wiped(1), damaged(2)], None, Contract::Safety),
+            (vec![wiped(1), wiped(2)], None, Contract::Disaster),
+            (vec![wiped(1), damaged(2), damaged(3)], None, Contract::Disaster),
+            (vec![damaged(1)], Some(2), Contract::Safety),
+            (vec![damaged(1)], Some(1), Contract::Disaster),
+        ] {
+            let mut plan = Scenario::from_json(include_str!("../run/canonical.json")).unwrap();
+            let fault =
+                |what: &FaultKind| Fault { id: 0, at: At::Ms(0), for_ms: 1, what: what.clone() };
+            plan.faults = kinds.iter().map(fault).collect();
+            plan.changes = vec![RingChange { copies, ..RingChange::default() }];
+            plan.extras.contract = Some(Contract::Safety);
+            assert_eq!(plan.contract(), Some(expected), "{kinds:?} {copies:?}");
+        }
+    }
+}
