@@ -1,6 +1,6 @@
 //! The liveness of a linearizable bucket.
 //!
-//! - `register-progress`: a request that the plan marks gets no error if a majority of the key's
+//! - `register-progress`: a request that the plan marks succeeds in time if a majority of the key's
 //!   replicas are well, and any others are known to be silent. That holds for hot keys too.
 //! - `register-failover`: when one replica hangs or is cut off, a request at another node has its
 //!   response half a second later, beside the time that it needs anyway.
@@ -48,10 +48,17 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             one.how == Failure::Silent && one.nodes.len() == 1 && one.steady == one.span
         });
         if unnoticed.is_empty() {
-            let has_failed = matches!(got, Got::Failed(_) | Got::Unknown(_));
+            let has_failed = matches!(got, Got::Failed(_) | Got::Unknown(_))
+                || end_ns - start_ns > service_ns.max(FAILOVER_NS);
             report(
                 PROGRESS,
-                has_failed.then(|| format!("{} got {got:?}, with a healthy majority.", what())),
+                has_failed.then(|| {
+                    format!(
+                        "{} got {got:?} at {}, with a healthy majority.",
+                        what(),
+                        seconds(end_ns)
+                    )
+                }),
             );
         } else if let Some(silence) = silences.find(|one| {
             one.nodes.iter().eq(&unnoticed)

@@ -149,7 +149,7 @@ const FEATURES: &[Feature] = features! {
      30 Rough     false outages::split_without_seeds,
      80 Setup     false extras::replacements,
      30 Setup     false extras::autojoin,
-     90 Incidents false extras::stops,
+     70 Incidents false extras::stops,
      60 Setup     false extras::global_level,
      25 Setup     false creations::creations,
      60 Setup     false extras::registers,

@@ -160,6 +160,11 @@ async fn catch_up(
 
 /// The one closed ring that all `nodes` have which serve; `None`: it is being changed.
 async fn settled_ring(cluster: &Cluster, nodes: &[NodeNo], keys: &[String]) -> Option<Ring> {
+    common_ring(cluster, nodes, keys).await.filter(|ring| ring.is_closed)
+}
+
+/// The same, but it may be open.
+async fn common_ring(cluster: &Cluster, nodes: &[NodeNo], keys: &[String]) -> Option<Ring> {
     let mut rings = Vec::new();
     for node in nodes {
         let ring = cluster.ring_of(keys.into(), *node, 0).await.ok().flatten();
@@ -167,7 +172,7 @@ async fn settled_ring(cluster: &Cluster, nodes: &[NodeNo], keys: &[String]) -> O
         rings.extend(ring.map(|ring| Ring { number: 0, ..ring }));
     }
     rings.dedup();
-    rings.pop().filter(|ring| ring.is_closed && rings.is_empty())
+    rings.pop().filter(|_| rings.is_empty())
 }
 
 /// The home replicas of a key that are among `nodes`.

@@ -101,8 +101,8 @@ impl Watch<'_> {
         }
     }
 
-    /// Checks the last probe of the silent `node` by one `observer` of its datacenter, whose slowness
-    /// the reports of two others would hide. The node must be down throughout `down`.
+    /// Checks the last probe of the silent `node` by one `observer` of its datacenter, whose
+    /// slowness the reports of two others would hide. The node must be down throughout `down`.
     fn judge_probe(
         &self,
         evidence: &Observed,

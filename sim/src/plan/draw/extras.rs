@@ -9,7 +9,7 @@ use crate::machine::NodeNo;
 use crate::plan::access::Access;
 use crate::plan::extras::{Adjustment, Bulk, ChangeOption, Crowd, Registers, Stop};
 use crate::plan::scenario::SHORT_IO;
-use crate::plan::{At, Fault, FaultKind, Level, NodePlan, RingChange, Scenario};
+use crate::plan::{Fault, FaultKind, Level, NodePlan, RingChange, Scenario};
 
 pub(super) fn crowd(plan: &mut Scenario, rng: &mut Die) {
     plan.extras.crowd = Crowd::fits(plan)
@@ -79,7 +79,9 @@ pub(super) fn replacements(plan: &mut Scenario, rng: &mut Die) {
     let replacement = |change: &RingChange| {
         // `--replace` removes a node that is down, and with it the writes that it alone has.
         let stays_up = |node: &&NodeNo| {
-            plan.core().contains(node) && !plan.faults.iter().any(|fault| may_hide(fault, **node))
+            plan.core().contains(node)
+                && plan.extras.stops.iter().all(|stop| stop.node != **node)
+                && !plan.faults.iter().any(|fault| may_hide(fault, **node))
         };
         let node = *change.remove.first().or_else(|| change.leave.iter().find(stays_up))?;
         let new = *plan.split(&change.join, plan.nodes[node.index()].datacenter).0.first()?;
@@ -112,24 +114,16 @@ pub(super) fn access(plan: &mut Scenario, rng: &mut Die) {
     }
 }
 
-/// Draws stops in plans with few faults, where a failed request can be blamed on a stop.
+/// Draws a series of stops, in a plan without other incidents.
 pub(super) fn stops(plan: &mut Scenario, rng: &mut Die) {
     let is_replacing = |one: &ChangeOption| matches!(one.what, Adjustment::Replace(_));
-    if plan.faults.len() > 1
-        || plan.length.faults_ms > FAULTS_MS
-        || plan.changes.iter().any(|change| change.remove.len() + change.lost.len() > 0)
-        || plan.lasting_faults().is_some()
+    if !plan.faults.is_empty()
+        || !plan.extras.stops.is_empty()
         || plan.extras.change_options.iter().any(is_replacing)
     {
         return;
     }
     let (nodes, owners) = (plan.node_numbers(), plan.owners());
-    if plan.changes.is_empty() && plan.faults.is_empty() && rng.chance(50) {
-        // The log notices a full disk when it needs another segment.
-        plan.settings.segment_bytes = 4 << 10;
-        let full = FaultKind::DiskFull { node: rng.pick(&owners), room_bytes: 0 };
-        plan.add_fault(At::Ms(5_000), 18_000, full);
-    }
     // No client uses this proxy, so it is idle.
     let mut proxy = rng.chance(60).then(|| plan.add_node(NodePlan { proxy: true, ..OWNER }));
     let mut at_ms = rng.within(11_000, 20_000);

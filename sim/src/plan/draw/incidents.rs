@@ -1,9 +1,12 @@
 //! Draws the faults of the contract `availability`: one incident at a time, on clean links.
 
+use std::ops::Range;
+
 use super::fault::of_kind;
 use super::races::add_client;
 use crate::dice::Die;
 use crate::events::node::RareRivalProposer;
+use crate::plan::extras::Stop;
 use crate::plan::incidents::CUTS_MAX;
 use crate::plan::{Action, At, Context, FaultKind, Level, NodeNo, Operation, RingChange, Scenario};
 
@@ -34,13 +37,14 @@ pub(super) fn incidents(plan: &mut Scenario, rng: &mut Die) {
     let mut at_ms = rng.within(3_500, 6_000) + 24 * plan.delays().slowest_ms();
     let mut for_ms = (rng.within(17, 26) * interval_ms).max(rng.within(4_000, 14_000));
     while at_ms + 2_000 < plan.length.faults_ms {
-        let kinds: [(u64, Draw); 6] = [
+        let kinds: [(u64, Draw); 7] = [
             (10, silence),
             (3, trouble),
             (4, cut_links),
             (1, deafness),
             (2, several),
             (1, stutter),
+            (3, maintenance),
         ];
         let before = plan.clone();
         rng.weighted(&kinds)(plan, rng, node, [at_ms, for_ms]);
@@ -58,8 +62,8 @@ pub(super) fn incidents(plan: &mut Scenario, rng: &mut Die) {
                 op.node = rng.pick(&others);
             }
         }
-        add_requests(plan, rng, at_ms, &others);
-        add_requests(plan, rng, recovered_ms, &plan.node_numbers());
+        add_requests(plan, rng, at_ms..at_ms + 1_000, &others);
+        add_requests(plan, rng, recovered_ms..recovered_ms + 1_000, &plan.node_numbers());
 
         at_ms = recovered_ms + rng.within(1_200, 3_000);
         for_ms = if rng.chance(70) {
@@ -73,18 +77,23 @@ pub(super) fn incidents(plan: &mut Scenario, rng: &mut Die) {
     }
 }
 
-/// Sends requests while the first change of the ring takes its steps.
+/// Sends requests while the first change of the ring takes its steps. Datacenters hear of each step
+/// of a new N at different times, so there they go on.
 pub(super) fn busy_change(plan: &mut Scenario, rng: &mut Die) {
     let Some(from_ms) = plan.changes.first().map(RingChange::earliest_ms) else { return };
-    for second in 0..4 {
-        add_requests(plan, rng, from_ms + 1_000 * second, &plan.owners());
-    }
+    let goes_on = plan.changes_copies() && plan.datacenters() > 1;
+    add_requests(
+        plan,
+        rng,
+        from_ms..if goes_on { u64::MAX } else { from_ms + 4_000 },
+        &plan.owners(),
+    );
 }
 
-/// Repeats some of the plan's requests at `nodes`, in the second after `from_ms`. Half become
+/// Repeats some of the plan's requests at `nodes`, ten a second. Half become
 /// writes that wait for many replicas.
-fn add_requests(plan: &mut Scenario, rng: &mut Die, from_ms: u64, nodes: &[NodeNo]) {
-    if from_ms + 1_000 >= plan.length.faults_ms {
+fn add_requests(plan: &mut Scenario, rng: &mut Die, span: Range<u64>, nodes: &[NodeNo]) {
+    if span.start >= plan.length.faults_ms {
         return;
     }
     let (client, has_wan) = (add_client(plan), plan.links.across_datacenters.is_some());
@@ -92,7 +101,7 @@ fn add_requests(plan: &mut Scenario, rng: &mut Die, from_ms: u64, nodes: &[NodeN
         true => (has_wan && plan.has_quorums()).then_some(Level::Each),
         false => Some(if has_wan { Level::Each } else { Level::All }),
     };
-    for at_ms in (from_ms..from_ms + 1_000).step_by(100) {
+    for at_ms in (span.start..span.end.min(plan.length.faults_ms)).step_by(100) {
         let id = plan.operations.iter().map(|op| op.id + 1).max().unwrap_or(0);
         let (node, mut op) = (rng.pick(nodes), rng.pick(&plan.operations));
         if rng.chance(50) {
@@ -162,6 +171,22 @@ fn cut_links(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: 
             FaultKind::Crash { node: one[0] },
         );
     }
+}
+
+/// An operator wants to stop a storage node, while this one may be down or have a full disk.
+fn maintenance(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
+    let full = FaultKind::DiskFull { node, room_bytes: 0 };
+    if let Some(what) =
+        rng.weighted(&[(2, None), (3, Some(full)), (1, Some(FaultKind::Crash { node }))])
+    {
+        // The log notices a full disk when it needs another segment.
+        plan.settings.segment_bytes = 4 << 10;
+        plan.add_fault(At::Ms(at_ms), for_ms, what);
+    }
+    let [node, asked] = [(); 2].map(|()| rng.pick(&others(plan, node)));
+    let stop =
+        Stop { at_ms: at_ms + for_ms * 3 / 4, node, asked, for_ms: rng.magnitude(500, 4_000) };
+    plan.attempt(|plan| plan.extras.stops.push(stop));
 }
 
 fn deafness(plan: &mut Scenario, _: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {

@@ -12,8 +12,8 @@ use super::super::encryption::{Caller, client};
 use super::super::ring::progress;
 use super::super::{budget, registers};
 use super::{
-    BUCKET, among, any_unverified, are_near, begin, exempt, goes_on, lacks_a_datacenter,
-    settled_ring,
+    BUCKET, among, any_unverified, are_near, begin, common_ring, exempt, goes_on,
+    lacks_a_datacenter,
 };
 use crate::machine::NodeNo;
 use crate::observed::core::{Awaited, Missed, Wait};
@@ -34,21 +34,26 @@ pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
         let buckets = buckets.flat_map(|bucket| std::iter::repeat_n(bucket, core.len()));
         let keys: Vec<String> =
             (0..).zip(buckets).map(|(at, bucket)| format!("{bucket}/key{at}")).collect();
-        let Some(ring) = settled_ring(&cluster, &core, &keys).await else {
+        let ring = common_ring(&cluster, &core, &keys).await;
+        let Some(ring) =
+            ring.filter(|ring| ring.is_closed || cluster.plan.extras.contract.is_some())
+        else {
             return vec![exempt(Awaited::Response, "ring-change"); keys.len()];
         };
         let mut waits = Vec::new();
         for ((key, holders), &node) in keys.iter().zip(&ring.holders).zip(core.iter().cycle()) {
             let caller = client(&cluster.plan, cluster.http_address(node));
             let mut user = User { cluster: &cluster, core: &core, node, caller };
-            if key.starts_with(BUCKET) {
+            if !ring.is_closed {
+                waits.extend(user.write_in_change(key, holders, &ring.owners).await);
+            } else if key.starts_with(BUCKET) {
                 waits.extend(user.use_key(key, holders, &ring.owners).await);
             } else if 2 * among(holders, &core).len() > holders.len() {
                 let wait = user.insist(Method::PUT, format!("{key}?sloppy=false")).await;
                 waits.push(Wait { what: Awaited::Vote, ..wait });
             }
         }
-        if settled_ring(&cluster, &core, &keys).await != Some(ring) {
+        if common_ring(&cluster, &core, &keys).await != Some(ring) {
             waits.iter_mut().for_each(|wait| wait.obstacle = Some("ring-change"));
         }
         waits
@@ -120,6 +125,24 @@ impl User<'_> {
             waits.push(self.insist(Method::PUT, format!("{key}?w={sloppy}")).await);
         }
         waits
+    }
+
+    /// Sends a sloppy write to all replicas of an open ring, if the core has enough nodes for them
+    /// and none of them moves.
+    async fn write_in_change(
+        &mut self,
+        key: &str,
+        holders: &[Vec<NodeNo>],
+        owners: &[NodeNo],
+    ) -> Option<Wait> {
+        let is_near = |at: &&NodeNo| are_near(self.cluster, self.node, **at);
+        let healthy = owners.iter().filter(is_near).filter(|at| self.core.contains(at)).count();
+        let is_possible = key.starts_with(BUCKET)
+            && holders.contains(&vec![self.node])
+            && holders.iter().all(|nodes| nodes.len() == 1)
+            && holders.iter().flatten().filter(is_near).count() <= healthy;
+        is_possible.then_some(())?;
+        Some(self.insist(Method::PUT, format!("{key}?w=all")).await)
     }
 
     /// Repeats a request until it succeeds, or it is too late.
