@@ -480,7 +480,8 @@ impl Machine {
         self.members.insert(hash, entry);
         self.checks.insert((now, hash));
         self.learning_until = now + self.options.interval * LEARNING_INTERVALS;
-        out.events.push(Event::Learned(name));
+        out.events.push(Event::Learned(name.clone()));
+        out.events.extend(beat.stopped().then_some(Event::Stopped(name)));
         if header.is_from(hash) && !beat.stopped() {
             self.note_alive(hash, beat, now, out);
         }
