@@ -15,6 +15,8 @@ mod aims;
 mod faults;
 #[path = "register/later_changes.rs"]
 mod later_changes;
+#[path = "register/mutants.rs"]
+mod mutants;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -4,7 +4,7 @@
 //! comes to. With any other mutant the run would be the same, so it is left out.
 //!
 //! A mutant also changes the schedule, so its run may meet another bug. A failure counts at once if
-//! it comes again with another schedule. Otherwise the plan must pass without the mutant on many.
+//! it comes again with two more schedules. Otherwise the plan must pass without the mutant on many.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -252,7 +252,8 @@ impl<S: Subject> Search<'_, S> {
                 .with(|header| header.seed = header.seed.wrapping_add(step << 32))
         };
         let jobs = self.options.jobs;
-        if self.cli.run_all(vec![reseeded(1, Some(name))], jobs)?.iter().any(fails_alike) {
+        let again = [1, 2].map(|step| reseeded(step, Some(name))).to_vec();
+        if self.cli.run_all(again, jobs)?.iter().all(fails_alike) {
             return Ok(None);
         }
         let plans: Vec<_> = (1..=CONTROLS).map(|step| reseeded(step, None)).collect();
