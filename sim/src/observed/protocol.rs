@@ -55,6 +55,8 @@ pub(crate) enum Noted {
     HintStored { token: u64, owner: Option<NodeNo> },
     /// It dropped a hint of a key with this token for its age.
     HintExpired(u64),
+    /// It found its directory old, and quarantined the hints of its earlier processes.
+    HintsRetired,
     /// It pinged a member that is silent.
     Probed(NodeNo),
     /// It asked a helper to ping a member.

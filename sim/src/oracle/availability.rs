@@ -139,18 +139,20 @@ fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64
         return None;
     }
 
+    // A read or PATCH with a token looks for its writes. Any storage node may have one as a hint.
+    let searches = op.kind == Kind::Get && op.context_from.is_some();
+    if searches && placement.owners.iter().any(fails) {
+        return None;
+    }
+    let search_ms = u64::from(searches) * 3 * (mark.read_ms + wan_ms(placement.sites.len() > 1));
+
     if op.is_read() {
         needed.iter().all(|site| can_read(site, &own(site))).then_some(())?;
         let read_ms = mark.read_ms + wan_ms(is_remote(&needed)) + wan_ms(is_remote(&serving));
-        if op.kind == Kind::Get && op.context_from.is_some() {
-            // Any storage node may be the only one with the write, as a hint.
-            let search_ms = 3 * (mark.read_ms + wan_ms(placement.sites.len() > 1));
-            return (!placement.owners.iter().any(fails)).then_some(read_ms + search_ms);
-        }
-        return Some(read_ms * if op.asked.listed { LISTING_ROUNDS } else { 1 });
+        return Some(search_ms + read_ms * if op.asked.listed { LISTING_ROUNDS } else { 1 });
     }
 
-    let mut ms = mark.write_ms + wan_ms(is_remote(&serving)) + wan_ms(needed.len() > 1);
+    let mut ms = search_ms + mark.write_ms + wan_ms(is_remote(&serving)) + wan_ms(needed.len() > 1);
     if op.asked.reads.is_some() {
         let level = evidence.network.layout.as_ref().map_or(Level::All, |all| all.read_level);
         serving

@@ -12,9 +12,12 @@ use crate::observed::Observed;
 /// The name of the exemption.
 pub(super) const DISASTER: &str = "disaster";
 
+/// The effects by which a node gets another directory.
+const REPLACED: [Effect; 2] = [Effect::RolledBack, Effect::SilentLoss];
+
 /// True if the nodes that lost their directories in this time may have forgotten a decided ring.
 pub(super) fn has_lost_voters(evidence: &Observed, span: RangeInclusive<u64>) -> bool {
-    let lost = losers(evidence, &[Effect::RolledBack, Effect::SilentLoss], span);
+    let lost = losers(evidence, &REPLACED, span);
     let are_half = |voters: &[NodeNo]| {
         !lost.is_empty()
             && 2 * voters.iter().filter(|node| lost.contains(node)).count() >= voters.len()
@@ -25,6 +28,18 @@ pub(super) fn has_lost_voters(evidence: &Observed, span: RangeInclusive<u64>) ->
         .map(|(at, _)| NodeNo::at_index(at))
         .collect();
     are_half(&first) || evidence.rings.seen.iter().any(|ring| are_half(&ring.owners))
+}
+
+/// True if, after such a loss, a ring has got a rival of its number, or no node has kept it.
+pub(super) fn has_lost_a_ring(evidence: &Observed) -> bool {
+    let taken = &evidence.rings.taken;
+    taken.iter().filter(|ring| ring.number > 1).any(|ring| {
+        let lost = losers(evidence, &REPLACED, ring.at_ns..=u64::MAX);
+        let alike = || taken.iter().filter(|other| other.number == ring.number);
+        has_lost_voters(evidence, ring.at_ns..=u64::MAX)
+            && (alike().any(|other| other.digest != ring.digest)
+                || alike().all(|other| lost.contains(&other.node)))
+    })
 }
 
 /// True if, from the start of `write` until `to_ns`, its key lost all copies of one N. The copies

@@ -28,6 +28,7 @@ use super::story::seconds;
 use crate::history::{Disturbance, Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
+use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
 const DRAINED: Check = Check::liveness(9, "hints-drained");
@@ -141,9 +142,15 @@ impl Case<'_> {
         // `Damaged` is no excuse: it concerns tables, and hints are in none.
         let losses = [Effect::RolledBack.on(holder), Effect::SilentLoss.on(holder)];
         let mut later = self.evidence.disturbances.iter().filter(|d| d.end_ns >= at_ns);
+        // After a restart on an older image, it cannot tell this hint from those of the image.
+        let notes = self.evidence.protocol.notes.iter();
+        let mut own = notes.filter(|note| note.node == holder && note.at_ns >= at_ns);
+        let is_retired = self.evidence.disturbances.iter().any(|d| losses.contains(&d.fault))
+            && own.any(|note| note.what == Noted::Started)
+            && own.any(|note| note.what == Noted::HintsRetired);
         first_of([
             (self.hints.left.is_none(), "run-ended"),
-            (later.any(|d| losses.contains(&d.fault)), "disk-lost-data"),
+            (is_retired || later.any(|d| losses.contains(&d.fault)), "disk-lost-data"),
             (may_be_unsynced(self.evidence, holder, (at_ns, at_ns)), "not-synced"),
         ])
     }

@@ -97,7 +97,8 @@ fn marked(evidence: &Observed, request: &Request) -> Option<(u64, Vec<NodeNo>)> 
     let links_ns =
         CROSSINGS * links.map(|(from, to)| layout.delay_ns(from.into(), to.into())).max()?;
     // A new cluster needs all its replicas once.
-    let voting_ns = terms.start_ns + START_NS + links_ns;
+    let voting_ns =
+        terms.ns(terms.deadlines.iter().map(|one| one.from_ms).min()?) + START_NS + links_ns;
     let votes = voting_ns <= request.start_ns
         && terms.incidents.iter().all(|one| voting_ns <= terms.ns(one.span.start));
     let has_time = terms

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use super::disaster::{DISASTER, has_lost_voters};
+use super::disaster::{DISASTER, has_lost_a_ring};
 use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
 use crate::observed::operator::{Operator, Placement};
@@ -22,8 +22,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     if final_ring.is_empty() {
         return;
     }
-    let second = evidence.rings.taken.iter().find(|taken| taken.number > 1);
-    let is_forgotten = second.is_some_and(|ring| has_lost_voters(evidence, ring.at_ns..=u64::MAX));
+    let is_forgotten = has_lost_a_ring(evidence);
     found.count(RING_CHANGE, is_forgotten.then_some(DISASTER));
     let mut nodes = wanted_ring.keys().chain(final_ring.keys()).filter(|_| !is_forgotten);
     let explanation = match nodes.find(|node| wanted_ring.get(node) != final_ring.get(node)) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Directory, FaultKind, NodeNo, Plan, Scenario, TableDamage};
+use super::{Directory, FaultKind, Founding, NodeNo, Plan, Scenario, TableDamage};
 
 /// The kinds that give a node another directory.
 pub(super) const REPLACING: [&str; 5] =
@@ -23,6 +23,19 @@ pub(crate) enum Contract {
 }
 
 impl Scenario {
+    /// Names the contract of a drawn plan, once it has all faults. A node on a replaced directory
+    /// finds the others only through a seed node, so then the core gets one.
+    pub(super) fn settle_contract(&mut self) {
+        self.extras.contract = self.contract();
+        let (core, owners, needs_seed) = (self.core(), self.owners(), !self.losses().0.is_empty());
+        if let Some(Founding { seeds, .. }) = &mut self.founding
+            && needs_seed
+            && !seeds.iter().any(|seed| core.contains(seed))
+        {
+            seeds.extend(core.iter().find(|node| owners.contains(node)));
+        }
+    }
+
     /// The contract by which it is judged; `None`: it names none, and is within the budget.
     pub(crate) fn contract(&self) -> Option<Contract> {
         if self.is_within_budget() { self.extras.contract } else { Some(Contract::Disaster) }

@@ -84,7 +84,7 @@ impl Scenario {
         let Some(incidents) = self.incidents() else { return all };
         let (owners, others) =
             self.node_numbers().into_iter().partition(|node| self.owners().contains(node));
-        all.extend(self.marks(owners, START_MS + 12 * self.delays().slowest_ms(), &incidents));
+        all.extend(self.marks(owners, self.connected_ms(), &incidents));
         // A node outside the ring learns from gossip who is up, and the others learn of it so.
         let gossip_ms = self.with_gossip(GOSSIP_MS) + 12 * self.delays().slowest_ms();
         let later = |one: Incident| Incident {
@@ -97,6 +97,13 @@ impl Scenario {
             &incidents.into_iter().map(later).collect::<Vec<_>>(),
         ));
         all
+    }
+
+    /// When the founders are connected. They may have lost their power just before time 0.
+    pub(super) fn connected_ms(&self) -> u64 {
+        let had_faults = self.founding.as_ref().is_some_and(|all| !all.power_losses.is_empty());
+        12 * self.delays().slowest_ms()
+            + if had_faults { self.with_gossip(5_000) } else { START_MS }
     }
 
     pub(super) fn delays(&self) -> Delays {
@@ -199,7 +206,7 @@ impl Scenario {
 #[cfg(test)]
 mod tests {
     use super::super::contract::Contract;
-    use super::super::{At, Fault, FaultKind};
+    use super::super::{At, Fault, FaultKind, Founding, FoundingLoss, Moment};
     use super::*;
 
     /// Three nodes on links without delay, with faults from one time to another.
@@ -250,6 +257,15 @@ mod tests {
         let both = |from_ms| plan(&[(1_000, 2_000, crash(1)), (from_ms, 20_000, crash(2))]);
         assert_eq!(marked(&both(5_000), 19_000), Some((vec![2], false)));
         assert_eq!(marked(&both(4_999), 19_000), Some((vec![1, 2], true)));
+    }
+
+    #[test]
+    fn a_power_loss_during_the_founding_has_its_recovery_time_too() {
+        let mut plan = plan(&[]);
+        assert!(marked(&plan, 249).is_none() && marked(&plan, 250).is_some());
+        let loss = FoundingLoss { node: NodeNo(1), event: Moment::DISK_SYNC, count: 1, for_ms: 1 };
+        plan.founding = Some(Founding { seeds: vec![NodeNo(1)], power_losses: vec![loss] });
+        assert!(marked(&plan, 4_999).is_none() && marked(&plan, 5_000).is_some());
     }
 
     #[test]

@@ -214,7 +214,7 @@ pub(super) fn scenario(seed: u64, profile: Profile) -> Scenario {
             }
         }
     }
-    plan.extras.contract = plan.contract();
+    plan.settle_contract();
     plan.operations.sort_by_key(|op| (op.at_ms, op.id));
     if plan.extras.formed_batches {
         plan.form_batches();
@@ -229,7 +229,7 @@ impl Scenario {
             (scenario(seed, Profile::Dense), Dice::new(seed).stream("dense", 0, 0));
         fault::burst(&mut plan, &mut rng);
         triggers::second_strikes(&mut plan, &mut rng);
-        plan.extras.contract = plan.contract();
+        plan.settle_contract();
         plan
     }
 

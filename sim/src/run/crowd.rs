@@ -10,12 +10,13 @@ use futures_util::future;
 use hyper::Method;
 use hyper::header::{HeaderMap, HeaderValue};
 use starling::client::Request;
-use starling_world::{disk, now, time};
+use starling_world::{disk, now, time, trace};
 
 use super::cluster::{Cluster, add_machine};
 use super::encryption::client;
 use super::{budget, registers};
 use crate::dice::{Dice, Die};
+use crate::events;
 use crate::machine::NodeNo;
 use crate::observed::crowd;
 use crate::plan::extras::Crowd;
@@ -167,10 +168,14 @@ impl Clients {
                 disk::slow(cluster.node_machine(node), factor as f64);
             }
         };
+        let ended_before = trace::count(events::node::RareSmallBatch::NAME);
         slow_down(SLOW);
         let written = future::join_all(writers.iter().map(|call| call.send(cluster))).await;
         slow_down(1);
-        let due_ns = from_ns + SLOW * MS + budget::crowd_ns(&cluster.plan, SLOW);
+        // A batch that a rare path ends early costs one of the replicas a sync.
+        let ended_early = trace::count(events::node::RareSmallBatch::NAME) - ended_before;
+        let syncs = ended_early / u64::from(cluster.plan.settings.replicas);
+        let due_ns = from_ns + (1 + syncs) * SLOW * MS + budget::crowd_ns(&cluster.plan, SLOW);
         // They may be too many siblings.
         self.note("a write to slow disks", &writers, &written, &[200, 409], (from_ns, due_ns));
     }

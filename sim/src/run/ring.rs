@@ -218,12 +218,16 @@ impl Changes {
     /// # Errors
     /// A sentence about what did not happen in time.
     pub(super) async fn settled(&mut self, cluster: &Cluster) -> Result<Ring, String> {
-        let deadline = time::now() + Duration::from_millis(budget::MOVE_MS);
+        // An operator first waits for the nodes of each removal to be down.
+        let changes = cluster.plan.changes.iter();
+        let removals = changes.filter(|one| !one.remove.is_empty() || !one.lost.is_empty()).count();
+        let within_ms = budget::MOVE_MS * removals.max(1) as u64;
+        let deadline = time::now() + Duration::from_millis(within_ms);
         let Ok(last) = time::timeout_at(deadline, &mut self.made).await else {
             let heard = lock(&self.heard).clone();
             return Err(format!(
                 "an operator cannot change the ring, {} s after the last fault: {heard}; {}",
-                budget::MOVE_MS / 1_000,
+                within_ms / 1_000,
                 progress(cluster).await,
             ));
         };

@@ -215,10 +215,14 @@ fn the_listing_of_a_bucket_bears_as_many_faults_as_any_partition() {
 }
 
 #[test]
-fn a_read_with_after_needs_all_storage_nodes() {
-    let read = || run("a: put 1 n5 @10-15 => acked \n b: get from a @20000-20050 => unknown 503");
-    read().down(5).is(UNMARKED);
-    read().down(6).is(VIOLATION);
+fn a_request_that_looks_for_the_writes_of_its_token_needs_all_storage_nodes() {
+    for request in ["get", "patch t9 *"] {
+        let text = format!(
+            "a: put 1 n5 @10-15 => acked \n b: {request} from a @20000-20050 => unknown 503"
+        );
+        run(&text).down(5).is(UNMARKED);
+        run(&text).down(6).is(VIOLATION);
+    }
 }
 
 #[test]

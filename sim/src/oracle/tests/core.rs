@@ -3,7 +3,7 @@
 use super::data::verdict;
 use super::notation::{MS, during, node};
 use super::{availability, membership};
-use crate::history::{Disturbance, Effect};
+use crate::history::{Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::core::{Awaited, Core, Missed, Wait};
@@ -64,6 +64,29 @@ fn a_missed_write_has_a_hint_and_arrives_unless_that_expires() {
         let mut run = waiting(Awaited::Handoff(0), 9_500);
         run.membership.as_mut().unwrap().processes[2].start_ns = start_ms * MS;
         assert_eq!(verdict(&run, "hint-arrives"), expected, "n3 has run since {start_ms}");
+    }
+}
+
+#[test]
+fn a_hint_is_quarantined_only_by_a_later_process_on_an_older_image() {
+    let (started, retired) = (note(300, 1, Noted::Started), note(400, 1, Noted::HintsRetired));
+    for (restored, notes, expected) in [
+        (1, vec![started, retired], "disk-lost-data"),
+        (2, vec![started, retired], "violation"),
+        (1, vec![retired], "violation"),
+        (1, vec![started], "violation"),
+    ] {
+        let mut run = phase("", &[during(1, 100, Effect::RolledBack.on(node(restored)))]);
+        let stored = HintNote {
+            holder: NodeNo(1),
+            owner: NodeNo(2),
+            key: KeyIndex(0),
+            at_ns: 200 * MS,
+            what: HintChange::Stored,
+        };
+        run.hints = Some(Hints { steps: vec![stored], left: Some(vec![]), ..Hints::default() });
+        run.protocol.notes = notes;
+        assert_eq!(verdict(&run, "hint-kept"), expected);
     }
 }
 

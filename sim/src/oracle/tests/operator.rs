@@ -154,6 +154,8 @@ fn a_ring_is_forgotten_only_beyond_the_budget_and_with_half_of_its_voters() {
         for check in ["one-ring-per-number", "ring-change"] {
             assert_eq!(super::data::verdict(&run, check), expected, "{check}: {wiped} at {at_ms}");
         }
+        (run.rings.taken[1].node, run.rings.taken[1].digest) = (NodeNo(3), 0);
+        assert_eq!(verdict(&run, "ring-change"), "violation", "n3 has kept the ring");
     }
 }
 

@@ -18,6 +18,7 @@ impl Scenario {
                 self.add_fault(fault.at, fault.for_ms, fault.what);
             }
         }
+        self.settle_contract();
     }
 }
 

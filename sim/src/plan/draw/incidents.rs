@@ -34,7 +34,8 @@ pub(super) fn clean_setup(plan: &mut Scenario, _: &mut Die) {
 pub(super) fn incidents(plan: &mut Scenario, rng: &mut Die) {
     let (interval_ms, mut node) = (plan.interval_ms(), rng.pick(&plan.owners()));
     // A new cluster needs all its replicas once.
-    let mut at_ms = rng.within(3_500, 6_000) + 24 * plan.delays().slowest_ms();
+    let mut at_ms =
+        plan.connected_ms() + rng.within(3_250, 5_750) + 24 * plan.delays().slowest_ms();
     let mut for_ms = (rng.within(17, 26) * interval_ms).max(rng.within(4_000, 14_000));
     while at_ms + 2_000 < plan.length.faults_ms {
         let kinds: [(u64, Draw); 7] = [
@@ -82,12 +83,10 @@ pub(super) fn incidents(plan: &mut Scenario, rng: &mut Die) {
 pub(super) fn busy_change(plan: &mut Scenario, rng: &mut Die) {
     let Some(from_ms) = plan.changes.first().map(RingChange::earliest_ms) else { return };
     let goes_on = plan.changes_copies() && plan.datacenters() > 1;
-    add_requests(
-        plan,
-        rng,
-        from_ms..if goes_on { u64::MAX } else { from_ms + 4_000 },
-        &plan.owners(),
-    );
+    let (clients, until_ms) = if goes_on { (4, u64::MAX) } else { (1, from_ms + 4_000) };
+    for client in 0..clients {
+        add_requests(plan, rng, from_ms + 25 * client..until_ms, &plan.owners());
+    }
 }
 
 /// Repeats some of the plan's requests at `nodes`, ten a second. Half become

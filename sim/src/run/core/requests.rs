@@ -135,12 +135,19 @@ impl User<'_> {
         holders: &[Vec<NodeNo>],
         owners: &[NodeNo],
     ) -> Option<Wait> {
-        let is_near = |at: &&NodeNo| are_near(self.cluster, self.node, **at);
-        let healthy = owners.iter().filter(is_near).filter(|at| self.core.contains(at)).count();
+        // While a datacenter gets or loses all its replicas, a write needs another one too.
+        let has_enough = |home: &NodeNo| {
+            let is_near = |at: &&NodeNo| are_near(self.cluster, *home, **at);
+            let healthy = owners.iter().filter(is_near).filter(|at| self.core.contains(at));
+            holders.iter().flatten().filter(is_near).count() <= healthy.count()
+        };
+        // The replica of a removed node has no holder until it is rebuilt.
+        let mut changes = self.cluster.plan.changes.iter();
         let is_possible = key.starts_with(BUCKET)
+            && changes.all(|change| change.remove.is_empty() && change.lost.is_empty())
             && holders.contains(&vec![self.node])
             && holders.iter().all(|nodes| nodes.len() == 1)
-            && holders.iter().flatten().filter(is_near).count() <= healthy;
+            && holders.iter().flatten().all(has_enough);
         is_possible.then_some(())?;
         Some(self.insist(Method::PUT, format!("{key}?w=all")).await)
     }

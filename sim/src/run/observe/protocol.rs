@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use starling::domain::recovery::{STEPS, Step};
 use starling_world::trace::{Event, Trace};
 
 use crate::events::{Words, match_event, node, operator, world};
@@ -129,6 +130,9 @@ impl Reader {
                 Noted::HelperAsked { helper: local(helper)?, member: local(member)? }
             },
             node::PongTaken { member } => Noted::Pong(local(member)?),
+            node::RecoveryStep { step } if STEPS.get(step as usize) == Some(&Step::RetireHints) => {
+                Noted::HintsRetired
+            },
             node::HintsOpened => Noted::HintsOpened,
             node::HintSent { owner } => {
                 Noted::RemoteHintSent { key: remote(owner)?, owner: owner.0 }
