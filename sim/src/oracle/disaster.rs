@@ -19,7 +19,7 @@ const REPLACED: [Effect; 2] = [Effect::RolledBack, Effect::SilentLoss];
 pub(super) fn has_lost_voters(evidence: &Observed, span: RangeInclusive<u64>) -> bool {
     let lost = losers(evidence, &REPLACED, span);
     let are_half = |voters: &[NodeNo]| {
-        !lost.is_empty()
+        !voters.is_empty()
             && 2 * voters.iter().filter(|node| lost.contains(node)).count() >= voters.len()
     };
     let plans = evidence.network.layout.iter().flat_map(|layout| &layout.nodes).enumerate();

@@ -34,6 +34,12 @@ mod tests {
             crossed.cross();
             assert_eq!(Scenario::from_json(&crossed.to_json()).unwrap(), crossed);
             added += crossed.faults.split_off(drawn.faults.len()).len();
+            // More faults change the contract, and may call for another seed node.
+            assert_ne!(crossed.contract(), Some(crate::plan::contract::Contract::Availability));
+            crossed.extras.contract = drawn.extras.contract;
+            if let (Some(crossed), Some(drawn)) = (&mut crossed.founding, &drawn.founding) {
+                crossed.seeds.truncate(drawn.seeds.len());
+            }
             assert_eq!(crossed, drawn);
         }
         assert!(added > 30, "only {added} faults were added");
