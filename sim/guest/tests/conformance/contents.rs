@@ -33,6 +33,20 @@ fn load(at: i64) -> u8 {
 }
 
 pub(crate) const ROWS: &[Row] = &[
+    ("a sparse file may be larger than the memory", || {
+        let (file, mut bytes) = (std::fs::File::create_new("sparse").unwrap(), [1u8; 3]);
+        let (fd, far) = (std::os::fd::AsRawFd::as_raw_fd(&file), 100u64 << 30);
+        file.set_len(2 << 30).unwrap();
+        assert_eq!(call!(SYS_pwrite64, fd, b"a".as_ptr(), 1, far), 1);
+        file.set_len(2 * far).unwrap();
+        let mapped = call!(SYS_mmap, 0, 4u64 << 30, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+        assert_eq!(call!(SYS_pread64, fd, mapped + (3 << 30), 1, far), 1);
+        file.sync_all().unwrap();
+        call!(SYS_munmap, mapped, 4u64 << 30);
+        assert_eq!(call!(SYS_pread64, fd, &raw mut bytes, 3, (3u64 << 30) - 1), 3);
+        assert_eq!(&bytes, b"\0a\0");
+        assert!(std::os::unix::fs::MetadataExt::blocks(&file.metadata().unwrap()) < 10_000);
+    }),
     ("files are copied to files and to sockets", || {
         let (mut from, to) = (holding("a", b"abcdef"), holding("b", b""));
         let (source, target, mut at) = (from.as_raw_fd(), to.as_raw_fd(), 4u64);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::io;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,7 +25,7 @@ impl Disk {
         let mut logs = Vec::new();
         for (id, inode) in self.inodes.iter().filter(|(_, inode)| inode.links > 0) {
             let Body::File(file) = &inode.body else { continue };
-            let tail = &file.cached[file.cached.len().saturating_sub(TAIL_BYTES)..];
+            let tail = file.cached.read(file.cached.len().saturating_sub(TAIL_BYTES)..usize::MAX);
             if file.ledger.changed_ns == 0 || tail.iter().any(|byte| (1..8).contains(byte)) {
                 continue;
             }
@@ -76,8 +76,11 @@ impl Disk {
                 if let Some(other) = written.insert(id, to.to_owned()) {
                     return fs::hard_link(other, to);
                 }
-                let mut file = File::create_new(to)?;
-                file.write_all(&body.cached)?;
+                let file = File::create_new(to)?;
+                file.set_len(body.cached.len() as u64)?;
+                body.cached
+                    .parts()
+                    .try_for_each(|(at, part)| file.write_all_at(part, at as u64))?;
                 (file, 0o400)
             }
         };

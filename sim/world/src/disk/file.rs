@@ -22,6 +22,7 @@ use bytes::Bytes;
 
 use super::linux::Extras;
 use super::losses::{Ledger, Unsynced};
+use super::sparse::Sparse;
 use super::{Part, SECTOR_BYTES};
 
 /// Size of a page of the page cache: the least that a read from the device loads.
@@ -29,8 +30,8 @@ const PAGE_BYTES: u64 = 16 * 1024;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct FileBody {
-    pub(super) cached: Vec<u8>,
-    pub(super) durable: Vec<u8>,
+    pub(super) cached: Sparse,
+    pub(super) durable: Sparse,
     pending: Vec<Op>,
     /// Bytes of data in `pending`.
     dirty_bytes: usize,
@@ -84,7 +85,9 @@ impl Fate {
 impl FileBody {
     /// A file whose `bytes` are durable.
     pub(super) fn holding(bytes: &[u8]) -> Self {
-        Self { cached: bytes.to_vec(), durable: bytes.to_vec(), ..Self::default() }
+        let mut cached = Sparse::default();
+        cached.write(0, bytes);
+        Self { durable: cached.clone(), cached, ..Self::default() }
     }
 
     /// Returns the bytes of the disk that it takes.
@@ -104,7 +107,7 @@ impl FileBody {
     pub(super) fn read(&mut self, offset: u64, len: usize) -> Bytes {
         let range = clip(offset, len, self.cached.len());
         self.load_pages(&range);
-        Bytes::copy_from_slice(&self.cached[range])
+        self.cached.read(range).into()
     }
 
     /// Writes into the page cache. The caller has checked the limits. `durable_later` is false for
@@ -117,9 +120,8 @@ impl FileBody {
         let grows = end > self.cached.len();
         if grows {
             self.extras.resized(self.cached.len(), end);
-            self.cached.resize(end, 0);
         }
-        self.cached[offset..end].copy_from_slice(&data);
+        self.cached.write(offset, &data);
         self.extras.written(offset, &data);
         self.load_pages(&(offset..end));
         if durable_later {
@@ -139,7 +141,7 @@ impl FileBody {
         if len == before {
             return;
         }
-        resize(&mut self.cached, len);
+        self.cached.resize(len);
         self.extras.resized(before, len);
         let change = if len < before { Change::Cut(len) } else { Change::Grow(len) };
         self.pending.push(Op { seq, at_ns: self.ledger.changed_ns, change });
@@ -152,22 +154,22 @@ impl FileBody {
 
     /// Makes everything durable. Returns the number of changes.
     pub(super) fn sync(&mut self) -> usize {
-        for op in &self.pending {
-            match &op.change {
+        self.sync_while(|_, _| true)
+    }
+
+    /// Makes the first changes durable, while `is_due` accepts their numbers and times.
+    pub(super) fn sync_while(&mut self, is_due: impl Fn(u64, u64) -> bool) -> usize {
+        let count = self.pending.partition_point(|op| is_due(op.seq, op.at_ns));
+        for op in self.pending.drain(..count) {
+            match op.change {
                 Change::Write { offset, data, .. } => {
-                    let end = offset + data.len();
-                    if end > self.durable.len() {
-                        self.durable.resize(end, 0);
-                    }
-                    self.durable[*offset..end].copy_from_slice(data);
+                    self.durable.write(offset, &data);
+                    self.dirty_bytes -= data.len();
                 }
-                Change::Cut(len) => self.durable.truncate(*len),
-                Change::Grow(len) => grow(&mut self.durable, *len),
+                Change::Cut(len) => self.durable.truncate(len),
+                Change::Grow(len) => self.durable.grow(len),
             }
         }
-        let count = self.pending.len();
-        self.pending.clear();
-        self.dirty_bytes = 0;
         count
     }
 
@@ -185,12 +187,12 @@ impl FileBody {
         for op in std::mem::take(&mut self.pending) {
             match op.change {
                 Change::Cut(_) => unreachable!("excluded above"),
-                Change::Grow(len) => grow(&mut self.durable, len),
+                Change::Grow(len) => self.durable.grow(len),
                 Change::Write { offset, data, .. } => {
                     let end = offset + data.len();
-                    self.durable.resize(self.durable.len().max(end), 0);
+                    self.durable.grow(end);
                     let (first, last) = (from.clamp(offset, end), to.clamp(offset, end));
-                    self.durable[first..last].copy_from_slice(&data[first - offset..last - offset]);
+                    self.durable.write(first, &data[first - offset..last - offset]);
                     self.dirty_bytes -= last - first;
                     for part in [offset..first, last..end].into_iter().filter(|p| !p.is_empty()) {
                         let data = data.slice(part.start - offset..part.end - offset);
@@ -247,13 +249,13 @@ impl FileBody {
                 Change::Cut(len) if lengths_survive => self.durable.truncate(len),
                 Change::Cut(len) => lost_cut = lost_cut.min(len),
                 Change::Grow(len) if lengths_survive => {
-                    grow(&mut self.durable, len);
+                    self.durable.grow(len);
                 }
                 Change::Grow(_) => {}
                 Change::Write { offset, data, grows } => {
                     let (end, len_before) = (offset + data.len(), self.durable.len());
                     if grows && lengths_survive {
-                        self.durable.resize(self.durable.len().max(end), 0);
+                        self.durable.grow(end);
                     }
                     for sector in sectors(offset, data.len()) {
                         let from = offset.max(sector * SECTOR_BYTES);
@@ -267,10 +269,7 @@ impl FileBody {
                         self.ledger.add(op.at_ns, became(from..to));
                         if kept {
                             let to = to.min(self.durable.len()).max(from);
-                            if from < self.durable.len() {
-                                self.durable[from..to]
-                                    .copy_from_slice(&data[from - offset..to - offset]);
-                            }
+                            self.durable.write(from, &data[from - offset..to - offset]);
                         } else {
                             lost_sectors.insert(sector);
                             if are_ordered && grows && to > len_before {
@@ -299,8 +298,8 @@ impl FileBody {
         let durable = self.durable.len();
         if forget {
             self.cached.clone_from(&self.durable);
-            self.cached.resize(len, 0);
-            self.extras.mirror.iter().for_each(|mirror| mirror.write(0, &self.cached));
+            self.cached.resize(len);
+            self.extras.mirror.iter().for_each(|mirror| self.copy_to(&**mirror));
         }
         if len != durable {
             let change = if len < durable { Change::Cut(len) } else { Change::Grow(len) };
@@ -312,13 +311,7 @@ impl FileBody {
     /// Empties the page cache after a power failure, so readers see what is durable.
     pub(super) fn forget_cache(&mut self) {
         assert!(self.pending.is_empty(), "a crash resolves every pending change");
-        resize(&mut self.cached, self.durable.len());
-        let size = PAGE_BYTES as usize;
-        for (cached, durable) in self.cached.chunks_mut(size).zip(self.durable.chunks(size)) {
-            if cached != durable {
-                cached.copy_from_slice(durable);
-            }
-        }
+        self.cached.clone_from(&self.durable);
         self.pages_in_memory.clear();
         self.extras.restart(self.cached.len());
     }
@@ -330,10 +323,11 @@ impl FileBody {
             Change::Write { offset: at, data, .. } => (*at..at + data.len()).contains(&offset),
             Change::Cut(_) | Change::Grow(_) => false,
         });
-        let seen = self.cached.get(offset) == self.durable.get(offset);
-        self.durable[offset] ^= mask;
+        let byte = self.durable.read(offset..offset + 1)[0];
+        let seen = self.cached.read(offset..offset + 1) == [byte];
+        self.durable.write(offset, &[byte ^ mask]);
         if seen && !hidden {
-            self.cached[offset] ^= mask;
+            self.cached.write(offset, &[byte ^ mask]);
             if let Some(mirror) = &self.extras.mirror {
                 let mut byte = [0];
                 mirror.read(offset, &mut byte);
@@ -358,20 +352,6 @@ impl FileBody {
             self.pages_in_memory[page / 64] |= 1 << (page % 64);
         }
     }
-}
-
-/// Like [`Vec::resize`] with zeros. A preallocated log takes real memory only where it is written.
-fn resize(bytes: &mut Vec<u8>, len: usize) {
-    if len > 2 * bytes.len() {
-        let before = std::mem::replace(bytes, vec![0; len]);
-        bytes[..before.len()].copy_from_slice(&before);
-    } else {
-        bytes.resize(len, 0);
-    }
-}
-
-fn grow(bytes: &mut Vec<u8>, len: usize) {
-    resize(bytes, bytes.len().max(len));
 }
 
 /// Returns the part of `offset..offset + len` that lies within a file of `end` bytes.
@@ -411,7 +391,7 @@ mod tests {
             file.write(1, 100, vec![2; 500].into(), true);
             file.write(2, 600, vec![3; 500].into(), true);
             file.resolve_appends(true, |_, _| kept >> units.next().unwrap() & 1 == 1);
-            assert!(file.cached.starts_with(&file.durable), "{kept:b}");
+            assert!(file.cached.to_vec().starts_with(&file.durable.to_vec()), "{kept:b}");
             lengths.insert(file.durable.len());
         }
         assert_eq!(Vec::from_iter(lengths), [100, 512, 600, 1_024, 1_100]);

@@ -43,7 +43,7 @@ impl Disk {
         if let Ok(id) = self.walk(path) {
             self.visit(path, id, &mut |path, id| {
                 let (content, durable) = match &self.inode(id).body {
-                    Body::File(file) => (file.cached.clone(), file.durable.clone()),
+                    Body::File(file) => (file.cached.to_vec(), file.durable.to_vec()),
                     Body::Dir(_) => Default::default(),
                 };
                 let is_dir = self.inode(id).is_dir();

@@ -21,7 +21,8 @@ use rand::Rng;
 use super::faults::{Kind, errno, os_error};
 use super::file::FileBody;
 use super::names::{Body, InodeId};
-use super::{Disk, FILE_BYTES_MAX, Fate, HandleId, SECTOR_BYTES, Synced};
+use super::sparse::Holes;
+use super::{Disk, Fate, HandleId, SECTOR_BYTES, SPARSE_BYTES_MAX, Synced};
 
 /// The size of a block of the file system, and of a page of memory.
 const BLOCK: usize = 4_096;
@@ -47,7 +48,7 @@ pub trait Mirror: Debug + Send + Sync {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Extras {
     /// The blocks that take no space. Each lies wholly within the file.
-    holes: BTreeSet<usize>,
+    holes: Holes,
     /// The pages that a failed sync has lost, and that readers still see.
     lost: BTreeSet<usize>,
     /// The reads after which those pages are evicted.
@@ -60,12 +61,16 @@ pub(super) struct Extras {
 
 impl Extras {
     pub(super) fn hole_bytes(&self) -> usize {
-        self.holes.len() * BLOCK
+        self.holes.count() * BLOCK
+    }
+
+    pub(super) fn hole_bytes_in(&self, bytes: Range<usize>) -> usize {
+        self.holes.among(blocks(bytes)).map(|hole| hole.len() * BLOCK).sum()
     }
 
     /// Notes that the file has `len` bytes now, and had `before`.
     pub(super) fn resized(&mut self, before: usize, len: usize) {
-        self.holes.split_off(&(len / BLOCK));
+        self.holes.remove(len / BLOCK..usize::MAX);
         self.lost.split_off(&len.div_ceil(BLOCK));
         if let Some(mirror) = &self.mirror {
             mirror.resize(len);
@@ -77,7 +82,7 @@ impl Extras {
 
     /// Notes that the page cache has `bytes` at `offset` now.
     pub(super) fn written(&mut self, offset: usize, bytes: &[u8]) {
-        if !self.holes.is_empty() {
+        if self.holes.count() > 0 {
             self.fill(offset..offset + bytes.len());
         }
         if let Some(mirror) = &self.mirror {
@@ -86,9 +91,7 @@ impl Extras {
     }
 
     fn fill(&mut self, bytes: Range<usize>) {
-        for block in blocks(bytes) {
-            self.holes.remove(&block);
-        }
+        self.holes.remove(blocks(bytes));
     }
 
     /// Forgets what a power failure ends. The file has `len` bytes afterwards.
@@ -123,11 +126,11 @@ impl Disk {
     /// `StorageFull`, EIO, `FileTooLarge`, EBADF. Nothing was written then.
     pub fn write_some(&mut self, handle: HandleId, offset: u64, data: &[u8]) -> io::Result<usize> {
         let id = self.writable(handle)?;
-        if offset >= FILE_BYTES_MAX {
+        if offset >= SPARSE_BYTES_MAX {
             return Err(os_error(errno::EFBIG));
         }
         let start = offset as usize;
-        let wanted = start..(start + data.len()).min(FILE_BYTES_MAX as usize);
+        let wanted = start..(start + data.len()).min(SPARSE_BYTES_MAX as usize);
         self.collect(id, wanted.clone());
         let (mut len, mut error) = (self.room_end(id, wanted)? - start, errno::ENOSPC);
         self.counters.writes += 1;
@@ -144,14 +147,14 @@ impl Disk {
         self.change(id, |file| {
             let skipped = file.cached.len().div_ceil(BLOCK)..start / BLOCK;
             file.write(seq, start, Bytes::copy_from_slice(&data[..len]), !is_lost);
-            file.extras.holes.extend(skipped);
+            file.extras.holes.add(skipped);
         })?;
         // The kernel writes whole pages, so a lost page that is dirty again is written after all.
         let lost = &self.file_mut(id)?.extras.lost;
         let again: Vec<usize> = lost.range(blocks(start..start + len)).copied().collect();
         for page in again {
             let cached = &self.file_mut(id)?.cached;
-            let bytes = Bytes::copy_from_slice(&cached[bytes_of(page, cached.len())]);
+            let bytes = cached.read(bytes_of(page, cached.len())).into();
             self.store(id, page, bytes);
         }
         Ok(len)
@@ -163,14 +166,14 @@ impl Disk {
     /// `FileTooLarge`, EBADF.
     pub fn resize(&mut self, handle: HandleId, len: u64) -> io::Result<()> {
         let id = self.writable(handle)?;
-        if len > FILE_BYTES_MAX {
+        if len > SPARSE_BYTES_MAX {
             return Err(os_error(errno::EFBIG));
         }
         let seq = self.next();
         self.change(id, |file| {
             let skipped = file.cached.len().div_ceil(BLOCK)..len as usize / BLOCK;
             file.set_len(seq, len as usize);
-            file.extras.holes.extend(skipped);
+            file.extras.holes.add(skipped);
         })
     }
 
@@ -180,7 +183,7 @@ impl Disk {
     /// `StorageFull`, `FileTooLarge`, EBADF. Nothing changed then.
     pub fn allocate(&mut self, handle: HandleId, bytes: Range<u64>) -> io::Result<()> {
         let id = self.writable(handle)?;
-        if bytes.end > FILE_BYTES_MAX {
+        if bytes.end > SPARSE_BYTES_MAX {
             return Err(os_error(errno::EFBIG));
         }
         let wanted = bytes.start as usize..bytes.end as usize;
@@ -238,11 +241,7 @@ impl Disk {
         self.collect(id, 0..usize::MAX);
         let file = self.file_mut(id)?;
         if let Some(mirror) = &mirror {
-            mirror.resize(file.cached.len());
-            let parts = file.cached.chunks(COMPARED_BYTES).enumerate();
-            for (index, part) in parts.filter(|(_, part)| **part != ZEROS[..part.len()]) {
-                mirror.write(index * COMPARED_BYTES, part);
-            }
+            file.copy_to(&**mirror);
         }
         (file.extras.mirror, file.extras.writable) = (mirror, 0..0);
         Ok(())
@@ -275,10 +274,10 @@ impl Disk {
     ///
     /// # Errors
     /// EBADF, `IsADirectory`.
-    pub fn contents(&mut self, handle: HandleId) -> io::Result<&[u8]> {
+    pub fn contents(&mut self, handle: HandleId) -> io::Result<Vec<u8>> {
         let id = self.inode_of(handle)?;
         self.collect(id, 0..usize::MAX);
-        Ok(&self.file_mut(id)?.cached)
+        Ok(self.file_mut(id)?.cached.to_vec())
     }
 
     /// Sets whether a torn append may hold garbage, as on ext4 with `data=writeback`.
@@ -327,7 +326,7 @@ impl Disk {
             seen.resize(COMPARED_BYTES.min(end - start), 0);
             mirror.read(start, &mut seen);
             for (page, now) in (start / BLOCK..).zip(seen.chunks(BLOCK)) {
-                if *now != file.cached[bytes_of(page, len)] {
+                if *now != file.cached.read(bytes_of(page, len)) {
                     changed.push((page, copies.len()..copies.len() + now.len()));
                     copies.extend_from_slice(now);
                 }
@@ -358,8 +357,8 @@ impl Disk {
         let file = self.file_mut(id)?;
         for page in std::mem::take(&mut file.extras.lost) {
             let (bytes, old) = (bytes_of(page, file.cached.len()), file.durable_page(page));
-            file.cached[bytes.clone()].copy_from_slice(&old[..bytes.len()]);
-            file.extras.written(bytes.start, &file.cached[bytes]);
+            file.cached.write(bytes.start, &old[..bytes.len()]);
+            file.extras.written(bytes.start, &old[..bytes.len()]);
         }
         Ok(())
     }
@@ -367,9 +366,9 @@ impl Disk {
     /// Returns where the space on the disk ends for a write of the `wanted` bytes.
     fn room_end(&mut self, id: InodeId, wanted: Range<usize>) -> io::Result<usize> {
         let Some(capacity) = self.faults.capacity else { return Ok(wanted.end) };
-        let mut free = capacity.saturating_sub(self.used).min(FILE_BYTES_MAX) as usize;
+        let mut free = capacity.saturating_sub(self.used).min(SPARSE_BYTES_MAX) as usize;
         let file = self.file_mut(id)?;
-        for hole in file.extras.holes.range(blocks(wanted.clone())) {
+        for hole in file.extras.holes.among(blocks(wanted.clone())).flatten() {
             match free.checked_sub(BLOCK) {
                 Some(left) => free = left,
                 None => return Ok(wanted.start.max(hole * BLOCK)),
@@ -382,19 +381,31 @@ impl Disk {
 }
 
 impl FileBody {
+    /// Makes `mirror` equal to the page cache.
+    pub(super) fn copy_to(&self, mirror: &dyn Mirror) {
+        mirror.resize(0);
+        mirror.resize(self.cached.len());
+        for (at, part) in self.cached.parts().filter(|(_, part)| !ZEROS.starts_with(part)) {
+            mirror.write(at, part);
+        }
+    }
+
     fn note_failed_sync(&mut self, reads_left: u32) {
         let len = self.cached.len();
         let is_lost = |page: &usize| {
             let bytes = bytes_of(*page, len);
-            self.cached[bytes.clone()] != self.durable_page(*page)[..bytes.len()]
+            self.cached.read(bytes.clone()) != self.durable_page(*page)[..bytes.len()]
         };
-        self.extras.lost = blocks(0..len).filter(is_lost).collect();
+        let parts = self.cached.parts().chain(self.durable.parts());
+        self.extras.lost =
+            parts.flat_map(|(at, part)| blocks(at..at + part.len())).filter(is_lost).collect();
         self.extras.reads_left = reads_left;
         self.extras.failed_syncs += 1;
     }
 
     fn durable_page(&self, page: usize) -> [u8; BLOCK] {
-        let (mut bytes, known) = ([0; BLOCK], &self.durable[bytes_of(page, self.durable.len())]);
+        let (mut bytes, known) =
+            ([0; BLOCK], &self.durable.read(bytes_of(page, self.durable.len())));
         bytes[..known.len()].copy_from_slice(known);
         bytes
     }
@@ -413,8 +424,10 @@ impl FileBody {
             for start in (first..end).step_by(SECTOR_BYTES) {
                 let sector = start..end.min(start + SECTOR_BYTES);
                 let zeros = &ZEROS[..sector.len()];
-                if self.durable[sector.clone()] == *zeros && self.cached[sector.clone()] != *zeros {
-                    rng.fill(&mut self.durable[sector]);
+                if self.durable.read(sector.clone()) == zeros && self.cached.read(sector) != zeros {
+                    let mut garbage = zeros.to_vec();
+                    rng.fill(&mut garbage[..]);
+                    self.durable.write(start, &garbage);
                 }
             }
         }

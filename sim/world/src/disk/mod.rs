@@ -47,6 +47,7 @@ mod losses;
 mod model;
 mod names;
 mod nodes;
+mod sparse;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -82,6 +83,10 @@ pub const PENDING_OPS_MAX: usize = 65_536;
 
 /// Largest file, in bytes. A call that would make a larger one fails with `FileTooLarge`.
 pub const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// The same for a guest, whose files can have holes.
+#[doc(hidden)]
+pub const SPARSE_BYTES_MAX: u64 = 1 << 40;
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

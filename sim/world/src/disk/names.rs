@@ -53,6 +53,7 @@ pub(super) struct Inode {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "most inodes are files")]
 pub(super) enum Body {
     File(FileBody),
     Dir(DirBody),

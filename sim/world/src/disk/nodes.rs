@@ -113,9 +113,15 @@ impl Disk {
         Ok(created.0 + 1)
     }
 
-    /// Returns the sum of the lengths of all files that have a name or a handle, holes included.
-    pub fn lengths(&self) -> u64 {
-        self.inodes.values().filter(|inode| !inode.freed).map(|inode| inode.len()).sum()
+    /// Returns about the space that a file needs to have these `bytes`, beyond what it has.
+    ///
+    /// # Errors
+    /// EBADF, `IsADirectory`.
+    pub fn space_for(&mut self, handle: HandleId, bytes: std::ops::Range<u64>) -> io::Result<u64> {
+        let file = self.file_mut(self.inode_of(handle)?)?;
+        let (start, end) = (bytes.start as usize, bytes.end as usize);
+        Ok((file.extras.hole_bytes_in(start..end) + (start.max(file.cached.len())..end).len())
+            as u64)
     }
 
     /// Returns a number that depends on the seed and the machine, and never changes.

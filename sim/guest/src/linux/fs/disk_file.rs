@@ -9,7 +9,7 @@ use std::rc::Rc;
 use libc::S_IFREG;
 use starling_events::world as events;
 use starling_world::aim::Step;
-use starling_world::disk::{Disk, FILE_BYTES_MAX, SECTOR_BYTES, Work};
+use starling_world::disk::{Disk, SECTOR_BYTES, SPARSE_BYTES_MAX, Work};
 
 use super::file::{Backing, FileOps, Io, Open};
 use super::inotify;
@@ -54,19 +54,21 @@ impl DiskFile {
         inotify::accessed(self, 0, libc::IN_MODIFY);
     }
 
-    /// Fails if the simulator has no memory for the file to have these `bytes`, and a hole before.
+    /// Fails if the simulator has no memory for the file to have these `bytes`.
     fn make_room(&self, bytes: Range<u64>) -> Result<()> {
         let len = self.len()?;
-        let more = bytes.end.min(FILE_BYTES_MAX).saturating_sub(len);
+        let more = bytes.end.min(SPARSE_BYTES_MAX).saturating_sub(len);
 
         if let Some(t) = Thread::current().filter(|_| more > 0) {
             limits::allow_file(&t, bytes.end)?;
         }
-        // Adding up all lengths is slow, so only a new hole does it.
-        let held = |disk: &mut Disk| if bytes.start > len { disk.lengths() } else { disk.used() };
-        if bytes.start >= FILE_BYTES_MAX && bytes.end > FILE_BYTES_MAX {
-            withheld(libc::EFBIG, "a_file_above_1_GiB")
-        } else if more > 0 && self.volume().with(held)? + more > volume::BYTES_MAX {
+        let is_full = |disk: &mut Disk| {
+            let needed = disk.space_for(self.handle.id, bytes.clone());
+            needed.is_ok_and(|needed| needed > 0 && disk.used() + needed > volume::BYTES_MAX)
+        };
+        if bytes.start >= SPARSE_BYTES_MAX && bytes.end > SPARSE_BYTES_MAX {
+            withheld(libc::EFBIG, "a_file_above_1_TiB")
+        } else if self.volume().with(is_full)? {
             withheld(libc::ENOSPC, "a_disk_above_4_GiB")
         } else {
             Ok(())
@@ -167,7 +169,7 @@ impl FileOps for DiskFile {
         Box::pin(async move {
             let _turn = self.inode.turn.lock().await;
             self.volume().wait(Work::Name).await;
-            self.make_room(bytes.end..bytes.end)?;
+            self.make_room(bytes.clone())?;
             let event = Some(events::DiskSetLen { bytes: bytes.end.max(self.len()?) }.pack());
             self.volume().before(Step::Resize(self.handle.id));
             self.volume().change(event, &[], |disk| disk.allocate(self.handle.id, bytes))?;

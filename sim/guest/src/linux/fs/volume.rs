@@ -26,7 +26,7 @@ use crate::linux::{Error, Result};
 /// Where the file system in memory is mounted. Its files have their whole paths in its model.
 pub(super) const MEMORY_FOLDER: &str = "/dev/shm";
 
-/// The most bytes that the files of one volume hold, holes included. They are all in real memory.
+/// The most bytes that the files of one volume hold, without holes. They are all in real memory.
 pub(crate) const BYTES_MAX: u64 = 4 << 30;
 
 /// An event of the trace.
