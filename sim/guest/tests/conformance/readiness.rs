@@ -41,6 +41,17 @@ pub(crate) fn events(epoll: i64, limit_ms: i32) -> Vec<(i32, i32)> {
 }
 
 pub(crate) const ROWS: &[Row] = &[
+    ("stdout and stderr are pipes that can be written", || {
+        for pipe in [1, 2] {
+            let (epoll, mut event) = (call!(SYS_epoll_create1, 0), [EPOLLIN | EPOLLOUT, 0, 0]);
+            assert_eq!(call!(SYS_epoll_ctl, epoll, EPOLL_CTL_ADD, pipe, &raw mut event), 0);
+            assert_eq!(
+                (call!(SYS_epoll_wait, epoll, &raw mut event, 1, 5_000), event[0]),
+                (1, EPOLLOUT)
+            );
+            call!(SYS_close, epoll);
+        }
+    }),
     ("duplicates share flags but not FD_CLOEXEC, and the last one closes the pipe", || {
         let [reader, writer] = pipe(O_CLOEXEC);
         let copy = call!(SYS_dup, writer) as i32;

@@ -125,6 +125,25 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(one.recv(&mut bytes).unwrap(), 0);
         assert_eq!(one.send(&[0; 66_000]).unwrap_err().raw_os_error(), Some(EMSGSIZE));
     }),
+    ("a connected UDP socket learns once that a port is closed", || {
+        let [own, other, closed] = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+        let address = closed.local_addr().unwrap();
+        drop(closed);
+        other.send_to(b"a", address).unwrap();
+        own.connect(address).unwrap();
+        for way in 0..3 {
+            own.send(b"a").unwrap();
+            let mut wait = pollfd { fd: own.as_raw_fd(), events: POLLIN, revents: 0 };
+            assert_eq!((call!(SYS_poll, &raw mut wait, 1, 5_000), wait.revents), (1, POLLERR));
+            let error = match way {
+                0 => own.recv(&mut [0]).err(),
+                1 => own.send(b"a").err(),
+                _ => own.take_error().unwrap(),
+            };
+            assert_eq!(error.unwrap().kind(), ErrorKind::ConnectionRefused);
+        }
+        assert!(own.take_error().unwrap().is_none() && other.take_error().unwrap().is_none());
+    }),
     ("IPv6 has its own loopback address, and reaches IPv4 by mapped ones", || {
         // Some containers have no IPv6. The world always has.
         let is_guest = std::env::var("HOSTNAME").is_ok_and(|name| name == "rows-1");

@@ -106,6 +106,8 @@ pub(crate) enum Packet {
     Keepalive { to: ConnId, from: ConnId },
     /// Says that there is no such connection.
     Reset { to: ConnId },
+    /// Says that the port of a datagram is closed, as ICMP does.
+    Unreachable { to: SocketId },
     /// Carries a datagram.
     Datagram { source: SocketAddr, target: SocketAddr, data: Bytes },
 }
@@ -128,6 +130,7 @@ impl Packet {
             | Packet::SynAck { .. }
             | Packet::Ack { .. }
             | Packet::Keepalive { .. }
+            | Packet::Unreachable { .. }
             | Packet::Reset { .. } => 0,
         }
     }
@@ -140,7 +143,7 @@ impl Packet {
             Packet::Data { segment, .. } => (Label::DATA, segment.seq),
             Packet::Ack { ack, .. } => (Label::ACK, *ack),
             Packet::Keepalive { .. } => (Label::ACK, 0),
-            Packet::Reset { .. } => (Label::RESET, 0),
+            Packet::Unreachable { .. } | Packet::Reset { .. } => (Label::RESET, 0),
             Packet::Datagram { target, .. } => (Label::DATAGRAM, u64::from(target.port())),
         };
         Label { sort, number }
@@ -229,8 +232,9 @@ impl World {
                 self.keepalive_arrives((from, to), (peer, id))
             }
             Packet::Reset { to: id } => self.reset_arrives(id),
+            Packet::Unreachable { to: id } => self.unreachable_arrives(id),
             Packet::Datagram { source, target, data } => {
-                self.datagram_arrives(to, source, target, data);
+                self.datagram_arrives((from, to), source, target, data);
             }
         }
     }

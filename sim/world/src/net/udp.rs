@@ -25,6 +25,10 @@ pub(crate) struct Socket {
     pub(crate) queue: VecDeque<(SocketAddr, Bytes)>,
     queued_bytes: usize,
     is_shared: bool,
+    /// Only a connected socket learns that a port is closed.
+    pub(crate) peer: Option<SocketAddr>,
+    /// It has learnt that, and no call has returned the error yet.
+    pub(crate) is_refused: bool,
     pub(crate) waiters: Waiters,
 }
 
@@ -149,6 +153,8 @@ impl World {
             local,
             queue: VecDeque::new(),
             queued_bytes: 0,
+            peer: None,
+            is_refused: false,
             is_shared,
             waiters: Waiters::default(),
         });
@@ -187,7 +193,7 @@ impl World {
 
     pub(crate) fn datagram_arrives(
         &mut self,
-        to: MachineId,
+        (from, to): (MachineId, MachineId),
         source: SocketAddr,
         target: SocketAddr,
         data: Bytes,
@@ -197,6 +203,17 @@ impl World {
         let found = receiver(sockets.into_iter().flatten().filter_map(bound), source, target.ip());
         let Some(socket) = found.and_then(|id| self.net.sockets.get_mut(id)) else {
             self.emit_of_machine(to, events::DatagramToClosedPort { port: target.port() }.pack());
+            let senders = self.net.hosts[from.0 as usize].sockets.get(&source.port());
+            let is_connected = |id: &&SocketId| {
+                self.net.sockets.get(**id).is_some_and(|one| one.peer == Some(target))
+            };
+            if let Some(&id) = senders.into_iter().flatten().find(is_connected) {
+                self.transmit(InFlight {
+                    from: to,
+                    to: from,
+                    packet: Packet::Unreachable { to: id },
+                });
+            }
             return;
         };
         if socket.queued_bytes + data.len() + DATAGRAM_OVERHEAD > QUEUE_BYTES_MAX {
@@ -206,6 +223,13 @@ impl World {
         socket.queued_bytes += data.len() + DATAGRAM_OVERHEAD;
         socket.queue.push_back((source, data));
         socket.waiters.wake(&mut self.wake);
+    }
+
+    pub(crate) fn unreachable_arrives(&mut self, id: SocketId) {
+        if let Some(socket) = self.net.sockets.get_mut(id) {
+            socket.is_refused = true;
+            socket.waiters.wake(&mut self.wake);
+        }
     }
 
     pub(crate) fn close_socket(&mut self, id: SocketId) {

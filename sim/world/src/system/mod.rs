@@ -16,7 +16,7 @@ pub use sockets::{
     source_ip, stream_state, take_error, tune_listener, tune_stream,
 };
 #[doc(hidden)]
-pub use sockets::{bind_listener, bind_socket};
+pub use sockets::{bind_listener, bind_socket, refusal, set_peer};
 
 use starling_events::{Packed, world as events};
 

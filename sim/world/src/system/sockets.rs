@@ -139,6 +139,18 @@ pub fn peek_datagram(socket: &UdpSocket, cx: &Context<'_>) -> Option<(SocketAddr
     })
 }
 
+/// Tells the kernel the `peer` to which `socket` is connected.
+pub fn set_peer(socket: &UdpSocket, peer: Option<SocketAddr>) {
+    world::with(|w| w.net.sockets.get_mut(socket.id).map(|socket| socket.peer = peer));
+}
+
+/// Accesses the flag that is set when a datagram to the peer of `socket` has met a closed port.
+pub fn refusal(socket: &UdpSocket, access: fn(&mut bool) -> bool) -> bool {
+    world::with(|w| {
+        w.net.sockets.get_mut(socket.id).is_some_and(|socket| access(&mut socket.is_refused))
+    })
+}
+
 /// The address from which this machine reaches `ip`.
 pub fn source_ip(ip: IpAddr) -> IpAddr {
     world::with(|w| w.source_ip(w.current().machine, ip))

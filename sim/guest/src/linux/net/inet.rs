@@ -172,8 +172,10 @@ impl Inet {
             self.bind_if_new()?;
         }
         match &mut *self.state.borrow_mut() {
-            State::Datagrams(_, peer) if *address == Address::None => *peer = None,
-            State::Datagrams(_, peer) => *peer = Some(self.inward(address)?),
+            State::Datagrams(socket, peer) => {
+                *peer = (*address != Address::None).then(|| self.inward(address)).transpose()?;
+                system::set_peer(socket, *peer);
+            }
             State::Connected(stream) if self.of(stream).is_connecting => {
                 return errno(libc::EALREADY);
             }
@@ -207,8 +209,11 @@ impl Inet {
     }
 
     fn take_error(&self) -> i32 {
-        let State::Connected(stream) = &*self.state.borrow() else { return 0 };
-        system::take_error(stream).unwrap_or(0)
+        match &*self.state.borrow() {
+            State::Connected(stream) => system::take_error(stream).unwrap_or(0),
+            State::Datagrams(socket, _) if take_refusal(socket).is_err() => libc::ECONNREFUSED,
+            State::New | State::Bound(_) | State::Listening(..) | State::Datagrams(..) => 0,
+        }
     }
 
     /// Resets the connections that wait. `accept` then fails.
@@ -232,6 +237,7 @@ impl Inet {
                 ready(Pin::new(stream).poll_write(&mut self.bell.context(), bytes))
             }
             State::Datagrams(socket, peer) => {
+                take_refusal(socket)?;
                 let to = to.map(|to| self.inward(to)).transpose()?.or(*peer);
                 if to == Some(resolver::ADDRESS)
                     && let Some(response) = resolver::respond(bytes)
@@ -263,6 +269,11 @@ impl Inet {
     }
 }
 
+/// Fails once after a datagram has met a closed port.
+fn take_refusal(socket: &UdpSocket) -> Result<()> {
+    require(!system::refusal(socket, std::mem::take), libc::ECONNREFUSED)
+}
+
 fn ready<T>(poll: Poll<io::Result<T>>) -> Result<T> {
     match poll {
         Poll::Ready(result) => Ok(result?),
@@ -289,6 +300,7 @@ impl FileOps for Inet {
             }
             State::Datagrams(socket, peer) => events([
                 (true, EPOLLOUT),
+                (system::refusal(socket, |is_set| *is_set), EPOLLERR),
                 (self.next(socket, *peer).is_some() || self.is_read_shut.get(), EPOLLIN),
             ]),
             State::Connected(stream) => {
@@ -412,6 +424,7 @@ impl Protocol for Inet {
                 Ok(bytes.into())
             }
             State::Datagrams(socket, peer) => {
+                take_refusal(socket)?;
                 let Some((from, bytes)) = self.next(socket, *peer) else {
                     return require(self.is_read_shut.get(), EAGAIN).map(|()| Received::default());
                 };

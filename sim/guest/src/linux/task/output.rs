@@ -12,6 +12,7 @@ use super::machine::Machine;
 use super::process::{End, Process};
 use super::thread::Thread;
 use super::{refusals, schedule};
+use crate::linux::fs::bell::Bell;
 use crate::linux::fs::file::{FileOps, Io};
 use crate::linux::{Waiting, done, require};
 
@@ -95,11 +96,11 @@ pub(crate) struct State {
     place: RefCell<String>,
 }
 
-pub(crate) struct Output(&'static str);
+pub(crate) struct Output(&'static str, Bell);
 
 impl Output {
-    pub(crate) const fn new(kind: &'static str) -> Self {
-        Self(kind)
+    pub(crate) fn new(kind: &'static str) -> Self {
+        Self(kind, Bell::default())
     }
 
     fn print(&self, t: &Thread, bytes: &[u8]) {
@@ -121,6 +122,14 @@ impl Output {
 impl FileOps for Output {
     fn mode(&self) -> u32 {
         libc::S_IFIFO
+    }
+
+    fn bell(&self) -> Option<&Bell> {
+        Some(&self.1)
+    }
+
+    fn events(&self) -> i32 {
+        libc::EPOLLOUT
     }
 
     fn write<'a>(&'a self, io: Io<'a>, bytes: &'a [u8]) -> Waiting<'a, usize> {
