@@ -82,9 +82,11 @@ pub mod internal {
     pub use crate::plan::aim::Aim;
     pub use crate::sim::aims::aimed_faults;
     pub use crate::sim::clients::explain;
+    pub use crate::sim::date::Date;
     pub use crate::sim::job::Job;
-    pub use crate::sim::role::{address_of, check_name};
+    pub use crate::sim::role::{FileSystem, address_of, check_name};
     pub use crate::sim::stated::{Demand, Stated};
+    pub use crate::sweep::tolerated::KnownFailure;
     pub use crate::symptom::is_stack_frame;
 }
 

@@ -6,12 +6,26 @@ use std::time::{Duration, Instant};
 /// Writes a line to standard output. Drops it if the reader is gone (`… | head`): the work goes on,
 /// and the exit code tells the result.
 pub fn line(text: &str) {
-    let _gone = writeln!(std::io::stdout(), "{text}");
+    let _gone = writeln!(std::io::stdout(), "{}", inert(text));
 }
 
 /// Writes a line to standard error.
 pub fn notice(text: &str) {
-    eprintln!("{text}");
+    eprintln!("{}", inert(text));
+}
+
+/// `text` without the commands that CI systems look for in a log, such as `::error::` and `##[`.
+/// The escapes are those of JSON, so a printed plan keeps its meaning.
+fn inert(text: &str) -> String {
+    let line = |line: &str| {
+        let is_command =
+            line.trim_start().strip_prefix("::").is_some_and(|rest| rest.contains("::"));
+        let line = line.replacen("::", ":\\u003a", is_command.into());
+        ["##[", "##vso[", "##teamcity["]
+            .iter()
+            .fold(line, |line, mark| line.replace(mark, &format!("#\\u0023{}", &mark[2..])))
+    };
+    text.split_inclusive(['\n', '\r']).map(line).collect()
 }
 
 /// Shows the progress of a long job: one line that is redrawn on a terminal, a new line now and

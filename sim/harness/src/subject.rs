@@ -77,6 +77,18 @@ pub trait Subject: Sync {
         String::new()
     }
 
+    /// The failures after which a sweep of seeds goes on.
+    #[doc(hidden)]
+    fn known_failures(&self) -> &[crate::internal::KnownFailure] {
+        &[]
+    }
+
+    /// A more usual setting in words, and `plan` with it. A sweep says if a failure needs the other.
+    #[doc(hidden)]
+    fn milder(&self, _plan: &Self::Plan) -> Option<(&'static str, Self::Plan)> {
+        None
+    }
+
     /// The checks with which the page of a sweep begins, each behind its title.
     #[doc(hidden)]
     fn headlines(&self) -> &'static [(&'static str, &'static str)] {

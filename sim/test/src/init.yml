@@ -14,7 +14,9 @@ services:
     #   NODE: "{{name}}"
     #   LOG_LEVEL: ${LOG_LEVEL:-info}
     # depends_on:
-    #   db: { condition: service_healthy }
+    #   db:
+  #   # A dependency is not under test. It goes down, but no fault damages its files.
+  #   trusted: true { condition: service_healthy }
     # restart: always  # Without this, a program that exits fails the run.
 
   # db:
@@ -25,7 +27,7 @@ services:
   #     /etc/hba.conf: host all all all trust
   #   pre_start:  # On each new disk.
   #     - command: initdb
-  #   command: sh -c "rm -f /data/db/postmaster.pid; exec postgres -i -k '' --hba_file=/etc/hba.conf"
+  #   command: postgres -i -k '' --hba_file=/etc/hba.conf
   #   ready: { command: pg_isready -h localhost -d postgres }
   #   post_ready:  # Once.
   #     - command: psql -h localhost -v ON_ERROR_STOP=1 -f schema.sql postgres
@@ -52,3 +54,10 @@ workload:
 # Partitions, crashes, power losses, pauses, clock steps and slow disks. Add and remove kinds like
 # this, here or in a service: [usual, disk_full, -power_loss]
 faults: [usual]
+
+# When runs begin. Move it on if a certificate is newer.
+date: TOMORROW
+
+# A sweep counts these, and goes on.
+# known_failures:
+#   - { check: crash, symptom: corrupted config file }

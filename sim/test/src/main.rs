@@ -122,8 +122,10 @@ fn tell(path: &Path, mut problems: Vec<Problem>) {
 }
 
 fn init(path: &Path, name: &str) -> u8 {
-    let written = std::fs::File::create_new(path)
-        .and_then(|mut file| file.write_all(include_bytes!("init.yml")));
+    let text =
+        include_str!("init.yml").replace("TOMORROW", &starling_harness::internal::Date::tomorrow());
+    let written =
+        std::fs::File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
     let path = path.display();
     match &written {
         Ok(()) => output::line(&format!(

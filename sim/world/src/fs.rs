@@ -415,7 +415,7 @@ where
             let now = world.now();
             world.check_stop(now);
             let mut at = At { world, process };
-            at.disk().now_ns = now;
+            at.disk().advance(now);
             if !wanted(at.disk()) {
                 return None;
             }

@@ -313,7 +313,7 @@ impl World {
         let now = self.now();
         self.check_stop(now);
         let machine = self.machine_mut(process.machine);
-        machine.disk.now_ns = now;
+        machine.disk.advance(now);
         let over = if how == End::PowerLoss { !machine.powered } else { machine.process.is_none() };
         if machine.epoch != process.epoch || over {
             return None;

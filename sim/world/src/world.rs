@@ -93,6 +93,7 @@ fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F
     let schedule = crate::rng::number(config.seed, "schedule", &[]);
     let runtime = Runtime::with_seed_and_config(schedule, madsim::Config::default());
     let program = async move {
+        crate::system::START_MS.set(config.wall_start_ms);
         WORLD.with(|cell| *cell.borrow_mut() = Some(World::new(config)));
         madsim::task::spawn(poll_fn(drive));
         let mut main = std::pin::pin!(main);

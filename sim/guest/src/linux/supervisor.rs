@@ -42,7 +42,9 @@ pub(crate) async fn serve(program: Program) -> End {
             biased;
             end = machine.ended() => end,
             end = stop_when_asked(&machine) => end,
-            never = kill_single_processes(&machine), if kills_one => match never {},
+            never = kill_single_processes(&machine), if kills_one && !is_trusted() => match never {},
+            () = system::defer_kills(rest(&machine)), if is_trusted() => End::Signal(libc::SIGKILL),
+            never = notice_stores() => match never {},
         };
         send.send(end).ok();
     });
@@ -51,11 +53,52 @@ pub(crate) async fn serve(program: Program) -> End {
 
 async fn stop_when_asked(machine: &Rc<Machine>) -> End {
     signal::shutdown().await.ok();
+    if is_trusted() {
+        rest(machine).await;
+    }
     machine.is_stopping.set(true);
     machine.process(machine.main_id()).inspect(|main| signals::send(main, libc::SIGTERM));
     time::sleep(STOP_WITHIN).await;
+    if is_trusted() {
+        rest(machine).await;
+    }
     machine.kill(End::Signal(libc::SIGKILL));
     machine.ended().await
+}
+
+/// True if no fault may damage the files of this machine.
+fn is_trusted() -> bool {
+    on_disk(|disk| Ok(disk.file_system()))
+        .is_ok_and(|kind| kind == Some(disk::FileSystem::Lossless))
+}
+
+/// Waits until no thread is in the middle of its work on a file: all are idle, or the disk has not
+/// changed for longer than a stall or a slow sync takes. It counts looks, which a pause stops too.
+async fn rest(machine: &Machine) {
+    const LOOKS_MAX: u32 = 10_000;
+    const QUIET_LOOKS: u32 = 2_000;
+    let (mut known, mut quiet, mut was_idle) = (None, 0, false);
+    for _ in 0..LOOKS_MAX {
+        let changes = on_disk(|disk| Ok(disk.changes())).ok();
+        quiet = if std::mem::replace(&mut known, changes) == changes { quiet + 1 } else { 0 };
+        let is_idle =
+            machine.processes().iter().flat_map(|one| one.threads()).all(|t| t.is_idle.get());
+        if is_idle && was_idle && quiet > 0 || quiet >= QUIET_LOOKS {
+            return;
+        }
+        was_idle = is_idle;
+        time::sleep(Duration::from_millis(1)).await;
+    }
+    system::count("process_kill_without_rest");
+}
+
+/// Shows the disk the stores to mappings from time to time, so that it writes them back.
+async fn notice_stores() -> Infallible {
+    while on_disk(|disk| Ok(disk.is_journaled())).unwrap_or(false) {
+        time::sleep(Duration::from_secs(5)).await;
+        system::with_disk(process::current(), Disk::notice_stores);
+    }
+    std::future::pending().await
 }
 
 /// While the machine has several processes, half of the kills hit only one that is not the main.

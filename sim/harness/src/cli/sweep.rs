@@ -12,6 +12,7 @@ use crate::output::{self, Status};
 use crate::plan::{Plan, recorded};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
+use crate::sweep::tolerated::Tolerated;
 use crate::sweep::{self, Checks, Finding, Findings, Options, Progress, Summary};
 use crate::symptom::LAST_OUTPUT;
 
@@ -159,27 +160,44 @@ impl<S: Subject> Cli<'_, S> {
         let extra = std::cell::Cell::new(0);
         let mut written = Ok(());
         let mut findings = Findings::default();
+        let mut known = Tolerated::new(self.subject.known_failures());
+        let mut seeds = 0;
         let run = |group: &[Case<'_, S::Plan>]| self.run_group(group);
         let ended = |case: &Case<'_, S::Plan>, report: &Report| {
             if let Case::Mild { is_extra, .. } = case {
                 of_mild.add(report);
                 extra.set(extra.get() + u64::from(*is_extra));
                 if *is_extra && report.verdict == Verdict::Ok {
-                    return;
+                    return false;
                 }
             }
-            summary.add(&case.name(), report);
+            let is_seed = matches!(case, Case::Seed(..));
+            seeds += usize::from(is_seed);
+            let alike = known.runs_like(report).filter(|_| is_seed);
+            let is_known = alike.is_some();
+            if is_known {
+                summary.add_known(&case.name(), report);
+            } else {
+                summary.add(&case.name(), report);
+            }
             figures.iter_mut().for_each(|figures| figures.add(report));
             if report.verdict == Verdict::Ok {
                 findings.passed.insert(case.name(), Duration::from_millis(report.real_ms));
-                return;
+                return false;
             }
-            status.borrow_mut().clear();
-            print_failure(&case.name(), report, outputs.verbose);
-            match self.save_finding(case, report, &folder) {
-                Ok(finding) => findings.failed.push(finding),
+            let saved = self.save_finding(case, report, &folder);
+            if !is_known {
+                status.borrow_mut().clear();
+                print_failure(&case.name(), report, outputs.verbose);
+                if let Ok(Finding { again, plan, .. }) = &saved {
+                    output::line(&format!("  again: {again}    (its plan: {})\n", plan.display()));
+                }
+            }
+            match saved {
+                Ok(finding) => alike.unwrap_or(&mut findings.failed).push(finding),
                 Err(error) => written = Err(error),
             }
+            !is_known
         };
         let progress = |at: Progress| {
             let at = Progress { done: at.done - extra.get(), ..at };
@@ -194,17 +212,24 @@ impl<S: Subject> Cli<'_, S> {
         }
         findings.digest = summary.digest();
         self.repeat_groups(&mut findings, options)?;
+        self.try_milder(&mut findings, options)?;
         if outputs.minimize {
             self.minimize_groups(&mut findings, options.jobs, &folder)?;
         }
-        let missed = if findings.failed.is_empty() { missed(&summary, &of_mild) } else { vec![] };
+        let missed = match known.runs().count() {
+            _ if !findings.failed.is_empty() => Vec::new(),
+            count if 2 * count > seeds => vec![format!(
+                "{count} of {seeds} seeds end in a known failure, so too little is tested"
+            )],
+            _ => missed(&summary, &of_mild),
+        };
         if !missed.is_empty() {
             // Else the files for CI would show a green sweep.
             let report = Report::broken(Verdict::Harness, missed.join("\n"));
             let (run, again) = ("sweep".to_owned(), self.program.line(&["sweep"]));
             findings.failed.push(Finding { run, plan: PathBuf::new(), again, report, needs: None });
         }
-        write(&findings, &summary, outputs)?;
+        write(&findings, &known, &summary, outputs)?;
         let page = if outputs.verbose {
             let figures = figures.map(|figures| figures.render()).unwrap_or_default();
             summary.render(&figures, took, options.jobs)
@@ -212,6 +237,7 @@ impl<S: Subject> Cli<'_, S> {
             summary.render_brief(took, options.jobs)
         };
         output::line(page.trim_end());
+        known.lines().for_each(|line| output::line(&format!("known      {line}")));
         if !missed.is_empty() {
             missed.iter().for_each(|sentence| output::line(&format!("FAILED     {sentence}")));
             return Ok(Verdict::Harness);
@@ -250,6 +276,29 @@ impl<S: Subject> Cli<'_, S> {
         sweep::sweep(cases, options, run, compare, |_| {}).map(drop).map_err(CommandError::System)
     }
 
+    /// Says if the first failure of each group also occurs with a [milder](Subject::milder) setting.
+    fn try_milder(&self, findings: &mut Findings, options: Options) -> Result<(), CommandError> {
+        const RUNS: u64 = 8;
+        for at in findings.groups().iter().map(|runs| runs[0]).take(MINIMIZED_MAX) {
+            let Finding { run, plan, report, .. } = &mut findings.failed[at];
+            let milder = self.subject.milder(&self.read_plan(plan)?);
+            let Some((setting, plan)) = milder.filter(|_| !report.digest.is_empty()) else {
+                continue;
+            };
+            let plans =
+                (0..RUNS).map(|more| plan.clone().reseeded(plan.header().seed.wrapping_add(more)));
+            let mut failed = 0;
+            let count = |_: &_, other: &Report| failed += u64::from(other.verdict != Verdict::Ok);
+            let options = Options { time_budget: None, keep_going: true, ..options };
+            sweep::sweep(plans, options, |plan| self.run(plan, Keeping::Nothing).0, count, |_| {})
+                .map_err(CommandError::System)?;
+            let text = format!("with {setting}, this plan fails in {failed} of {RUNS} runs");
+            output::line(&format!("milder     {run}: {text}"));
+            report.explanation += &format!("\n\n{text}");
+        }
+        Ok(())
+    }
+
     /// Minimizes the first failure of each group.
     fn minimize_groups(
         &self,
@@ -277,7 +326,7 @@ impl<S: Subject> Cli<'_, S> {
         Ok(())
     }
 
-    /// Writes the plan of a failing seed to `folder`, and prints how to run it again.
+    /// Writes the plan of a failing seed to `folder`.
     fn save_finding(
         &self,
         case: &Case<'_, S::Plan>,
@@ -302,7 +351,7 @@ impl<S: Subject> Cli<'_, S> {
         let words: Vec<&str> =
             ["replay"].into_iter().chain(words.iter().map(String::as_str)).collect();
         let again = self.program.line(&words);
-        output::line(&format!("  again: {again}    (its plan: {})\n", file.display()));
+
         Ok(Finding { run: case.name(), plan: file, again, report: report.clone(), needs: None })
     }
 }
@@ -310,6 +359,7 @@ impl<S: Subject> Cli<'_, S> {
 /// Writes what other programs read.
 fn write(
     findings: &Findings,
+    known: &Tolerated<'_>,
     summary: &Summary,
     outputs: &OutputArguments,
 ) -> Result<(), CommandError> {
@@ -321,15 +371,16 @@ fn write(
             .and_then(|mut opened| opened.write_all(text(findings).as_bytes()))
             .map_err(|error| CommandError::Output(file.clone(), error))
     };
-    write(&outputs.junit, &Findings::junit, false)?;
+    write(&outputs.junit, &|all| all.junit_with(known), false)?;
     let json = |findings: &Findings| {
         let mut value = findings.value();
+        value["known_failures"] = known.json();
         value["checks"] = summary.checks_json();
         value["never_overlapped"] = summary.never_overlapped_json();
         format!("{value:#}\n")
     };
     write(&outputs.json, &json, false)?;
-    write(&outputs.summary, &Findings::markdown, true)
+    write(&outputs.summary, &|all| all.markdown_with(known), true)
 }
 
 fn print_failure(name: &str, report: &Report, verbose: bool) {

@@ -58,6 +58,12 @@ pub trait Plan: Clone + PartialEq {
         self.with(|header| header.seed = seed)
     }
 
+    /// The wall clocks at the start, in milliseconds since the Unix epoch. `None`: the default.
+    #[doc(hidden)]
+    fn date_ms(&self) -> Option<u64> {
+        None
+    }
+
     /// The list `reseed` of its file. `None`: it has no such field.
     #[doc(hidden)]
     fn reseeds(&self) -> Option<&[Reseed]> {

@@ -222,6 +222,10 @@ impl Cluster {
         let id = self.node_machine(node);
         {
             let state = &mut lock(&self.states)[node.index()];
+            if state.held == 0 && starling_world::system::is_dying(id) {
+                // The supervisor tries again. An error says that the run is over.
+                self.exits.send(node).ok();
+            }
             if state.held > 0 || machine::is_running(id) {
                 return;
             }

@@ -179,7 +179,8 @@ pub(crate) fn run_one_of<W: Workload>(
         Keeping::Nothing | Keeping::Mutants => Keep::Kinds(kinds),
         Keeping::Trace | Keeping::TraceAndLogs => Keep::All,
     };
-    let config = Config { seed: header.seed, wall_start_ms: WALL_START_MS, keep_trace };
+    let wall_start_ms = plans[0].date_ms().unwrap_or(WALL_START_MS);
+    let config = Config { seed: header.seed, wall_start_ms, keep_trace };
     let reached: Arc<Mutex<Reached>> = Arc::default();
     let inside = (stage.clone(), courses.clone(), Arc::clone(&reached));
     let finished = starling_world::try_run(config, async move {

@@ -26,6 +26,7 @@ pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
         guards: Guards::default(),
         expect: None,
         mutant: None,
+        date: sim.date,
         length: Length { faults_ms, total_ms: faults_ms },
         nodes: nodes(sim, machines),
         links: draw::links(machines, false),
@@ -69,7 +70,7 @@ fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
         for _ in 0..count(&mut die, &role.count) {
             let drift_ppm = if is_drifting { draw::signed(&mut die, 1, 200) } else { 0 };
             let zone = (nodes.len() as u64 % zones) as u32 + 1;
-            nodes.push(Node { role: role.name.clone(), zone, drift_ppm });
+            nodes.push(Node { role: role.name.clone(), zone, drift_ppm, disk: role.disk });
         }
     }
     nodes

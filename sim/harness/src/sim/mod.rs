@@ -4,6 +4,7 @@ pub(crate) mod aims;
 mod assertion;
 pub(crate) mod check;
 pub(crate) mod clients;
+pub(crate) mod date;
 mod draw;
 #[cfg(madsim)]
 mod evidence;
@@ -35,6 +36,7 @@ use crate::plan::PlanError;
 use crate::report::Report;
 use crate::subject::{Catalog, Keeping, NoFlags, Subject};
 use crate::sweep::Summary;
+use crate::sweep::tolerated::KnownFailure;
 
 use assertion::Assertion;
 use check::{AnyCheck, Check, Outcome};
@@ -64,6 +66,8 @@ pub struct Sim {
     jobs: Vec<Job>,
     settle: Duration,
     ready_within: Option<Duration>,
+    date: Option<date::Date>,
+    known_failures: Vec<KnownFailure>,
 }
 
 impl Default for Sim {
@@ -80,6 +84,8 @@ impl Default for Sim {
             jobs: Vec::new(),
             settle: Duration::ZERO,
             ready_within: None,
+            date: None,
+            known_failures: Vec::new(),
         }
     }
 }
@@ -183,6 +189,18 @@ impl Sim {
     /// default is 30 s.
     pub fn ready_within(&mut self, time: Duration) {
         self.ready_within = Some(time);
+    }
+
+    /// Sets the date at which new plans begin.
+    #[doc(hidden)]
+    pub fn date(&mut self, date: date::Date) {
+        self.date = Some(date);
+    }
+
+    /// Lets sweeps go on after such a failure.
+    #[doc(hidden)]
+    pub fn known_failure(&mut self, failure: KnownFailure) {
+        self.known_failures.push(failure);
     }
 
     /// Adds a job.
@@ -298,6 +316,20 @@ impl Subject for Sim {
         let is_loss = failure.evidence.iter().any(|excerpt| excerpt.is_proof);
         crate::symptom::detail(&failure.explanation)
             + if is_loss { ", by a lost write" } else { "" }
+    }
+
+    fn known_failures(&self) -> &[KnownFailure] {
+        &self.known_failures
+    }
+
+    fn milder(&self, plan: &Script) -> Option<(&'static str, Script)> {
+        let mut milder = plan.clone();
+        for node in
+            milder.nodes.iter_mut().filter(|node| node.disk == Some(role::FileSystem::Posix))
+        {
+            node.disk = Some(role::FileSystem::Ext4);
+        }
+        (milder != *plan).then_some(("`disk: ext4`", milder))
     }
 
     fn untested(&self, summary: &Summary) -> Option<String> {

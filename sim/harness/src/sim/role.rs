@@ -47,6 +47,21 @@ pub struct Server {
     pub folder: PathBuf,
 }
 
+/// The rules for what a power loss leaves: see `sim/docs/guest-files.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum FileSystem {
+    /// ext4 with its default options.
+    Ext4,
+    /// XFS with its default options.
+    Xfs,
+    /// Only the promises of POSIX.
+    Posix,
+    /// No death of a guest damages its files.
+    Lossless,
+}
+
 /// Starts a process, which returns why it ended.
 type Main = Arc<dyn Fn(Server) -> Pin<Box<dyn Future<Output = String> + Send>> + Send + Sync>;
 
@@ -60,6 +75,7 @@ pub struct Role {
     pub(super) probe: Option<Arc<dyn Fn(usize) -> Attempt + Send + Sync>>,
     pub(super) stops_itself: bool,
     pub(super) spares_first_start: bool,
+    pub(super) disk: Option<FileSystem>,
 }
 
 impl Role {
@@ -83,6 +99,7 @@ impl Role {
             probe: None,
             stops_itself: false,
             spares_first_start: false,
+            disk: None,
         }
     }
 
@@ -108,6 +125,13 @@ impl Role {
     /// this, the request to stop ends it at once, as an unhandled SIGTERM does.
     pub fn stops_itself(&mut self) -> &mut Self {
         self.stops_itself = true;
+        self
+    }
+
+    /// Sets the file system that new plans give its machines.
+    #[doc(hidden)]
+    pub const fn disk(&mut self, file_system: FileSystem) -> &mut Self {
+        self.disk = Some(file_system);
         self
     }
 

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use super::check::{Call, Outcome, Violation};
 use super::clients::{AnyCall, Clients};
 use super::job::{Attempt, Job};
-use super::role::{Role, Server};
+use super::role::{FileSystem, Role, Server};
 use super::script::{Script, kind_of};
 use super::stated::Stated;
 use super::work::PROGRESS_WITHIN;
@@ -111,6 +111,7 @@ fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choo
         starling_world::fence::raise();
         for (node, planned) in NodeNo::first(inside.plan.nodes.len()).zip(&inside.plan.nodes) {
             machine::add_alias(cluster.node_machine(node), &planned.role);
+            planned.disk.inspect(|kind| format(cluster.node_machine(node), *kind));
         }
         Running { shared: inside, cluster: Arc::clone(cluster), clients: Vec::new(), branches }
     });
@@ -327,6 +328,17 @@ impl Servers for Shared {
         let ip = self.address(address(node));
         Box::new(Listening(self.role(node).port.map(|port| SocketAddr::new(ip, port))))
     }
+}
+
+fn format(machine: MachineId, kind: FileSystem) {
+    use starling_world::disk::{self, FileSystem as Rules};
+    let rules = match kind {
+        FileSystem::Ext4 => Rules::Ext4,
+        FileSystem::Xfs => Rules::Xfs,
+        FileSystem::Posix => Rules::Posix,
+        FileSystem::Lossless => Rules::Lossless,
+    };
+    disk::edit(machine, |disk| disk.format(rules));
 }
 
 /// Makes the server's folder, so that it survives a loss of power.

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::date::Date;
+use super::role::FileSystem;
 use super::{LENGTHS, Sim};
 use crate::inputs::Digests;
 use crate::machine::ClientNo;
@@ -34,6 +36,7 @@ pub struct Script {
     pub(super) guards: Guards,
     pub(super) expect: Option<Expect>,
     pub(super) mutant: Option<String>,
+    pub(super) date: Option<Date>,
     pub(super) length: Length,
     pub(super) nodes: Vec<Node>,
     pub(super) links: Links,
@@ -77,6 +80,8 @@ pub(super) struct Node {
     pub(super) zone: u32,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) drift_ppm: i64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) disk: Option<FileSystem>,
 }
 
 /// An operation while faults go on.
@@ -262,6 +267,10 @@ impl Plan for Script {
         Self { seed, clients_seed: self.clients_seed.or(Some(self.seed)), ..self }
     }
 
+    fn date_ms(&self) -> Option<u64> {
+        self.date.map(Date::ms)
+    }
+
     fn reseeds(&self) -> Option<&[Reseed]> {
         Some(&self.reseed)
     }
@@ -280,6 +289,7 @@ impl Plan for Script {
         let mut fields = text::header(self.version, &self.header());
         fields.extend(self.clients_seed.map(|seed| field("clients_seed", &seed)));
         fields.extend((!self.reseed.is_empty()).then(|| lines("reseed", &self.reseed)));
+        fields.extend(self.date.map(|date| field("date", &date.to_string())));
         fields.extend([
             field("length", &self.length),
             lines("nodes", &self.nodes),

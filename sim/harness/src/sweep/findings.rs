@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::tolerated::Tolerated;
 use crate::plan::Plan;
 use crate::report::Report;
 use crate::symptom;
@@ -161,7 +162,13 @@ impl Findings {
 
     /// For systems that show tests: `JUnit` XML, with a test for each run.
     pub fn junit(&self) -> String {
-        let (all, failed) = (self.passed.len() + self.failed.len(), self.failed.len());
+        self.junit_with(&Tolerated::new(&[]))
+    }
+
+    /// A run with a `known` failure is a skipped test.
+    pub(crate) fn junit_with(&self, known: &Tolerated<'_>) -> String {
+        let (all, failed) =
+            (known.runs().count() + self.passed.len() + self.failed.len(), self.failed.len());
         let mut text = format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
              <testsuites>\n<testsuite name=\"starling-sim\" tests=\"{all}\" failures=\"{failed}\">\n"
@@ -185,22 +192,43 @@ impl Findings {
                 escape(&finding.again),
             );
         }
+        for finding in known.runs() {
+            let _infallible = writeln!(
+                text,
+                "<testcase classname=\"sim\" name=\"{}\">\n\
+                 <skipped message=\"known failure: {}\"/>\n</testcase>",
+                escape(&finding.run),
+                escape(&finding.title())
+            );
+        }
         text + "</testsuite>\n</testsuites>\n"
     }
 
     /// For the page of a CI run: Markdown, with a section for each group.
     pub fn markdown(&self) -> String {
-        let (passed, failed) = (self.passed.len(), self.failed.len());
-        if failed == 0 {
-            return format!("**All {passed} simulated runs passed.**\n");
+        self.markdown_with(&Tolerated::new(&[]))
+    }
+
+    pub(crate) fn markdown_with(&self, known: &Tolerated<'_>) -> String {
+        let (failed, tolerated) = (self.failed.len(), known.runs().count());
+        let all = self.passed.len() + failed + tolerated;
+        let mut text = match (failed, tolerated) {
+            (0, 0) => return format!("**All {all} simulated runs passed.**\n"),
+            (0, _) => format!("**{} of {all} simulated runs passed.**\n", self.passed.len()),
+            _ => format!("**{failed} of {all} simulated runs failed.**\n"),
+        };
+        if tolerated > 0 {
+            text += &format!(
+                "\nKnown failures:\n\n{}\n",
+                block(&Vec::from_iter(known.lines()).join("\n"))
+            );
         }
-        let mut text = format!("**{failed} of {} simulated runs failed.**\n", passed + failed);
         for findings in self.grouped() {
             let first = findings[0];
-            let title = first.title();
+            let title = span(&first.title());
             let plan = match first.plan.as_os_str().is_empty() {
                 true => String::new(),
-                false => format!(", or with its plan `{}`", first.plan.display()),
+                false => format!(", or with its plan {}", span(&first.plan.to_string_lossy())),
             };
             let more = match findings.len() {
                 1 => String::new(),
@@ -208,13 +236,24 @@ impl Findings {
             };
             let _infallible = write!(
                 text,
-                "\n### {title}{more}\n\n```\n{}\n```\n\nRun it again at this commit{plan}:\n\n```\n{}\n```\n",
-                first.report.with_evidence(&first.report.explanation).replace("```", "'''"),
-                first.again,
+                "\n### {title}{more}\n\n{}\n\nRun it again at this commit{plan}:\n\n{}\n",
+                block(&first.report.with_evidence(&first.report.explanation)),
+                block(&first.again),
             );
         }
         text
     }
+}
+
+/// `text` as code within a line of Markdown. Outside of code, even a bare URL becomes a link.
+fn span(text: &str) -> String {
+    format!("`{}`", text.replace('`', "'").replace(char::is_control, " "))
+}
+
+/// `text` as a block of code, with a fence that it cannot end.
+fn block(text: &str) -> String {
+    let fence = "`".repeat(text.split(|c| c != '`').map(str::len).fold(2, usize::max) + 1);
+    format!("{fence}\n{text}\n{fence}")
 }
 
 /// `text` inside of XML. Characters that XML has not become question marks.

@@ -14,6 +14,7 @@ mod overlaps;
 #[expect(unsafe_code, reason = "fork has no safe wrapper")]
 mod process;
 mod summary;
+pub(crate) mod tolerated;
 
 use std::collections::VecDeque;
 use std::io;
@@ -78,14 +79,17 @@ pub fn sweep<C>(
     cases: impl IntoIterator<Item = C>,
     options: Options,
     run: impl Fn(&C) -> Report,
-    ended: impl FnMut(&C, &Report),
+    mut ended: impl FnMut(&C, &Report),
     progress: impl FnMut(Progress),
 ) -> io::Result<Duration> {
     sweep_groups(
         cases.into_iter().map(|case| vec![case]),
         options,
         |one| run(&one[0]),
-        ended,
+        |case, report| {
+            ended(case, report);
+            report.verdict != Verdict::Ok
+        },
         progress,
     )
 }
@@ -98,12 +102,13 @@ struct Group<C> {
 }
 
 /// Like [`sweep`], with a process for each group. Before `run` returns the report of a case, it may
-/// send those of all earlier ones as lines. Later cases get a new process.
+/// send those of all earlier ones as lines. Later cases get a new process. `ended` says if a case
+/// counts as failed.
 pub(crate) fn sweep_groups<C>(
     groups: impl IntoIterator<Item = Vec<C>>,
     options: Options,
     run: impl Fn(&[C]) -> Report,
-    mut ended: impl FnMut(&C, &Report),
+    mut ended: impl FnMut(&C, &Report) -> bool,
     mut progress: impl FnMut(Progress),
 ) -> io::Result<Duration> {
     let started = Instant::now();
@@ -118,9 +123,9 @@ pub(crate) fn sweep_groups<C>(
         let Some(case) = group.cases.pop_front() else { return };
         group.cpu_ms += report.cpu_ms;
         at.done += 1;
-        at.failed += u64::from(report.verdict != Verdict::Ok);
+
         at.simulated_ms += report.simulated_ms;
-        ended(&case, report);
+        at.failed += u64::from(ended(&case, report));
     };
     loop {
         let stop = stops(at);

@@ -27,6 +27,8 @@ pub trait Figures {
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
     verdicts: BTreeMap<Verdict, u64>,
+    /// The runs with a known failure. They have no verdict here.
+    known: u64,
     faults: BTreeMap<String, Counter>,
     events: BTreeMap<String, Counter>,
     required: BTreeSet<String>,
@@ -104,6 +106,16 @@ impl Summary {
     /// Adds the `report` of the run `name`.
     pub fn add(&mut self, name: &str, report: &Report) {
         *self.verdicts.entry(report.verdict).or_default() += 1;
+        self.add_counts(name, report);
+    }
+
+    /// Adds a run with a known failure.
+    pub(crate) fn add_known(&mut self, name: &str, report: &Report) {
+        self.known += 1;
+        self.add_counts(name, report);
+    }
+
+    fn add_counts(&mut self, name: &str, report: &Report) {
         for (counters, counts) in
             [(&mut self.faults, &report.faults), (&mut self.events, &report.events)]
         {
@@ -260,8 +272,13 @@ impl Summary {
             ),
         );
         let verdicts = self.verdicts.iter().map(|(v, count)| format!("{count} {}", v.name()));
-        let verdicts: Vec<String> = verdicts.collect();
-        let told = if self.verdict() == Verdict::Ok { "all ok" } else { &verdicts.join(", ") };
+        let verdicts: Vec<String> =
+            verdicts.chain((self.known > 0).then(|| format!("{} known", self.known))).collect();
+        let told = if self.verdict() == Verdict::Ok && self.known == 0 {
+            "all ok"
+        } else {
+            &verdicts.join(", ")
+        };
         put(page, &format!("runs       {}: {told}", self.runs.len()));
     }
 

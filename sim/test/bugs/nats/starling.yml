@@ -7,8 +7,6 @@ services:
     command: /usr/sbin/nats-server --jetstream --store_dir /data
     post_ready:
       - command: /usr/bin/python3 client.py create
-      # Else a power loss takes the whole stream.
-      - command: sync
 
 workload:
   model: set

@@ -29,6 +29,29 @@ pub(crate) struct Chosen {
     pub(crate) spares_first_start: bool,
 }
 
+impl Chosen {
+    /// Without what a trusted service is spared. Its `own` list must not ask for that.
+    pub(super) fn for_trusted(mut self, own: &[Node]) -> Read<Self> {
+        const DAMAGING: [Fault; 6] = [
+            Fault::DiskFull,
+            Fault::FailingFsync,
+            Fault::FailingReads,
+            Fault::FailingWrites,
+            Fault::RolledBackDisk,
+            Fault::WipedDisk,
+        ];
+        for item in own.iter().filter(|item| !item.text().starts_with('-')) {
+            let name = name(item);
+            if name == FIRST_START || DAMAGING.iter().any(|fault| fault.name() == name) {
+                return item
+                    .refuse(format!("a `trusted` service has no `{name}`: remove one of them"));
+            }
+        }
+        self.kinds.retain(|kind| !DAMAGING.contains(kind));
+        Ok(Self { spares_first_start: true, ..self })
+    }
+}
+
 /// Reads a list. Only a removal spares the first start, and a service inherits that too.
 pub(super) fn read(list: &Node, inherited: &Chosen) -> Read<Chosen> {
     let named: Vec<&Node> = list.items().iter().filter(|item| name(item) == FIRST_START).collect();

@@ -9,6 +9,8 @@ const VARIABLES: Shape = Either(&[Named(&Text), List(&Text)]);
 const HOOKS: Shape = Either(&[Text, List(&Either(&[Text, List(&Text), Keys(&[HOOK])]))]);
 const RESTART: Shape = Word(&["no", "always", "on-failure", "unless-stopped"]);
 
+const DISK: Shape = Word(&["ext4", "xfs", "posix"]);
+
 pub(super) const FILE: Shape = Keys(&[TOP]);
 
 pub(super) const TOP: &[Key] = &[
@@ -24,6 +26,23 @@ pub(super) const TOP: &[Key] = &[
         "Commands that fail the run by their exit codes, by name.",
     ),
     ("faults", TEXTS, "The faults of each service that names none. Default: `[usual]`."),
+    (
+        "disk",
+        DISK,
+        "The [file system](guest-files.md#file-systems) of each service that names none: `ext4`, \
+         the default, `xfs` or `posix`.",
+    ),
+    (
+        "known_failures",
+        List(&Keys(&[KNOWN_FAILURE])),
+        "[Failures](#known-failures) after which a sweep goes on.",
+    ),
+    (
+        "date",
+        Text,
+        "When runs begin, such as `2027-03-31` or `2027-03-31T23:59:30Z`. Certificates must be \
+         valid then. Default: 2026-01-01.",
+    ),
     ("duration", Text, "The simulated time of faults and operations, 20s to 1h. Default: 40s."),
     (
         "ready_timeout",
@@ -109,7 +128,8 @@ pub(super) const SERVICE: &[Key] = &[
         "post_ready",
         HOOKS,
         "Commands that run once on the first replica when all are ready, such as for a schema. \
-         Only then is the service healthy.",
+         Only then is the service healthy. What they write is durable, also through this \
+         service or one that it depends on.",
     ),
     (
         "restart",
@@ -119,6 +139,8 @@ pub(super) const SERVICE: &[Key] = &[
          does.",
     ),
     ("faults", TEXTS, "Its faults, in place of those of the file."),
+    ("trusted", Text, "With `true` it is a [dependency](#dependencies), and not under test."),
+    ("disk", DISK, "Its file system, in place of that of the file."),
     (
         "torn_appends",
         Word(&["cut", "zeros", "garbage"]),
@@ -234,6 +256,11 @@ pub(super) const SCRIPT: &[Key] = &[
         TEXTS,
         "The exit codes that neither pass nor fail, as for a service that is down. Default: 75.",
     ),
+];
+
+const KNOWN_FAILURE: &[Key] = &[
+    ("check", Text, "The name of a check, a script or an assertion, or `crash`."),
+    ("symptom", Text, "A part of the text that a replay prints about the failure."),
 ];
 
 const HOOK: &[Key] = &[

@@ -26,6 +26,8 @@ mod volumes;
 pub(crate) mod workload;
 mod yaml;
 
+use starling_harness::internal::{Date, KnownFailure};
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -83,6 +85,8 @@ pub(crate) struct File {
     pub(crate) duration: Option<Duration>,
     pub(crate) ready_timeout: Duration,
     pub(crate) settle: Duration,
+    pub(crate) date: Option<Date>,
+    pub(crate) known_failures: Vec<KnownFailure>,
     pub(crate) mutants: Vec<Mutant>,
     pub(crate) warnings: Vec<Problem>,
     /// The variables that it has from the shell. No plan records them.
@@ -147,7 +151,7 @@ impl File {
                 .services
                 .iter()
                 .zip(&file.services)
-                .all(|(one, other)| one.faults == other.faults);
+                .all(|(one, other)| one.faults == other.faults && one.disk == other.disk);
             if !is_alike || !has_same_faults || other.layout.0 != plain.layout.0 {
                 return Err(key
                     .problem("a mutant may change only the programs of services")
@@ -213,12 +217,20 @@ impl Context<'_> {
         let services = nodes
             .iter()
             .enumerate()
-            .map(|(place, (_, node))| service::read(self, place, node, &faults));
+            .map(|(place, (_, node))| service::read(self, place, node, &faults, root.get("disk")));
         let mut services: Vec<_> =
             services.filter_map(|one| noted(one.map(Some), &mut problems)).collect();
         let workload =
             noted(root.optional("workload", |node| workload::read(self, node)), &mut problems);
         let scripts = noted(script::read(self, root.entries_of("scripts")), &mut problems);
+        let date = root.optional("date", |date| {
+            Date::try_from(date.text().trim().to_owned()).map_err(|why| date.problem(why))
+        });
+        let date = noted(date, &mut problems);
+        let known_failures = noted(
+            root.items_of("known_failures").iter().map(known_failure).collect(),
+            &mut problems,
+        );
         let [duration, ready_timeout, settle] =
             [("duration", 20_000), ("ready_timeout", 1_000), ("settle", 0)].map(
                 |(key, least_ms)| {
@@ -246,6 +258,8 @@ impl Context<'_> {
                 scripts,
                 duration,
                 ready_timeout,
+                date,
+                known_failures,
                 settle,
                 mutants,
                 warnings,
@@ -296,6 +310,14 @@ impl Context<'_> {
             false => Ok(()),
         }
     }
+}
+
+fn known_failure(node: &Node) -> Read<KnownFailure> {
+    let (check, symptom) = (node.need("check")?, node.need("symptom")?);
+    if symptom.text().trim().is_empty() {
+        return symptom.refuse("an empty `symptom` would hide each failure of this check");
+    }
+    Ok(KnownFailure::new(check.text().trim_matches(['[', ']']), symptom.text()))
 }
 
 /// The value of `read`. If it has none, this notes why.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use starling_guest::Program;
 
-use starling_harness::internal::check_name;
+use starling_harness::internal::{FileSystem, check_name};
 
 use super::node::Node;
 use super::placeholders::Layout;
@@ -27,6 +27,8 @@ pub(crate) struct Service {
     /// What its first start waits for: services by their places in the file.
     pub(crate) needs: Vec<(usize, Stage)>,
     pub(crate) faults: faults::Chosen,
+    /// It is lossless if the service is trusted.
+    pub(crate) disk: FileSystem,
     /// It does not start again after exit code 0.
     pub(crate) restarts_on_failure: bool,
     /// Another service waits for its end.
@@ -79,12 +81,13 @@ pub(super) fn layout(services: &Node) -> Read<Layout> {
     if layout.0.is_empty() { services.refuse("`services` needs a service") } else { Ok(layout) }
 }
 
-/// Reads the service at this place. `inherited` are the faults of the file.
+/// Reads the service at this place. `inherited` and `disk` are the settings of the file.
 pub(super) fn read(
     context: &Context<'_>,
     place: usize,
     node: &Node,
     inherited: &faults::Chosen,
+    disk: Option<&Node>,
 ) -> Read<Service> {
     let (name, count) = context.layout.0[place].clone();
     let restart = node.get("restart").map_or("no", Node::text);
@@ -110,18 +113,40 @@ pub(super) fn read(
     }
     missing.sort();
     missing.dedup();
+    let faults =
+        node.optional("faults", |list| faults::read(list, inherited))?.unwrap_or(inherited.clone());
     Ok(Service {
         name,
         replicas,
         needs: needs(&context.layout, node)?,
-        faults: node
-            .optional("faults", |list| faults::read(list, inherited))?
-            .unwrap_or(inherited.clone()),
+        faults: if node.is_on("trusted")? {
+            faults.for_trusted(node.items_of("faults"))?
+        } else {
+            faults
+        },
+        disk: file_system(node, disk)?,
         restarts_on_failure: restart == "on-failure",
         runs_once: false,
         start_period: node.optional("healthcheck", ready::start_period)?.unwrap_or_default(),
         missing,
     })
+}
+
+fn file_system(service: &Node, inherited: Option<&Node>) -> Read<FileSystem> {
+    let (own, torn) = (service.get("disk"), service.get("torn_appends"));
+    if service.is_on("trusted")? {
+        let refuse =
+            |key: &Node| key.refuse("the disk of a `trusted` service loses nothing: remove this");
+        return own.or(torn).map_or(Ok(FileSystem::Lossless), refuse);
+    }
+    match (own.or(inherited).map(Node::text), torn) {
+        (Some("posix"), Some(torn)) if torn.text() == "cut" => {
+            torn.refuse("`disk: posix` can leave zeros in an append: remove this, or use `ext4`")
+        }
+        (Some("posix"), _) => Ok(FileSystem::Posix),
+        (Some("xfs"), _) => Ok(FileSystem::Xfs),
+        _ => Ok(FileSystem::Ext4),
+    }
 }
 
 /// The commands that run on the replica at `index`, each with its line.

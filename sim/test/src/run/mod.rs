@@ -42,6 +42,7 @@ pub(crate) fn execute(
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
         file.duration.inspect(|duration| sim.length(*duration));
         sim.faults(faults(file));
+        file.known_failures.iter().for_each(|known| sim.known_failure(known.clone()));
     });
     command.execute_file(&sim, name, path)
 }

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use starling_guest::internal::{Child, has_started, last_output, serve};
 use starling_harness::{Server, Sim};
+use starling_world::disk;
+use starling_world::process::MachineId;
 use starling_world::{aim, process, signal, system, time};
 use tokio::sync::{mpsc, oneshot};
 
@@ -34,6 +36,7 @@ const CHECK_WITHIN: Duration = Duration::from_secs(5);
 /// What other machines know of a replica.
 #[derive(Default)]
 struct State {
+    machine: Option<MachineId>,
     stage: Stage,
     /// Why it is not at the next stage.
     obstacle: String,
@@ -53,7 +56,8 @@ fn state<T>(place: usize, index: usize, access: impl FnOnce(&mut State) -> T) ->
 pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>) {
     sim.ready_within(file.ready_timeout);
     sim.settle(file.settle);
-    for (place, Service { name, replicas, faults, .. }) in file.services.iter().enumerate() {
+    file.date.inspect(|date| sim.date(*date));
+    for (place, Service { name, replicas, faults, disk, .. }) in file.services.iter().enumerate() {
         if idle.contains(&place) {
             sim.role(name, replicas.len(), |_| std::future::pending::<()>());
             continue;
@@ -66,6 +70,7 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
         let role = sim
             .role(name, replicas.len(), process)
             .stops_itself()
+            .disk(*disk)
             .ready_when(move |index| probe(place, index));
         if faults.spares_first_start {
             role.spare_first_start();
@@ -107,6 +112,7 @@ struct Process {
 impl Process {
     async fn run(self) -> Ended {
         let (service, name) = (&self.services[self.place], &self.server.name);
+        self.own(|state| state.machine = Some(process::current().machine));
         for (place, stage) in &service.needs {
             self.wait_for(*place, *stage).await;
         }
@@ -172,6 +178,7 @@ impl Process {
         self.reach(Stage::Ready);
         for (line, command) in &self.services[self.place].replicas[self.server.index].post_ready {
             self.wait_for(self.place, Stage::Ready).await;
+            let from_ns = starling_world::now();
             let mut child = Child::start(tapped(command), None);
             let about = |child: &Child, what: &str| {
                 with_output(
@@ -192,13 +199,33 @@ impl Process {
                 let why = about(&child, &format!("ends with {}.", exit.words));
                 system::fail(format!("{} cannot be set up: {why}", self.server.name));
             }
+            self.make_durable(from_ns);
         }
         self.reach(Stage::Healthy);
+    }
+
+    /// Syncs what a `post_ready` may have written since `from_ns`, by itself or through a server.
+    fn make_durable(&self, from_ns: u64) {
+        // A plan without file systems must run as it was recorded.
+        if system::with_disk(process::current(), |disk| disk.file_system()).flatten().is_none() {
+            return;
+        }
+        let (mut waiting, mut seen) = (vec![self.place], BTreeSet::new());
+        while let Some(place) = waiting.pop() {
+            let Service { needs, replicas, .. } = &self.services[place];
+            waiting.extend(needs.iter().map(|need| need.0).filter(|other| seen.insert(*other)));
+            for machine in
+                (0..replicas.len()).filter_map(|index| state(place, index, |state| state.machine))
+            {
+                disk::edit(machine, |disk| disk.sync_since(from_ns));
+            }
+        }
     }
 
     /// Checks once whether it is ready.
     async fn check(&self) -> Result<(), String> {
         let result = match &self.services[self.place].replicas[self.server.index].ready {
+            _ if system::is_dying(process::current().machine) => Err("it does not run".to_owned()),
             None => Ok(()),
             Some(Ready::Port(port)) => self.connect(*port).await.map(drop),
             Some(Ready::Http(port, path)) => self.get(*port, path).await,

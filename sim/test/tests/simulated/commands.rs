@@ -74,3 +74,19 @@ fn plans_and_reports_go_beside_the_file_and_replay_elsewhere() {
     project.expect("corpus", 0, &["known "]);
     project.expect("check-determinism --seeds 1..3", 0, &["2 seeds: deterministic"]);
 }
+
+#[test]
+fn names_from_a_program_stay_text_for_ci() {
+    let project = Project::new(
+        "services: { app: { command: sleep 999 } }\nscripts: { a: sh a.sh }\nfaults: none",
+    );
+    project.write(
+        "a.sh",
+        r#"echo '{"always": "`<img> [a](b) ##[error]", "condition": false}' > $STARLING_ASSERTIONS
+echo '::error::forged'; echo '````'; exit 1"#,
+    );
+    let text = project.expect("sweep --seeds 1 -v --summary s.md", 1, &["error::forged"]);
+    assert!(!text.contains("::error") && !text.contains("##["), "{text}");
+    let page = std::fs::read_to_string(project.path("../s.md")).unwrap();
+    assert!(page.contains("### `safety: '<img> [a](b) ##[error], a`\n\n`````\n"), "{page}");
+}

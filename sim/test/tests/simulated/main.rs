@@ -4,6 +4,8 @@
 
 mod causes;
 mod commands;
+mod dependencies;
+mod disks;
 mod futures;
 mod kernel;
 mod releases;

@@ -118,7 +118,9 @@ pub fn wipe(machine: MachineId) {
 /// Lets `change` work on the machine's disk in no time, and without the disk's faults. So an
 /// operator's step cannot be torn by a fault. `change` must not call the world.
 pub fn edit<T>(machine: MachineId, change: impl FnOnce(&mut Disk) -> T) -> T {
+    let now = world::now();
     let result = on(machine, |disk| {
+        disk.advance(now);
         let faults = std::mem::replace(&mut disk.faults, super::faults::Faults::new(0));
         let result = change(disk);
         disk.faults = faults;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rand::Rng;
 
 use super::faults::Kind;
+use super::journal::FileSystem;
 use super::names::{Body, DirBody, InodeId, ROOT};
 use super::{Disk, Fate};
 
@@ -72,6 +73,10 @@ impl Disk {
     /// Like [`Disk::power_loss`], with other random numbers.
     pub fn power_loss_by(&mut self, rng: &mut impl Rng) -> Fate {
         self.collect_all();
+        self.write_back_old();
+        if self.file_system == Some(FileSystem::Lossless) {
+            self.sync_all();
+        }
         let survival = match rng.random_range(0..8u8) {
             0 | 1 => Survival::Nothing,
             2 => Survival::Everything,
@@ -83,11 +88,16 @@ impl Disk {
             }
             _ => Survival::Each(rng.random_range(0.05..0.95)),
         };
+        // A draw for each call would hardly ever keep a long prefix.
+        let ordered = self.ordered_calls();
+        let prefix = if ordered.is_empty() { 0 } else { rng.random_range(0..2 * ordered.len()) };
         self.crash(|unit| match survival {
             Survival::Nothing => false,
             Survival::Everything => true,
             Survival::UpTo(op) => unit.op < op || unit.op == op && rng.random_bool(0.5),
-            Survival::Each(kept) => rng.random_bool(kept),
+            Survival::Each(kept) => ordered
+                .binary_search(&unit.op)
+                .map_or_else(|_| rng.random_bool(kept), |place| place < prefix),
         })
     }
 
@@ -104,14 +114,25 @@ impl Disk {
 
     pub(super) fn crash(&mut self, mut keep: impl FnMut(Unit) -> bool) -> Fate {
         self.process_died();
-        let mut fate = Fate::default();
+        let (ordered, are_ordered) =
+            (self.ordered_calls(), self.orders_appends && !self.is_posix());
+        let is_name = |op| self.journal.binary_search_by_key(&op, |entry| entry.seq).is_ok();
+        let unit = |&op| Unit { op, part: if is_name(op) { Part::Name } else { Part::Length } };
+        let kept = ordered.iter().map(unit).take_while(|unit| keep(*unit)).count();
+        let first_lost = ordered.get(kept).copied().unwrap_or(u64::MAX);
+        self.keep_prefix(first_lost);
+        // The length after an append is in the journal too, no earlier than its call.
+        let mut keep = |unit: Unit| {
+            (unit.op < first_lost || matches!(unit.part, Part::Sector(_))) && keep(unit)
+        };
+        let mut fate = Fate { kept: kept as u64, lost: 0 };
         let mut garbage = self.exposes_garbage.then(|| self.faults.rng(Kind::Garbage));
         for inode in self.inodes.values_mut() {
             if let Body::File(file) = &mut inode.body {
                 let keep = |op, part| keep(Unit { op, part });
                 fate.add(match &mut garbage {
                     Some(rng) => file.resolve_with_garbage(rng, keep),
-                    None => file.resolve_appends(self.orders_appends, keep),
+                    None => file.resolve_appends(are_ordered, keep),
                 });
             }
         }

@@ -173,6 +173,26 @@ impl FileBody {
         count
     }
 
+    /// Makes the new length of the call `seq` durable, without the data before it.
+    pub(super) fn commit_length(&mut self, seq: u64) {
+        let Ok(place) = self.pending.binary_search_by_key(&seq, |op| op.seq) else { return };
+        let len = match self.pending.remove(place).change {
+            Change::Grow(len) => return self.durable.grow(len),
+            Change::Cut(len) => len,
+            Change::Write { .. } => unreachable!("the call has set a length"),
+        };
+        self.durable.truncate(len);
+        self.pending.retain_mut(|op| match &mut op.change {
+            _ if op.seq > seq => true,
+            Change::Write { offset, data, .. } => {
+                let cut = data.split_off(data.len().min(len.saturating_sub(*offset)));
+                self.dirty_bytes -= cut.len();
+                !data.is_empty()
+            }
+            Change::Cut(own) | Change::Grow(own) => *own < len,
+        });
+    }
+
     /// Makes the length durable, and the sectors that `offset..offset + len` touches. Other writes
     /// keep waiting. But if the file was cut since the last sync, everything is made durable, which
     /// is allowed and simple. Returns the number of changes that no longer wait.

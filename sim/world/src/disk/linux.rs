@@ -170,6 +170,9 @@ impl Disk {
             return Err(os_error(errno::EFBIG));
         }
         let seq = self.next();
+        if len != self.inode(id).len() {
+            self.note_truncation(id, seq, len);
+        }
         self.change(id, |file| {
             let skipped = file.cached.len().div_ceil(BLOCK)..len as usize / BLOCK;
             file.set_len(seq, len as usize);

@@ -40,6 +40,7 @@ mod export;
 mod faults;
 mod file;
 mod inspect;
+mod journal;
 #[cfg(madsim)]
 pub(crate) mod kinds;
 mod linux;
@@ -63,6 +64,8 @@ pub use crash::{Part, Unit};
 pub use faults::{Counters, Rotten};
 pub use file::Fate;
 pub use inspect::{DumpEntry, Snapshot, Space, UNLIMITED_BYTES};
+#[doc(hidden)]
+pub use journal::FileSystem;
 #[doc(hidden)]
 pub use linux::Mirror;
 #[doc(hidden)]

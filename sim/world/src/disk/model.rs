@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::faults::{Counters, Faults, errno, os_error};
 use super::file::FileBody;
+use super::journal::{FileSystem, Sequence};
 use super::names::{Body, DirBody, Entry, Inode, InodeId, ROOT};
 use super::timing::Timing;
 use super::{FILE_BYTES_MAX, Fate, OpenMode, PENDING_BYTES_MAX, PENDING_OPS_MAX};
@@ -40,6 +41,8 @@ pub struct Disk {
     pub(super) inodes: BTreeMap<InodeId, Inode>,
     handles: BTreeMap<HandleId, Handle>,
     pub(super) journal: Vec<Entry>,
+    pub(super) file_system: Option<FileSystem>,
+    pub(super) sequence: Sequence,
     /// Bytes and changes of files that wait for a sync.
     dirty: (usize, usize),
     /// Sum of the lengths of all files that have a name or a handle.
@@ -54,7 +57,7 @@ pub struct Disk {
     pub(crate) syncs_new_paths: bool,
     pub(super) exposes_garbage: bool,
     pub(super) orders_appends: bool,
-    /// The simulated time, for the record of losses. The world sets it.
+    /// The simulated time. The world sets it.
     pub(crate) now_ns: u64,
     pub(crate) losses: Vec<super::Loss>,
 }
@@ -66,6 +69,8 @@ impl Disk {
             inodes: BTreeMap::new(),
             handles: BTreeMap::new(),
             journal: Vec::new(),
+            file_system: None,
+            sequence: Sequence::default(),
             dirty: (0, 0),
             used: 0,
             last_id: ROOT.0,
@@ -88,6 +93,7 @@ impl Disk {
         self.inodes.clear();
         self.inodes.insert(ROOT, Inode::new(Body::Dir(DirBody::default())));
         self.handles.clear();
+        self.sequence = Sequence::default();
         self.journal.clear();
         self.dirty = (0, 0);
         self.used = 0;
@@ -138,6 +144,9 @@ impl Disk {
         let target = self.inode_mut(inode);
         target.opens -= 1;
         target.locked &= !holds_lock;
+        if std::mem::take(&mut target.was_emptied) {
+            self.note_replacement(inode);
+        }
         self.release(inode);
     }
 
@@ -305,7 +314,8 @@ impl Disk {
         self.counters.syncs += 1;
         self.inode_mut(id).synced_ns = Some(self.now_ns);
         self.changed();
-        if self.syncs_new_paths {
+        self.commit(self.inode(id).sequenced);
+        if self.syncs_new_paths && !self.is_posix() {
             self.sync_new_path(id);
         }
         if self.inode(id).is_dir() {
@@ -342,8 +352,12 @@ impl Disk {
         let file = self.file_mut(id)?;
         file.ledger.changed_ns = now_ns;
         let before = (file.space(), file.dirty());
+        let len = file.cached.len();
         work(file);
         let after = (file.space(), file.dirty());
+        if file.cached.len() != len || after.0 != before.0 {
+            self.inode_mut(id).sequenced = self.last_id;
+        }
         self.used = self.used + after.0 - before.0;
         self.dirty.0 = self.dirty.0 + after.1.0 - before.1.0;
         self.dirty.1 = self.dirty.1 + after.1.1 - before.1.1;
@@ -353,8 +367,20 @@ impl Disk {
         Ok(())
     }
 
+    /// Lets `work` make changes of a file durable, if the file still exists.
+    pub(super) fn clean(&mut self, id: InodeId, work: impl FnOnce(&mut FileBody)) {
+        if let Some(Inode { body: Body::File(file), .. }) = self.inodes.get_mut(&id) {
+            let before = file.dirty();
+            work(file);
+            self.dirty.0 -= before.0 - file.dirty().0;
+            self.dirty.1 -= before.1 - file.dirty().1;
+            self.changes += u64::from(file.dirty() != before);
+        }
+    }
+
     /// Makes the data of all files durable, as a kernel does when too much waits for a sync.
     fn write_back(&mut self) {
+        self.commit(u64::MAX);
         for inode in self.inodes.values_mut() {
             if let Body::File(file) = &mut inode.body {
                 file.sync();
@@ -367,6 +393,7 @@ impl Disk {
     /// Commits the whole journal if it is too long.
     pub(super) fn bound_journal(&mut self) {
         if self.journal.len() > PENDING_OPS_MAX {
+            self.commit(u64::MAX);
             self.commit_journal();
             self.counters.write_backs += 1;
         }
@@ -380,6 +407,7 @@ impl Disk {
     /// Closes all handles and recounts the used space, after a crash has resolved all changes.
     pub(super) fn reset_handles(&mut self) {
         self.handles.clear();
+        self.sequence = Sequence::default();
         self.dirty = (0, 0);
         self.used = self.inodes.values().map(Inode::space).sum();
     }

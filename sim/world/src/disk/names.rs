@@ -50,6 +50,10 @@ pub(super) struct Inode {
     pub(super) name: Option<Name>,
     /// The time of its last sync that succeeded.
     pub(super) synced_ns: Option<u64>,
+    /// The last call that has changed its names, its length or its blocks.
+    pub(super) sequenced: u64,
+    /// It was cut to no bytes, and not closed since.
+    pub(super) was_emptied: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -116,6 +120,8 @@ impl Inode {
             attributes: None,
             name: None,
             synced_ns: None,
+            sequenced: 0,
+            was_emptied: false,
         }
     }
 
@@ -241,6 +247,7 @@ impl Disk {
                 (Body::Dir(_), true) | (Body::File(_), false) => {}
             }
             self.unlink(&to, old);
+            self.note_replacement(id);
         }
         self.live_names(from.dir).remove(&from.name);
         self.live_names(to.dir).insert(to.name.clone(), id);
@@ -356,7 +363,7 @@ impl Disk {
         self.play_journal(|_| true);
     }
 
-    fn play_journal(&mut self, mut take: impl FnMut(&Entry) -> bool) -> usize {
+    pub(super) fn play_journal(&mut self, mut take: impl FnMut(&Entry) -> bool) -> usize {
         let before = self.journal.len();
         for entry in std::mem::take(&mut self.journal) {
             if !take(&entry) {
@@ -408,6 +415,9 @@ impl Disk {
         self.pin(first.dir);
         if let Some(second) = second {
             self.pin(second.dir);
+        }
+        for id in [inode, first.dir].into_iter().chain(second.map(|at| at.dir)) {
+            self.inode_mut(id).sequenced = seq;
         }
         if let NameChange::Create(at) | NameChange::Rename(_, at) = &change {
             self.inode_mut(inode).name = Some(at.clone());

@@ -1,5 +1,6 @@
 //! Tests for each rule of the disk. `random` checks the same rules over long random runs.
 
+mod journal;
 mod linux;
 mod random;
 

@@ -32,6 +32,15 @@ pub(super) struct Timing {
 }
 
 impl Timing {
+    /// A write to the device that began before the returned time has ended by `now_ns`.
+    pub(super) fn done_until(&self, now_ns: u64) -> u64 {
+        if now_ns < self.stalled_until_ns {
+            0
+        } else {
+            now_ns.saturating_sub((1e6 * self.factor) as u64)
+        }
+    }
+
     pub(super) fn new(seed: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         rng.set_stream(1 << 63);

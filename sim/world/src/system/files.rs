@@ -61,8 +61,10 @@ pub async fn wait_for_disk(work: Work) {
 /// Accesses the disk of `process` without latency or event. `None`: the process has ended.
 pub fn with_disk<T>(process: ProcessId, access: impl FnOnce(&mut Disk) -> T) -> Option<T> {
     let access = |w: &mut world::World| {
-        let is_alive = w.is_alive(process);
-        is_alive.then(|| access(&mut w.machines[process.machine.number() as usize].disk))
+        let now = w.is_alive(process).then(|| w.now())?;
+        let disk = &mut w.machines[process.machine.number() as usize].disk;
+        disk.advance(now);
+        Some(access(disk))
     };
     world::try_with(access).flatten()
 }

@@ -1,5 +1,8 @@
 //! Lets a process that stands for several decide what a kill hits.
 
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
+
 use crate::machine;
 use crate::process::MachineId;
 use crate::world;
@@ -11,6 +14,10 @@ type Intercept = Box<dyn FnMut(bool) -> bool + Send>;
 pub(crate) struct Kills {
     intercept: Option<Intercept>,
     has_intercepted: bool,
+    /// The process decides when it dies. It waits here for a kill.
+    deferring: Option<Waker>,
+    /// The kill that it owes: true for a power loss.
+    owed: Option<bool>,
 }
 
 /// Asks `intercept` before each kill of the calling process, with true for a power loss. If it
@@ -21,13 +28,44 @@ pub fn intercept_kills(intercept: impl FnMut(bool) -> bool + Send + 'static) {
     }
 }
 
+/// Puts off a kill or a power loss of the calling process until `prepare` has run.
+pub async fn defer_kills(prepare: impl Future<Output = ()>) {
+    let own = crate::process::current().machine;
+    poll_fn(|cx| {
+        with(own, |kills| kills.deferring = Some(cx.waker().clone()));
+        if is_dying(own) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    prepare.await;
+    match with(own, std::mem::take).and_then(|kills| kills.owed) {
+        Some(true) => machine::power_loss(own),
+        Some(false) | None => machine::kill_process(own),
+    }
+}
+
+/// True while the process of `machine` [puts off](defer_kills) its death.
+pub fn is_dying(machine: MachineId) -> bool {
+    with(machine, |kills| kills.owed.is_some()) == Some(true)
+}
+
 /// True if the process of `machine` stays, in spite of a kill or a power loss.
 pub(crate) fn is_intercepted(machine: MachineId, is_power_loss: bool) -> bool {
+    let defer = |kills: &mut Kills| {
+        let waker = kills.deferring.clone()?;
+        (kills.owed, kills.has_intercepted) = (kills.owed.max(Some(is_power_loss)), true);
+        Some(waker)
+    };
+    if let Some(waker) = with(machine, defer).flatten() {
+        waker.wake();
+        return true;
+    }
     let Some(mut intercept) = with(machine, |kills| kills.intercept.take()).flatten() else {
         return false;
     };
     let has_intercepted = intercept(is_power_loss);
-    with(machine, |kills| *kills = Kills { intercept: Some(intercept), has_intercepted });
+    with(machine, |kills| {
+        (kills.intercept, kills.has_intercepted) = (Some(intercept), has_intercepted)
+    });
     has_intercepted
 }
 

@@ -10,7 +10,7 @@ use std::future::Future;
 pub use files::{change_disk, sync_disk, wait_for_disk, with_disk};
 pub use files::{create_dir, file_metadata, metadata, remove_dir, sync_new_paths};
 #[doc(hidden)]
-pub use kills::intercept_kills;
+pub use kills::{defer_kills, intercept_kills, is_dying};
 pub use sockets::{
     StreamState, begin_connect, begin_tuned, has_waiting, hosts, peek, peek_datagram, reset,
     source_ip, stream_state, take_error, tune_listener, tune_stream,
@@ -44,6 +44,16 @@ pub fn wall_clock_ns() -> u64 {
         let ms = clock.wall_ms(w.now(), w.wall_start_ms);
         ms.saturating_mul(1_000_000).saturating_add(clock.ticks(w.now()) % 1_000_000)
     })
+}
+
+thread_local! {
+    pub(crate) static START_MS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
+/// Returns the wall clock at the start of the run. It does not borrow the world.
+#[doc(hidden)]
+pub fn start_ns() -> i128 {
+    i128::from(START_MS.get()) * 1_000_000
 }
 
 /// The time that a machine takes to boot.

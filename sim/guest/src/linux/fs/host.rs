@@ -208,7 +208,7 @@ fn facts(path: &Path) -> Facts {
         let found = if link.is_some() { path.metadata().ok() } else { own };
         let found = found.filter(|found| found.is_dir() || found.is_file());
         let real = found.map(|found| match found.is_dir() {
-            true => Real { mode: S_IFDIR | 0o755, len: 4_096, modified_ns: status::START_NS },
+            true => Real { mode: S_IFDIR | 0o755, len: 4_096, modified_ns: status::start_ns() },
             false => Real {
                 mode: S_IFREG | if found.mode() & 0o111 == 0 { 0o644 } else { 0o755 },
                 len: found.len(),
@@ -248,7 +248,7 @@ fn look_up(process: &Process, path: &Path) -> Option<Node> {
     Some(Node::Real(if is_installed {
         real
     } else {
-        Real { modified_ns: status::START_NS, ..real }
+        Real { modified_ns: status::start_ns(), ..real }
     }))
 }
 

@@ -83,7 +83,7 @@ fn install_folder(disk: &mut Disk, path: &Path) -> io::Result<u64> {
     install_folder(disk, path.parent().unwrap_or(Path::new("/")))?;
     let number = disk.install(path, None)?;
     if let Some(attributes) = disk.attributes_mut(number) {
-        (attributes.mode, attributes.times_ns) = (S_IFDIR | 0o755, [status::START_NS; 3]);
+        (attributes.mode, attributes.times_ns) = (S_IFDIR | 0o755, [status::start_ns(); 3]);
     }
     Ok(number)
 }

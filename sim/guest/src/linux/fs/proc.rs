@@ -52,7 +52,7 @@ const OF_THE_MACHINE: &[Row] = &[
         let names = (0..PROCESSORS).map(|number| number.to_string());
         let line = |name: String| format!("cpu{name} 0 0 0 0 0 0 0 0 0 0\n");
         let lines: String = [" ".to_owned()].into_iter().chain(names).map(line).collect();
-        text(format!("{lines}btime {}\n", status::START_NS / 1_000_000_000))
+        text(format!("{lines}btime {}\n", status::start_ns() / 1_000_000_000))
     }),
     ("/proc/sys/fs/file-max", |_| text(format!("{DESCRIPTORS_MAX}\n"))),
     ("/proc/sys/fs/pipe-max-size", |_| text(format!("{}\n", pipes::CAPACITY_MAX))),

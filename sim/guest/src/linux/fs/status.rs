@@ -6,6 +6,7 @@ use std::rc::Rc;
 use libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG};
 use linux_raw_sys::general::{stat, statfs, statx};
 use starling_world::disk::UNLIMITED_BYTES;
+pub(super) use starling_world::system::start_ns;
 
 use super::devices::Special;
 use super::file::Open;
@@ -18,9 +19,6 @@ use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result};
 
 const BLOCK_BYTES: u64 = 4_096;
-
-/// The start of the run, in nanoseconds since the Unix epoch.
-pub(super) const START_NS: i128 = starling_harness::run::WALL_START_MS as i128 * 1_000_000;
 
 /// The values of `st_dev`.
 const NO_DEVICE: u64 = 0;
@@ -47,8 +45,8 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    const fn plain(mode: u32) -> Self {
-        let times_ns = [START_NS; 3];
+    fn plain(mode: u32) -> Self {
+        let times_ns = [start_ns(); 3];
         Self { mode, device: NO_DEVICE, inode: 1, len: 0, space: 0, links: 1, times_ns, special: 0 }
     }
 

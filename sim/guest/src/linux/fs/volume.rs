@@ -281,7 +281,7 @@ pub(crate) fn attributes(disk: &Disk, number: u64) -> Option<Cow<'_, Attributes>
         let mut made = Attributes::default();
         let is_folder = disk.node(number)?.0.is_dir;
         made.mode = if is_folder { libc::S_IFDIR | 0o700 } else { libc::S_IFREG | 0o600 };
-        made.times_ns = [status::START_NS; 3];
+        made.times_ns = [status::start_ns(); 3];
         Some(Cow::Owned(made))
     })
 }

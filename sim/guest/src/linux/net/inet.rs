@@ -228,6 +228,10 @@ impl Inet {
     }
 
     fn put(&self, bytes: &[u8], to: Option<&Address>) -> Result<usize> {
+        if system::is_dying(starling_world::process::current().machine) {
+            // To others it is dead already.
+            return Ok(bytes.len());
+        }
         if self.kind == libc::SOCK_DGRAM {
             self.bind_if_new()?;
         }

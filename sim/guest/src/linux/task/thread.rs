@@ -44,6 +44,8 @@ pub(crate) struct Thread {
     pub(crate) calls: Cell<u32>,
     /// The pauses since it last waited for something.
     pauses: Cell<u32>,
+    /// It waits for an event or a time, and not for the disk or its turn.
+    pub(crate) is_idle: Cell<bool>,
 }
 
 impl Thread {
@@ -62,6 +64,7 @@ impl Thread {
             waker: RefCell::new(Waker::noop().clone()),
             calls: Cell::new(0),
             pauses: Cell::new(0),
+            is_idle: Cell::new(false),
         });
         process.threads.borrow_mut().insert(thread.id, Rc::downgrade(&thread));
         let own = Rc::clone(&thread);
@@ -73,6 +76,7 @@ impl Thread {
                 }
                 CURRENT.set(Rc::downgrade(&own));
                 own.calls.set(0);
+                own.is_idle.set(false);
                 own.waker.borrow_mut().clone_from(cx.waker());
                 running.as_mut().poll(cx)
             })
@@ -177,6 +181,7 @@ impl Thread {
                 return Poll::Ready(Ok(None));
             }
             self.pauses.set(0);
+            self.is_idle.set(true);
             Poll::Pending
         })
         .await
