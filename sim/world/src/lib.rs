@@ -65,6 +65,9 @@ pub mod post_mortem;
 #[cfg(madsim)]
 pub mod process;
 #[cfg(madsim)]
+#[doc(hidden)]
+pub mod pulse;
+#[cfg(madsim)]
 pub mod rare;
 #[cfg(madsim)]
 #[doc(hidden)]

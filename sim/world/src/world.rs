@@ -90,6 +90,7 @@ where
 pub(crate) const STACK_BYTES: usize = 32 << 20;
 
 fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F::Output>> {
+    crate::pulse::begin();
     let schedule = crate::rng::number(config.seed, "schedule", &[]);
     let runtime = Runtime::with_seed_and_config(schedule, madsim::Config::default());
     let program = async move {
@@ -109,6 +110,7 @@ fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F
     // Remove the world before the runtime drops the remaining tasks, to hide it from destructors.
     let world = WORLD.with(|cell| cell.borrow_mut().take());
     let mut world = world.expect("the world was put there before the program ran");
+    crate::pulse::show(&crate::pulse::Label::new("the checks after the run"));
     world.collect_remains();
     Finished { output, simulated: Duration::from_nanos(world.now()), trace: world.trace }
 }
@@ -311,6 +313,7 @@ impl World {
         self.driver.get_or_insert_with(|| cx.waker().clone());
         let now = self.now();
         self.check_stop(now);
+        crate::pulse::beat(now);
         while self.armed.first().is_some_and(|at_ns| *at_ns <= now) {
             self.armed.pop_first();
         }

@@ -8,6 +8,7 @@ use starling_world::system;
 
 use super::table;
 use crate::linux::cpu::{Fault, Stop};
+use crate::linux::task::stopwatch;
 use crate::linux::task::thread::Thread;
 use crate::linux::task::{budget, output, refusals, schedule, signals, spin};
 use crate::linux::time::clocks;
@@ -52,6 +53,9 @@ async fn call(t: &Thread, has_trapped: bool) {
     let limit = CALLS_BEFORE_PAUSE * if schedule::maps_memory(number) { 256 } else { 1 };
     if t.calls.get() > limit {
         t.pause().await;
+    }
+    if stopwatch::is_reading(t, number) {
+        stopwatch::before_reading(t).await;
     }
     if let Some(preemption) = schedule::at_call(t, number, None) {
         preemption.of(t).await;
@@ -99,6 +103,9 @@ async fn call(t: &Thread, has_trapped: bool) {
 }
 
 async fn handle_fault(t: &Thread, fault: Fault) {
+    if t.context.borrow().is_at_time_stamp(&t.process.memory) {
+        stopwatch::before_reading(t).await;
+    }
     let (memory, now) = (&t.process.memory, || clocks::reading(libc::CLOCK_MONOTONIC));
     let random = || t.process.rng.borrow_mut().next_u64();
     let is_emulated = [libc::SIGSEGV, libc::SIGILL].contains(&fault.signal)

@@ -210,7 +210,7 @@ calls! { t;
     getrandom(to: Target, _flags: Of<RandomFlags>) => to.fill(&devices::random_bytes(t, to.len())),
     uname(to: To<[[u8; 65]; 6]>) => to.write(&system::names(t)),
     sysinfo(to: To<SystemInfo>) => to.write(&system::info()),
-    getrusage(_kind: Of<UsageOf>, to: To<rusage>) => to.write(&Plain::zeroed()),
+    getrusage(kind: Of<UsageOf>, to: To<rusage>) => time::usage(t, kind, to),
     times(to: To<[u64; 4]>) => system::ticks(to),
     getcpu(processor: To<u32>, node: To<u32>) =>
         processor.write_optional(&(t.id as u32 % PROCESSORS)).and(node.write_optional(&0)),

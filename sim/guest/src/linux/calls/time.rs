@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libc::CLOCK_REALTIME;
-use linux_raw_sys::general::{timespec, timeval};
+use linux_raw_sys::general::{rusage, timespec, timeval};
 
 use crate::linux::Result;
 use crate::linux::memory::layouts::Plain;
@@ -19,6 +19,18 @@ pub(super) fn now(t: &Thread, clock: i32) -> Duration {
         libc::CLOCK_PROCESS_CPUTIME_ID => t.process.state.computed.get(),
         _ => clocks::reading(clock),
     }
+}
+
+/// `getrusage`. It knows only the caller's own processor time.
+pub(super) fn usage(t: &Thread, kind: i32, to: Ptr<'_, rusage>) -> Result {
+    let time = match kind {
+        libc::RUSAGE_SELF => t.process.state.computed.get(),
+        libc::RUSAGE_THREAD => t.computed.get(),
+        _ => Duration::ZERO,
+    };
+    let (mut usage, timeval { tv_sec, tv_usec }) = (rusage::zeroed(), Time::of(time));
+    (usage.ru_utime.tv_sec, usage.ru_utime.tv_usec) = (tv_sec, tv_usec);
+    to.write(&usage)
 }
 
 pub(super) fn time_of_day(to: Ptr<'_, timeval>, zone: Ptr<'_, [i32; 2]>) -> Result {

@@ -42,6 +42,14 @@ impl Context {
         memory.read(self.get(REG_RIP)) == Ok([0xf3u8, 0x90])
     }
 
+    /// True if the next instruction is `rdtsc` or `rdtscp`.
+    pub(crate) fn is_at_time_stamp(&self, memory: &Memory) -> bool {
+        matches!(
+            memory.read::<[u8; 3]>(self.get(REG_RIP)),
+            Ok([0x0f, 0x31, _] | [0x0f, 0x01, 0xf9])
+        )
+    }
+
     /// The memory operand of the next instruction. Of two, a shared one and a store go first.
     pub(crate) fn access(&self, memory: &Memory) -> Option<Access> {
         let at = self.get(REG_RIP);

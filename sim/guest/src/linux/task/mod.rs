@@ -18,5 +18,6 @@ pub(crate) mod schedule;
 pub(crate) mod signals;
 pub(crate) mod spin;
 pub(crate) mod state;
+pub(crate) mod stopwatch;
 pub(crate) mod thread;
 pub(crate) mod timers;

@@ -5,8 +5,8 @@
 //! registers and operands repeat, it is in a cycle that only another thread can end, and it makes
 //! no difference how often it has gone round. It is preempted at a fixed point of that cycle.
 //!
-//! A loop that counts its rounds never repeats. It is preempted if it has the instruction `pause`,
-//! or once at the spin limit. Its count then differs from run to run, which the summary says.
+//! A loop that counts its rounds never repeats. It is preempted if it has the instruction `pause`
+//! and watches memory, or once at the spin limit. Its count then differs from run to run, which the summary says.
 //! If a signal then interrupts it, as Go does to a goroutine, it holds nobody up. From then on that
 //! loop is preempted at once.
 
@@ -56,8 +56,16 @@ enum Found {
 
 /// Runs `t` up to its next call or fault. `None`: it may not run any more.
 pub(crate) async fn run(t: &Thread) -> Option<Stop> {
+    let mut began = None;
+    let stop = run_timed(t, &mut began).await;
+    began.inspect(|began| t.stopwatch.add_work(cpu::time().saturating_sub(*began)));
+    stop
+}
+
+/// Sets `began` to the real time at the first tick since others have last run.
+async fn run_timed(t: &Thread, began: &mut Option<Duration>) -> Option<Stop> {
     let limit = t.process.program.spin_limit;
-    let (mut ticks, mut began, mut waited) = (2, None, Duration::ZERO);
+    let (mut ticks, mut waited) = (2, Duration::ZERO);
     let (mut known_pause, mut has_had_chance) = (None, false);
     while t.may_run() {
         match t.enter(Pace::Ticks(ticks)) {
@@ -70,6 +78,7 @@ pub(crate) async fn run(t: &Thread) -> Option<Stop> {
         match search(t, STEPS_PER_TICK * ticks as usize) {
             Err(stop) => return Some(stop),
             Ok(Found::Cycle(len)) => loop {
+                *began = None;
                 let before = state(t);
                 wait(t, &mut waited, Duration::from_millis(1)).await;
                 match t.may_run().then(|| steps(t, len))? {
@@ -78,7 +87,10 @@ pub(crate) async fn run(t: &Thread) -> Option<Stop> {
                     Ok(()) => {}
                 }
             },
-            Ok(Found::Pause(at)) if computed > COUNTING_AFTER || known_pause == Some(at) => {
+            // If others have not ended it by the limit, it may have a bound of its own.
+            Ok(Found::Pause(at))
+                if (computed > COUNTING_AFTER || known_pause == Some(at)) && waited <= limit =>
+            {
                 system::count("leaked_spin_count");
                 known_pause = Some(at);
                 waited = waited.max(Duration::from_millis(1));
@@ -105,7 +117,7 @@ pub(crate) async fn run(t: &Thread) -> Option<Stop> {
             }
             Ok(_) => fail(t, "computed"),
         }
-        (ticks, began) = (2, None);
+        (ticks, *began) = (2, None);
     }
     None
 }
@@ -147,6 +159,8 @@ fn steps(t: &Thread, count: usize) -> Result<(), Stop> {
 fn search(t: &Thread, most: usize) -> Result<Found, Stop> {
     let (mut trace, mut last) = (Vec::new(), BTreeMap::new());
     let (mut period, mut matched, mut pauses) = (0, 0, BTreeSet::new());
+    // For each address, whether only another thread can change what the loop sees there.
+    let mut is_watched = BTreeMap::new();
     for index in 0..most {
         let now = state(t);
         let before = last.insert(now, index);
@@ -161,12 +175,20 @@ fn search(t: &Thread, most: usize) -> Result<Found, Stop> {
             return Ok(Found::Cycle(period));
         }
         trace.push(now);
+        if let Some(access) = t.context.borrow().access(&t.process.memory) {
+            *is_watched.entry(access.address).or_insert(true) &=
+                matches!(access.kind, cpu::Kind::Load | cpu::Kind::Atomic);
+        }
+
         pauses.extend(t.context.borrow().is_at_pause(&t.process.memory).then_some(now.0));
         steps(t, 1)?;
     }
     let seen: BTreeSet<u64> = trace.iter().map(|state| state.0).collect();
     let work = || Ok(Found::Work(seen.iter().map(|at| instruction(t, *at)).collect()));
-    let Some(pause) = pauses.first().filter(|_| seen.len() <= LOOP_MAX) else { return work() };
+    let may_wait = is_watched.values().any(|is| *is) && schedule::can_be_overtaken(t);
+    let Some(pause) = pauses.first().filter(|_| may_wait && seen.len() <= LOOP_MAX) else {
+        return work();
+    };
     for _ in 0..most {
         if t.context.borrow().pointers()[0] == *pause {
             return Ok(Found::Pause(*pause));

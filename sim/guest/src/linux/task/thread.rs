@@ -9,9 +9,11 @@ use std::rc::{Rc, Weak};
 use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
+use starling_world::pulse;
 use starling_world::{system, time};
 
 use super::process::Process;
+use super::stopwatch::Stopwatch;
 use super::{backtrace, budget, schedule, signals};
 use crate::linux::cpu::{Context, Cpu, Fault, Pace, Stop};
 use crate::linux::ipc::futex;
@@ -33,6 +35,7 @@ pub(crate) struct Thread {
     pub(crate) name: Cell<[u8; 16]>,
     pub(crate) signals: signals::OfThread,
     pub(crate) schedule: schedule::OfThread,
+    pub(super) stopwatch: Stopwatch,
     /// Its clock of processor time.
     pub(crate) computed: Cell<Duration>,
     pub(crate) futex: Cell<Option<futex::Wait>>,
@@ -58,6 +61,7 @@ impl Thread {
             signals: signals::OfThread::default(),
             schedule: process.machine.scheduler.admit(),
             computed: Cell::default(),
+            stopwatch: Stopwatch::default(),
             futex: Cell::new(None),
             id_address: Cell::new(0),
             has_ended: Cell::new(false),
@@ -70,6 +74,7 @@ impl Thread {
         let own = Rc::clone(&thread);
         system::spawn_local(async move {
             let mut running = (own.process.machine.run)(&own);
+            let mut shown = (own.name.get(), own.label());
             poll_fn(|cx| {
                 if own.process.has_ended() {
                     return Poll::Ready(());
@@ -77,6 +82,10 @@ impl Thread {
                 CURRENT.set(Rc::downgrade(&own));
                 own.calls.set(0);
                 own.is_idle.set(false);
+                if shown.0 != own.name.get() {
+                    shown = (own.name.get(), own.label());
+                }
+                pulse::show(&shown.1);
                 own.waker.borrow_mut().clone_from(cx.waker());
                 running.as_mut().poll(cx)
             })
@@ -134,8 +143,12 @@ impl Thread {
 
     /// Advances the clocks of processor time by one call.
     pub(crate) fn charge(&self) {
+        self.add_computed(CALL_COST);
+    }
+
+    pub(super) fn add_computed(&self, time: Duration) {
         for computed in [&self.computed, &self.process.state.computed] {
-            computed.set(computed.get() + CALL_COST);
+            computed.set(computed.get() + time);
         }
     }
 
@@ -182,6 +195,7 @@ impl Thread {
             }
             self.pauses.set(0);
             self.is_idle.set(true);
+            self.stopwatch.last.set(None);
             Poll::Pending
         })
         .await
@@ -190,6 +204,15 @@ impl Thread {
     /// Makes its [`wait`](Self::wait) look again.
     pub(crate) fn wake(&self) {
         self.waker.borrow().wake_by_ref();
+    }
+
+    /// What a sweep calls it if the run is slow. Threads of one kind have the same label.
+    fn label(&self) -> pulse::Label {
+        let name = self.name.get();
+        let name =
+            String::from_utf8_lossy(name.split(|byte| *byte == 0).next().unwrap_or_default());
+        let of = if name.is_empty() { "" } else { " of " };
+        pulse::Label::new(&format!("{name}{of}{} on {}", self.process.command(), self.process.name))
     }
 
     /// Its name and its backtrace.

@@ -32,6 +32,16 @@ fn lead() -> u64 {
     })
 }
 
+/// Makes the next reading later by `length`. Returns how far it is ahead of the world's clock.
+pub(crate) fn skip(length: Duration) -> Duration {
+    let now = time::now().as_nanos();
+    LAST_NS.with_borrow_mut(|all| {
+        let Some((last, _)) = all.get_mut(&process::current()) else { return Duration::ZERO };
+        *last = now.max(*last) + length.as_nanos() as u64;
+        Duration::from_nanos(*last - now)
+    })
+}
+
 /// What a clock follows. Timers on processor time follow the monotonic clock.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Base {
