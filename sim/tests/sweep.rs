@@ -98,7 +98,7 @@ fn a_job_alone_gives_what_it_made_or_says_how_it_ended() {
     let hang = || loop {
         std::thread::sleep(Duration::from_secs(1));
     };
-    assert_eq!(why(hang), "the run had not ended after 1 s");
+    assert_eq!(why(hang), "the run was stuck: it had not ended after 1 s and was stopped");
 }
 
 fn a_process_with_threads_does_not_fork() {

@@ -48,7 +48,7 @@ enum Command {
     /// Writes a starling.yml with comments, to begin with.
     Init,
     /// Runs the services, the workload and the scripts twice without faults, and says what fails.
-    Doctor,
+    Doctor(cli::Limit),
     #[command(flatten)]
     Harness(Box<Commands<NoFlags>>),
     /// Prints the JSON Schema of the file, for editors.
@@ -71,7 +71,8 @@ fn execute(Arguments { file, command }: Arguments) -> u8 {
             output::line(&format!("{:#}", file::schema()));
             0
         }
-        Command::Doctor => read(&path, &name).map_or(USAGE, |file| run::doctor(file, &path, &name)),
+        Command::Doctor(limit) => read(&path, &name)
+            .map_or(USAGE, |file| run::doctor(file, &path, &name, limit.seed_limit)),
         Command::Harness(command) => match read(&path, &name) {
             Some(file) if file.missing().is_empty() => run::execute(file, *command, &path, &name),
             file => {

@@ -13,7 +13,7 @@ pub(crate) fn execute(file: &File, _: Commands<NoFlags>, path: &Path, name: &str
     doctor(file, path, name)
 }
 
-pub(crate) fn doctor(_: &File, _: &Path, _: &str) -> u8 {
+pub(crate) fn doctor(_: &File, _: &Path, _: &str, _limit: std::time::Duration) -> u8 {
     output::notice(if cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")) {
         "starling-test was built without its simulated world. Build it again like this:\n\
          RUSTFLAGS=\"--cfg madsim\" cargo install --force …"

@@ -27,6 +27,8 @@ pub(super) enum Command<F: clap::Args> {
         #[arg(long)]
         reseed: bool,
         #[command(flatten)]
+        limit: Limit,
+        #[command(flatten)]
         outputs: OutputArguments,
     },
     /// Shrinks a failing plan by delta debugging, and writes the result beside it.
@@ -45,6 +47,8 @@ pub(super) enum Command<F: clap::Args> {
         /// Ends the search after about so many runs.
         #[arg(long)]
         runs: Option<usize>,
+        #[command(flatten)]
+        limit: Limit,
         /// Ends the search after this time, with the best plan so far; default: 5m.
         #[arg(long, value_parser = parse_duration)]
         time_budget: Option<Duration>,
@@ -61,9 +65,36 @@ pub(super) enum Command<F: clap::Args> {
     Demo {
         /// The bug; `mutants --list` shows the names.
         mutant: Option<String>,
+        #[command(flatten)]
+        limit: Limit,
     },
     /// Mutation testing: plants one bug at a time, and prints how many seeds it takes to find it.
     Mutants(MutantArguments),
+}
+
+impl<F: clap::Args> Command<F> {
+    /// The real time for each run that has a process of its own.
+    pub(super) const fn run_limit(&self) -> Duration {
+        match self {
+            Self::Sweep(SweepArguments { limit, .. })
+            | Self::Replay(ReplayArguments { limit, .. })
+            | Self::Report(ReportArguments { limit, .. })
+            | Self::Mutants(MutantArguments { limit, .. })
+            | Self::Corpus { limit, .. }
+            | Self::Minimize { limit, .. }
+            | Self::Demo { limit, .. } => limit.seed_limit,
+            Self::Twins(_) | Self::Plan { .. } => Duration::MAX,
+        }
+    }
+}
+
+/// The limit of real time.
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[non_exhaustive]
+pub struct Limit {
+    /// How long one of several runs may take, in real time.
+    #[arg(long, default_value = "120s", value_parser = parse_duration)]
+    pub seed_limit: Duration,
 }
 
 /// The run that is repeated, and how.
@@ -84,6 +115,8 @@ pub(super) struct ReplayArguments {
     /// A new or empty folder for those disks; default: a new one in target/sim-failures.
     #[arg(long, value_name = "FOLDER", requires = "until")]
     pub(super) disks: Option<PathBuf>,
+    #[command(flatten)]
+    limit: Limit,
     /// Runs the plan once with each of these seeds, A..B (without B), and prints its failure rate.
     #[arg(long, conflicts_with_all = ["until", "verbose"], value_parser = parse_range)]
     pub(super) seeds: Option<std::ops::Range<u64>>,
@@ -112,6 +145,8 @@ pub(super) struct ReportArguments {
     /// Reruns the failure with other futures from many moments, and shows when it became likely.
     #[arg(long)]
     pub(super) causality: bool,
+    #[command(flatten)]
+    pub(super) limit: Limit,
     /// Ends the search after this time, with the best plan so far; default: 5m. `--causality` gets
     /// the same time again.
     #[arg(long, value_parser = parse_duration)]
@@ -136,9 +171,8 @@ pub(super) struct SweepArguments<F: clap::Args> {
     /// Begins no further seed after this time, such as 60s, 10m, 1h.
     #[arg(long, value_parser = parse_duration)]
     pub(super) time_budget: Option<Duration>,
-    /// How long one seed may take.
-    #[arg(long, default_value = "120s", value_parser = parse_duration)]
-    pub(super) seed_limit: Duration,
+    #[command(flatten)]
+    limit: Limit,
     /// Goes on after a failure.
     #[arg(long)]
     pub(super) keep_going: bool,
@@ -225,6 +259,8 @@ pub(super) struct MutantArguments {
     /// Tries one mutant of each class that is easy to find, and fails if one is not found.
     #[arg(long, conflicts_with = "names")]
     pub(super) quick: bool,
+    #[command(flatten)]
+    limit: Limit,
     /// Parallel runs; default: one for each core.
     #[arg(long, short)]
     pub(super) jobs: Option<usize>,

@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use super::arguments::ReportArguments;
 use super::minimize::{Effort, size};
-use super::sweep::RUN_LIMIT;
 use super::{Cli, CommandError, save_failure};
 use crate::mutants::Mutant;
 use crate::output;
@@ -36,6 +35,7 @@ impl<S: Subject> Cli<'_, S> {
         let small = self.shrink(&file, plan, Effort::default())?;
         output::line(&format!("shrunk     to {}\n", size(&small.plan, ",")));
         self.report(&ReportArguments {
+            limit: super::Limit { seed_limit: self.run_limit },
             what: small.file.display().to_string(),
             output: Some(file.with_extension("html")),
             text: false,
@@ -52,7 +52,7 @@ impl<S: Subject> Cli<'_, S> {
         let plan_of = |seed| self.subject.draw(seed).with(|header| header.mutant.clone_from(&name));
         // One run at a time, so that every machine finds the same seed.
         let options =
-            Options { jobs: 1, time_budget: None, case_limit: RUN_LIMIT, keep_going: false };
+            Options { jobs: 1, time_budget: None, case_limit: self.run_limit, keep_going: false };
         let run = |seed: &u64| self.run(&plan_of(*seed), Keeping::Nothing).0;
         let mut failing = None;
         let ended = |seed: &u64, report: &Report| {

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::sweep::{RUN_LIMIT, jobs};
+use super::sweep::jobs;
 use super::{Cli, CommandError, guards, known, save, save_failure};
 use crate::output::{self, Status};
 use crate::plan::{Plan, recorded};
@@ -188,7 +188,8 @@ impl<S: Subject> Cli<'_, S> {
         plans: Vec<S::Plan>,
         jobs: usize,
     ) -> Result<Vec<Report>, CommandError> {
-        let options = Options { jobs, time_budget: None, case_limit: RUN_LIMIT, keep_going: true };
+        let options =
+            Options { jobs, time_budget: None, case_limit: self.run_limit, keep_going: true };
         let mut reports: Vec<Option<Report>> = plans.iter().map(|_| None).collect();
         let run = |place: &usize| {
             sweep::mute();

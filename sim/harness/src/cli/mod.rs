@@ -32,6 +32,8 @@ use crate::plan::{Plan as _, PlanError};
 use crate::report::{Report, Verdict};
 use crate::subject::{Catalog, Keeping, Subject};
 
+#[doc(hidden)]
+pub use arguments::Limit;
 pub use arguments::{parse_duration, parse_range};
 pub use sweep::jobs;
 
@@ -81,7 +83,8 @@ impl<F: clap::Args> Commands<F> {
 
     fn execute_as(self, subject: &impl Subject<Flags = F>, program: Program) -> u8 {
         let Self::Any(command) = self;
-        let cli = Cli { subject, catalog: subject.catalog(), program };
+        let cli =
+            Cli { subject, catalog: subject.catalog(), program, run_limit: command.run_limit() };
         cli.dispatch(command).unwrap_or_else(|error| {
             let (Program::Named(name) | Program::Test(name) | Program::File { name, .. }) =
                 &cli.program;
@@ -121,6 +124,7 @@ struct Cli<'a, S> {
     subject: &'a S,
     catalog: Catalog,
     program: Program,
+    run_limit: std::time::Duration,
 }
 
 impl<S: Subject> Cli<'_, S> {
@@ -130,7 +134,7 @@ impl<S: Subject> Cli<'_, S> {
         }
         match command {
             Command::Sweep(arguments) => self.seeds(&arguments),
-            Command::Corpus { folder, jobs, reseed, outputs } => {
+            Command::Corpus { folder, jobs, reseed, outputs, .. } => {
                 let folder = folder.unwrap_or_else(|| self.program.corpus());
                 if reseed {
                     self.reseed(&folder, sweep::jobs(jobs))?;
@@ -139,7 +143,7 @@ impl<S: Subject> Cli<'_, S> {
             }
             Command::Replay(arguments) => self.replay(&arguments),
             Command::Report(arguments) => self.report(&arguments),
-            Command::Minimize { what, jobs, keep, runs, time_budget } => {
+            Command::Minimize { what, jobs, keep, runs, time_budget, .. } => {
                 self.minimize(&what, minimize::Effort { jobs, runs, time: time_budget }, keep)
             }
             Command::Twins(arguments) => twins::twins(&self.program, &arguments),
@@ -147,7 +151,7 @@ impl<S: Subject> Cli<'_, S> {
                 output::line(plan.to_json().trim_end());
                 0
             }),
-            Command::Demo { mutant } => self.demo(mutant.as_deref()),
+            Command::Demo { mutant, .. } => self.demo(mutant.as_deref()),
             Command::Mutants(arguments) => self.mutants(&arguments),
         }
     }

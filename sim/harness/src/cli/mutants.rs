@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::arguments::MutantArguments;
 use super::sweep::jobs;
@@ -21,9 +21,6 @@ use crate::plan::{Plan as _, recorded};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
 use crate::sweep::{self, Options, Progress};
-
-/// How long one run may take. Some mutants run for ever.
-const RUN_LIMIT: Duration = Duration::from_secs(90);
 
 /// Plans that are taken at a time. With more, mutants that are easy to find wait longer. With
 /// fewer, processors are often idle.
@@ -80,7 +77,7 @@ impl<S: Subject> Cli<'_, S> {
             options: Options {
                 jobs: jobs(arguments.jobs),
                 time_budget: arguments.time_budget,
-                case_limit: RUN_LIMIT,
+                case_limit: self.run_limit,
                 keep_going: true,
             },
             status: RefCell::default(),

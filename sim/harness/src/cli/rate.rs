@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::arguments::ReplayArguments;
-use super::sweep::{RUN_LIMIT, jobs, status_line};
+use super::sweep::{jobs, status_line};
 use super::{Cli, CommandError, save_failure};
 use crate::output::{self, Status};
 use crate::plan::{Plan as _, recorded};
@@ -26,7 +26,7 @@ impl<S: Subject> Cli<'_, S> {
         let options = Options {
             jobs: jobs(arguments.jobs),
             time_budget: *time_budget,
-            case_limit: RUN_LIMIT,
+            case_limit: self.run_limit,
             keep_going: true,
         };
         let name = Path::new(what).file_stem().unwrap_or_default().to_string_lossy();

@@ -10,12 +10,11 @@ use starling_events::world;
 use super::arguments::ReportArguments;
 use super::minimize::{Effort, MINIMIZED};
 use super::program::quoted;
-use super::sweep::RUN_LIMIT;
 use super::{Cli, CommandError, save};
 use crate::output;
 use crate::page::{Page, Story};
 use crate::plan::Plan as _;
-use crate::report::{Report, Verdict};
+use crate::report::Verdict;
 use crate::shrink::Kind;
 use crate::subject::Subject;
 use crate::sweep;
@@ -63,9 +62,8 @@ impl<S: Subject> Cli<'_, S> {
 
     /// Runs `plan` in a process of its own, as a sweep does. So no run changes the next one.
     fn story(&self, plan: &S::Plan) -> Story {
-        sweep::alone(RUN_LIMIT, || self.subject.story(plan)).unwrap_or_else(|error| {
-            Story::new(plan, Report::broken(Verdict::Crash, error.to_string()), Vec::new())
-        })
+        sweep::watched(self.run_limit, || self.subject.story(plan), |_| {})
+            .unwrap_or_else(|report| Story::new(plan, *report, Vec::new()))
     }
 
     /// The first run that passes without one fault, the last one first. At last it tries a run

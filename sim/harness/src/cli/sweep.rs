@@ -16,9 +16,6 @@ use crate::sweep::tolerated::Tolerated;
 use crate::sweep::{self, Checks, Finding, Findings, Options, Progress, Summary};
 use crate::symptom::LAST_OUTPUT;
 
-/// How long a run may take, unless a flag says otherwise.
-pub(super) const RUN_LIMIT: Duration = Duration::from_secs(120);
-
 /// The most groups of a sweep of which a failure is minimized. Each takes up to a minute.
 const MINIMIZED_MAX: usize = 5;
 
@@ -61,7 +58,7 @@ impl<S: Subject> Cli<'_, S> {
         let options = Options {
             jobs: jobs(arguments.jobs),
             time_budget: arguments.time_budget,
-            case_limit: arguments.seed_limit,
+            case_limit: self.run_limit,
             keep_going: arguments.keep_going,
         };
         let planted =
@@ -129,7 +126,7 @@ impl<S: Subject> Cli<'_, S> {
         let options = Options {
             jobs: jobs(wanted_jobs),
             time_budget: None,
-            case_limit: RUN_LIMIT,
+            case_limit: self.run_limit,
             keep_going: true,
         };
         let total = cases.len() as u64;

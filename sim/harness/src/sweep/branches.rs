@@ -30,7 +30,7 @@ fn fork_each(count: usize) -> io::Result<usize> {
     for place in 0..count - 1 {
         let Some(mut child) = process::fork_run()? else { return Ok(place) };
         while !child.pump()? {}
-        process::send(&encode(&outcome(child, Duration::ZERO, false)?));
+        process::send(&encode(&outcome(child, Duration::ZERO, None)?));
         process::send(b"\n");
     }
     Ok(count - 1)

@@ -15,6 +15,8 @@ mod overlaps;
 mod process;
 mod summary;
 pub(crate) mod tolerated;
+#[expect(unsafe_code, reason = "shared memory has no safe wrapper")]
+mod watch;
 
 use std::collections::VecDeque;
 use std::io;
@@ -31,7 +33,8 @@ pub use checks::{Cases, Checks};
 pub use findings::{Finding, Findings};
 pub use guard::{guarded, guarded_with};
 pub use overlaps::Span;
-pub(crate) use process::mute;
+#[doc(hidden)]
+pub use process::mute;
 pub use summary::{Figures, Summary};
 
 /// How the name of an event begins if it counts steps of plans that could not apply.
@@ -44,7 +47,7 @@ pub struct Options {
     pub jobs: usize,
     /// No case is begun later than this after the start; `None`: all are.
     pub time_budget: Option<Duration>,
-    /// How long one case may take before its child is ended and it counts as a crash.
+    /// How long one case may take before its child is ended and it fails.
     pub case_limit: Duration,
     /// False: after the first failure no further case is begun.
     pub keep_going: bool,
@@ -68,6 +71,15 @@ struct Running<C> {
     child: Child,
     started: Instant,
     overdue: bool,
+    watch: watch::Watch,
+}
+
+impl<C> Running<C> {
+    fn start(mut case: C, job: impl FnOnce(&mut C) -> Vec<u8>) -> io::Result<Self> {
+        let watch = watch::Watch::new()?;
+        let child = watch.fork(|| job(&mut case))?;
+        Ok(Self { case, child, started: Instant::now(), overdue: false, watch })
+    }
 }
 
 /// Runs `run` on each of `cases` in a process of its own. Calls `ended` with each report as it
@@ -131,9 +143,9 @@ pub(crate) fn sweep_groups<C>(
         let stop = stops(at);
         while !stop && running.len() < options.jobs.max(1) {
             let Some(cases) = left.pop().or_else(|| groups.next()) else { break };
-            let child = process::fork(|| encode(&run(&cases)))?;
+
             let case = Group { cases: cases.into(), cpu_ms: 0 };
-            running.push(Running { case, child, started: Instant::now(), overdue: false });
+            running.push(Running::start(case, |case| encode(&run(case.cases.make_contiguous())))?);
         }
         if running.is_empty() {
             return Ok(started.elapsed());
@@ -153,8 +165,8 @@ pub(crate) fn sweep_groups<C>(
             }
         }
         for place in ready.into_iter().rev() {
-            let Running { mut case, child, started, overdue } = running.swap_remove(place);
-            let mut report = outcome(child, started.elapsed(), overdue)?;
+            let Running { mut case, child, started, overdue, watch } = running.swap_remove(place);
+            let mut report = outcome(child, started.elapsed(), overdue.then_some(&watch))?;
             report.cpu_ms = report.cpu_ms.saturating_sub(case.cpu_ms);
             end(&mut at, &mut case, &report);
             left.extend((!case.cases.is_empty()).then(|| case.cases.into()));
@@ -180,24 +192,32 @@ pub fn alone<T: Serialize + DeserializeOwned>(
     limit: Duration,
     job: impl FnOnce() -> T,
 ) -> io::Result<T> {
-    let encoded = || serde_json::to_vec(&job()).expect("what a job makes can be written as JSON");
-    let child = process::fork(encoded)?;
-    let mut running = [Running { case: (), child, started: Instant::now(), overdue: false }];
-    while collect(&mut running, limit)?.is_empty() {}
-    let [Running { child, overdue, .. }] = running;
-    let Ended { output, exit, .. } = child.reap()?;
-    match (output, exit) {
-        (output, Exit::Code(0)) => Ok(serde_json::from_slice(&output)?),
-        (_, _) if overdue => {
-            let limit_s = limit.as_secs();
-            Err(io::Error::other(format!("the run had not ended after {limit_s} s")))
+    watched(limit, job, |_| {}).map_err(|report| io::Error::other(report.explanation))
+}
+
+/// Like [`alone`]. `progress` gets the simulated time so far, ten times a second.
+///
+/// # Errors
+/// The report of a run that has made nothing.
+#[doc(hidden)]
+pub fn watched<T: Serialize + DeserializeOwned>(
+    limit: Duration,
+    job: impl FnOnce() -> T,
+    mut progress: impl FnMut(Duration),
+) -> Result<T, Box<Report>> {
+    let ours = |error: io::Error| Report::broken(Verdict::Harness, error.to_string());
+    let encoded =
+        |_: &mut ()| serde_json::to_vec(&job()).expect("what a job makes can be written as JSON");
+    let mut running = [Running::start((), encoded).map_err(ours)?];
+    while collect(&mut running, limit).map_err(ours)?.is_empty() {
+        progress(running[0].watch.reached());
+    }
+    let [Running { child, overdue, watch, .. }] = running;
+    match child.reap().map_err(ours)? {
+        Ended { output, exit: Exit::Code(0), .. } => {
+            Ok(serde_json::from_slice(&output).map_err(|error| ours(error.into()))?)
         }
-        (_, Exit::Code(code)) => {
-            Err(io::Error::other(format!("the run ended early with exit code {code}")))
-        }
-        (_, Exit::Signal(signal)) => {
-            Err(io::Error::other(format!("the run died by signal {signal}")))
-        }
+        Ended { exit, .. } => Err(unfinished(exit, limit, overdue.then_some(&watch)).into()),
     }
 }
 
@@ -207,6 +227,7 @@ fn collect<C>(running: &mut [Running<C>], case_limit: Duration) -> io::Result<Ve
     let readable = process::wait_any(&children, Duration::from_millis(100))?;
     let mut through = Vec::new();
     for (index, (run, readable)) in running.iter_mut().zip(readable).enumerate() {
+        run.watch.sample();
         if !run.overdue && run.started.elapsed() > case_limit {
             run.overdue = true;
             run.child.kill();
@@ -231,18 +252,25 @@ fn has_memory_limit() -> bool {
     values.any(|value| !value.trim_start().starts_with("unlimited"))
 }
 
-fn outcome(child: Child, took: Duration, overdue: bool) -> io::Result<Report> {
+/// `overdue` has watched a child that was stopped at its limit.
+fn outcome(child: Child, took: Duration, overdue: Option<&watch::Watch>) -> io::Result<Report> {
     let Ended { output, exit, cpu } = child.reap()?;
-    let broken = |explanation: String| Report::broken(Verdict::Crash, explanation);
     let mut report = match (exit, serde_json::from_slice::<Report>(&output)) {
         (Exit::Code(0), Ok(report)) => report,
         (Exit::Code(0), Err(error)) => {
             Report::broken(Verdict::Harness, format!("the run's report cannot be read: {error}"))
         }
-        (Exit::Signal(_), _) if overdue => broken(format!(
-            "the run was stuck: it had not ended after {:.0} s and was stopped",
-            took.as_secs_f64()
-        )),
+        _ => unfinished(exit, took, overdue),
+    };
+    report.real_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    report.cpu_ms = u64::try_from(cpu.as_millis()).unwrap_or(u64::MAX);
+    Ok(report)
+}
+
+fn unfinished(exit: Exit, took: Duration, overdue: Option<&watch::Watch>) -> Report {
+    let broken = |explanation: String| Report::broken(Verdict::Crash, explanation);
+    match (exit, overdue) {
+        (Exit::Signal(_), Some(watch)) => watch.overdue(took),
         (Exit::Signal(libc::SIGKILL), _) => Report::broken(
             Verdict::Harness,
             "the run was killed from outside, as when the real machine is out of memory".to_owned(),
@@ -254,8 +282,5 @@ fn outcome(child: Child, took: Duration, overdue: bool) -> io::Result<Report> {
         ),
         (Exit::Signal(signal), _) => broken(format!("the run died by signal {signal}")),
         (Exit::Code(code), _) => broken(format!("the run ended early with exit code {code}")),
-    };
-    report.real_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-    report.cpu_ms = u64::try_from(cpu.as_millis()).unwrap_or(u64::MAX);
-    Ok(report)
+    }
 }

@@ -1,4 +1,4 @@
-//! Starts child processes by `fork`. This is the only unsafe code of the harness.
+//! Starts child processes by `fork`.
 //!
 //! # Why fork
 //!
@@ -102,7 +102,7 @@ pub(super) fn finish(job: impl FnOnce() -> Vec<u8>) -> ! {
 }
 
 /// For a child: drops what it writes to stderr, where madsim notes each panic.
-pub(crate) fn mute() {
+pub fn mute() {
     if let Ok(null) = std::fs::File::options().write(true).open("/dev/null") {
         // SAFETY: both descriptors are open.
         unsafe { libc::dup2(null.as_raw_fd(), libc::STDERR_FILENO) };

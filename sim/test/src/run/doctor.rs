@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use starling_events::world;
 use starling_harness::page::{Story, Told};
@@ -14,37 +14,16 @@ use starling_harness::subject::Subject as _;
 use starling_harness::sweep::{self, Summary};
 use starling_harness::{Faults, Sim, output};
 
-use super::{models, script, service};
+use super::{advice, models, script, service};
 use crate::file::{File, Problem};
-
-/// The real time for one run.
-const RUN_LIMIT: Duration = Duration::from_secs(120);
 
 /// The lines of each service that are shown beside a failure of a client.
 const OUTPUT_LINES: usize = 10;
 
-/// Words in a program's output, and what differs here from a real machine.
-const ADVICE: [(&str, &str); 3] = [
-    (
-        "readonly",
-        "Real files cannot be changed. Remove what earlier runs left in this folder, or give the \
-      program a copy with `volumes` or `files`.",
-    ),
-    (
-        "exit code 127",
-        "A program does not inherit your PATH. If the command is installed, set `PATH` in \
-      `environment`.",
-    ),
-    (
-        "no such file",
-        "A program sees the system, its own installation and the folder of the file. Add other \
-      paths to `volumes`.",
-    ),
-];
-
 /// Returns the exit code: 0 if nothing is in the way, else 1.
-pub(crate) fn doctor(file: &'static File, path: &Path, name: &str) -> u8 {
-    let mut doctor = Doctor { file, path, idle: BTreeSet::new(), failures: 0 };
+pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Duration) -> u8 {
+    let mut doctor =
+        Doctor { file, path, idle: BTreeSet::new(), failures: 0, limit, longest: Duration::ZERO };
     doctor.services();
     if let Some(workload) = &file.workload {
         // With one client, no race hides what is wrong with the file.
@@ -63,10 +42,11 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str) -> u8 {
         });
         earlier.pop_if(|_| !works);
     }
-    if file.workload.is_none() && file.scripts.is_empty() {
-        output::line(
-            "note       no workload and no scripts: a sweep checks only crashes and readiness",
-        );
+    advice::notes(file).for_each(|note| output::line(&format!("note       {note}")));
+    if doctor.failures == 0
+        && let Some(cost) = advice::cost(file, doctor.longest, limit)
+    {
+        output::line(&format!("cost       {cost}"));
     }
     match doctor.failures {
         0 => output::line(&format!("\nNothing is in the way. Next: {name} sweep")),
@@ -81,6 +61,9 @@ struct Doctor<'a> {
     /// The places of the services that cannot run.
     idle: BTreeSet<usize>,
     failures: usize,
+    /// The real time that a run may take, and the most that one has taken.
+    limit: Duration,
+    longest: Duration,
 }
 
 /// What is wrong with a run.
@@ -100,7 +83,7 @@ impl Doctor<'_> {
         let mut failed: BTreeMap<usize, String> = missing.collect();
         loop {
             self.put_aside(&failed);
-            let findings = self.examine(|_| {}).0;
+            let findings = self.examine("services", |_| {}).0;
             if findings.is_empty() {
                 break;
             }
@@ -150,7 +133,7 @@ impl Doctor<'_> {
             output::line(&format!("not run    {title}: it needs the services"));
             return false;
         }
-        let (findings, story) = self.examine(add);
+        let (findings, story) = self.examine(title, add);
         let texts: Vec<&str> = findings.iter().map(|one| one.text.as_str()).collect();
         match findings.first() {
             None => output::line(&format!("ok         {title}")),
@@ -161,7 +144,7 @@ impl Doctor<'_> {
     }
 
     /// Runs the services and what `add` adds, twice. Also returns the first run.
-    fn examine(&self, add: impl FnOnce(&mut Sim)) -> (Vec<Finding>, Story) {
+    fn examine(&mut self, title: &str, add: impl FnOnce(&mut Sim)) -> (Vec<Finding>, Story) {
         let sim = Sim::described(|sim| {
             service::add_all(sim, self.file, &self.idle);
             sim.faults(Faults::none());
@@ -169,19 +152,25 @@ impl Doctor<'_> {
             add(sim);
         });
         let plan = sim.draw(1);
-        let run = || {
-            sweep::alone(RUN_LIMIT, || sim.story(&plan)).unwrap_or_else(|error| {
-                Story::new(&plan, Report::broken(Verdict::Crash, error.to_string()), Vec::new())
-            })
+        let (limit, started) = (self.limit, Instant::now());
+        let run = |number: u8| {
+            let mut status = output::Status::default();
+            let progress = |at: Duration| {
+                status.update(|| format!("running    {title}, {number} of 2: {at:.1?} simulated"))
+            };
+            let story = sweep::watched(limit, || sim.story(&plan), progress);
+            status.clear();
+            story.unwrap_or_else(|report| Story::new(&plan, *report, Vec::new()))
         };
-        let (first, mut summary) = (run(), Summary::default());
+        let (first, mut summary) = (run(1), Summary::default());
+        self.longest = self.longest.max(started.elapsed());
         summary.add("1", &first.report);
         let untested = || sim.untested(&summary).map(|text| Finding { service: None, text });
         let findings = match first.report.verdict {
             Verdict::Ok => Vec::from_iter(
                 self.crash_loop(&first)
                     .or_else(untested)
-                    .or_else(|| self.difference(&first, &run())),
+                    .or_else(|| self.difference(&first, &run(2))),
             ),
             Verdict::Safety | Verdict::Liveness => self.violations(&first.report),
             Verdict::Crash | Verdict::Harness => {
@@ -232,6 +221,9 @@ impl Doctor<'_> {
     }
 
     fn difference(&self, first: &Story, second: &Story) -> Option<Finding> {
+        if second.report.digest.is_empty() {
+            return Some(Finding { service: None, text: second.report.explanation.clone() });
+        }
         let pair = first
             .timeline
             .events
@@ -276,11 +268,8 @@ impl Doctor<'_> {
     fn fail(&mut self, title: &str, text: &str) {
         self.failures += 1;
         output::line(&format!("FAILED     {title}"));
-        let plain = text.to_lowercase().replace('-', "");
-        let advice =
-            ADVICE.iter().find(|(words, _)| plain.contains(words)).map(|(_, advice)| *advice);
         text.lines()
-            .chain(advice)
+            .chain(advice::cause(text).as_deref())
             .filter(|line| !line.is_empty())
             .for_each(|line| output::line(&format!("  {line}")));
     }

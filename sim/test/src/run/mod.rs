@@ -2,6 +2,7 @@
 //!
 //! Each run has a thread of its own, so thread-locals hold what its machines share.
 
+mod advice;
 mod assertions;
 mod client;
 mod command;
@@ -33,7 +34,11 @@ pub(crate) fn execute(
     path: &Path,
     name: &str,
 ) -> u8 {
-    let sim = Sim::described(|sim| {
+    command.execute_file(&simulation(file), name, path)
+}
+
+fn simulation(file: &'static File) -> Sim {
+    Sim::described(|sim| {
         service::add_all(sim, file, &BTreeSet::new());
         if let Some(workload) = &file.workload {
             models::add(sim, workload, workload.clients, workload.rate);
@@ -43,8 +48,7 @@ pub(crate) fn execute(
         file.duration.inspect(|duration| sim.length(*duration));
         sim.faults(faults(file));
         file.known_failures.iter().for_each(|known| sim.known_failure(known.clone()));
-    });
-    command.execute_file(&sim, name, path)
+    })
 }
 
 fn faults(file: &File) -> Faults {

@@ -61,8 +61,8 @@ fn each_branch_gets_a_verdict_however_the_others_end() {
     let Some(project) = mapper() else { return };
     let sweep = "FAULT=slow_disk sweep --branches 4 --seeds 1..3 -j1";
     project.expect(&format!("END=start {sweep} --keep-going"), 3, &["2: 2 crash", "SIGABRT"]);
-    let parts = ["2: 2 crash", "was stuck"];
-    project.expect(&format!("END=spin {sweep} --keep-going --seed-limit 1s"), 3, &parts);
+    let parts = ["2: 2 harness", "is slow"];
+    project.expect(&format!("END=spin {sweep} --keep-going --seed-limit 1s"), 4, &parts);
     let text = project.expect(
         &format!("END=spin SPIN=1s {sweep}"),
         3,

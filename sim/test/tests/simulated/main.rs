@@ -8,6 +8,7 @@ mod dependencies;
 mod disks;
 mod futures;
 mod kernel;
+mod limits;
 mod releases;
 mod services;
 mod workloads;

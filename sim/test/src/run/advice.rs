@@ -1,0 +1,110 @@
+//! What `doctor` says beside its verdicts: likely causes, useful settings, and the cost of a sweep.
+
+use std::time::Duration;
+
+use starling_harness::internal::{Date, FileSystem};
+use starling_harness::output::Status;
+use starling_harness::report::{Report, Verdict};
+use starling_harness::subject::{Keeping, Subject as _};
+use starling_harness::sweep::{self, Options};
+
+use crate::file::File;
+
+/// The default of `sweep --count`.
+const SEEDS: u64 = 200;
+
+/// What differs here from a real machine, and may explain the output in `text`.
+pub(super) fn cause(text: &str) -> Option<String> {
+    let letters = text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+    let has = |words: &str| words.split(' ').any(|word| letters.contains(word));
+    let is_untimely =
+        has("notyetvalid notvalidyet notvalidbefore notvaliduntil notyetactiv nottimevalid")
+            || has("cert") && has("notbefore validitycheck expired");
+    if is_untimely {
+        return Some(format!(
+            "Runs begin at the `date` of the file, by default 2026-01-01. A certificate must be \
+             valid then. For a new one, write `date: {}`.",
+            Date::tomorrow()
+        ));
+    }
+    let advice = if has("readonly") {
+        "Real files cannot be changed. Remove what earlier runs left in this folder, or give the \
+         program a copy with `volumes` or `files`."
+    } else if has("exitcode127") {
+        "A program does not inherit your PATH. If the command is installed, set `PATH` in \
+         `environment`."
+    } else if has("nosuchfile") {
+        "A program sees the system, its own installation and the folder of the file. Add other \
+         paths to `volumes`."
+    } else {
+        return None;
+    };
+    Some(advice.to_owned())
+}
+
+/// What the file may have forgotten.
+pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
+    [
+        (
+            file.workload.is_none() && file.scripts.is_empty(),
+            "no workload and no scripts: a sweep checks only crashes and readiness",
+        ),
+        (
+            file.services.iter().all(|one| one.disk != FileSystem::Lossless),
+            "each service is under test: give a dependency `trusted: true`",
+        ),
+    ]
+    .into_iter()
+    .filter_map(|(applies, note)| applies.then_some(note))
+}
+
+/// Estimates a default sweep from its first seeds. `known` is the longest run so far, and `limit`
+/// the time that a seed may take.
+pub(super) fn cost(file: &'static File, known: Duration, limit: Duration) -> Option<String> {
+    let (sim, jobs) = (super::simulation(file), starling_harness::cli::jobs(None));
+    let planned_ms = file.duration.map_or(40_000, |duration| duration.as_millis() as u64);
+    let options = Options {
+        jobs,
+        time_budget: Some(Duration::from_secs(1)),
+        case_limit: limit.min(Duration::from_secs(5) + 3 * known),
+        keep_going: true,
+    };
+    let (mut costs_ms, mut status) = (Vec::new(), Status::default());
+    let ended = |_: &u64, report: &Report| {
+        let is_cut =
+            report.verdict == Verdict::Harness && (1..planned_ms).contains(&report.simulated_ms);
+        costs_ms.push(if is_cut {
+            report.cpu_ms * planned_ms / report.simulated_ms
+        } else {
+            report.cpu_ms
+        });
+    };
+    let run = |seed: &u64| {
+        sweep::mute();
+        sweep::guarded(|| sim.run(&sim.draw(*seed), Keeping::Nothing).0)
+    };
+    sweep::sweep(1..5, options, run, ended, |_| {
+        status.update(|| "timing the first seeds".to_owned())
+    })
+    .ok()?;
+    status.clear();
+    let (most_ms, count) = (*costs_ms.iter().max()?, costs_ms.len() as u64);
+    let all_ms = SEEDS * costs_ms.iter().sum::<u64>() / count;
+    let mut text = format!(
+        "{SEEDS} seeds take about {} of CPU, or {} on {jobs} cores (from {count} seeds)",
+        rounded(all_ms),
+        rounded(all_ms / jobs as u64)
+    );
+    if Duration::from_millis(2 * most_ms) > limit {
+        text += &format!(". Add `--seed-limit {}`", rounded(4 * most_ms));
+    }
+    Some(text)
+}
+
+fn rounded(ms: u64) -> String {
+    match ms.div_ceil(1_000) {
+        seconds @ ..120 => format!("{seconds}s"),
+        seconds @ ..10_800 => format!("{}m", seconds / 60),
+        seconds => format!("{}h", seconds / 3_600),
+    }
+}
