@@ -79,6 +79,7 @@ needs! {
     OF_GUESTS:
     SYSTEM_PYTHON = "/usr/bin/python3", "python3", "Python as a guest and as a service",
         file("/usr/bin/python3");
+    OPENSSL = "OpenSSL", "openssl", "a workload over TLS", on_path("openssl");
     REDIS = "/usr/bin/redis-server", "redis-server", "workloads over RESP",
         file("/usr/bin/redis-server");
     GUEST_NODE = "node", "nodejs", "Node.js as a guest", guest("node");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::Program;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
-pub use crate::platform::job::{Child, Exit, has_started, last_output, serve};
+pub use crate::platform::job::{Child, Exit, deaths, has_started, last_output, serve};
 
 /// More settings of a [`Program`].
 #[derive(Clone, Debug, Default)]

@@ -33,7 +33,7 @@ services:
   #     - command: psql -h localhost -v ON_ERROR_STOP=1 -f schema.sql postgres
 
 workload:
-  # Or `protocol: resp`, or your own client: `command: [python3, client.py]`.
+  # Or `https` or `resp`, or your own client: `command: [python3, client.py]`.
   protocol: http
   target: app:8080
   # Without a model, only crashes and progress are checked. Each model has its own requests:

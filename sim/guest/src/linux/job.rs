@@ -153,6 +153,15 @@ pub async fn serve(program: Program) -> Exit {
     Exit::of(super::serve(program).await)
 }
 
+/// A number that grows when a service's process is killed, crashes, or ends in a stop.
+pub fn deaths() -> u64 {
+    use starling_events::world::{PowerLoss, ProcessKill};
+    [ProcessKill::NAME, PowerLoss::NAME, super::task::process::DIED]
+        .map(starling_world::trace::count)
+        .iter()
+        .sum()
+}
+
 /// True if the program of the current machine runs, so that its set-up is over.
 pub fn has_started() -> bool {
     current()

@@ -163,8 +163,8 @@ pub(super) const WORKLOAD: &[Key] = &[
     ),
     (
         "protocol",
-        Word(&["resp", "http", "command"]),
-        "`resp` or `http`. Leave it out for a `command`.",
+        Word(&["resp", "http", "https", "command"]),
+        "`resp`, `http` or `https`. Leave it out for a `command`.",
     ),
     ("target", TEXTS, "`service:port` for all replicas, `service-1:port` for one, or a list."),
     (

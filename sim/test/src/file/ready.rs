@@ -17,13 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) enum Ready {
     Port(u16),
-    /// With the path.
-    Http(u16, String),
-    Command {
-        program: Box<Program>,
-        pause: Duration,
-        timeout: Duration,
-    },
+    Http { port: u16, path: String, has_tls: bool },
+    Command { program: Box<Program>, pause: Duration, timeout: Duration },
 }
 
 pub(super) fn read(around: &mut Surroundings<'_>, service: &Node) -> Read<Option<Ready>> {
@@ -53,16 +48,16 @@ pub(super) fn read(around: &mut Surroundings<'_>, service: &Node) -> Read<Option
 
 /// The host of a URL does not count: the request goes to the replica.
 fn http(node: &Node, port: Option<u16>) -> Read<Ready> {
-    let rest = node.text().strip_prefix("http://").unwrap_or(node.text());
+    let secure = node.text().strip_prefix("https://");
+    let has_tls = secure.is_some();
+    let rest = secure.or(node.text().strip_prefix("http://")).unwrap_or(node.text());
     let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let usual = port.or((!host.is_empty()).then_some(80));
+    let usual = port.or((!host.is_empty()).then_some(if has_tls { 443 } else { 80 }));
     match host.rsplit_once(':').map_or(usual, |(_, port)| port.parse().ok()) {
         Some(port) if !path.contains(char::is_whitespace) => {
-            Ok(Ready::Http(port, format!("/{path}")))
+            Ok(Ready::Http { port, path: format!("/{path}"), has_tls })
         }
-        Some(_) | None => {
-            node.refuse("write a URL like http://localhost:8080/health. For TLS, use a `command`")
-        }
+        Some(_) | None => node.refuse("write a URL like http://localhost:8080/health"),
     }
 }
 

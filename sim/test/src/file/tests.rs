@@ -108,7 +108,7 @@ fn a_mistake_names_its_line_and_its_cure() {
         ("    volumes: ['./none:/a:ro']", "cannot read ./none"),
         ("    depends_on: [db]", "circle"),
         ("    depends_on: [dv]", "no service `dv`"),
-        ("    ready: https://localhost/", "For TLS"),
+        ("    ready: https://localhost:a/", "write a URL"),
         ("    mem_limit: 5 apples", "no size"),
         ("  db-1: { command: sh }", "clashes"),
         ("faults: [first_start]", "needs `crash`"),

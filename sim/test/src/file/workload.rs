@@ -74,6 +74,7 @@ pub(crate) struct Target {
     pub(super) port: u16,
     /// Such as `db-1:6379`.
     pub(crate) address: String,
+    pub(crate) has_tls: bool,
 }
 
 impl Model {
@@ -136,6 +137,7 @@ pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
     let Some(protocol) = node.get("protocol").map(Node::text).or(has_command) else {
         return node.refuse("`workload` needs `protocol: resp`, `protocol: http` or a `command`");
     };
+    let protocol = if protocol == "https" { "http" } else { protocol };
     refuse_unused(whole, protocol)?;
     let (model, mut missing) = (Model::read(&node)?, Vec::new());
     let targets = targets(context, &node)?;
@@ -192,7 +194,10 @@ fn targets(context: &Context<'_>, node: &Node) -> Read<Vec<Target>> {
     let (layout, mut found) = (&context.layout, Vec::new());
     for item in node.items_of("target") {
         let text = item.text().trim_start_matches("http://").trim_start_matches("redis://");
-        let parts = text.trim_end_matches('/').split_once(':');
+        let protocol = node.get("protocol").map(Node::text);
+        let secure = text.strip_prefix("https://").filter(|_| protocol != Some("resp"));
+        let has_tls = secure.is_some() || protocol == Some("https") && text == item.text();
+        let parts = secure.unwrap_or(text).trim_end_matches('/').split_once(':');
         let Some((host, Ok(port @ 1..))) = parts.map(|(host, port)| (host, port.parse::<u16>()))
         else {
             return item.refuse(format!("`{}` is no target: write service:port", item.text()));
@@ -202,7 +207,7 @@ fn targets(context: &Context<'_>, node: &Node) -> Read<Vec<Target>> {
             for place in (0..*count).map(|index| (service, index)) {
                 let [own, .., ip] = layout.parts(place);
                 if [name, &own, &ip].iter().any(|known| *known == host) {
-                    found.push(Target { place, port, address: format!("{own}:{port}") });
+                    found.push(Target { place, port, has_tls, address: format!("{own}:{port}") });
                 }
             }
         }

@@ -96,7 +96,15 @@ pub(super) async fn perform<R>(
         Protocol::Resp(resp) => {
             resp::send(resp, &request, target, workload.timeout, &mut state.wires).await
         }
-        Protocol::Http(http) => http::send(http, &request, target, workload.timeout).await,
+        Protocol::Http(http) => {
+            http::send(
+                http,
+                &request,
+                &workload.targets[place.unwrap_or_default()],
+                workload.timeout,
+            )
+            .await
+        }
         Protocol::Command { program, may_exit } => {
             command::send(
                 (program, *may_exit),

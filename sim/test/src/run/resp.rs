@@ -68,7 +68,7 @@ async fn read(resp: &Resp, wire: &mut Wire, depth: usize) -> Result<Value, Miss>
         (":", Ok(number)) => number.into(),
         ("$" | "*", Ok(-1)) => Value::Null,
         ("$", Ok(len @ 0..)) => {
-            let bytes = wire.bytes(Some(len.unsigned_abs())).await?;
+            let bytes = wire.bytes(len.unsigned_abs()).await?;
             wire.line().await?;
             String::from_utf8_lossy(&bytes).into()
         }

@@ -16,13 +16,14 @@ use std::time::Duration;
 use starling_guest::internal::{Child, has_started, last_output, serve};
 use starling_harness::{Server, Sim};
 use starling_world::disk;
+use starling_world::net::TcpStream;
 use starling_world::process::MachineId;
 use starling_world::{aim, process, signal, system, time};
 use tokio::sync::{mpsc, oneshot};
 
 use super::assertions::tapped;
-use super::wire::Wire;
-use super::{http, with_output};
+
+use super::{http, wire, with_output};
 use crate::file::File;
 use crate::file::ready::Ready;
 use crate::file::service::{Service, Stage};
@@ -228,7 +229,7 @@ impl Process {
             _ if system::is_dying(process::current().machine) => Err("it does not run".to_owned()),
             None => Ok(()),
             Some(Ready::Port(port)) => self.connect(*port).await.map(drop),
-            Some(Ready::Http(port, path)) => self.get(*port, path).await,
+            Some(Ready::Http { port, path, has_tls }) => self.get(*has_tls, *port, path).await,
             Some(Ready::Command { program, pause, timeout }) => {
                 let mut child = Child::start(tapped(program), None);
                 let what = match time::timeout(*timeout, child.wait()).await {
@@ -245,19 +246,19 @@ impl Process {
     }
 
     /// Connects to its own address, as other machines would.
-    async fn connect(&self, port: u16) -> Result<Wire, String> {
-        let wire = Wire::connect(&format!("{}:{port}", self.server.name), CHECK_WITHIN).await;
-        if wire.is_err() && Wire::connect(&format!("127.0.0.1:{port}"), CHECK_WITHIN).await.is_ok()
+    async fn connect(&self, port: u16) -> Result<TcpStream, String> {
+        let wire = wire::connect(&format!("{}:{port}", self.server.name), CHECK_WITHIN).await;
+        if wire.is_err() && wire::connect(&format!("127.0.0.1:{port}"), CHECK_WITHIN).await.is_ok()
         {
             return Err(format!("it listens on port {port} of localhost only: bind it to 0.0.0.0"));
         }
         wire
     }
 
-    async fn get(&self, port: u16, path: &str) -> Result<(), String> {
-        let mut wire = self.connect(port).await?;
-        let request = http::encode(("GET", path), &format!("localhost:{port}"), Vec::new(), "");
-        match time::timeout(CHECK_WITHIN, http::exchange(&mut wire, &request)).await {
+    async fn get(&self, has_tls: bool, port: u16, path: &str) -> Result<(), String> {
+        let stream = self.connect(port).await?;
+        let request = http::Outgoing::get(has_tls, &format!("localhost:{port}"), path);
+        match time::timeout(CHECK_WITHIN, request.exchange(stream)).await {
             Ok(Ok(response)) if response.status < 400 => Ok(()),
             Ok(Ok(response)) => Err(format!("GET {path} has {response}")),
             Ok(Err(error)) => Err(format!("GET {path} fails: {error}")),

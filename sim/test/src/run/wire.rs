@@ -12,17 +12,24 @@ use tokio::io::{
 };
 
 /// The longest response.
-const RESPONSE_BYTES_MAX: u64 = 256 << 20;
+pub(super) const RESPONSE_BYTES_MAX: u64 = 256 << 20;
+
+pub(super) fn too_long() -> io::Error {
+    io::Error::other("the response is longer than 256 MiB")
+}
+
+pub(super) async fn connect(address: &str, limit: Duration) -> Result<TcpStream, String> {
+    match time::timeout(limit, TcpStream::connect(address)).await {
+        Ok(stream) => stream.map_err(|error| format!("no connection to {address}: {error}")),
+        Err(_) => Err(format!("no connection to {address} within {limit:?}")),
+    }
+}
 
 pub(super) struct Wire(Take<BufReader<TcpStream>>);
 
 impl Wire {
     pub(super) async fn connect(address: &str, limit: Duration) -> Result<Self, String> {
-        match time::timeout(limit, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => Ok(Self(BufReader::new(stream).take(RESPONSE_BYTES_MAX))),
-            Ok(Err(error)) => Err(format!("no connection to {address}: {error}")),
-            Err(_) => Err(format!("no connection to {address} within {limit:?}")),
-        }
+        Ok(Self(BufReader::new(connect(address, limit).await?).take(RESPONSE_BYTES_MAX)))
     }
 
     /// False if the server has closed it, or has sent what nobody asked for.
@@ -42,16 +49,16 @@ impl Wire {
         self.whole(line.ends_with(b"\n"), line)
     }
 
-    /// Reads `len` bytes, or with `None` all up to the end.
-    pub(super) async fn bytes(&mut self, len: Option<u64>) -> io::Result<Vec<u8>> {
+    /// Reads `len` bytes.
+    pub(super) async fn bytes(&mut self, len: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        (&mut self.0).take(len.unwrap_or(u64::MAX)).read_to_end(&mut bytes).await?;
-        self.whole(len.is_none_or(|len| len == bytes.len() as u64), bytes)
+        (&mut self.0).take(len).read_to_end(&mut bytes).await?;
+        self.whole(len == bytes.len() as u64, bytes)
     }
 
     fn whole(&self, is_whole: bool, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         match self.0.limit() {
-            0 => Err(io::Error::other("the response is longer than 256 MiB")),
+            0 => Err(too_long()),
             _ if is_whole => Ok(bytes),
             _ => Err(io::Error::other("the connection ends before the response does")),
         }

@@ -7,6 +7,7 @@ mod commands;
 mod dependencies;
 mod disks;
 mod futures;
+mod http;
 mod kernel;
 mod limits;
 mod releases;

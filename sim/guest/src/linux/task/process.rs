@@ -32,6 +32,9 @@ use crate::program::Program;
 /// The signals by which a program ends because of its own mistake.
 const CRASHES: [i32; 7] = [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP];
 
+/// Counts the ends of processes that may have left their work half done.
+pub(crate) const DIED: &str = "process_died";
+
 pub(crate) struct Process {
     pub(crate) id: i32,
     pub(crate) entry: Rc<Entry>,
@@ -273,6 +276,10 @@ impl Process {
     pub(crate) fn set_end(&self, end: End) {
         if !self.has_ended() {
             self.stage.set(Stage::Ending(end));
+            let is_done = end == End::Exit(0) && !self.is_main() && !self.machine.is_stopping.get();
+            if !is_done && self.entry.job.is_none() {
+                system::count(DIED);
+            }
             self.entry.exited.get_or_init(|| Exited {
                 command: self.command(),
                 limits: super::limits::copy(self),
