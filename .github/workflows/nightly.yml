@@ -85,6 +85,9 @@ jobs:
           apt-get install -y --no-install-recommends etcd-server valkey-server nginx postgresql \
             python3-psycopg2 libpython3.11-testsuite golang-go iproute2 haproxy openssl \
             mariadb-server python3-pymysql rabbitmq-server python3-pika
+      - uses: actions/setup-dotnet@v4 # zizmor: ignore[unpinned-uses]
+        with:
+          dotnet-version: 10.0.x
       - run: cargo test --profile sim -p starling-guest --test servers --test cpython --test golang -- --nocapture
       - run: cargo test --profile sim -p starling-test --test examples -- --test-threads 1
 

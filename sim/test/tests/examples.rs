@@ -71,6 +71,13 @@ fn a_go_server_counts_behind_haproxy() {
 }
 
 #[test]
+fn asp_net_keeps_its_count_only_if_it_syncs() {
+    build("aspnet");
+    assert_passes_and_repeats("aspnet");
+    assert_eq!(run("aspnet", &[], "sweep --seeds 1..31 --mutant no-sync"), 1);
+}
+
+#[test]
 fn rabbitmq_delivers_each_confirmed_message() {
     assert_passes_and_repeats("rabbitmq");
 }

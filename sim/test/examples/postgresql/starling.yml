@@ -2,6 +2,7 @@
 # `ROW_LOCK=on` fixes it.
 services:
   db:
+    trusted: true
     environment:
       PATH: /usr/lib/postgresql/${PG_VERSION:-15}/bin:/usr/bin:/bin
       PGDATA: /data/db
@@ -9,8 +10,7 @@ services:
       /etc/hba.conf: host all all all trust
     pre_start:
       - command: initdb
-    # A crash can leave the pid file empty, and PostgreSQL then refuses to start.
-    command: sh -c "rm -f /data/db/postmaster.pid; exec postgres -i -k '' --hba_file=/etc/hba.conf"
+    command: postgres -i -k '' --hba_file=/etc/hba.conf
     ready: { command: pg_isready -h localhost -d postgres }
     post_ready:
       - command: psql -h localhost -v ON_ERROR_STOP=1 -f schema.sql postgres
