@@ -33,8 +33,20 @@ pub struct Extras {
 /// Picks names of files.
 pub type Names = fn(&str) -> bool;
 
-/// Gets a line without its line break.
-pub type Tap = fn(Vec<u8>);
+/// What reads the lines of a file.
+#[derive(Clone, Copy, Debug)]
+#[allow(dead_code, reason = "it is read only where guests can run")]
+pub struct Tap {
+    pub(crate) deliver: fn(Vec<u8>),
+    pub(crate) is_whole: fn(&[u8]) -> bool,
+}
+
+impl Tap {
+    /// `deliver` gets each line without its line break, and at once if it `is_whole` before that.
+    pub const fn new(deliver: fn(Vec<u8>), is_whole: fn(&[u8]) -> bool) -> Self {
+        Self { deliver, is_whole }
+    }
+}
 
 /// A real file or folder that a guest can read at a path of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -84,6 +84,7 @@ pub mod internal {
     pub use crate::sim::clients::explain;
     pub use crate::sim::date::Date;
     pub use crate::sim::job::Job;
+    pub use crate::sim::recovery::{FIRST_PROBE, Latest, Recovery};
     pub use crate::sim::role::{FileSystem, address_of, check_name};
     pub use crate::sim::stated::{Demand, Stated};
     pub use crate::sweep::tolerated::KnownFailure;

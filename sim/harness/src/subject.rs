@@ -83,7 +83,8 @@ pub trait Subject: Sync {
         &[]
     }
 
-    /// A more usual setting in words, and `plan` with it. A sweep says if a failure needs the other.
+    /// A more usual setting in words, and `plan` with it. A sweep says if a failure needs the
+    /// other.
     #[doc(hidden)]
     fn milder(&self, _plan: &Self::Plan) -> Option<(&'static str, Self::Plan)> {
         None

@@ -36,6 +36,8 @@ workload:
   # Or `https` or `resp`, or your own client: `command: [python3, client.py]`.
   protocol: http
   target: app:8080
+  # Each replica must recover, a set has no duplicates, and some clients stall or vanish.
+  strict: true
   # Without a model, only crashes and progress are checked. Each model has its own requests:
   # register (read, write, cas), set and counter (read, add), lock (acquire, release), and
   # queue (enqueue, dequeue, ack).

@@ -273,7 +273,8 @@ impl<S: Subject> Cli<'_, S> {
         sweep::sweep(cases, options, run, compare, |_| {}).map(drop).map_err(CommandError::System)
     }
 
-    /// Says if the first failure of each group also occurs with a [milder](Subject::milder) setting.
+    /// Says if the first failure of each group also occurs with a [milder](Subject::milder)
+    /// setting.
     fn try_milder(&self, findings: &mut Findings, options: Options) -> Result<(), CommandError> {
         const RUNS: u64 = 8;
         for at in findings.groups().iter().map(|runs| runs[0]).take(MINIMIZED_MAX) {

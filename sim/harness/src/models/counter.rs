@@ -38,6 +38,10 @@ impl Op {
 }
 
 /// The check `counter`. A case is a read after an acked addition.
+///
+/// Additions with unknown outcomes widen the range that a read may have, until a read shows that
+/// they have counted. If any one acked addition could be lost or doubled within that range, the
+/// read counts as the exemption `unknown-additions`. It must still be in the range.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Counter {
@@ -81,30 +85,40 @@ impl Check<Op, Response> for Counter {
         }
         moments.sort_unstable();
         let mut checked = Checked::default();
-        let (mut acked, mut begun) = (0, 0);
+        let (mut acked, mut begun, mut unknown, mut largest) = (0, 0, 0, 0);
         // A read shows which unknown additions have counted. Else they would hide later losses.
         let mut seen = Floor::default();
-        let mut floors = vec![Floor::default(); history.len()];
+        let mut floors = vec![(Floor::default(), 0); history.len()];
         for (_, is_end, place) in moments {
             let call = &history[place];
             match (call.op, is_end) {
-                (Op::Add(amount), false) => begun += u64::from(amount),
+                (Op::Add(amount), false) => {
+                    begun += u64::from(amount);
+                    unknown += if call.outcome == Outcome::Unknown { amount.into() } else { 0u64 };
+                }
                 (Op::Add(amount), true) => {
                     acked += u64::from(amount);
+                    largest = u64::from(amount).max(largest);
                     if seen.read.is_some_and(|read| history[read].to_ns < call.from_ns) {
                         seen.value += u64::from(amount);
                     }
                 }
                 (Op::Read, false) if self.is_eventual => {}
                 (Op::Read | Op::LastRead, false) => {
-                    floors[place] =
+                    let floor =
                         if seen.value >= acked { seen } else { Floor { value: acked, read: None } };
+                    floors[place] = (floor, floor.value - acked);
                 }
                 (Op::Read | Op::LastRead, true) => {
                     let Outcome::Ok(Response::Value(value)) = call.outcome else { continue };
-                    let floor = floors[place];
-                    checked.cases += u64::from(acked > 0);
-                    if !(floor.value..=begun).contains(&value) {
+                    let (floor, counted) = floors[place];
+                    let fits = (floor.value..=begun).contains(&value);
+                    if fits && acked > 0 && unknown.saturating_sub(counted) >= largest {
+                        *checked.exempt.entry("unknown-additions").or_default() += 1;
+                    } else {
+                        checked.cases += u64::from(acked > 0);
+                    }
+                    if !fits {
                         let text = match value < floor.value {
                             true => format!(
                                 "an update is lost: the counter is {value}, and must be at least {}",

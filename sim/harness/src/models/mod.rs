@@ -55,6 +55,12 @@ impl<'a, Op, R> Insertions<'a, Op, R> {
         }
     }
 
+    /// The places of the calls that may have inserted `value`.
+    fn attempts(&self, value: u64) -> impl Iterator<Item = usize> {
+        let own = self.places.get(&value).into_iter().flatten().copied();
+        own.filter(|at| !matches!(self.history[*at].outcome, Outcome::Failed))
+    }
+
     /// The values that were acked before `at_ns`, each with the place of its call.
     fn acked(&self, at_ns: u64) -> impl Iterator<Item = (u64, usize)> {
         let is_acked = move |at: &&usize| {

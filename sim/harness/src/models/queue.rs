@@ -61,6 +61,7 @@ impl Op {
 #[non_exhaustive]
 pub struct Queue {
     has_acks: bool,
+    redelivers: bool,
     redelivery: Duration,
 }
 
@@ -69,6 +70,14 @@ impl Queue {
     #[must_use]
     pub const fn with_acks(mut self, redelivery: Duration) -> Self {
         (self.has_acks, self.redelivery) = (true, redelivery);
+        self
+    }
+
+    /// With acks, a message counts as delivered only once a client has sent its ack. So one that a
+    /// client has got and dropped must come again.
+    #[must_use]
+    pub const fn until_acked(mut self) -> Self {
+        self.redelivers = true;
         self
     }
 
@@ -102,16 +111,17 @@ impl Check<Op, Response> for Queue {
             match (call.op, &call.outcome) {
                 (_, Outcome::Ok(Response::Message(Some(value)))) => {
                     enqueued.check_origin(&mut checked, *value, place);
-                    delivered.insert(*value);
+                    delivered.extend((!self.has_acks || !self.redelivers).then_some(*value));
                 }
-                (Op::Drain { was_empty: true }, Outcome::Ok(_)) => drained = Some(place),
+                (Op::Ack { value, .. }, _) if self.redelivers => delivered.extend([value]),
+                (Op::Drain { was_empty: true }, Outcome::Ok(_)) => drained = Some((place, unknown)),
                 (Op::Dequeue | Op::Drain { .. }, Outcome::Unknown) if !self.has_acks => {
                     unknown += 1
                 }
                 _ => {}
             }
         }
-        let Some(drained) = drained else { return checked };
+        let Some((drained, unknown)) = drained else { return checked };
         let (kept, lost): (Vec<_>, Vec<_>) = enqueued
             .acked(history[drained].from_ns)
             .partition(|(value, _)| delivered.contains(value));

@@ -2,7 +2,7 @@
 //!
 //! Give the clients [`Op::LastRead`] as a [last](crate::Clients::last) operation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,9 @@ pub enum Response {
     Added,
     /// All elements.
     Elements(BTreeSet<u64>),
+    /// All elements, each as often as the service has it. None may be there more often than it was
+    /// added.
+    Listed(Vec<u64>),
 }
 
 impl fmt::Debug for Response {
@@ -39,6 +42,8 @@ impl fmt::Debug for Response {
             Self::Added => f.write_str("Added"),
             Self::Elements(all) if all.len() > SHOWN_MAX => write!(f, "{} elements", all.len()),
             Self::Elements(all) => all.fmt(f),
+            Self::Listed(all) if all.len() > SHOWN_MAX => write!(f, "{} elements", all.len()),
+            Self::Listed(all) => all.fmt(f),
         }
     }
 }
@@ -53,7 +58,18 @@ impl Op {
 /// The check `set`. A case is an acked element that a last read must have.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
-pub struct Set;
+pub struct Set {
+    has_durable_reads: bool,
+}
+
+impl Set {
+    /// The last reads must also have each element that an earlier read had, even without an ack.
+    #[must_use]
+    pub const fn with_durable_reads(mut self) -> Self {
+        self.has_durable_reads = true;
+        self
+    }
+}
 
 impl Check<Op, Response> for Set {
     fn name(&self) -> &str {
@@ -67,10 +83,19 @@ impl Check<Op, Response> for Set {
                 history,
                 |op| if let Op::Add(value) = op { Some(*value) } else { None },
             );
+        // The place of the first read that had each element.
+        let mut seen = BTreeMap::new();
         for (place, call) in history.iter().enumerate() {
-            let Outcome::Ok(Response::Elements(all)) = &call.outcome else { continue };
+            let all = match &call.outcome {
+                Outcome::Ok(Response::Elements(all)) => all,
+                Outcome::Ok(Response::Listed(all)) => &distinct(all, &added, place, &mut checked),
+                Outcome::Ok(Response::Added) | Outcome::Failed | Outcome::Unknown => continue,
+            };
             all.iter().for_each(|value| added.check_origin(&mut checked, *value, place));
             if call.op != Op::LastRead {
+                for value in all.iter().filter(|_| self.has_durable_reads) {
+                    seen.entry(*value).or_insert(place);
+                }
                 continue;
             }
             let (kept, lost): (Vec<_>, Vec<_>) =
@@ -82,7 +107,33 @@ impl Check<Op, Response> for Set {
                 let shown: BTreeSet<usize> = lost.iter().map(|(_, at)| *at).collect();
                 violate(&mut checked, text, shown.into_iter().take(SHOWN_MAX).chain([place]));
             }
+            if let Some((value, read)) = seen
+                .iter()
+                .find(|(value, read)| !all.contains(value) && history[**read].to_ns < call.from_ns)
+            {
+                let calls = added.attempts(*value).take(SHOWN_MAX).chain([*read, place]);
+                violate(&mut checked, format!("{value} was read, and is then lost"), calls);
+            }
         }
         checked
     }
+}
+
+/// The elements that the read at `place` has listed. Checks how often each is there.
+fn distinct(
+    listed: &[u64],
+    added: &Insertions<'_, Op, Response>,
+    place: usize,
+    checked: &mut Checked,
+) -> BTreeSet<u64> {
+    let mut counts = BTreeMap::new();
+    listed.iter().for_each(|value| *counts.entry(*value).or_insert(0) += 1);
+    if let Some((value, count)) = counts
+        .iter()
+        .find(|(value, count)| **count > 1 && **count > added.attempts(**value).count())
+    {
+        let calls = added.attempts(*value).take(SHOWN_MAX).chain([place]);
+        violate(checked, format!("{value} is duplicated: the set has it {count} times"), calls);
+    }
+    counts.into_keys().collect()
 }

@@ -31,7 +31,7 @@ fn a_set_keeps_what_was_acked_and_has_nothing_else() {
     let reading = |op, all: &[u64]| {
         let adds = [(0..1, Add(1), Ok(Added)), (0..1, Add(2), Unknown), (0..1, Add(3), Failed)];
         let read = (2..3, op, Ok(Elements(all.iter().copied().collect())));
-        verdict(Set, adds.into_iter().chain([read, (4..5, Add(4), Ok(Added))]))
+        verdict(Set::default(), adds.into_iter().chain([read, (4..5, Add(4), Ok(Added))]))
     };
     assert_eq!(reading(LastRead, &[1]), "1 and 0");
     assert_eq!(reading(LastRead, &[1, 2]), "1 and 0");
@@ -70,7 +70,7 @@ fn an_unknown_addition_that_was_read_hides_no_lost_update() {
         verdict(Counter::default(), calls)
     };
     assert_eq!(adding(5..6), "an update is lost: the counter is 5, and must be at least 10");
-    assert_eq!(adding(3..6), "1 and 0", "the first read may have seen this one");
+    assert_eq!(adding(3..6), "0 and 1", "the first read may have seen this one");
 }
 
 #[test]
@@ -150,4 +150,43 @@ fn a_queue_delivers_each_acked_message() {
     assert_eq!(getting(plain.with_acks(Duration::ZERO), &[got(1), Unknown], true), LOST);
     assert_eq!(getting(plain, &[], false), "0 and 0", "a message may still come back");
     assert!(getting(plain, &[1, 2, 3].map(got), true).starts_with("3 is invented"));
+}
+
+#[test]
+fn a_set_may_demand_single_and_lasting_elements() {
+    use crate::set::{Op::*, Response::*, Set};
+    let reading = |check, first: &[u64], last: &[u64]| {
+        let adds = [(0..1, Add(1), Unknown), (0..1, Add(2), Unknown), (0..1, Add(2), Unknown)];
+        verdict(
+            check,
+            adds.into_iter().chain([
+                (2..3, Read, Ok(Listed(first.into()))),
+                (4..5, Read, Ok(Listed(vec![]))),
+                (6..7, LastRead, Ok(Listed(last.into()))),
+            ]),
+        )
+    };
+    let (usual, durable) = (Set::default(), Set::default().with_durable_reads());
+    assert_eq!(reading(usual, &[1], &[]), "0 and 0");
+    assert_eq!(reading(durable, &[1], &[1, 2, 2]), "0 and 0");
+    assert_eq!(reading(durable, &[1], &[2]), "1 was read, and is then lost");
+    assert_eq!(reading(usual, &[1, 2, 1], &[]), "1 is duplicated: the set has it 2 times");
+}
+
+#[test]
+fn a_read_is_exempt_while_unknown_additions_could_hide_any_other() {
+    use crate::counter::{Counter, Op::*, Response::*};
+    let reading = |unknown, value| {
+        verdict(
+            Counter::default(),
+            [
+                (0..1, Add(5), Ok(Added)),
+                (0..1, Add(unknown), Unknown),
+                (2..3, Read, Ok(Value(value))),
+                (4..5, Read, Ok(Value(value))),
+            ],
+        )
+    };
+    assert_eq!([reading(4, 5), reading(5, 5), reading(5, 10)], ["2 and 0", "0 and 2", "1 and 1"]);
+    assert!(reading(5, 4).starts_with("an update is lost"));
 }

@@ -55,6 +55,12 @@ pub trait Workload: Send + 'static {
         cluster.all_ready()
     }
 
+    /// Uses the system before the plan's times begin.
+    #[doc(hidden)]
+    fn when_ready(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
     /// Looks at the system before the first fault. The plan's times have begun.
     fn prepare(&mut self) -> impl Future<Output = Vec<String>> + Send {
         std::future::ready(Vec::new())
@@ -246,6 +252,9 @@ async fn drive(
     let length = cluster.stage().length;
     let mut early = faults.early();
     let mut stuck = early.during(workload.start(cluster)).await;
+    if stuck.is_empty() {
+        workload.when_ready().await;
+    }
     let start_ns = starling_world::now();
     if stuck.is_empty() {
         stuck = workload.prepare().await;

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::check::{Call, Outcome, Types, types};
+use super::recovery::Recovery;
 use super::role::Count;
 use crate::dice::Die;
 use crate::machine::ClientNo;
@@ -28,6 +29,7 @@ pub struct Clients {
     pub(super) per_second: Option<u32>,
     pub(super) last: Option<Vec<Value>>,
     pub(super) follow: Option<Follow>,
+    pub(super) recovery: Option<Recovery>,
 }
 
 /// Gets a call that has ended. Returns a pause and the next operation, if there is one.
@@ -52,6 +54,7 @@ impl Clients {
             per_second: None,
             last: None,
             follow: None,
+            recovery: None,
         }
     }
 
@@ -93,6 +96,13 @@ impl Clients {
         self
     }
 
+    /// Demands that what worked before the faults works again.
+    #[doc(hidden)]
+    pub fn recovery(&mut self, recovery: Option<Recovery>) -> &mut Self {
+        self.recovery = recovery;
+        self
+    }
+
     /// Lets an operation lead to another one, such as the release of a lock. `next` gets each
     /// operation with its outcome, and returns a pause and what the same client does after it.
     ///
@@ -105,12 +115,8 @@ impl Clients {
         let (made, wanted) = (self.operations.types(), types::<Op, R>());
         assert!(made == wanted, "`follow` is for {}; clients make {}", wanted.1, made.1);
         self.follow = Some(Arc::new(move |call| {
-            let outcome = match &call.outcome {
-                Outcome::Ok(response) => Outcome::Ok((&**response as &dyn Any).downcast_ref()?),
-                Outcome::Failed => Outcome::Failed,
-                Outcome::Unknown => Outcome::Unknown,
-            };
-            next(&from_json(&call.op), outcome).map(|(pause, op)| (pause, to_json(&op)))
+            let (op, outcome) = typed(call)?;
+            next(&op, outcome).map(|(pause, op)| (pause, to_json(&op)))
         }));
         self
     }
@@ -130,6 +136,9 @@ pub struct Client {
     pub is_last: bool,
     /// The seed of the run.
     pub seed: u64,
+    /// The place of the target that a probe must go to.
+    #[doc(hidden)]
+    pub target: Option<usize>,
     /// Why the operation has not succeeded, if the client has said so.
     pub(super) reason: Option<String>,
 }
@@ -237,7 +246,17 @@ fn map<R, T>(outcome: Outcome<R>, change: impl FnOnce(R) -> T) -> Outcome<T> {
     }
 }
 
-fn to_json(op: &impl Serialize) -> Value {
+/// The operation and the outcome of `call`. `None`: its response has another type.
+pub(super) fn typed<Op: DeserializeOwned, R: 'static>(call: &AnyCall) -> Option<(Op, Outcome<&R>)> {
+    let outcome = match &call.outcome {
+        Outcome::Ok(response) => Outcome::Ok((&**response as &dyn Any).downcast_ref()?),
+        Outcome::Failed => Outcome::Failed,
+        Outcome::Unknown => Outcome::Unknown,
+    };
+    Some((from_json(&call.op), outcome))
+}
+
+pub(super) fn to_json(op: &impl Serialize) -> Value {
     serde_json::to_value(op).unwrap_or_else(|error| panic!("an operation must be JSON: {error}"))
 }
 

@@ -10,6 +10,9 @@ mod draw;
 mod evidence;
 pub(crate) mod faults;
 pub(crate) mod job;
+#[cfg(madsim)]
+mod probes;
+pub(crate) mod recovery;
 pub(crate) mod role;
 #[cfg(madsim)]
 mod run;

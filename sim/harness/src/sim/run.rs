@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use super::check::{Call, Outcome, Violation};
 use super::clients::{AnyCall, Clients};
 use super::job::{Attempt, Job};
+use super::probes::Baseline;
 use super::role::{FileSystem, Role, Server};
 use super::script::{Script, kind_of};
 use super::stated::Stated;
@@ -113,7 +114,13 @@ fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choo
             machine::add_alias(cluster.node_machine(node), &planned.role);
             planned.disk.inspect(|kind| format(cluster.node_machine(node), *kind));
         }
-        Running { shared: inside, cluster: Arc::clone(cluster), clients: Vec::new(), branches }
+        Running {
+            shared: inside,
+            cluster: Arc::clone(cluster),
+            clients: Vec::new(),
+            branches,
+            baseline: Vec::new(),
+        }
     });
     let (plan, shared) = (&plans[run.place], &all[run.place]);
     let mut calls = std::mem::take(&mut *lock(&shared.calls));
@@ -379,15 +386,35 @@ struct Running {
     /// Each client tells here that it is done.
     clients: Vec<(ClientNo, oneshot::Receiver<()>)>,
     branches: Option<(Choose, Vec<Arc<Shared>>)>,
+    baseline: Baseline,
+}
+
+impl Running {
+    async fn observe<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        start_on(self.cluster.observer(), work)
+            .await
+            .expect("the observer's machine is never stopped")
+    }
 }
 
 impl Workload for Running {
     type Evidence = ();
 
+    async fn when_ready(&mut self) {
+        if self.shared.recovery().is_some() {
+            self.baseline = self.observe(Arc::clone(&self.shared).baseline()).await;
+        }
+    }
+
     fn branch(&mut self) -> Option<usize> {
         let (choose, mut all) = self.branches.take()?;
         let place = choose(all.len());
+        let calls = std::mem::take(&mut *lock(&self.shared.calls));
         self.shared = all.swap_remove(place);
+        *lock(&self.shared.calls) = calls;
         Some(place)
     }
 
@@ -408,12 +435,18 @@ impl Workload for Running {
                 stuck.push(format!("client {client} has not finished its last operation"));
             }
         }
+        if stuck.is_empty() && !self.baseline.is_empty() {
+            let (shared, baseline) = (Arc::clone(&self.shared), self.baseline.clone());
+            stuck.extend(
+                self.observe(async move { shared.recover(&baseline, true).await }).await.err(),
+            );
+        }
         if stuck.is_empty() {
             if !self.shared.settle.is_zero() {
                 time::sleep(self.shared.settle).await;
             }
-            let last = start_on(self.cluster.observer(), Arc::clone(&self.shared).work_last());
-            stuck.extend(last.await.expect("the observer's machine is never stopped").err());
+            let last = Arc::clone(&self.shared).work_last(self.baseline.clone());
+            stuck.extend(self.observe(last).await.err());
         }
         let has_jobs = stuck.is_empty() && !self.shared.jobs.is_empty();
         if let Some(client) = self.shared.plan.clients.last().filter(|_| has_jobs) {

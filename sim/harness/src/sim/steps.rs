@@ -25,9 +25,13 @@ pub(super) fn steps(
     wrong: Option<usize>,
 ) -> Vec<Step> {
     let (stage, lines) = (plan.stage(), notable_lines(plan, checked));
+    let is_planned = |place: &usize| checked.calls[*place].id < super::recovery::FIRST_PROBE;
+    let are_few = (0..checked.calls.len()).filter(is_planned).count() <= CALLS_MAX;
     let is_told = |place: usize| {
         let calls = checked.calls.len();
-        calls <= CALLS_MAX || checked.is_involved(place) || proofs.is_empty() && place + 4 >= calls
+        are_few && is_planned(&place)
+            || checked.is_involved(place)
+            || proofs.is_empty() && place + 4 >= calls
     };
     let step = |event: &Event| {
         let (machine, place) = (event.process.machine.number(), event.a as usize);

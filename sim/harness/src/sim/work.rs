@@ -10,6 +10,7 @@ use starling_world::{task, time, trace};
 use super::check::{Call, Outcome};
 use super::clients::{CLIENTS, Client};
 use super::job::Job;
+use super::probes::Baseline;
 use super::run::Shared;
 use super::script::LastOperation;
 use crate::dice::Dice;
@@ -21,26 +22,34 @@ use crate::run::{self, lock};
 pub(super) const PROGRESS_WITHIN: Duration = Duration::from_secs(20);
 
 /// The pause before a last operation or a continuous job is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// What came of a call.
 #[derive(Default)]
-struct Called {
+pub(super) struct Called {
     is_ok: bool,
     /// A pause, and the operation that follows it.
     next: Option<(Duration, Value)>,
-    reason: Option<String>,
+    pub(super) reason: Option<String>,
 }
 
 impl Shared {
-    /// Performs one operation, on the machine of its client.
-    async fn call(&self, (number, id): (ClientNo, u32), op: &Value, attempt: u64) -> Called {
-        let Some(clients) = &self.clients else { return Called::default() };
-        let seed = self.plan.clients_seed.unwrap_or(self.plan.seed);
+    pub(super) fn clients_seed(&self) -> u64 {
+        self.plan.clients_seed.unwrap_or(self.plan.seed)
+    }
+
+    pub(super) fn client(&self, (number, id): (ClientNo, u32), attempt: u64) -> Client {
+        let seed = self.clients_seed();
         let rng = Dice::new(seed).stream("call", attempt, id.into());
         let is_last = number.index() == self.plan.clients.len();
+        Client { number, operation: id, rng, is_last, seed, target: None, reason: None }
+    }
+
+    /// Performs one operation, on the machine of its client.
+    pub(super) async fn perform(&self, client: Client, op: &Value) -> Called {
+        let Some(clients) = &self.clients else { return Called::default() };
+        let (number, id) = (client.number, client.operation);
         let machine = starling_world::process::current().machine.number();
-        let client = Client { number, operation: id, rng, is_last, seed, reason: None };
         CLIENTS.with_borrow_mut(|clients| clients.insert(machine, client));
         let (from_ns, outcome) = (starling_world::now(), Outcome::Unknown);
         let call = Call { id, client: number, op: op.clone(), outcome, from_ns, to_ns: u64::MAX };
@@ -96,7 +105,7 @@ impl Shared {
                     let ms = (starling_world::now() - start_ns) / 1_000_000;
                     lock(&self.called_ms).push((operation.id, ms));
                 }
-                let called = self.call((client, operation.id), &op, attempt).await;
+                let called = self.perform(self.client((client, operation.id), attempt), &op).await;
                 let Some((pause, next)) = called.next else { break };
                 let passed = Duration::from_nanos(starling_world::now() - start_ns);
                 (at_ms, op) = ((passed + pause).as_millis() as u64, next);
@@ -130,11 +139,11 @@ impl Shared {
     }
 
     /// Repeats each last operation until it succeeds. The error says which does not in time.
-    pub(super) async fn work_last(self: Arc<Self>) -> Result<(), String> {
+    pub(super) async fn work_last(self: Arc<Self>, baseline: Baseline) -> Result<(), String> {
         for last in &self.plan.last_operations {
             self.insist(last).await?;
         }
-        Ok(())
+        self.recover(&baseline, false).await
     }
 
     /// Performs `last` and the operations that follow it. Each success renews their time.
@@ -149,7 +158,7 @@ impl Shared {
         while attempt < self.calls_max() {
             let succeed = async {
                 loop {
-                    let called = self.call(who, &op, attempt).await;
+                    let called = self.perform(self.client(who, attempt), &op).await;
                     attempt += 1;
                     if called.is_ok {
                         return called.next;

@@ -166,6 +166,11 @@ pub(super) const WORKLOAD: &[Key] = &[
         Word(&["resp", "http", "https", "command"]),
         "`resp`, `http` or `https`. Leave it out for a `command`.",
     ),
+    (
+        "strict",
+        TEXTS,
+        "`true`, or a list of [further demands](#strict-workloads). Default: `false`.",
+    ),
     ("target", TEXTS, "`service:port` for all replicas, `service-1:port` for one, or a list."),
     (
         "requests",

@@ -18,6 +18,7 @@ pub(crate) mod requests;
 pub(crate) mod script;
 pub(crate) mod service;
 mod shape;
+pub(crate) mod strict;
 #[cfg(test)]
 mod tests;
 pub(crate) mod text;
@@ -286,10 +287,7 @@ impl Context<'_> {
     /// `node` with the placeholders of the replica at `own`, or of a client.
     fn fill(&self, node: &Node, own: Option<Place>) -> Read<Node> {
         self.spend(node.weight()).map_err(|why| node.problem(why))?;
-        let value = |inner: &str| {
-            let value = self.layout.value(inner, own)?;
-            self.spend(value.len()).map(|()| value)
-        };
+        let value = |inner: &str| self.layout.value(inner, own, |bytes| self.spend(bytes));
         let mut node = node.clone();
         node.rewrite(&mut |text, _| placeholders::fill(text, value))?;
         Ok(node)

@@ -2,9 +2,10 @@
 
 use starling_harness::internal::address_of;
 
-use super::TEXT_BYTES_MAX;
-
 const OF_A_REPLICA: [&str; 4] = ["name", "number", "index", "address"];
+
+/// More than any of those needs beside the name of its service.
+const PART_BYTES: usize = 64;
 
 /// Replaces each `{{word …}}` by what `value` makes of its inside. Other braces stay, and so does a
 /// placeholder after a backslash.
@@ -38,8 +39,14 @@ impl Layout {
         self.0.iter().position(|(known, _)| known == name)
     }
 
-    /// The value of a placeholder for the replica at `own`; `None`: for a client.
-    pub(super) fn value(&self, inner: &str, own: Option<Place>) -> Result<String, String> {
+    /// The value of a placeholder for the replica at `own`; `None`: for a client. `spend` gets
+    /// a bound on its bytes and its work first, and may refuse.
+    pub(super) fn value(
+        &self,
+        inner: &str,
+        own: Option<Place>,
+        spend: impl Fn(usize) -> Result<(), String>,
+    ) -> Result<String, String> {
         let unknown = || {
             format!(
                 "`{{{{{inner}}}}}` is no placeholder here. A service has name, number, index, address, \
@@ -54,9 +61,12 @@ impl Layout {
         };
         let place @ (service, _) = place.ok_or_else(unknown)?;
         let count = self.0[service].1;
+        let part_bytes = self.0[service].0.len() + PART_BYTES;
+        let repeats = if ["peers", "others"].contains(&word) { count.into() } else { 1 };
+        spend(repeats * (inner.len() + (1 + inner.matches('{').count()) * part_bytes))?;
         match (word, arguments.len()) {
             ("replicas", 0) => Ok(count.to_string()),
-            ("peers" | "others", 0..=2) if inner.len() * usize::from(count) <= TEXT_BYTES_MAX => {
+            ("peers" | "others", 0..=2) => {
                 let format = arguments.first().map_or("{name}", String::as_str);
                 let all = (0..count).map(|index| (service, index));
                 let all = all.filter(|place| word == "peers" || Some(*place) != own).map(|place| {

@@ -17,6 +17,9 @@ use super::{Context, Problem, Read, faults, ready};
 
 const REPLICAS_MAX: u16 = 100;
 
+/// The limit of DNS.
+const NAME_BYTES_MAX: usize = 253;
+
 /// All machines can run 512 programs at once, and clients need some.
 const MACHINES_MAX: u16 = 250;
 
@@ -63,6 +66,9 @@ pub(super) fn layout(services: &Node) -> Read<Layout> {
     let (mut layout, mut machines) = (Layout(Vec::new()), 0);
     for (key, node) in services.entries() {
         let (name, others) = (key.text(), layout.0.iter().map(|(name, _)| name.as_str()));
+        if name.len() > NAME_BYTES_MAX {
+            return key.refuse(format!("the name of a service may have {NAME_BYTES_MAX} letters"));
+        }
         check_name(name, others)
             .map_err(|why| key.problem(format!("the service `{name}` {why}")))?;
         let deployed = node.get("deploy").and_then(|deploy| deploy.get("replicas"));

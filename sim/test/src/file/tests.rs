@@ -124,6 +124,7 @@ fn a_mistake_names_its_line_and_its_cure() {
         ("mutants: { a: { NO: 1 } }", "no service uses ${NO}"),
         ("scripts: { a: { command: sh, runs: 2 } }", "during_faults"),
         ("workload: { protocol: resp, target: 'db-2:1' }", "no service `db-2`"),
+        ("workload: { protocol: resp, target: 'db:1', strict: [recover] }", "`recovery`?"),
         (&format!("{http}, lease: 1s }}"), "only for the model lock"),
         (&format!("{http}, requests: {{ read: GET / }} }}"), "needs `add`"),
         (&format!("{http}, requests: {{ read: 'GET /{{key}}' }} }}"), "two braces"),
@@ -148,6 +149,11 @@ fn size_and_nesting_are_bounded() {
     let peers = format!("{{{{peers {}}}}}", "a".repeat(9_000)).repeat(100);
     for (text, cause) in [
         ("#".repeat(2 << 20), "larger than 1 MiB"),
+        (
+            format!("{PLAIN}    replicas: 100\n    x-a: a{}", "{{peers '' ''}}".repeat(60_000)),
+            "128 MiB",
+        ),
+        (PLAIN.replace("db", &"a".repeat(999)), "253 letters"),
         ("- ".repeat(100_000), "deeper than 16"),
         ("x-a: &a [*a]".to_owned(), "deeper than 16"),
         (format!("x-0: &a0 a\n{}", laughs.collect::<String>()), "aliases"),

@@ -9,6 +9,7 @@ use super::placeholders::Place;
 use super::program::Surroundings;
 use super::requests::{Http, Resp};
 use super::shape::choices;
+use super::strict::Strict;
 use super::{Context, Problem, Read, keys, label, service};
 
 /// Keys that only some models or protocols have, with those.
@@ -38,6 +39,8 @@ pub(crate) struct Workload {
     pub(crate) timeout: Duration,
     pub(crate) value_bytes_max: Option<u64>,
     pub(crate) is_base64: bool,
+    /// `None`: the file does not say.
+    pub(crate) strict: Option<Strict>,
     pub(crate) missing: Vec<Problem>,
 }
 
@@ -166,6 +169,7 @@ pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
         rate: node.optional("rate", |rate| rate.number(1..=1_000))?,
         timeout: node.optional("timeout", |time| time.time(1))?.unwrap_or(Duration::from_secs(5)),
         value_bytes_max: node.optional("max_value_size", |size| size.bytes(most))?,
+        strict: node.optional("strict", Strict::read)?,
         is_base64: node.get("encoding").is_some(),
         missing,
     })

@@ -53,6 +53,10 @@ pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
             file.services.iter().all(|one| one.disk != FileSystem::Lossless),
             "each service is under test: give a dependency `trusted: true`",
         ),
+        (
+            file.workload.as_ref().is_some_and(|workload| workload.strict.is_none()),
+            "the workload would demand more with `strict: true`",
+        ),
     ]
     .into_iter()
     .filter_map(|(applies, note)| applies.then_some(note))

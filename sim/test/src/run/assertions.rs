@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use starling_guest::Program;
-use starling_guest::internal::Extras;
+use starling_guest::internal::{Extras, Tap};
 use starling_harness::internal::{Demand, Stated};
 use starling_world::{event, machine, process, system};
 
@@ -22,7 +22,7 @@ const REASONS_MAX: usize = 100;
 /// `program`, with its assertions going to the run.
 pub(super) fn tapped(program: &Program) -> Program {
     let mut program = program.clone();
-    Extras::of(&mut program).tap = Some((ASSERTIONS.into(), receive));
+    Extras::of(&mut program).tap = Some((ASSERTIONS.into(), Tap::new(receive, is_whole)));
     program
 }
 
@@ -46,8 +46,20 @@ pub(super) fn state_once(stated: Stated) {
     }
 }
 
+/// True if a line needs no more bytes to be read, or to be refused.
+fn is_whole(line: &[u8]) -> bool {
+    line.trim_ascii_end().ends_with(b"}") && !messages(line).is_err_and(|error| error.is_eof())
+}
+
+/// Some libraries begin a file with a byte order mark.
+fn messages(line: &[u8]) -> serde_json::Result<Vec<Value>> {
+    serde_json::Deserializer::from_slice(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line))
+        .into_iter()
+        .collect()
+}
+
 fn receive(line: Vec<u8>) {
-    match parse(line.trim_ascii()) {
+    match parse(&line) {
         Ok(stated) => stated.into_iter().for_each(state_once),
         Err(why) => fail(&format!(
             "writes a line that is no assertion: {why}.\n    {}",
@@ -60,13 +72,28 @@ fn fail(what: &str) -> ! {
     system::fail(format!("{} {what}", machine::name(process::current().machine)))
 }
 
-/// `None`: the line says something else, such as the version of an SDK.
-fn parse(line: &[u8]) -> Result<Option<Stated>, String> {
-    if line.is_empty() {
-        return Ok(None);
-    }
-    let line: Value = serde_json::from_slice(line).map_err(|error| error.to_string())?;
-    let (body, theirs) = line.get("antithesis_assert").map_or((&line, false), |body| (body, true));
+fn parse(line: &[u8]) -> Result<Vec<Stated>, String> {
+    messages(line)
+        .map_err(|error| error.to_string())?
+        .iter()
+        .filter_map(|one| meaning(one).transpose())
+        .collect()
+}
+
+/// True for the other messages of an SDK, such as its version or an event. Each has one key.
+fn is_other(message: &Value) -> bool {
+    let is_ours = |key: &str| {
+        ["always", "sometimes", "condition"].iter().any(|word| key.eq_ignore_ascii_case(word))
+    };
+    let is_assertion = |value: &Value| value.get("assert_type").is_some();
+    message.as_object().is_some_and(|all| {
+        all.len() == 1 && all.iter().all(|(key, value)| !is_ours(key) && !is_assertion(value))
+    })
+}
+
+/// `None`: the line says something else.
+fn meaning(line: &Value) -> Result<Option<Stated>, String> {
+    let (body, theirs) = line.get("antithesis_assert").map_or((line, false), |body| (body, true));
     let flag =
         |name: &str| body[name].as_bool().ok_or_else(|| format!("`{name}` must be true or false"));
     let (name, demand, holds) = if theirs {
@@ -87,7 +114,7 @@ fn parse(line: &[u8]) -> Result<Option<Stated>, String> {
         (name, Demand::Always, Some(flag("condition")?))
     } else if let Some(name) = body.get("sometimes") {
         (name, Demand::Sometimes, Some(flag("condition")?))
-    } else if body.get("condition").is_some_and(Value::is_boolean) || !body.is_object() {
+    } else if !is_other(body) {
         return Err("it needs `always` or `sometimes`".to_owned());
     } else {
         return Ok(None);
@@ -133,7 +160,7 @@ mod tests {
                 "assert_type": kind, "must_hit": must_hit, "hit": hit, "condition": true,
                 "message": "a\nb", "location": { "file": "a.go", "begin_line": 7 }, "details": [1],
             }});
-            let stated = parse(line.to_string().as_bytes()).unwrap().unwrap();
+            let stated = parse(line.to_string().as_bytes()).unwrap().remove(0);
             assert_eq!((&*stated.name, &*stated.details), ("a\\nb", "at a.go:7\n[1]"));
             (stated.demand, stated.holds)
         };
@@ -146,8 +173,14 @@ mod tests {
 
     #[test]
     fn other_messages_pass_and_broken_assertions_do_not() {
-        assert_eq!(parse(br#"{"antithesis_setup": {"status": "complete"}}"#), Ok(None));
-        for line in ["always", r#"{"always": "a"}"#, r#"{"allways": "a", "condition": false}"#] {
+        assert_eq!(parse(br#"{"antithesis_setup": {"status": "complete"}}"#), Ok(vec![]));
+        for line in [
+            "always",
+            r#"{"allways": "a", "holds": false}"#,
+            r#"{"Always": "a"}"#,
+            r#"{"always": "a"}"#,
+            r#"{"allways": "a", "condition": false}"#,
+        ] {
             assert!(parse(line.as_bytes()).is_err(), "{line}");
         }
     }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use starling_guest::internal::Child;
 use starling_harness::internal::{Demand, Stated, explain};
-use starling_harness::machine::ClientNo;
 use starling_harness::{Client, Outcome};
+use starling_world::process::{self, ProcessId};
 use starling_world::system;
 
 use super::wire::Wire;
@@ -73,6 +73,15 @@ struct State {
     misses: (u32, usize),
 }
 
+thread_local! {
+    static STATES: RefCell<BTreeMap<ProcessId, State>> = RefCell::default();
+}
+
+/// Closes the connections of the current client, and kills its process.
+pub(super) fn disconnect() {
+    drop(STATES.with_borrow_mut(|all| all.remove(&process::current())));
+}
+
 /// Sends `request`. `decode` gives the meaning of a result, or says what it should be.
 pub(super) async fn perform<R>(
     workload: &'static Workload,
@@ -80,13 +89,14 @@ pub(super) async fn perform<R>(
     request: Request,
     decode: impl FnOnce(&Value) -> Result<R, &'static str>,
 ) -> Outcome<R> {
-    thread_local! {
-        static STATES: RefCell<BTreeMap<ClientNo, State>> = RefCell::default();
-    }
-    let mut state = STATES.with_borrow_mut(|all| all.remove(&client.number)).unwrap_or_default();
+    let mut state =
+        STATES.with_borrow_mut(|all| all.remove(&process::current())).unwrap_or_default();
     let misses = if state.misses.0 == client.operation { state.misses.1 } else { 0 };
     // Last operations have ids in a row, so they meet each target. One that refuses is passed over.
-    let place = (client.operation as usize + misses).checked_rem(workload.targets.len());
+    let place = client
+        .target
+        .unwrap_or(client.operation as usize + misses)
+        .checked_rem(workload.targets.len());
     let target = place.map_or("", |place| &workload.targets[place].address);
     let mut request = request.with("id", client.operation).with("client", client.number.0);
     if request.name == "ack" {
@@ -123,7 +133,7 @@ pub(super) async fn perform<R>(
         decode(&reply.result).map_err(|wanted| invalid(&about, &reply, wanted))
     });
     state.misses = (client.operation, misses + usize::from(response.is_err()));
-    STATES.with_borrow_mut(|all| all.insert(client.number, state));
+    STATES.with_borrow_mut(|all| all.insert(process::current(), state));
     let (outcome, why) = match response {
         Ok(response) => return Outcome::Ok(response),
         Err(Miss::Failed(why)) => (Outcome::Failed, why),

@@ -27,7 +27,9 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
     doctor.services();
     if let Some(workload) = &file.workload {
         // With one client, no race hides what is wrong with the file.
-        doctor.clients("workload", &workload.missing, |sim| models::add(sim, workload, 1, Some(2)));
+        doctor.clients("workload", &workload.missing, |sim| {
+            models::add(sim, file, workload, 1, Some(2))
+        });
     }
     // A script after the faults may check what the workload and other scripts have done.
     let mut scripts: Vec<_> = file.scripts.iter().collect();
@@ -37,7 +39,7 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
     for one in scripts {
         earlier.push(one);
         let works = doctor.clients(&format!("script {}", one.name), &one.missing, |sim| {
-            workload.inspect(|workload| models::add(sim, workload, 1, Some(2)));
+            workload.inspect(|workload| models::add(sim, file, workload, 1, Some(2)));
             earlier.iter().for_each(|one| script::add(sim, one, None));
         });
         earlier.pop_if(|_| !works);

@@ -13,6 +13,7 @@ mod register;
 mod resp;
 mod script;
 mod service;
+mod strict;
 mod values;
 mod wire;
 
@@ -41,7 +42,7 @@ fn simulation(file: &'static File) -> Sim {
     Sim::described(|sim| {
         service::add_all(sim, file, &BTreeSet::new());
         if let Some(workload) = &file.workload {
-            models::add(sim, workload, workload.clients, workload.rate);
+            models::add(sim, file, workload, workload.clients, workload.rate);
         }
         file.scripts.iter().for_each(|one| script::add(sim, one, one.runs));
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));

@@ -7,16 +7,34 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use starling_harness::{Clients, Rng, Sim, linearizable};
+use starling_harness::internal::{FIRST_PROBE, Recovery};
+use starling_harness::{Clients, Outcome, Rng, Sim, linearizable};
 
 use super::client::{self, Request};
+use super::strict;
 use super::values::{Decoded, Values, number, success};
+use crate::file::File;
+use crate::file::strict::Strict;
 use crate::file::workload::{Model, Workload};
 
 /// Adds so many `clients`, and the check. After the faults they read at each target, and then each
 /// other kind of operation must succeed.
-pub(super) fn add(sim: &mut Sim, workload: &'static Workload, clients: u16, rate: Option<u16>) {
-    let mut load = Load { sim, workload, clients, rate, targets: workload.targets.len().max(1) };
+pub(super) fn add(
+    sim: &mut Sim,
+    file: &File,
+    workload: &'static Workload,
+    clients: u16,
+    rate: Option<u16>,
+) {
+    let mut load = Load {
+        sim,
+        workload,
+        clients,
+        rate,
+        targets: workload.targets.len().max(1),
+        strict: workload.strict.unwrap_or_default(),
+        recovery_within: file.ready_timeout.max(Duration::from_secs(30)),
+    };
     match workload.model {
         Model::None => load.unchecked(),
         Model::Register => load.register(),
@@ -27,12 +45,17 @@ pub(super) fn add(sim: &mut Sim, workload: &'static Workload, clients: u16, rate
     }
 }
 
+/// The name of an operation, and what makes one from a new number.
+type Probe<Op> = (&'static str, fn(u64) -> Op);
+
 struct Load<'a> {
     sim: &'a mut Sim,
     workload: &'static Workload,
     clients: u16,
     rate: Option<u16>,
     targets: usize,
+    strict: Strict,
+    recovery_within: Duration,
 }
 
 impl Load<'_> {
@@ -50,8 +73,11 @@ impl Load<'_> {
             let key = values.name(client.rng.pick(&starling_harness::register::KEYS));
             Request::new(name, key).with("value", values.text(client.operation.into()))
         };
+        let recovery = self
+            .recovery::<()>(Duration::ZERO, &[])
+            .map(|none| names.iter().fold(none, |all, name| all.probe(name, false, move |_| name)));
         let clients = self.clients(|rng| rng.pick(names), encode, |_, _, _| Ok(Done));
-        clients.last(names.iter().flat_map(|name| repeat_n(name, targets)));
+        clients.recovery(recovery).last(names.iter().flat_map(|name| repeat_n(name, targets)));
     }
 
     fn register(&mut self) {
@@ -81,7 +107,19 @@ impl Load<'_> {
         let writes = [Op::Write { key: key(), value: 1 }]
             .into_iter()
             .chain(swaps.into_iter().filter(|_| has_cas));
-        self.clients(Op::draw, encode, decode).last(reads.chain(writes)).follow(
+        let recovery = self.recovery(
+            Duration::ZERO,
+            &[
+                ("write", |value| Op::Write { key: KEYS[0].into(), value }),
+                ("read", |_| Op::Read { key: KEYS[0].into() }),
+                ("cas", |value| Op::CompareAndSet {
+                    key: KEYS[0].into(),
+                    expected: Some(1),
+                    value,
+                }),
+            ],
+        );
+        self.clients(Op::draw, encode, decode).recovery(recovery).last(reads.chain(writes)).follow(
             move |op, outcome| {
                 let mut client = starling_harness::client();
                 next(op, outcome, &mut client.rng).filter(|_| has_cas && !client.is_last)
@@ -96,16 +134,24 @@ impl Load<'_> {
             let Op::Add(value) = op else { return Request::new("read", values.name("set")) };
             Request::new("add", values.name("set")).with("value", values.text(*value))
         };
-        let decode = |op: &Op, result: &Value, values: Values| {
+        let Strict { no_duplicates, durable_reads, .. } = self.strict;
+        let decode = move |op: &Op, result: &Value, values: Values| {
             if let Op::Add(_) = op {
                 Ok(Response::Added)
+            } else if no_duplicates {
+                values.all(result).map(Response::Listed)
             } else {
                 values.all(result).map(Response::Elements)
             }
         };
         let last = repeat_n(Op::LastRead, self.targets).chain([Op::Add(1)]);
-        self.clients(Op::draw, encode, decode).last(last);
-        self.sim.check(Set::default());
+        let recovery = self.recovery(Duration::ZERO, &[("add", Op::Add), ("read", |_| Op::Read)]);
+        self.clients(Op::draw, encode, decode).recovery(recovery).last(last);
+        self.sim.check(if durable_reads {
+            Set::default().with_durable_reads()
+        } else {
+            Set::default()
+        });
     }
 
     fn counter(&mut self, is_eventual: bool) {
@@ -122,7 +168,9 @@ impl Load<'_> {
             }
         };
         let last = repeat_n(Op::LastRead, self.targets).chain([Op::Add(1)]);
-        self.clients(Op::draw, encode, decode).last(last);
+        let recovery =
+            self.recovery(Duration::ZERO, &[("add", |_| Op::Add(1)), ("read", |_| Op::Read)]);
+        self.clients(Op::draw, encode, decode).recovery(recovery).last(last);
         self.sim.check(if is_eventual {
             Counter::default().eventual()
         } else {
@@ -159,10 +207,24 @@ impl Load<'_> {
                 Response::Busy
             })
         };
+        let recovery = self.recovery(
+            lease.unwrap_or_default(),
+            &[("acquire", |owner| Op::Acquire { owner, hold_ms: 1 })],
+        );
+        let recovery = recovery.map(|all| {
+            all.review(move |calls| strict::after_acquire(calls, lease.is_some() || is_renewed))
+        });
+        let expiry = lease.filter(|_| self.strict.unreliable_clients);
         let attempts = (1..=self.targets as u64).map(|owner| Op::Acquire { owner, hold_ms: 1 });
         self.clients(Op::draw, encode, decode)
             .last(attempts.chain([Op::Release { owner: 1 }]))
-            .follow(Op::next);
+            .recovery(recovery)
+            .follow(move |op: &Op, outcome| {
+                let expiry =
+                    expiry.filter(|_| matches!(outcome, Outcome::Ok(Response::Granted(_))));
+                let next = op.next(outcome)?;
+                expiry.map_or(Some(next), |expiry| strict::unreliable(next, expiry, is_renewed))
+            });
         let check = lease.into_iter().fold(Lock::default(), Lock::with_lease);
         self.sim.check(if is_renewed { check.renewed() } else { check });
     }
@@ -186,11 +248,35 @@ impl Load<'_> {
         };
         let queue =
             if self.has("ack") { Queue::default().with_acks(redelivery) } else { Queue::default() };
+        let is_unreliable = self.strict.unreliable_clients;
+        let queue = if is_unreliable { queue.until_acked() } else { queue };
+        let recovery = self
+            .recovery(Duration::ZERO, &[("enqueue", Op::Enqueue), ("dequeue", |_| Op::Dequeue)]);
         let last = repeat_n(Op::DRAIN, self.targets).chain([Op::Enqueue(1)]);
         self.clients(Op::draw, encode, decode)
             .last(last)
-            .follow(move |op, outcome| queue.next(op, outcome));
+            .recovery(
+                recovery.map(|all| all.review(move |calls| strict::after_dequeue(calls, queue))),
+            )
+            .follow(move |op, outcome| {
+                let next = queue.next(op, outcome)?;
+                if is_unreliable { strict::unreliable(next, redelivery, true) } else { Some(next) }
+            });
         self.sim.check(queue);
+    }
+
+    /// A probe for each of `kinds`, if the workload demands recovery. That may take `longer`.
+    fn recovery<Op: Serialize + 'static>(
+        &self,
+        longer: Duration,
+        kinds: &[Probe<Op>],
+    ) -> Option<Recovery> {
+        let none = self
+            .strict
+            .recovery
+            .then(|| Recovery::new(self.targets, self.recovery_within + longer))?;
+        let kinds = kinds.iter().filter(|(name, _)| self.has(name));
+        Some(kinds.fold(none, |all, (name, op)| all.probe(name, *name == "read", *op)))
     }
 
     fn has(&self, operation: &str) -> bool {
@@ -208,10 +294,12 @@ impl Load<'_> {
         R: Debug + Send + 'static,
     {
         let workload = self.workload;
+        let bare_from = if self.strict.recovery { FIRST_PROBE.into() } else { u64::MAX };
         let call = move |op: Op| {
             let client = starling_harness::client();
             let values = Values {
                 seed: client.seed,
+                bare_from,
                 bytes_max: workload.value_bytes_max,
                 is_base64: workload.is_base64,
             };

@@ -17,6 +17,8 @@ pub(super) struct Values {
     pub(super) seed: u64,
     pub(super) bytes_max: Option<u64>,
     pub(super) is_base64: bool,
+    /// Numbers from here on get no letters. Probes write them before a branch has its seed.
+    pub(super) bare_from: u64,
 }
 
 impl Values {
@@ -31,7 +33,7 @@ impl Values {
 
     fn plain(self, number: u64) -> String {
         let (mut text, dice) = (number.to_string(), Dice::new(self.seed));
-        let Some(most) = self.bytes_max else { return text };
+        let Some(most) = self.bytes_max.filter(|_| number < self.bare_from) else { return text };
         let (mut of_run, mut own) = (dice.stream("sizes", 0, 0), dice.stream("value", 0, number));
         let most = if of_run.chance(40) { most } else { of_run.magnitude(1, most) };
         let len = if own.chance(10) { most } else { own.magnitude(1, most) } as usize;
@@ -119,7 +121,8 @@ mod tests {
     #[test]
     fn seeds_vary_the_sizes_up_to_the_limit() {
         let largest = |seed| {
-            let values = Values { seed, bytes_max: Some(5_000), is_base64: false };
+            let values =
+                Values { seed, bare_from: u64::MAX, bytes_max: Some(5_000), is_base64: false };
             (1..50).map(|number| values.text(number).len()).max().unwrap()
         };
         let sizes: BTreeSet<usize> = (0..20).map(largest).collect();
@@ -129,7 +132,12 @@ mod tests {
     #[test]
     fn a_value_is_read_back_unless_it_is_damaged() {
         for (seed, number) in (0..10).zip(100..) {
-            let values = Values { seed, bytes_max: Some(5_000), is_base64: seed % 2 == 0 };
+            let values = Values {
+                seed,
+                bare_from: u64::MAX,
+                bytes_max: Some(5_000),
+                is_base64: seed % 2 == 0,
+            };
             assert_eq!(values.value(&values.text(number).into()), Ok(Some(number)));
             let mut text = values.plain(number);
             text.pop();

@@ -12,6 +12,7 @@ mod kernel;
 mod limits;
 mod releases;
 mod services;
+mod strict;
 mod workloads;
 
 use std::path::PathBuf;

@@ -184,6 +184,22 @@ fn programs_state_assertions() {
 }
 
 #[test]
+fn an_assertion_needs_no_line_break() {
+    let project = Project::new("services: { app: { command: sh app.sh } }\nfaults: none");
+    let start = r#"printf '{"always": "a", "condition": true}{"always": "b", "details": {}'"#;
+    for (rest, code, part) in [
+        (r#"printf ', "condition": false}'; sleep 999"#, 1, "[b] it fails"),
+        (r#"printf ', "condition": true}'; echo"#, 0, ""),
+        ("true", 3, "no assertion: EOF"),
+        ("exec sh -c 'kill -KILL $$'", 0, ""),
+    ] {
+        project
+            .write("app.sh", &format!("({start}; {rest}) > $STARLING_ASSERTIONS; exec sleep 999"));
+        project.expect("replay 1", code, &[part]);
+    }
+}
+
+#[test]
 fn a_script_runs_throughout_and_counts_its_cases() {
     let project = Project::new(
         "

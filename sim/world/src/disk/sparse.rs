@@ -1,4 +1,5 @@
-//! The bytes and the holes of a file. Memory and time depend on what was written, not on its length.
+//! The bytes and the holes of a file. Memory and time depend on what was written, not on its
+//! length.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -13,7 +13,7 @@ use starling_world::disk::{Disk, SECTOR_BYTES, SPARSE_BYTES_MAX, Work};
 
 use super::file::{Backing, FileOps, Io, Open};
 use super::inotify;
-use super::lines::Lines;
+use super::lines::Tapped;
 use super::locks::Locks;
 use super::page_cache::{MappedFile, PageCache};
 use super::paths::{self, Node};
@@ -30,7 +30,7 @@ pub(crate) struct DiskFile {
     pub(crate) path: PathBuf,
     pub(crate) position: Cell<u64>,
     /// What gets all that is written, in place of the disk.
-    tap: Option<Lines>,
+    tap: Option<Tapped>,
 }
 
 impl DiskFile {
@@ -42,7 +42,7 @@ impl DiskFile {
     /// Adds the tap that the program of `t` has for this path, if any.
     pub(super) fn tapped(self, t: &Thread) -> Self {
         let tap = t.process.program.extras.tap.as_ref().filter(|(path, _)| *path == self.path);
-        Self { tap: tap.map(|(_, deliver)| Lines::new(*deliver)), ..self }
+        Self { tap: tap.map(|(_, tap)| Tapped::new(*tap)), ..self }
     }
 
     pub(crate) fn volume(&self) -> &Volume {

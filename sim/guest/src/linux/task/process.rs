@@ -66,8 +66,8 @@ enum Stage {
     Running,
     /// Its threads have yet to leave their calls.
     Ending(End),
-    /// It has ended, or another program has its place.
-    Gone,
+    /// It has ended in this way, or another program has its place.
+    Gone(Option<End>),
 }
 
 /// A real file that is mapped from its first byte.
@@ -206,7 +206,7 @@ impl Process {
         empty.load(command, |new| {
             output::flush(self);
             new.descriptors.take_over(&self.descriptors);
-            self.stage.set(Stage::Gone);
+            self.stage.set(Stage::Gone(None));
             self.threads().iter().for_each(|thread| thread.wake());
             self.entry.has_executed.set(true);
             self.machine.changed.ring();
@@ -239,6 +239,11 @@ impl Process {
 
     pub(crate) fn has_ended(&self) -> bool {
         !matches!(self.stage.get(), Stage::Running)
+    }
+
+    /// True if it has ended by a signal or an error, or because it was asked to.
+    pub(crate) fn is_cut_short(&self) -> bool {
+        matches!(self.stage.get(), Stage::Ending(end) | Stage::Gone(Some(end)) if end != End::Exit(0) || self.machine.is_stopping.get())
     }
 
     pub(super) fn is_main(&self) -> bool {
@@ -276,8 +281,7 @@ impl Process {
     pub(crate) fn set_end(&self, end: End) {
         if !self.has_ended() {
             self.stage.set(Stage::Ending(end));
-            let is_done = end == End::Exit(0) && !self.is_main() && !self.machine.is_stopping.get();
-            if !is_done && self.entry.job.is_none() {
+            if (self.is_cut_short() || self.is_main()) && self.entry.job.is_none() {
                 system::count(DIED);
             }
             self.entry.exited.get_or_init(|| Exited {
@@ -299,7 +303,7 @@ impl Process {
         if let Stage::Ending(end) = self.stage.get()
             && self.threads.borrow().is_empty()
         {
-            self.stage.set(Stage::Gone);
+            self.stage.set(Stage::Gone(Some(end)));
             output::flush(self);
             self.descriptors.close_all();
             state::release(self);

@@ -6,9 +6,9 @@
 //! no difference how often it has gone round. It is preempted at a fixed point of that cycle.
 //!
 //! A loop that counts its rounds never repeats. It is preempted if it has the instruction `pause`
-//! and watches memory, or once at the spin limit. Its count then differs from run to run, which the summary says.
-//! If a signal then interrupts it, as Go does to a goroutine, it holds nobody up. From then on that
-//! loop is preempted at once.
+//! and watches memory, or once at the spin limit. Its count then differs from run to run, which the
+//! summary says. If a signal then interrupts it, as Go does to a goroutine, it holds nobody up.
+//! From then on that loop is preempted at once.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

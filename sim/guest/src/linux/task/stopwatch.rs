@@ -5,7 +5,8 @@
 //!
 //! - Readings with no other call between them get further apart, up to 16 µs. This replays.
 //! - Work between two readings at one place that has grown to half a real second takes whole
-//!   simulated seconds. The round in which that happens depends on the host, which the summary says.
+//!   simulated seconds. The round in which that happens depends on the host, which the summary
+//!   says.
 
 use std::cell::Cell;
 use std::ops::Range;

@@ -76,10 +76,11 @@ impl Thread {
             let mut running = (own.process.machine.run)(&own);
             let mut shown = (own.name.get(), own.label());
             poll_fn(|cx| {
+                CURRENT.set(Rc::downgrade(&own));
                 if own.process.has_ended() {
                     return Poll::Ready(());
                 }
-                CURRENT.set(Rc::downgrade(&own));
+
                 own.calls.set(0);
                 own.is_idle.set(false);
                 if shown.0 != own.name.get() {

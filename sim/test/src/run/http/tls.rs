@@ -1,5 +1,5 @@
-//! TLS 1.3 with random numbers from the seed. No connection leaves the simulation, and replicas have
-//! names that no certificate has. So any certificate is accepted.
+//! TLS 1.3 with random numbers from the seed. No connection leaves the simulation, and replicas
+//! have names that no certificate has. So any certificate is accepted.
 
 use std::io;
 use std::sync::Arc;
