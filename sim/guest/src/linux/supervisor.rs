@@ -77,13 +77,16 @@ fn is_trusted() -> bool {
 async fn rest(machine: &Machine) {
     const LOOKS_MAX: u32 = 10_000;
     const QUIET_LOOKS: u32 = 2_000;
+    // A server may put off a write until its next tick. One that always writes does not get this.
+    const TICK_LOOKS: u32 = 250;
     let (mut known, mut quiet, mut was_idle) = (None, 0, false);
-    for _ in 0..LOOKS_MAX {
+    for look in 0..LOOKS_MAX {
         let changes = on_disk(|disk| Ok(disk.changes())).ok();
         quiet = if std::mem::replace(&mut known, changes) == changes { quiet + 1 } else { 0 };
         let is_idle =
             machine.processes().iter().flat_map(|one| one.threads()).all(|t| t.is_idle.get());
-        if is_idle && was_idle && quiet > 0 || quiet >= QUIET_LOOKS {
+        let needed = if look < LOOKS_MAX / 2 { TICK_LOOKS } else { 1 };
+        if is_idle && was_idle && quiet >= needed || quiet >= QUIET_LOOKS {
             return;
         }
         was_idle = is_idle;

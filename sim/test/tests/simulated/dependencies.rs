@@ -48,3 +48,15 @@ fn a_sweep_counts_known_failures_and_goes_on() {
     project.expect(&format!("CHECK=progress {sweep}"), 3, &[]);
     project.expect(&format!("FAULT=power_loss {sweep}"), 4, &["seeds end in a known failure"]);
 }
+
+#[test]
+fn a_trusted_server_writes_what_it_has_put_off() {
+    if starling_tests::needs::REDIS.is_missing() {
+        return;
+    }
+    let project = Project::new("services: { db: { command: redis-server --protected-mode no --appendonly yes, trusted: true } }
+workload: { model: set, protocol: resp, target: 'db:6379', rate: 10 }
+duration: 20s
+faults: [crash, power_loss, slow_disk]");
+    project.expect("sweep --seeds 1..13", 0, &[]);
+}
