@@ -35,8 +35,9 @@ class Handler(BaseHTTPRequestHandler):
 
 
 server = HTTPServer(("", 80), Handler)
-if WAY == "tls":
+if WAY.startswith("TLS"):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.maximum_version = ssl.TLSVersion[WAY]
     context.load_cert_chain("/data/cert", "/data/key")
     server.socket = context.wrap_socket(server.socket, server_side=True)
 server.serve_forever()

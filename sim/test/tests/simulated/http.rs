@@ -47,8 +47,11 @@ fn a_number_may_be_cut_only_if_a_process_dies() {
 #[test]
 fn tls_replays() {
     let Some(project) = counter().filter(|_| !needs::OPENSSL.is_missing()) else { return };
-    let tls = "WAY=tls SCHEME=https 'PRE=openssl req -x509 -noenc -subj /CN=a -newkey ed25519 \
-               -keyout /data/key -out /data/cert'";
-    project.expect(&format!("{tls} sweep --seeds 1"), 0, &[", 0 unknown"]);
-    project.expect(&format!("{tls} check-determinism --seeds 1"), 0, &[]);
+    let tls = "SCHEME=https 'PRE=openssl req -x509 -noenc -subj /CN=a -newkey ec \
+               -pkeyopt group:P-256 -keyout /data/key -out /data/cert'";
+    for version in ["TLSv1_2", "TLSv1_3"] {
+        let tls = format!("WAY={version} {tls}");
+        project.expect(&format!("{tls} sweep --seeds 1"), 0, &[", 0 unknown"]);
+        project.expect(&format!("{tls} check-determinism --seeds 1"), 0, &[]);
+    }
 }

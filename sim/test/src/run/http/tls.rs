@@ -1,4 +1,4 @@
-//! TLS 1.3 with random numbers from the seed. No connection leaves the simulation, and replicas
+//! TLS with random numbers from the seed. No connection leaves the simulation, and replicas
 //! have names that no certificate has. So any certificate is accepted.
 
 use std::io;
@@ -15,10 +15,11 @@ use tokio_rustls::client::TlsStream;
 pub(super) async fn connect(host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
     starling_cryptography::check_processor()?;
     let mut provider = starling_cryptography::of_connections();
+    provider.cipher_suites = rustls_graviola::default_provider().cipher_suites;
     provider.kx_groups.push(starling_cryptography::P256_EXCHANGE);
     let verifier = AnyCertificate(provider.signature_verification_algorithms.supported_schemes());
     let mut config = ClientConfig::builder_with_provider(provider.into())
-        .with_protocol_versions(&[&rustls::version::TLS13])
+        .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
@@ -28,7 +29,7 @@ pub(super) async fn connect(host: &str, stream: TcpStream) -> io::Result<TlsStre
     let name = ServerName::try_from(host.split(':').next().unwrap_or(host).to_owned())
         .map_err(io::Error::other)?;
     let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    connected.map_err(|error| io::Error::other(format!("no handshake of TLS 1.3: {error}")))
+    connected.map_err(|error| io::Error::other(format!("the TLS handshake fails: {error}")))
 }
 
 #[derive(Debug)]
