@@ -43,7 +43,7 @@ pub(crate) async fn serve(program: Program) -> End {
             end = machine.ended() => end,
             end = stop_when_asked(&machine) => end,
             never = kill_single_processes(&machine), if kills_one && !is_trusted() => match never {},
-            () = system::defer_kills(rest(&machine)), if is_trusted() => End::Signal(libc::SIGKILL),
+            () = die_at_rest(&machine), if is_trusted() => End::Signal(libc::SIGKILL),
             never = notice_stores() => match never {},
         };
         send.send(end).ok();
@@ -70,6 +70,25 @@ async fn stop_when_asked(machine: &Rc<Machine>) -> End {
 fn is_trusted() -> bool {
     on_disk(|disk| Ok(disk.file_system()))
         .is_ok_and(|kind| kind == Some(disk::FileSystem::Lossless))
+}
+
+/// Puts off a kill of a trusted machine. A server that is ready often goes on with its first start,
+/// and writes the result with its next periodic flush. So the first process gets some time.
+async fn die_at_rest(machine: &Machine) {
+    const FIRST_START_SECONDS: u32 = 10;
+    let (grown, is_grown) = oneshot::channel();
+    let grow = async {
+        // In steps, so that a pause does not count.
+        for _ in (0..FIRST_START_SECONDS).filter(|_| process::current().epoch == 1) {
+            time::sleep(Duration::from_secs(1)).await;
+        }
+        grown.send(()).ok();
+    };
+    let die = system::defer_kills(async {
+        is_grown.await.ok();
+        rest(machine).await;
+    });
+    tokio::join!(grow, die);
 }
 
 /// Waits until no thread is in the middle of its work on a file: all are idle, or the disk has not
