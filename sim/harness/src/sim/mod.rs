@@ -344,7 +344,9 @@ impl Subject for Sim {
         } else if self.clients.is_some() && summary.succeeded() == 0 {
             Some("no operation succeeded".to_owned())
         } else if !self.checks.is_empty() && own.iter().all(|name| summary.checked(name) == 0) {
-            Some(format!("no run had a case for {}", own.join(" or ")))
+            let exemption = own.iter().find_map(|name| summary.exemption(name));
+            let why = exemption.map(|name| format!(", but for those with the exemption `{name}`"));
+            Some(format!("no run had a case for {}{}", own.join(" or "), why.unwrap_or_default()))
         } else {
             None
         }

@@ -93,6 +93,11 @@ impl Summary {
         self.checks.0.get(check).map_or(0, |cases| cases.checked)
     }
 
+    /// The most frequent exemption of `check`.
+    pub(crate) fn exemption(&self, check: &str) -> Option<&str> {
+        Some(self.checks.0.get(check)?.reasons().first()?.0)
+    }
+
     /// The counts of all checks, for other programs.
     pub(crate) fn checks_json(&self) -> serde_json::Value {
         self.checks.json(&self.invariants)
