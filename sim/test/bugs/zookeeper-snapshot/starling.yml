@@ -16,4 +16,6 @@ workload:
   command: [/usr/bin/python3, client.py]
   target: zk:2181
 
+# It writes that file twice, so ext4 takes it for a replacement, and commits it with the log.
+disk: xfs
 faults: [usual, "${CONTROL:+-}power_loss"]

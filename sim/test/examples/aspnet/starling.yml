@@ -8,6 +8,7 @@ services:
 
 workload:
   model: counter
+  strict: true
   protocol: http
   target: app:8080
   requests:

@@ -15,6 +15,7 @@ services:
 
 workload:
   model: register
+  strict: true
   protocol: http
   target: etcd:2379
   encoding: base64
@@ -33,5 +34,6 @@ workload:
          "success": [{"request_put": {"key": "{{key}}", "value": "{{value}}"}}]}
       result: /succeeded
 
-# A kill in the first start would find ../../bugs/etcd-first-start.
-faults: [usual, -first_start]
+known_failures:
+  # See ../../bugs/etcd-first-start.
+  - { check: progress, symptom: publish error }

@@ -10,6 +10,7 @@ services:
 
 workload:
   model: counter
+  strict: true
   protocol: http
   target: proxy:8000
   requests:

@@ -9,10 +9,10 @@ services:
     torn_appends: zeros
     post_ready:
       - command: mariadb --socket=/tmp/db.sock --user=root --execute="source schema.sql"
-      - command: sync
 
 workload:
   model: register
+  strict: true
   command: [/usr/bin/python3, client.py]
   target: db:3306
   clients: 2

@@ -10,16 +10,19 @@ services:
     post_ready:
       # It declares the queue. After a kill in its first seconds, a queue never elects a leader.
       - command: [/usr/bin/python3, -c, "import client, time; client.connect(); time.sleep(12)"]
-      # The first start does not sync its feature flags. Without them there are no quorum queues.
+      # The first start syncs few of its files, and a run is over before Linux writes them back.
       - command: sync
 
 workload:
   model: queue
+  strict: true
   command: [/usr/bin/python3, client.py]
   operations: [enqueue, dequeue, ack]
   target: broker:5672
   clients: 2
   rate: 5
 
-# It renames each new log without a sync of the folder, so a power loss can take the whole log.
-faults: [usual, -first_start, -power_loss]
+known_failures:
+  # A first start that is cut short leaves an empty cookie, or half of its tables.
+  - { check: progress, symptom: Too short cookie string }
+  - { check: progress, symptom: timeout_waiting_for_tables }
