@@ -12,7 +12,7 @@ x-node: &node
   command: machine.py serve main node-1 node-2 skewed-1
   ready: { command: [sh, -c, "unset STARLING_ASSERTIONS; starling health --config /dev/shm/node.yml"] }
   kill: all
-  torn_appends: zeros
+  disk: posix
 
 # A majority of the replicas' clocks must be right.
 faults: [usual, -clock_step]
