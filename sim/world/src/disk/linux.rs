@@ -277,10 +277,11 @@ impl Disk {
     ///
     /// # Errors
     /// EBADF, `IsADirectory`.
-    pub fn contents(&mut self, handle: HandleId) -> io::Result<Vec<u8>> {
+    pub fn contents(&mut self, handle: HandleId) -> io::Result<&[u8]> {
         let id = self.inode_of(handle)?;
         self.collect(id, 0..usize::MAX);
-        Ok(self.file_mut(id)?.cached.to_vec())
+        self.lent = self.file_mut(id)?.cached.to_vec();
+        Ok(&self.lent)
     }
 
     /// Sets whether a torn append may hold garbage, as on ext4 with `data=writeback`.

@@ -60,6 +60,8 @@ pub struct Disk {
     /// The simulated time. The world sets it.
     pub(crate) now_ns: u64,
     pub(crate) losses: Vec<super::Loss>,
+    /// The bytes that [`Disk::contents`] has returned last.
+    pub(super) lent: Vec<u8>,
 }
 
 impl Disk {
@@ -83,6 +85,7 @@ impl Disk {
             orders_appends: false,
             now_ns: 0,
             losses: Vec::new(),
+            lent: Vec::new(),
         };
         disk.wipe();
         disk

@@ -113,6 +113,11 @@ impl Disk {
         Ok(created.0 + 1)
     }
 
+    /// Returns the sum of the lengths of all files that have a name or a handle, holes included.
+    pub fn lengths(&self) -> u64 {
+        self.inodes.values().filter(|inode| !inode.freed).map(|inode| inode.len()).sum()
+    }
+
     /// Returns about the space that a file needs to have these `bytes`, beyond what it has.
     ///
     /// # Errors

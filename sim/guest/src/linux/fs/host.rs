@@ -297,7 +297,7 @@ pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBu
         shared::unnamed(bytes)?
     } else if let Some(stored) = node.stored() {
         let handle = stored.open()?;
-        stored.volume.with(|disk| shared::unnamed(&disk.contents(handle.id)?))??
+        stored.volume.with(|disk| shared::unnamed(disk.contents(handle.id)?))??
     } else {
         open(process, &found.path)?
     };
