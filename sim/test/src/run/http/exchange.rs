@@ -9,9 +9,9 @@ use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use starling_guest::internal::deaths;
-use starling_http1::io::HyperIo;
 use starling_world::net::TcpStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -77,7 +77,7 @@ impl Outgoing {
     }
 
     /// It gets the usual headers, unless it has its own.
-    fn build(&self) -> hyper::http::Result<starling_http1::Request> {
+    fn build(&self) -> hyper::http::Result<hyper::Request<Full<Bytes>>> {
         let Self { method, address, path, headers, body, .. } = self;
         let is_json = matches!(body.trim_ascii_start(), [b'{' | b'[', ..]);
         let usual = [
@@ -106,7 +106,7 @@ impl Outgoing {
 
 async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: starling_http1::Request,
+    request: hyper::Request<Full<Bytes>>,
 ) -> io::Result<Response> {
     let mut builder = http1::Builder::new();
     // Small servers compare the names of headers as they are usually written.
@@ -115,7 +115,7 @@ async fn send(
         .max_headers(HEADERS_MAX)
         .writev(false)
         .allow_obsolete_multiline_headers_in_responses(true);
-    let (mut sender, driver) = builder.handshake(HyperIo::new(stream)).await.map_err(explained)?;
+    let (mut sender, driver) = builder.handshake(TokioIo::new(stream)).await.map_err(explained)?;
     let drive = async {
         // The sender gets its errors too.
         driver.await.ok();

@@ -13,10 +13,8 @@ use tokio_rustls::client::TlsStream;
 
 /// `host` may have a port.
 pub(super) async fn connect(host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-    starling_cryptography::check_processor()?;
-    let mut provider = starling_cryptography::of_connections();
-    provider.cipher_suites = rustls_graviola::default_provider().cipher_suites;
-    provider.kx_groups.push(starling_cryptography::P256_EXCHANGE);
+    // madsim answers its calls of `getrandom`.
+    let provider = rustls_graviola::default_provider();
     let verifier = AnyCertificate(provider.signature_verification_algorithms.supported_schemes());
     let mut config = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()
