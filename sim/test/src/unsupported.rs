@@ -1,6 +1,7 @@
 //! Where no simulation can run.
 
 use std::path::Path;
+use std::time::Duration;
 
 use starling_harness::cli::Commands;
 use starling_harness::output;
@@ -10,10 +11,10 @@ use starling_harness::subject::NoFlags;
 use crate::file::File;
 
 pub(crate) fn execute(file: &File, _: Commands<NoFlags>, path: &Path, name: &str) -> u8 {
-    doctor(file, path, name)
+    doctor(file, path, name, Duration::ZERO)
 }
 
-pub(crate) fn doctor(_: &File, _: &Path, _: &str, _limit: std::time::Duration) -> u8 {
+pub(crate) fn doctor(_: &File, _: &Path, _: &str, _: Duration) -> u8 {
     output::notice(if cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")) {
         "starling-test was built without its simulated world. Build it again like this:\n\
          RUSTFLAGS=\"--cfg madsim\" cargo install --force …"
