@@ -1,15 +1,29 @@
 //! What `starling-test` needs beyond the public interface.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::Program;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
-pub use crate::platform::job::{Child, Exit, deaths, has_started, last_output, serve};
+pub use crate::platform::job::{Child, Exit, deaths, has_started, last_output, readable, serve};
+pub use crate::root::{Body, Root, Tree, TreeEntry};
 
 /// More settings of a [`Program`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Extras {
+    /// With this it sees no file of the host, and `mounts` do not count.
+    pub root: Option<Root>,
+    /// Its first argument, in place of its path.
+    pub first_argument: Option<String>,
+    /// What it calls its machine, in place of the machine's name.
+    pub hostname: Option<String>,
+    /// The signal that asks it to stop, in place of SIGTERM.
+    pub stop_signal: Option<i32>,
+    /// The time from that signal to a kill, in place of 10 s.
+    pub stop_within: Option<Duration>,
+    /// Symbolic links that each new disk has, with their texts.
+    pub initial_links: Vec<(PathBuf, PathBuf)>,
     /// The folder in which it starts, in place of `/data`.
     pub working_folder: Option<PathBuf>,
     /// Real files at other paths. Of two with the same path, the later one counts.
@@ -29,6 +43,10 @@ pub struct Extras {
     /// What messages call a setting, by the name of its method.
     pub setting_names: &'static [(&'static str, &'static str)],
 }
+
+/// The names of the signals from 1 on, without `SIG`.
+pub const SIGNALS: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM \
+    STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
 
 /// Picks names of files.
 pub type Names = fn(&str) -> bool;
@@ -58,12 +76,19 @@ pub struct Mount {
     pub target: PathBuf,
     /// New files can be made in its folders. They go to the machine's disk.
     pub is_overlay: bool,
+    /// It covers what the host has at `target`, and its symbolic links lead to paths of the guest.
+    pub is_volume: bool,
 }
 
 impl Mount {
     /// Shows `source` at `target`.
     pub const fn new(source: PathBuf, target: PathBuf, is_overlay: bool) -> Self {
-        Self { source, target, is_overlay }
+        Self { source, target, is_overlay, is_volume: false }
+    }
+
+    /// Shows `source` at `target` as a [volume](Self::is_volume).
+    pub const fn volume(source: PathBuf, target: PathBuf, is_overlay: bool) -> Self {
+        Self { source, target, is_overlay, is_volume: true }
     }
 
     /// The innermost of `mounts` that has the guest's `path`, and the real path of that.

@@ -35,6 +35,7 @@ mod linux;
 #[path = "unsupported.rs"]
 mod platform;
 mod program;
+mod root;
 
 use std::fmt::Debug;
 use std::future::Future;

@@ -124,6 +124,7 @@ impl Program {
     pub(crate) fn surrounding(&self, command: &Self) -> Self {
         let (mut all, own) = (self.clone(), command.clone());
         (all.code, all.arguments) = (own.code, own.arguments);
+        all.extras.first_argument = own.extras.first_argument;
         all.environment.extend(own.environment);
         all.files.extend(own.files);
         all.initial_files.extend(own.initial_files);

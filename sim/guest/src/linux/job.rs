@@ -72,7 +72,7 @@ impl Child {
             (oneshot::channel(), Arc::new(LastLines::new(LAST_LINES)));
         let machine = current().unwrap_or_else(|| {
             system::sync_new_paths(true);
-            register(Machine::new(false, calls::RUN))
+            register(Machine::new(false, calls::RUN, None))
         });
         let job = Rc::new(Job { output: Arc::clone(&output), refusals: Refusals::default() });
         let first = Process::start_in(&machine, program.may_exit(), None, Some(Rc::clone(&job)));
@@ -173,4 +173,12 @@ pub fn last_output() -> String {
     MACHINES
         .with_borrow(|all| Some(all.get(&process::current())?.1.paragraph()))
         .unwrap_or_default()
+}
+
+/// The real paths at and below which `program` and its set-up read files.
+pub fn readable(program: &Program) -> Vec<std::path::PathBuf> {
+    match &program.extras.root {
+        Some(root) => root.tree.sources(),
+        None => crate::linux::fs::host::Roots::of(program).sources(),
+    }
 }

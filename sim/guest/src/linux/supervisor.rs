@@ -15,7 +15,7 @@ use starling_world::disk::{self, Disk};
 use starling_world::{machine, process, rng, signal, system, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::linux::task::machine::{INIT, Machine};
+use crate::linux::task::machine::Machine;
 use crate::linux::task::process::{End, Process};
 use crate::linux::task::signals;
 use crate::linux::{calls, job};
@@ -35,13 +35,16 @@ pub(crate) async fn serve(program: Program) -> End {
     let (send, ended) = oneshot::channel();
     system::spawn_local(async move {
         set_up(&program).await;
-        let (machine, kills_one) =
-            (job::register(Machine::new(false, calls::RUN)), !program.is_killed_together);
+        let (machine, kills_one) = (
+            job::register(Machine::new(false, calls::RUN, program.extras.root.as_ref())),
+            !program.is_killed_together,
+        );
+        let within = program.extras.stop_within.unwrap_or(STOP_WITHIN);
         Process::start(&machine, program, None);
         let end = tokio::select! {
             biased;
             end = machine.ended() => end,
-            end = stop_when_asked(&machine) => end,
+            end = stop_when_asked(&machine, within) => end,
             never = kill_single_processes(&machine), if kills_one && !is_trusted() => match never {},
             () = die_at_rest(&machine), if is_trusted() => End::Signal(libc::SIGKILL),
             never = notice_stores() => match never {},
@@ -51,14 +54,14 @@ pub(crate) async fn serve(program: Program) -> End {
     ended.await.expect("the task ends with the process")
 }
 
-async fn stop_when_asked(machine: &Rc<Machine>) -> End {
+async fn stop_when_asked(machine: &Rc<Machine>, within: Duration) -> End {
     signal::shutdown().await.ok();
     if is_trusted() {
         rest(machine).await;
     }
     machine.is_stopping.set(true);
-    machine.process(machine.main_id()).inspect(|main| signals::send(main, libc::SIGTERM));
-    time::sleep(STOP_WITHIN).await;
+    machine.process(machine.main_id()).inspect(|main| signals::send(main, main.stop_signal()));
+    time::sleep(within).await;
     if is_trusted() {
         rest(machine).await;
     }
@@ -135,7 +138,7 @@ async fn kill_single_processes(machine: &Rc<Machine>) -> Infallible {
         let others = machine.others();
         let Some(index) = (pick as usize).checked_rem(others.len()) else { continue };
         let victim = &others[index];
-        if victim.entry.parent.get() == INIT {
+        if victim.entry.is_orphan.get() {
             // No process would start an orphan again.
             system::count("process_kill_orphan");
             system::print("stderr", || "(the fault kills all processes)".to_owned());
@@ -163,22 +166,24 @@ async fn set_up(program: &Program) {
     }
     system::intercept_kills(|_| true);
     defer_disk_faults(true);
-    mark(SET_UP_BEGUN);
+    mark(program, SET_UP_BEGUN);
     for command in &program.set_up {
-        let machine = job::register(Machine::new(true, calls::RUN));
+        let machine = job::register(Machine::new(true, calls::RUN, program.extras.root.as_ref()));
         Process::start(&machine, program.surrounding(command), None);
         machine.ended().await;
     }
-    mark(SET_UP_DONE);
+    mark(program, SET_UP_DONE);
     defer_disk_faults(false);
     system::intercept_kills(|_| false);
     trace::add(events::ProcessSetUp.pack());
 }
 
 /// Makes all of the disk durable, with a file at `path`.
-fn mark(path: &str) {
+fn mark(program: &Program, path: &str) {
     let marked = on_disk(|disk| {
-        disk.create_dir_all(Path::new("/data"))?;
+        if program.extras.root.is_none() {
+            disk.create_dir_all(Path::new("/data"))?;
+        }
         disk.install(Path::new(path), Some(&[])).map(|_| disk.sync_everything())
     });
     if let Err(error) = marked

@@ -70,6 +70,10 @@ impl Disk {
                 };
                 return symlink(up + &target, to);
             }
+            // An unchanged file of an image.
+            Body::File(_) if attributes.origin.is_some_and(|own| own.bytes.is_some()) => {
+                return Ok(());
+            }
             // A socket or a pipe.
             Body::File(_) if ![0, REGULAR].contains(&(attributes.mode & TYPE)) => return Ok(()),
             Body::File(body) => {

@@ -72,6 +72,8 @@ pub use linux::Mirror;
 pub use losses::{Damaged, Loss, Unsynced};
 pub use model::{Disk, HandleId, Synced};
 #[doc(hidden)]
+#[doc(hidden)]
+pub use nodes::Origin;
 pub use nodes::{Attributes, ROOT_INODE};
 pub use timing::Work;
 

@@ -3,12 +3,12 @@
 //! The disk keeps attributes and does not interpret them. A change of them is durable at once. A
 //! symbolic link or a socket is an empty file whose attributes say what it is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::faults::{errno, os_error};
-use super::names::{Body, InodeId, ROOT};
+use super::names::{Body, Inode, InodeId, Name, ROOT};
 use super::{Disk, HandleId, Metadata};
 
 /// What an inode has besides its bytes or names.
@@ -23,6 +23,26 @@ pub struct Attributes {
     pub target: Vec<u8>,
     /// The extended attributes, by name.
     pub extended: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// Its user and its group. `None`: they were never set.
+    #[doc(hidden)]
+    pub owner: Option<[u32; 2]>,
+    /// `None`: it was made on this disk.
+    #[doc(hidden)]
+    pub origin: Option<Box<Origin>>,
+}
+
+/// The entry of an image from which an inode was [adopted](Disk::adopt).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Origin {
+    /// Its path in the image.
+    pub path: PathBuf,
+    /// The real file that has its bytes, and their number. `None`: they are on the disk.
+    pub bytes: Option<(PathBuf, u64)>,
+    /// The names of a folder that were adopted. The image no longer counts for them.
+    pub adopted: BTreeSet<String>,
+    /// It cannot be changed.
+    pub is_read_only: bool,
 }
 
 /// The inode number of the root folder.
@@ -111,6 +131,28 @@ impl Disk {
         self.used += self.inode(created).space();
         self.sync_new_path(created);
         Ok(created.0 + 1)
+    }
+
+    /// Adds an empty file or folder as if `folder` had always had it, and returns its inode. Unlike
+    /// [`install`](Self::install), it makes no other change durable. The name must be unused.
+    pub fn adopt(&mut self, folder: u64, name: &str, is_folder: bool) -> Option<u64> {
+        let (dir, new) = (id(folder), InodeId(self.next()));
+        let Body::Dir(names) = &mut self.inodes.get_mut(&dir)?.body else { return None };
+        names.live.insert(name.to_owned(), new);
+        names.durable.insert(name.to_owned(), new);
+        let body =
+            if is_folder { Body::Dir(Default::default()) } else { Body::File(Default::default()) };
+        let name = Some(Name { dir, name: name.to_owned() });
+        self.inodes.insert(new, Inode { name, pins: 1, ..Inode::new(body) });
+        Some(new.0 + 1)
+    }
+
+    /// Gives an adopted file that is still empty its durable `bytes`, whatever faults are active.
+    pub fn fill(&mut self, number: u64, bytes: &[u8]) {
+        if let Some(inode) = self.inodes.get_mut(&id(number)) {
+            inode.body = Body::File(super::file::FileBody::holding(bytes));
+            self.used += inode.space();
+        }
     }
 
     /// Returns the sum of the lengths of all files that have a name or a handle, holes included.

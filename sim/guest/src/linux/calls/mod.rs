@@ -21,6 +21,7 @@ mod table;
 mod threads;
 mod time;
 mod transfer;
+mod users;
 mod vocabulary;
 
 use crate::linux::task::machine::Run;

@@ -9,7 +9,7 @@ use super::flags::*;
 use super::vocabulary::{Of, Vocabulary as _};
 use super::{
     contents, copies, descriptors, mappings, messages, option_names, poll, probes, processes,
-    sockets, system, threads, time, transfer,
+    sockets, system, threads, time, transfer, users,
 };
 use crate::linux::fs::epoll::{self, Epoll};
 use crate::linux::fs::eventfd::Counter;
@@ -26,11 +26,12 @@ use crate::linux::memory::layouts::{
 use crate::linux::memory::pointer::Ptr;
 use crate::linux::net::control::Control;
 use crate::linux::net::options;
-use crate::linux::task::machine::{PROCESSORS, USER};
+use crate::linux::task::credentials::Whose::{Group, User};
+use crate::linux::task::machine::PROCESSORS;
 use crate::linux::task::thread::Thread;
 use crate::linux::task::{children, function, groups, limits, priorities, signals, timers};
 use crate::linux::time::formats::Time;
-use crate::linux::{Error, Result, errno, require};
+use crate::linux::{Error, Result, require};
 
 /// Declares calls: `name(argument: type, ..) => answer,`.
 macro_rules! calls {
@@ -96,7 +97,7 @@ calls! { t;
     exit_group(code: i32) => threads::exit_group(t, code),
     arch_prctl(command: Of<ArchCommand>, at: Word) => threads::set_pointer(t, command, at),
     set_tid_address(at: Word) => threads::set_id_address(t, at),
-    prctl(command: Of<Prctl>, argument: Word) => threads::control(t, command, argument),
+    prctl(command: Of<Prctl>, a: Word, b: Word) => threads::control(t, command, [a, b]),
     gettid() => Ok(t.id as u64),
     sched_yield() => threads::give_way(t).await,
     membarrier(command: Of<Barrier>, _flags: Of<NoFlags>) => {
@@ -122,7 +123,7 @@ calls! { t;
         kind: Of<IdKind>, id: i32, info: To<[i32; 7]>, flags: Of<WaitIdOptions>, usage: To<rusage>
     ) => children::wait_for(t, (kind, id), info, flags, usage).await,
     getpid() => Ok(t.process.id as u64),
-    getppid() => Ok(t.process.entry.parent.get() as u64),
+    getppid() => Ok(t.process.entry.shown_parent() as u64),
     getpgid(id: i32) => groups::group(t, id),
     getpgrp() => groups::group(t, 0),
     setpgid(id: i32, group: i32) => groups::set_group(t, id, group),
@@ -214,16 +215,24 @@ calls! { t;
     times(to: To<[u64; 4]>) => system::ticks(to),
     getcpu(processor: To<u32>, node: To<u32>) =>
         processor.write_optional(&(t.id as u32 % PROCESSORS)).and(node.write_optional(&0)),
-    getuid | geteuid | getgid | getegid() => Ok(USER),
-    getresuid | getresgid(a: To<u32>, b: To<u32>, c: To<u32>) => system::get_ids(&[a, b, c]),
-    getgroups(room: i32, to: To<u32>) => system::groups(room, to),
-    setuid | setgid(id: i32) => system::set_ids(&[id]),
-    setreuid | setregid(a: i32, b: i32) => system::set_ids(&[a, b]),
-    setresuid | setresgid(a: i32, b: i32, c: i32) => system::set_ids(&[a, b, c]),
-    setfsuid | setfsgid(_id: i32) => Ok(USER),
-    setgroups() => errno(libc::EPERM),
-    capset(_header: Word, sets: In<[u32; 3]>) => require(sets == [0; 3], libc::EPERM).map(|()| 0),
-    capget(header: To<u32>, to: To<u8>) => priorities::capabilities(header, to),
+    getuid() => Ok(users::own(t).of(User).real.into()),
+    geteuid() => Ok(users::own(t).of(User).effective.into()),
+    getresuid(a: To<u32>, b: To<u32>, c: To<u32>) => users::get_three(t, User, [a, b, c]),
+    setuid(id: u32) => users::own(t).set_one(User, id),
+    setreuid(a: u32, b: u32) => users::own(t).set_two(User, [a, b]),
+    setresuid(a: u32, b: u32, c: u32) => users::own(t).set_three(User, [a, b, c]),
+    setfsuid(id: u32) => users::own(t).set_for_files(User, id),
+    getgid() => Ok(users::own(t).of(Group).real.into()),
+    getegid() => Ok(users::own(t).of(Group).effective.into()),
+    getresgid(a: To<u32>, b: To<u32>, c: To<u32>) => users::get_three(t, Group, [a, b, c]),
+    setgid(id: u32) => users::own(t).set_one(Group, id),
+    setregid(a: u32, b: u32) => users::own(t).set_two(Group, [a, b]),
+    setresgid(a: u32, b: u32, c: u32) => users::own(t).set_three(Group, [a, b, c]),
+    setfsgid(id: u32) => users::own(t).set_for_files(Group, id),
+    getgroups(room: i32, to: To<u32>) => users::groups(t, room, to),
+    setgroups(count: u32, from: To<u32>) => users::set_groups(t, count, from),
+    capset(header: To<u32>, from: To<u32>) => users::set_capabilities(t, header, from),
+    capget(header: To<u32>, to: To<u32>) => users::capabilities(t, header, to),
 
     // Priorities.
     getpriority(_kind: Of<PriorityOf>, _id: i32) => priorities::nice(t),

@@ -8,16 +8,14 @@ use crate::linux::ipc::futex;
 use crate::linux::task::process::End;
 use crate::linux::task::signals;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Error, Result, require, withheld};
+use crate::linux::{Result, require, withheld};
 
 const THREADS_MAX: usize = 2_048;
 
 /// The settings of `prctl` that only read as they were set: both commands, and the default.
-const KEPT: [(i32, i32, u64); 5] = [
+const KEPT: [(i32, i32, u64); 3] = [
     (libc::PR_SET_DUMPABLE, libc::PR_GET_DUMPABLE, 1),
     (libc::PR_SET_TIMERSLACK, libc::PR_GET_TIMERSLACK, 50_000),
-    (libc::PR_SET_NO_NEW_PRIVS, libc::PR_GET_NO_NEW_PRIVS, 0),
-    (libc::PR_SET_KEEPCAPS, libc::PR_GET_KEEPCAPS, 0),
     (libc::PR_SET_THP_DISABLE, libc::PR_GET_THP_DISABLE, 0),
 ];
 
@@ -81,7 +79,7 @@ pub(super) fn set_id_address(t: &Thread, address: u64) -> Result {
 }
 
 /// `prctl`.
-pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
+pub(super) fn control(t: &Thread, operation: i32, [address, second]: [u64; 2]) -> Result {
     match operation {
         libc::PR_SET_NAME => {
             let mut name = [0; 16];
@@ -103,13 +101,11 @@ pub(super) fn control(t: &Thread, operation: i32, address: u64) -> Result {
             t.process.memory.write(address, &i32::from(t.process.entry.adopts.get()))?
         }
         libc::PR_GET_SECCOMP => {}
-        libc::PR_CAPBSET_READ => {
-            return require(address <= linux_raw_sys::general::CAP_LAST_CAP.into(), libc::EINVAL)
-                .map(|()| 1);
-        }
         _ => {
             let found = KEPT.iter().find(|(set, get, _)| [*set, *get].contains(&operation));
-            let (set, _, default) = found.ok_or(Error::Errno(libc::EINVAL))?;
+            let Some((set, _, default)) = found else {
+                return super::users::own(t).control(operation, [address, second]);
+            };
             let kept = &mut *t.process.state.priorities.settings.borrow_mut();
             if operation != *set {
                 return Ok(*kept.get(set).unwrap_or(default));

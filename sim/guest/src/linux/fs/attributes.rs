@@ -1,16 +1,17 @@
-//! Changes of permissions, owners, times and extended attributes. The machine has one user, who
-//! owns every file and is not root. A read does not change the time of access, as with `noatime`.
+//! Changes of permissions, owners, times and extended attributes. A read does not change the time
+//! of access, as with `noatime`.
 
 use std::path::Path;
 
 use libc::{EINVAL, ENODATA, ERANGE, S_IFDIR, S_IFMT, S_IFREG};
-use linux_raw_sys::general::timespec;
+use linux_raw_sys::general::{CAP_CHOWN, timespec};
 use starling_world::disk::Attributes;
 
+use super::access::Access;
 use super::paths::Node;
 use super::status::Subject;
 use super::{inotify, volume};
-use crate::linux::task::machine::USER;
+use crate::linux::task::credentials::or;
 use crate::linux::task::thread::Thread;
 use crate::linux::time::formats::Time;
 use crate::linux::{Error, Result, errno, require};
@@ -29,6 +30,7 @@ async fn change(
         return require(![S_IFREG, S_IFDIR].contains(&(status.mode & S_IFMT)), libc::EROFS)
             .map(|()| 0);
     };
+    require(node.as_ref().is_none_or(|node| !node.access().is_read_only), libc::EROFS)?;
     let now = volume::now_ns();
     stored.update(|attributes| change(attributes).map(|()| attributes.times_ns[2] = now))??;
     node.inspect(|node| inotify::changed(node, Path::new("/"), libc::IN_ATTRIB));
@@ -37,6 +39,7 @@ async fn change(
 
 pub(crate) async fn set_mode(t: &Thread, subject: Subject, mode: u32) -> Result {
     let set = |attributes: &mut Attributes| {
+        require(t.process.credentials().owns(Access::of(attributes).owner[0]), libc::EPERM)?;
         attributes.mode = attributes.mode & S_IFMT | mode & 0o7777;
         Ok(())
     };
@@ -44,8 +47,20 @@ pub(crate) async fn set_mode(t: &Thread, subject: Subject, mode: u32) -> Result 
 }
 
 pub(crate) async fn set_owner(t: &Thread, subject: Subject, user: u32, group: u32) -> Result {
-    let stays = |id: u32| [u32::MAX, USER as u32].contains(&id);
-    change(t, subject, |_| require(stays(user) && stays(group), libc::EPERM)).await
+    let set = |attributes: &mut Attributes| {
+        let (who, old) = (t.process.credentials(), Access::of(attributes).owner);
+        let new = [or(user, old[0]), or(group, old[1])];
+        let keeps_it =
+            [old[0], new[0]] == [who.owner()[0]; 2] && (new[1] == old[1] || who.is_in(new[1]));
+        require(keeps_it || who.can(CAP_CHOWN) || user & group == u32::MAX, libc::EPERM)?;
+        if attributes.mode & S_IFMT == S_IFREG {
+            let runs_as_group = attributes.mode & libc::S_IXGRP != 0;
+            attributes.mode &= !(libc::S_ISUID | if runs_as_group { libc::S_ISGID } else { 0 });
+        }
+        attributes.owner = Some(new);
+        Ok(())
+    };
+    change(t, subject, set).await
 }
 
 /// Sets the times of access and of modification. `None`: to now.
@@ -61,8 +76,14 @@ pub(crate) async fn set_times(
         _ => errno(EINVAL),
     };
     let now = timespec { tv_sec: 0, tv_nsec: libc::UTIME_NOW };
-    let [accessed, modified] = times.map_or([now; 2], |times| times.map(Time::exact)).map(time);
+    let times = times.map_or([now; 2], |times| times.map(Time::exact));
+    let [accessed, modified] = times.map(time);
     let set = |attributes: &mut Attributes| {
+        let (who, access) = (t.process.credentials(), Access::of(attributes));
+        if !who.owns(access.owner[0]) {
+            require(times.iter().all(|time| time.tv_nsec == libc::UTIME_NOW), libc::EPERM)?;
+            access.allow(&who, libc::W_OK)?;
+        }
         let [old_access, old_change, _] = attributes.times_ns;
         let new = [accessed?.unwrap_or(old_access), modified?.unwrap_or(old_change)];
         attributes.times_ns[..2].copy_from_slice(&new);

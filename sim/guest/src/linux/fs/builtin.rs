@@ -28,7 +28,7 @@ const ROWS: &[Row] = &[
     ("/dev/zero", |_| Node::Device(Special::Zero)),
     ("/etc/group", |_| text(format!("root:x:0:\nguest:x:{USER}:\nnogroup:x:65534:\n"))),
     ("/etc/host.conf", |_| text("multi on\n")),
-    ("/etc/hostname", |process| text(format!("{}\n", process.name))),
+    ("/etc/hostname", |process| text(format!("{}\n", process.hostname()))),
     ("/etc/hosts", |_| hosts()),
     ("/etc/machine-id", |process| {
         let [high, low] = [0, 1].map(|salt| paths::hash(salt, process.name.as_ref()));

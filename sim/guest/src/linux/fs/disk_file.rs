@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use libc::S_IFREG;
 use starling_events::world as events;
@@ -12,13 +13,13 @@ use starling_world::aim::Step;
 use starling_world::disk::{Disk, SECTOR_BYTES, SPARSE_BYTES_MAX, Work};
 
 use super::file::{Backing, FileOps, Io, Open};
-use super::inotify;
 use super::lines::Tapped;
 use super::locks::Locks;
 use super::page_cache::{MappedFile, PageCache};
 use super::paths::{self, Node};
 use super::volume::{self, Handle, Inode, Stored, Volume};
-use crate::linux::memory::shared::Pages;
+use super::{inotify, root};
+use crate::linux::memory::shared::{HostFile, Pages};
 use crate::linux::task::limits;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, Waiting, withheld};
@@ -31,12 +32,22 @@ pub(crate) struct DiskFile {
     pub(crate) position: Cell<u64>,
     /// What gets all that is written, in place of the disk.
     tap: Option<Tapped>,
+    /// The real file whose bytes it borrowed when it was opened.
+    lender: Option<Arc<HostFile>>,
 }
 
 impl DiskFile {
     pub(crate) fn new(stored: &Stored, path: PathBuf) -> Result<Self> {
         let (handle, inode) = (stored.open()?, stored.inode());
-        Ok(Self { handle, inode, path, position: Cell::new(0), tap: None })
+        let lender = root::borrowed_len(stored)
+            .map(|len| HostFile::open(len, || root::open(stored)))
+            .transpose()?;
+        Ok(Self { handle, inode, path, position: Cell::new(0), tap: None, lender })
+    }
+
+    /// `None`: its bytes are on the disk.
+    fn lender(&self) -> Option<&HostFile> {
+        self.lender.as_deref().filter(|_| root::borrowed_len(&self.inode.stored).is_some())
     }
 
     /// Adds the tap that the program of `t` has for this path, if any.
@@ -94,6 +105,9 @@ impl FileOps for DiskFile {
     }
 
     fn len(&self) -> Result {
+        if let Some(real) = self.lender() {
+            return Ok(real.len());
+        }
         Ok(self.volume().with(|disk| disk.len(self.handle.id))??)
     }
 
@@ -103,18 +117,24 @@ impl FileOps for DiskFile {
             let (id, at) = (self.handle.id, offset.unwrap_or(self.position.get()));
             // What lies beyond the end of the file takes no time.
             let there = len.min(self.len()?.saturating_sub(at) as usize);
-            let is_cached = self.volume().with(|disk| disk.is_in_memory(id, at, len))?;
-            let work = if is_cached { Work::CachedRead(there) } else { Work::DeviceRead(there) };
-            self.volume().wait(work).await;
-            self.volume().before(Step::Read(id));
-            let bytes = self.volume().change(None, &[], |disk| disk.read_some(id, at, len))?;
+            let bytes = if let Some(real) = self.lender() {
+                let mut bytes = vec![0; there];
+                real.read(at, &mut bytes).map(|()| bytes)?
+            } else {
+                let is_cached = self.volume().with(|disk| disk.is_in_memory(id, at, len))?;
+                let work =
+                    if is_cached { Work::CachedRead(there) } else { Work::DeviceRead(there) };
+                self.volume().wait(work).await;
+                self.volume().before(Step::Read(id));
+                self.volume().change(None, &[], |disk| disk.read_some(id, at, len))?.into()
+            };
             if offset.is_none() {
                 self.position.set(at + bytes.len() as u64);
             }
             if !bytes.is_empty() {
                 inotify::accessed(self, 0, libc::IN_ACCESS);
             }
-            Ok(bytes.into())
+            Ok(bytes)
         })
     }
 
@@ -193,6 +213,9 @@ impl FileOps for DiskFile {
     }
 
     fn map(&self, open: &Rc<Open>) -> Result<Backing<'_>> {
+        if let Some(real) = self.lender() {
+            return Ok(Backing::Real(real, &self.path));
+        }
         let (cache, open) = (PageCache::of(&self.inode)?, Rc::clone(open));
         Ok(Backing::Pages(Pages {
             host: cache.host.clone(),

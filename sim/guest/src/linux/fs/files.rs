@@ -11,6 +11,7 @@ use libc::{
 use starling_events::world as events;
 use starling_world::disk::{Disk, Synced};
 
+use super::access::Access;
 use super::disk_file::DiskFile;
 use super::file::{FileOps, Open};
 use super::folders::Folder;
@@ -18,7 +19,7 @@ use super::host::Roots;
 use super::paths::{self, At, Found, Location, Node};
 use super::read_only::ReadOnly;
 use super::volume::{Handle, Stored, Volume};
-use super::{fifos, names};
+use super::{fifos, names, root};
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, errno, require};
 
@@ -97,7 +98,10 @@ async fn open_node(t: &Thread, node: &Node, path: PathBuf, flags: i32) -> Result
     let writes = flags & O_ACCMODE != O_RDONLY || flags & O_TRUNC != 0;
     require(kind == S_IFDIR || flags & libc::O_DIRECTORY == 0, libc::ENOTDIR)?;
     require(kind != S_IFDIR || !writes && flags & O_CREAT == 0, EISDIR)?;
-    node.allow(if reads { libc::R_OK } else { 0 } | if writes { libc::W_OK } else { 0 })?;
+    node.allow(
+        &t.process.credentials(),
+        if reads { libc::R_OK } else { 0 } | if writes { libc::W_OK } else { 0 },
+    )?;
     match (kind, node) {
         (S_IFDIR, _) => table.open(Folder::new(node.clone(), path)?, flags),
         _ if flags & O_PATH != 0 => {
@@ -107,6 +111,9 @@ async fn open_node(t: &Thread, node: &Node, path: PathBuf, flags: i32) -> Result
         (S_IFLNK, _) => errno(libc::ELOOP),
         (_, Node::Device(device)) => table.open(*device, flags),
         (S_IFREG, Node::Stored(stored, _)) => {
+            if writes {
+                root::copy_up(stored)?;
+            }
             let file = DiskFile::new(stored, path)?.tapped(t);
             if flags & O_TRUNC != 0 && file.len()? > 0 {
                 file.set_len(0).await?;
@@ -124,7 +131,8 @@ pub(crate) fn open_unnamed(t: &Thread, name: &[u8], flags: u32) -> Result {
     require(name.len() < 250, EINVAL)?;
     // No path of a guest leads into the root of this volume.
     let (volume, path) = (Volume::memory(), Path::new("/unnamed"));
-    let parent = Node::Stored(volume.at(starling_world::disk::ROOT_INODE), S_IFDIR | 0o700);
+    let parent =
+        Node::Stored(volume.at(starling_world::disk::ROOT_INODE), Access::plain(S_IFDIR | 0o777));
     let stored =
         names::create(t, &Found { path: path.into(), node: None, parent }, S_IFREG | 0o777, &[])?;
     let file = DiskFile::new(&stored, format!("/memfd:{}", String::from_utf8_lossy(name)).into())?;
@@ -150,7 +158,8 @@ pub(crate) async fn truncate_path(t: &Thread, at: &At, len: u64) -> Result {
     let found = paths::look(t, at).await?;
     let node = found.existing()?;
     require(node.kind() != S_IFDIR, EISDIR)?;
-    node.allow(libc::W_OK)?;
+    node.allow(&t.process.credentials(), libc::W_OK)?;
     let stored = node.stored().filter(|_| node.kind() == S_IFREG).ok_or(Error::Errno(EINVAL))?;
+    root::copy_up(stored)?;
     DiskFile::new(stored, found.path.clone())?.set_len(len).await
 }

@@ -17,7 +17,7 @@ use super::locks::Locks;
 use super::paths::{self, At, Location, Node};
 use super::status::{self, Status};
 use super::volume::{self, Handle, Inode, Stored, Volume};
-use super::{builtin, host};
+use super::{builtin, host, root};
 use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, Waiting, done, errno, require};
@@ -80,7 +80,11 @@ impl Folder {
         let path = self.location.current_path()?;
         let files = process.program.files.keys().map(PathBuf::as_path);
         let mut names: BTreeSet<OsString> = paths::next_names(&path, files).collect();
-        names.extend(builtin::names(process, &path).into_iter().chain(host::names(process, &path)));
+        names.extend(builtin::names(process, &path));
+        names.extend(match process.program.extras.root {
+            Some(_) => root::names(process, &self.node),
+            None => host::names(process, &path),
+        });
         if let Some(Stored { volume, number }) = &self.location.stored {
             let children = volume.with(|disk| disk.children(*number))?;
             names.extend(children.iter().map(|(name, _)| volume::decode(name)));
@@ -138,7 +142,7 @@ pub(crate) fn change_to_open(t: &Thread, open: &Open) -> Result {
 
 fn enter(t: &Thread, node: &Node, path: PathBuf) -> Result {
     require(node.kind() == S_IFDIR, ENOTDIR)?;
-    node.allow(libc::X_OK)?;
+    node.allow(&t.process.credentials(), libc::X_OK)?;
     t.process.state.files.working.replace(Location { path, stored: node.stored().cloned() });
     Ok(0)
 }

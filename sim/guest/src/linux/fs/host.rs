@@ -20,13 +20,14 @@ use libc::{S_IFDIR, S_IFREG};
 use starling_harness::inputs;
 use starling_world::fence;
 
+use super::access::Access;
 use super::paths::{self, At, Found, Node};
-use super::{proc, status};
+use super::{proc, root, status};
 use crate::internal::Mount;
 use crate::linux::memory::shared::{self, HostFile};
 use crate::linux::task::process::Process;
 use crate::linux::{Result, require};
-use crate::program::Code;
+use crate::program::{Code, Program};
 
 pub(super) const LINKER_CACHE: &str = "/etc/ld.so.cache";
 
@@ -84,8 +85,8 @@ fn cached<T: Clone>(cache: &Cache<T>, path: &Path, find: impl FnOnce() -> T) -> 
 }
 
 impl Roots {
-    fn of(process: &Process) -> Self {
-        let own = match &process.program.code {
+    pub(crate) fn of(program: &Program) -> Self {
+        let own = match &program.code {
             Code::Executable(path) => Some(path.clone()),
             Code::Function(_) => std::env::current_exe().ok(),
         };
@@ -95,7 +96,7 @@ impl Roots {
             Some((text, _)) => Some(path.parent()?.join(text)),
             None => fence::lifted(|| interpreter(path)),
         };
-        let extras = &process.program.extras;
+        let extras = &program.extras;
         let firsts = own.into_iter().chain(extras.installed.iter().cloned());
         let firsts =
             firsts.map(|path| mounted(&extras.mounts, &path).map_or(path, |(_, real)| real));
@@ -115,10 +116,16 @@ impl Roots {
         }
         Self {
             installed,
-            given: process.program.host_paths.iter().map(|path| normal(path)).collect(),
+            given: program.host_paths.iter().map(|path| normal(path)).collect(),
             mounts: extras.mounts.clone(),
             nodes: Cache::default(),
         }
+    }
+
+    /// Where the host has all of it. Installations link to their settings in `/etc`.
+    pub(crate) fn sources(self) -> Vec<PathBuf> {
+        let mounted = self.mounts.into_iter().map(|mount| mount.source);
+        mounted.chain(self.installed).chain(self.given).chain(["/etc".into()]).collect()
     }
 
     fn all(&self) -> impl Iterator<Item = &Path> {
@@ -138,7 +145,8 @@ impl Roots {
 /// The mount that has something at a guest's `path`, and the real path of that.
 fn mounted<'a>(mounts: &'a [Mount], path: &Path) -> Option<(&'a Mount, PathBuf)> {
     mounts.iter().find(|mount| is_within(path, &mount.target))?;
-    Mount::resolve(mounts, path).filter(|(_, real)| facts(real).real.is_some())
+    Mount::resolve(mounts, path)
+        .filter(|(mount, real)| mount.is_volume || facts(real).real.is_some())
 }
 
 /// Where the host has the real file that a guest has at `path`.
@@ -184,7 +192,7 @@ fn is_within(path: &Path, root: &Path) -> bool {
 }
 
 fn roots(process: &Process) -> &Roots {
-    process.state.files.roots.get_or_init(|| Rc::new(Roots::of(process)))
+    process.state.files.roots.get_or_init(|| Rc::new(Roots::of(&process.program)))
 }
 
 /// `path` without `.` and `..`.
@@ -220,7 +228,8 @@ fn facts(path: &Path) -> Facts {
     KNOWN.with(|known| cached(known, path, || fence::lifted(ask)))
 }
 
-/// What is at `path`. A symbolic link that leads out of sight looks like what it leads to.
+/// What is at `path`. Outside of volumes, a symbolic link that leads out of sight looks like what
+/// it leads to.
 pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
     cached(&roots(process).nodes, path, || look_up(process, path))
 }
@@ -230,6 +239,9 @@ fn look_up(process: &Process, path: &Path) -> Option<Node> {
     let (on_host, mount) = (roots.real(path)?, mounted(&roots.mounts, path));
     let Facts { real, link } = facts(&on_host);
     if let Some((text, end)) = link {
+        if mount.as_ref().is_some_and(|(mount, _)| mount.is_volume) {
+            return Some(Node::Link(text));
+        }
         let next = normal(&path.parent()?.join(&text));
         let is_same = |next: &Path| fence::lifted(|| next.canonicalize().ok()) == end;
         let is_plain = mount.is_none() && !text.starts_with("..");
@@ -254,7 +266,11 @@ fn look_up(process: &Process, path: &Path) -> Option<Node> {
 
 /// True for a folder above something that the process can read.
 pub(super) fn is_above(process: &Process, path: &Path) -> bool {
-    roots(process).all().any(|root| is_within(root, path) && root != path)
+    let roots = roots(process);
+    let is_below = |root: &Path| is_within(root, path) && root != path;
+    roots.all().any(is_below)
+        && (mounted(&roots.mounts, path).is_none()
+            || roots.mounts.iter().any(|one| is_below(&one.target)))
 }
 
 /// The names that `folder` may have, in any order.
@@ -276,9 +292,17 @@ pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
     names
 }
 
-/// The executable at the guest's path `text`, as a file of the real kernel, and its canonical path.
+/// An executable as a file of the real kernel.
+pub(crate) struct Executable {
+    pub(crate) file: File,
+    /// Its canonical path in the guest.
+    pub(crate) path: PathBuf,
+    pub(crate) access: Access,
+}
+
+/// The executable at the guest's path `text`.
 /// What the test itself names as a program or as a text needs no permission.
-pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBuf)> {
+pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<Executable> {
     let mut found = paths::resolve(process, &At::here(text))?;
     if let Some(open) = found.existing()?.descriptor().cloned() {
         found =
@@ -290,16 +314,18 @@ pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<(File, PathBu
         Code::Executable(own) => own.as_os_str().as_encoded_bytes() == text,
         Code::Function(_) => false,
     };
-    if !is_own && !matches!(node, Node::Text(_)) {
-        node.allow(libc::X_OK)?;
+    if (!is_own || process.program.extras.root.is_some()) && !matches!(node, Node::Text(_)) {
+        node.allow(&process.credentials(), libc::X_OK)?;
     }
     let file = if let Node::Text(bytes) = node {
         shared::unnamed(bytes)?
+    } else if let Some(stored) = node.stored().filter(|one| root::borrowed_len(one).is_some()) {
+        root::open(stored)?
     } else if let Some(stored) = node.stored() {
         let handle = stored.open()?;
         stored.volume.with(|disk| shared::unnamed(disk.contents(handle.id)?))??
     } else {
         open(process, &found.path)?
     };
-    Ok((file, found.path))
+    Ok(Executable { file, access: node.access(), path: found.path })
 }

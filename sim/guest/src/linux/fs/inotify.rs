@@ -73,7 +73,7 @@ impl Inotify {
         let found = paths::look(t, &At { follows: !has(libc::IN_DONT_FOLLOW), ..at }).await?;
         let node = found.existing()?;
         require(!has(libc::IN_ONLYDIR) || node.kind() == libc::S_IFDIR, libc::ENOTDIR)?;
-        node.allow(libc::R_OK)?;
+        node.allow(&t.process.credentials(), libc::R_OK)?;
         let status = if matches!(node, Node::Implied) && !builtin::is_of_the_kernel(&found.path) {
             // Its first entry would give it another inode.
             Status::of_stored(&names::store_folder(&found.path)?)

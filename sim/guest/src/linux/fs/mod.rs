@@ -1,5 +1,6 @@
 //! Files: paths, the volumes behind them, open files of each kind, and descriptors.
 
+pub(crate) mod access;
 pub(crate) mod attributes;
 pub(crate) mod bell;
 pub(crate) mod builtin;
@@ -23,6 +24,7 @@ pub(crate) mod paths;
 pub(crate) mod pipes;
 pub(crate) mod proc;
 pub(crate) mod read_only;
+pub(crate) mod root;
 pub(crate) mod status;
 pub(crate) mod timerfd;
 pub(crate) mod volume;

@@ -8,9 +8,10 @@ use starling_events::world as events;
 use starling_world::aim::Step;
 use starling_world::disk::{Disk, OpenMode, ROOT_INODE};
 
+use super::access::Access;
 use super::paths::{self, At, Found, Node};
 use super::volume::{self, Stored, Volume, encode_path};
-use super::{builtin, inotify, status};
+use super::{builtin, inotify, root, status};
 use crate::Program;
 use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
@@ -29,6 +30,7 @@ const FOLDERS: [(&str, u32); 5] = [
 pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
     let now = volume::attributes_now(0);
     let mut failed = Path::new("/");
+    program.extras.root.as_ref().inspect(|own| root::mount(&*own.tree));
     let install = |disk: &mut Disk| {
         disk.expose_garbage(program.has_garbage);
         disk.order_appends(program.extras.orders_appends);
@@ -47,7 +49,11 @@ pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
                 S_IFREG | if is_program { 0o700 } else { 0o600 },
             )
         });
-        for (path, contents, mode) in folders.chain(files) {
+        let links = program.extras.initial_links.iter().map(|(path, text)| {
+            (path.as_path(), Some(text.as_os_str().as_encoded_bytes()), S_IFLNK | 0o777)
+        });
+        for (path, mut contents, mode) in folders.chain(files).chain(links) {
+            let target = if mode & S_IFMT == S_IFLNK { contents.replace(&[]) } else { None };
             failed = path;
             let path = encode_path(&Path::new("/data").join(path));
             if builtin::is_of_the_kernel(&path) {
@@ -60,6 +66,7 @@ pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
             };
             if let Some(attributes) = disk.attributes_mut(number) {
                 (attributes.mode, attributes.times_ns) = (mode, now.times_ns);
+                attributes.target = target.unwrap_or_default().into();
             }
         }
         io::Result::Ok(())
@@ -89,11 +96,19 @@ fn install_folder(disk: &mut Disk, path: &Path) -> io::Result<u64> {
 }
 
 /// The folder of `found`, if the user may change it.
-fn changeable_folder(found: &Found) -> Result<Stored> {
+fn changeable_folder(t: &Thread, found: &Found) -> Result<Stored> {
     // This bounds the depth of folders.
     require(found.path.as_os_str().len() < 2 * libc::PATH_MAX as usize, libc::ENAMETOOLONG)?;
     require(found.node.as_ref().is_none_or(|node| node.stored().is_some()), EROFS)?;
-    found.parent.allow(libc::W_OK)?;
+    found.parent.allow(&t.process.credentials(), libc::W_OK)?;
+    if let Some(node) = &found.node {
+        let both = [found.parent.access(), node.access()];
+        let is_owner = both.iter().any(|one| t.process.credentials().owns(one.owner[0]));
+        require(is_owner || both[0].mode & libc::S_ISVTX == 0, libc::EPERM)?;
+        // In a folder that can be changed, it is a mount point.
+        require(!both[1].is_read_only, libc::EBUSY)?;
+        root::adopt_children(&t.process, node, &found.path);
+    }
     if let Some(folder) = found.parent.stored() {
         return Ok(folder.clone());
     }
@@ -110,11 +125,17 @@ pub(super) fn store_folder(path: &Path) -> Result<Stored> {
 /// Creates an inode with `mode`, less the umask. Only a symbolic link has a `target`.
 pub(crate) fn create(t: &Thread, found: &Found, mode: u32, target: &[u8]) -> Result<Stored> {
     require(found.node.is_none(), EEXIST)?;
-    let (folder, path) = (changeable_folder(found)?, encode_path(&found.path));
+    let (folder, path) = (changeable_folder(t, found)?, encode_path(&found.path));
     let mask = if mode & S_IFMT == S_IFLNK { 0 } else { t.process.state.files.mask.get() };
     let mut attributes = volume::attributes_now(mode & !mask);
     attributes.target = target.to_vec();
     let is_folder = mode & S_IFMT == S_IFDIR;
+    let (mut owner, above) = (t.process.credentials().owner(), found.parent.access());
+    if above.mode & libc::S_ISGID != 0 {
+        owner[1] = above.owner[1];
+        attributes.mode |= if is_folder { libc::S_ISGID } else { 0 };
+    }
+    attributes.owner = Some(owner);
     let event = (!is_folder).then_some(events::DiskCreate.pack());
     let number = folder.volume.before(Step::Name("creates", &path)).change(event, &[], |disk| {
         match is_folder {
@@ -129,7 +150,7 @@ pub(crate) fn create(t: &Thread, found: &Found, mode: u32, target: &[u8]) -> Res
     inotify::named(
         &folder,
         &found.path,
-        &Node::Stored(folder.volume.at(number), mode),
+        &Node::Stored(folder.volume.at(number), Access::plain(mode)),
         libc::IN_CREATE,
     );
     Ok(folder.volume.at(number))
@@ -178,7 +199,7 @@ pub(crate) async fn find_socket(t: &Thread, path: &[u8]) -> Result {
     let node = found.existing()?;
     let stored = node.stored().filter(|_| node.kind() == S_IFSOCK);
     let stored = stored.ok_or(Error::Errno(libc::ECONNREFUSED))?;
-    node.allow(libc::W_OK).map(|()| key(stored))
+    node.allow(&t.process.credentials(), libc::W_OK).map(|()| key(stored))
 }
 
 const fn key(stored: &Stored) -> u64 {
@@ -192,7 +213,7 @@ pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
         require(at.last() != b".", EINVAL)?;
         require(at.last() != b"..", libc::ENOTEMPTY)?;
     }
-    let folder = changeable_folder(&found)?;
+    let folder = changeable_folder(t, &found)?;
     require(node.stored().is_some_and(|own| own.volume == folder.volume), libc::EBUSY)?;
     folder.volume.before(Step::Name("removes", &path));
     folder.volume.change(Some(events::DiskRemove.pack()), &[], |disk| match flags {
@@ -212,7 +233,7 @@ pub(crate) async fn rename(t: &Thread, [from, to]: [At; 2], flags: i32) -> Resul
     require([&from, &to].iter().all(|at| !matches!(at.last(), b"" | b"." | b"..")), libc::EBUSY)?;
     require(flags == 0 || target.node.is_none(), EEXIST)?;
     require(node.kind() == S_IFDIR || !to.text.ends_with(b"/"), libc::ENOTDIR)?;
-    let folders = [changeable_folder(&source)?, changeable_folder(&target)?];
+    let folders = [changeable_folder(t, &source)?, changeable_folder(t, &target)?];
     require(folders[0].volume == folders[1].volume, libc::EXDEV)?;
     let [from, to] = [&source.path, &target.path].map(|path| encode_path(path));
     folders[0].volume.before(Step::Name("renames", &from)).change(
@@ -232,7 +253,7 @@ pub(crate) async fn link(t: &Thread, [from, to]: [At; 2], flags: i32) -> Result 
     let target = look_to_create(t, &to).await?;
     let follows = flags & libc::AT_SYMLINK_FOLLOW != 0;
     let source = paths::resolve(&t.process, &At { follows, ..from })?;
-    let (node, folder) = (source.existing()?, changeable_folder(&target)?);
+    let (node, folder) = (source.existing()?, changeable_folder(t, &target)?);
     require(node.stored().is_some_and(|own| own.volume == folder.volume), libc::EXDEV)?;
     let [from, to] = [&source.path, &target.path].map(|path| encode_path(path));
     folder.volume.before(Step::Name("links", &to));

@@ -8,6 +8,8 @@
 //! 3. what the kernel and the distribution provide: [`builtin`];
 //! 4. the real files that the guest may read: [`host`];
 //! 5. the folders above any of these. They go to the disk when something is created in them.
+//!
+//! On a machine with a [`root`] of its own, that has the place of `/etc` and of the last two.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -17,12 +19,14 @@ use std::rc::Rc;
 use libc::{AT_FDCWD, ENOENT, ENOTDIR, S_IFDIR, S_IFLNK, S_IFMT};
 use starling_world::disk::{ROOT_INODE, Work};
 
+use super::access::Access;
 use super::devices::Special;
 use super::file::Open;
 use super::folders::Folder;
 use super::host::{self, Real};
 use super::volume::{self, MEMORY_FOLDER, Stored, Volume};
-use super::{builtin, proc};
+use super::{builtin, proc, root};
+use crate::linux::task::credentials::Credentials;
 use crate::linux::task::process::Process;
 use crate::linux::task::refusals;
 use crate::linux::task::thread::Thread;
@@ -34,8 +38,7 @@ const NAME_BYTES_MAX: usize = 255;
 /// What a name refers to.
 #[derive(Clone)]
 pub(crate) enum Node {
-    /// With its `st_mode`.
-    Stored(Stored, u32),
+    Stored(Stored, Access),
     Real(Real),
     Text(Rc<[u8]>),
     Device(Special),
@@ -51,7 +54,7 @@ impl Node {
     /// The type in `st_mode`.
     pub(crate) fn kind(&self) -> u32 {
         match self {
-            Self::Stored(_, mode) => mode & S_IFMT,
+            Self::Stored(_, access) => access.mode & S_IFMT,
             Self::Real(real) => real.mode & S_IFMT,
             Self::Text(_) => libc::S_IFREG,
             Self::Device(_) => libc::S_IFCHR,
@@ -64,14 +67,18 @@ impl Node {
         if let Self::Stored(stored, _) = self { Some(stored) } else { None }
     }
 
+    pub(super) fn access(&self) -> Access {
+        if let Self::Stored(_, access) = self { *access } else { Access::plain(self.kind()) }
+    }
+
     pub(crate) const fn descriptor(&self) -> Option<&Rc<Open>> {
         if let Self::Descriptor(open) = self { Some(open) } else { None }
     }
 
     /// Fails unless the user has the `rights`, a sum of `R_OK`, `W_OK` and `X_OK`.
-    pub(crate) fn allow(&self, rights: i32) -> Result<()> {
+    pub(crate) fn allow(&self, who: &Credentials, rights: i32) -> Result<()> {
         let mode = match self {
-            Self::Stored(_, mode) => *mode,
+            Self::Stored(_, access) => return access.allow(who, rights),
             Self::Real(_) | Self::Text(_) if rights & libc::W_OK != 0 => return errno(libc::EROFS),
             Self::Real(real) => real.mode,
             Self::Text(_) | Self::Device(_) => 0o600,
@@ -152,7 +159,7 @@ impl Location {
 /// Like [`resolve`], with the latency of the disk if something is found there.
 pub(crate) async fn look(t: &Thread, at: &At) -> Result<Found> {
     let found = resolve(&t.process, at)?;
-    match found.node.as_ref().and_then(Node::stored) {
+    match found.node.as_ref().filter(|node| !node.access().is_adopted).and_then(Node::stored) {
         Some(stored) => stored.volume.wait(Work::Name).await,
         None => return Ok(found),
     }
@@ -191,7 +198,7 @@ pub(crate) fn resolve(process: &Process, at: &At) -> Result<Found> {
     while let Some(name) = left.pop() {
         let folder = &trail[trail.len() - 1];
         require(folder.kind() == S_IFDIR, ENOTDIR)?;
-        folder.allow(libc::X_OK)?;
+        folder.allow(&process.credentials(), libc::X_OK)?;
         require(name.len() <= NAME_BYTES_MAX, libc::ENAMETOOLONG)?;
         if name == "." || name == ".." {
             trail.truncate(trail.len() - usize::from(name == ".." && path.pop()));
@@ -249,6 +256,9 @@ pub(crate) fn child(process: &Process, folder: &Node, path: &Path) -> Option<Nod
         let name = volume::encode(path.file_name()?);
         stored(volume.at(volume.with(|disk| disk.child(*number, &name)).ok()??))
     });
+    if let Some(own) = &process.program.extras.root {
+        return on_disk.or_else(|| root::child(process, &*own.tree, folder, path));
+    }
     let is_implied = || {
         files.keys().any(|file| file.starts_with(path))
             || builtin::is_folder(process, path)
@@ -261,8 +271,9 @@ pub(crate) fn child(process: &Process, folder: &Node, path: &Path) -> Option<Nod
 }
 
 pub(super) fn stored(stored: Stored) -> Option<Node> {
-    let mode = stored.volume.with(|disk| Some(volume::attributes(disk, stored.number)?.mode));
-    Some(Node::Stored(stored, mode.ok()??))
+    let access =
+        stored.volume.with(|disk| Some(Access::of(&*volume::attributes(disk, stored.number)?)));
+    Some(Node::Stored(stored, access.ok()??))
 }
 
 /// The names right below `folder` on the ways to `paths`.

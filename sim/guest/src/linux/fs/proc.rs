@@ -1,6 +1,5 @@
 //! The parts of `/proc` that runtimes read. Figures of load and memory are constants.
 
-use std::cell::Cell;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ use super::volume::Volume;
 use super::{pipes, status};
 use crate::linux::memory::{PAGE, Region};
 use crate::linux::net::interfaces;
-use crate::linux::task::machine::{Entry, MEMORY_BYTES, PROCESSORS, RELEASE, USER};
+use crate::linux::task::machine::{Entry, MEMORY_BYTES, PROCESSORS, RELEASE};
 use crate::linux::task::process::Process;
 
 /// What each process claims to have in memory.
@@ -56,7 +55,10 @@ const OF_THE_MACHINE: &[Row] = &[
     }),
     ("/proc/sys/fs/file-max", |_| text(format!("{DESCRIPTORS_MAX}\n"))),
     ("/proc/sys/fs/pipe-max-size", |_| text(format!("{}\n", pipes::CAPACITY_MAX))),
-    ("/proc/sys/kernel/hostname", |process| text(format!("{}\n", process.name))),
+    ("/proc/sys/kernel/cap_last_cap", |_| {
+        text(format!("{}\n", linux_raw_sys::general::CAP_LAST_CAP))
+    }),
+    ("/proc/sys/kernel/hostname", |process| text(format!("{}\n", process.hostname()))),
     ("/proc/sys/kernel/osrelease", |_| text(format!("{RELEASE}\n"))),
     ("/proc/sys/kernel/pid_max", |_| text("4194304\n")),
     ("/proc/sys/kernel/random/boot_id", |_| {
@@ -85,7 +87,8 @@ const OF_AN_ENTRY: &[EntryRow] = &[
     ("stat", |entry| {
         let Status { name, state, threads, size, resident } = Status::of(entry);
         let (id, state, resident, rest) = (entry.id, &state[..1], resident / PAGE, " 0".repeat(28));
-        let [parent, group, session] = [&entry.parent, &entry.group, &entry.session].map(Cell::get);
+        let [parent, group, session] =
+            [entry.shown_parent(), entry.group.get(), entry.session.get()];
         text(format!(
             "{id} ({name}) {state} {parent} {group} {session} 0 -1 0 0 0 0 0 0 0 0 0 20 0 \
              {threads} 0 0 {size} {resident}{rest}\n"
@@ -98,11 +101,25 @@ const OF_AN_ENTRY: &[EntryRow] = &[
     ("status", |entry| {
         let Status { name, state, threads, size, resident } = Status::of(entry);
         let (id, size, resident) = (entry.id, size >> 10, resident >> 10);
-        let (ids, parent) = (format!("\t{USER}").repeat(4), entry.parent.get());
+        let (own, parent) = (entry.credentials.borrow(), entry.shown_parent());
+        let [users, groups] = own.ids.map(|ids| {
+            [ids.real, ids.effective, ids.saved, ids.files].map(|id| format!("\t{id}")).concat()
+        });
+        let sets = [
+            ("Inh", own.inheritable),
+            ("Prm", own.permitted),
+            ("Eff", own.effective),
+            ("Bnd", own.bounding),
+            ("Amb", own.ambient),
+        ];
+        let has_root = entry.process().is_some_and(|one| one.program.extras.root.is_some());
+        let sets = String::from_iter(
+            sets.iter().filter(|_| has_root).map(|(name, set)| format!("Cap{name}:\t{set:016x}\n")),
+        );
         text(format!(
             "Name:\t{name}\nState:\t{state}\nTgid:\t{id}\nPid:\t{id}\nPPid:\t{parent}\n\
-             TracerPid:\t0\nUid:{ids}\nGid:{ids}\nVmSize:\t{size} kB\nVmHWM:\t{resident} kB\n\
-             VmRSS:\t{resident} kB\nThreads:\t{threads}\n"
+             TracerPid:\t0\nUid:{users}\nGid:{groups}\nVmSize:\t{size} kB\nVmHWM:\t{resident} kB\n\
+             VmRSS:\t{resident} kB\nThreads:\t{threads}\n{sets}"
         ))
     }),
 ];

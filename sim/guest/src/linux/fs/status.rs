@@ -14,7 +14,7 @@ use super::paths::{self, At, Node};
 use super::volume::{self, Stored, Volume};
 use crate::linux::memory::layouts::Plain as _;
 use crate::linux::memory::pointer::Ptr;
-use crate::linux::task::machine::USER;
+
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result};
 
@@ -39,6 +39,8 @@ pub(crate) struct Status {
     pub(crate) len: u64,
     space: u64,
     links: u32,
+    /// `None`: it belongs to whoever asks.
+    owner: Option<[u32; 2]>,
     times_ns: [i128; 3],
     /// `st_rdev`.
     special: u64,
@@ -47,7 +49,17 @@ pub(crate) struct Status {
 impl Status {
     fn plain(mode: u32) -> Self {
         let times_ns = [start_ns(); 3];
-        Self { mode, device: NO_DEVICE, inode: 1, len: 0, space: 0, links: 1, times_ns, special: 0 }
+        Self {
+            mode,
+            device: NO_DEVICE,
+            inode: 1,
+            len: 0,
+            space: 0,
+            links: 1,
+            owner: None,
+            times_ns,
+            special: 0,
+        }
     }
 
     fn of_device(device: Special) -> Self {
@@ -68,7 +80,18 @@ impl Status {
                 (disk.node(stored.number)?, volume::attributes(disk, stored.number)?);
             let len = if found.is_dir { BLOCK_BYTES } else { found.len + own.target.len() as u64 };
             let (inode, links, times_ns) = (found.inode, found.links, own.times_ns);
-            Some(Self { device, inode, len, space, links, times_ns, ..Self::plain(own.mode) })
+            let borrowed = own.origin.as_ref().and_then(|origin| origin.bytes.as_ref());
+            let (len, space) = borrowed.map_or((len, space), |(_, len)| (*len, *len));
+            Some(Self {
+                device,
+                inode,
+                len,
+                owner: own.owner,
+                space,
+                links,
+                times_ns,
+                ..Self::plain(own.mode)
+            })
         });
         status?.ok_or(Error::Errno(libc::ENOENT))
     }
@@ -131,12 +154,13 @@ impl Subject {
 
 pub(crate) async fn status(t: &Thread, subject: Subject, to: Ptr<'_, stat>) -> Result {
     let (found, _) = subject.find(t).await?;
+    let [user, group] = found.owner.unwrap_or(t.process.credentials().owner());
     let mut status = stat::zeroed();
     (status.st_mode, status.st_dev, status.st_ino) = (found.mode, found.device, found.inode);
     (status.st_size, status.st_nlink) = (found.len as i64, found.links.into());
     status.st_blksize = BLOCK_BYTES as i64;
     status.st_blocks = (found.space.next_multiple_of(BLOCK_BYTES) / 512) as i64;
-    (status.st_uid, status.st_gid, status.st_rdev) = (USER as u32, USER as u32, found.special);
+    (status.st_uid, status.st_gid, status.st_rdev) = (user, group, found.special);
     let split =
         |ns: i128| (ns.div_euclid(1_000_000_000) as u64, ns.rem_euclid(1_000_000_000) as u64);
     (status.st_atime, status.st_atime_nsec) = split(found.times_ns[0]);
@@ -148,6 +172,7 @@ pub(crate) async fn status(t: &Thread, subject: Subject, to: Ptr<'_, stat>) -> R
 /// `statx`. It gives what `stat` does, whatever is asked for.
 pub(crate) async fn extended(t: &Thread, subject: Subject, to: Ptr<'_, statx>) -> Result {
     let (found, _) = subject.find(t).await?;
+    let [user, group] = found.owner.unwrap_or(t.process.credentials().owner());
     let [stx_atime, stx_mtime, stx_ctime] =
         found.times_ns.map(|ns| linux_raw_sys::general::statx_timestamp {
             tv_sec: ns.div_euclid(1_000_000_000) as i64,
@@ -158,8 +183,8 @@ pub(crate) async fn extended(t: &Thread, subject: Subject, to: Ptr<'_, statx>) -
         stx_mask: libc::STATX_BASIC_STATS,
         stx_blksize: BLOCK_BYTES as u32,
         stx_nlink: found.links,
-        stx_uid: USER as u32,
-        stx_gid: USER as u32,
+        stx_uid: user,
+        stx_gid: group,
         stx_mode: found.mode as u16,
         stx_ino: found.inode,
         stx_size: found.len,
@@ -175,7 +200,13 @@ pub(crate) async fn extended(t: &Thread, subject: Subject, to: Ptr<'_, statx>) -
 }
 
 pub(crate) async fn access(t: &Thread, subject: Subject, rights: i32) -> Result {
-    subject.find(t).await?.1.map_or(Ok(()), |node| node.allow(rights)).map(|()| 0)
+    let who = match subject {
+        Subject::Path(_, flags) if flags & libc::AT_EACCESS == 0 => {
+            t.process.credentials().as_real()
+        }
+        Subject::Path(..) | Subject::Open(_) => t.process.credentials().clone(),
+    };
+    subject.find(t).await?.1.map_or(Ok(()), |node| node.allow(&who, rights)).map(|()| 0)
 }
 
 /// `statfs`. What is not stored counts as a part of the disk.

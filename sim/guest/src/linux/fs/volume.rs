@@ -233,10 +233,10 @@ impl Stored {
     /// Changes its attributes.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Attributes) -> T) -> Result<T> {
         let changed = self.volume.with(|disk| {
-            let own = attributes(disk, self.number)?.into_owned();
-            let stored = disk.attributes_mut(self.number)?;
-            *stored = own;
-            Some(change(stored))
+            if let Cow::Owned(made) = attributes(disk, self.number)? {
+                *disk.attributes_mut(self.number)? = made;
+            }
+            disk.attributes_mut(self.number).map(change)
         });
         changed?.ok_or(Error::Errno(libc::ENOENT))
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use libc::{EINVAL, IPC_CREAT, IPC_EXCL, IPC_PRIVATE};
 
 use crate::linux::memory::layouts::Permissions;
-use crate::linux::task::machine::USER;
+use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, require};
 
 /// The most objects of one kind on a machine.
@@ -19,6 +19,7 @@ pub(crate) struct Objects<T> {
 pub(crate) struct Object<T> {
     pub(crate) key: i32,
     mode: i32,
+    owner: [u32; 2],
     pub(crate) value: T,
 }
 
@@ -32,6 +33,7 @@ impl<T> Objects<T> {
     /// Returns the id for `key`: that of an object that `fits`, or of a new one.
     pub(crate) fn get(
         &mut self,
+        t: &Thread,
         key: i32,
         flags: i32,
         fits: impl FnOnce(&T) -> bool,
@@ -47,7 +49,10 @@ impl<T> Objects<T> {
         require(self.by_id.len() < OBJECTS_MAX && self.last_id < i32::MAX, libc::ENOSPC)?;
         let value = create()?;
         self.last_id += 1;
-        self.by_id.insert(self.last_id, Object { key, mode: flags & 0o777, value });
+        self.by_id.insert(
+            self.last_id,
+            Object { key, mode: flags & 0o777, owner: t.process.credentials().owner(), value },
+        );
         Ok(self.last_id as u64)
     }
 
@@ -60,7 +65,7 @@ impl<T> Object<T> {
     pub(crate) fn permissions(&self) -> Permissions {
         Permissions {
             key: self.key,
-            owners: [USER as u32; 4],
+            owners: [0, 1, 0, 1].map(|at| self.owner[at]),
             mode: self.mode,
             ..Permissions::default()
         }

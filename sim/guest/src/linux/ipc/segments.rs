@@ -48,7 +48,7 @@ pub(crate) fn get(t: &Thread, key: i32, len: u64, flags: i32) -> Result {
             is_removed: false,
         })
     };
-    all(t).get(key, flags, |found| len <= found.len, create)
+    all(t).get(t, key, flags, |found| len <= found.len, create)
 }
 
 pub(crate) fn attach(t: &Thread, id: i32, at: u64, flags: i32) -> Result {

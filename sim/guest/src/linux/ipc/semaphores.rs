@@ -80,7 +80,7 @@ pub(crate) fn get(t: &Thread, key: i32, count: i32, flags: i32) -> Result {
         Ok(Set { values: zeros.clone(), users: zeros, ..Set::default() })
     };
     let mut sets = t.process.machine.state.semaphores.sets.borrow_mut();
-    sets.get(key, flags, |found| count as usize <= found.values.len(), create)
+    sets.get(t, key, flags, |found| count as usize <= found.values.len(), create)
 }
 
 /// `semop` and `semtimedop`.

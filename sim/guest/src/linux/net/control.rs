@@ -12,7 +12,7 @@ use super::interfaces;
 use super::options::Options;
 use crate::linux::fs::file::Open;
 use crate::linux::memory::layouts::Plain as _;
-use crate::linux::task::machine::USER;
+use crate::linux::task::credentials::Whose;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Result, errno, require, withheld};
 
@@ -28,18 +28,20 @@ const IN_FLIGHT_MAX: usize = 4_096;
 #[derive(Clone, Default)]
 pub(crate) struct Control {
     pub(crate) rights: Vec<(Rc<Open>, Rc<()>)>,
-    /// The id of the sending process. 0: it is not known.
-    pub(crate) sender: i32,
+    pub(crate) sender: Peer,
 }
 
-/// The `ucred` of a process.
-pub(super) fn credentials(id: i32) -> Vec<u8> {
-    ucred { pid: id as u32, uid: USER as u32, gid: USER as u32 }.bytes().into()
+/// A `ucred`: the ids of a process, its user and its group. Process 0: it is not known.
+pub(super) type Peer = [u32; 3];
+
+pub(super) fn peer(t: &Thread) -> Peer {
+    let [user, group] = t.process.credentials().ids;
+    [t.process.id as u32, user.effective, group.effective]
 }
 
 impl Control {
     pub(crate) fn of(t: &Thread) -> Self {
-        Self { rights: Vec::new(), sender: t.process.id }
+        Self { rights: Vec::new(), sender: peer(t) }
     }
 
     /// Reads the control messages of `sendmsg`.
@@ -64,7 +66,10 @@ impl Control {
                 }
                 (SOL_SOCKET, SCM_CREDENTIALS) => {
                     require(data.len() == size_of::<ucred>(), EINVAL)?;
-                    require(data == credentials(t.process.id), libc::EPERM)?;
+                    control.sender = memory.read(at + done + HEADER_BYTES as u64)?;
+                    let ([id, user, group], own) = (control.sender, t.process.credentials());
+                    let is_own = own.may_be(Whose::User, user) && own.may_be(Whose::Group, group);
+                    require(is_own && id == t.process.id as u32, libc::EPERM)?;
                 }
                 (SOL_SOCKET, _) => return errno(EINVAL),
                 // The network has one way to each address, and may clear the class of traffic.
@@ -100,8 +105,8 @@ impl Control {
             }
             len < HEADER_BYTES + data.len()
         };
-        if self.sender != 0 && options.is_on((SOL_SOCKET, libc::SO_PASSCRED)) {
-            is_cut = append(&mut bytes, (SOL_SOCKET, SCM_CREDENTIALS), &credentials(self.sender));
+        if self.sender[0] != 0 && options.is_on((SOL_SOCKET, libc::SO_PASSCRED)) {
+            is_cut = append(&mut bytes, (SOL_SOCKET, SCM_CREDENTIALS), self.sender.bytes());
         }
         if let Some(Address::Inet(from)) = from {
             for (level, option, kind, data) in headers(from.ip().to_canonical()) {

@@ -44,7 +44,7 @@ pub(crate) struct End {
     /// The most that it may have in the inbox of another socket.
     buffer_bytes: Cell<usize>,
     /// The process that has connected to it, or listens: `SO_PEERCRED`.
-    peer_id: Cell<i32>,
+    peer_id: Cell<control::Peer>,
     pub(crate) error: Cell<i32>,
     name: RefCell<Vec<u8>>,
     peer: RefCell<Option<(Weak<End>, Vec<u8>)>>,
@@ -92,12 +92,12 @@ impl Unix {
     /// Two sockets that are connected.
     pub(crate) fn pair(t: &Thread, kind: i32) -> Result<[Self; 2]> {
         let one = Self::new(kind)?;
-        one.join(Vec::new(), [t.process.id; 2]).map(|other| [one, other])
+        one.join(Vec::new(), [control::peer(t); 2]).map(|other| [one, other])
     }
 
     /// Connects this socket to a new one called `name`, and returns that. `ids` are of the
     /// processes that this one and the new one see as their peers.
-    fn join(&self, name: Vec<u8>, ids: [i32; 2]) -> Result<Self> {
+    fn join(&self, name: Vec<u8>, ids: [control::Peer; 2]) -> Result<Self> {
         let other = Self::new(self.0.kind)?;
         other.0.name.replace(name);
         for (own, peer, id) in [(&self.0, &other.0, ids[0]), (&other.0, &self.0, ids[1])] {
@@ -160,7 +160,7 @@ impl Unix {
             end.room.listen(self.0.bell.context().waker());
             return errno(EAGAIN);
         }
-        waiting.push_back(self.join(name, [end.peer_id.get(), t.process.id])?);
+        waiting.push_back(self.join(name, [end.peer_id.get(), control::peer(t)])?);
         end.bell.ring();
         Ok(())
     }
@@ -233,7 +233,7 @@ impl Protocol for Unix {
         require(self.0.kind != SOCK_DGRAM, EOPNOTSUPP)?;
         require(!self.0.name.borrow().is_empty() && self.0.peer.borrow().is_none(), EINVAL)?;
         self.0.waiting.borrow_mut().get_or_insert_default().0 = backlog;
-        self.0.peer_id.set(t.process.id);
+        self.0.peer_id.set(control::peer(t));
         self.0.room.ring();
         Ok(())
     }
@@ -334,7 +334,7 @@ impl Protocol for Unix {
         Some(match name {
             (SOL_SOCKET, libc::SO_ERROR) => self.0.error.take().bytes().into(),
             (SOL_SOCKET, libc::SO_ACCEPTCONN) => i32::from(self.is_listening()).bytes().into(),
-            (SOL_SOCKET, libc::SO_PEERCRED) => control::credentials(self.0.peer_id.get()),
+            (SOL_SOCKET, libc::SO_PEERCRED) => self.0.peer_id.get().map(u32::to_ne_bytes).concat(),
             _ => return None,
         })
     }

@@ -21,7 +21,7 @@ pub(super) fn backtrace(process: &Process, context: &Context) -> String {
         // A return address is behind its call, and may be in the next function.
         let at = pointers[0].wrapping_sub(u64::from(depth > 0));
         let Some(image) = images.iter().rfind(|image| image.addresses.contains(&at)) else { break };
-        let open = || starling_world::fence::lifted(|| Loader::new(&image.path).ok());
+        let open = || starling_world::fence::lifted(|| Loader::new(&image.real).ok());
         let loader = loaders.entry(&image.path).or_insert_with(open);
         let offset = at - image.shift();
         let names = loader.as_ref().map(|loader| names(loader, offset)).unwrap_or_default();

@@ -7,7 +7,7 @@ use libc::{
 };
 use linux_raw_sys::general::rusage;
 
-use super::machine::{Entry, USER};
+use super::machine::Entry;
 use super::process::{End, Process};
 use super::signals::{self, Info};
 use super::thread::Thread;
@@ -30,7 +30,7 @@ const fn cause(end: End) -> (i32, i32) {
 /// Sends `parent` its signal. False if it has said that it waits for no children.
 pub(super) fn tell_of_end(parent: &Process, child: &Entry, end: End) -> bool {
     let (code, status) = cause(end);
-    signals::send_info(parent, Info::child(code, child.id, status).with_signal(child.exit_signal));
+    signals::send_info(parent, Info::child(code, child, status).with_signal(child.exit_signal));
     child.exit_signal != SIGCHLD || !signals::discards_children(parent)
 }
 
@@ -40,7 +40,7 @@ pub(super) fn tell_of_change(child: &Process, code: i32, signal: i32) {
     child.machine.changed.ring();
     let parent = child.machine.process(child.entry.parent.get());
     if let Some(parent) = parent.filter(|parent| signals::hears_of_stops(parent)) {
-        signals::send_info(&parent, Info::child(code, child.id, signal));
+        signals::send_info(&parent, Info::child(code, &child.entry, signal));
     }
 }
 
@@ -67,8 +67,8 @@ fn take_news(t: &Thread, child: &Entry, options: i32) -> Option<(i32, i32)> {
     (options & option != 0).then_some(news)
 }
 
-/// The id of a child with news, and those. `None`: there is none yet, and `WNOHANG` is set.
-async fn find(t: &Thread, whom: Whom, options: i32) -> Result<Option<(i32, (i32, i32))>> {
+/// A child with news, and those. `None`: there is none yet, and `WNOHANG` is set.
+async fn find(t: &Thread, whom: Whom, options: i32) -> Result<Option<(Rc<Entry>, (i32, i32))>> {
     let machine = &t.process.machine;
     let is_meant = |child: &Rc<Entry>| {
         let is_chosen = match whom {
@@ -82,8 +82,9 @@ async fn find(t: &Thread, whom: Whom, options: i32) -> Result<Option<(i32, (i32,
     };
     let ready = |waker: &_| {
         let children: Vec<Rc<Entry>> = machine.entries().into_iter().filter(is_meant).collect();
-        let found =
-            children.iter().find_map(|child| Some((child.id, take_news(t, child, options)?)));
+        let found = children
+            .iter()
+            .find_map(|child| Some((Rc::clone(child), take_news(t, child, options)?)));
         machine.changed.listen(waker);
         match found {
             _ if children.is_empty() => Some(errno(ECHILD)),
@@ -109,7 +110,9 @@ pub(crate) async fn wait(
         1.. => Whom::Process(id),
         _ => Whom::Group(-id),
     };
-    let Some((id, (code, value))) = find(t, whom, options | WEXITED).await? else { return Ok(0) };
+    let Some((child, (code, value))) = find(t, whom, options | WEXITED).await? else {
+        return Ok(0);
+    };
     let word = match code {
         libc::CLD_EXITED => value << 8,
         libc::CLD_STOPPED => value << 8 | 0x7f,
@@ -117,7 +120,7 @@ pub(crate) async fn wait(
         _ => value,
     };
     status.write_optional(&word)?;
-    usage.write_optional(&rusage::zeroed()).map(|_| id as u64)
+    usage.write_optional(&rusage::zeroed()).map(|_| child.id as u64)
 }
 
 /// `waitid`.
@@ -137,7 +140,7 @@ pub(crate) async fn wait_for(
         _ => return errno(EINVAL),
     };
     let fields = match find(t, whom, options).await? {
-        Some((id, (code, value))) => [SIGCHLD, 0, code, 0, id, USER as i32, value],
+        Some((child, (code, value))) => [SIGCHLD, 0, code, 0, child.id, child.user() as i32, value],
         None => [0; 7],
     };
     info.write_optional(&fields)?;

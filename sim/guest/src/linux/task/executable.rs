@@ -1,6 +1,5 @@
 //! Finds what a path runs: on `PATH`, and through the first line of a script.
 
-use std::fs::File;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::PathBuf;
@@ -11,6 +10,7 @@ use starling_world::fence;
 
 use super::function::Function;
 use super::process::Process;
+use crate::linux::fs::host::Executable;
 use crate::linux::{Error, Result, errno, require};
 use crate::program::{Code, Program};
 
@@ -39,6 +39,8 @@ impl Command {
         };
         let path = path.into_os_string().into_vec();
         let first = if function.is_some() { name.into() } else { path.clone() };
+        let first = program.extras.first_argument.clone().map_or(first, String::into_bytes);
+        let name = program.extras.hostname.as_deref().unwrap_or(name);
         let others = program.arguments.iter().map(|argument| argument.clone().into_bytes());
         let mut environment = program.environment.clone();
         for (variable, value) in [("HOME", "/data"), ("HOSTNAME", name), ("PATH", PATH)] {
@@ -56,13 +58,13 @@ impl Command {
 
     /// Opens the ELF file that runs, and returns it with its canonical path. Each script puts its
     /// interpreter in front of the arguments.
-    pub(crate) fn open(&mut self, process: &Process) -> Result<(File, PathBuf)> {
+    pub(crate) fn open(&mut self, process: &Process) -> Result<Executable> {
         let mut path = self.path.clone();
         for _ in 0..=SCRIPTS_MAX {
-            let (file, canonical) = open(process, &path)?;
+            let found = open(process, &path)?;
             let mut head = [0; FIRST_LINE_BYTES];
-            file.read_at(&mut head, 0)?;
-            let Some(line) = head.strip_prefix(b"#!") else { return Ok((file, canonical)) };
+            found.file.read_at(&mut head, 0)?;
+            let Some(line) = head.strip_prefix(b"#!") else { return Ok(found) };
             let words = interpreter(line)?;
             let script = std::mem::replace(&mut path, words[0].clone());
             self.arguments.splice(..self.arguments.len().min(1), words.into_iter().chain([script]));
@@ -93,7 +95,7 @@ fn interpreter(head: &[u8]) -> Result<Vec<Vec<u8>>> {
 /// Makes the path of the executable absolute. A bare name that is no file in the test's folder is
 /// looked for in the `PATH` of the program, or else in that of the test and in the default.
 pub(super) fn locate(program: &mut Program) {
-    let Code::Executable(path) = &mut program.code else { return };
+    let (Code::Executable(path), None) = (&mut program.code, &program.extras.root) else { return };
     let can_run = |path: &PathBuf| {
         path.metadata()
             .is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)

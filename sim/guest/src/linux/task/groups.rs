@@ -51,7 +51,7 @@ pub(crate) fn targets(t: &Thread, id: i32) -> Vec<Rc<Entry>> {
     let own = &t.process.entry;
     let mut targets = t.process.machine.entries();
     targets.retain(|one| match id {
-        -1 => one.id != own.id,
+        -1 => one.id != own.id && one.id != 1,
         0 => one.group.get() == own.group.get(),
         1.. => one.id == id,
         _ => -one.group.get() == id,

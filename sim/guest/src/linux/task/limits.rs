@@ -101,7 +101,7 @@ pub(crate) fn allow_task(process: &Process) -> Result<()> {
 pub(crate) fn allow_file(t: &Thread, len: u64) -> Result {
     let limit = soft(&t.process, libc::RLIMIT_FSIZE);
     if len > limit {
-        signals::send_to_thread(t, Info::user(libc::SIGXFSZ, t.process.id));
+        signals::send_to_thread(t, Info::user(libc::SIGXFSZ, &t.process.entry));
     }
     require(len <= limit, libc::EFBIG).map(|()| limit)
 }

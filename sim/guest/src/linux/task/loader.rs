@@ -10,9 +10,9 @@ use libc::{Elf64_Ehdr, Elf64_Phdr, PROT_EXEC, PROT_NONE, PROT_READ, PROT_WRITE};
 use rand::RngCore as _;
 use starling_world::fence;
 
+use super::credentials::Credentials;
 use super::executable::{self, Command};
 use super::limits;
-use super::machine::USER;
 use super::process::Process;
 use crate::linux::cpu::{self, Context, STUBS_BYTES};
 use crate::linux::memory::placement::Wish;
@@ -21,6 +21,8 @@ use crate::linux::{Result, require, unsupported};
 
 pub(super) const STACK_BYTES: u64 = 8 << 20;
 const STACK_ROOM: u64 = 1 << 30;
+
+pub(super) const MUSL: &str = "ld-musl-x86_64.so.1";
 
 /// The top of the stack, for arguments and environment. It has this size unless they need more, so
 /// that the addresses of the program's variables do not depend on them.
@@ -50,19 +52,27 @@ pub(crate) fn headers(memory: &Memory, start: u64) -> Result<(Elf64_Ehdr, Vec<El
 }
 
 /// Loads `file`, the executable of `process`, and returns its first thread.
-pub(crate) fn load(process: &Process, file: &File, command: &Command) -> Result<Box<Context>> {
+pub(crate) fn load(
+    process: &Process,
+    file: &File,
+    command: &Command,
+    credentials: &Credentials,
+) -> Result<Box<Context>> {
     add_stubs(process, Wish::Anywhere)?;
     let program = map(process, file, &process.executable)?;
     let segment = |kind| program.segments.iter().find(|segment| segment.p_type == kind);
+    process.state.linker.take();
     let linker = segment(libc::PT_INTERP).map(|name| {
         let path = process.memory.text(program.shift.wrapping_add(name.p_vaddr))?;
-        executable::open(process, &path).and_then(|(file, path)| map(process, &file, &path))
+        let found = executable::open(process, &path)?;
+        map(process, &found.file, &found.path).inspect(|linker| {
+            // The linker of musl is also its libc, and has no cache that depends on the host.
+            if !path.ends_with(MUSL.as_bytes()) {
+                process.state.linker.set((linker.shift, linker.end));
+            }
+        })
     });
     let linker = linker.transpose()?;
-    process
-        .state
-        .linker
-        .set(linker.as_ref().map(|linker| (linker.shift, linker.end)).unwrap_or_default());
     let entry = |image: &Image| image.shift.wrapping_add(image.header.e_entry);
     // The headers are in the first segment, which maps the file from its start.
     let first =
@@ -84,9 +94,10 @@ pub(crate) fn load(process: &Process, file: &File, command: &Command) -> Result<
         [libc::AT_CLKTCK, 100],
         [libc::AT_HWCAP, capabilities],
         [libc::AT_HWCAP2, more_capabilities],
-        [libc::AT_SECURE, 0],
+        [libc::AT_SECURE, credentials.ids.iter().any(|ids| ids.real != ids.effective).into()],
     ]);
-    entries.extend([libc::AT_UID, libc::AT_EUID, libc::AT_GID, libc::AT_EGID].map(|id| [id, USER]));
+    let ids = credentials.ids.iter().flat_map(|ids| [ids.real, ids.effective]);
+    entries.extend((libc::AT_UID..=libc::AT_EGID).zip(ids).map(|(kind, id)| [kind, id.into()]));
     if is_go(&process.memory, &program) {
         let start = process.memory.map(Wish::Anywhere, PAGE, PROT_READ | PROT_EXEC, None)?;
         process.memory.force(start, &cpu::vdso())?;

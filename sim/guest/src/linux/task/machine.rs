@@ -2,7 +2,7 @@
 //!
 //! The machine lives as long as its *main* process, as a container does. If that one exits with
 //! code 0 and leaves others behind, as a daemon does, one of them is the main process: the oldest,
-//! until another one turns out to be the server.
+//! until another one turns out to be the server. A machine with a root of its own has no such heir.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -19,6 +19,7 @@ use starling_world::process::MachineId;
 use starling_world::system;
 
 use super::budget::Budget;
+use super::credentials::Credentials;
 use super::output::LastLines;
 use super::process::{End, Process};
 use super::refusals::Refusals;
@@ -26,18 +27,19 @@ use super::schedule::Scheduler;
 use super::thread::Thread;
 use super::{children, signals, state};
 use crate::linux::fs::bell::Bell;
+use crate::root::Root;
 
 /// The ids of processes and threads. Linux has the same upper end.
 const IDS: Range<i32> = 1_000..1 << 22;
 
 /// The parent of the first process and of orphans. It is no process, and reaps them at once.
-pub(crate) const INIT: i32 = 1;
+pub(crate) const OUTSIDE: i32 = 0;
 
 /// The most processes of a machine, with those that nobody has waited for.
 pub(crate) const PROCESSES_MAX: usize = 256;
 
-/// The id of the one user, and of the group.
-pub(crate) const USER: u64 = 1_000;
+/// The id of the one user and group of a machine without a root of its own.
+pub(crate) const USER: u32 = 1_000;
 
 pub(crate) const RELEASE: &str = "6.1.0";
 pub(crate) const PROCESSORS: u32 = 2;
@@ -79,12 +81,19 @@ pub(crate) struct Machine {
     entries: RefCell<BTreeMap<i32, Rc<Entry>>>,
     /// It goes on after a restart, and starts again after a power loss.
     last_id: Rc<Cell<i32>>,
+    /// With a root of its own, ids begin with this one at each start.
+    first_id: Option<i32>,
 }
 
 /// A row of the process table. It outlasts `execve`, and stays until the parent has waited for it.
 pub(crate) struct Entry {
     pub(crate) id: i32,
     pub(crate) parent: Cell<i32>,
+    /// The id that it sees in place of [`OUTSIDE`].
+    outside_id: i32,
+    /// Its parent has ended, and no process has asked to adopt it.
+    pub(crate) is_orphan: Cell<bool>,
+    pub(crate) credentials: RefCell<Credentials>,
     pub(crate) group: Cell<i32>,
     pub(crate) session: Cell<i32>,
     /// The signal that the parent gets at its end, and the one that it gets at the parent's, or 0.
@@ -113,6 +122,16 @@ pub(crate) struct Exited {
 }
 
 impl Entry {
+    /// Its real user.
+    pub(crate) fn user(&self) -> u32 {
+        self.credentials.borrow().ids[0].real
+    }
+
+    /// What `getppid` returns.
+    pub(crate) fn shown_parent(&self) -> i32 {
+        self.parent.get().max(self.outside_id)
+    }
+
     /// `None` once it has ended.
     pub(crate) fn process(&self) -> Option<Rc<Process>> {
         self.process.borrow().upgrade().filter(|process| !process.has_ended())
@@ -120,7 +139,7 @@ impl Entry {
 }
 
 impl Machine {
-    pub(crate) fn new(is_set_up: bool, run: Run) -> Rc<Self> {
+    pub(crate) fn new(is_set_up: bool, run: Run, root: Option<&Root>) -> Rc<Self> {
         /// A machine, and the number of its power losses.
         type Boot = (MachineId, u64);
         thread_local! {
@@ -130,6 +149,8 @@ impl Machine {
         let own =
             (own.machine, system::with_disk(own, |disk| disk.counters().power_losses).unwrap_or(0));
         let last_id = LAST_IDS.with_borrow_mut(|all| Rc::clone(all.entry(own).or_default()));
+        let first_id = root.map(|root| if root.has_init { 2 } else { 1 });
+        let last_id = first_id.map_or(last_id, |first| Rc::new(Cell::new(first - 1)));
         let (state, changed, is_stopping, may_end_until_ns, main, end, entries) =
             Default::default();
         Rc::new(Self {
@@ -149,13 +170,15 @@ impl Machine {
             entries,
             scheduler: Scheduler::new(),
             last_id,
+            first_id,
         })
     }
 
     /// An id for a new process or thread.
     pub(crate) fn next_id(&self) -> i32 {
         loop {
-            let id = Some(self.last_id.get() + 1).filter(|id| IDS.contains(id));
+            let ids = self.first_id.unwrap_or(IDS.start)..IDS.end;
+            let id = Some(self.last_id.get() + 1).filter(|id| ids.contains(id));
             self.last_id.set(id.unwrap_or(IDS.start));
             if self.entry(self.last_id.get()).is_none() {
                 return self.last_id.get();
@@ -170,17 +193,21 @@ impl Machine {
         parent: Option<&Entry>,
         exit_signal: i32,
         job: Option<Rc<Job>>,
+        credentials: Credentials,
     ) -> Rc<Entry> {
         let id = self.next_id();
         let (orphan_signal, has_executed, change, end, process) = Default::default();
         let entry = Rc::new(Entry {
             id,
-            parent: parent.map_or(INIT, |parent| parent.id).into(),
+            parent: parent.map_or(OUTSIDE, |parent| parent.id).into(),
             group: parent.map_or(id, |parent| parent.group.get()).into(),
             session: parent.map_or(id, |parent| parent.session.get()).into(),
             exit_signal,
             orphan_signal,
             has_served: Cell::new(false),
+            outside_id: (self.first_id != Some(1)).into(),
+            is_orphan: Cell::new(false),
+            credentials: credentials.into(),
             adopts: Cell::new(false),
             exited: OnceCell::new(),
             has_executed,
@@ -227,7 +254,9 @@ impl Machine {
     /// The process that becomes the main one if that has this `end`.
     pub(super) fn heir(&self, end: End) -> Option<Rc<Process>> {
         let mut others = self.others().into_iter();
-        if self.is_stopping.get() {
+        if self.first_id.is_some() {
+            return None;
+        } else if self.is_stopping.get() {
             return others.next();
         }
         let goes_on = end == End::Exit(0) && !self.is_set_up && !self.has_lost_a_process();
@@ -278,7 +307,7 @@ impl Machine {
                 self.main.set(heir.id);
                 self.has_heir.set(true);
                 if self.is_stopping.get() {
-                    signals::send(&heir, libc::SIGTERM);
+                    signals::send(&heir, heir.stop_signal());
                 }
             }
             None => self.kill(end),
@@ -287,7 +316,7 @@ impl Machine {
 
     /// Kills all processes. `end` is how the machine has ended.
     pub(crate) fn kill(&self, end: End) {
-        self.main.set(INIT);
+        self.main.set(OUTSIDE);
         self.end.set(self.end.get().or(Some(end)));
         self.processes().iter().for_each(|process| process.set_end(End::Signal(libc::SIGKILL)));
         self.changed.ring();
@@ -300,9 +329,11 @@ impl Machine {
         let mut ancestors = std::iter::successors(self.entry(entry.parent.get()), |one| {
             self.entry(one.parent.get())
         });
-        let adopter = ancestors.find_map(|one| one.process().filter(|_| one.adopts.get()));
+        let adopter =
+            ancestors.find_map(|one| one.process().filter(|_| one.adopts.get() || one.id == 1));
         for child in self.entries().iter().filter(|child| child.parent.get() == entry.id) {
-            child.parent.set(adopter.as_ref().map_or(INIT, |adopter| adopter.id));
+            child.parent.set(adopter.as_ref().map_or(OUTSIDE, |adopter| adopter.id));
+            child.is_orphan.set(adopter.as_ref().is_none_or(|one| !one.entry.adopts.get()));
             if let Some(end) = child.end.get() {
                 self.tell_parent(child, end);
             } else if let Some(orphan) = child.process().filter(|_| child.orphan_signal.get() != 0)

@@ -3,6 +3,7 @@
 pub(crate) mod backtrace;
 pub(crate) mod budget;
 pub(crate) mod children;
+pub(crate) mod credentials;
 pub(crate) mod executable;
 #[expect(unsafe_code, reason = "it calls functions by their addresses")]
 pub(crate) mod function;

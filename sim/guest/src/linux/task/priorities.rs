@@ -1,4 +1,4 @@
-//! Policies, priorities and capabilities, as a user without privileges has them. They are kept, and
+//! Policies and priorities, as a user without privileges has them. They are kept, and
 //! change nothing: the seed decides which thread runs.
 
 use std::cell::{Cell, RefCell};
@@ -83,17 +83,4 @@ pub(crate) const fn limit(policy: i32, of_real_time: u64) -> Result {
         SCHED_FIFO | SCHED_RR => Ok(of_real_time),
         _ => errno(EINVAL),
     }
-}
-
-/// `capget`. All sets are empty.
-pub(crate) fn capabilities(header: Ptr<'_, u32>, to: Ptr<'_, u8>) -> Result {
-    const VERSIONS: [u32; 3] = [0x1998_0330, 0x2007_1026, 0x2008_0522];
-    let version: u32 = header.read()?;
-    if !VERSIONS.contains(&version) {
-        header.write(&VERSIONS[2])?;
-        require(to.address == 0, EINVAL)?;
-    } else if to.address != 0 {
-        to.write_array(&[0; 24][..if version == VERSIONS[0] { 12 } else { 24 }])?;
-    }
-    Ok(0)
 }

@@ -2,7 +2,7 @@
 //!
 //! A [`Process`] runs one program. `execve` puts a new one in its place, with the same [`Entry`].
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::fmt;
@@ -14,6 +14,7 @@ use std::rc::{Rc, Weak};
 use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 use starling_world::{machine, rng, system};
 
+use super::credentials::Credentials;
 use super::executable::{self, Command};
 use super::machine::{Entry, Exited, Job, Machine};
 use super::output::{self, Output};
@@ -23,7 +24,8 @@ use crate::linux::cpu::Cpu;
 use crate::linux::fs::descriptor::Table;
 use crate::linux::fs::devices::Special;
 use crate::linux::fs::file::Open;
-use crate::linux::fs::{host, names};
+use crate::linux::fs::host::{self, Executable};
+use crate::linux::fs::{names, root};
 use crate::linux::ipc::robust;
 use crate::linux::memory::Memory;
 use crate::linux::{Error, Result, give_up};
@@ -70,11 +72,14 @@ enum Stage {
     Gone(Option<End>),
 }
 
-/// A real file that is mapped from its first byte.
+/// A file that is mapped from its first byte.
 #[derive(Clone)]
 pub(crate) struct Image {
     pub(crate) addresses: Range<u64>,
+    /// What the guest and its backtraces call it.
     pub(crate) path: PathBuf,
+    /// Where the host has it. Empty if it does not.
+    pub(crate) real: PathBuf,
 }
 
 impl Image {
@@ -125,7 +130,8 @@ impl Process {
         let command = Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
         let memory = Memory::new().unwrap_or_else(|_| lack("too many programs run at once"));
         let path = String::from_utf8_lossy(&command.path).into_owned();
-        let entry = machine.add(None, libc::SIGCHLD, job);
+        let entry =
+            machine.add(None, libc::SIGCHLD, job, Credentials::first(program.extras.root.as_ref()));
         let output = |kind| Open::new(Output::new(kind), libc::O_WRONLY);
         let standard =
             [Open::new(Special::Null, libc::O_RDONLY), output("stdout"), output("stderr")];
@@ -153,6 +159,9 @@ impl Process {
             stage: Cell::new(Stage::Running),
         };
         names::enter_working_folder(&empty);
+        if empty.is_main() {
+            root::empty_volatile(&empty);
+        }
         match empty.load(command, |_| {}) {
             Ok(first) => Rc::clone(&first.process),
             Err(Error::Withheld(_, feature)) => lack(&format!("{path} needs {feature}")),
@@ -190,7 +199,12 @@ impl Process {
     pub(crate) fn fork(&self, shares_memory: bool, exit_signal: i32) -> Rc<Self> {
         let memory =
             if shares_memory { Rc::clone(&self.memory) } else { self.memory.fork().into() };
-        let entry = self.machine.add(Some(&self.entry), exit_signal, self.entry.job.clone());
+        let entry = self.machine.add(
+            Some(&self.entry),
+            exit_signal,
+            self.entry.job.clone(),
+            self.credentials().clone(),
+        );
         let child = Rc::new(self.copy(entry, memory, self.state.inherited()));
         child.descriptors.copy_from(&self.descriptors);
         child.entry.process.replace(Rc::downgrade(&child));
@@ -215,12 +229,14 @@ impl Process {
 
     /// Loads a program into this empty process, and starts it after `prepare`.
     fn load(mut self, mut command: Command, prepare: impl FnOnce(&Self)) -> Result<Rc<Thread>> {
-        let file;
-        (file, self.executable) = command.open(&self)?;
+        let Executable { file, path, access } = command.open(&self)?;
+        self.executable = path;
+        let credentials = self.credentials().executing(access.mode, access.owner);
         [self.command_line, self.environment] = [&command.arguments, &command.environment]
             .map(|all| all.iter().flat_map(|one| one.iter().chain(&[0])).copied().collect());
         self.is_function = command.function.is_some();
-        let context = loader::load(&self, &file, &command)?;
+        let context = loader::load(&self, &file, &command, &credentials)?;
+        self.entry.credentials.replace(credentials);
         prepare(&self);
         let process = Rc::new(self);
         process.entry.process.replace(Rc::downgrade(&process));
@@ -230,6 +246,18 @@ impl Process {
     /// The threads, in the order of their ids.
     pub(crate) fn threads(&self) -> Vec<Rc<Thread>> {
         self.threads.borrow().values().filter_map(Weak::upgrade).collect()
+    }
+
+    pub(crate) fn credentials(&self) -> Ref<'_, Credentials> {
+        self.entry.credentials.borrow()
+    }
+
+    pub(crate) fn hostname(&self) -> &str {
+        self.program.extras.hostname.as_ref().unwrap_or(&self.name)
+    }
+
+    pub(crate) fn stop_signal(&self) -> i32 {
+        self.program.extras.stop_signal.unwrap_or(libc::SIGTERM)
     }
 
     /// Its short name, as `ps` shows it.
@@ -339,9 +367,15 @@ impl Process {
     }
 
     pub(crate) fn note_image(&self, start: u64, len: u64, path: &Path) {
-        let path = &*host::real_path(self, path);
-        let image = Image { addresses: start..start + len, path: path.into() };
-        let [name, path] = [self.name.as_bytes(), path.as_os_str().as_bytes()]
+        let (path, real) = match self.program.extras.root {
+            Some(_) => (path.into(), root::real_path(self, path).unwrap_or_default()),
+            None => {
+                let real = host::real_path(self, path).into_owned();
+                (real.clone(), real)
+            }
+        };
+        let image = Image { addresses: start..start + len, path, real };
+        let [name, path] = [self.name.as_bytes(), image.real.as_os_str().as_bytes()]
             .map(|text| CString::new(text).unwrap_or_default());
         function::starling_guest_mapped(name.as_ptr(), path.as_ptr(), image.shift());
         self.images.borrow_mut().push(image);

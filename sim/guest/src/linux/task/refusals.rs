@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use starling_world::process::MachineId;
 use starling_world::{fence, system};
 
-use super::machine::INIT;
+use super::machine::OUTSIDE;
 use super::output;
 use super::process::{End, Process};
 use crate::linux::NOT_SIMULATED;
@@ -86,7 +86,7 @@ pub(super) fn after_end(process: &Process, end: End) {
     if end == End::Exit(0) {
         of(process).close(|id, _| id == process.id);
     } else if let Some(job) =
-        process.entry.job.as_ref().filter(|_| process.entry.parent.get() == INIT)
+        process.entry.job.as_ref().filter(|_| process.entry.parent.get() == OUTSIDE)
     {
         suspects(process).iter().for_each(|feature| {
             job.output.print(format!("(the simulation has refused {feature})").as_bytes())

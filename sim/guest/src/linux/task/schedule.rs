@@ -248,7 +248,7 @@ pub(super) fn can_be_overtaken(t: &Thread) -> bool {
     let process = &t.process;
     process.machine.scheduler.has_rivals()
         || timers::is_any_set(process)
-        || signals::has_handler(process, libc::SIGTERM)
+        || signals::has_handler(process, process.stop_signal())
 }
 
 /// The scheduler of `t`, if it may preempt it now.
@@ -326,7 +326,7 @@ fn probability(t: &Thread, access: Access, read: &mut BTreeSet<u64>) -> f64 {
         let (at, images) = (t.context.borrow().pointers()[0], t.process.images.borrow());
         let image = images.iter().rfind(|image| image.addresses.contains(&at));
         let name = image.and_then(|image| image.path.file_name()?.to_str()).unwrap_or_default();
-        name.starts_with("libc.so") || name.starts_with("ld-linux")
+        name.starts_with("libc.so") || name.starts_with("ld-linux") || name == super::loader::MUSL
     };
     match access.kind {
         Kind::Load => {

@@ -61,7 +61,7 @@ pub(crate) fn after_call(t: &Thread, number: u64, call: [u64; 6], result: u64) {
     let failed_with =
         |error: i32| result as i64 == -i64::from(error) && number as i64 != libc::SYS_rt_sigreturn;
     if failed_with(libc::EPIPE) && raises_broken_pipe(number, call) {
-        send_to_thread(t, Info::user(libc::SIGPIPE, t.process.id));
+        send_to_thread(t, Info::user(libc::SIGPIPE, &t.process.entry));
     }
     if failed_with(libc::EINTR)
         && let Some(info) = next(t)

@@ -93,14 +93,19 @@ const fn bit(signal: i32) -> u64 {
 }
 
 pub(crate) fn name(signal: i32) -> String {
-    const NAMES: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM \
-        STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
-    let known = NAMES.split(' ').zip(1..).find(|known| known.1 == signal);
+    let known = crate::internal::SIGNALS.split(' ').zip(1..).find(|known| known.1 == signal);
     known.map_or_else(|| format!("signal {signal}"), |known| format!("SIG{}", known.0))
 }
 
 fn action_of(process: &Process, signal: i32) -> Action {
     process.state.signals.actions.borrow().get(&signal).copied().unwrap_or_default()
+}
+
+/// Process 1 gets only the signals that it handles. `abort` would end it by a fault then, so
+/// SIGABRT passes, and names the cause.
+fn ignores(process: &Process, signal: i32) -> bool {
+    let action = action_of(process, signal);
+    action.ignores(signal) || process.id == 1 && action.is_default() && signal != libc::SIGABRT
 }
 
 pub(crate) fn has_handler(process: &Process, signal: i32) -> bool {
@@ -229,10 +234,10 @@ pub(crate) fn is_pending(t: &Thread) -> bool {
         }
         let signal = due.trailing_zeros() as i32 + 1;
         let action = action_of(&t.process, signal);
-        if action.is_default() && STOPPING.contains(&signal) {
+        if action.is_default() && STOPPING.contains(&signal) && t.process.id != 1 {
             t.process.state.signals.stopped_by.set(Some(signal));
             children::tell_of_change(&t.process, libc::CLD_STOPPED, signal);
-        } else if !action.ignores(signal) {
+        } else if !ignores(&t.process, signal) {
             return true;
         }
         take(t, bit(signal));

@@ -2,8 +2,8 @@
 
 use libc::{EINVAL, ESRCH, SIGCONT, SIGKILL};
 
-use super::{FIRST_REAL_TIME, Pending, STOPPING, action_of, bit, discard};
-use crate::linux::task::machine::USER;
+use super::{FIRST_REAL_TIME, Pending, STOPPING, bit, discard, ignores};
+use crate::linux::task::machine::Entry;
 use crate::linux::task::process::{End, Process};
 use crate::linux::task::thread::Thread;
 use crate::linux::task::{children, groups};
@@ -27,13 +27,17 @@ impl Info {
     }
 
     /// As `kill` of the process `sender` sends it.
-    pub(crate) const fn user(signal: i32, sender: i32) -> Self {
-        Self::new(signal, libc::SI_USER, [sender as u64 | USER << 32, 0])
+    pub(crate) fn user(signal: i32, sender: &Entry) -> Self {
+        Self::new(signal, libc::SI_USER, [sender.id as u64 | u64::from(sender.user()) << 32, 0])
     }
 
     /// SIGCHLD. `code` is one such as `CLD_EXITED`, and `status` the exit code or the signal.
-    pub(crate) const fn child(code: i32, child: i32, status: i32) -> Self {
-        Self::new(libc::SIGCHLD, code, [child as u64 | USER << 32, status as u64])
+    pub(crate) fn child(code: i32, child: &Entry, status: i32) -> Self {
+        Self::new(
+            libc::SIGCHLD,
+            code,
+            [child.id as u64 | u64::from(child.user()) << 32, status as u64],
+        )
     }
 
     pub(crate) const fn with_signal(self, signal: i32) -> Self {
@@ -71,7 +75,7 @@ where
     let (signal, state) = (info.signal, &process.state.signals);
     if signal == 0 || process.has_ended() {
         return true;
-    } else if signal == SIGKILL {
+    } else if signal == SIGKILL && (process.id != 1 || info.code == libc::SI_KERNEL) {
         process.end(End::Signal(SIGKILL), String::new);
     } else if signal == SIGCONT {
         discard(process, STOPPING.into_iter().map(bit).sum());
@@ -84,7 +88,7 @@ where
     }
     let is_blocked = takers.first().is_some_and(|t| t.signals.mask.get() & bit(signal) != 0);
     let is_merged = signal < FIRST_REAL_TIME && pending.set() & bit(signal) != 0;
-    if is_merged || !is_blocked && action_of(process, signal).ignores(signal) {
+    if is_merged || !is_blocked && ignores(process, signal) {
         return true;
     }
     if signal >= FIRST_REAL_TIME && pending.0.borrow().len() >= PENDING_MAX {
@@ -123,18 +127,20 @@ impl Info {
 }
 
 pub(crate) fn kill(t: &Thread, id: i32, signal: i32) -> Result {
-    let targets = groups::targets(t, id);
+    let mut targets = groups::targets(t, id);
     require(!targets.is_empty(), ESRCH)?;
     require((0..=64).contains(&signal), EINVAL)?;
+    targets.retain(|target| may_signal(t, target));
+    require(!targets.is_empty(), libc::EPERM)?;
     for target in targets.iter().filter_map(|entry| entry.process()) {
-        send_info(&target, Info::user(signal, t.process.id));
+        send_info(&target, Info::user(signal, &t.process.entry));
     }
     Ok(0)
 }
 
 /// `tgkill`, and `tkill` for a thread of the own process.
 pub(crate) fn kill_thread(t: &Thread, id: Option<i32>, of: i32, signal: i32) -> Result {
-    let info = Info { code: libc::SI_TKILL, ..Info::user(signal, t.process.id) };
+    let info = Info { code: libc::SI_TKILL, ..Info::user(signal, &t.process.entry) };
     send_to_one(t, id.unwrap_or(t.process.id), Some(of), info)
 }
 
@@ -155,6 +161,7 @@ fn send_to_one(t: &Thread, id: i32, thread: Option<i32>, info: Info) -> Result {
         // Of a zombie only the first thread is left, and it drops the signal.
         return require(thread.is_none_or(|thread| thread == id), ESRCH).map(|()| 0);
     };
+    require(may_signal(t, &target.entry), libc::EPERM)?;
     let has_room = match thread {
         None => send_info(&target, info),
         Some(id) => {
@@ -163,4 +170,8 @@ fn send_to_one(t: &Thread, id: i32, thread: Option<i32>, info: Info) -> Result {
         }
     };
     require(has_room, libc::EAGAIN).map(|()| 0)
+}
+
+fn may_signal(t: &Thread, target: &Entry) -> bool {
+    t.process.credentials().may_signal(&target.credentials.borrow())
 }
