@@ -84,7 +84,7 @@ jobs:
           apt-get update
           apt-get install -y --no-install-recommends etcd-server valkey-server nginx postgresql \
             python3-psycopg2 libpython3.11-testsuite golang-go iproute2 haproxy openssl \
-            mariadb-server python3-pymysql rabbitmq-server python3-pika
+            mariadb-server python3-pymysql rabbitmq-server python3-pika mmdebstrap umoci musl-tools
       - uses: actions/setup-dotnet@v4 # zizmor: ignore[unpinned-uses]
         with:
           dotnet-version: 10.0.x

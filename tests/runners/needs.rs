@@ -86,6 +86,9 @@ needs! {
     GO = "go", "golang-go", "Go as a guest", guest("go");
     JAVA = "javac", "default-jdk-headless", "Java as a guest", guest("javac");
     BUSYBOX = "busybox", "busybox-static", "shell scripts as guests", guest("busybox");
+    UMOCI = "umoci", "umoci", "services with images", on_path("umoci");
+    SKOPEO = "skopeo", "skopeo", "images in archives and registries", on_path("skopeo");
+    REGISTRY = "docker-registry", "docker-registry", "pulls", on_path("docker-registry");
 }
 
 needs! {

@@ -118,7 +118,7 @@ const OUTSIDE: &str = "--config build.rustflags=['--cfg','fuzzing'] --target-dir
 
 /// The packages whose tests run in the simulated world.
 const SIMULATED: &str = "-p starling-world -p starling-harness -p starling-guest -p starling-sim \
-                         -p starling-test -p starling-tests";
+                         -p starling-image -p starling-test -p starling-tests";
 
 /// The step whose tests often wait for nodes. It runs more of them than there are cores, and later
 /// steps are built in the meantime.

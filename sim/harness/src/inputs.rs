@@ -72,6 +72,9 @@ impl Inputs {
 
 /// Its CRC-32 and its length.
 fn of_file(path: &str) -> io::Result<String> {
+    if !crate::confinement::allows(path.as_ref()) {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
     let mut file = io::BufReader::with_capacity(1 << 16, std::fs::File::open(path)?);
     let (mut hasher, mut len) = (crc32fast::Hasher::new(), 0);
     while let count @ 1.. = file.fill_buf()?.len() {

@@ -41,6 +41,7 @@
 #![deny(unsafe_code)]
 
 pub mod cli;
+mod confinement;
 pub mod dice;
 pub mod effect;
 #[doc(hidden)]
@@ -78,6 +79,7 @@ pub use starling_macros::test;
 /// What `starling-test` needs beyond the public interface.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::confinement::confine_runs;
     pub use crate::output::plain;
     pub use crate::plan::aim::Aim;
     pub use crate::sim::aims::aimed_faults;

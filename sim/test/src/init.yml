@@ -4,7 +4,7 @@
 services:
   # Others reach it as `app`, and its replicas as `app-1`, `app-2` and so on.
   app:
-    # Replace this with your program. It runs as it is installed here, without an image. It sees
+    # Replace this with your program. It runs as it is installed here, or in an `image`. It sees
     # the files of this folder, and what it writes goes to a simulated disk. Bind to 0.0.0.0.
     command: [python3, -m, http.server, 8080, --directory, /data]
     # A port, a URL such as http://localhost:8080/health, or { command: [...] }.

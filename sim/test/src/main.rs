@@ -9,6 +9,7 @@
     expect(dead_code, reason = "only simulated runs use all of it")
 )]
 mod file;
+mod location;
 #[cfg_attr(
     not(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu")),
     path = "unsupported.rs"
@@ -24,21 +25,22 @@ use starling_harness::cli::{self, Commands, USAGE};
 use starling_harness::output;
 use starling_harness::subject::NoFlags;
 
-use file::{File, Problem};
-
-/// The names that the file may have without `-f`.
-const NAMES: [&str; 2] = ["starling.yml", "starling.yaml"];
+use file::{File, Given, Problem};
+use location::Location;
 
 /// The most mistakes that are shown at once.
 const PROBLEMS_MAX: usize = 50;
 
-/// Runs the services in starling.yml under seeded faults, and checks what their clients see.
+/// Runs the services in starling.yml or compose.yaml under seeded faults, and checks what their
+/// clients see.
 #[derive(Debug, Parser)]
 #[command(version, disable_help_subcommand = true)]
 struct Arguments {
-    /// The file, or its folder; default: starling.yml. Plans and reports go beside it.
-    #[arg(short, long, global = true, display_order = 100)]
-    file: Option<PathBuf>,
+    #[command(flatten)]
+    location: Location,
+    /// Which images run; default: `current`, but for the named images that a plan has recorded.
+    #[arg(long, global = true, display_order = 102)]
+    images: Option<Images>,
     #[command(subcommand)]
     command: Command,
 }
@@ -53,38 +55,76 @@ enum Command {
     Harness(Box<Commands<NoFlags>>),
     /// Prints the JSON Schema of the file, for editors.
     Schema,
+    /// Prints the files as one, in JSON, with the values of their variables.
+    Config,
+    /// Pulls and builds the images, and prints their digests. Other commands fetch what is missing.
+    Pull,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Images {
+    /// What this machine has under their names. Only missing ones are pulled.
+    Current,
+    /// What their registries have now.
+    Latest,
+    /// Those of the plan, also for builds and archives.
+    Recorded,
 }
 
 fn main() -> ExitCode {
     Arguments::try_parse().map_or_else(|error| cli::refuse(&error), execute).into()
 }
 
-fn execute(Arguments { file, command }: Arguments) -> u8 {
-    let name = own_name(file.as_deref());
-    let path = file.clone().filter(|path| !path.is_dir()).unwrap_or_else(|| {
-        let [usual, other] = NAMES.map(|name| file.clone().unwrap_or_default().join(name));
-        if other.exists() && !usual.exists() { other } else { usual }
-    });
+fn execute(Arguments { location, images, command }: Arguments) -> u8 {
+    let (name, paths) = (own_name(&location), location.paths());
+    let (path, handover) = (&paths[0], run::Handover::received());
+    let read = |wants_json| {
+        let mut given =
+            Given { profiles: location.profile.clone(), wants_json, ..Given::default() };
+        if let Some(handover) = &handover {
+            handover.add_to(&mut given).map_err(|why| output::notice(&why)).ok()?;
+        }
+        read(&paths, given, &name)
+    };
+    // With images, this returns only in the next program of the process.
+    let prepared = |plan: Option<&str>| -> Result<&'static File, u8> {
+        let file = read(false).ok_or(USAGE)?;
+        if file.images.is_empty() || handover.is_some() {
+            return Ok(file);
+        }
+        Err(run::Handover::fetch(file, path, images, plan).map_or(USAGE, |next| next.restart(file)))
+    };
     match command {
-        Command::Init => init(&path, &name),
+        Command::Init => init(&location.own(), &name),
         Command::Schema => {
             output::line(&format!("{:#}", file::schema()));
             0
         }
-        Command::Doctor(limit) => read(&path, &name)
-            .map_or(USAGE, |file| run::doctor(file, &path, &name, limit.seed_limit)),
-        Command::Harness(command) => match read(&path, &name) {
-            Some(file) if file.missing().is_empty() => run::execute(file, *command, &path, &name),
-            file => {
-                file.inspect(|file| tell(&path, file.missing()));
+        Command::Config => {
+            read(true).map(|file| output::line(&format!("{:#}", file.json))).map_or(USAGE, |()| 0)
+        }
+        Command::Pull => read(false)
+            .and_then(|file| {
+                run::Handover::fetch(file, path, images.or(Some(Images::Latest)), None)
+            })
+            .map_or(USAGE, |_| 0),
+        Command::Doctor(limit) => prepared(None)
+            .map_or_else(|code| code, |file| run::doctor(file, path, &name, limit.seed_limit)),
+        Command::Harness(command) => match prepared(command.plan()) {
+            Ok(file) if file.missing().is_empty() => {
+                run::execute(file, *command, path, &name, location.words())
+            }
+            Ok(file) => {
+                tell(path, file.missing());
                 USAGE
             }
+            Err(code) => code,
         },
     }
 }
 
 /// What people type to run this program on the same file.
-fn own_name(file: Option<&Path>) -> String {
+fn own_name(location: &Location) -> String {
     let is_alias = std::env::var_os("CARGO_PKG_NAME").is_some_and(|name| name == "starling-test");
     let typed = std::env::args_os().next().unwrap_or_default();
     let mut words = if is_alias {
@@ -92,21 +132,26 @@ fn own_name(file: Option<&Path>) -> String {
     } else {
         vec![typed.to_string_lossy()]
     };
-    words.extend(file.into_iter().flat_map(|file| ["-f".into(), file.to_string_lossy()]));
+    words.extend(location.words().iter().map(|word| word.to_string_lossy().into_owned().into()));
     shlex::try_join(words.iter().map(AsRef::as_ref)).expect("no argument has a zero byte")
 }
 
 /// Reads the file, which then lives as long as the process. `None`: it has said what is wrong.
-fn read(path: &Path, name: &str) -> Option<&'static File> {
+fn read(paths: &[PathBuf], given: Given, name: &str) -> Option<&'static File> {
+    let (path, is_first) = (&paths[0], given.images.is_empty());
     if path.try_exists().is_ok_and(|exists| !exists) {
         output::notice(&format!("there is no {}: `{name} init` writes one", path.display()));
         return None;
     }
     let shell = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let file = File::read(path, shell.collect()).map_err(|problems| tell(path, problems)).ok()?;
-    tell(path, file.warnings.clone());
-    if !file.inherited.is_empty() {
+    let file = File::read(paths, Given { shell: shell.collect(), ..given })
+        .map_err(|problems| tell(path, problems))
+        .ok()?;
+    if is_first {
+        tell(path, file.warnings.clone());
+    }
+    if is_first && !file.inherited.is_empty() {
         let names = file.inherited.join(", ");
         output::notice(&format!("variables  {names} from the shell: a replay needs the same"));
     }
@@ -123,8 +168,17 @@ fn tell(path: &Path, mut problems: Vec<Problem>) {
 }
 
 fn init(path: &Path, name: &str) -> u8 {
+    let folder = path.with_file_name("");
+    let names = Vec::from_iter(
+        location::compose_files(&folder)
+            .iter()
+            .map(|one| one.strip_prefix(&folder).unwrap_or(one).to_string_lossy().into_owned()),
+    );
     let text =
-        include_str!("init.yml").replace("TOMORROW", &starling_harness::internal::Date::tomorrow());
+        if names.is_empty() { include_str!("init.yml") } else { include_str!("init-compose.yml") };
+    let text = text
+        .replace("FILES", &serde_json::json!(names).to_string())
+        .replace("TOMORROW", &starling_harness::internal::Date::tomorrow());
     let written =
         std::fs::File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
     let path = path.display();

@@ -8,9 +8,42 @@ use starling_harness::output;
 use starling_harness::report::Verdict;
 use starling_harness::subject::NoFlags;
 
-use crate::file::File;
+use crate::Images;
+use crate::file::{File, Given};
 
-pub(crate) fn execute(file: &File, _: Commands<NoFlags>, path: &Path, name: &str) -> u8 {
+pub(crate) enum Handover {}
+
+impl Handover {
+    pub(crate) const fn received() -> Option<Self> {
+        None
+    }
+
+    pub(crate) fn fetch(
+        file: &File,
+        path: &Path,
+        _: Option<Images>,
+        _: Option<&str>,
+    ) -> Option<Self> {
+        doctor(file, path, "", Duration::ZERO);
+        None
+    }
+
+    pub(crate) fn add_to(&self, _: &mut Given) -> Result<(), String> {
+        match *self {}
+    }
+
+    pub(crate) const fn restart(self, _: &File) -> u8 {
+        match self {}
+    }
+}
+
+pub(crate) fn execute(
+    file: &File,
+    _: Commands<NoFlags>,
+    path: &Path,
+    name: &str,
+    _: Vec<std::ffi::OsString>,
+) -> u8 {
     doctor(file, path, name, Duration::ZERO)
 }
 

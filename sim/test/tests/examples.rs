@@ -87,3 +87,12 @@ fn a_server_counts_behind_rustls() {
     build("rustls");
     assert_passes_and_repeats("rustls");
 }
+
+#[test]
+fn a_compose_stack_loses_updates_without_a_row_lock() {
+    build("compose");
+    assert_eq!(run("compose/compose.yaml", &[], "doctor"), 0);
+    assert_eq!(run("compose", &[], "sweep --seeds 1..31"), 1);
+    assert_eq!(run("compose", &[("ROW_LOCK", "on")], "sweep --seeds 1..31"), 0);
+    assert_eq!(run("compose", &[], "check-determinism --seeds 1..3"), 0);
+}

@@ -75,10 +75,35 @@ impl<F: clap::Args> Commands<F> {
     }
 
     /// Like [`execute`](Self::execute), for a program that has read `subject` from the file after
-    /// `-f`. Plans and reports go beside that file.
+    /// `-f`. Plans and reports go beside that file. `options` make another process read the same.
     #[doc(hidden)]
-    pub fn execute_file(self, subject: &impl Subject<Flags = F>, name: &str, file: &Path) -> u8 {
-        self.execute_as(subject, Program::File { name: name.to_owned(), file: file.to_owned() })
+    pub fn execute_file(
+        self,
+        subject: &impl Subject<Flags = F>,
+        name: &str,
+        file: &Path,
+        options: Vec<OsString>,
+    ) -> u8 {
+        self.execute_as(
+            subject,
+            Program::File { name: name.to_owned(), file: file.to_owned(), options },
+        )
+    }
+
+    /// The seed or the path of the one plan that the command runs.
+    #[doc(hidden)]
+    pub fn plan(&self) -> Option<&str> {
+        let Self::Any(command) = self;
+        match command {
+            Command::Replay(arguments) => Some(&arguments.what),
+            Command::Report(arguments) => Some(&arguments.what),
+            Command::Minimize { what, .. } | Command::Plan { what } => Some(what),
+            Command::Sweep(_)
+            | Command::Corpus { .. }
+            | Command::Twins(_)
+            | Command::Demo { .. }
+            | Command::Mutants(_) => None,
+        }
     }
 
     fn execute_as(self, subject: &impl Subject<Flags = F>, program: Program) -> u8 {
@@ -158,6 +183,7 @@ impl<S: Subject> Cli<'_, S> {
 
     /// Runs `plan` in this process. A panic is a verdict.
     fn run(&self, plan: &S::Plan, keeping: Keeping) -> (Report, Vec<String>) {
+        crate::confinement::enter(None);
         let run = |plan: &S::Plan| self.subject.run(plan, keeping);
         let warm_up = || drop(run(&self.subject.draw(plan.header().seed.wrapping_add(1))));
         let subject = self.subject;

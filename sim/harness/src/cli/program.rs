@@ -14,7 +14,7 @@ pub(crate) enum Program {
     /// As the test with this name.
     Test(String),
     /// As a program that reads its simulation from a file. `name` has the `-f`, if it needs one.
-    File { name: String, file: PathBuf },
+    File { name: String, file: PathBuf, options: Vec<std::ffi::OsString> },
 }
 
 impl Program {
@@ -37,7 +37,7 @@ impl Program {
         let mut command = Command::new(std::env::current_exe()?);
         match self {
             Self::Named(_) => command.args(arguments.split(' ')),
-            Self::File { file, .. } => command.arg("-f").arg(file).args(arguments.split(' ')),
+            Self::File { options, .. } => command.args(options).args(arguments.split(' ')),
             Self::Test(name) => command
                 .args([
                     "--exact",

@@ -27,6 +27,7 @@ impl<S: Subject> Cli<'_, S> {
                 format!("--disks needs a new or empty folder, and {} has files", folder.display());
             return Err(CommandError::Flag(why));
         }
+        crate::confinement::enter(Some(&folder));
         let until_ns = u64::try_from(until.as_nanos()).unwrap_or(u64::MAX);
         let ((report, trace), disks) = post_mortem::until(until_ns, || self.run(plan, keeping));
         trace.iter().for_each(|line| output::line(line));

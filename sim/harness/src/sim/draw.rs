@@ -17,6 +17,7 @@ pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
     let own = (seed != trunk).then_some(seed);
     let faults_ms = sim.length.as_millis() as u64;
     let mut script = Script {
+        images: sim.images.clone(),
         real_files: crate::inputs::Digests::new(),
         version: VERSION,
         seed: trunk,

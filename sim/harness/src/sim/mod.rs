@@ -71,6 +71,7 @@ pub struct Sim {
     ready_within: Option<Duration>,
     date: Option<date::Date>,
     known_failures: Vec<KnownFailure>,
+    images: crate::inputs::Digests,
 }
 
 impl Default for Sim {
@@ -89,6 +90,7 @@ impl Default for Sim {
             ready_within: None,
             date: None,
             known_failures: Vec::new(),
+            images: crate::inputs::Digests::new(),
         }
     }
 }
@@ -204,6 +206,12 @@ impl Sim {
     #[doc(hidden)]
     pub fn known_failure(&mut self, failure: KnownFailure) {
         self.known_failures.push(failure);
+    }
+
+    /// Makes plans record the digest of an image.
+    #[doc(hidden)]
+    pub fn image(&mut self, name: &str, digest: &str) {
+        self.images.insert(name.to_owned(), digest.to_owned());
     }
 
     /// Adds a job.

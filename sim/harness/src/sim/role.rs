@@ -76,6 +76,8 @@ pub struct Role {
     pub(super) stops_itself: bool,
     pub(super) spares_first_start: bool,
     pub(super) disk: Option<FileSystem>,
+    pub(super) aliases: Vec<String>,
+    pub(super) has_folder: bool,
 }
 
 impl Role {
@@ -100,6 +102,8 @@ impl Role {
             stops_itself: false,
             spares_first_start: false,
             disk: None,
+            aliases: Vec::new(),
+            has_folder: true,
         }
     }
 
@@ -132,6 +136,20 @@ impl Role {
     #[doc(hidden)]
     pub const fn disk(&mut self, file_system: FileSystem) -> &mut Self {
         self.disk = Some(file_system);
+        self
+    }
+
+    /// Gives its machines more names in DNS.
+    #[doc(hidden)]
+    pub fn aliases(&mut self, names: &[String]) -> &mut Self {
+        self.aliases = names.into();
+        self
+    }
+
+    /// Leaves [`Server::folder`] off its disks.
+    #[doc(hidden)]
+    pub const fn without_folder(&mut self) -> &mut Self {
+        self.has_folder = false;
         self
     }
 

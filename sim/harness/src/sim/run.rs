@@ -111,7 +111,9 @@ fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choo
     let run = run::run_one_of(plans, all[0].clone(), (keeping, &[]), move |cluster, _| {
         starling_world::fence::raise();
         for (node, planned) in NodeNo::first(inside.plan.nodes.len()).zip(&inside.plan.nodes) {
-            machine::add_alias(cluster.node_machine(node), &planned.role);
+            for name in [&planned.role].into_iter().chain(&inside.role(node).aliases) {
+                machine::add_alias(cluster.node_machine(node), name);
+            }
             planned.disk.inspect(|kind| format(cluster.node_machine(node), *kind));
         }
         Running {
@@ -305,7 +307,9 @@ impl Servers for Shared {
             folder: FOLDER.into(),
         };
         Box::pin(async move {
-            if let Err(error) = make_folder().await {
+            if role.has_folder
+                && let Err(error) = make_folder().await
+            {
                 return format!("it has no folder: {error}");
             }
             tokio::select! {

@@ -48,6 +48,9 @@ pub struct Script {
     pub(super) scripts: Vec<JobRun>,
     #[serde(default)]
     pub(super) real_files: Digests,
+    /// The digests of the images that it runs with, by their names.
+    #[serde(default)]
+    pub(super) images: Digests,
 }
 
 /// A [`Fault`] that may have an aim.
@@ -110,7 +113,7 @@ impl Script {
             return Err(PlanError::Version(script.version));
         }
         script.check(sim).map_err(PlanError::Contradiction)?;
-        Ok(script)
+        Ok(Self { images: sim.images.clone(), ..script })
     }
 
     fn check(&self, sim: &Sim) -> Result<(), String> {
@@ -300,9 +303,9 @@ impl Plan for Script {
             lines("last_operations", &self.last_operations),
         ]);
         fields.extend((!self.scripts.is_empty()).then(|| lines("scripts", &self.scripts)));
-        if !self.real_files.is_empty() {
-            let files = format!("{:#}", serde_json::json!(self.real_files));
-            fields.push(format!("  \"real_files\": {}", files.replace('\n', "\n  ")));
+        for (name, digests) in [("images", &self.images), ("real_files", &self.real_files)] {
+            let text = format!("{:#}", serde_json::json!(digests)).replace('\n', "\n  ");
+            fields.extend((!digests.is_empty()).then(|| format!("  \"{name}\": {text}")));
         }
         text::object(&fields)
     }

@@ -34,7 +34,7 @@ pub use findings::{Finding, Findings};
 pub use guard::{guarded, guarded_with};
 pub use overlaps::Span;
 #[doc(hidden)]
-pub use process::mute;
+pub use process::{close_on_exec, mute};
 pub use summary::{Figures, Summary};
 
 /// How the name of an event begins if it counts steps of plans that could not apply.

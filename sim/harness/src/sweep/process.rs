@@ -109,6 +109,18 @@ pub fn mute() {
     }
 }
 
+/// Keeps all descriptors but the standard three from the next program of this process.
+pub fn close_on_exec() {
+    let entries = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
+    for number in entries
+        .filter_map(|one| one.file_name().to_str()?.parse().ok())
+        .filter(|number| *number > 2)
+    {
+        // SAFETY: the call takes no pointer, and closes nothing in this program.
+        unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+    }
+}
+
 fn exit(code: i32) -> ! {
     // SAFETY: always sound; it ends the process without running anything of the parent's.
     unsafe { libc::_exit(code) }

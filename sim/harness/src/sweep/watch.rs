@@ -44,6 +44,7 @@ impl Watch {
             // SAFETY: a child never returns from here, so its copy of the mapping stays.
             #[cfg(madsim)]
             starling_world::pulse::attach(unsafe { &*self.cells });
+            crate::confinement::enter(None);
             job()
         })
     }

@@ -7,16 +7,22 @@ use super::shape::Shape::{self, Either, Keys, List, Named, Text, Word};
 const TEXTS: Shape = Either(&[Text, List(&Text)]);
 const VARIABLES: Shape = Either(&[Named(&Text), List(&Text)]);
 const HOOKS: Shape = Either(&[Text, List(&Either(&[Text, List(&Text), Keys(&[HOOK])]))]);
-const RESTART: Shape = Word(&["no", "always", "on-failure", "unless-stopped"]);
+pub(super) const RESTART: Shape = Word(&["no", "always", "on-failure", "unless-stopped"]);
 
 const DISK: Shape = Word(&["ext4", "xfs", "posix"]);
+
+const ANY_MAP: Shape = Named(&Text);
+const SECRETS: Shape = List(&Either(&[Text, Keys(&[SECRET_USE])]));
+pub(super) const INCLUDE: Shape = Either(&[Text, List(&Either(&[Text, Keys(&[INCLUDED])]))]);
+pub(super) const EXTENDS: Shape = Either(&[Text, Keys(&[EXTENDED])]);
 
 pub(super) const FILE: Shape = Keys(&[TOP]);
 
 pub(super) const TOP: &[Key] = &[
+    ("include", INCLUDE, "[Other files](compose.md#several-files), to which this one adds."),
     (
         "services",
-        Named(&Keys(&[PROGRAM, SERVICE])),
+        Named(&Keys(&[PROGRAM, SERVICE, COMPOSE, CONTAINER])),
         "The programs under test, by their host names.",
     ),
     ("workload", Keys(&[WORKLOAD, PROGRAM]), "The operations of the clients, and what must hold."),
@@ -63,6 +69,9 @@ pub(super) const TOP: &[Key] = &[
         "Named volumes, as in Compose. They need no declaration.",
     ),
     ("name", Text, "Has no effect."),
+    ("secrets", Named(&Keys(&[SECRET])), "By name, each with `file`, `environment` or `content`."),
+    ("configs", Named(&Keys(&[SECRET])), "The same as `secrets`."),
+    ("profiles", TEXTS, "Profiles that are active, beside those of `--profile`."),
     ("version", Text, "Has no effect."),
 ];
 
@@ -79,8 +88,12 @@ pub(super) const PROGRAM: &[Key] = &[
         "Variables, as a map or as a list of `NAME=value`. One without a value comes from your \
          shell.",
     ),
-    ("env_file", TEXTS, "Files with lines of `NAME=value`. `environment` goes before them."),
-    ("working_dir", Text, "The folder in which it starts. Default: `/app`."),
+    (
+        "env_file",
+        Either(&[Text, List(&Either(&[Text, Keys(&[ENV_FILE])]))]),
+        "Files with lines of `NAME=value`. `environment` goes before them.",
+    ),
+    ("working_dir", Text, "The folder in which it starts. Default: that of the image, or `/app`."),
     (
         "volumes",
         List(&Either(&[Text, Keys(&[VOLUME])])),
@@ -104,12 +117,16 @@ pub(super) const PROGRAM: &[Key] = &[
 pub(super) const SERVICE: &[Key] = &[
     ("replicas", Text, "The number of machines, up to 100. Default: 1."),
     ("scale", Text, "The same as `replicas`."),
-    ("deploy", Keys(&[&[("replicas", Text, "The number of machines.")]]), "Only with `replicas`."),
+    (
+        "deploy",
+        Keys(&[DEPLOY]),
+        "Its `replicas` and the `condition` of its `restart_policy` count.",
+    ),
     (
         "ready",
         Either(&[Text, Keys(&[READY])]),
         "A port, a URL such as `http://localhost:8080/health`, or `{ command: … }`. Default: \
-         the port of the workload's `target`, or else at once.",
+         the port of the workload's `target`, or one of its `ports`, or else at once.",
     ),
     ("healthcheck", Keys(&[HEALTHCHECK]), "A command for readiness, as Compose writes it."),
     (
@@ -133,11 +150,12 @@ pub(super) const SERVICE: &[Key] = &[
     ),
     (
         "restart",
-        RESTART,
+        Text,
         "With `no`, the default, a program that ends by itself fails the run. With `always`, \
          `unless-stopped` or `on-failure` it starts again after 1 s. After a fault it always \
          does.",
     ),
+    ("one_shot", Text, "With `true` it runs once, without faults, and must exit with 0."),
     ("faults", TEXTS, "Its faults, in place of those of the file."),
     ("trusted", Text, "With `true` it is a [dependency](#dependencies), and not under test."),
     ("disk", DISK, "Its file system, in place of that of the file."),
@@ -153,6 +171,48 @@ pub(super) const SERVICE: &[Key] = &[
         "With `any`, the default, half of the kills take only one child process. With `all`, \
          each takes all processes.",
     ),
+];
+
+pub(super) const COMPOSE: &[Key] = &[
+    (
+        "image",
+        Text,
+        "The [image](compose.md#images) that it runs in. Default: the host's programs.",
+    ),
+    (
+        "build",
+        Either(&[Text, Keys(&[BUILD])]),
+        "A folder with a Dockerfile, or a map with its `context` and more.",
+    ),
+    ("extends", EXTENDS, "Another service, whose keys it starts with."),
+    ("profiles", List(&Text), "It runs only if one of these is active."),
+    (
+        "ports",
+        List(&Either(&[Text, ANY_MAP])),
+        "They only tell when it is [ready](compose.md#readiness). All ports are open to all.",
+    ),
+    ("expose", List(&Text), "The same as `ports`."),
+    ("container_name", Text, "Another name in DNS."),
+    ("hostname", Text, "Another name in DNS, and what it calls its machine."),
+    (
+        "networks",
+        Either(&[List(&Text), Named(&Keys(&[&[("aliases", List(&Text), "More names in DNS.")]]))]),
+        "Only `aliases` count. All services are in one network.",
+    ),
+    ("links", List(&Text), "Like `depends_on`. `service:alias` also gives that one a name."),
+    ("stop_signal", Text, "It asks the program to stop. Default: that of the image, or SIGTERM."),
+    ("stop_grace_period", Text, "The time from that signal to SIGKILL. Default: 10s."),
+];
+
+/// The keys that need an image.
+pub(super) const CONTAINER: &[Key] = &[
+    ("user", Text, "`user` or `user:group`, as names or numbers. Default: that of the image."),
+    ("group_add", List(&Text), "More groups."),
+    ("init", Text, "With `true` the program is not process 1, and orphans are reaped."),
+    ("read_only", Text, "With `true` only its volumes can be changed."),
+    ("tmpfs", TEXTS, "Folders that are empty at each start."),
+    ("secrets", SECRETS, "Those of the file that it gets, in `/run/secrets` or at a `target`."),
+    ("configs", SECRETS, "The same, in `/`."),
 ];
 
 pub(super) const WORKLOAD: &[Key] = &[
@@ -248,6 +308,7 @@ pub(super) const REQUEST: &[Key] = &[
 ];
 
 pub(super) const SCRIPT: &[Key] = &[
+    ("extends", EXTENDS, "Another script, whose keys it starts with."),
     (
         "when",
         Word(&["after_healing", "during_faults", "throughout"]),
@@ -296,12 +357,71 @@ const DEPENDENCY: &[Key] = &[
         Word(&["service_started", "service_healthy", "service_completed_successfully"]),
         "What to wait for. Default: `service_started`.",
     ),
+    ("required", Text, "With `false` it may be in a profile that is not active."),
     ("restart", Text, "Has no effect: in Compose too, it does not apply to crashes."),
 ];
 
 const VOLUME: &[Key] = &[
-    ("type", Word(&["bind", "volume"]), "`bind` for real files, `volume` for an empty folder."),
+    (
+        "type",
+        Word(&["bind", "volume", "tmpfs"]),
+        "`bind` for real files, `volume` for an empty folder.",
+    ),
+    ("bind", ANY_MAP, "Only `create_host_path` counts."),
+    ("volume", ANY_MAP, "Only `nocopy` counts."),
+    ("tmpfs", ANY_MAP, "Has no effect."),
+    ("consistency", Text, "Has no effect."),
     ("source", Text, "The real path, or the name of a volume."),
     ("target", Text, "The path that the program sees."),
     ("read_only", Text, "With `false`, the default, each new disk gets a copy."),
+];
+
+const INCLUDED: &[Key] = &[
+    ("path", TEXTS, "A file, or one with its overrides."),
+    ("project_directory", Text, "Where its relative paths begin. Default: its folder."),
+    ("env_file", TEXTS, "Defaults for its variables. Default: `.env` in that folder."),
+];
+
+const EXTENDED: &[Key] =
+    &[("service", Text, "Its name."), ("file", Text, "Its file. Default: this one.")];
+
+const ENV_FILE: &[Key] = &[
+    ("path", Text, "The file."),
+    ("required", Text, "With `false` it may be missing."),
+    ("format", Word(&["raw"]), "With `raw`, quotes and `$` are plain text."),
+];
+
+const DEPLOY: &[Key] = &[
+    ("replicas", Text, "The number of machines."),
+    (
+        "restart_policy",
+        Keys(&[&[("condition", Word(&["none", "on-failure", "any"]), "Default: `any`.")]]),
+        "It goes before `restart`.",
+    ),
+];
+
+const BUILD: &[Key] = &[
+    ("context", Text, "A folder or a URL. Default: the folder of the file."),
+    ("dockerfile", Text, "Its path from the context."),
+    ("dockerfile_inline", Text, "Its text."),
+    ("args", VARIABLES, "The values of its `ARG`s."),
+    ("target", Text, "The stage to build."),
+    ("network", Text, "The network of its `RUN` steps."),
+    ("additional_contexts", VARIABLES, "More contexts, by name."),
+    ("secrets", SECRETS, "The secrets that its steps may mount."),
+    ("ssh", TEXTS, "The SSH agents or keys that its steps may mount."),
+];
+
+const SECRET: &[Key] = &[
+    ("file", Text, "A real file."),
+    ("environment", Text, "The variable that has its text."),
+    ("content", Text, "Its text."),
+];
+
+const SECRET_USE: &[Key] = &[
+    ("source", Text, "Its name."),
+    ("target", Text, "The name or the path of its file."),
+    ("uid", Text, "Its user, unless it is a real file."),
+    ("gid", Text, "Its group, unless it is a real file."),
+    ("mode", Text, "Its permissions in octal, unless it is a real file. Default: 0444."),
 ];

@@ -18,7 +18,7 @@ pub(super) fn is_executable(path: &Path) -> bool {
 
 /// The programs behind the shims that were asked for.
 #[derive(Default)]
-pub(super) struct Shims(RefCell<BTreeMap<PathBuf, Option<PathBuf>>>);
+pub(super) struct Shims(pub(super) RefCell<BTreeMap<PathBuf, Option<PathBuf>>>);
 
 impl Shims {
     /// The program that `path` runs in `folder`: itself, unless it is a shim. `None`: it runs none.

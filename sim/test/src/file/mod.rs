@@ -1,13 +1,15 @@
 //! Reads `starling.yml`. Its reference is `sim/docs/starling-yml.md`.
 //!
 //! ```text
-//! bytes ──text──> yaml ──variables──> shape ──placeholders──> service, workload, script
+//! bytes ──text──> yaml ──variables──> compose ──> shape ──placeholders──> service, workload, …
 //! ```
 //!
 //! All paths are absolute after this, so nothing depends on the folder of the process.
 
 mod compose;
+mod container;
 mod faults;
+pub(crate) mod images;
 mod keys;
 mod locate;
 mod node;
@@ -22,6 +24,7 @@ pub(crate) mod strict;
 #[cfg(test)]
 mod tests;
 pub(crate) mod text;
+mod tree;
 mod variables;
 mod volumes;
 pub(crate) mod workload;
@@ -29,13 +32,16 @@ mod yaml;
 
 use starling_harness::internal::{Date, KnownFailure};
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
+use starling_image::Image;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use images::Wanted;
 use locate::Shims;
-use node::Node;
+use node::{Node, Origin};
 use placeholders::{Layout, Place};
 use ready::Ready;
 use script::Script;
@@ -52,6 +58,8 @@ const EXPANDED_BYTES_MAX: usize = 128 << 20;
 /// A mistake in the file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Problem {
+    /// `None`: it is in the first file.
+    origin: Option<&'static Origin>,
     /// From 1. 0: it concerns the whole file.
     line: usize,
     text: String,
@@ -61,13 +69,18 @@ type Read<T> = Result<T, Problem>;
 
 impl Problem {
     fn new(line: usize, text: impl Into<String>) -> Self {
-        Self { line, text: text::shown(&text.into()) }
+        Self { origin: None, line, text: text::shown(&text.into()) }
     }
 
     /// As compilers write it, so that editors go to the line.
     pub(crate) fn in_file(&self, path: &Path) -> String {
         let line = if self.line == 0 { String::new() } else { format!(":{}", self.line) };
-        format!("{}{line}: {}", path.display(), self.text)
+        let path = self.origin.map_or(path, |origin| &origin.file);
+        let path = std::env::current_dir()
+            .ok()
+            .and_then(|here| path.strip_prefix(here).ok())
+            .unwrap_or(path);
+        format!("{}{line}: {}", text::shown(&path.to_string_lossy()), self.text)
     }
 }
 
@@ -78,7 +91,7 @@ impl From<Problem> for Vec<Problem> {
 }
 
 /// What a file describes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct File {
     pub(crate) services: Vec<Service>,
     pub(crate) workload: Option<Workload>,
@@ -92,6 +105,23 @@ pub(crate) struct File {
     pub(crate) warnings: Vec<Problem>,
     /// The variables that it has from the shell. No plan records them.
     pub(crate) inherited: Vec<String>,
+    pub(crate) images: Vec<Wanted>,
+    /// The programs behind the shims of version managers.
+    pub(crate) shims: BTreeMap<PathBuf, Option<PathBuf>>,
+    /// What `config` prints, if that was [asked](Given::wants_json) for.
+    pub(crate) json: serde_json::Value,
+}
+
+/// All that the meaning of the files depends on.
+#[derive(Default)]
+pub(crate) struct Given {
+    /// The variables of the process.
+    pub(crate) shell: BTreeMap<String, String>,
+    pub(crate) profiles: Vec<String>,
+    /// What an earlier reading has [asked for](File::images), and has [found](File::shims).
+    pub(crate) images: BTreeMap<String, Arc<Image>>,
+    pub(crate) shims: BTreeMap<PathBuf, Option<PathBuf>>,
+    pub(crate) wants_json: bool,
 }
 
 /// The services with other values of some variables.
@@ -103,43 +133,37 @@ pub(crate) struct Mutant {
 }
 
 impl File {
-    /// Reads the file at `path`. `shell` has the variables of the process.
-    pub(crate) fn read(path: &Path, shell: BTreeMap<String, String>) -> Result<Self, Vec<Problem>> {
+    /// Reads the first file of `paths`, with the others on top of it.
+    pub(crate) fn read(paths: &[PathBuf], given: Given) -> Result<Self, Vec<Problem>> {
         let unreadable =
             |error: std::io::Error| Problem::new(0, format!("cannot read it: {error}"));
-        let root = yaml::parse(&text::read(path).map_err(unreadable)?)?;
-        let folder = path.with_file_name(".").canonicalize().map_err(unreadable)?;
-        let mut variables = Variables { values: shell.clone(), ..Variables::default() };
-        if folder.join(".env").is_file() {
-            variables.values =
-                variables.read_file(&folder.join(".env")).map_err(|why| Problem::new(0, why))?;
-            variables.values.extend(shell.clone());
-        }
-        let (shims, spent) = (Shims::default(), Cell::new(0));
+        let folder = paths[0].with_file_name(".").canonicalize().map_err(unreadable)?;
+        let variables = Variables { values: given.shell.clone(), ..Variables::default() };
+        let variables =
+            variables.with_defaults(&folder, None).map_err(|why| Problem::new(0, why))?;
+        let shared =
+            Shared { shims: Shims(given.shims.clone().into()), given, ..Shared::default() };
         let context = |variables| Context {
             folder: &folder,
             variables,
             layout: Layout(Vec::new()),
-            shims: &shims,
-            spent: &spent,
+            root: Node::default(),
+            shared: &shared,
         };
         let mut plain = context(variables.clone());
-        let (mut file, expanded) = plain.file(&root)?;
-        file.inherited = plain
-            .variables
-            .used
-            .take()
-            .into_iter()
-            .filter(|name| shell.contains_key(name))
-            .collect();
+        let (mut file, expanded) = (plain.file(paths)?, &plain.root);
+        if shared.given.wants_json {
+            file.json = compose::show::json(&plain, expanded)?;
+        }
         for (key, changes) in expanded.entries_of("mutants") {
             let changes = changes.entries().iter().map(|(name, value)| (name.text(), value.text()));
-            let mut other = context(variables.clone());
+            let mut other = context(Variables { used: Default::default(), ..variables.clone() });
             other
                 .variables
                 .values
                 .extend(changes.clone().map(|(name, value)| (name.into(), value.into())));
-            let (changed, tree) = other.file(&root)?;
+            let (changed, tree) = (other.file(paths)?, &other.root);
+            variables.used.borrow_mut().extend(other.variables.used.borrow().clone());
             if let Some((name, _)) =
                 changes.clone().find(|(name, _)| !other.variables.used.borrow().contains(*name))
             {
@@ -148,11 +172,12 @@ impl File {
             let is_alike = tree.entries().iter().zip(expanded.entries()).all(|(one, other)| {
                 one == other || one.0.text() == "services" || one.0.text().starts_with("x-")
             });
-            let has_same_faults = changed
-                .services
-                .iter()
-                .zip(&file.services)
-                .all(|(one, other)| one.faults == other.faults && one.disk == other.disk);
+            let has_same_faults =
+                changed.services.iter().zip(&file.services).all(|(one, other)| {
+                    one.faults == other.faults
+                        && one.disk == other.disk
+                        && one.aliases == other.aliases
+                });
             if !is_alike || !has_same_faults || other.layout.0 != plain.layout.0 {
                 return Err(key
                     .problem("a mutant may change only the programs of services")
@@ -166,7 +191,15 @@ impl File {
                 services: changed.services,
             });
         }
-        Ok(file)
+        let inherited =
+            variables.used.take().into_iter().filter(|name| shared.given.shell.contains_key(name));
+        Ok(Self {
+            inherited: inherited.collect(),
+            warnings: Vec::from_iter(shared.warnings.take()),
+            images: shared.images.take(),
+            shims: shared.shims.0.take(),
+            ..file
+        })
     }
 
     /// The programs that are not installed.
@@ -187,7 +220,8 @@ pub(crate) fn schema() -> serde_json::Value {
     let mut schema = keys::FILE.schema();
     schema["$schema"] = "http://json-schema.org/draft-07/schema#".into();
     schema["title"] = "starling.yml".into();
-    schema["required"] = ["services"].into();
+    schema["anyOf"] =
+        serde_json::json!([{ "required": ["services"] }, { "required": ["include"] }]);
     schema
 }
 
@@ -197,28 +231,55 @@ struct Context<'a> {
     folder: &'a Path,
     variables: Variables,
     layout: Layout,
-    shims: &'a Shims,
-    spent: &'a Cell<usize>,
+    /// All files as one, with the values of their variables.
+    root: Node,
+    shared: &'a Shared,
+}
+
+/// What the readings of a file and of its mutants share.
+#[derive(Default)]
+struct Shared {
+    given: Given,
+    parsed: compose::Parsed,
+    shims: Shims,
+    spent: Cell<usize>,
+    images: RefCell<Vec<Wanted>>,
+    warnings: RefCell<BTreeSet<Problem>>,
 }
 
 impl Context<'_> {
-    /// Reads all but the mutants. Also returns the tree with the values of its variables.
-    fn file(&mut self, root: &Node) -> Result<(File, Node), Vec<Problem>> {
-        let (root, warnings) = self.expand(root)?;
-        let mut problems = Vec::new();
-        keys::FILE.check("the file", &root, &mut problems);
+    /// Reads all but the mutants.
+    fn file(&mut self, paths: &[PathBuf]) -> Result<File, Vec<Problem>> {
+        let mut root = compose::load(self, paths)?;
+        compose::select::apply(self, &mut root)?;
+        let unused = Vec::from_iter(compose::unused::remove(&mut root)?).join(", ");
+        if !unused.is_empty() {
+            self.warn(Problem::new(0, format!("note: these keys have no effect here: {unused}")));
+        }
+        self.root = root;
+        let (root, mut problems) = (&self.root, Vec::new());
+        keys::FILE.check("the file", root, &mut problems);
         if !problems.is_empty() {
             return Err(problems);
         }
         self.layout = service::layout(root.need("services")?)?;
-        let usual = faults::Chosen { kinds: faults::usual(), spares_first_start: false };
-        let faults = root.optional("faults", |list| faults::read(list, &usual));
-        let faults = noted(faults, &mut problems).unwrap_or(usual);
+        // The entrypoint of an image is seldom written to survive a crash in its first start.
+        let faults = [false, true].map(|spares_first_start| {
+            let usual = faults::Chosen { kinds: faults::usual(), spares_first_start };
+            noted(root.optional("faults", |list| faults::read(list, &usual)), &mut problems)
+                .unwrap_or(usual)
+        });
+        problems.dedup();
         let nodes = root.entries_of("services");
-        let services = nodes
-            .iter()
-            .enumerate()
-            .map(|(place, (_, node))| service::read(self, place, node, &faults, root.get("disk")));
+        let services = nodes.iter().enumerate().map(|(place, (_, node))| {
+            service::read(
+                self,
+                place,
+                node,
+                &faults[usize::from(images::has_image(node))],
+                root.get("disk"),
+            )
+        });
         let mut services: Vec<_> =
             services.filter_map(|one| noted(one.map(Some), &mut problems)).collect();
         let workload =
@@ -241,7 +302,7 @@ impl Context<'_> {
         if !problems.is_empty() {
             return Err(problems);
         }
-        service::connect(&mut services, nodes)?;
+        service::connect(self, &mut services, nodes)?;
         for target in workload.iter().flat_map(|workload| &workload.targets) {
             let (service, index) = target.place;
             services[service].replicas[usize::from(index)]
@@ -251,59 +312,58 @@ impl Context<'_> {
         let periods: Duration = services.iter().map(|service| service.start_period).sum();
         let ready_timeout =
             ready_timeout.unwrap_or(Duration::from_secs(30 + periods.as_secs().min(600)));
-        let (settle, mutants, inherited) = (settle.unwrap_or_default(), Vec::new(), Vec::new());
-        Ok((
-            File {
-                services,
-                workload,
-                scripts,
-                duration,
-                ready_timeout,
-                date,
-                known_failures,
-                settle,
-                mutants,
-                warnings,
-                inherited,
-            },
-            root,
-        ))
+        let settle = settle.unwrap_or_default();
+        Ok(File {
+            services,
+            workload,
+            scripts,
+            duration,
+            ready_timeout,
+            date,
+            known_failures,
+            settle,
+            ..File::default()
+        })
     }
 
-    /// `root` with the values of its variables, and a warning for each that has none.
-    fn expand(&self, root: &Node) -> Read<(Node, Vec<Problem>)> {
-        self.spend(root.weight()).map_err(|why| root.problem(why))?;
-        let (mut root, mut warnings) = (root.clone(), Vec::new());
-        root.rewrite(&mut |text, line| {
-            let text = self.variables.expand(text)?;
-            warnings.extend(self.variables.unset.take().iter().map(|name| {
-                Problem::new(line, format!("warning: ${name} is not set, so it is empty. To leave it to a shell, write $${name}"))
-            }));
-            self.spend(text.len()).map(|()| text)
-        })?;
-        Ok((root, warnings))
+    fn warn(&self, problem: Problem) {
+        self.shared.warnings.borrow_mut().insert(problem);
+    }
+
+    /// The entry of `secrets` or `configs` with this name.
+    fn declared(&self, key: &str, name: &Node) -> Read<&Node> {
+        let found = self.root.get(key).and_then(|all| all.get(name.text()));
+        found.ok_or_else(|| {
+            name.problem(format!("the file has no `{}` in its `{key}`", name.text()))
+        })
     }
 
     /// `node` with the placeholders of the replica at `own`, or of a client.
     fn fill(&self, node: &Node, own: Option<Place>) -> Read<Node> {
         self.spend(node.weight()).map_err(|why| node.problem(why))?;
         let value = |inner: &str| self.layout.value(inner, own, |bytes| self.spend(bytes));
-        let mut node = node.clone();
-        node.rewrite(&mut |text, _| placeholders::fill(text, value))?;
+        let (has_image, mut node) = (images::has_image(node), node.clone());
+        node.rewrite(&mut |at| {
+            if has_image && at.is_for_compose() {
+                Ok(at.text().to_owned())
+            } else {
+                placeholders::fill(at.text(), value)
+            }
+        })?;
         Ok(node)
     }
 
-    /// Where a real path in the file leads.
-    fn path(&self, text: &str) -> PathBuf {
+    /// Where a real path leads that stands `at` a node.
+    fn path(&self, at: &Node, text: &str) -> PathBuf {
         match text.strip_prefix("~/").zip(self.variables.values.get("HOME")) {
             Some((rest, home)) => Path::new(home).join(rest),
-            None => self.folder.join(text),
+            None => at.origin.map_or(self.folder, |origin| &origin.folder).join(text),
         }
     }
 
     fn spend(&self, bytes: usize) -> Result<(), String> {
-        self.spent.set(self.spent.get().saturating_add(bytes));
-        match self.spent.get() > EXPANDED_BYTES_MAX {
+        self.shared.spent.set(self.shared.spent.get().saturating_add(bytes));
+        match self.shared.spent.get() > EXPANDED_BYTES_MAX {
             true => Err("the texts and copied files of all replicas exceed 128 MiB".to_owned()),
             false => Ok(()),
         }

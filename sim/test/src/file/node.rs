@@ -3,12 +3,22 @@
 //! [`shape`](super::shape) has checked the tree, so asking a list for its text needs no error.
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{Problem, Read};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The file that a node is from.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Origin {
+    pub(super) file: PathBuf,
+    /// Where its relative paths begin.
+    pub(super) folder: PathBuf,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Node {
+    pub(super) origin: Option<&'static Origin>,
     pub(super) line: usize,
     pub(super) value: Value,
 }
@@ -22,9 +32,31 @@ pub(super) enum Value {
     Map(Vec<(Node, Node)>),
 }
 
+impl Default for Value {
+    fn default() -> Self {
+        Self::Null(String::new())
+    }
+}
+
 impl Node {
+    /// Another value at the same place.
+    pub(super) const fn with(&self, value: Value) -> Self {
+        Self { origin: self.origin, line: self.line, value }
+    }
+
+    pub(super) fn with_text(&self, text: &str) -> Self {
+        self.with(Value::Text(text.to_owned()))
+    }
+
+    /// True if the name of its file says that it was written for Compose.
+    pub(super) fn is_for_compose(&self) -> bool {
+        self.origin
+            .and_then(|own| own.file.file_name())
+            .is_some_and(|name| name.to_string_lossy().contains("compose"))
+    }
+
     pub(super) fn problem(&self, text: impl Into<String>) -> Problem {
-        Problem::new(self.line, text)
+        Problem { origin: self.origin, ..Problem::new(self.line, text) }
     }
 
     pub(super) fn refuse<T>(&self, text: impl Into<String>) -> Read<T> {
@@ -61,6 +93,31 @@ impl Node {
     pub(super) fn get(&self, key: &str) -> Option<&Self> {
         let found = self.entries().iter().find(|(known, _)| known.text() == key);
         found.map(|(_, value)| value).filter(|value| !value.is_null())
+    }
+
+    pub(super) const fn entries_mut(&mut self) -> Option<&mut Vec<(Self, Self)>> {
+        if let Value::Map(entries) = &mut self.value { Some(entries) } else { None }
+    }
+
+    pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
+        self.entries_mut()?
+            .iter_mut()
+            .find(|(known, _)| known.text() == key)
+            .map(|(_, value)| value)
+    }
+
+    /// Removes `key`, and returns its value if it has one.
+    pub(super) fn take(&mut self, key: &str) -> Option<Self> {
+        let at = self.entries().iter().position(|(known, _)| known.text() == key)?;
+        Some(self.entries_mut()?.remove(at).1).filter(|value| !value.is_null())
+    }
+
+    /// Sets `key`, if this is a map.
+    pub(super) fn set(&mut self, key: &str, value: Self) {
+        self.take(key);
+        if let Some(entries) = self.entries_mut() {
+            entries.push((value.with_text(key), value));
+        }
     }
 
     pub(super) fn need(&self, key: &str) -> Read<&Self> {
@@ -136,15 +193,15 @@ impl Node {
         shlex::split(self.text()).ok_or_else(|| self.problem("a quote is not closed"))
     }
 
-    /// Replaces each text but the keys. `change` also gets its line.
+    /// Replaces each text but the keys.
     pub(super) fn rewrite(
         &mut self,
-        change: &mut impl FnMut(&str, usize) -> Result<String, String>,
+        change: &mut impl FnMut(&Self) -> Result<String, String>,
     ) -> Read<()> {
         match &mut self.value {
             Value::Null(_) => Ok(()),
-            Value::Text(text) => {
-                *text = change(text, self.line).map_err(|why| Problem::new(self.line, why))?;
+            Value::Text(_) => {
+                self.value = Value::Text(change(self).map_err(|why| self.problem(why))?);
                 Ok(())
             }
             Value::List(items) => items.iter_mut().try_for_each(|item| item.rewrite(change)),

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use starling_guest::Program;
-use starling_guest::internal::{Extras, Mount};
+use starling_guest::internal::{Extras, Mount, SIGNALS};
+use starling_image::{Config, Image};
 
+use super::container::Container;
 use super::node::Node;
 use super::volumes::{self, APP, Disk, normal};
 use super::{Context, Problem, Read, locate, text};
@@ -30,6 +33,7 @@ const LOOKUP_BYTES: usize = 1 << 10;
 /// What all commands of one machine have in common.
 pub(super) struct Surroundings<'a> {
     context: &'a Context<'a>,
+    container: Option<Container>,
     environment: BTreeMap<String, String>,
     /// The folders of the guest's `PATH`.
     path: Vec<PathBuf>,
@@ -47,28 +51,53 @@ pub(super) struct Surroundings<'a> {
 }
 
 impl<'a> Surroundings<'a> {
-    pub(super) fn read(context: &'a Context<'a>, node: &Node) -> Read<Self> {
+    pub(super) fn read(
+        context: &'a Context<'a>,
+        node: &Node,
+        image: Option<Arc<Image>>,
+    ) -> Read<Self> {
         let mut environment =
             BTreeMap::from(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        for file in node.items_of("env_file") {
-            let found = context.variables.read_file(&context.path(file.text()));
-            environment.extend(found.map_err(|why| file.problem(why))?);
-        }
-        environment.extend(variables(context, node)?);
-        let working =
-            node.optional("working_dir", |at| volumes::guest_path(at, APP.as_ref(), at.text()))?;
-        let working = working.unwrap_or(APP.into());
-        let (mounts, disk) = volumes::read(context, node, &working)?;
-        let mut extras = Extras::default();
-        (extras.mounts, extras.working_folder) = (mounts, Some(working.clone()));
-        volumes::hide_by_products(context.folder, &mut extras);
+        let (mut extras, mut disk, mut missing) = (Extras::default(), Disk::default(), Vec::new());
+        let container =
+            image.map(|image| Container::read(context, node, image, &mut missing)).transpose()?;
+        let working = if let Some(own) = &container {
+            environment.extend(own.environment.clone());
+            extras.root = Some(own.root.clone());
+            own.working.clone()
+        } else {
+            let working = node
+                .optional("working_dir", |at| volumes::guest_path(at, APP.as_ref(), at.text()))?;
+            let working = working.unwrap_or(APP.into());
+            (extras.mounts, disk) = volumes::read(context, node, &working)?;
+            volumes::hide_by_products(context.folder, &mut extras);
+            working
+        };
+        environment.extend(self::environment(context, node)?);
+        extras.working_folder = Some(working.clone());
+        extras.hostname = node.get("hostname").map(|name| name.text().to_owned());
+        let usual =
+            container.as_ref().map(|own| node.with_text(&own.files.image.config.stop_signal));
+        extras.stop_signal = node
+            .get("stop_signal")
+            .into_iter()
+            .chain(&usual)
+            .find(|name| !name.text().is_empty())
+            .map(signal)
+            .transpose()?;
+        extras.stop_within = node.optional("stop_grace_period", |time| time.time(0))?;
         extras.setting_names = &[("memory_limit", "mem_limit"), ("spin_limit", "spin_limit")];
         let torn = node.get("torn_appends").map_or("cut", Node::text);
         extras.orders_appends = torn == "cut";
-        let given: Vec<PathBuf> =
-            environment.get("PATH").into_iter().flat_map(std::env::split_paths).collect();
+        let given: Vec<PathBuf> = environment
+            .get("PATH")
+            .filter(|_| container.is_none())
+            .into_iter()
+            .flat_map(std::env::split_paths)
+            .collect();
         let mut all = Self {
             context,
+            container,
             environment,
             path: std::env::split_paths(locate::SYSTEM).collect(),
             working,
@@ -78,11 +107,35 @@ impl<'a> Surroundings<'a> {
             has_garbage: torn == "garbage",
             prints_calls: node.is_on("print_calls")?,
             disk,
-            missing: Vec::new(),
+            missing,
             is_prepared: false,
         };
         given.iter().take(100).for_each(|folder| all.add_to_path(&all.working.join(folder)));
         Ok(all)
+    }
+
+    /// The settings of its image.
+    pub(super) fn config(&self) -> Option<&Config> {
+        Some(&self.container.as_ref()?.files.image.config)
+    }
+
+    /// The program of a service. An `entrypoint` also drops the command of the image.
+    pub(super) fn service(&mut self, node: &Node) -> Read<Program> {
+        let Some(config) = self.config() else { return self.main(node) };
+        let (entrypoint, command) =
+            (node.optional("entrypoint", words)?, node.optional("command", words)?);
+        let command = command.or_else(|| entrypoint.is_none().then(|| config.command.clone()));
+        let mut all =
+            [entrypoint.unwrap_or_else(|| config.entrypoint.clone()), command.unwrap_or_default()]
+                .concat();
+        all.drain(..usize::from(all.first().is_some_and(String::is_empty)));
+        let at =
+            ["entrypoint", "command", "image"].iter().find_map(|key| node.get(key)).unwrap_or(node);
+        if all.is_empty() {
+            self.missing.push(at.problem("the image has no command: give the service a `command`"));
+            return Ok(Program::new(""));
+        }
+        self.command(at, all)
     }
 
     /// The program of `entrypoint` and `command`. A `node` that is no map is the command itself.
@@ -105,14 +158,20 @@ impl<'a> Surroundings<'a> {
             self.missing.push(node.problem(format!("cannot run `{name}`: {why}")));
             name.into()
         });
-        let script = self.script(&path, arguments).unwrap_or_default();
+        let script = self
+            .container
+            .is_none()
+            .then(|| self.script(&path, arguments))
+            .flatten()
+            .unwrap_or_default();
         for name in locate::commands_in(&script) {
             self.context.spend(LOOKUP_BYTES).map_err(|why| node.problem(why))?;
             // It may be a function, or a word of the shell.
             self.find(name).ok();
         }
-        if !self.extras.installed.contains(&path) {
-            self.extras.installed.push(path.clone());
+        let end = self.follow(&path);
+        if !self.extras.installed.contains(&end) {
+            self.extras.installed.push(end);
         }
         let texts = self.environment.iter().map(|(name, value)| 64 + name.len() + value.len());
         let bytes =
@@ -123,6 +182,7 @@ impl<'a> Surroundings<'a> {
         let mut program =
             self.environment.iter().fold(program, |all, (name, value)| all.env(name, value));
         *Extras::of(&mut program) = self.extras.clone();
+        Extras::of(&mut program).first_argument = self.container.as_ref().map(|_| name.clone());
         let program = if self.has_garbage { program.garbage_in_torn_appends() } else { program };
         let program = if self.prints_calls { program.print_calls() } else { program };
         let program = self.memory_limit.into_iter().fold(program, Program::memory_limit);
@@ -144,18 +204,26 @@ impl<'a> Surroundings<'a> {
 
     /// The guest's path of a program. The folder of one on `PATH` joins the guest's `PATH`.
     fn find(&mut self, name: &str) -> Result<PathBuf, String> {
-        if name.contains('/') {
+        if let Some(container) = &self.container {
+            let found = container.find(name, &self.environment["PATH"]);
+            return if self.is_prepared && name.contains('/') {
+                found.or(Ok(name.into()))
+            } else {
+                found
+            };
+        } else if name.contains('/') {
             let path = normal(&self.working.join(name));
             // What is above the folder of the file has only its real path.
             let leaves =
                 name.starts_with("..") && self.working.starts_with(APP) && !path.starts_with(APP);
             let path = match name.starts_with('~') {
-                true => self.context.path(name),
+                true => self.context.path(&Node::default(), name),
                 false if leaves => normal(&self.real(&self.working).join(name)),
                 false => path,
             };
-            let is_there =
-                self.is_prepared || self.disk.0.contains_key(&path) || self.real(&path).is_file();
+            let is_there = self.is_prepared
+                || self.disk.0.contains_key(&self.follow(&path))
+                || self.real(&path).is_file();
             let missing = format!("there is no file {}", self.real(&path).display());
             return if is_there { Ok(path) } else { Err(missing) };
         }
@@ -170,9 +238,10 @@ impl<'a> Surroundings<'a> {
         let found = std::env::split_paths(&folders)
             .map(|folder| normal(&self.working.join(folder).join(name)))
             .filter(|path| {
-                self.disk.0.contains_key(path) || locate::is_executable(&self.real(path))
+                self.disk.0.contains_key(&self.follow(path))
+                    || locate::is_executable(&self.real(path))
             })
-            .find_map(|path| self.context.shims.resolve(path, self.context.folder));
+            .find_map(|path| self.context.shared.shims.resolve(path, self.context.folder));
         let Some(path) = found else {
             return Err(match self.real(&self.working.join(name)).is_file() {
                 true => format!("it is not on PATH. For the file here, write ./{name}"),
@@ -199,9 +268,38 @@ impl<'a> Surroundings<'a> {
     }
 
     fn real(&self, path: &Path) -> PathBuf {
-        let mounted = Mount::resolve(&self.extras.mounts, path).map(|(_, real)| real);
-        mounted.filter(|real| real.exists() || !path.exists()).unwrap_or(path.to_owned())
+        let path = self.follow(path);
+        let mounted = Mount::resolve(&self.extras.mounts, &path);
+        mounted
+            .filter(|(mount, real)| mount.is_volume || real.exists() || !path.exists())
+            .map_or(path, |(_, real)| real)
     }
+
+    /// `path` after the symbolic links of volumes.
+    fn follow(&self, path: &Path) -> PathBuf {
+        volumes::follow(path, |path| {
+            let mounted =
+                Mount::resolve(&self.extras.mounts, path).filter(|(mount, _)| mount.is_volume);
+            self.disk.1.get(path).cloned().or_else(|| mounted?.1.read_link().ok())
+        })
+    }
+}
+
+/// The number of a signal such as `SIGINT`, `int`, `2` or `SIGRTMIN+3`.
+fn signal(node: &Node) -> Read<i32> {
+    let text = node.text().trim().to_uppercase();
+    let name = text.trim_start_matches("SIG");
+    let number = match name.strip_prefix("RTMIN+") {
+        Some(more) => more.parse().ok().map(|more: u8| 34 + i32::from(more)),
+        None => (1..)
+            .zip(SIGNALS.split(' '))
+            .find(|known| known.1 == name)
+            .map(|known| known.0)
+            .or(name.parse().ok()),
+    };
+    number
+        .filter(|number| (1..=64).contains(number))
+        .ok_or_else(|| node.problem(format!("`{text}` is no signal: write one such as SIGINT")))
 }
 
 /// The words of a command.
@@ -217,14 +315,43 @@ pub(super) fn words(node: &Node) -> Read<Vec<String>> {
     }
 }
 
-/// The `environment` of `node`.
-pub(super) fn variables(context: &Context<'_>, node: &Node) -> Read<Vec<(String, String)>> {
-    let listed = node.items_of("environment").iter().filter(|item| !item.is_map()).map(|item| {
+/// The variables of `env_file` and `environment`.
+pub(super) fn environment(context: &Context<'_>, node: &Node) -> Read<BTreeMap<String, String>> {
+    let mut all = BTreeMap::new();
+    for item in node.items_of("env_file") {
+        let path = context.path(item, if item.is_map() { item.need("path")? } else { item }.text());
+        if !path.exists() && item.optional("required", Node::flag)? == Some(false) {
+            continue;
+        }
+        if item.get("format").is_some() {
+            let raw = text::read(&path)
+                .map_err(|error| item.problem(format!("{}: {error}", path.display())))?;
+            let lines = raw.lines().map(str::trim_start).filter(|line| !line.starts_with('#'));
+            all.extend(
+                lines
+                    .filter_map(|line| line.split_once('='))
+                    .map(|(name, value)| (name.into(), value.into())),
+            );
+        } else {
+            all.extend(context.variables.read_file(&path).map_err(|why| item.problem(why))?);
+        }
+    }
+    all.extend(variables(context, node, "environment")?);
+    Ok(all)
+}
+
+/// The variables that `node` has under `key`.
+pub(super) fn variables(
+    context: &Context<'_>,
+    node: &Node,
+    key: &str,
+) -> Read<Vec<(String, String)>> {
+    let listed = node.items_of(key).iter().filter(|item| !item.is_map()).map(|item| {
         item.text()
             .split_once('=')
             .map_or((item, item.text(), None), |(name, value)| (item, name, Some(value)))
     });
-    let mapped = node.entries_of("environment").iter();
+    let mapped = node.entries_of(key).iter();
     let mapped =
         mapped.map(|(key, value)| (key, key.text(), (!value.is_null()).then(|| value.text())));
     let mut found = Vec::new();

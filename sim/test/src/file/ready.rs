@@ -5,13 +5,17 @@ use std::time::Duration;
 use starling_guest::Program;
 
 use super::Read;
-use super::node::Node;
+use super::node::{Node, Value};
 use super::program::Surroundings;
 
 /// The defaults of a command. Each attempt starts a process, so they are not as frequent as those
 /// of a port.
 const PAUSE: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The time that a service gets to open a port that it may not use.
+pub(crate) const LISTEN_WITHIN: Duration = Duration::from_secs(15);
+const PORTS_MAX: usize = 64;
 
 /// How to tell that a replica is ready.
 #[derive(Debug)]
@@ -23,10 +27,15 @@ pub(crate) enum Ready {
 
 pub(super) fn read(around: &mut Surroundings<'_>, service: &Node) -> Read<Option<Ready>> {
     let node = match (service.get("ready"), service.get("healthcheck")) {
-        (Some(node), Some(_)) => return node.refuse("use `ready` or `healthcheck`, not both"),
+        (Some(node), Some(check)) if node.origin == check.origin => {
+            return node.refuse("use `ready` or `healthcheck`, not both");
+        }
         (None, Some(check)) => return health_check(around, check),
+        (None, None) if around.config().is_some() => {
+            return health_check(around, &service.with(Value::default()));
+        }
         (None, None) => return Ok(None),
-        (Some(node), None) => node,
+        (Some(node), _) => node,
     };
     let port = node.optional("port", |port| port.number(1..=u16::MAX))?;
     Ok(Some(match (port, node.get("http"), node.get("command")) {
@@ -65,7 +74,13 @@ fn health_check(around: &mut Surroundings<'_>, check: &Node) -> Read<Option<Read
     if check.is_on("disable")? {
         return Ok(None);
     }
-    let test = check.need("test")?;
+    let test = &match around.config().filter(|_| check.get("test").is_none()) {
+        Some(config) if config.health_test.is_empty() => return Ok(None),
+        Some(config) => check.with(Value::List(
+            config.health_test.iter().map(|word| check.with_text(word)).collect(),
+        )),
+        None => check.need("test")?.clone(),
+    };
     let in_shell = |line: &str| ["/bin/sh", "-c", line].map(str::to_owned).into();
     let listed = if test.is_list() { test.words()? } else { Vec::new() };
     let words = match listed.first().map(String::as_str) {
@@ -90,4 +105,21 @@ pub(super) fn start_period(check: &Node) -> Read<Duration> {
     let retries = check.optional("retries", |retries| retries.number(0..=u16::MAX))?.unwrap_or(0);
     Ok(time("start_period")?.unwrap_or_default()
         + time("interval")?.unwrap_or(TIMEOUT) * retries.into())
+}
+
+/// The first TCP ports on the service's side, in items of `ports` or `expose`.
+pub(super) fn ports(items: &[Node]) -> Read<Vec<u16>> {
+    let mut found = Vec::new();
+    for item in items {
+        let text = if item.is_map() { item.need("target")? } else { item }.text();
+        let (text, protocol) =
+            text.split_once('/').unwrap_or((text, item.get("protocol").map_or("tcp", Node::text)));
+        let own = text.rsplit(':').next().unwrap_or(text);
+        let (first, last) = own.split_once('-').unwrap_or((own, own));
+        let [first, last] = [first, last].map(|port| item.with_text(port).number(0..=u16::MAX));
+        if protocol.eq_ignore_ascii_case("tcp") {
+            found.extend((first?..=last?).take(PORTS_MAX - found.len()));
+        }
+    }
+    Ok(found)
 }

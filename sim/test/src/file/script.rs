@@ -34,7 +34,7 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
     let (mut scripts, mut disk) = (Vec::new(), Disk::default());
     for (key, node) in entries {
         let node = context.fill(node, None)?;
-        let mut around = Surroundings::read(context, &node)?;
+        let mut around = Surroundings::read(context, &node, None)?;
         let runs = match (node.get("when").map(Node::text), node.get("runs")) {
             (Some("during_faults"), runs) => {
                 Some(runs.map_or(Ok(10), |runs| runs.number(1..=1_000))?)
@@ -57,6 +57,7 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
             inconclusive: codes.unwrap_or(vec![TRY_AGAIN]),
             missing: around.missing,
         });
+        disk.1.extend(around.disk.1);
         for (path, contents) in around.disk.0 {
             if *disk.0.entry(path.clone()).or_insert_with(|| contents.clone()) != contents {
                 return key.refuse(format!(

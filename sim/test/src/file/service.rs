@@ -1,6 +1,6 @@
 //! The entries of `services`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use starling_guest::Program;
@@ -13,7 +13,7 @@ use super::program::{self, Surroundings};
 use super::ready::Ready;
 use super::shape::choices;
 use super::volumes::Volume;
-use super::{Context, Problem, Read, faults, ready};
+use super::{Context, Problem, Read, faults, images, keys, ready};
 
 const REPLICAS_MAX: u16 = 100;
 
@@ -27,6 +27,13 @@ const MACHINES_MAX: u16 = 250;
 pub(crate) struct Service {
     pub(crate) name: String,
     pub(crate) replicas: Vec<Replica>,
+    /// More names in DNS.
+    pub(crate) aliases: Vec<String>,
+    pub(crate) has_image: bool,
+    /// The ports that the file or the image names.
+    pub(crate) ports: Vec<u16>,
+    /// The file names them, so one must open if nothing else tells that it is ready.
+    pub(crate) needs_port: bool,
     /// What its first start waits for: services by their places in the file.
     pub(crate) needs: Vec<(usize, Stage)>,
     pub(crate) faults: faults::Chosen,
@@ -34,7 +41,7 @@ pub(crate) struct Service {
     pub(crate) disk: FileSystem,
     /// It does not start again after exit code 0.
     pub(crate) restarts_on_failure: bool,
-    /// Another service waits for its end.
+    /// It runs to its end, once.
     pub(crate) runs_once: bool,
     /// What its health check adds to the time for readiness.
     pub(crate) start_period: Duration,
@@ -79,8 +86,12 @@ pub(super) fn layout(services: &Node) -> Read<Layout> {
             return second.refuse("the number of replicas is there twice");
         } else if machines > MACHINES_MAX {
             return key.refuse(format!("all services together may have {MACHINES_MAX} replicas"));
-        } else if node.get("command").or(node.get("entrypoint")).is_none() {
-            return key.refuse(format!("the service `{name}` needs a `command`"));
+        } else if node.get("command").or(node.get("entrypoint")).is_none()
+            && !images::has_image(node)
+        {
+            return key.refuse(format!(
+                "the service `{name}` needs a `command`, an `image` or a `build`"
+            ));
         }
         layout.0.push((name.to_owned(), count));
     }
@@ -96,13 +107,32 @@ pub(super) fn read(
     disk: Option<&Node>,
 ) -> Read<Service> {
     let (name, count) = context.layout.0[place].clone();
-    let restart = node.get("restart").map_or("no", Node::text);
+    let (restart, image) = (restart(node)?, images::read(context, &name, node)?);
+    if let Some((key, value)) = keys::CONTAINER
+        .iter()
+        .find_map(|key| Some((key.0, node.get(key.0)?)))
+        .filter(|_| image.is_none())
+    {
+        return value.refuse(format!("`{key}` needs an `image` or a `build`"));
+    }
+    let mut ports = ready::ports(&[node.items_of("ports"), node.items_of("expose")].concat())?;
+    let needs_port = !ports.is_empty();
+    let mut start_period = node.optional("healthcheck", ready::start_period)?.unwrap_or_default()
+        + node.optional("stop_grace_period", |time| time.time(0))?.unwrap_or_default();
+    if let Some(config) = image.as_ref().map(|image| &image.config) {
+        let exposed = Vec::from_iter(
+            config.ports.iter().filter(|_| !needs_port).map(|port| node.with_text(port)),
+        );
+        ports.extend(ready::ports(&exposed).unwrap_or_default());
+        let has_check = !config.health_test.is_empty() || node.get("healthcheck").is_some();
+        start_period += ready::LISTEN_WITHIN + config.healthy_within * has_check.into();
+    }
     let (mut replicas, mut missing) = (Vec::new(), Vec::new());
     for index in 0..count {
         let node = context.fill(node, Some((place, index)))?;
-        let mut around = Surroundings::read(context, &node)?;
+        let mut around = Surroundings::read(context, &node, image.clone())?;
         let pre_start = hooks(context, &mut around, node.items_of("pre_start"), index, true)?;
-        let mut program = around.main(&node)?;
+        let mut program = around.service(&node)?;
         program = pre_start
             .into_iter()
             .fold(around.disk.add_to(program), |all, (_, one)| all.set_up(one));
@@ -132,10 +162,42 @@ pub(super) fn read(
         },
         disk: file_system(node, disk)?,
         restarts_on_failure: restart == "on-failure",
-        runs_once: false,
-        start_period: node.optional("healthcheck", ready::start_period)?.unwrap_or_default(),
+        runs_once: node.is_on("one_shot")?,
+        start_period,
+        aliases: Vec::new(),
+        has_image: image.is_some(),
+        ports,
+        needs_port,
         missing,
     })
+}
+
+/// The restart policy, without a number of attempts.
+fn restart(service: &Node) -> Read<&str> {
+    let policy = service.get("deploy").and_then(|deploy| deploy.get("restart_policy"));
+    match (
+        policy.map(|policy| policy.get("condition").map_or("any", Node::text)),
+        service.get("restart"),
+    ) {
+        (Some("none"), _) | (None, None) => Ok("no"),
+        (Some(condition), _) => Ok(condition),
+        (None, Some(node)) if node.text().starts_with("on-failure:") => Ok("on-failure"),
+        (None, Some(node)) => keys::RESTART.demand("`restart`", node).map(|()| node.text()),
+    }
+}
+
+/// The other names of the service `name`.
+fn aliases(name: &str, node: &Node, all: &[(Node, Node)]) -> Vec<String> {
+    let own = ["container_name", "hostname"].into_iter().filter_map(|key| node.get(key));
+    let own = own.chain(
+        node.entries_of("networks").iter().flat_map(|(_, network)| network.items_of("aliases")),
+    );
+    let links = all.iter().flat_map(|(_, other)| other.items_of("links"));
+    let linked = links.filter_map(|link| link.text().strip_prefix(name)?.strip_prefix(':'));
+    let is_new = |alias: &&str| *alias != name && !alias.contains(char::is_whitespace);
+    Vec::from_iter(BTreeSet::from_iter(
+        own.map(Node::text).chain(linked).filter(is_new).map(str::to_owned),
+    ))
 }
 
 fn file_system(service: &Node, inherited: Option<&Node>) -> Read<FileSystem> {
@@ -168,7 +230,7 @@ fn hooks(
         if item.text().starts_with('-') {
             return item.refuse("this is a list of commands: write each as `- command: [a, -b]`");
         } else if item.optional("per_replica", Node::flag)?.unwrap_or(per_replica) || index == 0 {
-            let more = program::variables(context, item)?.into_iter();
+            let more = program::variables(context, item, "environment")?.into_iter();
             found.push((
                 item.line,
                 more.fold(around.main(item)?, |all, (name, value)| all.env(&name, value)),
@@ -200,7 +262,11 @@ pub(super) fn unknown(layout: &Layout, node: &Node, name: &str) -> Problem {
 }
 
 /// Checks and applies what concerns several services.
-pub(super) fn connect(services: &mut [Service], nodes: &[(Node, Node)]) -> Read<()> {
+pub(super) fn connect(
+    context: &Context<'_>,
+    services: &mut [Service],
+    nodes: &[(Node, Node)],
+) -> Read<()> {
     let mut waiting: Vec<usize> = (0..services.len()).collect();
     let blocker = |at: usize, waiting: &[usize]| {
         services[at].needs.iter().map(|need| need.0).find(|other| waiting.contains(other))
@@ -215,18 +281,29 @@ pub(super) fn connect(services: &mut [Service], nodes: &[(Node, Node)]) -> Read<
     }
     let mut owners = BTreeMap::new();
     for (at, (key, node)) in nodes.iter().enumerate() {
-        if services.iter().any(|other| other.needs.contains(&(at, Stage::Completed))) {
+        services[at].aliases = aliases(key.text(), node, nodes);
+        if services[at].runs_once
+            || services.iter().any(|other| other.needs.contains(&(at, Stage::Completed)))
+        {
             (services[at].runs_once, services[at].faults) = (true, faults::Chosen::default());
         }
         for item in node.items_of("volumes") {
-            let Volume { source, is_bind, .. } = Volume::read(item)?;
-            let owner = *owners.entry(source).or_insert(key.text());
-            if !is_bind && !source.is_empty() && owner != key.text() {
-                return item.refuse(format!(
-                    "`{owner}` has the volume `{source}` too, but services share no disk: start \
-                     both from one script, or use `pre_start`"
-                ));
+            let Volume { source, is_bind, is_read_only, .. } = Volume::read(item)?;
+            let (owner, only_reads) = *owners.entry(source).or_insert((key.text(), is_read_only));
+            let Service { has_image, replicas, .. } = &services[at];
+            if source.is_empty() || is_read_only && only_reads {
+                continue;
             }
+            match (is_bind, owner == key.text()) {
+(false, false) => return item.refuse(format!(
+"`{owner}` has the volume `{source}` too, but services share no disk: start \
+                         both from one script, or use `pre_start`")),
+(false, true) if *has_image && replicas.len() > 1 && item.is_for_compose() => return item.refuse(format!(
+"the replicas would share the volume `{source}`, but each has its own disk: \
+                         run one replica, or leave the name out")),
+(true, false) if *has_image => context.warn(item.problem(format!("note: `{owner}` has {source} too, but neither sees what the other writes"))),
+_ => {}
+}
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::node::Node;
-use super::{Problem, compose, text};
+use super::{Problem, Read, compose, text};
 
 /// A name, the form of its value, and a description.
 pub(super) type Key = (&'static str, Shape, &'static str);
@@ -64,6 +64,13 @@ impl Shape {
         }
     }
 
+    /// Like [`check`](Self::check), with the first problem alone.
+    pub(super) fn demand(self, name: &str, node: &Node) -> Read<()> {
+        let mut problems = Vec::new();
+        self.check(name, node, &mut problems);
+        problems.into_iter().next().map_or(Ok(()), Err)
+    }
+
     /// The form of the value of `key` in this map, or advice.
     fn of_key(self, key: &str) -> Result<Self, String> {
         if let Self::Named(shape) = self {
@@ -71,7 +78,7 @@ impl Shape {
         }
         self.keys().find(|known| known.0 == key).map(|known| known.1).ok_or_else(|| {
             let typed = text::suspicion(key).map(|advice| format!("Perhaps {advice}"));
-            let known = compose::advice(key).map(str::to_owned).or(typed);
+            let known = compose::unused::advice(key).map(str::to_owned).or(typed);
             known.unwrap_or_else(|| choices(key, self.keys().map(|known| known.0)))
         })
     }

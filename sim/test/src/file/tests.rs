@@ -12,7 +12,8 @@ fn read(bytes: impl AsRef<[u8]>) -> Result<File, String> {
     std::fs::write(folder.path().join(".env"), "A=hidden\nB=b$A\n").unwrap();
     let lines =
         |all: Vec<Problem>| all.iter().map(|one| format!("{}: {}\n", one.line, one.text)).collect();
-    let file = File::read(&path, variables().values).map_err(lines)?;
+    let file = File::read(&[path], Given { shell: variables().values, ..Given::default() })
+        .map_err(lines)?;
     if file.missing().is_empty() { Ok(file) } else { Err(lines(file.missing())) }
 }
 
@@ -94,8 +95,20 @@ fn a_mistake_names_its_line_and_its_cure() {
         ("    replicas:2", "space after the colon"),
         ("\treplicas: 2", "not with tabs"),
         ("    command: ls", "twice"),
-        ("    image: redis", "install the program"),
-        ("    deploy: { resources: {} }", "Use `mem_limit`"),
+        ("    user: root", "needs an `image`"),
+        ("    restart: alway", "`always`?"),
+        ("    stop_signal: SIGNO", "no signal"),
+        ("    ports: ['80:http']", "no number"),
+        ("    extends: db", "circle"),
+        ("    extends: dv", "no `dv` to extend"),
+        ("include: starling.yml", "circle"),
+        ("include: [none.yml]", "cannot read none.yml"),
+        ("    volumes_from: [a]", "shares nothing"),
+        ("    pid: service:a", "a machine of its own"),
+        ("  a: { image: a, network_mode: host }", "in place of localhost"),
+        ("  a: { image: a, volumes: ['/run/docker.sock:/s'] }", "socket of an engine"),
+        ("  a: { image: a, secrets: [b] }", "no `b` in its `secrets`"),
+        ("    depends_on: [a]\n  a: { image: a, profiles: [b] }", "no active profile"),
         ("    entrypoint: [env, “a”]", "curly quote"),
         ("    entrypoint: env –i", "long dash"),
         ("    entrypoint: [{{name}}]", "in quotes"),
@@ -137,7 +150,7 @@ fn a_mistake_names_its_line_and_its_cure() {
         told.filter(|(_, cure, text)| !text.iter().any(|text| is_right(text, **cure))).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert_eq!(
-        read(format!("{PLAIN}    ports: [1]\n    user: a\nnetworks:")).unwrap_err().lines().count(),
+        read(format!("{PLAIN}    port: [1]\n    usr: a\nnetwork:")).unwrap_err().lines().count(),
         3
     );
 }
@@ -171,8 +184,16 @@ fn the_manual_has_each_key() {
     let page = root.join("../docs/starling-yml.md");
     let text = std::fs::read_to_string(&page).unwrap();
     let (begin, end) = ("<!-- generated from sim/test/src/file/keys.rs -->\n", "<!-- end -->");
-    let tables =
-        [keys::TOP, keys::PROGRAM, keys::SERVICE, keys::WORKLOAD, keys::REQUEST, keys::SCRIPT];
+    let tables = [
+        keys::TOP,
+        keys::PROGRAM,
+        keys::SERVICE,
+        keys::COMPOSE,
+        keys::CONTAINER,
+        keys::WORKLOAD,
+        keys::REQUEST,
+        keys::SCRIPT,
+    ];
     let mut parts = text.split(begin);
     let mut current = parts.next().unwrap().to_owned();
     for table in tables {
@@ -194,7 +215,7 @@ fn the_files_of_the_manual_and_the_examples_have_no_mistake() {
     for page in ["../../README.md", "../docs/tutorial.md", "../docs/starling-yml.md"] {
         for block in std::fs::read_to_string(root.join(page)).unwrap().split("```yaml\n").skip(1) {
             let mut problems = Vec::new();
-            let tree = yaml::parse(block.split("```").next().unwrap()).unwrap();
+            let tree = yaml::parse(block.split("```").next().unwrap(), None).unwrap();
             keys::FILE.check(page, &tree, &mut problems);
             assert_eq!(problems, []);
             checked += 1;
@@ -202,6 +223,6 @@ fn the_files_of_the_manual_and_the_examples_have_no_mistake() {
     }
     assert!(checked > 4);
     for example in root.join("examples").read_dir().unwrap() {
-        File::read(&example.unwrap().path().join("starling.yml"), BTreeMap::new()).unwrap();
+        File::read(&[example.unwrap().path().join("starling.yml")], Given::default()).unwrap();
     }
 }

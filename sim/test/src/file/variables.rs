@@ -2,7 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use super::{TEXT_BYTES_MAX, text};
 
@@ -12,13 +13,32 @@ const DEPTH_MAX: usize = 8;
 #[derive(Clone, Default)]
 pub(super) struct Variables {
     pub(super) values: BTreeMap<String, String>,
-    /// Those that were read, and have a value.
-    pub(super) used: RefCell<BTreeSet<String>>,
+    /// Those that were read, and have a value. Clones share them.
+    pub(super) used: Rc<RefCell<BTreeSet<String>>>,
     /// Those that were read, and have neither a value nor a default.
     pub(super) unset: RefCell<BTreeSet<String>>,
 }
 
 impl Variables {
+    /// These variables, and below them those of the `named` files, or else of `.env` in `folder`.
+    pub(super) fn with_defaults(
+        &self,
+        folder: &Path,
+        named: Option<Vec<PathBuf>>,
+    ) -> Result<Self, String> {
+        let mut all = self.clone();
+        for path in named.unwrap_or_else(|| {
+            Vec::from_iter(Some(folder.join(".env")).filter(|path| path.is_file()))
+        }) {
+            all.values.extend(
+                all.read_file(&path)?
+                    .into_iter()
+                    .filter(|(name, _)| !self.values.contains_key(name)),
+            );
+        }
+        Ok(all)
+    }
+
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         let value = self.values.get(name)?;
         self.used.borrow_mut().insert(name.to_owned());

@@ -12,15 +12,24 @@ use super::{Context, Read};
 /// Where programs see the folder of the file. It is the same on every host, so that seeds replay.
 pub(super) const APP: &str = "/app";
 
-/// What a copied name costs of the file's budget. This also ends a loop of symbolic links.
+/// A name that no real folder shows, since it comes and goes between runs.
+pub(super) const HIDDEN: &str = "__pycache__";
+
+/// What a copied name costs of the file's budget.
 const NAME_BYTES: usize = 8 << 10;
 
-/// What a new disk has: files with their bytes, and folders.
+/// What a new disk has: files with their bytes, and folders. Then symbolic links with their texts.
 #[derive(Default)]
-pub(super) struct Disk(pub(super) BTreeMap<PathBuf, Option<Vec<u8>>>);
+pub(super) struct Disk(
+    pub(super) BTreeMap<PathBuf, Option<Vec<u8>>>,
+    pub(super) BTreeMap<PathBuf, PathBuf>,
+);
 
 impl Disk {
     pub(super) fn add_to(&self, mut program: Program) -> Program {
+        Extras::of(&mut program)
+            .initial_links
+            .extend(self.1.clone().into_iter().filter(|(path, _)| !self.0.contains_key(path)));
         for (path, contents) in &self.0 {
             match contents {
                 Some(bytes) => program = program.initial_file(path, bytes.clone()),
@@ -37,11 +46,13 @@ impl Disk {
         target: PathBuf,
     ) -> Result<(), String> {
         let failed = |error: std::io::Error| format!("{}: {error}", source.display());
-        let found = source.metadata().map_err(failed)?;
+        let found = source.symlink_metadata().map_err(failed)?;
         let cost = NAME_BYTES.saturating_add(found.len() as usize);
         context.spend(cost).map_err(|why| format!("{why}: add `:ro` to this volume"))?;
         if found.is_file() {
             self.0.insert(target, Some(std::fs::read(source).map_err(failed)?));
+        } else if found.is_symlink() {
+            self.1.insert(target, source.read_link().map_err(failed)?);
         } else if found.is_dir() {
             for entry in source.read_dir().map_err(failed)? {
                 let entry = entry.map_err(failed)?;
@@ -60,8 +71,8 @@ pub(super) struct Volume<'a> {
     /// A real path if `is_bind`. Else a name, or empty.
     pub(super) source: &'a str,
     pub(super) is_bind: bool,
-    target: &'a str,
-    is_read_only: bool,
+    pub(super) target: &'a str,
+    pub(super) is_read_only: bool,
 }
 
 impl<'a> Volume<'a> {
@@ -76,9 +87,25 @@ impl<'a> Volume<'a> {
             [target] => ("", target, false),
             [source, target] => (source, target, false),
             [source, target, modes]
-                if modes
-                    .split(',')
-                    .all(|mode| ["ro", "rw", "z", "Z", "cached", "delegated"].contains(&mode)) =>
+                if modes.split(',').all(|mode| {
+                    [
+                        "ro",
+                        "rw",
+                        "z",
+                        "Z",
+                        "cached",
+                        "delegated",
+                        "consistent",
+                        "nocopy",
+                        "shared",
+                        "rshared",
+                        "slave",
+                        "rslave",
+                        "private",
+                        "rprivate",
+                    ]
+                    .contains(&mode)
+                }) =>
             {
                 (source, target, modes.split(',').any(|mode| mode == "ro"))
             }
@@ -88,9 +115,6 @@ impl<'a> Volume<'a> {
         let is_bind = node.get("type").map_or(is_path, |kind| kind.text() == "bind");
         if !target.starts_with('/') {
             return node.refuse(format!("the target `{target}` of a volume must begin with /"));
-        } else if is_read_only && !is_bind {
-            return node
-                .refuse(format!("this volume would stay empty: for real files write ./{source}"));
         }
         Ok(Self { source, is_bind, target, is_read_only })
     }
@@ -104,14 +128,23 @@ pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(
     let (mut mounts, mut disk) = (Vec::from(own), Disk::default());
     for item in node.items_of("volumes") {
         let volume = Volume::read(item)?;
+        if volume.is_read_only && !volume.is_bind {
+            return item.refuse(format!(
+                "this volume would stay empty: for real files write ./{}",
+                volume.source
+            ));
+        } else if item.get("type").is_some_and(|kind| kind.text() == "tmpfs") {
+            return item.refuse("a tmpfs needs an `image`. Without one, use /dev/shm");
+        }
         let target = guest_path(item, working, volume.target)?;
-        let source = volume.is_bind.then(|| context.path(volume.source).canonicalize()).transpose();
+        let source =
+            volume.is_bind.then(|| context.path(item, volume.source).canonicalize()).transpose();
         match source
             .map_err(|error| item.problem(format!("cannot read {}: {error}", volume.source)))?
         {
             // A copy of the file's own folder would change with each report.
             Some(source) if volume.is_read_only || context.folder.starts_with(&source) => {
-                mounts.push(Mount::new(source, target, !volume.is_read_only));
+                mounts.push(Mount::volume(source, target, !volume.is_read_only));
                 continue;
             }
             Some(source) => {
@@ -135,9 +168,6 @@ pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(
 /// Keeps what runs and editors leave in the file's `folder` from changing a seed. Python, for one,
 /// lists the folder of its script, and each name moves its heap.
 pub(super) fn hide_by_products(folder: &Path, extras: &mut Extras) {
-    fn is_ours(name: &str) -> bool {
-        [".git", "seeds", "target"].contains(&name)
-    }
     fn is_by_product(name: &str) -> bool {
         let ends =
             [".log", ".out", ".err", ".txt", ".md", ".html", ".xml", ".json", ".yml", ".yaml", "~"];
@@ -146,18 +176,23 @@ pub(super) fn hide_by_products(folder: &Path, extras: &mut Extras) {
     // The first two mounts are those that every program has.
     let is_volume = extras.mounts.iter().skip(2).any(|mount| folder.starts_with(&mount.source));
     extras.unlisted = Some((folder.to_owned(), if is_volume { is_ours } else { is_by_product }));
-    extras.hidden = &["__pycache__"];
+    extras.hidden = &[HIDDEN];
+}
+
+/// True for a name in the folder of the file that runs or Git change.
+pub(super) fn is_ours(name: &str) -> bool {
+    [".git", "seeds", "target"].contains(&name)
 }
 
 /// A mount of nothing, so that no real file shows through what the disk has at `target`.
 fn hiding(target: PathBuf) -> Mount {
-    Mount::new("/dev/null".into(), target, false)
+    Mount::volume("/dev/null".into(), target, false)
 }
 
 /// The absolute form of a path at which a program can have files.
 pub(super) fn guest_path(node: &Node, working: &Path, text: &str) -> Read<PathBuf> {
     let path = normal(&working.join(text));
-    if ["/dev", "/proc", "/sys"].iter().any(|folder| path.starts_with(folder)) {
+    if is_of_the_kernel(&path) {
         return node.refuse(format!("`{text}` belongs to the kernel: choose another path"));
     }
     Ok(path)
@@ -173,4 +208,27 @@ pub(super) fn normal(path: &Path) -> PathBuf {
         }
         normal
     })
+}
+
+pub(super) fn is_of_the_kernel(path: &Path) -> bool {
+    ["/dev", "/proc", "/sys"].iter().any(|folder| path.starts_with(folder))
+}
+
+/// A guest's `path` without symbolic links. `link` gives the text of one. A loop leads nowhere.
+pub(super) fn follow(path: &Path, link: impl Fn(&Path) -> Option<PathBuf>) -> PathBuf {
+    const LINKS_MAX: usize = 40;
+    let (mut left, mut way, mut links) =
+        (Vec::from_iter(path.iter().rev().map(PathBuf::from)), PathBuf::from("/"), 0);
+    while let Some(name) = left.pop() {
+        let next = normal(&way.join(name));
+        match link(&next) {
+            Some(_) if links == LINKS_MAX => return "/dev/null/loop".into(),
+            Some(text) => {
+                links += 1;
+                left.extend(text.iter().rev().map(PathBuf::from));
+            }
+            None => way = next,
+        }
+    }
+    way
 }

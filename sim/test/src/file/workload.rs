@@ -134,8 +134,7 @@ pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
     // Requests get their placeholders when they are sent.
     let others =
         whole.entries().iter().filter(|(key, _)| !["requests", "headers"].contains(&key.text()));
-    let node = context
-        .fill(&Node { line: whole.line, value: Value::Map(others.cloned().collect()) }, None)?;
+    let node = context.fill(&whole.with(Value::Map(others.cloned().collect())), None)?;
     let has_command = node.get("command").or(node.get("entrypoint")).map(|_| "command");
     let Some(protocol) = node.get("protocol").map(Node::text).or(has_command) else {
         return node.refuse("`workload` needs `protocol: resp`, `protocol: http` or a `command`");
@@ -151,7 +150,7 @@ pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
         "resp" => Protocol::Resp(Resp::read(whole, model)?),
         "http" => Protocol::Http(Http::read(whole, model)?),
         _ => {
-            let mut around = Surroundings::read(context, &node)?;
+            let mut around = Surroundings::read(context, &node, None)?;
             let program = around.main(&node)?.without_preemption();
             missing = around.missing;
             let may_exit = node.get("restart").is_some_and(|restart| restart.text() != "no");

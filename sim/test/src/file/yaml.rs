@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use granit_parser::{Event, Parser, ScalarStyle};
 
-use super::node::{Node, Value};
+use super::compose::merge::{OVERRIDE, RESET};
+use super::node::{Node, Origin, Value};
 use super::{Problem, Read, text};
 
 const DEPTH_MAX: usize = 16;
@@ -20,11 +21,12 @@ const QUOTE: &str = "put a value with ${…} or {{…}} in quotes";
 struct Open {
     line: usize,
     anchor: usize,
+    tag: Option<&'static str>,
     items: Vec<Node>,
 }
 
 /// The one document in `source`.
-pub(super) fn parse(source: &str) -> Read<Node> {
+pub(super) fn parse(source: &str, origin: Option<&'static Origin>) -> Read<Node> {
     let (mut open, mut root): (Vec<Open>, Option<Node>) = (Vec::new(), None);
     let (mut anchors, mut copied): (BTreeMap<usize, Node>, usize) = (BTreeMap::new(), 0);
     for next in Parser::new_from_str(source) {
@@ -33,31 +35,30 @@ pub(super) fn parse(source: &str) -> Read<Node> {
         let line = span.start.line();
         let too_deep =
             || Problem::new(line, format!("it is nested deeper than {DEPTH_MAX} levels"));
+        let mut tag = tag(&event).map_err(|why| Problem::new(line, why))?;
         #[expect(clippy::wildcard_enum_match_arm, reason = "features of the parser add events")]
-        let (node, anchor) = match event {
-            Event::Scalar(.., Some(tag))
-            | Event::SequenceStart(.., Some(tag))
-            | Event::MappingStart(.., Some(tag))
-                if !tag.is_yaml_core_schema() =>
-            {
-                return Err(Problem::new(line, "a value that begins with ! needs quotes"));
-            }
+        let (mut node, anchor) = match event {
             Event::Scalar(text, style, anchor, _) => {
                 let text = if span.is_empty() { "" } else { &text };
-                (scalar(line, text, style == ScalarStyle::Plain)?, anchor)
+                (
+                    Node { origin, line, value: scalar(line, text, style == ScalarStyle::Plain)? },
+                    anchor,
+                )
             }
             Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) => {
-                open.push(Open { line, anchor, items: Vec::new() });
+                open.push(Open { line, anchor, tag, items: Vec::new() });
                 if open.len() > DEPTH_MAX {
                     return Err(too_deep());
                 }
                 continue;
             }
             Event::SequenceEnd | Event::MappingEnd => {
-                let Open { line, anchor, items } = open.pop().expect("the parser pairs its events");
+                let Open { line, anchor, tag: own, items } =
+                    open.pop().expect("the parser pairs its events");
                 let value =
                     if event == Event::MappingEnd { map(items)? } else { Value::List(items) };
-                (Node { line, value }, anchor)
+                tag = own;
+                (Node { origin, line, value }, anchor)
             }
             Event::Alias(anchor) => {
                 let node =
@@ -67,6 +68,9 @@ pub(super) fn parse(source: &str) -> Read<Node> {
             }
             _ => continue,
         };
+        if let Some(tag) = tag {
+            node = node.with(Value::Map(vec![(node.with_text(tag), node.clone())]));
+        }
         if anchor != 0 {
             copied += node.weight();
             anchors.insert(anchor, node.clone());
@@ -86,14 +90,28 @@ pub(super) fn parse(source: &str) -> Read<Node> {
     root.ok_or_else(|| Problem::new(1, "the file is empty: it needs `services`"))
 }
 
-fn scalar(line: usize, text: &str, is_plain: bool) -> Read<Node> {
+/// The tag of Compose that a value begins with.
+fn tag(event: &Event<'_>) -> Result<Option<&'static str>, &'static str> {
+    let (Event::Scalar(.., Some(tag))
+    | Event::SequenceStart(.., Some(tag))
+    | Event::MappingStart(.., Some(tag))) = event
+    else {
+        return Ok(None);
+    };
+    match [RESET, OVERRIDE].into_iter().find(|known| *known == tag.to_string()) {
+        None if !tag.is_yaml_core_schema() => Err("a value that begins with ! needs quotes"),
+        known => Ok(known),
+    }
+}
+
+fn scalar(line: usize, text: &str, is_plain: bool) -> Read<Value> {
     if text.contains(['\u{fffd}', '\0']) {
         return Err(Problem::new(line, "it has a byte that is no text: save the file as UTF-8"));
     } else if let Some(advice) = text::look_alike(text).filter(|_| is_plain) {
         return Err(Problem::new(line, advice));
     }
     let is_null = is_plain && ["", "~", "null", "Null", "NULL"].contains(&text);
-    Ok(Node { line, value: if is_null { Value::Null } else { Value::Text }(text.to_owned()) })
+    Ok(if is_null { Value::Null } else { Value::Text }(text.to_owned()))
 }
 
 /// Pairs keys with values, and adds what `<<` merges.

@@ -14,7 +14,7 @@ use crate::file::File;
 const SEEDS: u64 = 200;
 
 /// What differs here from a real machine, and may explain the output in `text`.
-pub(super) fn cause(text: &str) -> Option<String> {
+pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
     let letters = text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
     let has = |words: &str| words.split(' ').any(|word| letters.contains(word));
     let is_untimely =
@@ -27,7 +27,13 @@ pub(super) fn cause(text: &str) -> Option<String> {
             Date::tomorrow()
         ));
     }
-    let advice = if has("readonly") {
+    let advice = if has("endswithexitcode0") {
+        "If this service is meant to end, give it `one_shot: true`."
+    } else if has_image && has("resolv badaddress eaiagain enotfound nosuchhost") {
+        "A simulation has no internet. Download what the service needs when its image is built."
+    } else if has_image {
+        return None;
+    } else if has("readonly") {
         "Real files cannot be changed. Remove what earlier runs left in this folder, or give the \
          program a copy with `volumes` or `files`."
     } else if has("exitcode127") {

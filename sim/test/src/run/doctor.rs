@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use starling_events::world;
+use starling_harness::internal::FileSystem;
 use starling_harness::page::{Story, Told};
 use starling_harness::report::{Report, Verdict};
 use starling_harness::subject::Subject as _;
@@ -22,6 +23,7 @@ const OUTPUT_LINES: usize = 10;
 
 /// Returns the exit code: 0 if nothing is in the way, else 1.
 pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Duration) -> u8 {
+    super::confinement::arrange(file);
     let mut doctor =
         Doctor { file, path, idle: BTreeSet::new(), failures: 0, limit, longest: Duration::ZERO };
     doctor.services();
@@ -98,9 +100,12 @@ impl Doctor<'_> {
             }
         }
         for (_, one) in services.iter().enumerate().filter(|(at, _)| !self.idle.contains(at)) {
-            let has_check = one.runs_once || one.replicas[0].ready.is_some();
+            let has_check =
+                one.runs_once || !one.ports.is_empty() || one.replicas[0].ready.is_some();
             let remark = if has_check { "" } else { ", but it has no `ready`" };
-            output::line(&format!("ok         service {}{remark}", one.name));
+            let trust =
+                if one.has_image && one.disk == FileSystem::Lossless { " (trusted)" } else { "" };
+            output::line(&format!("ok         service {}{trust}{remark}", one.name));
         }
     }
 
@@ -269,9 +274,14 @@ impl Doctor<'_> {
 
     fn fail(&mut self, title: &str, text: &str) {
         self.failures += 1;
+        let has_image = self
+            .file
+            .services
+            .iter()
+            .any(|one| one.has_image && title.strip_prefix("service ") == Some(&one.name));
         output::line(&format!("FAILED     {title}"));
         text.lines()
-            .chain(advice::cause(text).as_deref())
+            .chain(advice::cause(text, has_image).as_deref())
             .filter(|line| !line.is_empty())
             .for_each(|line| output::line(&format!("  {line}")));
     }

@@ -6,7 +6,9 @@ mod advice;
 mod assertions;
 mod client;
 mod command;
+mod confinement;
 mod doctor;
+mod handover;
 mod http;
 mod models;
 mod register;
@@ -27,6 +29,7 @@ use starling_harness::{Fault, Faults, Sim};
 use crate::file::File;
 
 pub(crate) use doctor::doctor;
+pub(crate) use handover::Handover;
 
 /// Runs a command of the harness. Returns the exit code.
 pub(crate) fn execute(
@@ -34,8 +37,10 @@ pub(crate) fn execute(
     command: Commands<NoFlags>,
     path: &Path,
     name: &str,
+    options: Vec<std::ffi::OsString>,
 ) -> u8 {
-    command.execute_file(&simulation(file), name, path)
+    confinement::arrange(file);
+    command.execute_file(&simulation(file), name, path, options)
 }
 
 fn simulation(file: &'static File) -> Sim {
@@ -48,6 +53,7 @@ fn simulation(file: &'static File) -> Sim {
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
         file.duration.inspect(|duration| sim.length(*duration));
         sim.faults(faults(file));
+        file.images.iter().for_each(|one| sim.image(&one.name, &one.image.digest));
         file.known_failures.iter().for_each(|known| sim.known_failure(known.clone()));
     })
 }

@@ -25,7 +25,7 @@ use super::assertions::tapped;
 
 use super::{http, wire, with_output};
 use crate::file::File;
-use crate::file::ready::Ready;
+use crate::file::ready::{LISTEN_WITHIN, Ready};
 use crate::file::service::{Service, Stage};
 
 /// The pause between two looks at something that is not there yet.
@@ -41,6 +41,9 @@ struct State {
     stage: Stage,
     /// Why it is not at the next stage.
     obstacle: String,
+    /// When its ports were first tried, and whether one was ever open.
+    tried_ns: Option<u64>,
+    has_listened: bool,
     /// Asks it to check its readiness again.
     checks: Option<mpsc::UnboundedSender<oneshot::Sender<Result<(), String>>>>,
 }
@@ -58,7 +61,9 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
     sim.ready_within(file.ready_timeout);
     sim.settle(file.settle);
     file.date.inspect(|date| sim.date(*date));
-    for (place, Service { name, replicas, faults, disk, .. }) in file.services.iter().enumerate() {
+    for (place, Service { name, replicas, faults, disk, aliases, has_image, .. }) in
+        file.services.iter().enumerate()
+    {
         if idle.contains(&place) {
             sim.role(name, replicas.len(), |_| std::future::pending::<()>());
             continue;
@@ -72,7 +77,11 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
             .role(name, replicas.len(), process)
             .stops_itself()
             .disk(*disk)
+            .aliases(aliases)
             .ready_when(move |index| probe(place, index));
+        if *has_image {
+            role.without_folder();
+        }
         if faults.spares_first_start {
             role.spare_first_start();
         }
@@ -176,6 +185,10 @@ impl Process {
         }
         // Others rely on it from now on, and `post_ready` cannot be repeated.
         aim::shield(process::current().machine, true);
+        let Service { has_image, faults, .. } = &self.services[self.place];
+        if *has_image && faults.spares_first_start {
+            disk::edit(process::current().machine, disk::Disk::sync_everything);
+        }
         self.reach(Stage::Ready);
         for (line, command) in &self.services[self.place].replicas[self.server.index].post_ready {
             self.wait_for(self.place, Stage::Ready).await;
@@ -225,7 +238,13 @@ impl Process {
 
     /// Checks once whether it is ready.
     async fn check(&self) -> Result<(), String> {
-        let result = match &self.services[self.place].replicas[self.server.index].ready {
+        let ready = &self.services[self.place].replicas[self.server.index].ready;
+        if matches!(ready, None | Some(Ready::Command { .. })) {
+            self.try_ports(ready.is_some())
+                .await
+                .map_err(|why| with_output(&why, &last_output()))?;
+        }
+        let result = match ready {
             _ if system::is_dying(process::current().machine) => Err("it does not run".to_owned()),
             None => Ok(()),
             Some(Ready::Port(port)) => self.connect(*port).await.map(drop),
@@ -243,6 +262,30 @@ impl Process {
             }
         };
         result.map_err(|why| with_output(&why, &last_output()))
+    }
+
+    /// Fails while none of its ports is open. An image may name ports that this service never uses,
+    /// so those only get some time. They count beside a health check too: one that asks a local
+    /// socket already passes while an entrypoint sets up a database.
+    async fn try_ports(&self, has_check: bool) -> Result<(), String> {
+        let (Service { ports, needs_port, .. }, mut closed) = (&self.services[self.place], Ok(()));
+        for port in ports.iter().rev() {
+            closed = self.connect(*port).await.map(drop);
+            if closed.is_ok() {
+                break;
+            }
+        }
+        let now = starling_world::now();
+        self.own(|state| {
+            state.has_listened |= closed.is_ok();
+            let is_early =
+                Duration::from_nanos(now - *state.tried_ns.get_or_insert(now)) < LISTEN_WITHIN;
+            if is_early || !has_check && (*needs_port || state.has_listened) {
+                closed
+            } else {
+                Ok(())
+            }
+        })
     }
 
     /// Connects to its own address, as other machines would.

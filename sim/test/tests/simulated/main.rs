@@ -4,15 +4,19 @@
 
 mod causes;
 mod commands;
+mod compose;
 mod dependencies;
 mod disks;
 mod futures;
 mod http;
+mod images;
 mod kernel;
 mod limits;
+mod pulls;
 mod releases;
 mod services;
 mod strict;
+mod tiny;
 mod workloads;
 
 use std::path::PathBuf;

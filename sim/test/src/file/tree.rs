@@ -1,0 +1,148 @@
+//! The files of a service with an image: that image, and the mounts on top of it.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use starling_guest::internal::{Body, Tree, TreeEntry};
+use starling_image::{Image, Kind};
+
+use super::volumes::{self, follow};
+
+#[derive(Debug)]
+pub(super) struct Files {
+    pub(super) image: Arc<Image>,
+    /// The innermost one counts, and of two at one path the later one.
+    pub(super) mounts: Vec<Mounted>,
+    /// Folders that are there even if nothing else has them.
+    pub(super) folders: Vec<PathBuf>,
+    /// The owner of real files. Their own would differ between hosts.
+    pub(super) user: [u32; 2],
+    /// The folder of the file, in which runs leave plans and pages.
+    pub(super) project: PathBuf,
+}
+
+#[derive(Debug)]
+pub(super) struct Mounted {
+    pub(super) target: PathBuf,
+    pub(super) contents: Contents,
+    pub(super) is_read_only: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum Contents {
+    /// What the image has at the target. A new volume starts like this.
+    Image,
+    /// A real path without symbolic links.
+    Real(PathBuf),
+    /// One file, or an empty folder.
+    Given(TreeEntry),
+}
+
+impl Files {
+    /// `path` without symbolic links.
+    pub(super) fn resolve(&self, path: &Path) -> PathBuf {
+        follow(
+            path,
+            |path| if let Body::Link(text) = self.entry(path)?.body { Some(text) } else { None },
+        )
+    }
+
+    /// The mount that has `path`, and the rest of the path.
+    fn mount<'a>(&self, path: &'a Path) -> Option<(&Mounted, &'a Path)> {
+        let within =
+            self.mounts.iter().filter_map(|one| Some((one, path.strip_prefix(&one.target).ok()?)));
+        within.max_by_key(|(one, _)| one.target.as_os_str().len())
+    }
+
+    /// The rests of the mount points and added folders at and below `path`.
+    fn added_below<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Path> {
+        let all = self.mounts.iter().map(|one| &one.target).chain(&self.folders);
+        all.filter_map(move |one| one.strip_prefix(path).ok())
+    }
+
+    fn of_image(&self, path: &Path) -> Option<TreeEntry> {
+        let found = self.image.entry(path)?;
+        let body = match &found.kind {
+            Kind::Folder(_) => Body::Folder,
+            Kind::File(name, len) => Body::Real(self.image.files.join(name), *len),
+            Kind::Link(text) => Body::Link(OsStr::from_bytes(text).into()),
+            Kind::Fifo => Body::Fifo,
+            _ => return None,
+        };
+        let mut entry = TreeEntry::new(body, found.permissions, found.owner);
+        entry.modified_s = Some(found.modified_s);
+        Some(entry)
+    }
+
+    fn of_host(&self, real: PathBuf) -> Option<TreeEntry> {
+        let found = real.symlink_metadata().ok().filter(|_| !real.ends_with(volumes::HIDDEN))?;
+        let (body, permissions) = match found.file_type() {
+            kind if kind.is_dir() => (Body::Folder, 0o755),
+            kind if kind.is_symlink() => (Body::Link(real.read_link().ok()?), 0o777),
+            kind if kind.is_file() => (
+                Body::Real(real, found.len()),
+                if found.mode() & 0o111 == 0 { 0o644 } else { 0o755 },
+            ),
+            _ => return None,
+        };
+        Some(TreeEntry::new(body, permissions, self.user))
+    }
+}
+
+impl Tree for Files {
+    fn entry(&self, path: &Path) -> Option<TreeEntry> {
+        let (mount, rest) = self.mount(path)?;
+        let found = match &mount.contents {
+            Contents::Image => self.of_image(path),
+            Contents::Real(source) => self.of_host(source.iter().chain(rest).collect()),
+            Contents::Given(entry) => (mount.target == path).then(|| entry.clone()),
+        };
+        let mut entry = found.or_else(|| {
+            self.added_below(path).next().map(|_| TreeEntry::new(Body::Folder, 0o755, [0; 2]))
+        })?;
+        entry.is_read_only = mount.is_read_only;
+        Some(entry)
+    }
+
+    fn names(&self, folder: &Path) -> Vec<OsString> {
+        let mut names: Vec<OsString> = match self
+            .mount(folder)
+            .map(|(mount, rest)| (&mount.contents, rest))
+        {
+            Some((Contents::Image, _)) => {
+                let all = self.image.entry(folder).and_then(|found| found.children());
+                all.into_iter().flatten().map(|(name, _)| OsStr::from_bytes(name).into()).collect()
+            }
+            Some((Contents::Real(source), rest)) => {
+                let real = source.join(rest);
+                let is_listed = |name: &OsString| {
+                    name != volumes::HIDDEN
+                        && (real != self.project || !volumes::is_ours(&name.to_string_lossy()))
+                };
+                let all = Vec::from_iter(
+                    real.read_dir()
+                        .into_iter()
+                        .flatten()
+                        .flatten()
+                        .map(|one| one.file_name())
+                        .filter(is_listed),
+                );
+                starling_harness::inputs::note_folder(folder, all.iter().collect());
+                all
+            }
+            Some((Contents::Given(_), _)) | None => Vec::new(),
+        };
+        names.extend(self.added_below(folder).filter_map(|rest| Some(rest.iter().next()?.into())));
+        names
+    }
+
+    fn sources(&self) -> Vec<PathBuf> {
+        let real = self.mounts.iter().filter_map(|one| {
+            if let Contents::Real(path) = &one.contents { Some(path) } else { None }
+        });
+        real.chain([&self.image.files]).cloned().collect()
+    }
+}

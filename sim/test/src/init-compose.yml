@@ -1,0 +1,25 @@
+# What Starling adds to your Compose file. `starling-test config` prints both as one.
+include:
+  - path: FILES
+
+# Runs begin on this date. Certificates must be valid then.
+date: TOMORROW
+
+# Keys here go on top of those of the same service there.
+# services:
+#   app:
+#     replicas: 2
+#     ready: http://localhost:8080/health
+#     faults: [usual, disk_full]
+#   db:
+#     trusted: false   # also test its durability
+#   dashboard: !reset  # leave it out
+
+# Without a workload or scripts, a sweep checks that each service survives and gets ready again.
+# workload:
+#   model: counter
+#   protocol: http
+#   target: app:8080
+#   requests:
+#     read: GET /counters/{{key}}
+#     add: POST /counters/{{key}}?amount={{amount}}

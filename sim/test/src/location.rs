@@ -1,0 +1,69 @@
+//! Which files a command reads.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+const OWN: [&str; 2] = ["starling.yml", "starling.yaml"];
+/// In the order in which Compose prefers them.
+const COMPOSE: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+
+// The options that all commands share.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Location {
+    /// The file, or its folder; default: starling.yml, or else compose.yaml. Plans and reports go
+    /// beside it. Each further -f overrides the files before it.
+    #[arg(short, long, global = true, display_order = 100)]
+    file: Vec<PathBuf>,
+    /// Also runs the services with this profile.
+    #[arg(long, global = true, display_order = 101)]
+    pub(crate) profile: Vec<String>,
+}
+
+impl Location {
+    /// The file that `-f` names, or else the `starling.yml`, even if there is none.
+    pub(crate) fn own(&self) -> PathBuf {
+        match self.file.first() {
+            Some(path) if !path.is_dir() => path.clone(),
+            folder => {
+                let folder = folder.cloned().unwrap_or_default();
+                first(&folder, &OWN).unwrap_or(folder.join(OWN[0]))
+            }
+        }
+    }
+
+    /// The files to read, and at least one.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        let own = self.own();
+        let is_chosen = own.exists() || self.file.first() == Some(&own);
+        let found = Some(compose_files(&own.with_file_name("")))
+            .filter(|all| !is_chosen && !all.is_empty());
+        found.unwrap_or(vec![own]).into_iter().chain(self.file.iter().skip(1).cloned()).collect()
+    }
+
+    /// These options as they are typed.
+    pub(crate) fn words(&self) -> Vec<OsString> {
+        let files = self.file.iter().flat_map(|file| ["-f".into(), file.into()]);
+        files
+            .chain(self.profile.iter().flat_map(|name| ["--profile".into(), name.into()]))
+            .collect()
+    }
+}
+
+/// The files that Compose reads in `folder`.
+pub(crate) fn compose_files(folder: &Path) -> Vec<PathBuf> {
+    match std::env::var_os("COMPOSE_FILE").filter(|list| !list.is_empty()) {
+        Some(list) => std::env::split_paths(&list).map(|path| folder.join(path)).collect(),
+        None => [COMPOSE, OVERRIDES].iter().map_while(|names| first(folder, names)).collect(),
+    }
+}
+
+fn first(folder: &Path, names: &[&str]) -> Option<PathBuf> {
+    names.iter().map(|name| folder.join(name)).find(|path| path.exists())
+}

@@ -1,0 +1,5 @@
+services:
+  queue:
+    image: queue:${TAG}
+    environment: [TAG]
+    volumes: ["./conf:/conf:ro"]

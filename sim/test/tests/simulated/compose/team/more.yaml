@@ -1,0 +1,2 @@
+services:
+  queue: { stop_signal: SIGINT }
