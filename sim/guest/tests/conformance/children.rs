@@ -461,5 +461,6 @@ pub(crate) const ROWS: &[Row] = &[
         ];
         assert_eq!(results, [[0; 2]; 3]);
         assert!(user == 0 || call!(SYS_setuid, 0) == error(EPERM));
+        assert_eq!(call!(SYS_chroot, c"/none".as_ptr()), error(libc::ENOENT));
     }),
 ];

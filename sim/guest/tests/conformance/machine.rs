@@ -68,7 +68,7 @@ pub(crate) const ROWS: &[Row] = &[
             return;
         }
         assert_eq!(call!(SYS_get_mempolicy, 0, 0, 0, 0, 0), error(ENOSYS));
-        assert_eq!(call!(SYS_chroot, 0), error(EPERM));
+        assert_eq!(call!(SYS_acct, 0), error(EPERM));
         // SAFETY: it only reads numbers.
         assert_eq!(unsafe { getauxval(AT_HWCAP2) }, 0);
         // Only newer versions of Rust declare it safe.
@@ -94,5 +94,5 @@ pub(crate) fn has_vsyscall() -> bool {
 fn the_summary_lists_the_probed_calls() {
     let (text, _) = crate::common::command("rows_pass_in_the_world", "sweep --seeds 1..2");
     let list = text.split_once("\nprobed ").expect(&text).1;
-    assert!(list.contains("chroot") && list.contains("get_mempolicy"), "{text}");
+    assert!(list.contains("acct") && list.contains("get_mempolicy"), "{text}");
 }

@@ -81,6 +81,15 @@ fn root_is_process_1_and_can_drop_its_rights() {
     project.write("root.c", include_str!("root.c"));
     project.shell("cc -static -o root root.c");
     project.expect("sweep --seeds 1..5", 0, &[]);
+    // Only root could do this on Linux, so only then is the simulation to blame.
+    project.write("run.sh", "chroot /tmp true");
+    for (user, code) in [("root", 4), ("app", 3)] {
+        project.write(
+            "compose.override.yaml",
+            &format!("services: {{ app: {{ user: {user}, one_shot: no }} }}"),
+        );
+        project.expect("replay 1", code, &["not permitted"]);
+    }
 }
 
 #[test]

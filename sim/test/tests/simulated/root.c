@@ -36,7 +36,7 @@ int main(int count, char **words) {
     if (count == 2) return effective() != 1 << CAP_CHOWN || prctl(PR_GET_KEEPCAPS);
     if (count == 3) return getuid() != 70 || geteuid() != 0 || !effective();
     assert(getpid() == 1 && getppid() == 0 && effective() == 0xa80425fb);
-    assert(!kill(1, SIGTERM) && !kill(1, SIGKILL));
+    assert(!kill(1, SIGTERM) && !kill(1, SIGKILL) && !chroot("/"));
     assert(creat("/tmp/own", 0600) > 0 && !mkdir("/tmp/shared", 0));
     assert(!chown("/tmp/shared", 0, 50) && !chmod("/tmp/shared", 02770));
     assert(!seteuid(70) && !effective() && !access("/tmp/own", R_OK));
@@ -56,6 +56,7 @@ int main(int count, char **words) {
         struct ucred peer;
         assert(!setgroups(1, (gid_t[]){50}) && !setgid(71) && !setuid(70));
         FAILS(setuid(0), EPERM);
+        FAILS(chroot("/"), EPERM);
         FAILS(setgroups(0, NULL), EPERM);
         FAILS(kill(1, 0), EPERM);
         FAILS(unlink("/tmp/own"), EPERM);

@@ -41,7 +41,6 @@ const RESTRICTED: &[Sysno] = &[unshare, ptrace, clock_adjtime, adjtimex];
 
 /// Calls that need a privilege.
 const PRIVILEGED: &[Sysno] = &[
-    chroot,
     pivot_root,
     mount,
     umount2,

@@ -459,6 +459,7 @@ calls! { t;
         to.fill(&folders::entries(t, fd.expect(libc::ENOTDIR)?, to.len()).await?),
     getcwd(to: Target) => contents::working_folder(t, to),
     chdir(at: Path) => folders::change(t, &at).await,
+    chroot(at: Path) => folders::change_root(t, &at),
     fchdir(fd: Fd) => folders::change_to_open(t, &fd),
     mkdir(at: Path, mode: Mode) => names::create_folder(t, at.itself(), mode).await,
     mkdirat(at: PathAt, mode: Mode) => names::create_folder(t, at.itself(), mode).await,

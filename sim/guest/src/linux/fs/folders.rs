@@ -20,7 +20,7 @@ use super::volume::{self, Handle, Inode, Stored, Volume};
 use super::{builtin, host, root};
 use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
-use crate::linux::{Result, Waiting, done, errno, require};
+use crate::linux::{Result, Waiting, done, errno, require, withheld};
 
 /// An open folder.
 pub(crate) struct Folder {
@@ -133,6 +133,14 @@ pub(crate) async fn entries(t: &Thread, folder: &Folder, room: usize) -> Result<
 pub(crate) async fn change(t: &Thread, at: &At) -> Result {
     let found = paths::look(t, at).await?;
     enter(t, found.existing()?, found.path.clone())
+}
+
+/// `chroot`, to the same root alone. Entrypoints use that to drop their rights.
+pub(crate) fn change_root(t: &Thread, at: &At) -> Result {
+    let found = paths::resolve(&t.process, at)?;
+    require(found.existing()?.kind() == S_IFDIR, ENOTDIR)?;
+    require(t.process.credentials().can(linux_raw_sys::general::CAP_SYS_CHROOT), libc::EPERM)?;
+    if found.path == Path::new("/") { Ok(0) } else { withheld(libc::EPERM, "chroot") }
 }
 
 /// `fchdir`.
