@@ -33,6 +33,9 @@ const PAUSES_MS: [u64; 5] = [250, 1_000, 2_000, 4_000, 8_000];
 /// The time for a connection, for the next bytes of a blob, and for all of another response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The status that proxies use for this. No further attempt helps, and plain HTTP must not.
+const BAD_CERTIFICATE: u16 = 526;
+
 /// Names the registries beside those on loopback that may speak plain HTTP, with commas.
 const INSECURE: &str = "STARLING_INSECURE_REGISTRIES";
 
@@ -59,7 +62,7 @@ pub(super) fn pull(store: &Store, image: &Reference, progress: Progress<'_>) -> 
         runtime,
     };
     if may_be_plain(image.registry())
-        && matches!(registry.runtime.block_on(registry.log_in()), Err(Failure::RequestError(_)))
+        && matches!(registry.runtime.block_on(registry.log_in()), Err(failure) if status(&failure).is_none())
     {
         registry.client = client(ClientProtocol::Http)?;
     }
@@ -135,6 +138,13 @@ impl Registry<'_> {
                         "{host} denies access, or has no such image: {login}. Try `docker login {host}`"
                     ),
                     2,
+                ),
+                Some(BAD_CERTIFICATE) => (
+                    format!(
+                        "{host} has an {}. Name its authority in SSL_CERT_FILE",
+                        cause(&failure)
+                    ),
+                    1,
                 ),
                 Some(404) => (format!("{host} does not have it: {}", cause(&failure)), 1),
                 Some(429) => (
@@ -233,6 +243,8 @@ fn login(image: &Reference) -> Result<RegistryAuth, String> {
 #[expect(clippy::wildcard_enum_match_arm, reason = "most errors are about pushes")]
 fn status(failure: &Failure) -> Option<u16> {
     Some(match failure {
+        // The client has no type for it.
+        Failure::RequestError(_) if cause(failure).contains("certificate") => BAD_CERTIFICATE,
         Failure::RequestError(_) | Failure::IoError(_) => return None,
         Failure::UnauthorizedError { .. } | Failure::AuthenticationFailure(_) => 401,
         Failure::ServerError { code, .. } => *code,

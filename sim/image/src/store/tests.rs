@@ -39,7 +39,10 @@ fn import(
     packed: impl Fn(&[u8]) -> Vec<u8>,
 ) -> io::Result<Image> {
     let ids = Vec::from_iter(layers.iter().map(|one| digest::of(one)));
-    let config = json!({ "os": "linux", "architecture": "amd64", "rootfs": { "type": "layers", "diff_ids": ids } }).to_string();
+    let rootfs = json!({ "type": "layers", "diff_ids": ids });
+    let own = json!({ "Cmd": null, "Healthcheck": { "Test": ["CMD", "a"], "Retries": 2 } });
+    let config = json!({ "os": "linux", "architecture": "amd64", "rootfs": rootfs, "config": own })
+        .to_string();
     let open = |one: &Vec<u8>, _: Progress<'_>| Ok(Box::new(io::Cursor::new(packed(one))) as _);
     manifest::assemble(
         store,
@@ -144,4 +147,11 @@ fn only_loopback_may_speak_plain_http() {
     let hosts =
         ["localhost:5000", "127.0.0.1", "localhost.example.com", "127.0.0.1.example.com:80"];
     assert_eq!(hosts.map(registry::may_be_plain), [true, true, false, false]);
+}
+
+#[test]
+fn a_health_check_has_the_defaults_of_docker() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = import(&Store::open(folder.path()).unwrap(), &[], <[u8]>::to_vec).unwrap().config;
+    assert_eq!((&*config.health_test.join(" "), config.healthy_within.as_secs()), ("CMD a", 60));
 }

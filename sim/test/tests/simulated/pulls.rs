@@ -22,7 +22,7 @@ struct Registry {
 impl Registry {
     fn start(project: &Project, more: &str) -> Option<Self> {
         let program = needs::SKOPEO.find().and(needs::REGISTRY.find())?;
-        let settings = "version: 0.1\nhttp: { addr: '127.0.0.1:0' }\nstorage: { filesystem: { rootdirectory: stored } }";
+        let settings = "version: 0.1\nstorage: { filesystem: { rootdirectory: stored } }\nhttp:\n  addr: 127.0.0.1:0";
         project.write("registry.yml", &format!("{settings}\n{more}"));
         let mut process = Command::new(program)
             .args(["serve", "registry.yml"])
@@ -34,7 +34,7 @@ impl Registry {
         let mut lines =
             BufReader::new(process.stderr.take().unwrap()).lines().map_while(Result::ok);
         let address = lines.find_map(|line| {
-            Some(line.split_once("listening on ")?.1.split('"').next()?.to_owned())
+            Some(line.split_once("listening on ")?.1.split(['"', ',']).next()?.to_owned())
         });
         std::thread::spawn(|| lines.count());
         Some(Self { process, address: address.unwrap() }).inspect(|own| own.push(project, "oci"))
@@ -82,9 +82,17 @@ fn a_pull_is_cached_and_a_replay_keeps_its_image_when_the_tag_moves() {
 #[test]
 fn a_private_registry_gets_the_login_of_docker() {
     let Some(project) = Project::with_image(FILE) else { return };
+    if needs::OPENSSL.is_missing() {
+        return;
+    }
+    project.shell(
+        "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out cert -subj /CN=a \
+         -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE",
+    );
+    let more =
+        "  tls: { certificate: cert, key: key }\nauth: { htpasswd: { realm: a, path: users } }";
     project.write("users", "ann:$2y$04$V2aSWs3/44uYqGRMFkSS0.V5FkiQpExuJoqOzmhj0QCsnf102Mus6");
-    let Some(registry) = Registry::start(&project, "auth: { htpasswd: { realm: a, path: users } }")
-    else {
+    let Some(registry) = Registry::start(&project, more) else {
         return;
     };
     let (host, line) = (
@@ -96,6 +104,7 @@ fn a_private_registry_gets_the_login_of_docker() {
         "#!/bin/sh\nread host\necho '{\"Username\": \"ann\", \"Secret\": \"secret\"}'",
     );
     project.shell("chmod +x docker-credential-own");
+    project.expect(&line, 64, &["invalid peer certificate"]);
     for (config, code, part) in [
         (json!({}), 64, "no login was found"),
         (json!({ "auths": { host: { "auth": "YW5uOm5v" } } }), 64, "your login was sent"),
@@ -103,7 +112,7 @@ fn a_private_registry_gets_the_login_of_docker() {
         (json!({ "credsStore": "own" }), 0, "is sha256:"),
     ] {
         project.write("config.json", &config.to_string());
-        project.expect(&line, code, &[part]);
+        project.expect(&format!("SSL_CERT_FILE='my app/cert' {line}"), code, &[part]);
     }
 }
 
