@@ -165,6 +165,7 @@ impl Role {
 /// # Errors
 /// The rest of a sentence that begins with the name.
 pub fn check_name<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
+    let name = &*name.to_ascii_lowercase();
     let is_numbered = |name: &str, start: &str| {
         name.strip_prefix(start).is_some_and(|number| number.parse::<u32>().is_ok())
     };
@@ -177,7 +178,10 @@ pub fn check_name<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> 
         return Err("is the name of another machine: localhost, observer, c1, c2, …".to_owned());
     }
     let clashes = |other: &&str| {
-        is_numbered(name, &format!("{other}-")) || is_numbered(other, &format!("{name}-"))
+        let other = &other.to_ascii_lowercase();
+        other == name
+            || is_numbered(name, &format!("{other}-"))
+            || is_numbered(other, &format!("{name}-"))
     };
     match others.into_iter().find(clashes) {
         Some(other) => Err(format!("clashes with {other:?}: replicas are NAME-1, NAME-2, …")),
@@ -197,10 +201,10 @@ mod tests {
 
     #[test]
     fn no_role_has_the_name_of_a_machine() {
-        for name in ["db1", "my_app", "etcd-1", "c"] {
+        for name in ["db1", "my_app", "etcd-1", "c", "myApp"] {
             assert_eq!(check_name(name, ["db", "web-2"]), Ok(()), "{name}");
         }
-        for name in ["db-1", "web", "c2", "observer", "1a", "a b", "a-", ""] {
+        for name in ["db-1", "web", "DB", "c2", "observer", "1a", "a b", "a-", ""] {
             assert!(check_name(name, ["db", "web-2"]).is_err(), "{name}");
         }
     }

@@ -24,7 +24,8 @@ image() {
 }
 
 install -D -t "$work/likes/lib" /lib/ld-musl-x86_64.so.1
-musl-gcc -O2 -g -o "$work/likes/likes" likes.c
+musl-gcc -O2 -g -o target/likes likes.c
+install -t "$work/likes" target/likes
 image likes '' --config.cmd /likes --config.user 10001 --config.exposedports 8080/tcp
 
 install -d "$work/nginx/var/log/nginx"

@@ -252,6 +252,7 @@ impl Context<'_> {
     fn file(&mut self, paths: &[PathBuf]) -> Result<File, Vec<Problem>> {
         let mut root = compose::load(self, paths)?;
         compose::select::apply(self, &mut root)?;
+        compose::dialect::apply(self, &mut root)?;
         let unused = Vec::from_iter(compose::unused::remove(&mut root)?).join(", ");
         if !unused.is_empty() {
             self.warn(Problem::new(0, format!("note: these keys have no effect here: {unused}")));
@@ -355,7 +356,11 @@ impl Context<'_> {
 
     /// Where a real path leads that stands `at` a node.
     fn path(&self, at: &Node, text: &str) -> PathBuf {
-        match text.strip_prefix("~/").zip(self.variables.values.get("HOME")) {
+        match text
+            .strip_prefix("~/")
+            .or((text == "~").then_some(""))
+            .zip(self.variables.values.get("HOME"))
+        {
             Some((rest, home)) => Path::new(home).join(rest),
             None => at.origin.map_or(self.folder, |origin| &origin.folder).join(text),
         }

@@ -78,11 +78,10 @@ pub(super) fn layout(services: &Node) -> Read<Layout> {
         }
         check_name(name, others)
             .map_err(|why| key.problem(format!("the service `{name}` {why}")))?;
-        let deployed = node.get("deploy").and_then(|deploy| deploy.get("replicas"));
-        let mut counts = [node.get("replicas"), node.get("scale"), deployed].into_iter().flatten();
+        let mut counts = counts(node);
         let count = counts.next().map_or(Ok(1), |count| count.number(1..=REPLICAS_MAX))?;
         machines += count;
-        if let Some(second) = counts.next() {
+        if let Some(second) = counts.find(|other| other.text() != count.to_string()) {
             return second.refuse("the number of replicas is there twice");
         } else if machines > MACHINES_MAX {
             return key.refuse(format!("all services together may have {MACHINES_MAX} replicas"));
@@ -96,6 +95,12 @@ pub(super) fn layout(services: &Node) -> Read<Layout> {
         layout.0.push((name.to_owned(), count));
     }
     if layout.0.is_empty() { services.refuse("`services` needs a service") } else { Ok(layout) }
+}
+
+/// The keys that give the number of its replicas.
+pub(super) fn counts(node: &Node) -> impl Iterator<Item = &Node> {
+    let deployed = node.get("deploy").and_then(|deploy| deploy.get("replicas"));
+    [node.get("replicas"), node.get("scale"), deployed].into_iter().flatten()
 }
 
 /// Reads the service at this place. `inherited` and `disk` are the settings of the file.

@@ -22,26 +22,31 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
 /// Advice on the first character of `text` that only looks like syntax.
 pub(super) fn look_alike(text: &str) -> Option<String> {
     let before = std::iter::once(' ').chain(text.chars());
-    let (letter, what, advice) = before.zip(text.chars()).find_map(|(before, letter)| {
-        let begins_word = !before.is_alphanumeric();
-        let (what, advice) = match letter {
-            // Emoji and many scripts have such characters within their words.
-            _ if !before.is_ascii() => return None,
-            '“' | '”' | '„' | '‘' | '’' if begins_word => {
-                ("a curly quote", "type a straight one")
-            }
-            '–' | '—' | '−' if begins_word => ("a long dash", "type - or --"),
-            '：' | '，' => ("a full-width sign", "type the plain one"),
-            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
-                ("an invisible character", "remove it")
-            }
-            _ if letter.is_whitespace() && !letter.is_ascii() => {
-                ("a special space", "type a plain one")
-            }
-            _ => return None,
-        };
-        Some((letter, what, advice))
-    })?;
+    let (letter, what, advice) =
+        before.zip(text.char_indices()).find_map(|(before, (at, letter))| {
+            let is_prose =
+                || text[at..].chars().nth(1) == Some(' ') && !text[..at].trim_end().is_empty();
+            let begins_word = !before.is_alphanumeric();
+            let (what, advice) = match letter {
+                // Emoji and many scripts have such characters within their words.
+                _ if !before.is_ascii() => return None,
+                '“' | '”' | '„' | '‘' | '’' if begins_word => {
+                    ("a curly quote", "type a straight one")
+                }
+                '–' | '—' | '−' if begins_word && !is_prose() => {
+                    ("a long dash", "type - or --")
+                }
+                '：' | '，' => ("a full-width sign", "type the plain one"),
+                '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
+                    ("an invisible character", "remove it")
+                }
+                _ if letter.is_whitespace() && !letter.is_ascii() => {
+                    ("a special space", "type a plain one")
+                }
+                _ => return None,
+            };
+            Some((letter, what, advice))
+        })?;
     let code = u32::from(letter);
     Some(format!("it has {what} (U+{code:04X}): {advice}. If you mean it, put the value in quotes"))
 }

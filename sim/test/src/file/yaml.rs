@@ -40,8 +40,17 @@ pub(super) fn parse(source: &str, origin: Option<&'static Origin>) -> Read<Node>
         let (mut node, anchor) = match event {
             Event::Scalar(text, style, anchor, _) => {
                 let text = if span.is_empty() { "" } else { &text };
+                let node =
+                    Node { origin, line, value: scalar(line, text, style == ScalarStyle::Plain)? };
+                // Compose gives a program `true` for these.
+                let is_flag = style == ScalarStyle::Plain
+                    && ["True", "TRUE", "False", "FALSE"].contains(&text);
                 (
-                    Node { origin, line, value: scalar(line, text, style == ScalarStyle::Plain)? },
+                    if is_flag && node.is_for_compose() {
+                        node.with_text(&text.to_lowercase())
+                    } else {
+                        node
+                    },
                     anchor,
                 )
             }

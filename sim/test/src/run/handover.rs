@@ -139,7 +139,7 @@ fn fetch(
         if is_exact { "\nThe plan has recorded it. `--images current` takes today's" } else { "" };
     let digest = fetched.map_err(|error| format!("{error}{advice}"))?.digest;
     let remark = if is_exact {
-        ", as the plan has recorded"
+        ", from the plan: see `--images current`"
     } else if matches!(source, Source::Build(build) if build.name.is_some() && !Store::can_build())
     {
         ", from its `image`, since there is no builder"

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::file::node::{Node, Value};
+use crate::file::service;
 use crate::file::volumes::Volume;
 
 /// A value with one of these tags is a map with the tag as its one key, until all is merged.
@@ -36,11 +37,13 @@ pub(super) fn merge(key: &str, below: Node, above: Node) -> Node {
     } else if above.is_null() {
         return below;
     }
+    // The `environment` of a secret is one name.
+    let is_scalar = below.depth() + above.depth() == 0;
     let [mut below, mut above] = [below, above].map(|node| match key {
         "build" if !node.is_map() => {
             node.with(Value::Map(vec![(node.with_text("context"), node.clone())]))
         }
-        _ if MAPS.contains(&key) => as_map(node),
+        _ if MAPS.contains(&key) && !is_scalar => as_map(node),
         _ => node,
     });
     if let (Some(all), Some(more)) = (below.entries_mut(), above.entries_mut()) {
@@ -55,7 +58,7 @@ pub(super) fn merge(key: &str, below: Node, above: Node) -> Node {
                 "environment" | "args" | "files" | "headers" | "requests" => value,
                 // The short form has a condition too.
                 "depends_on" if value.is_null() => value,
-                "services" | "scripts" => merge("", std::mem::take(old), value),
+                "services" | "scripts" => service(std::mem::take(old), value),
                 _ => merge(name.text(), std::mem::take(old), value),
             };
         }
@@ -75,6 +78,16 @@ pub(super) fn merge(key: &str, below: Node, above: Node) -> Node {
     } else {
         above
     }
+}
+
+/// Merges two services. Their number of replicas has three spellings, and the upper one counts.
+pub(super) fn service(mut below: Node, above: Node) -> Node {
+    if service::counts(&above).next().is_some() {
+        below.take("replicas");
+        below.take("scale");
+        below.get_mut("deploy").and_then(|deploy| deploy.take("replicas"));
+    }
+    merge("", below, above)
 }
 
 /// What a list has only once.

@@ -1,5 +1,6 @@
 //! Makes one tree of several files, as Compose does: `include`, `extends` and overrides.
 
+pub(super) mod dialect;
 pub(super) mod merge;
 pub(super) mod select;
 pub(super) mod show;
@@ -99,8 +100,10 @@ impl Loader<'_> {
             return name
                 .refuse(format!("there is no `{}` to extend among the {section}", name.text()));
         };
-        self.context.spend(base.weight()).map_err(|why| name.problem(why))?;
-        Ok(merge("", untagged(loader.extended(file, section, base)?), own))
+        self.context
+            .spend(base.weight() + file.entries().len() + file.entries_of(section).len())
+            .map_err(|why| name.problem(why))?;
+        Ok(merge::service(untagged(loader.extended(file, section, base)?), own))
     }
 
     /// A file with the values of its variables. Each that has none gets a warning.

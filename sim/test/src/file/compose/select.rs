@@ -8,7 +8,7 @@ use crate::file::{Context, Read};
 
 /// Removes the services that no profile asks for, or that have no replica.
 pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()> {
-    let mut active = context.shared.given.profiles.clone();
+    let mut active = BTreeSet::from_iter(context.shared.given.profiles.clone());
     if active.is_empty() {
         let listed = context.variables.get("COMPOSE_PROFILES").unwrap_or_default().split(',');
         active.extend(listed.map(|name| name.trim().to_owned()));
@@ -17,11 +17,11 @@ pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()>
     let Some(services) = root.get_mut("services").and_then(Node::entries_mut) else {
         return Ok(());
     };
-    share_builds(services);
+    share_builds(context, services)?;
     let is_off = |node: &Node| {
         let own = node.items_of("profiles");
         !own.is_empty()
-            && !active.iter().any(|name| name == "*" || own.iter().any(|one| one.text() == name))
+            && !own.iter().map(Node::text).chain(["*"]).any(|name| active.contains(name))
     };
     let is_empty = |node: &Node| {
         node.get("scale")
@@ -71,18 +71,19 @@ pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()>
 }
 
 /// A service whose image another one builds is built too.
-fn share_builds(services: &mut [(Node, Node)]) {
+fn share_builds(context: &Context<'_>, services: &mut [(Node, Node)]) -> Read<()> {
     let name = |node: &Node| Some(node.get("image")?.text().trim_end_matches(":latest").to_owned());
     let builds: BTreeMap<String, Node> = services
         .iter()
         .filter_map(|(_, node)| name(node).zip(node.get("build").cloned()))
         .collect();
-    // More services are refused later.
-    for (_, node) in services.iter_mut().filter(|(_, node)| is_only_an_image(node)).take(250) {
+    for (_, node) in services.iter_mut().filter(|(_, node)| is_only_an_image(node)) {
         if let Some(build) = name(node).and_then(|name| builds.get(&name)) {
+            context.spend(build.weight()).map_err(|why| node.problem(why))?;
             node.set("build", build.clone());
         }
     }
+    Ok(())
 }
 
 fn is_only_an_image(node: &Node) -> bool {

@@ -7,7 +7,7 @@ use crate::file::Read;
 use crate::file::node::Node;
 
 /// Places, in which `*` is each name, and their keys without an effect.
-pub(in crate::file) const IGNORED: [(&str, &str); 9] = [
+const IGNORED: [(&str, &str); 9] = [
     ("", "networks"),
     ("volumes *", "driver driver_opts external labels"),
     ("secrets *", "labels name"),

@@ -30,5 +30,12 @@ services:
   debug: { image: debug, profiles: [debug, all], depends_on: [db] }
   other: { image: other, profiles: [other] }
   dropped: { image: dropped }
+  oddOne:
+    image: odd
+    entrypoint: sh -c "echo \"a\" \n \. \\" '\n' ""
+    command: "a #b 2>&1 && c"
+    environment: { FLAG: True, TEXT: "True", TITLE: a — b }
+    restart: ""
+    mem_limit: 0
 volumes:
   data: { driver: local }
