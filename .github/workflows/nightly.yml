@@ -23,7 +23,7 @@ jobs:
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-          .ci/run --all --keep-going
+          PROPTEST_RNG_SEED=$GITHUB_RUN_NUMBER .ci/run --all --keep-going
 
   # Unmodified programs as guests: each passes its seeds, and its mistake is found.
   programs:

@@ -88,6 +88,19 @@ impl<'a> Decoder<'a> {
         Ok(first)
     }
 
+    /// Reads one byte that is 0 or 1.
+    ///
+    /// # Errors
+    /// [`DecodeError::Truncated`], or [`DecodeError::Invalid`] for another byte.
+    #[doc(hidden)]
+    pub fn flag(&mut self, what: &'static str) -> Result<bool, DecodeError> {
+        match self.u8(what)? {
+            0 => Ok(false),
+            1 => Ok(true),
+            _ => Err(DecodeError::Invalid(what)),
+        }
+    }
+
     /// Reads eight bytes, big-endian.
     ///
     /// # Errors

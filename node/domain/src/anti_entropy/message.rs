@@ -220,7 +220,7 @@ impl Ask {
                 let root = |_| {
                     let partition = u32_of(from)?;
                     let (bits, root) = (level(from)?, from.u64("root")?);
-                    Ok(Root { partition, bits, root, waits: flag(from)? })
+                    Ok(Root { partition, bits, root, waits: from.flag("flag")? })
                 };
                 Ask::Roots { roots: (0..count).map(root).collect::<Result<_, _>>()? }
             }
@@ -237,7 +237,7 @@ impl Ask {
             }
             2 => {
                 let partition = u32_of(from)?;
-                let thorough = flag(from)?;
+                let thorough = from.flag("flag")?;
                 let region = Region::decode(from)?;
                 let count = count(from, 12, KEYS_MAX, "keys")?;
                 let entry = |_| Ok((Key::decode(from)?, from.u64("digest")?));
@@ -349,7 +349,11 @@ impl Answer {
             2 => Answer::Keys(KeysAnswer::decode(from)?),
             3 => {
                 let objects = decode_objects(from)?;
-                Answer::Objects { objects, looked_at: u32_of(from)?, unverified: flag(from)? }
+                Answer::Objects {
+                    objects,
+                    looked_at: u32_of(from)?,
+                    unverified: from.flag("flag")?,
+                }
             }
             4 => Answer::NotReady,
             _ => return Err(DecodeError::Invalid("answer")),
@@ -415,15 +419,7 @@ fn encode_key(key: Option<&Key>, out: &mut impl Encode) {
 }
 
 fn decode_key(from: &mut Decoder<'_>) -> Result<Option<Key>, DecodeError> {
-    Ok(if flag(from)? { Some(Key::decode(from)?) } else { None })
-}
-
-fn flag(from: &mut Decoder<'_>) -> Result<bool, DecodeError> {
-    match from.u8("flag")? {
-        0 => Ok(false),
-        1 => Ok(true),
-        _ => Err(DecodeError::Invalid("flag")),
-    }
+    Ok(if from.flag("flag")? { Some(Key::decode(from)?) } else { None })
 }
 
 fn level(from: &mut Decoder<'_>) -> Result<u8, DecodeError> {

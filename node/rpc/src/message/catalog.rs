@@ -144,8 +144,8 @@ impl Call for Survey {
     fn reply(from: Reply) -> Option<Surveyed> {
         read_reply(from, |from| {
             Ok(Surveyed {
-                has_keys: from.u8("keys")? != 0,
-                lacks_votes: from.u8("votes")? != 0,
+                has_keys: from.flag("keys")?,
+                lacks_votes: from.flag("votes")?,
                 ring: RingNumber::of_word(from.varint("ring")?),
                 base: Catalog::decode(from)?,
             })

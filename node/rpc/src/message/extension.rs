@@ -95,7 +95,7 @@ impl Call for GetCensus {
     fn reply(from: Reply) -> Option<Self::Reply> {
         let Reply::Report(bytes) = from else { return None };
         let mut from = Decoder::new(&bytes);
-        let is_known = from.u8("census").ok()? == 1;
+        let is_known = from.flag("census").ok()?;
         let mut census = Vec::new();
         while from.remaining() > 0 {
             census.push(Usage::decode(&mut from).ok()?);

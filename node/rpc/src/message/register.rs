@@ -127,10 +127,6 @@ fn number(from: &mut Decoder<'_>) -> Decoded<Option<u64>> {
     Ok(list(from, |from| from.varint("number"))?.pop())
 }
 
-fn flag(from: &mut Decoder<'_>) -> Decoded<bool> {
-    Ok(from.u8("flag")? == 1)
-}
-
 fn object(from: &mut Decoder<'_>) -> Decoded<Arc<Object>> {
     Object::decode(from).map(Arc::new)
 }
@@ -194,8 +190,9 @@ impl Call for Vote {
     fn reply(from: Reply) -> Option<Voted> {
         read_reply(from, |from| {
             let (moment, fence) = (Moment::decode(from)?, from.varint_u32("fence")?);
-            let (is_voter, is_current) = (flag(from)?, flag(from)?);
-            let state = if flag(from)? { Ok(object(from)?) } else { Err(from.varint("round")?) };
+            let (is_voter, is_current) = (from.flag("flag")?, from.flag("flag")?);
+            let state =
+                if from.flag("flag")? { Ok(object(from)?) } else { Err(from.varint("round")?) };
             let clock = match from.remaining() {
                 0 => None,
                 _ => Some(from.varint("clock")?),
@@ -348,7 +345,7 @@ impl Call for GetStanding {
         read_reply(from, |from| {
             let floor = from.varint("floor")?;
             let standing = |from: &mut Decoder<'_>| {
-                Ok(Standing { is_voter: flag(from)?, since: Moment::decode(from)? })
+                Ok(Standing { is_voter: from.flag("flag")?, since: Moment::decode(from)? })
             };
             let replicas = list(from, |from| Ok(list(from, standing)?.pop()))?;
             let rest = || (from.remaining() > 0).then(|| from.varint_u32("partition"));

@@ -253,7 +253,7 @@ impl RingRequest {
                 ring: RingNumber::of_word(from.varint("ring")?),
                 folder: NodeId(from.varint("folder")?),
                 token: from.varint("token")?,
-                pause_writes: from.u8("pause of writes")? != 0,
+                pause_writes: from.flag("pause of writes")?,
                 wants: list(from, 3, |from| {
                     let partition = partition(from)?;
                     let replica = u16::try_from(from.varint("replica")?);

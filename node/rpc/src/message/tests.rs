@@ -396,6 +396,35 @@ fn read_all(bytes: &[u8]) -> usize {
     taken
 }
 
+fn assert_one_encoding(payload: &[u8]) {
+    if let Ok(((number, fence), head, request)) = decode_request(payload, Instant::from_nanos(0)) {
+        let remaining = head.deadline.since(Instant::from_nanos(0));
+        let mut again = Vec::new();
+        let ids = (head.request_id, fence);
+        encode_request(number, ids, remaining, &request, PAYLOAD_BYTES_MAX, &mut again).unwrap();
+        // Each message has one encoding. Only times beyond the range of clocks are cut.
+        assert!(remaining.as_secs() > 1 << 30 || again[HEADER_BYTES..] == *payload, "{request:?}");
+    }
+    if let Ok((number, reply)) = decode_reply(payload) {
+        let mut again = Vec::new();
+        encode_reply(number, &reply, PAYLOAD_BYTES_MAX, &mut again);
+        assert_eq!(&again[HEADER_BYTES..], payload);
+    }
+}
+
+#[test]
+fn no_other_value_of_a_byte_has_the_same_meaning() {
+    for frame in requests().iter().map(request_frame).chain(replies().iter().map(reply_frame)) {
+        for at in HEADER_BYTES..frame.len() {
+            let mut changed = frame.clone();
+            for byte in 0..=u8::MAX {
+                changed[at] = byte;
+                assert_one_encoding(&changed[HEADER_BYTES..]);
+            }
+        }
+    }
+}
+
 proptest! {
     #[test]
     fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..2000)) {
@@ -420,20 +449,7 @@ proptest! {
             payload[at] = byte;
         }
         payload.truncate(cut.index(payload.len()) + 1);
-        if let Ok(((number, fence), head, request)) = decode_request(&payload, Instant::from_nanos(0)) {
-            let remaining = head.deadline.since(Instant::from_nanos(0));
-            let mut again = Vec::new();
-            let ids = (head.request_id, fence);
-            encode_request(number, ids, remaining, &request, PAYLOAD_BYTES_MAX, &mut again)
-                .unwrap();
-            // Each message has one encoding. Only times beyond the range of clocks are cut.
-            prop_assert!(remaining.as_secs() > 1 << 30 || again[HEADER_BYTES..] == payload);
-        }
-        if let Ok((number, reply)) = decode_reply(&payload) {
-            let mut again = Vec::new();
-            encode_reply(number, &reply, PAYLOAD_BYTES_MAX, &mut again);
-            prop_assert_eq!(&again[HEADER_BYTES..], &payload);
-        }
+        assert_one_encoding(&payload);
     }
 
     #[test]
