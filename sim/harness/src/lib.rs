@@ -30,6 +30,7 @@
 //! |---|---|
 //! | [`Sim`] | a system that is described by roles, clients and checks |
 //! | [`register`], [`set`], [`counter`], [`lock`], [`queue`] | operations and their checks |
+//! | [`log`], [`transactions`] | the same, for logs and for isolation levels |
 //! | [`subject`] | what the command line needs of a system. `Sim` is one; Starling is another |
 //! | [`plan`] | the parts that all plans have: machines, links, faults |
 //! | `run` | the driver: machines, supervision, fault injection (simulated world only) |
@@ -67,7 +68,7 @@ pub mod twins;
 
 pub use dice::Die as Rng;
 pub use linearizability::{Linearizable, Model, linearizable, register};
-pub use models::{counter, lock, queue, set};
+pub use models::{counter, lock, log, queue, set, transactions};
 pub use sim::Sim;
 pub use sim::check::{Call, Check, Checked, Outcome, Violation, invariant};
 pub use sim::clients::{Client, Clients, client};
@@ -86,6 +87,8 @@ pub mod internal {
     pub use crate::sim::clients::explain;
     pub use crate::sim::date::Date;
     pub use crate::sim::job::Job;
+    #[cfg(madsim)]
+    pub use crate::sim::orchestrator::{is_out_of_rotation, note_disturbance};
     pub use crate::sim::recovery::{FIRST_PROBE, Latest, Recovery};
     pub use crate::sim::role::{FileSystem, address_of, check_name};
     pub use crate::sim::stated::{Demand, Stated};

@@ -11,6 +11,10 @@ mod release_98e2077f;
 
 #[path = "register/aims.rs"]
 mod aims;
+#[path = "register/deploys.rs"]
+mod deploys;
+#[path = "register/draws.rs"]
+mod draws;
 #[path = "register/faults.rs"]
 mod faults;
 #[path = "register/later_changes.rs"]

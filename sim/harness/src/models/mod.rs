@@ -5,10 +5,12 @@
 
 pub mod counter;
 pub mod lock;
+pub mod log;
 pub mod queue;
 pub mod set;
 #[cfg(test)]
 mod tests;
+pub mod transactions;
 
 use std::collections::BTreeMap;
 

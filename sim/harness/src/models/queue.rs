@@ -1,7 +1,10 @@
 //! A queue that delivers each acked message at least once, in any order, and invents none.
+//! The methods of [`Queue`] demand more.
 //!
 //! Give the clients [`Op::DRAIN`] as a [last](crate::Clients::last) operation, and [`Queue::next`]
 //! to [follow](crate::Clients::follow).
+
+mod promises;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -42,6 +45,8 @@ pub enum Response {
     Done,
     /// A message; `None`: the queue is empty.
     Message(Option<u64>),
+    /// The ack came too late, and has removed nothing.
+    Rejected,
 }
 
 impl Op {
@@ -62,6 +67,9 @@ impl Op {
 pub struct Queue {
     has_acks: bool,
     redelivers: bool,
+    is_exactly_once: bool,
+    is_ordered: bool,
+    lease: Option<Duration>,
     redelivery: Duration,
 }
 
@@ -81,11 +89,37 @@ impl Queue {
         self
     }
 
+    /// No message is delivered twice. With acks: only one ack of it succeeds, and it is not
+    /// delivered after that.
+    #[must_use]
+    pub const fn exactly_once(mut self) -> Self {
+        self.is_exactly_once = true;
+        self
+    }
+
+    /// A message is first delivered before each that was enqueued after its ack. With acks, each
+    /// dequeue with an unknown outcome exempts one message, whose first delivery it may have been.
+    #[must_use]
+    pub const fn ordered(mut self) -> Self {
+        self.is_ordered = true;
+        self
+    }
+
+    /// With acks, a message has one consumer at a time. That one holds it until it sends the ack,
+    /// for at most nine tenths of `lease` from its request on. Clients then wait before their acks.
+    #[must_use]
+    pub const fn exclusive(mut self, lease: Duration) -> Self {
+        self.lease = Some(lease);
+        self
+    }
+
     /// The ack of a message, or the next step of a drain.
     pub fn next(&self, op: &Op, outcome: Outcome<&Response>) -> Option<(Duration, Op)> {
         let next = match (*op, outcome) {
             (_, Outcome::Ok(Response::Message(Some(value)))) if self.has_acks => {
-                Op::Ack { value: *value, drains: *op != Op::Dequeue }
+                let drains = *op != Op::Dequeue;
+                let hold_ms = if self.lease.is_some() && !drains { 1 << (value % 10) } else { 0 };
+                return Some((Duration::from_millis(hold_ms), Op::Ack { value: *value, drains }));
             }
             (Op::Drain { was_empty }, Outcome::Ok(Response::Message(None))) => {
                 return (!was_empty).then_some((self.redelivery, Op::Drain { was_empty: true }));
@@ -113,6 +147,7 @@ impl Check<Op, Response> for Queue {
                     enqueued.check_origin(&mut checked, *value, place);
                     delivered.extend((!self.has_acks || !self.redelivers).then_some(*value));
                 }
+                (_, Outcome::Ok(Response::Rejected)) => {}
                 (Op::Ack { value, .. }, _) if self.redelivers => delivered.extend([value]),
                 (Op::Drain { was_empty: true }, Outcome::Ok(_)) => drained = Some((place, unknown)),
                 (Op::Dequeue | Op::Drain { .. }, Outcome::Unknown) if !self.has_acks => {
@@ -121,6 +156,14 @@ impl Check<Op, Response> for Queue {
                 _ => {}
             }
         }
+        let messages = promises::Messages::new(&enqueued);
+        if self.is_exactly_once {
+            messages.check_once(self.has_acks, &mut checked);
+        }
+        if self.is_ordered {
+            messages.check_order(self.has_acks, &mut checked);
+        }
+        self.lease.inspect(|lease| messages.check_exclusive(*lease, &mut checked));
         let Some((drained, unknown)) = drained else { return checked };
         let (kept, lost): (Vec<_>, Vec<_>) = enqueued
             .acked(history[drained].from_ns)

@@ -190,3 +190,110 @@ fn a_read_is_exempt_while_unknown_additions_could_hide_any_other() {
     assert_eq!([reading(4, 5), reading(5, 5), reading(5, 10)], ["2 and 0", "0 and 2", "1 and 1"]);
     assert!(reading(5, 4).starts_with("an update is lost"));
 }
+
+#[test]
+fn a_log_has_one_value_at_each_offset_and_readers_miss_none() {
+    use crate::log::{Log, Op::*, Response::*};
+    let reading = |check, op, records: &[(u64, u64)]| {
+        verdict(
+            check,
+            [
+                (0..1, Append(7), Ok(Offset(2))),
+                (0..1, Append(8), Unknown),
+                (0..1, Append(9), Failed),
+                (2..3, op, Ok(Records(records.into()))),
+                (2..5, Append(6), Ok(Offset(6))),
+            ],
+        )
+    };
+    for (op, records, expected) in [
+        (Read { from: 0 }, &[(2, 7), (4, 8), (5, 8)][..], "3 and 0"),
+        (Read { from: 0 }, &[], "0 and 0"),
+        (Read { from: 3 }, &[(6, 6)], "1 and 0"),
+        (Read { from: 2 }, &[(6, 6)], "a reader skips 7, at offset 2"),
+        (Read { from: 0 }, &[(2, 7), (7, 8)], "a reader skips 6, at offset 6"),
+        (Read { from: 0 }, &[(2, 8)], "offset 2 has two values: 7 and 8"),
+        (Read { from: 3 }, &[(2, 7)], "a reader goes back from offset 3 to 2"),
+        (Read { from: 0 }, &[(4, 8), (2, 7)], "a reader goes back from offset 5 to 2"),
+        (Read { from: 3 }, &[(3, 9)], "9 is invented: no operation can have put it there"),
+        (LastRead { from: 2 }, &[], "the log has lost 7, at offset 2"),
+        (LastRead { from: 3 }, &[], "0 and 0"),
+    ] {
+        assert_eq!(reading(Log::default(), op, records), expected);
+    }
+    let once = |records| reading(Log::default().without_duplicates(), Read { from: 0 }, records);
+    assert_eq!(
+        [once(&[(2, 7)]), once(&[(2, 7), (3, 7)])],
+        ["1 and 0", "7 is duplicated, at offset 3"]
+    );
+}
+
+#[test]
+fn a_queue_may_promise_that_a_message_is_consumed_once() {
+    use crate::queue::{Op::*, Queue, Response::*};
+    const TWICE: &str = "1 is consumed twice";
+    let (got, ack) =
+        (|time| (time, Dequeue, Ok(Message(Some(1)))), Ack { value: 1, drains: false });
+    let (once, first) = (Queue::default().exactly_once(), (0..1, Enqueue(1), Unknown));
+    assert_eq!(verdict(once, [first.clone(), got(2..3), got(2..3)]), TWICE);
+    let acking = |one, time, other| {
+        verdict(
+            once.with_acks(Duration::ZERO),
+            [first.clone(), got(2..3), (4..5, ack, one), got(time), (8..9, ack, other)],
+        )
+    };
+    assert_eq!(acking(Ok(Done), 6..7, Unknown), TWICE);
+    assert_eq!(acking(Ok(Done), 5..7, Ok(Done)), TWICE);
+    assert_eq!(acking(Ok(Done), 5..7, Ok(Rejected)), "0 and 0");
+    assert_eq!(acking(Ok(Rejected), 6..7, Ok(Done)), "0 and 0");
+    assert_eq!(acking(Unknown, 6..7, Ok(Done)), "0 and 0");
+}
+
+#[test]
+fn a_queue_may_promise_the_order_of_first_deliveries() {
+    use crate::queue::{Op::*, Queue, Response::*};
+    const OVERTAKEN: &str = "1 is overtaken by a later message";
+    let (plain, got) =
+        (Queue::default().ordered(), |time, value| (time, Dequeue, Ok(Message(Some(value)))));
+    let getting = |check, first_ns, then: &[_]| {
+        let first = [
+            (0..first_ns, Enqueue(1), Ok(Done)),
+            (0..1, Enqueue(2), Ok(Done)),
+            (2..3, Enqueue(3), Ok(Done)),
+            got(4..5, 3),
+        ];
+        verdict(check, first.iter().chain(then).cloned())
+    };
+    assert_eq!(getting(plain, 1, &[got(6..7, 1)]), OVERTAKEN);
+    assert_eq!(getting(plain, 2, &[got(6..7, 1)]), "0 and 0");
+    assert_eq!(getting(plain, 1, &[got(5..7, 1), got(8..9, 1)]), "0 and 0");
+    let (acked, lost) = (plain.with_acks(Duration::ZERO), |time| (time, Dequeue, Unknown));
+    assert_eq!(getting(acked, 1, &[lost(5..6), got(7..8, 1)]), "0 and 1");
+    assert_eq!(getting(acked, 1, &[lost(6..7), got(7..8, 1)]), OVERTAKEN);
+    assert_eq!(getting(plain, 1, &[lost(5..6), got(7..8, 1)]), OVERTAKEN);
+    assert!(
+        getting(acked, 1, &[lost(5..6), got(7..8, 1), got(7..8, 2)]).starts_with("2 is overtaken")
+    );
+}
+
+#[test]
+fn a_queue_may_promise_one_consumer_until_its_ack_or_its_lease_ends() {
+    use crate::queue::{Op::*, Queue, Response::*};
+    const TWO: &str = "two consumers hold 1 at once";
+    let check = Queue::default().with_acks(Duration::ZERO).exclusive(Duration::from_nanos(100));
+    let got = |time| (time, Dequeue, Ok(Message(Some(1))));
+    let holding = |ack_ns, second| {
+        verdict(
+            check,
+            [
+                (0..1, Enqueue(1), Ok(Done)),
+                got(10..11),
+                (ack_ns..ack_ns, Ack { value: 1, drains: false }, Unknown),
+                got(second),
+            ],
+        )
+    };
+    assert_eq!([holding(50, 20..49), holding(50, 20..50)], [TWO, "0 and 0"]);
+    assert_eq!([holding(200, 20..99), holding(200, 20..100)], [TWO, "0 and 0"]);
+    assert_eq!([holding(200, 0..90), holding(200, 0..91)], [TWO, "0 and 1"]);
+}

@@ -47,6 +47,11 @@ pub(crate) struct Size {
 }
 
 impl Size {
+    pub(crate) fn of(stage: &Stage) -> Self {
+        let zones = stage.nodes.iter().map(|node| node.zone).max().unwrap_or(1);
+        Self { nodes: stage.nodes.len(), clients: stage.clients, zones }
+    }
+
     /// The kinds that are drawn if `kind` is asked for: itself and its counterpart between a node
     /// and the clients, as far as the run can have them. The error says what the run lacks.
     pub(crate) fn kinds_for(self, kind: &str) -> Result<Vec<&'static str>, &'static str> {
@@ -117,8 +122,7 @@ const OF_DISKS: [&str; 4] = [
 /// right after a disk operation. In half of the runs, a second swarm hits the links to the clients
 /// and cuts reads and writes short. It is drawn apart, so that it does not thin out the first.
 pub fn faults(dice: Dice, stage: &Stage, kinds: &[(&str, Vec<NodeNo>)]) -> Vec<Fault> {
-    let zones = stage.nodes.iter().map(|node| node.zone).max().unwrap_or(1);
-    let size = Size { nodes: stage.nodes.len(), clients: stage.clients, zones };
+    let size @ Size { zones, .. } = Size::of(stage);
     let hitting = kinds.iter().filter(|(_, nodes)| !nodes.is_empty());
     let possible = hitting.flat_map(|(name, nodes)| {
         size.kinds_for(name).into_iter().flatten().map(move |name| (name, &nodes[..]))
@@ -221,7 +225,7 @@ pub fn times(die: &mut Die, end: u64, nodes: usize, kind: &str) -> (u64, u64) {
             (die.within(500, end / 3), die.within(10_000, 25_000.min(end / 2)))
         }
         // Long enough for most of the nodes to have their turn.
-        "rolling_restart" => {
+        "rolling_restart" | "upgrade" | "rollback" => {
             (die.within(500, end / 2), (nodes * die.magnitude(500, 4_000)).min(end / 2))
         }
         "full_restart" => (die.within(500, end * 2 / 3), die.within(1_000, 12_000)),

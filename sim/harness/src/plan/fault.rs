@@ -177,6 +177,19 @@ impl FaultKind {
         self.named_nodes()
     }
 
+    /// The nodes and the pause of a deploy. `None`: it is another fault.
+    #[cfg(madsim)]
+    pub(crate) fn turns(&self) -> Option<(&[NodeNo], std::time::Duration)> {
+        let (Self::RollingRestart { nodes, pause_ms }
+        | Self::Upgrade { nodes, pause_ms }
+        | Self::Rollback { nodes, pause_ms }) = self
+        else {
+            return None;
+        };
+        // A deploy may outlast the run, which takes an hour at most.
+        Some((nodes, std::time::Duration::from_millis(*pause_ms.min(&3_600_000))))
+    }
+
     /// What it does, in words. `name` gives the name of a node.
     pub fn words(&self, name: &dyn Fn(NodeNo) -> String) -> String {
         self.in_words(&Names(name))

@@ -543,6 +543,38 @@ enum Later {
         needs: Node,
         draw: |d| FaultKind::Suspend { node: d.node },
     },
+    /// A rolling restart in which each node gets the next version.
+    Upgrade {
+        /// The nodes, in the order of their turns.
+        nodes: Vec<NodeNo>,
+        /// How long each is down, and how long it serves before the next is stopped.
+        pause_ms: u64,
+    } = Row {
+        name: "upgrade",
+        words: |n| format!("{} upgraded", n.are(nodes)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::Upgrade {
+            nodes: d.nodes.to_vec(),
+            pause_ms: d.die.magnitude(100, 4_000),
+        },
+    },
+    /// An upgrade of some nodes, after which all return to the previous version.
+    Rollback {
+        /// The nodes that are upgraded first, in the order of their turns.
+        nodes: Vec<NodeNo>,
+        /// How long each is down, and how long it serves before the next is stopped.
+        pause_ms: u64,
+    } = Row {
+        name: "rollback",
+        words: |n| format!("{} upgraded, and then all are rolled back", n.are(nodes)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::Rollback {
+            nodes: d.nodes.to_vec(),
+            pause_ms: d.die.magnitude(500, 4_000),
+        },
+    },
 }
 
 } } }

@@ -1,7 +1,7 @@
 //! The machines of a run: nodes, which are started again when they end, clients, and the observer.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use starling_events::world;
@@ -11,7 +11,7 @@ use starling_world::time::Instant;
 use starling_world::{clock, machine, task, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{BoxFuture, lock};
+use super::{BoxFuture, Overseer, lock};
 use crate::effect::{Disturbance, Effect};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::{Link, Stage};
@@ -76,6 +76,7 @@ pub struct Cluster {
     states: Mutex<Vec<NodeState>>,
     down_log: Mutex<Vec<Disturbance>>,
     exits: mpsc::UnboundedSender<NodeNo>,
+    pub(crate) overseer: OnceLock<Weak<dyn Overseer>>,
 }
 
 /// What the harness knows of a node.
@@ -107,8 +108,17 @@ impl Cluster {
         let (exits, exited) = mpsc::unbounded_channel();
         let states = Mutex::new(nodes.iter().map(|_| NodeState::default()).collect());
         let down_log = Mutex::default();
-        let cluster =
-            Arc::new(Self { stage, servers, nodes, clients, observer, states, down_log, exits });
+        let cluster = Arc::new(Self {
+            stage,
+            servers,
+            nodes,
+            clients,
+            observer,
+            states,
+            down_log,
+            exits,
+            overseer: OnceLock::new(),
+        });
         link::set_default(spec(cluster.stage.links.clients));
         for (from, to) in cluster.node_pairs() {
             link::set(cluster.node_machine(from), cluster.node_machine(to), cluster.calm(from, to));
@@ -262,7 +272,7 @@ impl Cluster {
         late.into_iter().map(|(node, heard)| self.complaint(node, &heard)).collect()
     }
 
-    fn complaint(&self, node: NodeNo, heard: &str) -> String {
+    pub(crate) fn complaint(&self, node: NodeNo, heard: &str) -> String {
         let state = &lock(&self.states)[node.index()];
         let words = if state.last_words.is_empty() {
             String::new()

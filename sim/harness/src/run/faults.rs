@@ -35,6 +35,17 @@ pub trait OwnFaults: Send + Sync + 'static {
     fn play(&self, place: usize) -> BoxFuture<'_, ()>;
 }
 
+/// What has a say in the common faults of a run. Each is known by its place in the plan.
+pub(crate) trait Overseer: Send + Sync {
+    /// Asked right before a fault begins. False: it is left out.
+    fn admits(&self, place: usize, what: &FaultKind) -> bool;
+
+    /// `Some`: it runs the steps of this fault itself, and the fault ends when they do.
+    fn take_over(self: Arc<Self>, what: &FaultKind) -> Option<tokio::sync::oneshot::Receiver<()>>;
+
+    fn ended(self: Arc<Self>, place: usize);
+}
+
 /// The faults of a run.
 pub struct Faults {
     planned: Vec<Fault<Cause>>,
@@ -59,6 +70,8 @@ struct State {
     log: Vec<Disturbance>,
     /// The places of the faults that have begun.
     begun: BTreeSet<usize>,
+    /// Those of the faults that the overseer has left out.
+    refused: BTreeSet<usize>,
     record: record::Record,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
     hits: BTreeMap<u32, String>,
@@ -79,6 +92,13 @@ impl Injection {
         {
             let mut state = lock(&self.faults.state);
             if state.over {
+                return;
+            } else if self
+                .faults
+                .overseer(place)
+                .is_some_and(|(one, what)| !one.admits(place, what))
+            {
+                state.refused.insert(place);
                 return;
             }
             state.active.insert(place, starling_world::now());
@@ -108,6 +128,9 @@ impl Injection {
         let Some(start_ns) = start_ns else { return };
         trace::add(world::FaultEnds { fault: world::FaultId(faults.planned[place].id) }.pack());
         self.change(place, false);
+        if let Some((overseer, _)) = faults.overseer(place) {
+            overseer.ended(place);
+        }
         let end_ns = starling_world::now();
         lock(&faults.state).record.ended.push((place, start_ns, end_ns));
         for fault in faults.common(place).into_iter().flat_map(|kind| faults.effects(kind)) {
@@ -160,6 +183,7 @@ impl Faults {
                     continue;
                 }
                 _ if !self.has_target(place) => "no_target",
+                _ if state.refused.contains(&place) => "max_failing",
                 // The run failed before its time for faults was over.
                 _ if !state.over => continue,
                 At::Ms(_) if self.aims[place].is_none() => "too_late",
@@ -180,6 +204,10 @@ impl Faults {
         let mut log = std::mem::take(&mut lock(&self.state).log);
         log.sort_by_key(|disturbance| (disturbance.start_ns, disturbance.end_ns));
         log
+    }
+
+    fn overseer(&self, place: usize) -> Option<(Arc<dyn Overseer>, &FaultKind)> {
+        self.cluster.overseer.get()?.upgrade().zip(self.common(place))
     }
 
     /// The fault at `place`, unless it is one of the system's own.
@@ -227,7 +255,9 @@ impl Faults {
             }
             FaultKind::PowerLoss { nodes } => self.set_down(place, nodes, Death::Power, begins),
             // Its script stops the nodes one by one. At its end all must run.
-            FaultKind::RollingRestart { nodes, .. } => {
+            FaultKind::RollingRestart { nodes, .. }
+            | FaultKind::Upgrade { nodes, .. }
+            | FaultKind::Rollback { nodes, .. } => {
                 if !begins {
                     self.set_down(place, nodes, Death::Stop, false);
                 }

@@ -35,6 +35,7 @@ use crate::subject::Keeping;
 use crate::sweep::Span;
 
 pub use cluster::{Cluster, Death, Probe, READY_MS, Servers, address, host, observer_address};
+pub(crate) use faults::Overseer;
 pub use faults::{Faults, OwnFaults};
 
 /// The time of every wall clock at the start: the first moment of 2026.

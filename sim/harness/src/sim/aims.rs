@@ -23,29 +23,36 @@ const TARGETS: [(u64, Fault, &[Step]); 9] = [
 /// The kinds of fault of a simulation, each with the nodes that it may hit.
 type Kinds = [(&'static str, Vec<NodeNo>)];
 
-/// Adds aimed faults to `faults`. Only the nodes `fresh` may be hit in their first start.
-pub(super) fn add(
-    dice: Dice,
+/// In most cases, adds a few aimed faults to `faults`. A seed without faults stays calm.
+pub(super) fn add_series(dice: Dice, stage: &Stage, kinds: &Kinds, faults: &mut Vec<Planned>) {
+    let mut aims = Aims { rng: dice.stream("aims", 0, 0), stage, kinds, faults };
+    if !aims.faults.is_empty() && aims.rng.chance(90) {
+        aims.series();
+    }
+}
+
+/// Adds the faults that `seed` has in the first start of some of the nodes `fresh`.
+pub(super) fn add_at_first_start(
+    seed: u64,
     stage: &Stage,
     kinds: &Kinds,
     fresh: &[NodeNo],
     faults: &mut Vec<Planned>,
 ) {
-    // A seed without faults stays calm.
-    if faults.is_empty() {
-        return;
+    let Some(rng) = at_first_start(seed).filter(|_| !faults.is_empty()) else { return };
+    let mut aims = Aims { rng, stage, kinds, faults };
+    let count = aims.rng.magnitude(1, 3) as usize;
+    for node in aims.rng.sample(fresh, count.min(fresh.len())) {
+        aims.kill(node, 0, Some(Start::FirstStart));
     }
-    let mut aims = Aims { rng: dice.stream("aims", 0, 0), stage, kinds, faults };
-    if aims.rng.chance(60) {
-        aims.series();
-    }
-    if let Some(rng) = at_first_start(dice) {
-        aims.rng = rng;
-        let count = aims.rng.magnitude(1, 3) as usize;
-        for node in aims.rng.sample(fresh, count.min(fresh.len())) {
-            aims.kill(node, 0, Some(Start::FirstStart));
-        }
-    }
+}
+
+/// The nodes that `kind` may hit.
+pub(super) fn nodes(stage: &Stage, kinds: &Kinds, kind: Fault) -> Vec<NodeNo> {
+    let own = kinds.iter().filter(|(name, _)| *name == kind.name());
+    let mut all = stage.node_numbers();
+    all.retain(|node| own.clone().any(|(_, nodes)| nodes.contains(node)));
+    all
 }
 
 /// A few aimed faults of all kinds on `nodes`, for a system that draws its own plans.
@@ -65,9 +72,9 @@ pub fn aimed_faults(
 }
 
 /// The RNG of the faults during the first start, if this seed has any.
-pub(super) fn at_first_start(dice: Dice) -> Option<Die> {
-    let mut rng = dice.stream("aims", 1, 0);
-    rng.chance(25).then_some(rng)
+pub(super) fn at_first_start(seed: u64) -> Option<Die> {
+    let mut rng = Dice::new(seed).stream("aims", 1, 0);
+    (super::incident::number(seed).is_none() && rng.chance(42)).then_some(rng)
 }
 
 struct Aims<'a> {
@@ -80,10 +87,7 @@ struct Aims<'a> {
 impl Aims<'_> {
     /// The nodes that `kind` may hit.
     fn nodes(&self, kind: Fault) -> Vec<NodeNo> {
-        let own = self.kinds.iter().filter(|(name, _)| *name == kind.name());
-        let mut all = self.stage.node_numbers();
-        all.retain(|node| own.clone().any(|(_, nodes)| nodes.contains(node)));
-        all
+        nodes(self.stage, self.kinds, kind)
     }
 
     /// A few faults at any times, and what follows each: a restart after a disk's error, and a

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::check::{Call, Outcome, Types, types};
-use super::recovery::Recovery;
+use super::recovery::{Latest, Recovery};
 use super::role::Count;
 use crate::dice::Die;
 use crate::machine::ClientNo;
@@ -29,11 +29,16 @@ pub struct Clients {
     pub(super) per_second: Option<u32>,
     pub(super) last: Option<Vec<Value>>,
     pub(super) follow: Option<Follow>,
+    pub(super) arrange: Option<Arrange>,
+    pub(super) amend: Option<Amend>,
     pub(super) recovery: Option<Recovery>,
 }
 
 /// Gets a call that has ended. Returns a pause and the next operation, if there is one.
 type Follow = Arc<dyn Fn(&AnyCall) -> Option<(Duration, Value)> + Send + Sync>;
+
+type Arrange = Arc<dyn Fn(Vec<&mut Value>) -> Vec<Value> + Send + Sync>;
+type Amend = Arc<dyn Fn(&Value, ClientNo, &[AnyCall]) -> Value + Send + Sync>;
 
 impl Clients {
     pub(super) fn new<Op, R, F>(
@@ -54,6 +59,8 @@ impl Clients {
             per_second: None,
             last: None,
             follow: None,
+            arrange: None,
+            amend: None,
             recovery: None,
         }
     }
@@ -93,6 +100,36 @@ impl Clients {
             }
         }
         self.last = Some(operations);
+        self
+    }
+
+    /// `change` gets the drawn operations of a plan, in the order of their times. It returns those
+    /// that come first after the faults.
+    pub(crate) fn arrange<Op: Serialize + DeserializeOwned + 'static, R: 'static>(
+        &mut self,
+        change: fn(&mut [Op]) -> Vec<Op>,
+    ) -> &mut Self {
+        let (made, wanted) = (self.operations.types(), types::<Op, R>());
+        assert!(made == wanted, "this model is for {}; clients make {}", wanted.1, made.1);
+        self.last.get_or_insert_default();
+        self.arrange = Some(Arc::new(move |texts| {
+            let mut all = Vec::from_iter(texts.iter().map(|op| from_json(op)));
+            let last = change(&mut all);
+            texts.into_iter().zip(&all).for_each(|(text, op)| *text = to_json(op));
+            last.iter().map(to_json).collect()
+        }));
+        self
+    }
+
+    /// `change` gets each operation right before its call, and the earlier calls of its client.
+    pub(crate) fn amend<Op: Serialize + DeserializeOwned + 'static, R: 'static>(
+        &mut self,
+        change: impl Fn(Op, Latest<'_, '_, Op, R>) -> Op + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.amend = Some(Arc::new(move |op, client, calls| {
+            let own = calls.iter().rev().filter(|call| call.client == client);
+            to_json(&change(from_json(op), &mut own.filter_map(typed)))
+        }));
         self
     }
 

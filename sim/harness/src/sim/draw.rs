@@ -3,19 +3,26 @@
 use super::Sim;
 use super::clients::Clients;
 use super::role::Count;
-use super::script::{JobRun, LastOperation, Node, Operation, Planned, Script};
+use super::script::{JobRun, LastOperation, Node, Operation, Script};
 use crate::dice::{Dice, Die};
-use crate::machine::{ClientNo, NodeNo};
+use crate::machine::ClientNo;
 use crate::plan::draw::Size;
-use crate::plan::{Fault, Guards, Length, Plan as _, Reseed, VERSION, draw};
+use crate::plan::{Guards, Length, Reseed, VERSION, draw};
 
 const ZONES_MAX: u32 = 3;
 
 /// The plan of `seed`, with the machines and the start of `trunk`.
 pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
+    let stretched =
+        super::incident::stretched_ms(sim, seed).map(|ms| of_length(sim, (trunk, seed), ms));
+    let needs_it =
+        |script: &Script| script.faults.iter().any(|fault| fault.for_ms > sim.usual_ms());
+    stretched.filter(needs_it).unwrap_or_else(|| of_length(sim, (trunk, seed), sim.usual_ms()))
+}
+
+fn of_length(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
     let (machines, dice) = (Dice::new(trunk), Dice::new(seed));
     let own = (seed != trunk).then_some(seed);
-    let faults_ms = sim.length.as_millis() as u64;
     let mut script = Script {
         images: sim.images.clone(),
         real_files: crate::inputs::Digests::new(),
@@ -28,6 +35,7 @@ pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
         expect: None,
         mutant: None,
         date: sim.date,
+        awaits_ready: true,
         length: Length { faults_ms, total_ms: faults_ms },
         nodes: nodes(sim, machines),
         links: draw::links(machines, false),
@@ -38,21 +46,10 @@ pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
         scripts: Vec::new(),
     };
     if let Some(clients) = &sim.clients {
-        add_operations(&mut script, clients, dice);
+        add_operations(&mut script, clients, dice, sim.usual_ms());
     }
     add_jobs(&mut script, sim, dice);
-    let nodes_of = |role: Option<&str>| -> Vec<NodeNo> {
-        let is_hit =
-            |node: &NodeNo| role.is_none_or(|role| script.nodes[node.index()].role == role);
-        NodeNo::first(script.nodes.len()).filter(is_hit).collect()
-    };
-    let kinds: Vec<_> = sim.faults.kinds().map(|(name, role)| (name, nodes_of(role))).collect();
-    let fresh = sim.roles.iter().filter(|role| !role.spares_first_start);
-    let fresh: Vec<NodeNo> = fresh.flat_map(|role| nodes_of(Some(&role.name))).collect();
-    let stage = script.stage();
-    let planned = |Fault { id, at, for_ms, what }| Planned { id, at, aim: None, for_ms, what };
-    script.faults = draw::faults(dice, &stage, &kinds).into_iter().map(planned).collect();
-    super::aims::add(dice, &stage, &kinds, &fresh, &mut script.faults);
+    script.faults = super::mix::faults(sim, &script, seed);
     script
 }
 
@@ -77,7 +74,7 @@ fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
     nodes
 }
 
-fn add_operations(script: &mut Script, clients: &Clients, dice: Dice) {
+fn add_operations(script: &mut Script, clients: &Clients, dice: Dice, usual_ms: u64) {
     let mut die = dice.stream("clients", 0, 0);
     // Clients are machines, so their number is that of the trunk.
     let mut of_trunk = Dice::new(script.seed).stream("clients", 0, 0);
@@ -85,7 +82,8 @@ fn add_operations(script: &mut Script, clients: &Clients, dice: Dice) {
     script.clients = (1..).map(ClientNo).take(count(rng, &clients.count)).collect();
     let per_second = clients.per_second.unwrap_or_else(|| die.pick(&[2, 5, 10, 40]));
     let faults_ms = script.length.faults_ms;
-    let all = per_second * (faults_ms / 1_000) as u32;
+    // A stretched run has no more operations than others, unless their rate is set.
+    let all = per_second * (clients.per_second.map_or(usual_ms, |_| faults_ms) / 1_000) as u32;
     let op = |id: u32| clients.operations.draw(&mut dice.stream("operation", 0, id.into()));
     // Operations that are spread evenly would hardly ever overlap.
     let (burst, mut at_ms) = (die.pick(&[1, 3, 8]), 0);
@@ -98,7 +96,9 @@ fn add_operations(script: &mut Script, clients: &Clients, dice: Dice) {
     }
     script.operations.sort_by_key(|operation| (operation.at_ms, operation.id));
     let drawn = || (all..).take(script.nodes.len()).map(op).collect();
-    let last = clients.last.clone().unwrap_or_else(drawn);
+    let planned = script.operations.iter_mut().map(|operation| &mut operation.op);
+    let first = clients.arrange.as_ref().map(|arrange| arrange(planned.collect()));
+    let last = first.into_iter().flatten().chain(clients.last.clone().unwrap_or_else(drawn));
     script.last_operations = (all..).zip(last).map(|(id, op)| LastOperation { id, op }).collect();
 }
 

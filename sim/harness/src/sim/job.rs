@@ -19,6 +19,7 @@ pub struct Job {
     pub(super) is_continuous: bool,
     /// `run` ends within this time.
     pub(super) limit: Duration,
+    pub(super) restore: Option<fn()>,
     pub(super) run: Arc<dyn Fn() -> Attempt + Send + Sync>,
 }
 
@@ -32,7 +33,20 @@ impl Job {
         run: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
         let name = name.to_owned();
-        Self { name, runs, is_continuous: false, limit, run: Arc::new(move || Box::pin(run())) }
+        Self {
+            name,
+            runs,
+            is_continuous: false,
+            limit,
+            restore: None,
+            run: Arc::new(move || Box::pin(run())),
+        }
+    }
+
+    /// It may stop nodes. So healing waits for its end, and then calls `restore` to start them.
+    #[must_use]
+    pub fn operating(self, restore: fn()) -> Self {
+        Self { restore: Some(restore), ..self }
     }
 
     /// Lets it run again and again, as long as faults go on.

@@ -5,11 +5,17 @@ mod assertion;
 pub(crate) mod check;
 pub(crate) mod clients;
 pub(crate) mod date;
+mod downtime;
 mod draw;
 #[cfg(madsim)]
 mod evidence;
 pub(crate) mod faults;
+mod incident;
 pub(crate) mod job;
+mod limits;
+mod mix;
+#[cfg(madsim)]
+pub(crate) mod orchestrator;
 #[cfg(madsim)]
 mod probes;
 pub(crate) mod recovery;
@@ -52,6 +58,8 @@ use script::Script;
 /// The invariant of every simulation: after the faults, nodes get ready and operations succeed.
 const PROGRESS: &str = "progress";
 
+/// The time of faults in most runs, unless it is set.
+const LENGTH: Duration = Duration::from_secs(40);
 /// The shortest and the longest time of faults.
 const LENGTHS: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(20)..=Duration::from_secs(3_600);
@@ -65,7 +73,8 @@ pub struct Sim {
     always: Vec<Assertion>,
     sometimes: Vec<Assertion>,
     mutants: Vec<Mutant>,
-    length: Duration,
+    length: Option<Duration>,
+    failing_max: Option<usize>,
     jobs: Vec<Job>,
     settle: Duration,
     ready_within: Option<Duration>,
@@ -84,7 +93,8 @@ impl Default for Sim {
             always: Vec::new(),
             sometimes: Vec::new(),
             mutants: Vec::new(),
-            length: Duration::from_secs(40),
+            length: None,
+            failing_max: None,
             jobs: Vec::new(),
             settle: Duration::ZERO,
             ready_within: None,
@@ -176,13 +186,23 @@ impl Sim {
         self.mutants.push(Mutant { name, class: "all", about });
     }
 
-    /// Sets the simulated time of faults and operations. The default is 40 s.
+    /// Sets the simulated time of faults and operations. By default it is 40 s, but one seed in
+    /// twenty takes up to 4 minutes, for a long outage.
     ///
     /// # Panics
     /// Below 20 s, in which the longer faults have no room, and above an hour.
     pub fn length(&mut self, length: Duration) {
         assert!(LENGTHS.contains(&length), "the length of a run must be in {LENGTHS:?}");
-        self.length = length;
+        self.length = Some(length);
+    }
+
+    /// Like [`Role::max_failing`], for the machines of all roles together.
+    ///
+    /// # Panics
+    /// With 0.
+    pub fn max_failing(&mut self, machines: usize) {
+        assert!(machines > 0, "for no faults at all, use `Faults::none`");
+        self.failing_max = Some(machines);
     }
 
     /// Waits this long before the last operations, so that replicas can converge.
@@ -247,6 +267,10 @@ impl Sim {
         sim
     }
 
+    fn usual_ms(&self) -> u64 {
+        self.length.unwrap_or(LENGTH).as_millis() as u64
+    }
+
     fn role_called(&self, name: &str) -> Option<&Role> {
         self.roles.iter().find(|role| role.name == name)
     }
@@ -255,7 +279,19 @@ impl Sim {
     fn invariants(&self) -> Vec<String> {
         let checks = self.checks.iter().map(|check| check.name.clone());
         let always = self.always.iter().map(|assertion| assertion.name.clone());
-        checks.chain(always).chain([PROGRESS.to_owned()]).collect()
+        let downtime = self.checks_downtime().then(|| downtime::NAME.to_owned());
+        checks.chain(always).chain([PROGRESS.to_owned()]).chain(downtime).collect()
+    }
+
+    fn checks_downtime(&self) -> bool {
+        let is_deployed = |role: &Role| {
+            self.faults.kinds().any(|(name, on)| {
+                mix::DEPLOYS.iter().any(|kind| kind.name() == name)
+                    && on.is_none_or(|on| on == role.name)
+            })
+        };
+        self.clients.is_some()
+            && self.roles.iter().any(|role| role.has_zero_downtime && is_deployed(role))
     }
 }
 
@@ -346,7 +382,7 @@ impl Subject for Sim {
     fn untested(&self, summary: &Summary) -> Option<String> {
         // An `always` alone needs no case: it may say that something is never observed.
         let mut own = self.invariants();
-        own.retain(|name| name != PROGRESS);
+        own.retain(|name| name != PROGRESS && name != downtime::NAME);
         if summary.checked(PROGRESS) == 0 {
             Some("no seed has run".to_owned())
         } else if self.clients.is_some() && summary.succeeded() == 0 {
@@ -355,6 +391,8 @@ impl Subject for Sim {
             let exemption = own.iter().find_map(|name| summary.exemption(name));
             let why = exemption.map(|name| format!(", but for those with the exemption `{name}`"));
             Some(format!("no run had a case for {}{}", own.join(" or "), why.unwrap_or_default()))
+        } else if self.checks_downtime() && summary.checked(downtime::NAME) == 0 {
+            Some("no request has met a deploy without other faults".to_owned())
         } else {
             None
         }

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::job::Attempt;
 
@@ -45,6 +46,8 @@ pub struct Server {
     pub ip: IpAddr,
     /// A folder on its own disk, empty at first. `starling_runtime::fs` and guests can use it.
     pub folder: PathBuf,
+    /// True after an [upgrade](crate::Fault::Upgrade): it should run the next version.
+    pub is_upgraded: bool,
 }
 
 /// The rules for what a power loss leaves: see `sim/docs/guest-files.md`.
@@ -78,6 +81,10 @@ pub struct Role {
     pub(super) disk: Option<FileSystem>,
     pub(super) aliases: Vec<String>,
     pub(super) has_folder: bool,
+    pub(super) failing_max: Option<usize>,
+    pub(super) stop_within: Duration,
+    pub(super) has_zero_downtime: bool,
+    pub(super) migration: Vec<Arc<dyn Fn() -> Attempt + Send + Sync>>,
 }
 
 impl Role {
@@ -104,6 +111,10 @@ impl Role {
             disk: None,
             aliases: Vec::new(),
             has_folder: true,
+            failing_max: None,
+            stop_within: Duration::from_secs(30),
+            has_zero_downtime: false,
+            migration: Vec::new(),
         }
     }
 
@@ -129,6 +140,40 @@ impl Role {
     /// this, the request to stop ends it at once, as an unhandled SIGTERM does.
     pub fn stops_itself(&mut self) -> &mut Self {
         self.stops_itself = true;
+        self
+    }
+
+    /// A deploy kills a process that has not stopped within this time. The default is 30 s.
+    pub const fn stop_within(&mut self, time: Duration) -> &mut Self {
+        self.stop_within = time;
+        self
+    }
+
+    /// At most so many of its machines fail at once. One counts from the start of a fault until it
+    /// is ready again. A fault beyond that is left out, and a deploy waits.
+    ///
+    /// # Panics
+    /// With 0.
+    pub const fn max_failing(&mut self, machines: usize) -> &mut Self {
+        assert!(machines > 0, "to spare a role, put the faults `on` the others");
+        self.failing_max = Some(machines);
+        self
+    }
+
+    /// Adds the check `zero-downtime`: from the first deploy of this role on, each operation must
+    /// succeed, until another fault begins.
+    pub const fn zero_downtime(&mut self) -> &mut Self {
+        self.has_zero_downtime = true;
+        self
+    }
+
+    /// Adds a step that runs before the first [upgrade](crate::Fault::Upgrade), on a machine of its
+    /// own. It must end by itself, and is repeated until it succeeds.
+    pub fn migration<F: Future<Output = Result<(), String>> + Send + 'static>(
+        &mut self,
+        step: impl Fn() -> F + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.migration.push(Arc::new(move || Box::pin(step())));
         self
     }
 

@@ -1,6 +1,7 @@
 //! Runs the plan of a [`Sim`] under the driver, and checks the run.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -16,13 +17,15 @@ use tokio::sync::oneshot;
 use super::check::{Call, Outcome, Violation};
 use super::clients::{AnyCall, Clients};
 use super::job::{Attempt, Job};
+use super::limits::Limits;
+use super::orchestrator::{self, Orchestrator};
 use super::probes::Baseline;
 use super::role::{FileSystem, Role, Server};
 use super::script::{Script, kind_of};
 use super::stated::Stated;
 use super::work::PROGRESS_WITHIN;
-use super::{PROGRESS, Sim};
-use crate::dice::Dice;
+use super::{PROGRESS, Sim, downtime};
+
 use crate::machine::{ClientNo, NodeNo};
 use crate::page::seconds;
 use crate::report::{Report, Verdict};
@@ -57,7 +60,10 @@ pub(super) struct Found {
 /// What the machines of a run share. It outlives a panic.
 pub(super) struct Shared {
     pub(super) plan: Script,
-    roles: Vec<Role>,
+    pub(super) roles: Vec<Role>,
+    pub(super) deploys: Arc<Mutex<orchestrator::State>>,
+    /// Why the calls at these places have not succeeded.
+    pub(super) reasons: Mutex<BTreeMap<usize, String>>,
     pub(super) clients: Option<Clients>,
     pub(super) jobs: Vec<Job>,
     settle: Duration,
@@ -77,8 +83,9 @@ pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
 
 impl Branching<Script> for Sim {
     fn may_branch(&self, seed: u64) -> bool {
-        self.roles.iter().all(|role| role.spares_first_start)
-            || super::aims::at_first_start(Dice::new(seed)).is_none()
+        let has_calm_start = self.roles.iter().all(|role| role.spares_first_start)
+            || super::aims::at_first_start(seed).is_none();
+        has_calm_start && super::incident::stretched_ms(self, seed).is_none()
     }
 
     fn draw_branch(&self, trunk: u64, seed: u64) -> Script {
@@ -93,10 +100,13 @@ impl Branching<Script> for Sim {
 type Choose = fn(usize) -> usize;
 
 fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choose>) -> Checked {
+    let (deploys, limits) = (Arc::default(), Limits::of(sim, &plans[0]));
     let shared = |plan: &Script| {
         Arc::new(Shared {
             plan: plan.clone(),
             roles: sim.roles.clone(),
+            deploys: Arc::clone(&deploys),
+            reasons: Mutex::default(),
             clients: sim.clients.clone(),
             jobs: sim.jobs.clone(),
             settle: sim.settle,
@@ -117,6 +127,7 @@ fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choo
             planned.disk.inspect(|kind| format(cluster.node_machine(node), *kind));
         }
         Running {
+            orchestrator: Orchestrator::new(&inside, cluster, limits),
             shared: inside,
             cluster: Arc::clone(cluster),
             clients: Vec::new(),
@@ -131,6 +142,16 @@ fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choo
     let mut checked = Checked { run, calls: Vec::new(), found: Vec::new() };
     if let Some(clients) = &sim.clients {
         checked.check_history(sim, clients, calls);
+    }
+    if sim.checks_downtime() {
+        let state = lock(&shared.deploys);
+        // Calls that a crash has cut off end at `end_ns`.
+        let span = state.deployed_ns.unwrap_or(u64::MAX)..state.disturbed_ns.unwrap_or(end_ns);
+        checked.add(
+            sim,
+            downtime::NAME,
+            downtime::check(&checked.calls, span, &lock(&shared.reasons)),
+        );
     }
     for (name, _) in lock(&shared.attempts).iter().filter(|(_, has_result)| !has_result) {
         checked.run.report.count(name, Some("inconclusive"), 1);
@@ -177,20 +198,23 @@ impl Checked {
         }
         let history = clients.operations.history(calls);
         for check in &sim.checks {
-            let checked = (check.check)(&*history);
-            let exempt = checked.exempt.into_iter().map(|(reason, cases)| (Some(reason), cases));
-            for (reason, cases) in exempt.chain([(None, checked.cases)]).filter(|one| one.1 > 0) {
-                self.run.report.count(&check.name, reason, cases);
-            }
-            let Some(violation) = checked.violation else { continue };
-            let proof = if violation.counterexample.is_empty() {
-                violation.calls.iter().filter_map(|at| self.calls.get(*at)).map(line).collect()
-            } else {
-                violation.counterexample.iter().map(|row| row.line()).collect()
-            };
-            let invariant = number(sim, &check.name);
-            self.found.push(Found { invariant, violation, proof, observation: None });
+            self.add(sim, &check.name, (check.check)(&*history));
         }
+    }
+
+    fn add(&mut self, sim: &Sim, name: &str, checked: crate::Checked) {
+        let exempt = checked.exempt.into_iter().map(|(reason, cases)| (Some(reason), cases));
+        for (reason, cases) in exempt.chain([(None, checked.cases)]).filter(|one| one.1 > 0) {
+            self.run.report.count(name, reason, cases);
+        }
+        let Some(violation) = checked.violation else { return };
+        let proof = if violation.counterexample.is_empty() {
+            violation.calls.iter().filter_map(|at| self.calls.get(*at)).map(line).collect()
+        } else {
+            violation.counterexample.iter().map(|row| row.line()).collect()
+        };
+        let invariant = number(sim, name);
+        self.found.push(Found { invariant, violation, proof, observation: None });
     }
 
     fn check_observations(&mut self, sim: &Sim) {
@@ -290,7 +314,7 @@ fn line(call: &Call<String, String>) -> String {
 }
 
 impl Shared {
-    fn role(&self, node: NodeNo) -> &Role {
+    pub(super) fn role(&self, node: NodeNo) -> &Role {
         let name = &self.plan.nodes[node.index()].role;
         self.roles.iter().find(|role| role.name == *name).expect("the plan was checked")
     }
@@ -305,6 +329,7 @@ impl Servers for Shared {
             count: self.plan.count(&role.name),
             ip: self.address(address(node)),
             folder: FOLDER.into(),
+            is_upgraded: lock(&self.deploys).upgraded.contains(&node),
         };
         Box::pin(async move {
             if role.has_folder
@@ -385,6 +410,7 @@ impl Probe for Listening {
 
 /// The phases of a run.
 struct Running {
+    orchestrator: Arc<Orchestrator>,
     shared: Arc<Shared>,
     cluster: Arc<Cluster>,
     /// Each client tells here that it is done.
@@ -394,6 +420,20 @@ struct Running {
 }
 
 impl Running {
+    /// Waits for the clients from this place on. Returns a sentence for each that is late.
+    async fn join_clients(&mut self, from: usize) -> Vec<String> {
+        let timeout = self.shared.clients.as_ref().and_then(|clients| clients.timeout);
+        let timeout = timeout.max(self.shared.jobs.iter().map(|job| job.limit).max());
+        let deadline = time::now() + PROGRESS_WITHIN + timeout.unwrap_or_default();
+        let mut stuck = Vec::new();
+        for (client, done) in self.clients.drain(from..) {
+            if time::timeout_at(deadline, done).await.is_err() {
+                stuck.push(format!("client {client} has not finished its last operation"));
+            }
+        }
+        stuck
+    }
+
     async fn observe<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -430,15 +470,16 @@ impl Workload for Running {
     }
 
     async fn heal(&mut self) -> Vec<String> {
-        let mut stuck = self.cluster.all_ready().await;
-        let timeout = self.shared.clients.as_ref().and_then(|clients| clients.timeout);
-        let timeout = timeout.max(self.shared.jobs.iter().map(|job| job.limit).max());
-        let deadline = time::now() + PROGRESS_WITHIN + timeout.unwrap_or_default();
-        for (client, done) in self.clients.drain(..) {
-            if time::timeout_at(deadline, done).await.is_err() {
-                stuck.push(format!("client {client} has not finished its last operation"));
-            }
+        let mut stuck = Vec::new();
+        if let Some(restore) = self.shared.jobs.iter().find_map(|job| job.restore) {
+            stuck = self.join_clients(self.clients.len().saturating_sub(1)).await;
+            restore();
         }
+        stuck.extend(self.orchestrator.finish().await);
+        if stuck.is_empty() {
+            stuck = self.cluster.all_ready().await;
+        }
+        stuck.extend(self.join_clients(0).await);
         if stuck.is_empty() && !self.baseline.is_empty() {
             let (shared, baseline) = (Arc::clone(&self.shared), self.baseline.clone());
             stuck.extend(

@@ -9,7 +9,7 @@ use super::date::Date;
 use super::role::FileSystem;
 use super::{LENGTHS, Sim};
 use crate::inputs::Digests;
-use crate::machine::ClientNo;
+use crate::machine::{ClientNo, NodeNo};
 use crate::plan::aim::Aim;
 use crate::plan::text::{self, field, lines};
 use crate::plan::{
@@ -37,6 +37,9 @@ pub struct Script {
     pub(super) expect: Option<Expect>,
     pub(super) mutant: Option<String>,
     pub(super) date: Option<Date>,
+    /// A rolling restart waits until each node is ready. Else it goes by the clock alone.
+    #[serde(default)]
+    pub(super) awaits_ready: bool,
     pub(super) length: Length,
     pub(super) nodes: Vec<Node>,
     pub(super) links: Links,
@@ -175,6 +178,12 @@ impl Script {
         self.nodes.iter().filter(|node| node.role == role).count()
     }
 
+    /// The machines of `role`, or all.
+    pub(super) fn nodes_of(&self, role: Option<&str>) -> Vec<NodeNo> {
+        let is_own = |node: &NodeNo| role.is_none_or(|role| self.nodes[node.index()].role == role);
+        NodeNo::first(self.nodes.len()).filter(is_own).collect()
+    }
+
     /// The place of the node at `index` among those of its role.
     pub(super) fn index_in_role(&self, index: usize) -> usize {
         self.nodes[..index].iter().filter(|node| node.role == self.nodes[index].role).count()
@@ -293,6 +302,7 @@ impl Plan for Script {
         fields.extend(self.clients_seed.map(|seed| field("clients_seed", &seed)));
         fields.extend((!self.reseed.is_empty()).then(|| lines("reseed", &self.reseed)));
         fields.extend(self.date.map(|date| field("date", &date.to_string())));
+        fields.extend(self.awaits_ready.then(|| field("awaits_ready", &true)));
         fields.extend([
             field("length", &self.length),
             lines("nodes", &self.nodes),

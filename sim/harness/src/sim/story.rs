@@ -72,7 +72,24 @@ pub(super) fn story(sim: &Sim, plan: &Script) -> Story {
     });
     let has_panicked = report.verdict == Verdict::Crash;
     let mut story = Story::new(plan, report, events.collect());
-    for (fault, (_, begins, _)) in plan.faults.iter().zip(&mut story.faults) {
+    for (fault, (_, begins, seconds)) in plan.faults.iter().zip(&mut story.faults) {
+        let at_ns = |kind| {
+            Some(
+                checked
+                    .run
+                    .trace
+                    .events()
+                    .find(|one| one.kind == kind && one.a == u64::from(fault.id))?
+                    .at_ns,
+            )
+        };
+        // A deploy takes as long as its nodes do.
+        if fault.what.turns().is_some()
+            && let Some((from_ns, to_ns)) =
+                at_ns(world::FaultBegins::NAME).zip(at_ns(world::FaultEnds::NAME))
+        {
+            *seconds = ((to_ns - from_ns) / 1_000_000) as f64 / 1e3;
+        }
         begins.extend(checked.run.hits.get(&fault.id).map(|hit| format!(", {hit}")));
     }
     // The crate and its version say enough of a dependency's path.

@@ -49,6 +49,8 @@ impl Shared {
     pub(super) async fn perform(&self, client: Client, op: &Value) -> Called {
         let Some(clients) = &self.clients else { return Called::default() };
         let (number, id) = (client.number, client.operation);
+        let amended = clients.amend.as_ref().map(|amend| amend(op, number, &lock(&self.calls)));
+        let op = amended.as_ref().unwrap_or(op);
         let machine = starling_world::process::current().machine.number();
         CLIENTS.with_borrow_mut(|clients| clients.insert(machine, client));
         let (from_ns, outcome) = (starling_world::now(), Outcome::Unknown);
@@ -72,7 +74,10 @@ impl Shared {
             trace::add(world::ClientAcked { op: id, siblings: 0 }.pack());
         }
         let next = clients.follow.as_ref().and_then(|follow| follow(&lock(&self.calls)[place]));
-        Called { is_ok, next, reason: crate::client().reason }
+        let reason = crate::client().reason;
+        let first_line = reason.iter().filter_map(|text| text.lines().next());
+        lock(&self.reasons).extend(first_line.map(|line| (place, line.to_owned())));
+        Called { is_ok, next, reason }
     }
 
     /// The most calls that one operation leads to. It is enough to drain a queue of all others.

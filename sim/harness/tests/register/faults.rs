@@ -96,6 +96,8 @@ fn signs(name: &str) -> &'static [&'static str] {
         "short_io" => &["tcp_short_read", "tcp_short_write"],
         "crash" | "away" | "crash_minority" | "full_restart" => &["process_kill"],
         "rolling_restart" => &["process_stop_asked"],
+        "upgrade" => &["node_upgraded"],
+        "rollback" => &["node_rolled_back"],
         "power_loss" => &["power_loss"],
         "pause" | "pause_many" | "long_pause" => &["process_pause"],
         "suspend" => &["process_pause", "clock_suspend"],

@@ -67,6 +67,8 @@ impl Faults {
             | FaultKind::Away { .. }
             | FaultKind::CrashMinority { .. }
             | FaultKind::RollingRestart { .. }
+            | FaultKind::Upgrade { .. }
+            | FaultKind::Rollback { .. }
             | FaultKind::FullRestart { .. } => Vec::new(),
             FaultKind::Pause { node }
             | FaultKind::LongPause { node }

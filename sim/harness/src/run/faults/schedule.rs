@@ -192,7 +192,13 @@ impl Injection {
     /// Plays a fault that has begun, and ends it in time.
     async fn finish(self, place: usize) {
         let over = Duration::from_millis(self.faults.planned[place].for_ms);
-        time::timeout(over, self.play(place)).await.ok();
+        if lock(&self.faults.state).refused.contains(&place) {
+            return;
+        }
+        match self.faults.overseer(place).and_then(|(one, what)| one.take_over(what)) {
+            Some(done) => done.await.ok(),
+            None => time::timeout(over, self.play(place)).await.ok(),
+        };
         self.end(place);
     }
 }

@@ -25,8 +25,8 @@ impl Faults {
         | FaultKind::ClientFlappingLink { period_ms, .. } = what
         {
             self.flap(place, Duration::from_millis(period_ms / 2)).await;
-        } else if let FaultKind::RollingRestart { nodes, pause_ms } = what {
-            self.restart_in_turn(place, nodes, Duration::from_millis(*pause_ms)).await;
+        } else if let Some((nodes, pause)) = what.turns() {
+            self.restart_in_turn(place, nodes, pause).await;
         } else if let FaultKind::FullRestart { order, pause_ms } = what {
             for node in order {
                 time::sleep(Duration::from_millis(*pause_ms)).await;
