@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use crate::Program;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
-pub use crate::platform::job::{Child, Exit, deaths, has_started, last_output, readable, serve};
+pub use crate::platform::job::{
+    Child, Exit, deaths, has_started, kill, last_output, readable, serve,
+};
 pub use crate::root::{Body, Root, Tree, TreeEntry};
 
 /// More settings of a [`Program`].

@@ -19,12 +19,24 @@ pub struct Root {
     pub has_init: bool,
     /// Folders that are emptied at each start, without symbolic links.
     pub volatile: Vec<PathBuf>,
+    /// A start with another number is that of a new container, which keeps only its volumes.
+    pub version: u32,
+    /// The paths of those, without symbolic links.
+    pub volumes: Vec<PathBuf>,
 }
 
 impl Root {
     /// A machine with these files, whose program starts as root and as process 1.
     pub fn new(tree: Arc<dyn Tree>) -> Self {
-        Self { tree, user: [0; 2], groups: Vec::new(), has_init: false, volatile: Vec::new() }
+        Self {
+            tree,
+            user: [0; 2],
+            groups: Vec::new(),
+            has_init: false,
+            volatile: Vec::new(),
+            version: 0,
+            volumes: Vec::new(),
+        }
     }
 }
 

@@ -39,8 +39,8 @@ workload:
   # Each replica must recover, a set has no duplicates, and some clients stall or vanish.
   strict: true
   # Without a model, only crashes and progress are checked. Each model has its own requests:
-  # register (read, write, cas), set and counter (read, add), lock (acquire, release), and
-  # queue (enqueue, dequeue, ack).
+  # register (read, write, cas), set and counter (read, add), lock (acquire, release),
+  # queue (enqueue, dequeue, ack), log (append, read), and transactions (transaction).
   # model: register
   requests:
     read: GET /

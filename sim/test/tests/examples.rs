@@ -14,7 +14,7 @@ fn run(example: &str, variables: &[(&str, &str)], line: &str) -> i32 {
 
 #[test]
 fn valkey_keeps_each_model_only_if_it_syncs() {
-    for model in ["register", "set", "counter", "lock", "queue"] {
+    for model in ["register", "set", "counter", "lock", "queue", "log", "transactions"] {
         assert_eq!(run("valkey", &[("MODEL", model)], "sweep --seeds 1..101"), 0, "{model}");
         assert_eq!(
             run("valkey", &[("MODEL", model)], "sweep --seeds 1..1001 --mutant no-sync"),
@@ -95,4 +95,46 @@ fn a_compose_stack_loses_updates_without_a_row_lock() {
     assert_eq!(run("compose", &[], "sweep --seeds 1..31"), 1);
     assert_eq!(run("compose", &[("ROW_LOCK", "on")], "sweep --seeds 1..31"), 0);
     assert_eq!(run("compose", &[], "check-determinism --seeds 1..3"), 0);
+}
+
+#[test]
+fn each_level_of_postgresql_passes_as_itself_and_fails_as_the_next() {
+    let levels = ["read_committed", "repeatable_read", "serializable", "strict_serializable"];
+    for pair in levels.windows(2) {
+        // One server is strictly serializable, unless its client begins transactions early.
+        let mistake = if pair[0] == "serializable" { "ping" } else { "" };
+        for (isolation, code) in pair.iter().zip([0, 1]) {
+            let variables = [("LEVEL", pair[0]), ("MISTAKE", mistake), ("ISOLATION", isolation)];
+            assert_eq!(run("sql", &variables, "sweep --seeds 1..11"), code, "{variables:?}");
+        }
+    }
+    assert_eq!(run("sql", &[("ISOLATION", levels[3])], "sweep --seeds 1..11"), 0);
+}
+
+#[test]
+fn a_log_and_a_queue_in_sql_fail_only_with_their_mistakes() {
+    for (file, mistakes) in
+        [("sql/log.yml", "no-lock"), ("sql/queue.yml", "no-lock no-order blind-ack")]
+    {
+        assert_eq!(run(file, &[], "sweep --seeds 1..21"), 0);
+        for mistake in mistakes.split(' ') {
+            assert_eq!(run(file, &[("MISTAKE", mistake)], "sweep --seeds 1..21"), 1, "{mistake}");
+        }
+    }
+}
+
+#[test]
+fn each_kind_of_deploy_finds_its_mistake() {
+    assert_passes_and_repeats("deploy");
+    assert_eq!(run("deploy", &[("FAULTS", "usual")], "sweep --seeds 1..31"), 0);
+    for (faults, mutant, code) in [
+        ("rolling_restart", "no-drain", 1),
+        ("rolling_restart", "rename", 0),
+        ("upgrade", "rename", 1),
+        ("upgrade", "new-format", 0),
+        ("rollback", "new-format", 3),
+    ] {
+        let line = format!("sweep --seeds 1..11 --mutant {mutant}");
+        assert_eq!(run("deploy", &[("FAULTS", faults)], &line), code, "{faults}, {mutant}");
+    }
 }

@@ -66,13 +66,23 @@ impl Child {
     /// Starts `program` on the current machine. With `is_reply` it has an input, and the lines of
     /// its stdout that this picks come from [`next`](Self::next).
     pub fn start(program: Program, is_reply: Option<fn(&[u8]) -> bool>) -> Self {
+        Self::with_room(program, is_reply, UNREAD_MAX)
+    }
+
+    /// Starts `command` with the files and variables of `program`. Each line of its stdout is a
+    /// reply, and so many may wait.
+    pub fn beside(program: &Program, command: &Program, lines_max: usize) -> Self {
+        Self::with_room(program.surrounding(command), Some(|_| true), lines_max)
+    }
+
+    fn with_room(program: Program, is_reply: Option<fn(&[u8]) -> bool>, unread_max: usize) -> Self {
         let ((input, incoming), (outgoing, lines)) =
-            (mpsc::unbounded_channel(), mpsc::channel(UNREAD_MAX));
+            (mpsc::unbounded_channel(), mpsc::channel(unread_max));
         let ((mut ended, exit), output) =
             (oneshot::channel(), Arc::new(LastLines::new(LAST_LINES)));
         let machine = current().unwrap_or_else(|| {
             system::sync_new_paths(true);
-            register(Machine::new(false, calls::RUN, None))
+            register(Machine::new(false, calls::RUN, program.extras.root.as_ref()))
         });
         let job = Rc::new(Job { output: Arc::clone(&output), refusals: Refusals::default() });
         let first = Process::start_in(&machine, program.may_exit(), None, Some(Rc::clone(&job)));
@@ -151,6 +161,11 @@ fn current() -> Option<Rc<Machine>> {
 /// Runs `program` as the program of the current machine.
 pub async fn serve(program: Program) -> Exit {
     Exit::of(super::serve(program).await)
+}
+
+/// Kills all processes of the current machine.
+pub fn kill() {
+    current().inspect(|machine| machine.kill(End::Signal(libc::SIGKILL)));
 }
 
 /// A number that grows when a service's process is killed, crashes, or ends in a stop.

@@ -15,6 +15,7 @@ use starling_world::disk::{self, Disk};
 use starling_world::{machine, process, rng, signal, system, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::linux::fs::names::{SET_UP_BEGUN, SET_UP_DONE};
 use crate::linux::task::machine::Machine;
 use crate::linux::task::process::{End, Process};
 use crate::linux::task::signals;
@@ -24,10 +25,6 @@ use crate::program::Program;
 /// The time from SIGTERM until the processes are killed. The main process also has this time to
 /// give up after a fault has killed another one.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
-
-/// These files tell how far the set-up of a disk is. So they are wiped and rolled back with it.
-const SET_UP_BEGUN: &str = "/.set-up-begun";
-const SET_UP_DONE: &str = "/.set-up-done";
 
 /// Runs `program` on the current machine.
 pub(crate) async fn serve(program: Program) -> End {

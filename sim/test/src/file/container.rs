@@ -22,11 +22,12 @@ pub(super) struct Container {
 }
 
 impl Container {
-    /// What the image lacks goes to `missing`.
+    /// What the image lacks goes to `missing`. After an upgrade, volumes stay as the `first` image
+    /// has filled them.
     pub(super) fn read(
         context: &Context<'_>,
         node: &Node,
-        image: Arc<Image>,
+        (image, first): (Arc<Image>, Option<Arc<Image>>),
         missing: &mut Vec<Problem>,
     ) -> Read<Self> {
         let config = &Arc::clone(&image).config;
@@ -39,7 +40,14 @@ impl Container {
             contents: Contents::Image,
             is_read_only: node.is_on("read_only")?,
         }];
-        mounts.extend(config.volumes.iter().map(|path| writable(path, Contents::Image)));
+        let lasting = config
+            .volumes
+            .iter()
+            .filter(|path| first.as_ref().is_none_or(|first| first.config.volumes.contains(path)));
+        let lasting = Vec::from_iter(lasting);
+        mounts.extend(config.volumes.iter().map(|path| {
+            writable(path, if lasting.contains(&path) { Contents::Volume } else { Contents::Image })
+        }));
         let mut volatile = Vec::from_iter(
             node.items_of("tmpfs").iter().filter_map(|item| item.text().split(':').next()),
         );
@@ -60,7 +68,9 @@ impl Container {
                 mounts.push(secret(context, key, item, folder.as_ref())?);
             }
         }
+        let version = first.is_some().into();
         let mut files = Files {
+            first: first.unwrap_or_else(|| Arc::clone(&image)),
             image,
             mounts: Vec::new(),
             folders: vec!["/etc".into()],
@@ -96,6 +106,11 @@ impl Container {
         let mut root = Root::new(files.clone());
         (root.user, root.groups, root.has_init) = (user.ids, user.groups, node.is_on("init")?);
         root.volatile = volatile.iter().map(|path| files.resolve(path.as_ref())).collect();
+        let volumes = files
+            .mounts
+            .iter()
+            .filter(|one| !one.is_read_only && !matches!(one.contents, Contents::Image));
+        (root.version, root.volumes) = (version, volumes.map(|one| one.target.clone()).collect());
         let defaults = [("HOME", &*user.home), ("PATH", locate::SYSTEM)].into_iter();
         let all = defaults.chain(config.environment.iter().filter_map(|line| line.split_once('=')));
         Ok(Self {
@@ -151,7 +166,7 @@ fn contents(context: &Context<'_>, item: &Node, volume: &Volume<'_>) -> Read<Con
         return Ok(Contents::Image);
     } else if !volume.is_bind {
         let is_empty = option("volume", "nocopy")? == Some(true) || item.text().ends_with("nocopy");
-        return Ok(if is_empty { empty_folder(0o755) } else { Contents::Image });
+        return Ok(if is_empty { empty_folder(0o755) } else { Contents::Volume });
     } else if ["docker.sock", "podman.sock", "containerd.sock"]
         .iter()
         .any(|name| source.ends_with(name))

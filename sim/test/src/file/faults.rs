@@ -8,15 +8,22 @@ use super::shape::choices;
 
 /// The usual faults by what they hit. All others of them are `network`.
 const GROUPS: [(&str, &str); 4] = [
-    ("restarts", "crash power_loss away crash_minority rolling_restart full_restart"),
+    (
+        "restarts",
+        "crash power_loss away crash_minority rolling_restart full_restart upgrade rollback",
+    ),
     ("pauses", "pause long_pause pause_many"),
     ("clocks", "clock_drift clock_step"),
     ("slow_disk", "slow_disk"),
 ];
 
+/// Only a service with a next version has these. For it they are usual.
+pub(super) const RELEASES: [Fault; 2] = [Fault::Upgrade, Fault::Rollback];
+pub(super) const DEPLOYS: [Fault; 3] = [Fault::RollingRestart, Fault::Upgrade, Fault::Rollback];
+
 pub(super) fn usual() -> Vec<Fault> {
     let is_usual = |fault: &Fault| Faults::usual().without(*fault) != Faults::usual();
-    Fault::ALL.iter().copied().filter(is_usual).collect()
+    Fault::ALL.iter().copied().filter(is_usual).chain(RELEASES).collect()
 }
 
 /// The word for kills and power losses before a service is first ready.
@@ -98,11 +105,14 @@ fn kinds(item: &Node) -> Read<Vec<Fault>> {
         found.map_or("network", |(group, _)| group)
     };
     let mut found = usual();
-    found.retain(|fault| name == "usual" || name == group(fault));
+    found.retain(|fault| {
+        name == "usual" || name == group(fault) || name == "deploys" && DEPLOYS.contains(fault)
+    });
     found.extend(Fault::ALL.iter().filter(|fault| fault.name() == name));
     if found.is_empty() && name != "none" && name != FIRST_START {
         let groups =
-            ["usual", "none", "network", "restarts", "pauses", "clocks", FIRST_START].into_iter();
+            ["usual", "none", "network", "restarts", "deploys", "pauses", "clocks", FIRST_START]
+                .into_iter();
         let advice = choices(&name, groups.chain(Fault::ALL.iter().map(|fault| fault.name())));
         return item.refuse(format!("there is no fault `{name}`. {advice}"));
     }

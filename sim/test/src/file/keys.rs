@@ -33,6 +33,11 @@ pub(super) const TOP: &[Key] = &[
     ),
     ("faults", TEXTS, "The faults of each service that names none. Default: `[usual]`."),
     (
+        "max_failing",
+        Text,
+        "The most replicas of all services together that [fail at once](#limit-the-faults).",
+    ),
+    (
         "disk",
         DISK,
         "The [file system](guest-files.md#file-systems) of each service that names none: `ext4`, \
@@ -49,7 +54,12 @@ pub(super) const TOP: &[Key] = &[
         "When runs begin, such as `2027-03-31` or `2027-03-31T23:59:30Z`. Certificates must be \
          valid then. Default: 2026-01-01.",
     ),
-    ("duration", Text, "The simulated time of faults and operations, 20s to 1h. Default: 40s."),
+    (
+        "duration",
+        Text,
+        "The simulated time of faults and operations, 20s to 1h. Default: 40s, and up to 4m for a \
+         long outage.",
+    ),
     (
         "ready_timeout",
         Text,
@@ -157,6 +167,13 @@ pub(super) const SERVICE: &[Key] = &[
     ),
     ("one_shot", Text, "With `true` it runs once, without faults, and must exit with 0."),
     ("faults", TEXTS, "Its faults, in place of those of the file."),
+    ("max_failing", Text, "The most of its replicas that [fail at once](#limit-the-faults)."),
+    ("upgrade", Keys(&[UPGRADE]), "Its [next version](deploys.md#upgrades), and a `migration`."),
+    (
+        "zero_downtime",
+        Text,
+        "With `true`, [no request may fail](deploys.md#zero-downtime) because it is deployed.",
+    ),
     ("trusted", Text, "With `true` it is a [dependency](#dependencies), and not under test."),
     ("disk", DISK, "Its file system, in place of that of the file."),
     (
@@ -218,8 +235,9 @@ pub(super) const CONTAINER: &[Key] = &[
 pub(super) const WORKLOAD: &[Key] = &[
     (
         "model",
-        Word(&["register", "set", "counter", "lock", "queue"]),
-        "`register`, `set`, `counter`, `lock` or `queue`. Without one, no response is checked.",
+        Word(&["register", "set", "counter", "lock", "queue", "log", "transactions"]),
+        "`register`, `set`, `counter`, `lock`, `queue`, `log` or `transactions`. Without one, \
+         no response is checked.",
     ),
     (
         "protocol",
@@ -263,17 +281,34 @@ pub(super) const WORKLOAD: &[Key] = &[
     (
         "max_value_size",
         Text,
-        "Seeds pad values with letters, up to this size: at most 16MiB, or 64KiB in a set. By \
-         default a value is a number of up to 9 digits.",
+        "Seeds pad values with letters, up to this size: at most 16MiB, or 64KiB in a set or a \
+         log. By default a value is a number of up to 9 digits.",
     ),
     ("eventual", Text, "With `true`, only the last reads of a counter must be fresh."),
-    ("lease", Text, "The time after which a lock ends by itself. Default: never."),
+    (
+        "lease",
+        Text,
+        "The time after which a lock ends by itself. Default: never. In an `exclusive` queue, \
+         the least time until a message is offered again. Default: `redelivery`.",
+    ),
     ("fencing", Text, "With `true`, the result of `acquire` is a token that must grow."),
     ("renewal", Text, "With `true`, the client [renews a lock](#locks-that-renew-themselves)."),
     (
         "redelivery",
         Text,
         "The time after which a queue offers a message without an `ack` again. Default: 10s.",
+    ),
+    (
+        "exactly_once",
+        Text,
+        "With `true`, no message of a [queue](models.md#queues) is consumed twice.",
+    ),
+    ("ordered", Text, "With `true`, a queue delivers first in, first out."),
+    ("exclusive", Text, "With `true`, a message has one consumer at a time."),
+    (
+        "isolation",
+        Text,
+        "The [level](models.md#transactions) of transactions. Default: `serializable`.",
     ),
     (
         "restart",
@@ -315,6 +350,12 @@ pub(super) const SCRIPT: &[Key] = &[
         "`after_healing`, the default, runs it once at the end. `during_faults` runs it at \
          drawn times. `throughout` starts it with the faults, and again 250 ms after each end.",
     ),
+    (
+        "controls",
+        TEXTS,
+        "The services that it may [stop and start](deploys.md#scripts-that-stop-and-start-services), \
+         or `true` for all.",
+    ),
     ("runs", Text, "Each seed draws 1 to so many times, for `during_faults`. Default: 10."),
     ("timeout", Text, "It is killed after this time, and is inconclusive. Default: 60s."),
     (
@@ -322,6 +363,26 @@ pub(super) const SCRIPT: &[Key] = &[
         TEXTS,
         "The exit codes that neither pass nor fail, as for a service that is down. Default: 75.",
     ),
+];
+
+const UPGRADE: &[Key] = &[
+    ("migration", HOOKS, "Commands that run once in the next version, before any replica gets it."),
+    ("image", Text, "Its image."),
+    ("build", Either(&[Text, Keys(&[BUILD])]), "Its build, on top of that of the service."),
+    ("command", TEXTS, "Its program and arguments."),
+    ("entrypoint", TEXTS, "Words before those of `command`."),
+    ("environment", VARIABLES, "Variables on top of those of the service."),
+    (
+        "env_file",
+        Either(&[Text, List(&Either(&[Text, Keys(&[ENV_FILE])]))]),
+        "More files with variables.",
+    ),
+    ("working_dir", Text, "The folder in which it starts."),
+    ("user", Text, "Its user in the image."),
+    ("ready", Either(&[Text, Keys(&[READY])]), "How to tell that it is ready."),
+    ("healthcheck", Keys(&[HEALTHCHECK]), "The same, as Compose writes it."),
+    ("stop_signal", Text, "It asks the program to stop."),
+    ("stop_grace_period", Text, "The time from that signal to SIGKILL."),
 ];
 
 const KNOWN_FAILURE: &[Key] = &[

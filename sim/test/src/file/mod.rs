@@ -25,6 +25,7 @@ pub(crate) mod strict;
 mod tests;
 pub(crate) mod text;
 mod tree;
+mod upgrade;
 mod variables;
 mod volumes;
 pub(crate) mod workload;
@@ -97,6 +98,7 @@ pub(crate) struct File {
     pub(crate) workload: Option<Workload>,
     pub(crate) scripts: Vec<Script>,
     pub(crate) duration: Option<Duration>,
+    pub(crate) failing_max: Option<u16>,
     pub(crate) ready_timeout: Duration,
     pub(crate) settle: Duration,
     pub(crate) date: Option<Date>,
@@ -174,7 +176,11 @@ impl File {
             });
             let has_same_faults =
                 changed.services.iter().zip(&file.services).all(|(one, other)| {
-                    one.faults == other.faults
+                    let deploys = |own: &Service| {
+                        (own.failing_max, own.has_zero_downtime, own.next.is_some())
+                    };
+                    deploys(one) == deploys(other)
+                        && one.faults == other.faults
                         && one.disk == other.disk
                         && one.aliases == other.aliases
                 });
@@ -285,7 +291,7 @@ impl Context<'_> {
             services.filter_map(|one| noted(one.map(Some), &mut problems)).collect();
         let workload =
             noted(root.optional("workload", |node| workload::read(self, node)), &mut problems);
-        let scripts = noted(script::read(self, root.entries_of("scripts")), &mut problems);
+        let mut scripts = noted(script::read(self, root.entries_of("scripts")), &mut problems);
         let date = root.optional("date", |date| {
             Date::try_from(date.text().trim().to_owned()).map_err(|why| date.problem(why))
         });
@@ -304,11 +310,14 @@ impl Context<'_> {
             return Err(problems);
         }
         service::connect(self, &mut services, nodes)?;
+        upgrade::connect(self, &mut services)?;
+        script::connect(&mut scripts, &services, root.entries_of("scripts"))?;
         for target in workload.iter().flat_map(|workload| &workload.targets) {
             let (service, index) = target.place;
-            services[service].replicas[usize::from(index)]
-                .ready
-                .get_or_insert(Ready::Port(target.port));
+            let Service { replicas, next, .. } = &mut services[service];
+            for all in next.iter_mut().map(|next| &mut next.replicas).chain([replicas]) {
+                all[usize::from(index)].ready.get_or_insert(Ready::Port(target.port));
+            }
         }
         let periods: Duration = services.iter().map(|service| service.start_period).sum();
         let ready_timeout =
@@ -320,6 +329,7 @@ impl Context<'_> {
             scripts,
             duration,
             ready_timeout,
+            failing_max: root.optional("max_failing", service::failing_max)?,
             date,
             known_failures,
             settle,

@@ -54,7 +54,7 @@ impl<'a> Surroundings<'a> {
     pub(super) fn read(
         context: &'a Context<'a>,
         node: &Node,
-        image: Option<Arc<Image>>,
+        image: Option<(Arc<Image>, Option<Arc<Image>>)>,
     ) -> Read<Self> {
         let mut environment =
             BTreeMap::from(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));

@@ -106,7 +106,21 @@ fn commands(model: Model, has_acks: bool) -> Vec<String> {
             };
             vec![acquire, if_equal("'DEL', KEYS[1]", "{{owner}}")]
         }
-        Model::Queue { .. } => {
+        Model::Log => {
+            let read = "local all = redis.call('LRANGE', KEYS[1], ARGV[1], ARGV[1] + 99) \
+                for i, value in ipairs(all) do all[i] = {ARGV[1] + i - 1, value} end return all";
+            vec![
+                script(read, "{{offset}}"),
+                script("return redis.call('RPUSH', KEYS[1], ARGV[1]) - 1", "{{value}}"),
+            ]
+        }
+        Model::Transactions(_) => {
+            let all = "local all = {} for _, step in ipairs(cjson.decode(ARGV[1])) do \
+                if step.value then redis.call('RPUSH', step.key, step.value) \
+                else all[#all + 1] = redis.call('LRANGE', step.key, 0, -1) end end return all";
+            vec![script(all, "{{steps}}")]
+        }
+        Model::Queue(_) => {
             let dequeue = if has_acks { "RPOPLPUSH {{key}} {{key}}" } else { "RPOP {{key}}" };
             plain(&["LPUSH {{key}} {{value}}", dequeue, "LREM {{key}} 0 {{value}}"])
         }

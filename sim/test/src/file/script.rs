@@ -6,6 +6,8 @@ use starling_guest::Program;
 
 use super::node::Node;
 use super::program::Surroundings;
+use super::service::Service;
+use super::shape::choices;
 use super::volumes::Disk;
 use super::{Context, Problem, Read, label};
 
@@ -13,6 +15,7 @@ use super::{Context, Problem, Read, label};
 const TRY_AGAIN: u16 = 75;
 
 const SCRIPTS_MAX: usize = 100;
+const CONTROL: &str = "/usr/local/bin/starling-service";
 
 #[derive(Debug)]
 pub(crate) struct Script {
@@ -24,6 +27,8 @@ pub(crate) struct Script {
     pub(crate) is_continuous: bool,
     pub(crate) timeout: Duration,
     pub(crate) inconclusive: Vec<u16>,
+    /// The places of the services that it may stop and start.
+    pub(crate) controls: Vec<usize>,
     pub(crate) missing: Vec<Problem>,
 }
 
@@ -35,6 +40,9 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
     for (key, node) in entries {
         let node = context.fill(node, None)?;
         let mut around = Surroundings::read(context, &node, None)?;
+        if node.get("controls").is_some() {
+            around.disk.0.insert(CONTROL.into(), Some(include_bytes!("starling-service").into()));
+        }
         let runs = match (node.get("when").map(Node::text), node.get("runs")) {
             (Some("during_faults"), runs) => {
                 Some(runs.map_or(Ok(10), |runs| runs.number(1..=1_000))?)
@@ -55,6 +63,7 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
                 .optional("timeout", |time| time.time(1))?
                 .unwrap_or(Duration::from_secs(60)),
             inconclusive: codes.unwrap_or(vec![TRY_AGAIN]),
+            controls: Vec::new(),
             missing: around.missing,
         });
         disk.1.extend(around.disk.1);
@@ -74,4 +83,26 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
         Ok(Script { program: disk.add_to(script.program), ..script })
     };
     scripts.into_iter().zip(entries).map(with_disk).collect()
+}
+
+/// Reads the key `controls` of each script.
+pub(super) fn connect(
+    scripts: &mut [Script],
+    services: &[Service],
+    entries: &[(Node, Node)],
+) -> Read<()> {
+    let lasting = || (0..services.len()).filter(|at| !services[*at].runs_once);
+    let find = |item: &Node| {
+        lasting().find(|at| services[*at].name == item.text()).ok_or_else(|| {
+            let advice = choices(item.text(), lasting().map(|at| services[at].name.as_str()));
+            item.problem(format!("`{}` is no service that keeps running. {advice}", item.text()))
+        })
+    };
+    for (script, (_, node)) in scripts.iter_mut().zip(entries) {
+        script.controls = match node.is_on("controls") {
+            Ok(has_all) => lasting().filter(|_| has_all).collect(),
+            Err(_) => node.items_of("controls").iter().map(find).collect::<Read<_>>()?,
+        };
+    }
+    Ok(())
 }

@@ -1,9 +1,11 @@
 //! The entries of `services`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use starling_guest::Program;
+use starling_image::Image;
 
 use starling_harness::internal::{FileSystem, check_name};
 
@@ -13,7 +15,7 @@ use super::program::{self, Surroundings};
 use super::ready::Ready;
 use super::shape::choices;
 use super::volumes::Volume;
-use super::{Context, Problem, Read, faults, images, keys, ready};
+use super::{Context, Problem, Read, faults, images, keys, ready, upgrade};
 
 const REPLICAS_MAX: u16 = 100;
 
@@ -45,6 +47,13 @@ pub(crate) struct Service {
     pub(crate) runs_once: bool,
     /// What its health check adds to the time for readiness.
     pub(crate) start_period: Duration,
+    pub(crate) failing_max: Option<u16>,
+    pub(crate) has_zero_downtime: bool,
+    /// The longest `stop_grace_period` that one of its versions names.
+    pub(crate) grace: Duration,
+    pub(crate) next: Option<Box<Service>>,
+    /// What runs before this version does, each with its line.
+    pub(crate) migration: Vec<(usize, Program)>,
     pub(crate) missing: Vec<Problem>,
 }
 
@@ -111,8 +120,32 @@ pub(super) fn read(
     inherited: &faults::Chosen,
     disk: Option<&Node>,
 ) -> Read<Service> {
-    let (name, count) = context.layout.0[place].clone();
-    let (restart, image) = (restart(node)?, images::read(context, &name, node)?);
+    let name = &context.layout.0[place].0;
+    let image = images::read(context, name, node)?;
+    let mut service = version(context, place, node, (inherited, disk), (image.clone(), None))?;
+    if let Some(node) = node.optional("upgrade", |keys| upgrade::next_version(node, keys))? {
+        let images = (images::read(context, &format!("the upgrade of {name}"), &node)?, image);
+        let next = version(context, place, &node, (inherited, disk), images)?;
+        service.missing.extend(next.missing.clone());
+        service.start_period = service.start_period.max(next.start_period);
+        service.grace = service.grace.max(next.grace);
+        service.next = Some(next.into());
+    }
+    service.missing.sort();
+    service.missing.dedup();
+    Ok(service)
+}
+
+/// Reads one version of a service. A later one also has the image of the `first`.
+fn version(
+    context: &Context<'_>,
+    place: usize,
+    node: &Node,
+    (inherited, disk): (&faults::Chosen, Option<&Node>),
+    (image, first): (Option<Arc<Image>>, Option<Arc<Image>>),
+) -> Read<Service> {
+    let ((name, count), restart) = (context.layout.0[place].clone(), restart(node)?);
+    let grace = node.optional("stop_grace_period", |time| time.time(0))?.unwrap_or_default();
     if let Some((key, value)) = keys::CONTAINER
         .iter()
         .find_map(|key| Some((key.0, node.get(key.0)?)))
@@ -122,8 +155,8 @@ pub(super) fn read(
     }
     let mut ports = ready::ports(&[node.items_of("ports"), node.items_of("expose")].concat())?;
     let needs_port = !ports.is_empty();
-    let mut start_period = node.optional("healthcheck", ready::start_period)?.unwrap_or_default()
-        + node.optional("stop_grace_period", |time| time.time(0))?.unwrap_or_default();
+    let mut start_period =
+        node.optional("healthcheck", ready::start_period)?.unwrap_or_default() + grace;
     if let Some(config) = image.as_ref().map(|image| &image.config) {
         let exposed = Vec::from_iter(
             config.ports.iter().filter(|_| !needs_port).map(|port| node.with_text(port)),
@@ -132,10 +165,18 @@ pub(super) fn read(
         let has_check = !config.health_test.is_empty() || node.get("healthcheck").is_some();
         start_period += ready::LISTEN_WITHIN + config.healthy_within * has_check.into();
     }
-    let (mut replicas, mut missing) = (Vec::new(), Vec::new());
+    let (mut replicas, mut missing, mut migration) = (Vec::new(), Vec::new(), Vec::new());
     for index in 0..count {
         let node = context.fill(node, Some((place, index)))?;
-        let mut around = Surroundings::read(context, &node, image.clone())?;
+        let mut around =
+            Surroundings::read(context, &node, image.clone().map(|own| (own, first.clone())))?;
+        for (line, program) in
+            hooks(context, &mut around, node.items_of("migration"), index, false)?
+        {
+            migration.push((line, around.disk.add_to(program)));
+        }
+        // A migration has a disk of its own.
+        around.is_prepared = false;
         let pre_start = hooks(context, &mut around, node.items_of("pre_start"), index, true)?;
         let mut program = around.service(&node)?;
         program = pre_start
@@ -152,8 +193,6 @@ pub(super) fn read(
         replicas.push(Replica { program, ready, post_ready });
         missing.extend(around.missing);
     }
-    missing.sort();
-    missing.dedup();
     let faults =
         node.optional("faults", |list| faults::read(list, inherited))?.unwrap_or(inherited.clone());
     Ok(Service {
@@ -170,11 +209,20 @@ pub(super) fn read(
         runs_once: node.is_on("one_shot")?,
         start_period,
         aliases: Vec::new(),
+        failing_max: node.optional("max_failing", failing_max)?,
+        has_zero_downtime: node.is_on("zero_downtime")?,
+        grace,
+        next: None,
+        migration,
         has_image: image.is_some(),
         ports,
         needs_port,
         missing,
     })
+}
+
+pub(super) fn failing_max(node: &Node) -> Read<u16> {
+    node.number(1..=MACHINES_MAX)
 }
 
 /// The restart policy, without a number of attempts.

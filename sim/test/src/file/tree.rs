@@ -14,6 +14,8 @@ use super::volumes::{self, follow};
 #[derive(Debug)]
 pub(super) struct Files {
     pub(super) image: Arc<Image>,
+    /// That of the service's first version.
+    pub(super) first: Arc<Image>,
     /// The innermost one counts, and of two at one path the later one.
     pub(super) mounts: Vec<Mounted>,
     /// Folders that are there even if nothing else has them.
@@ -33,8 +35,10 @@ pub(super) struct Mounted {
 
 #[derive(Debug)]
 pub(super) enum Contents {
-    /// What the image has at the target. A new volume starts like this.
+    /// What the image has at the target.
     Image,
+    /// What the first image has there. A new volume starts like this.
+    Volume,
     /// A real path without symbolic links.
     Real(PathBuf),
     /// One file, or an empty folder.
@@ -63,11 +67,11 @@ impl Files {
         all.filter_map(move |one| one.strip_prefix(path).ok())
     }
 
-    fn of_image(&self, path: &Path) -> Option<TreeEntry> {
-        let found = self.image.entry(path)?;
+    fn of_image(image: &Image, path: &Path) -> Option<TreeEntry> {
+        let found = image.entry(path)?;
         let body = match &found.kind {
             Kind::Folder(_) => Body::Folder,
-            Kind::File(name, len) => Body::Real(self.image.files.join(name), *len),
+            Kind::File(name, len) => Body::Real(image.files.join(name), *len),
             Kind::Link(text) => Body::Link(OsStr::from_bytes(text).into()),
             Kind::Fifo => Body::Fifo,
             _ => return None,
@@ -96,7 +100,8 @@ impl Tree for Files {
     fn entry(&self, path: &Path) -> Option<TreeEntry> {
         let (mount, rest) = self.mount(path)?;
         let found = match &mount.contents {
-            Contents::Image => self.of_image(path),
+            Contents::Image => Self::of_image(&self.image, path),
+            Contents::Volume => Self::of_image(&self.first, path),
             Contents::Real(source) => self.of_host(source.iter().chain(rest).collect()),
             Contents::Given(entry) => (mount.target == path).then(|| entry.clone()),
         };
@@ -112,8 +117,9 @@ impl Tree for Files {
             .mount(folder)
             .map(|(mount, rest)| (&mount.contents, rest))
         {
-            Some((Contents::Image, _)) => {
-                let all = self.image.entry(folder).and_then(|found| found.children());
+            Some((kind @ (Contents::Image | Contents::Volume), _)) => {
+                let image = if let Contents::Image = kind { &self.image } else { &self.first };
+                let all = image.entry(folder).and_then(|found| found.children());
                 all.into_iter().flatten().map(|(name, _)| OsStr::from_bytes(name).into()).collect()
             }
             Some((Contents::Real(source), rest)) => {

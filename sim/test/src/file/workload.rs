@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use starling_guest::Program;
+use starling_harness::transactions::Isolation;
 
 use super::node::{Node, Value};
 use super::placeholders::Place;
@@ -13,10 +14,14 @@ use super::strict::Strict;
 use super::{Context, Problem, Read, keys, label, service};
 
 /// Keys that only some models or protocols have, with those.
-const ONLY_WITH: [(&str, &[&str]); 12] = [
-    ("max_value_size", &["register", "set", "queue"]),
+const ONLY_WITH: [(&str, &[&str]); 16] = [
+    ("isolation", &["transactions"]),
+    ("exactly_once", &["queue"]),
+    ("ordered", &["queue"]),
+    ("exclusive", &["queue"]),
+    ("max_value_size", &["register", "set", "queue", "log"]),
     ("eventual", &["counter"]),
-    ("lease", &["lock"]),
+    ("lease", &["lock", "queue"]),
     ("fencing", &["lock"]),
     ("renewal", &["lock"]),
     ("redelivery", &["queue"]),
@@ -58,9 +63,19 @@ pub(crate) enum Model {
         has_tokens: bool,
         is_renewed: bool,
     },
-    Queue {
-        redelivery: Duration,
-    },
+    Queue(Promises),
+    Log,
+    Transactions(Isolation),
+}
+
+/// What a queue promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Promises {
+    pub(crate) redelivery: Duration,
+    pub(crate) is_exactly_once: bool,
+    pub(crate) is_ordered: bool,
+    /// How long a consumer has a message to itself.
+    pub(crate) lease: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -78,6 +93,8 @@ pub(crate) struct Target {
     /// Such as `db-1:6379`.
     pub(crate) address: String,
     pub(crate) has_tls: bool,
+    /// The number of its node, if it gets no requests while it is deployed.
+    pub(crate) balanced: Option<u32>,
 }
 
 impl Model {
@@ -92,7 +109,9 @@ impl Model {
             Self::Counter { .. } => &[("read", &[]), ("add", &["amount"])],
             Self::Lock { lease: None, .. } => &[("acquire", &["owner"]), ("release", &["owner"])],
             Self::Lock { .. } => &[("acquire", &["owner", "lease_ms"]), ("release", &["owner"])],
-            Self::Queue { .. } => {
+            Self::Log => &[("read", &["offset"]), ("append", &["value"])],
+            Self::Transactions(_) => &[("transaction", &["steps"])],
+            Self::Queue(_) => {
                 &[("enqueue", &["value"]), ("dequeue", &[]), ("ack", &["value", "receipt"])]
             }
         }
@@ -122,9 +141,25 @@ impl Model {
                 has_tokens: node.is_on("fencing")?,
                 is_renewed: node.is_on("renewal")?,
             },
-            Some("queue") => Self::Queue {
-                redelivery: time("redelivery", 0)?.unwrap_or(Duration::from_secs(10)),
-            },
+            Some("queue") => {
+                let lease = time("lease", 1)?;
+                let redelivery =
+                    time("redelivery", 0)?.or(lease).unwrap_or(Duration::from_secs(10));
+                let is_exclusive = node.is_on("exclusive")?;
+                if lease.is_some_and(|lease| !is_exclusive || lease > redelivery) {
+                    return node.need("lease")?.refuse("the `lease` of a queue needs `exclusive: true`, and must end within `redelivery`");
+                }
+                Self::Queue(Promises {
+                    redelivery,
+                    is_exactly_once: node.is_on("exactly_once")?,
+                    is_ordered: node.is_on("ordered")?,
+                    lease: is_exclusive.then_some(lease.unwrap_or(redelivery)),
+                })
+            }
+            Some("log") => Self::Log,
+            Some("transactions") => Self::Transactions(
+                node.optional("isolation", isolation)?.unwrap_or(Isolation::Serializable),
+            ),
             Some(_) | None => Self::None,
         })
     }
@@ -158,9 +193,15 @@ pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
         }
     };
     // Each read of a set has all values.
-    let most = if model == Model::Set { 64 << 10 } else { 16 << 20 };
+    let most = if matches!(model, Model::Set | Model::Log) { 64 << 10 } else { 16 << 20 };
+    let operations = operations(whole, model, &protocol)?;
+    if node.is_on("exclusive")? && !operations.iter().any(|name| name == "ack") {
+        return node
+            .need("exclusive")?
+            .refuse("`exclusive` needs the operation `ack`. Without that, use `exactly_once`");
+    }
     Ok(Workload {
-        operations: operations(whole, model, &protocol)?,
+        operations,
         model,
         protocol,
         targets,
@@ -171,6 +212,26 @@ pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
         strict: node.optional("strict", Strict::read)?,
         is_base64: node.get("encoding").is_some(),
         missing,
+    })
+}
+
+/// Reads a level, also as SQL spells it.
+fn isolation(node: &Node) -> Read<Isolation> {
+    const LEVELS: [(&str, Isolation); 6] = [
+        ("read_committed", Isolation::ReadCommitted),
+        ("snapshot", Isolation::Snapshot),
+        ("snapshot_isolation", Isolation::Snapshot),
+        ("repeatable_read", Isolation::Snapshot),
+        ("serializable", Isolation::Serializable),
+        ("strict_serializable", Isolation::StrictSerializable),
+    ];
+    let name = node.text().trim().to_lowercase().replace([' ', '-'], "_");
+    LEVELS.iter().find(|level| level.0 == name).map(|level| level.1).ok_or_else(|| {
+        node.problem(format!(
+            "`{}` is no isolation level. {}",
+            node.text(),
+            choices(&name, LEVELS.map(|level| level.0))
+        ))
     })
 }
 
@@ -210,7 +271,17 @@ fn targets(context: &Context<'_>, node: &Node) -> Read<Vec<Target>> {
             for place in (0..*count).map(|index| (service, index)) {
                 let [own, .., ip] = layout.parts(place);
                 if [name, &own, &ip].iter().any(|known| *known == host) {
-                    found.push(Target { place, port, has_tls, address: format!("{own}:{port}") });
+                    let is_balanced =
+                        context.root.entries_of("services")[service].1.is_on("zero_downtime")?;
+                    let before: u16 = layout.0[..service].iter().map(|(_, count)| count).sum();
+                    let balanced = is_balanced.then_some(u32::from(before + place.1 + 1));
+                    found.push(Target {
+                        place,
+                        port,
+                        has_tls,
+                        balanced,
+                        address: format!("{own}:{port}"),
+                    });
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use starling_guest::internal::Child;
-use starling_harness::internal::{Demand, Stated, explain};
+use starling_harness::internal::{Demand, Stated, explain, is_out_of_rotation};
 use starling_harness::{Client, Outcome};
 use starling_world::process::{self, ProcessId};
 use starling_world::system;
@@ -14,7 +14,7 @@ use super::wire::Wire;
 use super::{assertions, command, http, resp};
 use crate::file::placeholders;
 use crate::file::text::shown;
-use crate::file::workload::{Protocol, Workload};
+use crate::file::workload::{Protocol, Target, Workload};
 
 /// An operation by its name in the file, with its fields.
 pub(super) struct Request {
@@ -52,6 +52,8 @@ pub(super) struct Reply {
 
 /// Why a request has not succeeded.
 pub(super) enum Miss {
+    /// There was no connection to send it on.
+    Unsent(String),
     Failed(String),
     Unknown(String),
 }
@@ -93,41 +95,22 @@ pub(super) async fn perform<R>(
         STATES.with_borrow_mut(|all| all.remove(&process::current())).unwrap_or_default();
     let misses = if state.misses.0 == client.operation { state.misses.1 } else { 0 };
     // Last operations have ids in a row, so they meet each target. One that refuses is passed over.
-    let place = client
-        .target
-        .unwrap_or(client.operation as usize + misses)
-        .checked_rem(workload.targets.len());
-    let target = place.map_or("", |place| &workload.targets[place].address);
+    let first = client.target.unwrap_or(client.operation as usize + misses);
+    let mut target = in_rotation(workload, first);
     let mut request = request.with("id", client.operation).with("client", client.number.0);
     if request.name == "ack" {
         request = request.with("receipt", state.receipt.take());
     }
-    let reply = match &workload.protocol {
-        Protocol::Resp(resp) => {
-            resp::send(resp, &request, target, workload.timeout, &mut state.wires).await
-        }
-        Protocol::Http(http) => {
-            http::send(
-                http,
-                &request,
-                &workload.targets[place.unwrap_or_default()],
-                workload.timeout,
-            )
-            .await
-        }
-        Protocol::Command { program, may_exit } => {
-            command::send(
-                (program, *may_exit),
-                &request,
-                target,
-                workload.timeout,
-                &mut state.child,
-            )
-            .await
-        }
+    let mut reply = send(workload, &request, target, &mut state).await;
+    // A load balancer tries the next replica too, if this one has left since it was picked.
+    if matches!(reply, Err(Miss::Unsent(_))) && target.is_some_and(is_out) {
+        target = in_rotation(workload, first);
+        reply = send(workload, &request, target, &mut state).await;
+    }
+    let about = match target {
+        Some(target) => format!("{} at {}", request.name, target.address),
+        None => request.name,
     };
-    let about =
-        if target.is_empty() { request.name } else { format!("{} at {target}", request.name) };
     let response = reply.and_then(|reply| {
         state.receipt = reply.receipt.clone();
         decode(&reply.result).map_err(|wanted| invalid(&about, &reply, wanted))
@@ -136,12 +119,40 @@ pub(super) async fn perform<R>(
     STATES.with_borrow_mut(|all| all.insert(process::current(), state));
     let (outcome, why) = match response {
         Ok(response) => return Outcome::Ok(response),
-        Err(Miss::Failed(why)) => (Outcome::Failed, why),
+        Err(Miss::Unsent(why) | Miss::Failed(why)) => (Outcome::Failed, why),
         Err(Miss::Unknown(why)) => (Outcome::Unknown, why),
     };
     system::print("stderr", || format!("{about}: {}", why.lines().next().unwrap_or_default()));
     explain(format!("{about}: {why}"));
     outcome
+}
+
+/// The first target from this place on that gets requests now. If none does, the one there.
+fn in_rotation(workload: &Workload, place: usize) -> Option<&Target> {
+    let (before, after) = workload.targets.split_at(place.checked_rem(workload.targets.len())?);
+    after.iter().chain(before).find(|target| !is_out(target)).or(after.first())
+}
+
+fn is_out(target: &Target) -> bool {
+    target.balanced.is_some_and(is_out_of_rotation)
+}
+
+async fn send(
+    workload: &Workload,
+    request: &Request,
+    target: Option<&'static Target>,
+    state: &mut State,
+) -> Result<Reply, Miss> {
+    let (address, limit) = (target.map_or("", |target| &target.address), workload.timeout);
+    match &workload.protocol {
+        Protocol::Resp(resp) => resp::send(resp, request, address, limit, &mut state.wires).await,
+        Protocol::Http(http) => {
+            http::send(http, request, target.expect("the file has a target for HTTP"), limit).await
+        }
+        Protocol::Command { program, may_exit } => {
+            command::send((program, *may_exit), request, address, limit, &mut state.child).await
+        }
+    }
 }
 
 /// A result that means nothing is a violation: a value may have been damaged.

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use starling_events::world;
 use starling_harness::internal::FileSystem;
 use starling_harness::page::{Story, Told};
+use starling_harness::plan::Plan as _;
 use starling_harness::report::{Report, Verdict};
 use starling_harness::subject::Subject as _;
 use starling_harness::sweep::{self, Summary};
-use starling_harness::{Faults, Sim, output};
+use starling_harness::{Fault, Faults, Sim, output};
 
 use super::{advice, models, script, service};
 use crate::file::{File, Problem};
@@ -33,6 +34,12 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
             models::add(sim, file, workload, 1, Some(2))
         });
     }
+    if file.services.iter().any(|one| one.next.is_some()) {
+        doctor.clients("upgrade", &[], |sim| {
+            let upgraded = file.services.iter().filter(|one| one.next.is_some());
+            sim.faults(upgraded.fold(Faults::none(), |all, one| all.on(&one.name, Fault::Upgrade)));
+        });
+    }
     // A script after the faults may check what the workload and other scripts have done.
     let mut scripts: Vec<_> = file.scripts.iter().collect();
     scripts.sort_by_key(|one| one.runs.is_none());
@@ -42,7 +49,7 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
         earlier.push(one);
         let works = doctor.clients(&format!("script {}", one.name), &one.missing, |sim| {
             workload.inspect(|workload| models::add(sim, file, workload, 1, Some(2)));
-            earlier.iter().for_each(|one| script::add(sim, one, None));
+            earlier.iter().for_each(|one| script::add(sim, file, one, None));
         });
         earlier.pop_if(|_| !works);
     }
@@ -158,7 +165,11 @@ impl Doctor<'_> {
             sim.length(Duration::from_secs(20));
             add(sim);
         });
-        let plan = sim.draw(1);
+        let is_calm = sim.catalog().faults.is_empty();
+        let mut plans = (1..).map(|seed| sim.draw(seed));
+        let plan = plans
+            .find(|plan| is_calm || plan.faults().len() == 1)
+            .expect("some seeds have a single incident");
         let (limit, started) = (self.limit, Instant::now());
         let run = |number: u8| {
             let mut status = output::Status::default();

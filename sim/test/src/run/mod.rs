@@ -7,6 +7,8 @@ mod assertions;
 mod client;
 mod command;
 mod confinement;
+mod control;
+mod deploy;
 mod doctor;
 mod handover;
 mod http;
@@ -49,10 +51,11 @@ fn simulation(file: &'static File) -> Sim {
         if let Some(workload) = &file.workload {
             models::add(sim, file, workload, workload.clients, workload.rate);
         }
-        file.scripts.iter().for_each(|one| script::add(sim, one, one.runs));
+        file.scripts.iter().for_each(|one| script::add(sim, file, one, one.runs));
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
         file.duration.inspect(|duration| sim.length(*duration));
         sim.faults(faults(file));
+        file.failing_max.inspect(|most| sim.max_failing((*most).into()));
         file.images.iter().for_each(|one| sim.image(&one.name, &one.image.digest));
         file.known_failures.iter().for_each(|known| sim.known_failure(known.clone()));
     })

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use starling_harness::internal::{FIRST_PROBE, Recovery};
+use starling_harness::transactions::Isolation;
 use starling_harness::{Clients, Outcome, Rng, Sim, linearizable};
 
 use super::client::{self, Request};
 use super::strict;
-use super::values::{Decoded, Values, number, success};
+use super::values::{Decoded, Values, number, offset, success};
 use crate::file::File;
 use crate::file::strict::Strict;
-use crate::file::workload::{Model, Workload};
+use crate::file::workload::{Model, Promises, Workload};
 
 /// Adds so many `clients`, and the check. After the faults they read at each target, and then each
 /// other kind of operation must succeed.
@@ -41,7 +42,9 @@ pub(super) fn add(
         Model::Set => load.set(),
         Model::Counter { is_eventual } => load.counter(is_eventual),
         Model::Lock { lease, has_tokens, is_renewed } => load.lock(lease, has_tokens, is_renewed),
-        Model::Queue { redelivery } => load.queue(redelivery),
+        Model::Queue(promises) => load.queue(promises),
+        Model::Log => load.log(),
+        Model::Transactions(isolation) => load.transactions(isolation),
     }
 }
 
@@ -229,7 +232,7 @@ impl Load<'_> {
         self.sim.check(if is_renewed { check.renewed() } else { check });
     }
 
-    fn queue(&mut self, redelivery: Duration) {
+    fn queue(&mut self, Promises { redelivery, is_exactly_once, is_ordered, lease }: Promises) {
         use starling_harness::queue::{Op, Queue, Response};
         let encode = |op: &Op, values: Values| {
             let request = |name| Request::new(name, values.name("queue"));
@@ -239,15 +242,25 @@ impl Load<'_> {
             request(if let Op::Enqueue(_) = op { "enqueue" } else { "ack" })
                 .with("value", values.text(*value))
         };
-        let decode = |op: &Op, result: &Value, values: Values| match matches!(
+        let decode = move |op: &Op, result: &Value, values: Values| match matches!(
             op,
             Op::Enqueue(_) | Op::Ack { .. }
         ) {
+            true if is_exactly_once
+                && matches!(op, Op::Ack { .. })
+                && (*result == false || *result == 0) =>
+            {
+                Ok(Response::Rejected)
+            }
             true => Ok(Response::Done),
             false => values.value(result).map(Response::Message),
         };
         let queue =
             if self.has("ack") { Queue::default().with_acks(redelivery) } else { Queue::default() };
+        let queue = if is_exactly_once { queue.exactly_once() } else { queue };
+        let queue = lease
+            .into_iter()
+            .fold(if is_ordered { queue.ordered() } else { queue }, Queue::exclusive);
         let is_unreliable = self.strict.unreliable_clients;
         let queue = if is_unreliable { queue.until_acked() } else { queue };
         let recovery = self
@@ -263,6 +276,73 @@ impl Load<'_> {
                 if is_unreliable { strict::unreliable(next, redelivery, true) } else { Some(next) }
             });
         self.sim.check(queue);
+    }
+
+    fn log(&mut self) {
+        use starling_harness::log::{self, Log, Op, Response};
+        let encode = |op: &Op, values: Values| match op {
+            Op::Append(value) => {
+                Request::new("append", values.name("log")).with("value", values.text(*value))
+            }
+            Op::Read { from } | Op::LastRead { from } => {
+                Request::new("read", values.name("log")).with("offset", *from)
+            }
+            _ => unreachable!("the log has no other operation"),
+        };
+        let decode = |op: &Op, result: &Value, values: Values| {
+            if let Op::Append(_) = op {
+                offset(result).map(Response::Offset)
+            } else {
+                values.records(result).map(Response::Records)
+            }
+        };
+        let last = repeat_n(Op::READ_ALL, self.targets).chain([Op::Append(1)]);
+        let recovery = self.recovery(
+            Duration::ZERO,
+            &[("append", Op::Append), ("read", |_| Op::Read { from: 0 })],
+        );
+        log::set_up(self.clients(Op::draw, encode, decode)).recovery(recovery).last(last);
+        self.sim.check(if self.strict.no_duplicates {
+            Log::default().without_duplicates()
+        } else {
+            Log::default()
+        });
+    }
+
+    fn transactions(&mut self, isolation: Isolation) {
+        use starling_harness::transactions::{self, Op, Response, Step, Transactions};
+        let encode = |op: &Op, values: Values| {
+            let steps = op.steps().into_iter().map(|step| match step {
+                Step::Read(key) => json!({ "op": "read", "key": values.name(key) }),
+                Step::Append { key, value } => {
+                    json!({ "op": "append", "key": values.name(key), "value": values.text(value) })
+                }
+                _ => unreachable!("a transaction has no other step"),
+            });
+            Request::new("transaction", values.name("transactions"))
+                .with("steps", Value::from_iter(steps))
+        };
+        let decode = |op: &Op, result: &Value, values: Values| {
+            let reads = op.steps().iter().filter(|step| matches!(step, Step::Read(_))).count();
+            let lists = result.as_array().filter(|_| reads > 0).map_or(&[][..], Vec::as_slice);
+            if lists.len() != reads || *result == false {
+                return Err(
+                    "an array with a list for each read (an abort is `failed`, or in `no_effect`)",
+                );
+            }
+            lists
+                .iter()
+                .map(|list| values.all(list))
+                .collect::<Decoded<_>>()
+                .map(Response::Committed)
+        };
+        // These may be repeated, so they have a key that nobody reads.
+        let append = |value| Op::Transaction(vec![Step::Append { key: 0, value }]);
+        let recovery = self.recovery(Duration::ZERO, &[("transaction", append)]);
+        transactions::set_up(self.clients(Op::draw, encode, decode))
+            .recovery(recovery)
+            .last([append(1)]);
+        self.sim.check(Transactions::new(isolation));
     }
 
     /// A probe for each of `kinds`, if the workload demands recovery. That may take `longer`.

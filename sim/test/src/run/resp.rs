@@ -25,7 +25,7 @@ pub(super) async fn send(
     let kept = wires.remove(target).and_then(|mut wire| wire.is_idle().then_some(wire));
     let (mut wire, password) = match kept {
         Some(wire) => (wire, None),
-        None => (Wire::connect(target, limit).await.map_err(Miss::Failed)?, resp.password.clone()),
+        None => (Wire::connect(target, limit).await.map_err(Miss::Unsent)?, resp.password.clone()),
     };
     let exchange = async {
         if let Some(password) = password {

@@ -23,13 +23,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::assertions::tapped;
 
-use super::{http, wire, with_output};
+use super::{control, deploy, http, wire, with_output};
 use crate::file::File;
 use crate::file::ready::{LISTEN_WITHIN, Ready};
 use crate::file::service::{Service, Stage};
 
 /// The pause between two looks at something that is not there yet.
-const POLL: Duration = Duration::from_millis(50);
+pub(super) const POLL: Duration = Duration::from_millis(50);
 
 /// The time for one check of a port or a URL.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
@@ -68,10 +68,9 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
             sim.role(name, replicas.len(), |_| std::future::pending::<()>());
             continue;
         }
+        let is_controlled = file.scripts.iter().any(|script| script.controls.contains(&place));
         let process = move |server| async move {
-            let mutant = file.mutants.iter().find(|mutant| starling_guest::mutant(&mutant.name));
-            let services = mutant.map_or(&file.services, |mutant| &mutant.services);
-            Process { services, place, server }.run().await
+            Process { services: planted(file), place, server, is_controlled }.run().await
         };
         let role = sim
             .role(name, replicas.len(), process)
@@ -79,6 +78,7 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
             .disk(*disk)
             .aliases(aliases)
             .ready_when(move |index| probe(place, index));
+        deploy::describe(role, file, place);
         if *has_image {
             role.without_folder();
         }
@@ -88,7 +88,13 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
     }
 }
 
-async fn probe(place: usize, index: usize) -> Result<(), String> {
+/// The services with the mutant of this run.
+pub(super) fn planted(file: &'static File) -> &'static [Service] {
+    let mutant = file.mutants.iter().find(|one| starling_guest::mutant(&one.name));
+    mutant.map_or(&file.services, |mutant| &mutant.services)
+}
+
+pub(super) async fn probe(place: usize, index: usize) -> Result<(), String> {
     let (reply, replied) = oneshot::channel();
     let known = state(place, index, |state| match state.stage {
         Stage::Completed => Some(Ok(())),
@@ -117,6 +123,8 @@ struct Process {
     services: &'static [Service],
     place: usize,
     server: Server,
+    /// A script may stop it.
+    is_controlled: bool,
 }
 
 impl Process {
@@ -126,11 +134,23 @@ impl Process {
         for (place, stage) in &service.needs {
             self.wait_for(*place, *stage).await;
         }
-        let program = tapped(&service.replicas[self.server.index].program);
+        let (program, replica) = (
+            tapped(&self.version().replicas[self.server.index].program),
+            (self.place, self.server.index),
+        );
+        if self.is_controlled {
+            tokio::select! {
+                biased;
+                () = control::while_stopped(replica, &program) => {}
+                _ = signal::shutdown() => return Ended("a script has stopped it".to_owned()),
+            }
+        }
+        let program = if service.runs_once { program.may_exit() } else { program };
         let exit = tokio::select! {
             biased;
-            exit = serve(if service.runs_once { program.may_exit() } else { program }) => exit,
+            exit = serve(program.clone()) => exit,
             never = self.attend() => match never {},
+            never = control::while_running(replica, &program), if self.is_controlled => match never {},
         };
         let fail = |why: &str| -> ! {
             system::fail(with_output(
@@ -238,7 +258,7 @@ impl Process {
 
     /// Checks once whether it is ready.
     async fn check(&self) -> Result<(), String> {
-        let ready = &self.services[self.place].replicas[self.server.index].ready;
+        let ready = &self.version().replicas[self.server.index].ready;
         if matches!(ready, None | Some(Ready::Command { .. })) {
             self.try_ports(ready.is_some())
                 .await
@@ -268,7 +288,7 @@ impl Process {
     /// so those only get some time. They count beside a health check too: one that asks a local
     /// socket already passes while an entrypoint sets up a database.
     async fn try_ports(&self, has_check: bool) -> Result<(), String> {
-        let (Service { ports, needs_port, .. }, mut closed) = (&self.services[self.place], Ok(()));
+        let (Service { ports, needs_port, .. }, mut closed) = (self.version(), Ok(()));
         for port in ports.iter().rev() {
             closed = self.connect(*port).await.map(drop);
             if closed.is_ok() {
@@ -316,6 +336,12 @@ impl Process {
             self.note(format!("it waits for {name}"));
             time::sleep(POLL).await;
         }
+    }
+
+    /// The version of its service that it runs.
+    fn version(&self) -> &'static Service {
+        let first = &self.services[self.place];
+        first.next.as_deref().filter(|_| self.server.is_upgraded).unwrap_or(first)
     }
 
     fn reach(&self, stage: Stage) {

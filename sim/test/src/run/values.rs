@@ -73,6 +73,21 @@ impl Values {
             .ok_or("a value as it was written")
     }
 
+    /// The offsets and values in a read of a log.
+    pub(super) fn records(self, result: &Value) -> Decoded<Vec<(u64, u64)>> {
+        const WANTED: &str =
+            "an array of records, each [offset, value] or an object with those keys";
+        let record = |item: &Value| {
+            let part = |at: usize, name: &str| item.get(at).or(item.get(name)).ok_or(WANTED);
+            Ok((offset(part(0, "offset")?)?, self.value(part(1, "value")?)?.ok_or(WANTED)?))
+        };
+        if result.is_null() {
+            Ok(Vec::new())
+        } else {
+            result.as_array().ok_or(WANTED)?.iter().map(record).collect()
+        }
+    }
+
     /// The numbers of the values in an array, or in a text with spaces or commas between them.
     pub(super) fn all<C: FromIterator<u64>>(self, result: &Value) -> Decoded<C> {
         let one = |item: &Value| self.value(item).transpose();
@@ -100,6 +115,14 @@ pub(super) fn number(result: &Value) -> Decoded<u64> {
     let number =
         result.as_u64().or_else(whole).or_else(|| result.as_str()?.parse().ok()).or(nothing);
     number.ok_or("a whole number from 0 on (for HTTP, `result` points to it)")
+}
+
+pub(super) fn offset(result: &Value) -> Decoded<u64> {
+    let is_there = result.is_number() || result.as_str().is_some_and(|text| !text.is_empty());
+    number(result)
+        .ok()
+        .filter(|_| is_there)
+        .ok_or("an offset: a whole number from 0 on (for HTTP, `result` points to it)")
 }
 
 /// Whether a compare-and-set or an acquisition has succeeded.

@@ -54,7 +54,7 @@ time.sleep(999)",
 #[test]
 fn a_plan_without_a_disk_has_no_writeback() {
     let project = Project::new(AGED);
-    let plan = project.expect("AGE=36 plan 1", 0, &[r#""disk":"ext4""#]);
+    let plan = project.expect("AGE=36 plan 2", 0, &[r#""disk":"ext4""#]);
     let plan = plan.split("variables ").next().unwrap();
     project.write("../old.json", &plan.replace(r#","disk":"ext4""#, ""));
     project.expect("AGE=36 replay old.json --seeds 1..9", 3, &[]);

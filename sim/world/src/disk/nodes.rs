@@ -43,6 +43,8 @@ pub struct Origin {
     pub adopted: BTreeSet<String>,
     /// It cannot be changed.
     pub is_read_only: bool,
+    /// Of the root folder: which version of its program the files are from.
+    pub version: u32,
 }
 
 /// The inode number of the root folder.

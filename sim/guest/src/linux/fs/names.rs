@@ -17,6 +17,10 @@ use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, errno, require};
 
+/// These files tell how far the set-up of a disk is. So they are wiped and rolled back with it.
+pub(crate) const SET_UP_BEGUN: &str = "/.set-up-begun";
+pub(crate) const SET_UP_DONE: &str = "/.set-up-done";
+
 /// The folders of a new disk, with their permissions.
 const FOLDERS: [(&str, u32); 5] = [
     ("/tmp", 0o1777),
@@ -30,7 +34,7 @@ const FOLDERS: [(&str, u32); 5] = [
 pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
     let now = volume::attributes_now(0);
     let mut failed = Path::new("/");
-    program.extras.root.as_ref().inspect(|own| root::mount(&*own.tree));
+    program.extras.root.as_ref().inspect(|own| root::mount(own));
     let install = |disk: &mut Disk| {
         disk.expose_garbage(program.has_garbage);
         disk.order_appends(program.extras.orders_appends);

@@ -16,19 +16,20 @@ use starling_harness::inputs;
 use starling_world::disk::{Attributes, Disk, Origin, ROOT_INODE};
 use starling_world::fence;
 
+use super::names::{SET_UP_BEGUN, SET_UP_DONE};
 use super::paths::{self, At, Node};
 use super::volume::{self, Stored, Volume};
 use super::{builtin, status};
 use crate::linux::task::process::Process;
 use crate::linux::{Error, Result, withheld};
-use crate::root::{Body, Tree, TreeEntry};
+use crate::root::{Body, Root, Tree, TreeEntry};
 
 /// The files that a container engine puts over those of an image.
 const OF_THE_ENGINE: [&str; 4] = ["/etc/hostname", "/etc/hosts", "/etc/mtab", "/etc/resolv.conf"];
 
-/// Makes `tree` the root of a new disk.
-pub(super) fn mount(tree: &dyn Tree) {
-    let Some(entry) = fence::lifted(|| tree.entry(Path::new("/"))) else { return };
+/// Makes `root` that of a new disk, or of one with another version.
+pub(super) fn mount(root: &Root) {
+    let Some(entry) = fence::lifted(|| root.tree.entry(Path::new("/"))) else { return };
     let new = attributes("/".into(), &entry);
     // A fault may have just killed the process.
     Volume::disk()
@@ -39,6 +40,36 @@ pub(super) fn mount(tree: &dyn Tree) {
             }
         })
         .ok();
+    let renew = |disk: &mut Disk| {
+        let known = &mut disk.attributes_mut(ROOT_INODE)?.origin.as_mut()?.version;
+        (std::mem::replace(known, root.version) != root.version)
+            .then(|| keep_only(disk, &root.volumes))
+    };
+    Volume::disk().with(renew).ok();
+}
+
+/// Removes all but the `volumes`, so that the rest is adopted anew. Like the unmount of an overlay,
+/// this syncs the disk.
+fn keep_only(disk: &mut Disk, volumes: &[PathBuf]) {
+    let marks = [SET_UP_BEGUN, SET_UP_DONE].map(PathBuf::from);
+    let (mut waiting, mut gone) = (vec![(PathBuf::from("/"), ROOT_INODE)], Vec::new());
+    let leads_to_kept = |path: &Path| volumes.iter().any(|kept| kept.starts_with(path));
+    while let Some((path, number)) = waiting.pop() {
+        if volumes.contains(&path) || marks.contains(&path) {
+            continue;
+        }
+        waiting.extend(
+            disk.children(number).into_iter().map(|(name, child)| (path.join(name), child)),
+        );
+        if let Some(origin) = disk.attributes_mut(number).and_then(|own| own.origin.as_mut()) {
+            origin.adopted.retain(|name| leads_to_kept(&path.join(name)));
+        }
+        gone.extend((number != ROOT_INODE && !leads_to_kept(&path)).then_some(path));
+    }
+    for path in gone.iter().rev() {
+        disk.remove_file(path).or_else(|_| disk.remove_dir(path)).expect("no fault hits a removal");
+    }
+    disk.sync_everything();
 }
 
 /// What is at `path`, for which the disk has no name in `folder`.

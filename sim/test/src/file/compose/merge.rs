@@ -81,7 +81,7 @@ pub(super) fn merge(key: &str, below: Node, above: Node) -> Node {
 }
 
 /// Merges two services. Their number of replicas has three spellings, and the upper one counts.
-pub(super) fn service(mut below: Node, above: Node) -> Node {
+pub(in crate::file) fn service(mut below: Node, above: Node) -> Node {
     if service::counts(&above).next().is_some() {
         below.take("replicas");
         below.take("scale");

@@ -35,7 +35,11 @@ pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()>
             .collect()
     };
     let (off, empty) = (remove(&is_off), remove(&is_empty));
-    let has_own_code = services.iter().any(|(_, node)| !is_only_an_image(node));
+    let is_own = |node: &Node| {
+        !is_only_an_image(node)
+            || node.get("upgrade").is_some_and(|next| next.get("build").is_some())
+    };
+    let has_own_code = services.iter().any(|(_, node)| is_own(node));
     for (_, node) in services {
         let linked = node
             .items_of("links")
@@ -61,7 +65,7 @@ pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()>
         }
         node.set("depends_on", needs);
         if has_own_code
-            && is_only_an_image(node)
+            && !is_own(node)
             && ["trusted", "disk", "torn_appends"].iter().all(|key| node.get(key).is_none())
         {
             node.set("trusted", node.with_text("true"));

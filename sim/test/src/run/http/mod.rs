@@ -38,7 +38,8 @@ pub(super) async fn send(
         // Once a redirect has made it a GET, no failure says that the operation had no effect.
         let is_original = outgoing.method == template.method;
         let refused = if is_original { Miss::Failed } else { Miss::Unknown };
-        let stream = wire::connect(&outgoing.address, limit).await.map_err(refused)?;
+        let unsent = if is_original { Miss::Unsent } else { Miss::Unknown };
+        let stream = wire::connect(&outgoing.address, limit).await.map_err(unsent)?;
         let late = |_| Miss::Unknown(format!("no response within {limit:?}"));
         let response =
             time::timeout_at(deadline, outgoing.exchange(stream)).await.map_err(late)??;
