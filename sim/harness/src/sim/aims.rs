@@ -1,5 +1,6 @@
 //! Draws faults that aim at the steps where bugs are likely: responses, syncs, starts.
 
+use super::Sim;
 use super::script::Planned;
 use crate::Fault;
 use crate::dice::{Dice, Die};
@@ -26,20 +27,25 @@ type Kinds = [(&'static str, Vec<NodeNo>)];
 /// In most cases, adds a few aimed faults to `faults`. A seed without faults stays calm.
 pub(super) fn add_series(dice: Dice, stage: &Stage, kinds: &Kinds, faults: &mut Vec<Planned>) {
     let mut aims = Aims { rng: dice.stream("aims", 0, 0), stage, kinds, faults };
-    if !aims.faults.is_empty() && aims.rng.chance(90) {
+    if !aims.faults.is_empty() && aims.rng.chance(85) {
         aims.series();
+        let mut more = Vec::new();
+        if aims.rng.chance(50) {
+            Aims { faults: &mut more, ..aims }.series();
+        }
+        faults.extend(more);
     }
 }
 
 /// Adds the faults that `seed` has in the first start of some of the nodes `fresh`.
 pub(super) fn add_at_first_start(
-    seed: u64,
+    (sim, seed): (&Sim, u64),
     stage: &Stage,
     kinds: &Kinds,
     fresh: &[NodeNo],
     faults: &mut Vec<Planned>,
 ) {
-    let Some(rng) = at_first_start(seed).filter(|_| !faults.is_empty()) else { return };
+    let Some(rng) = at_first_start(sim, seed).filter(|_| !faults.is_empty()) else { return };
     let mut aims = Aims { rng, stage, kinds, faults };
     let count = aims.rng.magnitude(1, 3) as usize;
     for node in aims.rng.sample(fresh, count.min(fresh.len())) {
@@ -72,9 +78,9 @@ pub fn aimed_faults(
 }
 
 /// The RNG of the faults during the first start, if this seed has any.
-pub(super) fn at_first_start(seed: u64) -> Option<Die> {
+pub(super) fn at_first_start(sim: &Sim, seed: u64) -> Option<Die> {
     let mut rng = Dice::new(seed).stream("aims", 1, 0);
-    (super::incident::number(seed).is_none() && rng.chance(42)).then_some(rng)
+    (super::incident::number(sim, seed).is_none() && rng.chance(40)).then_some(rng)
 }
 
 struct Aims<'a> {

@@ -24,22 +24,24 @@ const WARM_MS: u64 = 10_000;
 /// The nodes of a role, and the kinds of which they get one.
 type Turn<'a> = (&'a [NodeNo], Vec<Fault>);
 
-/// Counts the seeds with an incident, which are two of five. `None`: this is another one.
-pub(super) fn number(seed: u64) -> Option<u64> {
-    [2, 4].contains(&(seed % 5)).then_some(seed / 5 * 2 + seed % 5 / 4)
+/// Counts the seeds with an incident. `None`: this is another one. They are two of five, or one if
+/// there is only one role to take turns.
+pub(super) fn number(sim: &Sim, seed: u64) -> Option<u64> {
+    let own: &[u64] = if sim.roles.len() > 1 { &[2, 4] } else { &[2] };
+    Some(seed / 5 * own.len() as u64 + own.iter().position(|rest| seed % 5 == *rest)? as u64)
 }
 
 /// The length of a run that makes room for an incident of minutes. `None`: it has the usual one.
 pub(super) fn stretched_ms(sim: &Sim, seed: u64) -> Option<u64> {
     let mut rng = Dice::new(seed).stream("incident", 1, 0);
-    let may = sim.length.is_none() && number(seed).is_some() && !sim.faults.names().is_empty();
+    let may = sim.length.is_none() && number(sim, seed).is_some() && !sim.faults.names().is_empty();
     (may && rng.chance(18)).then(|| rng.within(90, 240) * 1_000)
 }
 
 impl Mix<'_> {
     /// `None`: this seed has no single incident.
     pub(super) fn incident(&self, seed: u64) -> Option<Vec<Planned>> {
-        let (number, mut turns) = match number(seed) {
+        let (number, mut turns) = match number(self.sim, seed) {
             Some(number) => (number, self.turns()),
             None if seed.is_multiple_of(5) => (seed / 5, self.demanded_deploys()),
             None => return None,

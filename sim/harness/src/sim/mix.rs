@@ -78,7 +78,7 @@ impl Mix<'_> {
         let rounds = rng.within(1, (end_ms / LENGTH.as_millis() as u64).max(1));
         let (mut stage, mut all) = (self.stage.clone(), Vec::new());
         stage.length.faults_ms /= rounds;
-        let (short_percent, long_percent) = (rng.pick(&[0, 10, 30]), rng.pick(&[0, 3, 15]));
+        let (short_percent, long_percent) = (rng.pick(&[0, 0, 20]), rng.pick(&[0, 3, 15]));
         for round in 0..rounds {
             let dice = if round == 0 { self.dice } else { Dice::new(rng.within(0, u64::MAX)) };
             let planned =
@@ -103,7 +103,7 @@ impl Mix<'_> {
         let fresh =
             self.sim.roles.iter().zip(&self.roles).filter(|(role, _)| !role.spares_first_start);
         let fresh = Vec::from_iter(fresh.flat_map(|(_, nodes)| nodes.clone()));
-        aims::add_at_first_start(seed, &self.stage, &self.kinds, &fresh, &mut all);
+        aims::add_at_first_start((self.sim, seed), &self.stage, &self.kinds, &fresh, &mut all);
         all
     }
 

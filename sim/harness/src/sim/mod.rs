@@ -186,8 +186,8 @@ impl Sim {
         self.mutants.push(Mutant { name, class: "all", about });
     }
 
-    /// Sets the simulated time of faults and operations. By default it is 40 s, but one seed in
-    /// twenty takes up to 4 minutes, for a long outage.
+    /// Sets the simulated time of faults and operations. By default it is 40 s, but a few
+    /// seeds take up to 4 minutes, for a long outage.
     ///
     /// # Panics
     /// Below 20 s, in which the longer faults have no room, and above an hour.

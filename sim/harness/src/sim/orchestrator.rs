@@ -211,6 +211,9 @@ impl Orchestrator {
         is_upgraded: bool,
         pause: Duration,
     ) -> Result<(), String> {
+        if self.shared.role(node).has_zero_downtime {
+            self.until_next_call().await;
+        }
         while !self.limits.allow(&self.state().failing(), &[node]) {
             time::sleep(LOOK).await;
         }
@@ -240,6 +243,15 @@ impl Orchestrator {
         event::observe(|| Step(format!("{name} is ready")));
         time::sleep(pause).await;
         Ok(())
+    }
+
+    /// Waits up to 2 s for a client to begin a call. A stop between calls would show little.
+    async fn until_next_call(&self) {
+        let (known, deadline) =
+            (lock(&self.shared.calls).len(), time::now() + Duration::from_secs(2));
+        while lock(&self.shared.calls).len() == known && time::now() < deadline {
+            time::sleep(Duration::from_millis(1)).await;
+        }
     }
 
     /// Asks `node` to stop, and kills it when it has run for too long since.

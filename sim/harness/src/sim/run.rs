@@ -84,7 +84,7 @@ pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
 impl Branching<Script> for Sim {
     fn may_branch(&self, seed: u64) -> bool {
         let has_calm_start = self.roles.iter().all(|role| role.spares_first_start)
-            || super::aims::at_first_start(seed).is_none();
+            || super::aims::at_first_start(self, seed).is_none();
         has_calm_start && super::incident::stretched_ms(self, seed).is_none()
     }
 
@@ -100,6 +100,7 @@ impl Branching<Script> for Sim {
 type Choose = fn(usize) -> usize;
 
 fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choose>) -> Checked {
+    crate::sweep::watch::note_length(plans[0].length.faults_ms, sim.usual_ms());
     let (deploys, limits) = (Arc::default(), Limits::of(sim, &plans[0]));
     let shared = |plan: &Script| {
         Arc::new(Shared {

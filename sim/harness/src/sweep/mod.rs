@@ -16,7 +16,7 @@ mod process;
 mod summary;
 pub(crate) mod tolerated;
 #[expect(unsafe_code, reason = "shared memory has no safe wrapper")]
-mod watch;
+pub(crate) mod watch;
 
 use std::collections::VecDeque;
 use std::io;
@@ -228,7 +228,7 @@ fn collect<C>(running: &mut [Running<C>], case_limit: Duration) -> io::Result<Ve
     let mut through = Vec::new();
     for (index, (run, readable)) in running.iter_mut().zip(readable).enumerate() {
         run.watch.sample();
-        if !run.overdue && run.started.elapsed() > case_limit {
+        if !run.overdue && run.started.elapsed() > run.watch.limit(case_limit) {
             run.overdue = true;
             run.child.kill();
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -10,7 +11,21 @@ use crate::output::plain;
 use crate::report::{Report, Verdict};
 
 /// As in `starling_world::pulse`: the simulated time, and the name of what runs.
-type Cells = (AtomicU64, [AtomicU64; 8]);
+type Pulse = (AtomicU64, [AtomicU64; 8]);
+/// The pulse, and by how many percent the run is longer than its simulation's others.
+type Cells = (Pulse, AtomicU64);
+
+/// The longest drawn run takes six times the usual time.
+const MORE_PERCENT_MAX: u64 = 500;
+
+/// In a child: its cells.
+static OWN: OnceLock<&'static Cells> = OnceLock::new();
+
+/// Lets the limit of real time grow with a run that simulates more than the `usual` time.
+#[cfg(any(madsim, test))]
+pub(crate) fn note_length(ms: u64, usual_ms: u64) {
+    OWN.get().inspect(|cells| cells.1.store(100 * ms.saturating_sub(usual_ms) / usual_ms, Relaxed));
+}
 
 pub(super) struct Watch {
     cells: *mut Cells,
@@ -42,8 +57,10 @@ impl Watch {
     pub(super) fn fork(&self, job: impl FnOnce() -> Vec<u8>) -> io::Result<super::Child> {
         super::process::fork(|| {
             // SAFETY: a child never returns from here, so its copy of the mapping stays.
+            let cells = unsafe { &*self.cells };
+            OWN.get_or_init(|| cells);
             #[cfg(madsim)]
-            starling_world::pulse::attach(unsafe { &*self.cells });
+            starling_world::pulse::attach(&cells.0);
             crate::confinement::enter(None);
             job()
         })
@@ -51,7 +68,7 @@ impl Watch {
 
     pub(super) fn sample(&mut self) {
         // SAFETY: the mapping lives as long as `self`, and any bits are valid atomics.
-        let (time, words) = unsafe { &*self.cells };
+        let ((time, words), _) = unsafe { &*self.cells };
         if std::mem::replace(&mut self.reached_ns, time.load(Relaxed)) != self.reached_ns {
             self.advanced = Instant::now();
         }
@@ -60,6 +77,13 @@ impl Watch {
         if !name.is_empty() {
             *self.samples.entry(plain(&name)).or_default() += 1;
         }
+    }
+
+    /// The real time that this run gets, where others get `usual`.
+    pub(super) fn limit(&self, usual: Duration) -> Duration {
+        // SAFETY: as in `sample`.
+        let percent = unsafe { &*self.cells }.1.load(Relaxed).min(MORE_PERCENT_MAX);
+        usual.saturating_add((usual / 100).saturating_mul(percent as u32))
     }
 
     pub(super) const fn reached(&self) -> Duration {
@@ -99,5 +123,22 @@ impl Drop for Watch {
     fn drop(&mut self) {
         // SAFETY: `new` has mapped it, and no reference outlives `self` in this process.
         unsafe { libc::munmap(self.cells.cast(), size_of::<Cells>()) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_longer_run_gets_as_much_more_real_time_up_to_six_times() {
+        let watch = Box::leak(Box::new(Watch::new().unwrap()));
+        // SAFETY: the mapping is leaked.
+        OWN.get_or_init(|| unsafe { &*watch.cells });
+        let limit = |ms| {
+            note_length(ms, 40);
+            watch.limit(Duration::from_secs(10)).as_secs()
+        };
+        assert_eq!([20, 40, 60, 240, 999].map(limit), [10, 10, 15, 60, 60]);
     }
 }

@@ -45,7 +45,7 @@ def enqueue(cursor: Any, op: Op) -> None:
 def dequeue(cursor: Any, _: Op) -> Any:
     # SKIP LOCKED would pass over a job whose transaction is then rolled back.
     lock = "" if MISTAKE == "no-lock" else "FOR UPDATE"
-    order = "due" if MISTAKE == "no-order" else "id"
+    order = "value" if MISTAKE == "no-order" else "id"
     cursor.execute(f"SELECT id FROM jobs WHERE due < now() ORDER BY {order} LIMIT 1 {lock}")
     job = first(cursor)
     cursor.execute("UPDATE jobs SET due = now() + '2s' WHERE id = %s RETURNING value", [job])

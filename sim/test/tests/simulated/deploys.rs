@@ -48,11 +48,13 @@ faults: [rolling_restart]
 #[test]
 fn each_mistake_of_the_example_fails_its_kind_of_deploy() {
     let Some(_) = needs::REDIS.find().and(needs::SYSTEM_PYTHON.find()) else { return };
-    let project = Project::new(include_str!("../../examples/deploy/starling.yml"));
+    let project = Project::new(
+        &[include_str!("../../examples/deploy/starling.yml"), "duration: 20s"].concat(),
+    );
     project.write("app.py", include_str!("../../examples/deploy/app.py"));
     project.expect("FAULTS=rollback replay 2 -v", 0, &["app-1 gets the previous version"]);
     project.expect(
-        "FAULTS=rolling_restart sweep --base 1 --mutant no-drain",
+        "FAULTS=rolling_restart sweep -j1 --base 1 --mutant no-drain",
         1,
         &["[zero-downtime] a deploy has failed"],
     );
@@ -96,7 +98,10 @@ services:
     upgrade: { image: "oci:layout:next", migration: grep next /etc/conf/a }
 scripts:
   look:
-    command: sh -c "echo has $$(starling-service exec app cat /home/app/deep/log /data/seed)."
+    command: >
+      sh -c "starling-service stop app;
+      echo has $$(starling-service exec app cat /home/app/deep/log /data/seed).;
+      starling-service exec app sh -c 'rmdir /home/app/new; touch /etc/conf/b'"
     controls: app
 faults: $FAULTS
 "#,
