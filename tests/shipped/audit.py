@@ -12,7 +12,7 @@ import time
 
 import backup
 import ledger
-from store import INCONCLUSIVE, MEMBERS, NODES, Api, alone, control, starling, state
+from store import INCONCLUSIVE, MEMBERS, NODES, Api, alone, shell, starling, state
 
 WELL_WITHIN_S = 120
 
@@ -30,7 +30,7 @@ done
 def quarantined() -> set[tuple[str, str]]:
     # Only a replaced directory is a reason to quarantine anything.
     nodes = NODES if ledger.entries("replacement") else []
-    lines = (line for node in nodes for line in control(node, "sh", EXPORT)[1].splitlines())
+    lines = (line for node in nodes for line in shell(node, EXPORT).splitlines())
     return {(bucket, json.loads(item)["key"]) for bucket, item in (x.split(" ", 1) for x in lines)}
 
 

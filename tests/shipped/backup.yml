@@ -11,7 +11,7 @@ services:
   node: *all
   skewed: *all
   proxy: *all
-  copy: { extends: node, command: machine.py serve copy copy-1 copy-2 }
+  copy: { extends: node, pre_start: python3 -S configure.py copy copy-1 copy-2 }
 duration: ${DURATION:-60s}
 ready_timeout: 5m
 

@@ -11,15 +11,17 @@ faults: [usual, -clock_step]
 services:
   node:
     <<: *program
-    command: machine.py serve main node-1 node-2 skewed-1
-    ready: { command: [sh, -c, "unset STARLING_ASSERTIONS; starling health --config /dev/shm/node.yml"] }
-    kill: all
+    pre_start: python3 -S configure.py main node-1 node-2 skewed-1
+    # A node would take that variable for a setting.
+    entrypoint: env -u STARLING_ASSERTIONS starling
+    command: serve --config /data/node.yml
+    ready: { command: env -u STARLING_ASSERTIONS starling health --config /data/node.yml }
     disk: posix
     replicas: 2
   skewed: { extends: node, replicas: 1, faults: [usual, wrong_date, suspend] }
-  proxy: { extends: skewed, command: machine.py proxy main node-1 node-2 skewed-1 }
+  proxy: { extends: skewed, command: proxy --config /data/node.yml }
 duration: ${DURATION:-40s}
 
 scripts:
   write: { <<: *program, command: write.py, when: throughout }
-  last-audit: { <<: *program, command: audit.py last, timeout: 10m }
+  last-audit: { <<: *program, command: audit.py last, timeout: 10m, controls: true }

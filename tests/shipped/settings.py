@@ -8,8 +8,6 @@ CONFIGURED = os.environ.get("BUCKETS", ",".join(POLICIES)).split(",")
 """The buckets with which the cluster begins. Each is named after its policy."""
 
 HAS_TLS = os.environ.get("TLS") == "on"
-CONTROL_PORT = 2200
-"""The operator reaches a machine here."""
 
 SPARE_BUCKETS = int(os.environ.get("SPARE_BUCKETS", 0))
 """So many buckets of each policy are there to be filled and emptied, such as `lww-0`."""

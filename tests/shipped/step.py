@@ -10,7 +10,7 @@ import time
 import backup
 import ledger
 from settings import POLICIES
-from store import INCONCLUSIVE, MEMBERS, NODES, alone, control, expect, starling
+from store import INCONCLUSIVE, MEMBERS, NODES, alone, control, expect, shell, starling
 
 # A fault may cut these short, and they are then repeated.
 KEEP_SNAPSHOT = """
@@ -30,11 +30,6 @@ def habit(name: str) -> random.Random:
     if not ledger.entries("seed"):
         ledger.add("seed", seed=random.getrandbits(64))
     return random.Random(f"{ledger.entries('seed')[0]['seed']} {name}")
-
-
-def shell(node: str, script: str) -> None:
-    code, output = control(node, "sh", script)
-    assert code == 0, f"{node}: {script}: {output}"
 
 
 def snapshot() -> None:
@@ -59,7 +54,7 @@ def replace(node: str) -> None:
 def start(nodes: list[str]) -> None:
     for node in random.sample(nodes, len(nodes)):
         print("start", node)
-        control(node, "start")
+        control("start", node)
 
 
 def recover() -> None:
@@ -69,7 +64,7 @@ def recover() -> None:
     stopped = random.sample(MEMBERS, random.choice([1, 2, *[len(MEMBERS)] * 4]))
     for node in stopped:
         print("stop", node)
-        control(node, "stop", random.choice(["SIGTERM", "SIGKILL"]))
+        control(random.choice(["stop", "kill"]), node)
         time.sleep(random.uniform(1, 3))
     replaced = [node for node in stopped if node in fragile and random.random() < 0.9]
     for node in replaced:
@@ -107,9 +102,9 @@ def restart() -> None:
     expect(done := starling(f"cluster may-stop {node}", random.choice(MEMBERS)), 0, 1, 64)
     if done.returncode != 0:
         sys.exit(INCONCLUSIVE)
-    control(node, "stop", "SIGTERM")
+    control("stop", node)
     time.sleep(random.choice([0, 3]))
-    control(node, "start")
+    control("start", node)
 
 
 STEPS = {

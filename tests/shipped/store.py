@@ -8,11 +8,10 @@ import os
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
-from settings import CONTROL_PORT, HAS_TLS, write_secret
+from settings import HAS_TLS, write_secret
 
 NODES = os.environ["NODES"].split(",")
 """Those that hold data, or may join."""
@@ -42,16 +41,17 @@ def expect(done: subprocess.CompletedProcess[str], *codes: int) -> None:
         sys.exit(INCONCLUSIVE if done.returncode == UNAVAILABLE else "unexpected exit code")
 
 
-def control(node: str, *request: str) -> tuple[int, str]:
-    """Sends a request to `machine.py`, until it responds."""
+def control(verb: str, node: str, *words: str) -> str:
+    """Runs `starling-service`, and again if a fault cuts it short. Returns its output."""
     while True:
-        with suppress(OSError, ValueError):
-            with socket.create_connection((node, CONTROL_PORT), 20) as peer:
-                peer.sendall(json.dumps([time.monotonic(), *request]).encode() + b"\n")
-                with peer.makefile() as lines:
-                    code, output = json.loads(lines.readline())
-                return code, output
-        time.sleep(1)
+        done = subprocess.run(["starling-service", verb, node, *words], stdout=subprocess.PIPE)
+        if done.returncode != INCONCLUSIVE:
+            done.check_returncode()
+            return done.stdout.decode()
+
+
+def shell(node: str, script: str) -> str:
+    return control("exec", node, "sh", "-ec", f"cd /data\n{script}")
 
 
 class Api:
