@@ -42,17 +42,11 @@ impl Mix<'_> {
     /// `None`: this seed has no single incident.
     pub(super) fn incident(&self, seed: u64) -> Option<Vec<Planned>> {
         let (number, mut turns) = match number(self.sim, seed) {
-            Some(number) => (number, self.turns()),
-            None if seed.is_multiple_of(5) => (seed / 5, self.demanded_deploys()),
+            Some(number) => (number, self.possible(self.turns())),
+            None if seed.is_multiple_of(5) => (seed / 5, self.favorites()),
             None => return None,
         };
         let size = Size::of(&self.stage);
-        for (nodes, kinds) in &mut turns {
-            kinds.retain(|kind| {
-                self.nodes(*kind).contains(&nodes[0]) && size.kinds_for(kind.name()).is_ok()
-            });
-        }
-        turns.retain(|(_, kinds)| !kinds.is_empty());
         let (nodes, mut kinds) =
             turns.swap_remove(number.checked_rem(turns.len() as u64)? as usize);
         let mut rng = self.dice.stream("incident", 0, 0);
@@ -80,15 +74,31 @@ impl Mix<'_> {
             .collect()
     }
 
-    /// The deploys that a simulation has asked to test. They get one more seed of five.
-    fn demanded_deploys(&self) -> Vec<Turn<'_>> {
-        let mut turns = Vec::new();
+    /// What gets one more seed of five: the deploys that a simulation has asked to test, or else
+    /// the loss of a dependency, which tests all roles that use it.
+    fn favorites(&self) -> Vec<Turn<'_>> {
+        let (mut deploys, mut losses) = (Vec::new(), Vec::new());
         for (role, nodes) in self.sim.roles.iter().zip(&self.roles) {
             let kinds = DEPLOYS
                 .iter()
                 .filter(|kind| role.has_zero_downtime || **kind != Fault::RollingRestart);
-            turns.extend(kinds.map(|kind| (&nodes[..], vec![*kind])));
+            deploys.extend(kinds.map(|kind| (&nodes[..], vec![*kind])));
+            if role.is_dependency {
+                losses.extend([KILLS, SILENCES].map(|kinds| (&nodes[..], kinds.to_vec())));
+            }
         }
+        let deploys = self.possible(deploys);
+        if deploys.is_empty() { self.possible(losses) } else { deploys }
+    }
+
+    fn possible<'a>(&self, mut turns: Vec<Turn<'a>>) -> Vec<Turn<'a>> {
+        let size = Size::of(&self.stage);
+        for (nodes, kinds) in &mut turns {
+            kinds.retain(|kind| {
+                self.nodes(*kind).contains(&nodes[0]) && size.kinds_for(kind.name()).is_ok()
+            });
+        }
+        turns.retain(|(_, kinds)| !kinds.is_empty());
         turns
     }
 

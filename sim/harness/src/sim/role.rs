@@ -84,6 +84,7 @@ pub struct Role {
     pub(super) failing_max: Option<usize>,
     pub(super) stop_within: Duration,
     pub(super) has_zero_downtime: bool,
+    pub(super) is_dependency: bool,
     pub(super) migration: Vec<Arc<dyn Fn() -> Attempt + Send + Sync>>,
 }
 
@@ -114,6 +115,7 @@ impl Role {
             failing_max: None,
             stop_within: Duration::from_secs(30),
             has_zero_downtime: false,
+            is_dependency: false,
             migration: Vec::new(),
         }
     }
@@ -174,6 +176,13 @@ impl Role {
         step: impl Fn() -> F + Send + Sync + 'static,
     ) -> &mut Self {
         self.migration.push(Arc::new(move || Box::pin(step())));
+        self
+    }
+
+    /// Other roles use it, so more seeds take it away from them.
+    #[doc(hidden)]
+    pub const fn dependency(&mut self) -> &mut Self {
+        self.is_dependency = true;
         self
     }
 

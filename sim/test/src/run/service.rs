@@ -14,6 +14,7 @@ use std::fmt;
 use std::time::Duration;
 
 use starling_guest::internal::{Child, has_started, last_output, serve};
+use starling_harness::internal::FileSystem;
 use starling_harness::{Server, Sim};
 use starling_world::disk;
 use starling_world::net::TcpStream;
@@ -79,6 +80,13 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
             .aliases(aliases)
             .ready_when(move |index| probe(place, index));
         deploy::describe(role, file, place);
+        let uses_it = |other: &Service| {
+            other.needs.iter().any(|need| need.0 == place)
+                || *disk == FileSystem::Lossless && other.disk != *disk
+        };
+        if file.services.iter().any(uses_it) {
+            role.dependency();
+        }
         if *has_image {
             role.without_folder();
         }

@@ -60,3 +60,15 @@ duration: 20s
 faults: [crash, power_loss, slow_disk]");
     project.expect("sweep --seeds 1..13", 0, &[]);
 }
+
+#[test]
+fn each_fifth_seed_takes_only_a_dependency_away() {
+    for (db, app) in [("trusted: true", ""), ("", "depends_on: db")] {
+        let project = Project::new(&format!(
+            "services:\n  db: {{ command: sh, {db} }}\n  app: {{ command: sh, {app} }}\nfaults: [away, pause]"
+        ));
+        for (seed, kind) in (0..).step_by(5).zip(["away", "pause"].repeat(3)) {
+            assert!(!project.expect(&format!("plan {seed}"), 0, &[kind]).contains("\"n2\""));
+        }
+    }
+}
