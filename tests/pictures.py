@@ -65,8 +65,8 @@ def report_page(page: Page, report: Path | None) -> None:
 def bug_page(page: Page) -> None:
     """Opens the report of a published bug. `sim/test/bugs/run.py etcd-early-ack` must have run."""
     folder = ROOT / "sim/test/bugs/etcd-early-ack"
-    subprocess.run(["cargo", "starling-test", "-f", folder, "report", "3"], cwd=ROOT, check=False)
-    page.goto((folder / "target/sim-failures/3.html").as_uri())
+    subprocess.run(["cargo", "starling-test", "-f", folder, "report", "20"], cwd=ROOT, check=False)
+    page.goto((folder / "target/sim-failures/20.html").as_uri())
     page.wait_for_selector("html[data-state=ready]")
     save(page, "ol.counterexample", "sim/docs/etcd.png")
 

@@ -84,7 +84,8 @@ jobs:
           apt-get update
           apt-get install -y --no-install-recommends etcd-server valkey-server nginx postgresql \
             python3-psycopg2 libpython3.11-testsuite golang-go iproute2 haproxy openssl \
-            mariadb-server python3-pymysql rabbitmq-server python3-pika mmdebstrap umoci musl-tools
+            mariadb-server python3-pymysql rabbitmq-server python3-pika mmdebstrap umoci musl-tools \
+            redis-server
       - uses: actions/setup-dotnet@v4 # zizmor: ignore[unpinned-uses]
         with:
           dotnet-version: 10.0.x
@@ -106,7 +107,8 @@ jobs:
       - run: |
           apt-get update
           apt-get install -y --no-install-recommends etcd-server nats-server redis-server \
-            postgresql zookeeper libslf4j-java python3-kazoo python3-psycopg2 python3-pip
+            postgresql zookeeper libslf4j-java python3-kazoo python3-psycopg2 python3-pip \
+            python3-venv nodejs npm
       - uses: mamba-org/setup-micromamba@v2 # zizmor: ignore[unpinned-uses]
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
