@@ -34,8 +34,13 @@ fn a_sweep_counts_known_failures_and_goes_on() {
         "faults: ['${FAULT:-crash}']\nknown_failures: [{ check: '${CHECK:-crash}', symptom: '${TEXT:-torn state}' }]",
     );
     let sweep = "sweep --seeds 1..31 --junit j.xml --summary s.md --json f.json";
+    // These take their share of the faults, so that most seeds pass.
+    project.write(
+        "../more.yml",
+        "services: { a: { command: sleep 999 }, b: { extends: a }, c: { extends: a } }",
+    );
     project.expect(
-        &format!("FAULT=usual {sweep}"),
+        &format!("FAULT=usual -f more.yml {sweep}"),
         0,
         &["runs       30: ", " known\n", "like this: crash with \"torn state\"    (again: "],
     );
