@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::Program;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 pub use crate::platform::job::{
-    Child, Exit, deaths, has_started, kill, last_output, readable, serve,
+    Child, Exit, deaths, has_started, kill, last_output, readable, serve, set_up,
 };
 pub use crate::root::{Body, Root, Tree, TreeEntry};
 
@@ -24,6 +24,8 @@ pub struct Extras {
     pub stop_signal: Option<i32>,
     /// The time from that signal to a kill, in place of 10 s.
     pub stop_within: Option<Duration>,
+    /// Its sleeps and time limits end at multiples of this.
+    pub timer_slack: Duration,
     /// Symbolic links that each new disk has, with their texts.
     pub initial_links: Vec<(PathBuf, PathBuf)>,
     /// The folder in which it starts, in place of `/data`.

@@ -42,6 +42,11 @@ pub fn note_folder(path: &Path, names: BTreeSet<&OsString>) {
     note(&path.join(""), Input::Folder(crc32fast::hash(&names.join(&b'/'))));
 }
 
+/// The paths of what the run of `report` has read.
+pub fn read_by(report: &crate::report::Report) -> impl Iterator<Item = &str> {
+    report.inputs.0.keys().map(String::as_str)
+}
+
 fn note(path: &Path, input: Input) {
     let Inputs(all) = &mut *NOTED.lock().unwrap_or_else(PoisonError::into_inner);
     let mut name = path.to_string_lossy().into_owned();
@@ -59,6 +64,12 @@ impl Inputs {
     #[cfg(madsim)]
     pub(crate) fn take() -> Self {
         std::mem::take(&mut NOTED.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Notes them for the run in this process.
+    #[cfg(madsim)]
+    pub(crate) fn note_again(&self) {
+        self.0.iter().for_each(|(name, input)| note(name.as_ref(), input.clone()));
     }
 
     pub(crate) fn digests(&self) -> Digests {

@@ -90,7 +90,7 @@ pub mod internal {
     #[cfg(madsim)]
     pub use crate::sim::orchestrator::{is_out_of_rotation, note_disturbance};
     pub use crate::sim::recovery::{FIRST_PROBE, Latest, Recovery};
-    pub use crate::sim::role::{FileSystem, address_of, check_name};
+    pub use crate::sim::role::{FileSystem, Prepared, address_of, check_name};
     pub use crate::sim::stated::{Demand, Stated};
     pub use crate::sweep::tolerated::KnownFailure;
     pub use crate::symptom::is_stack_frame;

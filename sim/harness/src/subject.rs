@@ -53,6 +53,10 @@ pub trait Subject: Sync {
         None
     }
 
+    /// Does once, within `limit`, what each forked run of such a `plan` would do for itself.
+    #[doc(hidden)]
+    fn before_runs(&self, _plan: &dyn Fn() -> Self::Plan, _limit: std::time::Duration) {}
+
     /// Applies its own flags to a plan of a sweep.
     fn adjust(&self, _plan: &mut Self::Plan, _flags: &Self::Flags) {}
 
@@ -122,9 +126,19 @@ pub trait Branching<P>: Sync {
     /// The plan with the machines and the start of `trunk`, and all the rest of `seed`.
     fn draw_branch(&self, trunk: u64, seed: u64) -> P;
 
-    /// Runs the start of `plans`. Then `choose` gets their number, and says which one goes on.
-    fn run_one_of(&self, plans: &[P], choose: fn(usize) -> usize) -> Report;
+    /// True if the runs of both are the same until the nodes are ready.
+    fn is_same_start(&self, one: &P, other: &P) -> bool;
+
+    /// Runs `plan` until the nodes are ready, and goes on with the one that `next` then returns.
+    ///
+    /// With `at_ms` it runs up to that time of the plan. The next one must then be `plan` with one more
+    /// reseed, and may lack faults that have not begun.
+    fn run_and_branch(&self, plan: &P, at_ms: Option<u64>, next: NextPlan) -> Report;
 }
+
+/// Returns the text of a plan. It may fork, and return once in each process.
+#[doc(hidden)]
+pub type NextPlan = Box<dyn FnOnce() -> String + Send + Sync>;
 
 /// The [flags](Subject::Flags) of a system that has none.
 #[derive(Clone, Copy, Debug, clap::Args)]

@@ -42,6 +42,12 @@ pub fn set_hook(hook: Hook) {
     HOOK.set(Some(hook));
 }
 
+/// Runs `action` before the tasks that wake at `at_ns` or later. Until then the run is the same as
+/// without it.
+pub fn at(at_ns: u64, action: impl FnOnce() + Send + 'static) {
+    world::with(|w| w.branch = Some((at_ns, Box::new(action))));
+}
+
 /// What [`fork`] returns on each side.
 #[derive(Debug)]
 pub enum Side {

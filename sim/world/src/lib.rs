@@ -42,7 +42,13 @@ pub mod allocator;
 #[doc(hidden)]
 pub mod branch;
 #[cfg(madsim)]
+#[doc(hidden)]
+pub mod capture;
+#[cfg(madsim)]
 pub mod clock;
+#[cfg(madsim)]
+#[doc(hidden)]
+pub mod debugger;
 #[cfg(any(madsim, test))]
 pub mod disk;
 #[cfg(madsim)]

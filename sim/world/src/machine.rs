@@ -139,6 +139,12 @@ pub fn exited(machine: MachineId) -> bool {
     world::with(|w| w.machine(machine).exited)
 }
 
+/// True once the machine has sent a packet to another one.
+#[doc(hidden)]
+pub fn has_contacts(machine: MachineId) -> bool {
+    world::with(|w| w.machine(machine).has_contacts)
+}
+
 /// Returns how many processes the machine has started.
 pub fn epoch(machine: MachineId) -> u32 {
     world::with(|w| w.machine(machine).epoch)
@@ -175,6 +181,8 @@ pub(crate) struct Machine {
     pub(crate) forks: BTreeMap<String, u64>,
     pub(crate) remains: Remains,
     pub(crate) aims: Aims,
+    /// It has sent a packet to another machine.
+    pub(crate) has_contacts: bool,
 }
 
 /// A function that looks at a disk. See [`watch`](crate::disk::watch).
@@ -182,7 +190,7 @@ pub(crate) type Watcher = Box<dyn FnMut(&Disk) + Send>;
 
 /// A running or paused process.
 pub(crate) struct Process {
-    node: NodeId,
+    pub(crate) node: NodeId,
     paused: bool,
     pub(crate) stop_asked: bool,
     pub(crate) stop_waiters: Waiters,
@@ -219,6 +227,7 @@ impl Machine {
             forks: BTreeMap::new(),
             remains: Remains::default(),
             aims: Aims::default(),
+            has_contacts: false,
         }
     }
 }

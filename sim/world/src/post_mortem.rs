@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 
+use crate::aim::Aims;
+use crate::debugger::{Exit, Visit};
 use crate::disk::{Loss, Snapshot};
 use crate::world::{Waiters, World};
 
@@ -23,6 +25,8 @@ pub struct Remains {
     pub losses: Vec<Loss>,
     /// True if one of its processes has ended the run.
     pub has_crashed: bool,
+    /// Where its threads were when the run got stuck.
+    pub threads: Vec<String>,
 }
 
 impl Remains {
@@ -42,6 +46,8 @@ pub struct Disks {
     pub is_stopped: bool,
     /// By the names of their machines. Empty disks are left out.
     pub all: Vec<(String, Snapshot)>,
+    visit: Option<Visit>,
+    exit: Option<Exit>,
 }
 
 /// The time at which runs of this process stop, and the disks of the last one.
@@ -57,10 +63,34 @@ pub fn until<T>(until_ns: u64, run: impl FnOnce() -> T) -> (T, Disks) {
     (run(), request(Option::take).unwrap_or_default().1)
 }
 
+/// Like [`until`], with a command at that moment. `None`: the run has crashed before its end.
+pub fn visit<T>(until_ns: u64, visit: Visit, run: impl FnOnce() -> T) -> (T, Option<Exit>) {
+    request(|request| {
+        *request = Some((until_ns, Disks { visit: Some(visit), ..Disks::default() }))
+    });
+    (run(), request(Option::take).unwrap_or_default().1.exit)
+}
+
+/// Runs worlds that no request stops.
+pub fn unstopped<T>(run: impl FnOnce() -> T) -> T {
+    let (before, result) = (request(Option::take), run());
+    request(|request| *request = before);
+    result
+}
+
+/// Runs the command that was asked for, if any.
+pub(crate) async fn run_visit() {
+    if let Some(visit) = request(|request| request.as_ref()?.1.visit.clone()) {
+        crate::world::with(World::end_plan);
+        let exit = visit.run().await;
+        request(|request| request.as_mut().map(|request| request.1.exit = Some(exit)));
+    }
+}
+
 /// The stop of one run.
 pub(crate) struct Stop {
     until_ns: Option<u64>,
-    has_come: bool,
+    pub(crate) has_come: bool,
     waiters: Waiters,
 }
 
@@ -81,18 +111,31 @@ impl World {
     #[inline]
     pub(crate) fn check_stop(&mut self, now_ns: u64) {
         if self.stop.until_ns.is_some_and(|until_ns| now_ns > until_ns) {
-            self.stop.has_come = true;
+            self.end_plan();
             self.stop.waiters.wake(&mut self.wake);
             self.copy_disks();
         }
+    }
+
+    /// From now on no fault begins or ends, since no timer of the harness fires either.
+    fn end_plan(&mut self) {
+        self.stop.has_come = true;
+        // Their destructors may call the world.
+        std::mem::forget(std::mem::take(&mut self.hooks));
+        self.machines
+            .iter_mut()
+            .for_each(|one| std::mem::forget::<Aims>(std::mem::take(&mut one.aims)));
     }
 
     fn copy_disks(&mut self) {
         if self.stop.until_ns.take().is_some() {
             let used = self.machines.iter().filter(|machine| machine.disk.changes() > 0);
             let all = used.map(|machine| (machine.name.clone(), machine.disk.snapshot())).collect();
-            let disks = Disks { is_stopped: self.stop.has_come, all };
-            request(|request| request.as_mut().map(|request| request.1 = disks));
+            request(|request| {
+                request
+                    .as_mut()
+                    .map(|(_, disks)| (disks.is_stopped, disks.all) = (self.stop.has_come, all))
+            });
         }
     }
 

@@ -98,6 +98,7 @@ pub(crate) struct Timer {
     waker: Waker,
     place: Place,
     fired: bool,
+    is_of_harness: bool,
 }
 
 /// A sleep. The first poll registers its timer; dropping the sleep removes it.
@@ -175,14 +176,21 @@ impl World {
         let at_ns = machine.clock.when(reading.saturating_add(machine.started_reading));
         let at_ns = at_ns.max(self.now() + 1);
         let waker = cx.waker().clone();
-        let id = self.timers.insert(Timer { waker, place: (0, 0), fired: false });
+        let id = self.timers.insert(Timer {
+            waker,
+            place: (0, 0),
+            fired: false,
+            is_of_harness: process == ProcessId::HARNESS,
+        });
         let place = self.schedule(at_ns, Scheduled::Timer(id));
         self.timers.get_mut(id).expect("just inserted").place = place;
         id
     }
 
     pub(crate) fn timer_fired(&mut self, id: Id<Timer>) {
-        if let Some(timer) = self.timers.get_mut(id) {
+        if let Some(timer) = self.timers.get_mut(id)
+            && !(self.stop.has_come && timer.is_of_harness)
+        {
             timer.fired = true;
             self.wake.push(timer.waker.clone());
         }

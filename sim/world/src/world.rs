@@ -20,6 +20,7 @@ use madsim::task::NodeId;
 use madsim::time::TimeHandle;
 use starling_events::{Packed, world as events};
 
+use crate::capture::Capture;
 use crate::link::Links;
 use crate::machine::Machine;
 use crate::net::kernel::{Net, NetEvent};
@@ -103,6 +104,7 @@ fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F
             Poll::Pending => main.as_mut().poll(cx).map(Ok),
         })
         .await;
+        crate::post_mortem::run_visit().await;
         crate::fence::check();
         output
     };
@@ -112,6 +114,7 @@ fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F
     let mut world = world.expect("the world was put there before the program ran");
     crate::pulse::show(&crate::pulse::Label::new("the checks after the run"));
     world.collect_remains();
+    world.capture.take().into_iter().for_each(Capture::finish);
     Finished { output, simulated: Duration::from_nanos(world.now()), trace: world.trace }
 }
 
@@ -223,6 +226,9 @@ pub(crate) struct World {
     pub(crate) hooks: Vec<Hook>,
     pub(crate) hook_is_due: bool,
     pub(crate) stop: Stop,
+    pub(crate) capture: Option<Capture>,
+    /// See [`crate::branch::at`].
+    pub(crate) branch: Option<(u64, Box<dyn FnOnce() + Send>)>,
     /// The times and seeds of later futures. The next one is last.
     pub(crate) reseeds: Vec<(u64, u64)>,
 }
@@ -260,6 +266,8 @@ impl World {
             hooks: Vec::new(),
             hook_is_due: false,
             stop: Stop::requested(),
+            capture: Capture::requested(),
+            branch: None,
             reseeds: Vec::new(),
         }
     }
@@ -313,6 +321,9 @@ impl World {
         self.driver.get_or_insert_with(|| cx.waker().clone());
         let now = self.now();
         self.check_stop(now);
+        if let Some((_, action)) = self.branch.take_if(|(at_ns, _)| *at_ns <= now) {
+            self.run_after_borrow(action);
+        }
         crate::pulse::beat(now);
         while self.armed.first().is_some_and(|at_ns| *at_ns <= now) {
             self.armed.pop_first();

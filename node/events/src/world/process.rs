@@ -16,6 +16,7 @@ crate::events! {
     ProcessKill "its process is killed";
     ProcessKillChild { pid: u32 } "its child process {pid} is killed";
     ProcessSetUp "its set-up command has ended";
+    SharedStart { digest: u64 } "begins with the disk that all seeds share";
     ThreadStalled { thread: u32, us: u64 } "its thread {thread} stalls for {us} µs";
     PowerLoss "loses its power";
     DiskLostPending { lost: u64, kept: u64 }

@@ -17,6 +17,7 @@ use crate::Program;
 use crate::linux::calls;
 use crate::linux::fs::file::Open;
 use crate::linux::fs::lines::Lines;
+use crate::linux::fs::volume::{MEMORY_FOLDER, Volume};
 use crate::linux::net::channel::Channel;
 use crate::linux::task::machine::{Entry, Job, Machine};
 use crate::linux::task::output::{self, LastLines};
@@ -161,6 +162,18 @@ fn current() -> Option<Rc<Machine>> {
 /// Runs `program` as the program of the current machine.
 pub async fn serve(program: Program) -> Exit {
     Exit::of(super::serve(program).await)
+}
+
+/// Runs only the set-up of `program`. True if all that it leaves is on the disk.
+pub async fn set_up(program: Program) -> bool {
+    system::sync_new_paths(!program.has_strict_sync);
+    let (send, ended) = oneshot::channel();
+    system::spawn_local(async move {
+        super::supervisor::set_up(&program).await;
+        let names = Volume::memory().with(|disk| disk.read_dir(MEMORY_FOLDER.as_ref()));
+        send.send(matches!(names, Ok(Ok(names)) if names.is_empty())).ok();
+    });
+    ended.await.unwrap_or(false)
 }
 
 /// Kills all processes of the current machine.

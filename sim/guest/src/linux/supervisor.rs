@@ -151,7 +151,7 @@ async fn kill_single_processes(machine: &Rc<Machine>) -> Infallible {
 }
 
 /// Runs the set-up commands, unless the disk has their result.
-async fn set_up(program: &Program) {
+pub(super) async fn set_up(program: &Program) {
     let has = |path: &str| on_disk(|disk| disk.metadata(Path::new(path))).is_ok();
     defer_disk_faults(false);
     if program.set_up.is_empty() || has(SET_UP_DONE) {

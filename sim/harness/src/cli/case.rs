@@ -138,6 +138,7 @@ impl<S: Subject> Cli<'_, S> {
             cases.push(Case::Known(file, Box::new(report)));
         }
         for (file, plan) in corpus.passing {
+            self.before_runs(&plan);
             let mutated = guards::mutated(&plan).map(|plan| Case::Mutated(file.clone(), plan));
             cases.extend(std::iter::once(Case::File(file, plan)).chain(mutated));
         }

@@ -19,6 +19,7 @@ use crate::page::{Story, seconds, shorten};
 use crate::plan::{Plan, Reseed};
 use crate::report::Report;
 use crate::subject::Subject;
+use crate::sweep::trunk::Trunk;
 
 /// From each moment.
 const FUTURES: u32 = 30;
@@ -64,7 +65,13 @@ impl<S: Subject> Cli<'_, S> {
             }
             status.update(|| format!("causality: moment {}, at {}", moments.len(), seconds(at_ns)));
             let plans = (0..FUTURES).map(|number| self.future(plan, &run, at_ns, number));
-            let reports = self.run_all(plans.collect::<Result<_, _>>()?, jobs(None))?;
+            let mut trunk = Trunk::new(plan.clone(), run.plan_ms(at_ns));
+            let reports = self.run_from(
+                &mut trunk,
+                story.report.verdict,
+                plans.collect::<Result<_, _>>()?,
+                jobs(None),
+            )?;
             let alike = reports.iter().map(|report| symptom(report) == symptom(&story.report));
             moments.insert(at_ns, alike.fold(0, |bits, is_alike| bits << 1 | u32::from(is_alike)));
         }
@@ -108,7 +115,7 @@ impl<S: Subject> Cli<'_, S> {
         }
         let mut reseeds = plan.reseeds().unwrap_or_default().to_vec();
         // Before the plan's times begin, only its first seed counts.
-        let at_ms = at_ns.checked_sub(run.start_ns).filter(|_| at_ns > 0).map(|ns| ns / MS);
+        let at_ms = run.plan_ms(at_ns);
         let seed = Dice::new(plan.header().seed)
             .stream("future", number.into(), 0)
             .within(0, u32::MAX.into());
@@ -142,6 +149,11 @@ impl<'a> Original<'a> {
             end_ns: (story.report.simulated_ms + 1) * MS,
             begun_ns: begun_ns.collect(),
         }
+    }
+
+    /// `None`: the plan's times have not begun.
+    fn plan_ms(&self, at_ns: u64) -> Option<u64> {
+        at_ns.checked_sub(self.start_ns).filter(|_| at_ns > 0).map(|ns| ns / MS)
     }
 
     /// A moment in the longest gap in which the share rises.

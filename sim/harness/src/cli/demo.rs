@@ -60,6 +60,7 @@ impl<S: Subject> Cli<'_, S> {
                 failing.get_or_insert(*seed);
             }
         };
+        self.before_runs(&plan_of(0));
         sweep::sweep(SEEDS, options, run, ended, |_| {}).map_err(CommandError::System)?;
         Ok(failing.map(plan_of))
     }

@@ -19,6 +19,7 @@ use crate::plan::{Plan, recorded};
 use crate::report::{Report, Verdict};
 use crate::shrink::{Focus, Kind};
 use crate::subject::{Keeping, Subject};
+use crate::sweep::trunk::Trunk;
 use crate::sweep::{self, Options};
 
 /// How the name of a minimized plan ends.
@@ -137,6 +138,7 @@ impl<S: Subject> Cli<'_, S> {
         let file = name.map_or(file.to_owned(), |name| self.program.failures().join(name));
         let file = file.with_extension(&MINIMIZED[1..]);
         let mut search = Search {
+            trunk: Trunk::new(plan.clone(), None),
             cli: self,
             file: &file,
             failure: failure.clone(),
@@ -182,12 +184,34 @@ impl<S: Subject> Cli<'_, S> {
         Ok(Small { plan: small, report, file, needed, runs, is_minimal })
     }
 
+    /// Like [`run_all`](Self::run_all), from `trunk` as far as that is possible. `known` is how its
+    /// plan ends.
+    pub(super) fn run_from(
+        &self,
+        trunk: &mut Trunk<S::Plan>,
+        known: Verdict,
+        plans: Vec<S::Plan>,
+        jobs: usize,
+    ) -> Result<Vec<Report>, CommandError> {
+        let Some(branching) = self.subject.branching() else { return self.run_all(plans, jobs) };
+        let mut reports =
+            trunk.run(branching, &plans, jobs, self.run_limit).map_err(CommandError::System)?;
+        // A branch may have met a limit of its own: its checks cannot start threads, for one.
+        for report in &mut reports {
+            report.take_if(|one| one.verdict >= Verdict::Crash && one.verdict != known);
+        }
+        let rest = plans.into_iter().zip(&reports).filter(|(_, report)| report.is_none());
+        let mut rest = self.run_all(rest.map(|(plan, _)| plan).collect(), jobs)?.into_iter();
+        Ok(reports.into_iter().filter_map(|report| report.or_else(|| rest.next())).collect())
+    }
+
     /// Runs all of `plans`, a process each. Returns the reports in the same order.
     pub(super) fn run_all(
         &self,
         plans: Vec<S::Plan>,
         jobs: usize,
     ) -> Result<Vec<Report>, CommandError> {
+        plans.iter().for_each(|plan| self.before_runs(plan));
         let options =
             Options { jobs, time_budget: None, case_limit: self.run_limit, keep_going: true };
         let mut reports: Vec<Option<Report>> = plans.iter().map(|_| None).collect();
@@ -204,7 +228,9 @@ impl<S: Subject> Cli<'_, S> {
     }
 }
 
-struct Search<'a, S> {
+struct Search<'a, S: Subject> {
+    /// The start of the best plan.
+    trunk: Trunk<S::Plan>,
     cli: &'a Cli<'a, S>,
     /// Where the best plan is saved.
     file: &'a Path,
@@ -229,7 +255,8 @@ impl<S: Subject> Search<'_, S> {
     fn first_alike(&mut self, plans: &[&S::Plan]) -> Result<Option<usize>, CommandError> {
         let mutated = |plan: &S::Plan| guards::mutated(plan).filter(|_| self.keeps_guards);
         let tried = plans.iter().map(|plan| mutated(plan).unwrap_or_else(|| (*plan).clone()));
-        let reports = self.cli.run_all(tried.collect(), self.jobs)?;
+        let reports =
+            self.cli.run_from(&mut self.trunk, self.failure.verdict, tried.collect(), self.jobs)?;
         self.runs += reports.len();
         for (at, (plan, mut report)) in plans.iter().zip(reports).enumerate() {
             if (symptom(&report), self.cli.subject.symptom(&report)) != self.wanted {
@@ -242,6 +269,14 @@ impl<S: Subject> Search<'_, S> {
             }
             if !self.keeps_guards || guards::check_plain(*plan, report).verdict == Verdict::Ok {
                 self.failure = failure;
+                if self
+                    .cli
+                    .subject
+                    .branching()
+                    .is_some_and(|one| !one.is_same_start(&self.trunk.plan, plan))
+                {
+                    self.trunk = Trunk::new((*plan).clone(), None);
+                }
                 save_failure(self.file, *plan)?;
                 return Ok(Some(at));
             }
@@ -310,7 +345,7 @@ impl<S: Subject> Search<'_, S> {
         let (kind, subject) = (Kind::List("faults"), self.cli.subject);
         let without = |part| kind.without(subject, plan, &[part]);
         let plans = kind.parts(subject, plan).into_iter().filter_map(without).collect();
-        let reports = self.cli.run_all(plans, self.jobs)?;
+        let reports = self.cli.run_from(&mut self.trunk, self.failure.verdict, plans, self.jobs)?;
         self.runs += reports.len();
         let lines = faults_in_words(plan).into_iter().zip(reports).map(|(what, report)| {
             let other = if report.verdict == Verdict::Ok { "" } else { ", another failure" };

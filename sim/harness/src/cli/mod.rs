@@ -192,6 +192,10 @@ impl<S: Subject> Cli<'_, S> {
         (report, lines.unwrap_or_default())
     }
 
+    fn before_runs(&self, plan: &S::Plan) {
+        self.subject.before_runs(&|| plan.clone(), self.run_limit);
+    }
+
     /// The plan of a seed, or the plan in a file.
     fn plan_of(&self, what: &str) -> Result<S::Plan, CommandError> {
         match what.parse() {

@@ -196,6 +196,7 @@ impl<S: Subject> Search<'_, S> {
         let ended = |place: &usize, report: &Report| {
             reports.insert(*place, report.clone());
         };
+        self.cli.subject.before_runs(&|| self.plan(0, None), self.cli.run_limit);
         sweep::sweep(places, options, run, ended, |_| {}).map_err(CommandError::System)?;
         Ok(reports)
     }
@@ -234,7 +235,12 @@ impl<S: Subject> Search<'_, S> {
                 format!("plan {}, {left} mutants left: {name}", place + 1)
             });
         };
-        let cases = all.into_iter().filter(is_open);
+        let cases = all.into_iter().filter(is_open).inspect(|case| {
+            let mutant = self.hunts.borrow()[case.hunt].mutant.name;
+            self.cli
+                .subject
+                .before_runs(&|| self.plan(case.place, Some(mutant)), self.cli.run_limit);
+        });
         sweep::sweep(cases, options, run, ended, progress).map_err(CommandError::System)?;
         Ok(failed.into_inner())
     }

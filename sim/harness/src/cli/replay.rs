@@ -33,6 +33,7 @@ impl<S: Subject> Cli<'_, S> {
             plan = plan.with(|header| header.mutant = Some(name.clone()));
         }
         if let Some(seeds) = seeds {
+            self.before_runs(&plan);
             return self.rate(&plan, seeds.clone(), arguments);
         }
         let started = Instant::now();

@@ -62,6 +62,7 @@ impl<S: Subject> Cli<'_, S> {
 
     /// Runs `plan` in a process of its own, as a sweep does. So no run changes the next one.
     fn story(&self, plan: &S::Plan) -> Story {
+        self.before_runs(plan);
         sweep::watched(self.run_limit, || self.subject.story(plan), |_| {})
             .unwrap_or_else(|report| Story::new(plan, *report, Vec::new()))
     }

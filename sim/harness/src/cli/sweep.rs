@@ -71,6 +71,7 @@ impl<S: Subject> Cli<'_, S> {
             self.subject.adjust(&mut plan, &arguments.own);
             planted(plan)
         };
+        self.subject.before_runs(&|| draw(seeds.start), self.run_limit);
         let files = plans.map(|plans| self.cases_of(plans, options.jobs)).transpose()?;
         let files = files.unwrap_or_default();
         let all = files.len() as u64 + (seeds.end - seeds.start);

@@ -70,7 +70,7 @@ struct State {
     log: Vec<Disturbance>,
     /// The places of the faults that have begun.
     begun: BTreeSet<usize>,
-    /// Those of the faults that the overseer has left out.
+    /// Those of the faults that the overseer or a branch has left out.
     refused: BTreeSet<usize>,
     record: record::Record,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
@@ -91,7 +91,7 @@ impl Injection {
         let fault = &self.faults.planned[place];
         {
             let mut state = lock(&self.faults.state);
-            if state.over {
+            if state.over || state.refused.contains(&place) {
                 return;
             } else if self
                 .faults
@@ -163,6 +163,15 @@ impl Faults {
             cluster: Arc::clone(cluster),
             state: Mutex::default(),
         })
+    }
+
+    /// Leaves out all but the `kept` ones, as far as they have not begun.
+    pub(super) fn keep_only(&self, kept: &[Fault<Cause>]) {
+        let State { begun, refused, .. } = &mut *lock(&self.state);
+        let goes = |at: &usize| {
+            !begun.contains(at) && kept.iter().all(|one| one.id != self.planned[*at].id)
+        };
+        refused.extend((0..self.planned.len()).filter(goes));
     }
 
     /// Logs an effect of a fault.

@@ -29,7 +29,7 @@ use starling_world::{Config, time};
 use crate::effect::Disturbance;
 use crate::page::Event;
 use crate::plan::aim::Aim;
-use crate::plan::{Cause, Fault, Plan, Reseed, Stage};
+use crate::plan::{Cause, Fault, Length, Plan, Reseed, Stage};
 use crate::report::{Report, Verdict};
 use crate::subject::Keeping;
 use crate::sweep::Span;
@@ -65,12 +65,6 @@ pub trait Workload: Send + 'static {
     /// Looks at the system before the first fault. The plan's times have begun.
     fn prepare(&mut self) -> impl Future<Output = Vec<String>> + Send {
         std::future::ready(Vec::new())
-    }
-
-    /// Chooses one of several plans with this start, by its place. `None`: there is only one.
-    #[doc(hidden)]
-    fn branch(&mut self) -> Option<usize> {
-        None
     }
 
     /// What injects the faults whose cause is [`Cause::Own`].
@@ -121,8 +115,6 @@ pub struct Run<E> {
     logged: Vec<logs::Logged>,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
     pub(crate) hits: BTreeMap<u32, String>,
-    /// The place of its plan among those with the same start.
-    pub(crate) place: usize,
 }
 
 /// Runs `plan`. `kinds` are the events that the trace keeps in any case. `workload` is called in
@@ -133,12 +125,13 @@ pub fn run<W: Workload>(
     (keeping, kinds): (Keeping, &'static [&'static str]),
     workload: impl FnOnce(&Arc<Cluster>, &Arc<Faults>) -> W + Send + 'static,
 ) -> Run<W::Evidence> {
-    run_one_of(std::slice::from_ref(plan), servers, (keeping, kinds), workload)
+    run_with(plan, Extras::default(), servers, (keeping, kinds), workload)
 }
 
 /// What the driver needs of a plan, beside its machines.
 #[derive(Clone)]
-struct Course {
+pub(crate) struct Course {
+    length: Length,
     faults: Vec<Fault<Cause>>,
     aims: Vec<Option<Aim>>,
     first_outage: usize,
@@ -146,61 +139,79 @@ struct Course {
 }
 
 impl Course {
-    fn of(plan: &impl Plan) -> Self {
+    pub(crate) fn of(plan: &impl Plan) -> Self {
         let mut faults = plan.faults();
         let first_outage = faults.len();
         faults.extend(plan.outages());
         let aims = faults.iter().map(|fault| plan.aim(fault.id)).collect();
-        Self { faults, aims, first_outage, reseeds: plan.reseeds().unwrap_or_default().to_vec() }
+        Self {
+            length: plan.stage().length,
+            faults,
+            aims,
+            first_outage,
+            reseeds: plan.reseeds().unwrap_or_default().to_vec(),
+        }
     }
 }
 
 /// How far a run has come. It is kept outside of the world, for the report of a panic.
 #[derive(Default)]
 struct Reached {
-    /// The place of its plan.
-    place: usize,
+    faults: Vec<Fault<Cause>>,
     injector: Option<Arc<Faults>>,
     start_ns: Option<u64>,
 }
 
 impl Reached {
-    fn follow(&mut self, courses: &[Course], place: usize, cluster: &Arc<Cluster>) -> Arc<Faults> {
-        let Course { faults, aims, first_outage, .. } = courses[place].clone();
-        self.place = place;
+    fn follow(&mut self, course: &Course, cluster: &Arc<Cluster>) -> Arc<Faults> {
+        let Course { faults, aims, first_outage, .. } = course.clone();
+        self.faults.clone_from(&faults);
         Arc::clone(self.injector.insert(Faults::new((faults, aims), first_outage, cluster)))
     }
 }
 
-/// Like [`run`], for `plans` with the same start. The workload [chooses](Workload::branch) one.
-pub(crate) fn run_one_of<W: Workload>(
-    plans: &[impl Plan],
+/// What a run has beyond its plan.
+#[derive(Default)]
+pub(crate) struct Extras {
+    /// By how much all wall clocks are ahead of its date.
+    pub(crate) lead_ms: u64,
+    /// As in [`Branching::run_and_branch`](crate::subject::Branching::run_and_branch).
+    pub(crate) branch: Option<Branch>,
+}
+
+type Branch = (Option<u64>, Box<dyn FnOnce() -> Course + Send>);
+
+/// Like [`run`].
+pub(crate) fn run_with<W: Workload>(
+    plan: &impl Plan,
+    Extras { lead_ms, branch }: Extras,
     servers: Arc<dyn Servers>,
     (keeping, kinds): (Keeping, &'static [&'static str]),
     workload: impl FnOnce(&Arc<Cluster>, &Arc<Faults>) -> W + Send + 'static,
 ) -> Run<W::Evidence> {
-    let (header, stage) = (plans[0].header(), plans[0].stage());
-    let mut courses: Vec<Course> = plans.iter().map(Course::of).collect();
+    let (header, stage) = (plan.header(), plan.stage());
+
     let logs = (keeping == Keeping::TraceAndLogs).then(logs::capture);
     let keep_trace = match keeping {
         Keeping::Nothing | Keeping::Mutants => Keep::Kinds(kinds),
         Keeping::Trace | Keeping::TraceAndLogs => Keep::All,
     };
-    let wall_start_ms = plans[0].date_ms().unwrap_or(WALL_START_MS);
+    let wall_start_ms = plan.date_ms().unwrap_or(WALL_START_MS);
     let config = Config { seed: header.seed, wall_start_ms, keep_trace };
     let reached: Arc<Mutex<Reached>> = Arc::default();
-    let inside = (stage.clone(), courses.clone(), Arc::clone(&reached));
+    let inside = (stage.clone(), Course::of(plan), Arc::clone(&reached));
     let finished = starling_world::try_run(config, async move {
-        let (stage, courses, reached) = inside;
+        let (stage, course, reached) = inside;
+        starling_world::system::begin_later(lead_ms);
         if let Some(mutant) = header.mutant {
             starling_world::mutant::switch_on(mutant.leak());
         } else if keeping == Keeping::Mutants {
             starling_world::mutant::note_all();
         }
         let cluster = Cluster::build(stage, servers);
-        let faults = lock(&reached).follow(&courses, 0, &cluster);
+        let faults = lock(&reached).follow(&course, &cluster);
         let mut workload = workload(&cluster, &faults);
-        let stuck = drive(&mut workload, &cluster, faults, &courses, &reached).await;
+        let stuck = drive(&mut workload, &cluster, faults, (course, branch), &reached).await;
         (workload.evidence(), stuck, starling_world::mutant::noted())
     });
     let (evidence, stuck, mutants) = match finished.output {
@@ -208,7 +219,7 @@ pub(crate) fn run_one_of<W: Workload>(
         Err(panic) => (Err(panic), Vec::new(), BTreeSet::new()),
     };
     let verdict = if evidence.is_ok() { Verdict::Ok } else { Verdict::Crash };
-    let Reached { place, injector, start_ns } = std::mem::take(&mut *lock(&reached));
+    let Reached { faults, injector, start_ns } = std::mem::take(&mut *lock(&reached));
     let (trace, injector) = (finished.trace, injector.as_ref());
     let counters = trace.counters().into_iter();
     let mut report = Report {
@@ -228,29 +239,16 @@ pub(crate) fn run_one_of<W: Workload>(
     let disturbances = injector.map(|faults| faults.take_log()).unwrap_or_default();
     let logged = logs.map(|logs| logs.take()).unwrap_or_default();
     let hits = injector.map(|faults| faults.hits()).unwrap_or_default();
-    Run {
-        evidence,
-        stuck,
-        disturbances,
-        spans,
-        trace,
-        report,
-        stage,
-        faults: courses.swap_remove(place).faults,
-        logged,
-        hits,
-        place,
-    }
+    Run { evidence, stuck, disturbances, spans, trace, report, stage, faults, logged, hits }
 }
 
 async fn drive(
     workload: &mut impl Workload,
     cluster: &Arc<Cluster>,
     mut faults: Arc<Faults>,
-    courses: &[Course],
+    (mut course, mut branch): (Course, Option<Branch>),
     reached: &Mutex<Reached>,
 ) -> Vec<String> {
-    let length = cluster.stage().length;
     let mut early = faults.early();
     let mut stuck = early.during(workload.start(cluster)).await;
     if stuck.is_empty() {
@@ -262,12 +260,21 @@ async fn drive(
     }
     crate::twins::leak();
     if stuck.is_empty() {
-        if let Some(place) = workload.branch() {
-            faults = lock(reached).follow(courses, place, cluster);
+        if let Some((_, next)) = branch.take_if(|(at_ms, _)| at_ms.is_none()) {
+            course = next();
+            faults = lock(reached).follow(&course, cluster);
             early.replace(&faults);
+        } else if let Some((Some(at_ms), next)) = branch {
+            let (faults, at_ns) = (Arc::clone(&faults), start_ns + at_ms * 1_000_000);
+            let fork = move || {
+                let future = next();
+                faults.keep_only(&future.faults);
+                future.reseeds.last().inspect(|last| starling_world::reseed::at(at_ns, last.seed));
+            };
+            if at_ms == 0 { fork() } else { starling_world::branch::at(at_ns, fork) }
         }
         lock(reached).start_ns = Some(start_ns);
-        for Reseed { at_ms, seed } in &courses[lock(reached).place].reseeds {
+        for Reseed { at_ms, seed } in &course.reseeds {
             starling_world::reseed::at(
                 start_ns.saturating_add(at_ms.saturating_mul(1_000_000)),
                 *seed,
@@ -275,7 +282,7 @@ async fn drive(
         }
         let scheduled = early.schedule(start_ns, workload.own_faults());
         workload.begin(start_ns);
-        time::sleep(Duration::from_millis(length.faults_ms)).await;
+        time::sleep(Duration::from_millis(course.length.faults_ms)).await;
         workload.before_healing().await;
         if scheduled.leave_only_outages() {
             workload.with_core().await;
@@ -283,7 +290,10 @@ async fn drive(
         scheduled.end_outages();
         stuck = workload.heal().await;
     }
-    sleep_until(start_ns + length.total_ms * 1_000_000).await;
+    for node in cluster.stage().node_numbers().into_iter().filter(|_| !stuck.is_empty()) {
+        starling_world::debugger::note_threads(cluster.node_machine(node));
+    }
+    sleep_until(start_ns + course.length.total_ms * 1_000_000).await;
     faults.close_log();
     stuck
 }

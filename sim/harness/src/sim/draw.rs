@@ -10,6 +10,9 @@ use crate::plan::draw::Size;
 use crate::plan::{Guards, Length, Reseed, VERSION, draw};
 
 const ZONES_MAX: u32 = 3;
+/// With their weights: the default of Linux, and the ticks of kernels without precise timers. Those
+/// make a program that polls with short sleeps much cheaper to run.
+const SLACKS_US: [(u64, u16); 3] = [(1, 50), (4, 1_000), (3, 4_000)];
 
 /// The plan of `seed`, with the machines and the start of `trunk`.
 pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
@@ -20,10 +23,11 @@ pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
     stretched.filter(needs_it).unwrap_or_else(|| of_length(sim, (trunk, seed), sim.usual_ms()))
 }
 
-fn of_length(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
-    let (machines, dice) = (Dice::new(trunk), Dice::new(seed));
+/// A plan with only its nodes and links.
+pub(super) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
+    let machines = Dice::new(trunk);
     let own = (seed != trunk).then_some(seed);
-    let mut script = Script {
+    Script {
         images: sim.images.clone(),
         real_files: crate::inputs::Digests::new(),
         version: VERSION,
@@ -36,6 +40,12 @@ fn of_length(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
         mutant: None,
         date: sim.date,
         awaits_ready: true,
+        shared_start: sim.shares_start(),
+        timer_slack_us: if sim.has_timer_slack {
+            machines.stream("slack", 0, 0).weighted(&SLACKS_US)
+        } else {
+            0
+        },
         length: Length { faults_ms, total_ms: faults_ms },
         nodes: nodes(sim, machines),
         links: draw::links(machines, false),
@@ -44,7 +54,11 @@ fn of_length(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
         operations: Vec::new(),
         last_operations: Vec::new(),
         scripts: Vec::new(),
-    };
+    }
+}
+
+fn of_length(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
+    let (mut script, dice) = (empty(sim, (trunk, seed), faults_ms), Dice::new(seed));
     if let Some(clients) = &sim.clients {
         add_operations(&mut script, clients, dice, sim.usual_ms());
     }

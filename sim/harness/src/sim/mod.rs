@@ -23,6 +23,8 @@ pub(crate) mod role;
 #[cfg(madsim)]
 mod run;
 pub(crate) mod script;
+#[cfg(madsim)]
+mod shared_start;
 pub(crate) mod stated;
 #[cfg(madsim)]
 mod steps;
@@ -81,6 +83,9 @@ pub struct Sim {
     date: Option<date::Date>,
     known_failures: Vec<KnownFailure>,
     images: crate::inputs::Digests,
+    has_timer_slack: bool,
+    #[cfg(madsim)]
+    starts: shared_start::Known,
 }
 
 impl Default for Sim {
@@ -101,6 +106,9 @@ impl Default for Sim {
             date: None,
             known_failures: Vec::new(),
             images: crate::inputs::Digests::new(),
+            has_timer_slack: false,
+            #[cfg(madsim)]
+            starts: shared_start::Known::default(),
         }
     }
 }
@@ -234,6 +242,12 @@ impl Sim {
         self.images.insert(name.to_owned(), digest.to_owned());
     }
 
+    /// Makes new plans draw a [`Server::timer_slack`].
+    #[doc(hidden)]
+    pub fn timer_slack(&mut self) {
+        self.has_timer_slack = true;
+    }
+
     /// Adds a job.
     #[doc(hidden)]
     pub fn job(&mut self, job: Job) {
@@ -265,6 +279,10 @@ impl Sim {
             assert!(!names[..at].contains(name), "two invariants are called {name}");
         }
         sim
+    }
+
+    fn shares_start(&self) -> bool {
+        self.roles.iter().any(|role| role.preparation.is_some())
     }
 
     fn usual_ms(&self) -> u64 {
@@ -343,6 +361,13 @@ impl Subject for Sim {
     #[cfg(madsim)]
     fn branching(&self) -> Option<&dyn crate::subject::Branching<Script>> {
         Some(self)
+    }
+
+    #[cfg(madsim)]
+    fn before_runs(&self, plan: &dyn Fn() -> Script, limit: Duration) {
+        if self.shares_start() {
+            shared_start::learn(self, &plan(), limit);
+        }
     }
 
     fn details(&self, plan: &Script) -> Vec<String> {

@@ -154,7 +154,8 @@ impl Orchestrator {
     }
 
     fn deploy_of(&self, what: &FaultKind) -> Option<(Vec<NodeNo>, Duration)> {
-        let is_ours = self.shared.plan.awaits_ready || what.kind() != crate::Fault::RollingRestart;
+        let is_ours =
+            self.shared.plan().awaits_ready || what.kind() != crate::Fault::RollingRestart;
         what.turns().filter(|_| is_ours).map(|(nodes, pause)| (nodes.to_vec(), pause))
     }
 

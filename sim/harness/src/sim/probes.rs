@@ -32,7 +32,7 @@ impl Shared {
                 for _ in 0..recovery.targets.min(2) {
                     for target in working.clone() {
                         // All branches of a start make the same calls.
-                        if self.try_once(kind, target, self.plan.seed).await.is_err() {
+                        if self.try_once(kind, target, self.plan().seed).await.is_err() {
                             working.remove(&target);
                         }
                     }
@@ -85,7 +85,8 @@ impl Shared {
 
     async fn try_once(&self, kind: &Kind, target: usize, seed: u64) -> Result<(), String> {
         let place = lock(&self.calls).len();
-        let mut client = self.client((self.plan.stage().observer(), FIRST_PROBE + place as u32), 0);
+        let mut client =
+            self.client((self.plan().stage().observer(), FIRST_PROBE + place as u32), 0);
         // What it draws, such as a key, may decide which targets serve it.
         (client.rng, client.seed, client.target) =
             (Dice::new(0).stream("probe", 0, 0), seed, Some(target));

@@ -48,6 +48,9 @@ pub struct Server {
     pub folder: PathBuf,
     /// True after an [upgrade](crate::Fault::Upgrade): it should run the next version.
     pub is_upgraded: bool,
+    /// By how much its sleeps may be late.
+    #[doc(hidden)]
+    pub timer_slack: Duration,
 }
 
 /// The rules for what a power loss leaves: see `sim/docs/guest-files.md`.
@@ -68,12 +71,26 @@ pub enum FileSystem {
 /// Starts a process, which returns why it ended.
 type Main = Arc<dyn Fn(Server) -> Pin<Box<dyn Future<Output = String> + Send>> + Send + Sync>;
 
+/// How far the preparation of a disk has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub enum Prepared {
+    /// The program has not started yet. In a run it starts as late as it would after the set-up.
+    SetUp,
+    /// The program has started and stopped. That was before the run.
+    Started,
+}
+
+type Preparation =
+    Arc<dyn Fn(Server) -> Pin<Box<dyn Future<Output = Option<Prepared>> + Send>> + Send + Sync>;
+
 /// Machines that run the same program.
 #[derive(Clone)]
 pub struct Role {
     pub(super) name: String,
     pub(super) count: Count,
     pub(super) main: Main,
+    pub(super) preparation: Option<Preparation>,
     pub(super) port: Option<u16>,
     pub(super) probe: Option<Arc<dyn Fn(usize) -> Attempt + Send + Sync>>,
     pub(super) stops_itself: bool,
@@ -105,6 +122,7 @@ impl Role {
             name: name.to_owned(),
             count,
             main,
+            preparation: None,
             port: None,
             probe: None,
             stops_itself: false,
@@ -176,6 +194,16 @@ impl Role {
         step: impl Fn() -> F + Send + Sync + 'static,
     ) -> &mut Self {
         self.migration.push(Arc::new(move || Box::pin(step())));
+        self
+    }
+
+    /// Lets all seeds begin with the disks that `prepare` leaves, unless it returns `None`.
+    #[doc(hidden)]
+    pub fn shared_start<F: Future<Output = Option<Prepared>> + Send + 'static>(
+        &mut self,
+        prepare: impl Fn(Server) -> F + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.preparation = Some(Arc::new(move |server| Box::pin(prepare(server))));
         self
     }
 

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use starling_events::world;
@@ -22,15 +22,19 @@ use super::orchestrator::{self, Orchestrator};
 use super::probes::Baseline;
 use super::role::{FileSystem, Role, Server};
 use super::script::{Script, kind_of};
+use super::shared_start::{self, Start};
 use super::stated::Stated;
 use super::work::PROGRESS_WITHIN;
 use super::{PROGRESS, Sim, downtime};
+use crate::plan::aim;
 
 use crate::machine::{ClientNo, NodeNo};
 use crate::page::seconds;
 use crate::report::{Report, Verdict};
-use crate::run::{self, BoxFuture, Cluster, Probe, Run, Servers, Workload, address, lock};
-use crate::subject::{Branching, Keeping};
+use crate::run::{
+    self, BoxFuture, Cluster, Course, Extras, Probe, Run, Servers, Workload, address, lock,
+};
+use crate::subject::{Branching, Keeping, NextPlan};
 
 /// The folder of a server on its own disk.
 const FOLDER: &str = "/data";
@@ -59,7 +63,10 @@ pub(super) struct Found {
 
 /// What the machines of a run share. It outlives a panic.
 pub(super) struct Shared {
-    pub(super) plan: Script,
+    first: Script,
+    /// The plan with which a branch goes on.
+    next: OnceLock<Script>,
+    start: Option<Arc<Start>>,
     pub(super) roles: Vec<Role>,
     pub(super) deploys: Arc<Mutex<orchestrator::State>>,
     /// Why the calls at these places have not succeeded.
@@ -78,7 +85,7 @@ pub(super) struct Shared {
 
 /// Runs `plan`, and checks the run.
 pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
-    run_one_of(sim, std::slice::from_ref(plan), keeping, None)
+    run_with(sim, plan, keeping, None)
 }
 
 impl Branching<Script> for Sim {
@@ -92,51 +99,67 @@ impl Branching<Script> for Sim {
         super::draw::script(self, trunk, seed)
     }
 
-    fn run_one_of(&self, plans: &[Script], choose: Choose) -> Report {
-        run_one_of(self, plans, Keeping::Nothing, Some(choose)).run.report
+    fn is_same_start(&self, one: &Script, other: &Script) -> bool {
+        let start = |plan: &Script| Script {
+            length: one.length,
+            clients_seed: None,
+            reseed: Vec::new(),
+            expect: None,
+            real_files: BTreeMap::new(),
+            faults: Vec::new(),
+            operations: Vec::new(),
+            last_operations: Vec::new(),
+            scripts: Vec::new(),
+            ..plan.clone()
+        };
+        let mut aims = one.faults.iter().chain(&other.faults).filter_map(|fault| fault.aim);
+        aims.all(|aim| aim.from != Some(aim::Start::FirstStart)) && start(one) == start(other)
+    }
+
+    fn run_and_branch(&self, plan: &Script, at_ms: Option<u64>, next: NextPlan) -> Report {
+        run_with(self, plan, Keeping::Nothing, Some((at_ms, next))).run.report
     }
 }
 
-type Choose = fn(usize) -> usize;
-
-fn run_one_of(sim: &Sim, plans: &[Script], keeping: Keeping, choose: Option<Choose>) -> Checked {
-    crate::sweep::watch::note_length(plans[0].length.faults_ms, sim.usual_ms());
-    let (deploys, limits) = (Arc::default(), Limits::of(sim, &plans[0]));
-    let shared = |plan: &Script| {
-        Arc::new(Shared {
-            plan: plan.clone(),
-            roles: sim.roles.clone(),
-            deploys: Arc::clone(&deploys),
-            reasons: Mutex::default(),
-            clients: sim.clients.clone(),
-            jobs: sim.jobs.clone(),
-            settle: sim.settle,
-            ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
-            attempts: Mutex::default(),
-            calls: Mutex::default(),
-            called_ms: Mutex::default(),
-        })
-    };
-    let all: Vec<Arc<Shared>> = plans.iter().map(shared).collect();
-    let (inside, branches) = (Arc::clone(&all[0]), choose.map(|choose| (choose, all.clone())));
-    let run = run::run_one_of(plans, all[0].clone(), (keeping, &[]), move |cluster, _| {
-        starling_world::fence::raise();
-        for (node, planned) in NodeNo::first(inside.plan.nodes.len()).zip(&inside.plan.nodes) {
-            for name in [&planned.role].into_iter().chain(&inside.role(node).aliases) {
-                machine::add_alias(cluster.node_machine(node), name);
-            }
-            planned.disk.inspect(|kind| format(cluster.node_machine(node), *kind));
+/// Gives the nodes their names and disks.
+pub(super) fn equip(shared: &Shared, cluster: &Cluster) {
+    starling_world::fence::raise();
+    for (node, planned) in (1..).map(NodeNo).zip(&shared.plan().nodes) {
+        for name in [&planned.role].into_iter().chain(&shared.role(node).aliases) {
+            machine::add_alias(cluster.node_machine(node), name);
         }
+        planned.disk.inspect(|kind| format(cluster.node_machine(node), *kind));
+    }
+    shared.start.iter().for_each(|start| start.install(cluster));
+}
+
+fn run_with(
+    sim: &Sim,
+    plan: &Script,
+    keeping: Keeping,
+    branch: Option<(Option<u64>, NextPlan)>,
+) -> Checked {
+    crate::sweep::watch::note_length(plan.length.faults_ms, sim.usual_ms());
+    let shared = Arc::new(Shared::new(sim, plan, shared_start::of(sim, plan)));
+    let branch = branch.map(|(at_ms, next)| {
+        let shared = Arc::clone(&shared);
+        let read = || serde_json::from_str(&next()).expect("a plan can be read again");
+        (at_ms, Box::new(move || Course::of(shared.next.get_or_init(read))) as _)
+    });
+    let extras =
+        Extras { lead_ms: shared.start.as_ref().map_or(0, |start| start.lead_ms()), branch };
+    let (inside, limits) = (Arc::clone(&shared), Limits::of(sim, plan));
+    let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
+        equip(&inside, cluster);
         Running {
             orchestrator: Orchestrator::new(&inside, cluster, limits),
             shared: inside,
             cluster: Arc::clone(cluster),
             clients: Vec::new(),
-            branches,
             baseline: Vec::new(),
         }
     });
-    let (plan, shared) = (&plans[run.place], &all[run.place]);
+    shared.start.iter().for_each(|start| start.count_leaks(&mut run.report));
     let mut calls = std::mem::take(&mut *lock(&shared.calls));
     let end_ns = (run.report.simulated_ms + 1) * 1_000_000;
     calls.iter_mut().for_each(|call| call.to_ns = call.to_ns.min(end_ns));
@@ -315,24 +338,51 @@ fn line(call: &Call<String, String>) -> String {
 }
 
 impl Shared {
+    pub(super) fn new(sim: &Sim, plan: &Script, start: Option<Arc<Start>>) -> Self {
+        Self {
+            first: plan.clone(),
+            next: OnceLock::new(),
+            start,
+            roles: sim.roles.clone(),
+            deploys: Arc::default(),
+            reasons: Mutex::default(),
+            clients: sim.clients.clone(),
+            jobs: sim.jobs.clone(),
+            settle: sim.settle,
+            ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
+            attempts: Mutex::default(),
+            calls: Mutex::default(),
+            called_ms: Mutex::default(),
+        }
+    }
+
+    pub(super) fn plan(&self) -> &Script {
+        self.next.get().unwrap_or(&self.first)
+    }
+
     pub(super) fn role(&self, node: NodeNo) -> &Role {
-        let name = &self.plan.nodes[node.index()].role;
+        let name = &self.plan().nodes[node.index()].role;
         self.roles.iter().find(|role| role.name == *name).expect("the plan was checked")
     }
 }
 
 impl Servers for Shared {
     fn process(&self, node: NodeNo) -> BoxFuture<'static, String> {
-        let (role, index) = (self.role(node).clone(), self.plan.index_in_role(node.index()));
+        let (role, index) = (self.role(node).clone(), self.plan().index_in_role(node.index()));
         let server = Server {
             name: format!("{}-{}", role.name, index + 1),
             index,
-            count: self.plan.count(&role.name),
+            count: self.plan().count(&role.name),
             ip: self.address(address(node)),
             folder: FOLDER.into(),
             is_upgraded: lock(&self.deploys).upgraded.contains(&node),
+            timer_slack: Duration::from_micros(self.plan().timer_slack_us.into()),
         };
+        let start = self.start.clone();
         Box::pin(async move {
+            if let Some(start) = start {
+                start.recall().await;
+            }
             if role.has_folder
                 && let Err(error) = make_folder().await
             {
@@ -359,7 +409,7 @@ impl Servers for Shared {
 
     fn probe(&self, node: NodeNo) -> Box<dyn Probe> {
         if let Some(probe) = self.role(node).probe.clone() {
-            let index = self.plan.index_in_role(node.index());
+            let index = self.plan().index_in_role(node.index());
             return Box::new(Own(move || probe(index)));
         }
         let ip = self.address(address(node));
@@ -416,7 +466,7 @@ struct Running {
     cluster: Arc<Cluster>,
     /// Each client tells here that it is done.
     clients: Vec<(ClientNo, oneshot::Receiver<()>)>,
-    branches: Option<(Choose, Vec<Arc<Shared>>)>,
+
     baseline: Baseline,
 }
 
@@ -454,17 +504,8 @@ impl Workload for Running {
         }
     }
 
-    fn branch(&mut self) -> Option<usize> {
-        let (choose, mut all) = self.branches.take()?;
-        let place = choose(all.len());
-        let calls = std::mem::take(&mut *lock(&self.shared.calls));
-        self.shared = all.swap_remove(place);
-        *lock(&self.shared.calls) = calls;
-        Some(place)
-    }
-
     fn begin(&mut self, start_ns: u64) {
-        for client in self.shared.plan.clients.iter().copied() {
+        for client in self.shared.plan().clients.iter().copied() {
             let work = Arc::clone(&self.shared).work(client, start_ns);
             self.clients.push((client, start_on(self.cluster.client_machine(client), work)));
         }
@@ -495,7 +536,7 @@ impl Workload for Running {
             stuck.extend(self.observe(last).await.err());
         }
         let has_jobs = stuck.is_empty() && !self.shared.jobs.is_empty();
-        if let Some(client) = self.shared.plan.clients.last().filter(|_| has_jobs) {
+        if let Some(client) = self.shared.plan().clients.last().filter(|_| has_jobs) {
             let jobs = Arc::clone(&self.shared).last_jobs();
             let last = start_on(self.cluster.client_machine(*client), jobs);
             stuck.extend(last.await.expect("a client's machine is never stopped").err());

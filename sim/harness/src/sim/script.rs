@@ -40,6 +40,12 @@ pub struct Script {
     /// A rolling restart waits until each node is ready. Else it goes by the clock alone.
     #[serde(default)]
     pub(super) awaits_ready: bool,
+    /// Nodes begin with the disks that all seeds share. Else each prepares its own.
+    #[serde(default)]
+    pub(super) shared_start: bool,
+    /// The sleeps of guests on nodes end at multiples of this.
+    #[serde(default)]
+    pub(super) timer_slack_us: u16,
     pub(super) length: Length,
     pub(super) nodes: Vec<Node>,
     pub(super) links: Links,
@@ -303,6 +309,10 @@ impl Plan for Script {
         fields.extend((!self.reseed.is_empty()).then(|| lines("reseed", &self.reseed)));
         fields.extend(self.date.map(|date| field("date", &date.to_string())));
         fields.extend(self.awaits_ready.then(|| field("awaits_ready", &true)));
+        fields.extend(self.shared_start.then(|| field("shared_start", &true)));
+        fields.extend(
+            (self.timer_slack_us > 0).then(|| field("timer_slack_us", &self.timer_slack_us)),
+        );
         fields.extend([
             field("length", &self.length),
             lines("nodes", &self.nodes),

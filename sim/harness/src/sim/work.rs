@@ -35,13 +35,13 @@ pub(super) struct Called {
 
 impl Shared {
     pub(super) fn clients_seed(&self) -> u64 {
-        self.plan.clients_seed.unwrap_or(self.plan.seed)
+        self.plan().clients_seed.unwrap_or(self.plan().seed)
     }
 
     pub(super) fn client(&self, (number, id): (ClientNo, u32), attempt: u64) -> Client {
         let seed = self.clients_seed();
         let rng = Dice::new(seed).stream("call", attempt, id.into());
-        let is_last = number.index() == self.plan.clients.len();
+        let is_last = number.index() == self.plan().clients.len();
         Client { number, operation: id, rng, is_last, seed, target: None, reason: None }
     }
 
@@ -82,23 +82,23 @@ impl Shared {
 
     /// The most calls that one operation leads to. It is enough to drain a queue of all others.
     fn calls_max(&self) -> u64 {
-        1_000 + 4 * self.plan.operations.len() as u64
+        1_000 + 4 * self.plan().operations.len() as u64
     }
 
     /// Waits until this time of the plan. False if the faults are over.
     async fn reach(&self, start_ns: u64, at_ms: u64) -> bool {
-        run::sleep_until(start_ns + at_ms.min(self.plan.length.faults_ms) * 1_000_000).await;
+        run::sleep_until(start_ns + at_ms.min(self.plan().length.faults_ms) * 1_000_000).await;
         // Shrinking may end the faults at the very moment of the last operation.
-        starling_world::now() <= start_ns + (self.plan.length.faults_ms + 1) * 1_000_000
+        starling_world::now() <= start_ns + (self.plan().length.faults_ms + 1) * 1_000_000
     }
 
     /// Performs the operations and jobs of `client` until the faults end.
     pub(super) async fn work(self: Arc<Self>, client: ClientNo, start_ns: u64) {
-        let jobs = self.jobs.iter().filter(|_| self.plan.clients.last() == Some(&client));
+        let jobs = self.jobs.iter().filter(|_| self.plan().clients.last() == Some(&client));
         let jobs: Vec<_> =
             jobs.map(|job| task::spawn(Arc::clone(&self).repeat(job.clone(), start_ns))).collect();
         let mut own: Vec<_> =
-            self.plan.operations.iter().filter(|op| op.client == client).collect();
+            self.plan().operations.iter().filter(|op| op.client == client).collect();
         own.sort_by_key(|operation| operation.at_ms);
         'faults: for operation in own {
             let (mut at_ms, mut op) = (operation.at_ms, operation.op.clone());
@@ -125,7 +125,7 @@ impl Shared {
 
     /// Runs `job` at its times, but never twice at once.
     async fn repeat(self: Arc<Self>, job: Job, start_ns: u64) {
-        let own = self.plan.scripts.iter().filter(|run| run.name == job.name);
+        let own = self.plan().scripts.iter().filter(|run| run.name == job.name);
         for at_ms in own.filter_map(|run| run.at_ms) {
             while self.reach(start_ns, at_ms).await {
                 self.attempt(&job).await.ok();
@@ -145,7 +145,7 @@ impl Shared {
 
     /// Repeats each last operation until it succeeds. The error says which does not in time.
     pub(super) async fn work_last(self: Arc<Self>, baseline: Baseline) -> Result<(), String> {
-        for last in &self.plan.last_operations {
+        for last in &self.plan().last_operations {
             self.insist(last).await?;
         }
         self.recover(&baseline, false).await
@@ -153,7 +153,7 @@ impl Shared {
 
     /// Performs `last` and the operations that follow it. Each success renews their time.
     async fn insist(&self, last: &LastOperation) -> Result<(), String> {
-        let (who, mut op) = ((self.plan.stage().observer(), last.id), last.op.clone());
+        let (who, mut op) = ((self.plan().stage().observer(), last.id), last.op.clone());
         let (mut attempt, mut reason) = (0, None);
         let stuck = |op: &Value, what: String, reason: Option<String>| {
             let why = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -185,7 +185,7 @@ impl Shared {
 
     /// Repeats each last job until it comes to a result.
     pub(super) async fn last_jobs(self: Arc<Self>) -> Result<(), String> {
-        let last = self.plan.scripts.iter().filter(|run| run.at_ms.is_none());
+        let last = self.plan().scripts.iter().filter(|run| run.at_ms.is_none());
         for job in last.filter_map(|run| self.jobs.iter().find(|job| job.name == run.name)) {
             let deadline = time::now() + PROGRESS_WITHIN;
             while let Err(why) = self.attempt(job).await {

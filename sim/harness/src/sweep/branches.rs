@@ -7,31 +7,45 @@ use std::io;
 use std::time::Duration;
 
 use super::{encode, guarded, outcome, process};
+use crate::plan::Plan;
 use crate::report::{Report, Verdict};
 use crate::subject::Branching;
 
 /// For a child of [`sweep_groups`](super::sweep_groups). If the start fails, that is the report of
 /// the first plan.
-pub(crate) fn run<P: Sync>(subject: &dyn Branching<P>, plans: &[P]) -> Report {
+pub(crate) fn run<P: Plan + Sync>(subject: &dyn Branching<P>, plans: &[P]) -> Report {
+    let mut texts = Vec::from_iter(plans.iter().map(Plan::to_json));
+    run_and_branch(subject, &plans[0], None, move || {
+        let last = texts.pop().unwrap_or_default();
+        Ok(fork_each(texts)?.unwrap_or(last))
+    })
+}
+
+/// Does [`Branching::run_and_branch`], sends the report, and ends the process.
+pub(super) fn run_and_branch<P: Sync, T: Send>(
+    subject: &dyn Branching<P>,
+    plan: &P,
+    at_ms: Option<u64>,
+    next: impl FnOnce() -> io::Result<String> + Send + Sync + 'static,
+) -> T {
+    let next = Box::new(|| {
+        next().unwrap_or_else(|error| {
+            let why = format!("cannot branch the run: {error}. Sweep without --branches");
+            process::finish(|| encode(&Report::broken(Verdict::Harness, why)))
+        })
+    });
     starling_world::branch::on_own_thread(|| {
-        process::finish(|| encode(&guarded(|| subject.run_one_of(plans, choose))))
+        process::finish(|| encode(&guarded(|| subject.run_and_branch(plan, at_ms, next))))
     })
 }
 
-fn choose(count: usize) -> usize {
-    fork_each(count).unwrap_or_else(|error| {
-        let why = format!("cannot branch the run: {error}. Sweep without --branches");
-        process::finish(|| encode(&Report::broken(Verdict::Harness, why)))
-    })
-}
-
-/// Returns once for each place, each time in another process.
-fn fork_each(count: usize) -> io::Result<usize> {
-    for place in 0..count - 1 {
-        let Some(mut child) = process::fork_run()? else { return Ok(place) };
+/// Returns each of `plans` in a child, and then `None` in this process.
+pub(super) fn fork_each(plans: impl IntoIterator<Item = String>) -> io::Result<Option<String>> {
+    for plan in plans {
+        let Some(mut child) = process::fork_run()? else { return Ok(Some(plan)) };
         while !child.pump()? {}
         process::send(&encode(&outcome(child, Duration::ZERO, None)?));
         process::send(b"\n");
     }
-    Ok(count - 1)
+    Ok(None)
 }

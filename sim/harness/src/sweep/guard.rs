@@ -24,6 +24,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     let first: Arc<Mutex<Option<String>>> = Arc::default();
     let noted = Arc::clone(&first);
     let usual = Arc::new(panic::take_hook());
+    let outer = Arc::clone(&usual);
     let backtraces = std::env::var_os("RUST_BACKTRACE").is_some();
     panic::set_hook(Box::new(move |info| {
         let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
@@ -38,7 +39,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
         }
     }));
     let ended = panic::catch_unwind(AssertUnwindSafe(run));
-    drop(panic::take_hook());
+    panic::set_hook(Box::new(move |info| outer(info)));
     let panicked = first.lock().unwrap_or_else(PoisonError::into_inner).take();
     match (ended, panicked) {
         (Ok((report, more)), None) => (exempted(report), Some(more)),

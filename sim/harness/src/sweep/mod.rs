@@ -15,6 +15,7 @@ mod overlaps;
 mod process;
 mod summary;
 pub(crate) mod tolerated;
+pub(crate) mod trunk;
 #[expect(unsafe_code, reason = "shared memory has no safe wrapper")]
 pub(crate) mod watch;
 
@@ -203,20 +204,27 @@ pub fn alone<T: Serialize + DeserializeOwned>(
 pub fn watched<T: Serialize + DeserializeOwned>(
     limit: Duration,
     job: impl FnOnce() -> T,
-    mut progress: impl FnMut(Duration),
+    progress: impl FnMut(Duration),
 ) -> Result<T, Box<Report>> {
+    let encoded = || serde_json::to_vec(&job()).expect("what a job makes can be written as JSON");
+    let made = serde_json::from_slice(&output_of(limit, encoded, progress)?);
+    Ok(made.map_err(|error| Report::broken(Verdict::Harness, error.to_string()))?)
+}
+
+/// Like [`watched`], for a job that makes bytes.
+pub(crate) fn output_of(
+    limit: Duration,
+    job: impl FnOnce() -> Vec<u8>,
+    mut progress: impl FnMut(Duration),
+) -> Result<Vec<u8>, Box<Report>> {
     let ours = |error: io::Error| Report::broken(Verdict::Harness, error.to_string());
-    let encoded =
-        |_: &mut ()| serde_json::to_vec(&job()).expect("what a job makes can be written as JSON");
-    let mut running = [Running::start((), encoded).map_err(ours)?];
+    let mut running = [Running::start((), |()| job()).map_err(ours)?];
     while collect(&mut running, limit).map_err(ours)?.is_empty() {
         progress(running[0].watch.reached());
     }
     let [Running { child, overdue, watch, .. }] = running;
     match child.reap().map_err(ours)? {
-        Ended { output, exit: Exit::Code(0), .. } => {
-            Ok(serde_json::from_slice(&output).map_err(|error| ours(error.into()))?)
-        }
+        Ended { output, exit: Exit::Code(0), .. } => Ok(output),
         Ended { exit, .. } => Err(unfinished(exit, limit, overdue.then_some(&watch)).into()),
     }
 }

@@ -174,6 +174,11 @@ pub(super) const SERVICE: &[Key] = &[
         Text,
         "With `true`, [no request may fail](deploys.md#zero-downtime) because it is deployed.",
     ),
+    (
+        "shared_start",
+        Text,
+        "With `false`, seeds do not [share](finding-bugs.md#share-a-start) its first disk.",
+    ),
     ("trusted", Text, "With `true` it is a [dependency](#dependencies), and not under test."),
     ("disk", DISK, "Its file system, in place of that of the file."),
     (

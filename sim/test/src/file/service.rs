@@ -45,6 +45,9 @@ pub(crate) struct Service {
     pub(crate) restarts_on_failure: bool,
     /// It runs to its end, once.
     pub(crate) runs_once: bool,
+    pub(crate) has_pre_start: bool,
+    /// Seeds may share the disks of its first start.
+    pub(crate) shares_start: bool,
     /// What its health check adds to the time for readiness.
     pub(crate) start_period: Duration,
     pub(crate) failing_max: Option<u16>,
@@ -199,6 +202,9 @@ fn version(
         name,
         replicas,
         needs: needs(&context.layout, node)?,
+        has_pre_start: !node.items_of("pre_start").is_empty(),
+        shares_start: (node.get("shared_start").is_none() || node.is_on("shared_start")?)
+            && !node.is_on("print_calls")?,
         faults: if node.is_on("trusted")? {
             faults.for_trusted(node.items_of("faults"))?
         } else {

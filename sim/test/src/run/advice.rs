@@ -93,6 +93,7 @@ pub(super) fn cost(file: &'static File, known: Duration, limit: Duration) -> Opt
         sweep::mute();
         sweep::guarded(|| sim.run(&sim.draw(*seed), Keeping::Nothing).0)
     };
+    sim.before_runs(&|| sim.draw(1), limit);
     sweep::sweep(1..5, options, run, ended, |_| {
         status.update(|| "timing the first seeds".to_owned())
     })

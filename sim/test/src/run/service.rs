@@ -13,13 +13,14 @@ use std::convert::Infallible;
 use std::fmt;
 use std::time::Duration;
 
-use starling_guest::internal::{Child, has_started, last_output, serve};
-use starling_harness::internal::FileSystem;
-use starling_harness::{Server, Sim};
+use starling_guest::Program;
+use starling_guest::internal::{Child, Extras, has_started, last_output, serve, set_up};
+use starling_harness::internal::{FileSystem, Prepared};
+use starling_harness::{Fault, Server, Sim};
 use starling_world::disk;
 use starling_world::net::TcpStream;
 use starling_world::process::MachineId;
-use starling_world::{aim, process, signal, system, time};
+use starling_world::{aim, machine, process, signal, system, time};
 use tokio::sync::{mpsc, oneshot};
 
 use super::assertions::tapped;
@@ -32,6 +33,8 @@ use crate::file::service::{Service, Stage};
 /// The pause between two looks at something that is not there yet.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
+/// The time in which a server that is ready finishes its first start in the background.
+const FIRST_START: Duration = Duration::from_secs(10);
 /// The time for one check of a port or a URL.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
 
@@ -61,6 +64,7 @@ fn state<T>(place: usize, index: usize, access: impl FnOnce(&mut State) -> T) ->
 pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>) {
     sim.ready_within(file.ready_timeout);
     sim.settle(file.settle);
+    sim.timer_slack();
     file.date.inspect(|date| sim.date(*date));
     for (place, Service { name, replicas, faults, disk, aliases, has_image, .. }) in
         file.services.iter().enumerate()
@@ -80,6 +84,11 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
             .aliases(aliases)
             .ready_when(move |index| probe(place, index));
         deploy::describe(role, file, place);
+        if shared_part(&file.services[place]).is_some() {
+            role.shared_start(move |server| {
+                Process { services: planted(file), place, server, is_controlled }.prepare()
+            });
+        }
         let uses_it = |other: &Service| {
             other.needs.iter().any(|need| need.0 == place)
                 || *disk == FileSystem::Lossless && other.disk != *disk
@@ -93,6 +102,22 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
         if faults.spares_first_start {
             role.spare_first_start();
         }
+    }
+}
+
+/// How much of its start all seeds share. Only a service that faults restart must be able to start
+/// twice.
+fn shared_part(service: &Service) -> Option<Prepared> {
+    let restarts = [Fault::Crash, Fault::PowerLoss, Fault::RollingRestart]
+        .iter()
+        .any(|kind| service.faults.kinds.contains(kind));
+    if !service.shares_start || !service.needs.is_empty() {
+        None
+    } else if service.has_pre_start {
+        Some(Prepared::SetUp)
+    } else {
+        (service.disk == FileSystem::Lossless && restarts && !service.runs_once)
+            .then_some(Prepared::Started)
     }
 }
 
@@ -142,10 +167,7 @@ impl Process {
         for (place, stage) in &service.needs {
             self.wait_for(*place, *stage).await;
         }
-        let (program, replica) = (
-            tapped(&self.version().replicas[self.server.index].program),
-            (self.place, self.server.index),
-        );
+        let (program, replica) = (self.program(), (self.place, self.server.index));
         if self.is_controlled {
             tokio::select! {
                 biased;
@@ -178,6 +200,34 @@ impl Process {
             _ => self.note("it does not run".to_owned()),
         }
         Ended(with_output(&exit.words, &last_output()))
+    }
+
+    fn program(&self) -> Program {
+        let mut program = tapped(&self.version().replicas[self.server.index].program);
+        Extras::of(&mut program).timer_slack = self.server.timer_slack;
+        program
+    }
+
+    /// Makes the disk that all seeds begin with. `post_ready` may change only memory, so it runs in
+    /// each seed.
+    async fn prepare(self) -> Option<Prepared> {
+        if shared_part(&self.services[self.place])? == Prepared::SetUp {
+            return set_up(self.program()).await.then_some(Prepared::SetUp);
+        }
+        let mut running = std::pin::pin!(serve(self.program()));
+        let start = async {
+            while !has_started() || self.check().await.is_err() {
+                time::sleep(POLL).await;
+            }
+            time::sleep(FIRST_START).await;
+        };
+        tokio::select! {
+            biased;
+            _ = &mut running => return None,
+            () = start => machine::ask_to_stop(process::current().machine),
+        }
+        running.await;
+        Some(Prepared::Started)
     }
 
     /// Takes the steps of the first start, and then answers probes.

@@ -48,7 +48,7 @@ pub trait Mirror: Debug + Send + Sync {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Extras {
     /// The blocks that take no space. Each lies wholly within the file.
-    holes: Holes,
+    pub(super) holes: Holes,
     /// The pages that a failed sync has lost, and that readers still see.
     lost: BTreeSet<usize>,
     /// The reads after which those pages are evicted.

@@ -48,6 +48,7 @@ mod losses;
 mod model;
 mod names;
 mod nodes;
+mod packed;
 mod sparse;
 #[cfg(test)]
 mod tests;
@@ -75,6 +76,8 @@ pub use model::{Disk, HandleId, Synced};
 #[doc(hidden)]
 pub use nodes::Origin;
 pub use nodes::{Attributes, ROOT_INODE};
+#[doc(hidden)]
+pub use packed::Packed;
 pub use timing::Work;
 
 /// Size of the unit that the device writes as a whole, in bytes.

@@ -47,7 +47,7 @@ pub struct Disk {
     dirty: (usize, usize),
     /// Sum of the lengths of all files that have a name or a handle.
     pub(super) used: u64,
-    last_id: u64,
+    pub(super) last_id: u64,
     /// Number of changes. See [`Disk::changes`].
     changes: u64,
     pub(super) faults: Faults,

@@ -29,7 +29,9 @@ const NAME_BYTES_MAX: usize = 255;
 /// The root folder of a machine.
 pub(super) const ROOT: InodeId = InodeId(0);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub(super) struct InodeId(pub(super) u64);
 
 #[derive(Clone, Debug)]
@@ -70,7 +72,7 @@ pub(super) struct DirBody {
 }
 
 /// A name in a folder.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct Name {
     pub(super) dir: InodeId,
     pub(super) name: String,

@@ -12,7 +12,7 @@ use super::names::{Body, Inode, InodeId, Name, ROOT};
 use super::{Disk, HandleId, Metadata};
 
 /// What an inode has besides its bytes or names.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Attributes {
     /// The type and the permissions, as in `st_mode`. 0: they were never set.
@@ -32,7 +32,7 @@ pub struct Attributes {
 }
 
 /// The entry of an image from which an inode was [adopted](Disk::adopt).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Origin {
     /// Its path in the image.

@@ -80,7 +80,7 @@ impl Sparse {
 }
 
 /// A set of blocks, as ranges.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(super) struct Holes {
     /// The start of each range, by its end.
     ranges: BTreeMap<usize, usize>,

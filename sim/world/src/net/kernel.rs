@@ -156,6 +156,8 @@ impl World {
     pub(crate) fn transmit(&mut self, flight: InFlight) -> Sent {
         let bytes = flight.packet.len();
         let (from, to) = (flight.from, flight.to);
+        self.machines[from.0 as usize].has_contacts |= to != from && to != MachineId::HARNESS;
+        self.capture(&flight, false);
         let route = (to.0, bytes as u32);
         let label = flight.packet.label();
         let datagram = matches!(flight.packet, Packet::Datagram { .. });
@@ -202,6 +204,9 @@ impl World {
     }
 
     fn arrive(&mut self, flight: InFlight) {
+        if self.machines[flight.to.0 as usize].powered {
+            self.capture(&flight, true);
+        }
         let InFlight { from, to, packet } = flight;
         let route = (from.0, packet.len() as u32);
         if !self.machines[to.0 as usize].powered {

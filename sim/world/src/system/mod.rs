@@ -56,6 +56,12 @@ pub fn start_ns() -> i128 {
     i128::from(START_MS.get()) * 1_000_000
 }
 
+/// Puts the wall clocks of all machines ahead of [`start_ns`], also those that are added later.
+#[doc(hidden)]
+pub fn begin_later(ms: u64) {
+    world::with(|w| w.wall_start_ms += ms);
+}
+
 /// The time that a machine takes to boot.
 const BOOT_NS: u64 = 10_000_000_000;
 

@@ -16,14 +16,24 @@ impl Context {
     /// within the reach of a jump. Otherwise the call goes on trapping.
     pub(crate) fn patch(&self, memory: &Memory, areas: &[u64]) -> Option<()> {
         let after = self.get(REG_RIP);
-        let code: [u8; 9] = memory.read(after.wrapping_sub(9)).ok()?;
-        let moved = movable(code.strip_suffix(&SYSCALL)?, self.get(REG_RAX) as u32)?;
-        let site = after - (moved.len() + SYSCALL.len()) as u64;
+        let code: [u8; 16] = memory.read(after.wrapping_sub(16)).ok()?;
+        let (code, number) = (code.strip_suffix(&SYSCALL)?, self.get(REG_RAX) as u32);
+        let call = after - SYSCALL.len() as u64;
+        let (len, moved) = movable(&code[7..], number)
+            .map(|same| (same.len(), same.to_vec()))
+            .or_else(|| of_read(code, call))?;
+        let site = call - len as u64;
         let fast = (super::starling_guest_fast as *const () as u64).to_le_bytes();
         // mov rcx, after; mov r11, fast; jmp r11.
-        let stub =
-            [moved, &[0x48, 0xb9], &after.to_le_bytes(), &[0x49, 0xbb], &fast, &[0x41, 0xff, 0xe3]]
-                .concat();
+        let stub = [
+            &moved[..],
+            &[0x48, 0xb9],
+            &after.to_le_bytes(),
+            &[0x49, 0xbb],
+            &fast,
+            &[0x41, 0xff, 0xe3],
+        ]
+        .concat();
         areas.iter().find_map(|area| {
             let used = memory.read::<u64>(*area).ok()?.max(8);
             let end = Some(used + stub.len() as u64).filter(|end| *end <= STUBS_BYTES)?;
@@ -45,6 +55,32 @@ fn movable(code: &[u8], number: u32) -> Option<&[u8]> {
         [0x48, 0xc7, 0xc0, value @ ..] if value == number.to_le_bytes() => Some(code),
         // A move between a register and [rsp + n].
         [_, _, 0x48 | 0x4c, 0x89 | 0x8b, form, 0x24, _] if form & 0xc7 == 0x44 => Some(&code[2..]),
+        _ => None,
+    }
+}
+
+/// The number of `read` is 0, which a short `xor` sets. So the jump replaces an earlier instruction
+/// of glibc's function. Returns its distance from the `call`, and code that does all from there on.
+fn of_read(code: &[u8], call: u64) -> Option<(usize, Vec<u8>)> {
+    match *code {
+        // mov rsi, [rsp + n]; mov r8d, eax; mov edi, [rsp + n]; xor eax, eax.
+        [0x48, 0x8b, 0x74, 0x24, _, 0x41, 0x89, 0xc0, 0x8b, 0x7c, 0x24, _, 0x31, 0xc0] => {
+            Some((code.len(), code.to_vec()))
+        }
+        // cmp byte [rip + n], 0; je threaded; xor eax, eax. No function gets a value in r11.
+        [.., 0x80, 0x3d, a, b, c, d, 0, 0x74, _, 0x31, 0xc0] => {
+            let branch = call - 4;
+            let flag = branch.wrapping_add_signed(i32::from_le_bytes([a, b, c, d]).into());
+            // mov r11, flag; cmp byte [r11], 0; jne 1f; mov r11, branch; jmp r11; 1: xor eax, eax.
+            let moved = [
+                &[0x49, 0xbb][..],
+                &flag.to_le_bytes(),
+                &[0x41, 0x80, 0x3b, 0, 0x75, 13, 0x49, 0xbb],
+                &branch.to_le_bytes(),
+                &[0x41, 0xff, 0xe3, 0x31, 0xc0],
+            ];
+            Some((11, moved.concat()))
+        }
         _ => None,
     }
 }

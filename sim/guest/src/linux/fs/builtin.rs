@@ -30,6 +30,7 @@ const ROWS: &[Row] = &[
     ("/etc/host.conf", |_| text("multi on\n")),
     ("/etc/hostname", |process| text(format!("{}\n", process.hostname()))),
     ("/etc/hosts", |_| hosts()),
+    ("/etc/localtime", |_| text(UTC)),
     ("/etc/machine-id", |process| {
         let [high, low] = [0, 1].map(|salt| paths::hash(salt, process.name.as_ref()));
         text(format!("{high:016x}{low:016x}\n"))
@@ -58,6 +59,16 @@ const ROWS: &[Row] = &[
     ("/sys/devices/system/cpu/present", processors),
     ("/sys/kernel/mm/transparent_hugepage/enabled", |_| text("always madvise [never]\n")),
 ];
+
+/// A time zone file of RFC 8536, with one type of time and no transitions. Without one, glibc
+/// searches for it at each conversion of a time.
+const UTC: &str = concat!(
+    "TZif\0",
+    "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0",
+    "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0",
+    "\0\0\0\x01\0\0\0\x04",
+    "\0\0\0\0\0\0UTC\0"
+);
 
 /// Nothing can be created in these.
 const OF_THE_KERNEL: [&str; 3] = ["/dev", "/proc", "/sys"];

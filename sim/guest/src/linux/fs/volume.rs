@@ -24,7 +24,7 @@ use super::{locks, status};
 use crate::linux::{Error, Result};
 
 /// Where the file system in memory is mounted. Its files have their whole paths in its model.
-pub(super) const MEMORY_FOLDER: &str = "/dev/shm";
+pub(crate) const MEMORY_FOLDER: &str = "/dev/shm";
 
 /// The most bytes that the files of one volume hold, without holes. They are all in real memory.
 pub(crate) const BYTES_MAX: u64 = 4 << 30;

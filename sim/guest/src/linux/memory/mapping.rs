@@ -3,7 +3,7 @@
 //! After a fork, parent and child have the same mappings. A private one is then *guarded*: it is
 //! not writable, and the process that wants to change it gets a copy of its own.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ pub(super) struct Mapping {
     /// The chunks of a file that are really writable: see [`stores`].
     open_chunks: RefCell<BTreeSet<u64>>,
     pub(super) is_parked: Cell<bool>,
-    spot: OnceCell<Spot>,
+    spot: RefCell<Option<Spot>>,
 }
 
 /// What the parts of a mapping keep when it is split.
@@ -237,7 +237,11 @@ impl Mapping {
     }
 
     fn now_at(&self) -> u64 {
-        self.spot.get().filter(|_| self.is_parked.get()).map_or(self.start, |spot| spot.at)
+        self.spot
+            .borrow()
+            .as_ref()
+            .filter(|_| self.is_parked.get())
+            .map_or(self.start, |spot| spot.at)
     }
 
     /// The pages that the guest may have stored to, by their distances from the start.
@@ -252,19 +256,49 @@ impl Mapping {
             return;
         }
         if !self.is_reserved() {
-            let spot = self.spot.get_or_init(|| {
+            let (from, spot) = (self.now_at(), &mut *self.spot.borrow_mut());
+            let spot = spot.get_or_insert_with(|| {
                 Spot::new(self.start, self.len()).unwrap_or_else(|| {
                     give_up("processes that take turns on addresses map more than 4 TiB.".into())
                 })
             });
             real::must(real::relocate(
-                self.now_at(),
+                from,
                 self.len(),
                 if is_parked { spot.at } else { self.start },
             ));
         }
         self.is_parked.set(is_parked);
         PARKINGS.set(PARKINGS.get() + u64::from(is_parked));
+    }
+
+    /// Parks this mapping and puts `other` in its place by an exchange of their bytes, if they are alike
+    /// and so small that this is quicker than a move. False if not.
+    pub(super) fn trade_places(&self, other: &Self) -> bool {
+        const BYTES_MAX: u64 = 64 << 10;
+        let is_plain = |one: &Self| {
+            matches!(one.kind.source, Source::Zeros)
+                && one.real_protection() == PROT_READ | PROT_WRITE
+        };
+        let fits = (self.start, self.end) == (other.start, other.end)
+            && self.len() <= BYTES_MAX
+            && !self.is_parked.get()
+            && other.is_parked.get()
+            && is_plain(self)
+            && is_plain(other);
+        if fits {
+            // SAFETY: both are writable and of this length, and no reference to them exists.
+            unsafe {
+                std::ptr::swap_nonoverlapping(
+                    self.start as *mut u64,
+                    other.now_at() as _,
+                    self.len() as usize / 8,
+                )
+            };
+            self.spot.swap(&other.spot);
+            self.is_parked.swap(&other.is_parked);
+        }
+        fits
     }
 
     /// Parks this mapping, and puts a copy in its place.

@@ -399,7 +399,11 @@ mod tests {
             starling_world::Config { seed: 1, wall_start_ms: 0, keep_trace },
             async {
                 let mut rng = rng::fork("test");
-                for (fixed, block) in [(None, PAGE), (Some(1 << 22), PAGE), (None, 6 << 20)] {
+                // The second zone begins within the last one.
+                let zones = addresses::RANGES.start + (65 << 28) - 8 * PAGE;
+                for (fixed, block) in
+                    [(None, PAGE), (Some(1 << 22), PAGE), (None, 6 << 20), (Some(zones), PAGE)]
+                {
                     let memory = Memory::new().unwrap();
                     let start = fixed.unwrap_or(memory.view.family.range.start);
                     let mut all = vec![(memory, [None; 24])];

@@ -35,8 +35,14 @@ impl Memory {
             Wish::Hint(_) | Wish::Anywhere => {
                 require(len <= GAP_BYTES_MAX, ENOMEM)?;
                 let Range { start, end } = self.view.family.range;
-                let found =
-                    self.gap(start..end - super::HEAP_BYTES, len).or_else(|| self.large_gap(len));
+                let from = |start| self.gap(start..end - super::HEAP_BYTES, len);
+                let found = self
+                    .view
+                    .zone
+                    .get()
+                    .and_then(from)
+                    .or_else(|| from(start))
+                    .or_else(|| self.large_gap(len));
                 found.ok_or(Error::Withheld(ENOMEM, "a_mapping_of_this_size"))?
             }
         };

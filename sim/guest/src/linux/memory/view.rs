@@ -3,6 +3,9 @@
 //! A program and its forks are a family. The mappings of one member, the *holder*, are in place,
 //! and all others are parked. A switch moves only those that the two do not have in common.
 //! Families keep apart, unless they ask for the same addresses. Then only what overlaps is parked.
+//!
+//! A child that has not forked puts its new mappings in a *zone* of the family's range. Those
+//! *linger* after a switch: they stay in place until another process needs their addresses.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
@@ -18,6 +21,10 @@ use super::mapping::{Kind, Mapping, PARKINGS, Source};
 /// Mappings by their start.
 type Table = BTreeMap<u64, Rc<Mapping>>;
 
+/// The zones follow the first quarter of a range.
+const ZONES: Range<u64> = 64..128;
+const ZONE_BYTES: u64 = 256 << 20;
+
 pub(super) struct Family {
     /// Where its mappings go, unless it names addresses.
     pub(super) range: Range<u64>,
@@ -25,8 +32,11 @@ pub(super) struct Family {
     roams: Cell<bool>,
     /// The table of a dead holder stays until the next switch, which needs it.
     holder: RefCell<Rc<RefCell<Table>>>,
-    /// [`PARKINGS`] when all mappings of the holder were last in place.
+    /// [`PARKINGS`] when all mappings of the holder were last in place. `u64::MAX`: even some within
+    /// its range may be parked.
     whole_at: Cell<u64>,
+    /// The table whose mappings linger in each zone, by the start of that.
+    lingering: RefCell<BTreeMap<u64, Weak<RefCell<Table>>>>,
 }
 
 thread_local!(static FAMILIES: RefCell<Vec<Weak<Family>>> = const { RefCell::new(Vec::new()) });
@@ -41,6 +51,8 @@ impl Drop for Family {
 pub(super) struct View {
     table: Rc<RefCell<Table>>,
     pub(super) family: Rc<Family>,
+    /// The start of its zone.
+    pub(super) zone: Cell<Option<u64>>,
     /// The start and the end of a mapping that was really writable, and [`PARKINGS`] then.
     pub(super) recent: Cell<[u64; 3]>,
 }
@@ -55,49 +67,102 @@ impl View {
     /// The first member of a family.
     pub(super) fn new(range: Range<u64>) -> Self {
         let (table, roams, whole_at): (Rc<RefCell<Table>>, _, _) = Default::default();
-        let family = Rc::new(Family { range, roams, holder: Rc::clone(&table).into(), whole_at });
+        let family = Rc::new(Family {
+            range,
+            roams,
+            holder: Rc::clone(&table).into(),
+            whole_at,
+            lingering: RefCell::default(),
+        });
         FAMILIES.with_borrow_mut(|all| {
             all.retain(|known| known.strong_count() > 0);
             all.push(Rc::downgrade(&family));
         });
-        Self { table, family, recent: Cell::default() }
+        Self { table, family, zone: Cell::new(None), recent: Cell::default() }
     }
 
+    #[inline]
     pub(super) fn enter(&self) {
-        let own = self.table.borrow();
         if !Rc::ptr_eq(&self.family.holder.borrow(), &self.table) {
-            system::count("memory_switch");
-            let before = self.family.holder.replace(Rc::clone(&self.table));
-            let is_dead = Rc::strong_count(&before) == 1;
-            for (start, mapping) in &*before.borrow() {
-                let stays = own.get(start).is_some_and(|own| Rc::ptr_eq(own, mapping));
-                let ends = is_dead && Rc::strong_count(mapping) == 1;
-                if !stays && !ends {
-                    mapping.set_parked(true);
-                }
-            }
-        } else if self.family.whole_at.get() == PARKINGS.get() {
-            return;
+            self.take_turn();
         }
-        for mapping in own.values().filter(|mapping| mapping.is_parked.get()) {
+        if self.family.whole_at.get() != PARKINGS.get() {
+            self.unpark();
+        }
+    }
+
+    /// Becomes the holder, and parks what only the last one has.
+    fn take_turn(&self) {
+        system::count("memory_switch");
+        // The last holder must enter again before its next access, even if nothing moves now.
+        PARKINGS.set(PARKINGS.get() + 1);
+        let (own, before) =
+            (self.table.borrow(), self.family.holder.replace(Rc::clone(&self.table)));
+        let (is_dead, mut own) = (Rc::strong_count(&before) == 1, own.values().peekable());
+        let lingering = self.family.lingering.borrow();
+        let zone = lingering.iter().find(|(_, table)| table.as_ptr() == Rc::as_ptr(&before));
+        let zone = zone.map_or(0..0, |(start, _)| *start..start + ZONE_BYTES);
+        for mapping in before.borrow().values() {
+            while own.next_if(|own| own.start < mapping.start).is_some() {}
+            let lingers = zone.start <= mapping.start && mapping.end <= zone.end;
+            let stays = own.peek().is_some_and(|own| Rc::ptr_eq(own, mapping))
+                || Rc::strong_count(mapping) == 1 && (is_dead || lingers);
+            if !stays && !own.peek().is_some_and(|own| mapping.trade_places(own)) {
+                mapping.set_parked(true);
+            }
+        }
+        self.family.whole_at.set(u64::MAX);
+    }
+
+    fn unpark(&self) {
+        let (own, Family { range, whole_at, .. }) = (self.table.borrow(), &*self.family);
+        let whole = if whole_at.get() == u64::MAX { 0..0 } else { range.clone() };
+        let suspects =
+            overlapping(&own, 0, whole.start).chain(overlapping(&own, whole.end, u64::MAX));
+        for mapping in suspects.filter(|mapping| mapping.is_parked.get()) {
             self.of_others(mapping.start..mapping.end, |other| other.set_parked(true));
             mapping.set_parked(false);
         }
-        self.family.whole_at.set(PARKINGS.get());
+        whole_at.set(PARKINGS.get());
     }
 
-    /// Visits what the holders of other families have in `wanted`.
+    /// Visits what other processes may have in place in `wanted`.
     pub(super) fn of_others(&self, wanted: Range<u64>, mut visit: impl FnMut(&Mapping)) {
+        let mut look = |table: &Rc<RefCell<Table>>| {
+            if !Rc::ptr_eq(table, &self.table) {
+                overlapping(&table.borrow(), wanted.start, wanted.end).for_each(|one| visit(one));
+            }
+        };
         FAMILIES.with_borrow(|all| {
-            for other in all.iter().filter_map(Weak::upgrade) {
-                if (other.roams.get() || addresses::overlap(&other.range, &wanted))
-                    && !Rc::ptr_eq(&other, &self.family)
-                {
-                    overlapping(&other.holder.borrow().borrow(), wanted.start, wanted.end)
-                        .for_each(|one| visit(one));
+            for family in all.iter().filter_map(Weak::upgrade) {
+                let is_in_range = addresses::overlap(&family.range, &wanted);
+                if is_in_range {
+                    let zones = wanted.start.saturating_sub(ZONE_BYTES - 1)..wanted.end;
+                    family
+                        .lingering
+                        .borrow()
+                        .range(zones)
+                        .filter_map(|(_, table)| table.upgrade())
+                        .for_each(|table| look(&table));
+                }
+                if (is_in_range || family.roams.get()) && !Rc::ptr_eq(&family, &self.family) {
+                    look(&family.holder.borrow());
+                    family.whole_at.set(if is_in_range { u64::MAX } else { family.whole_at.get() });
                 }
             }
         });
+    }
+
+    /// Gives up its own zone, and returns one for the `child` unless all are taken.
+    fn zone_for(&self, child: &Rc<RefCell<Table>>) -> Option<u64> {
+        let (lingering, own) = (&mut *self.family.lingering.borrow_mut(), self.zone.take());
+        lingering.retain(|start, table| table.strong_count() > 0 && Some(*start) != own);
+        let mut starts = ZONES.map(|number| self.family.range.start + number * ZONE_BYTES);
+        let is_free = |start: &u64| {
+            !lingering.contains_key(start)
+                && overlapping(&child.borrow(), *start, start + ZONE_BYTES).next().is_none()
+        };
+        starts.find(is_free).inspect(|start| drop(lingering.insert(*start, Rc::downgrade(child))))
     }
 
     /// The view of a child, with the same mappings.
@@ -114,8 +179,10 @@ impl View {
             mapping.guard();
         }
         self.recent.take();
+        let table = Rc::new(table.into());
         Self {
-            table: Rc::new(table.into()),
+            zone: self.zone_for(&table).into(),
+            table,
             family: Rc::clone(&self.family),
             recent: Cell::default(),
         }

@@ -98,7 +98,9 @@ pub(crate) fn load(
     ]);
     let ids = credentials.ids.iter().flat_map(|ids| [ids.real, ids.effective]);
     entries.extend((libc::AT_UID..=libc::AT_EGID).zip(ids).map(|(kind, id)| [kind, id.into()]));
-    if is_go(&process.memory, &program) {
+    // The calls of musl have no shape that can be patched, and that of the vDSO has.
+    let is_musl = linker.is_some() && process.state.linker.get() == (0, 0);
+    if is_musl || is_go(&process.memory, &program) {
         let start = process.memory.map(Wish::Anywhere, PAGE, PROT_READ | PROT_EXEC, None)?;
         process.memory.force(start, &cpu::vdso())?;
         entries.push([libc::AT_SYSINFO_EHDR, start]);

@@ -183,6 +183,7 @@ impl Thread {
         end: Option<Deadline>,
         mut ready: impl FnMut(&Waker) -> Option<T>,
     ) -> Result<Option<T>> {
+        let end = end.map(|end| end.with_slack(self.process.program.extras.timer_slack));
         let mut alarm = Alarm::default();
         poll_fn(|cx: &mut task::Context<'_>| {
             if let Some(value) = ready(cx.waker()) {
