@@ -15,13 +15,48 @@ commands
   silent
   signal SIGTRAP
 end
-break starling_guest_mapped
+break *starling_guest_mapped
 commands
   silent
   set language c
   if $_streq((char *) $rdi, $machine)
-    eval "add-symbol-file %s -o %lu", (char *) $rsi, $rdx
+    eval "pipe add-symbol-file \"%s\" -o %lu | cat >/dev/null", (char *) $rsi, $rdx
   end
   set language auto
   continue
+end
+# A thread has failed the run. gdb gets its registers, and the symbols of its process alone.
+break *starling_guest_failed
+commands
+  silent
+  set language c
+  set $title = (char *) $rdi
+  set $saved = (unsigned long *) $rsi
+  set $file = (unsigned long *) $rdx
+  disable breakpoints
+  symbol-file
+  while $file[0] != 0
+    eval "pipe add-symbol-file \"%s\" -o %lu | cat >/dev/null", (char *) $file[0], $file[1]
+    set $file += 2
+  end
+  set $r8 = $saved[0]
+  set $r9 = $saved[1]
+  set $r10 = $saved[2]
+  set $r11 = $saved[3]
+  set $r12 = $saved[4]
+  set $r13 = $saved[5]
+  set $r14 = $saved[6]
+  set $r15 = $saved[7]
+  set $rdi = $saved[8]
+  set $rsi = $saved[9]
+  set $rbp = $saved[10]
+  set $rbx = $saved[11]
+  set $rdx = $saved[12]
+  set $rax = $saved[13]
+  set $rcx = $saved[14]
+  set $rsp = $saved[15]
+  set $rip = $saved[16]
+  printf "\n%s has failed here. As with a core file, it cannot go on.\n", $title
+  set language auto
+  backtrace 20
 end

@@ -82,6 +82,8 @@ needs! {
     OPENSSL = "OpenSSL", "openssl", "a workload over TLS", on_path("openssl");
     REDIS = "/usr/bin/redis-server", "redis-server", "workloads over RESP",
         file("/usr/bin/redis-server");
+    GDB = "gdb", "gdb", "replay --gdb", on_path("gdb");
+    TCPDUMP = "tcpdump", "tcpdump", "replay --pcap", on_path("tcpdump");
     GUEST_NODE = "node", "nodejs", "Node.js as a guest", guest("node");
     GO = "go", "golang-go", "Go as a guest", guest("go");
     JAVA = "javac", "default-jdk-headless", "Java as a guest", guest("javac");

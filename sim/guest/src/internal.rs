@@ -24,8 +24,10 @@ pub struct Extras {
     pub stop_signal: Option<i32>,
     /// The time from that signal to a kill, in place of 10 s.
     pub stop_within: Option<Duration>,
-    /// Its sleeps and time limits end at multiples of this.
+    /// Its sleeps and time limits end at ticks of this length.
     pub timer_slack: Duration,
+    /// Its executable is looked for among the guest's files, as `execvp` does.
+    pub searches_path: bool,
     /// Symbolic links that each new disk has, with their texts.
     pub initial_links: Vec<(PathBuf, PathBuf)>,
     /// The folder in which it starts, in place of `/data`.
@@ -51,6 +53,9 @@ pub struct Extras {
 /// The names of the signals from 1 on, without `SIG`.
 pub const SIGNALS: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM \
     STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
+
+/// The commands that let gdb stop in a guest.
+pub const GDB_SCRIPT: &str = include_str!("../guest.gdb");
 
 /// Picks names of files.
 pub type Names = fn(&str) -> bool;
@@ -108,6 +113,11 @@ impl Extras {
     /// Those of `program`.
     pub const fn of(program: &mut Program) -> &mut Self {
         &mut program.extras
+    }
+
+    /// True if a set-up command of `program` has `word` in an argument.
+    pub fn sets_up_with(program: &Program, word: &str) -> bool {
+        program.set_up.iter().flat_map(|one| &one.arguments).any(|argument| argument.contains(word))
     }
 
     /// What a message calls the setting with this `method`.

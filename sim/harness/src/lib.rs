@@ -80,13 +80,17 @@ pub use starling_macros::test;
 /// What `starling-test` needs beyond the public interface.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::cli::gdb::debug_with;
     pub use crate::confinement::confine_runs;
     pub use crate::output::plain;
+    pub use crate::page::sequence::Decoded;
     pub use crate::plan::aim::Aim;
     pub use crate::sim::aims::aimed_faults;
     pub use crate::sim::clients::explain;
     pub use crate::sim::date::Date;
     pub use crate::sim::job::Job;
+    #[cfg(madsim)]
+    pub use crate::sim::messages::as_text;
     #[cfg(madsim)]
     pub use crate::sim::orchestrator::{is_out_of_rotation, note_disturbance};
     pub use crate::sim::recovery::{FIRST_PROBE, Latest, Recovery};

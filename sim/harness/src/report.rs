@@ -15,6 +15,9 @@ pub(crate) const NOT_INJECTED: &str = "not_injected:";
 pub(crate) const INVARIANT: &str = "invariant:";
 pub(crate) const REQUIRED: &str = "required:";
 
+/// How the title of the evidence with the stacks of a machine begins.
+pub(crate) const THREADS: &str = "the threads of";
+
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

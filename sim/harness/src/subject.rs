@@ -75,6 +75,12 @@ pub trait Subject: Sync {
         None
     }
 
+    /// Tiny plans with one start that may fail as `failure` says, although no cut leads to them.
+    #[doc(hidden)]
+    fn guesses(&self, _plan: &Self::Plan, _failure: &Report) -> Vec<Self::Plan> {
+        Vec::new()
+    }
+
     /// What shrinking must keep of a failure, beside its verdict and its check.
     #[doc(hidden)]
     fn symptom(&self, _failure: &Report) -> String {

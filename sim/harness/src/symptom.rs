@@ -37,6 +37,11 @@ pub(crate) fn pattern(text: &str) -> Vec<&str> {
     words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric)).collect()
 }
 
+/// The ids of the operations that `explanation` names, as `#17`.
+pub(crate) fn named(explanation: &str) -> Vec<u32> {
+    explanation.split_whitespace().filter_map(|word| word.strip_prefix('#')?.parse().ok()).collect()
+}
+
 /// What tells apart the failures of one check, or two crashes of one program.
 pub(crate) fn detail(explanation: &str) -> String {
     let first = explanation.lines().next().unwrap_or_default();

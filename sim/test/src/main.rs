@@ -86,13 +86,15 @@ fn execute(Arguments { location, images, command }: Arguments) -> u8 {
         }
         read(&paths, given, &name)
     };
+    let is_interactive = matches!(&command, Command::Harness(own) if own.is_interactive());
     // With images, this returns only in the next program of the process.
     let prepared = |plan: Option<&str>| -> Result<&'static File, u8> {
         let file = read(false).ok_or(USAGE)?;
         if file.images.is_empty() || handover.is_some() {
             return Ok(file);
         }
-        Err(run::Handover::fetch(file, path, images, plan).map_or(USAGE, |next| next.restart(file)))
+        Err(run::Handover::fetch(file, path, images, plan)
+            .map_or(USAGE, |next| next.restart(file, is_interactive)))
     };
     match command {
         Command::Init => init(&location.own(), &name),

@@ -32,7 +32,7 @@ impl Handover {
         match *self {}
     }
 
-    pub(crate) const fn restart(self, _: &File) -> u8 {
+    pub(crate) const fn restart(self, _: &File, _keeps_input: bool) -> u8 {
         match self {}
     }
 }

@@ -81,10 +81,7 @@ impl Child {
             (mpsc::unbounded_channel(), mpsc::channel(unread_max));
         let ((mut ended, exit), output) =
             (oneshot::channel(), Arc::new(LastLines::new(LAST_LINES)));
-        let machine = current().unwrap_or_else(|| {
-            system::sync_new_paths(true);
-            register(Machine::new(false, calls::RUN, program.extras.root.as_ref()))
-        });
+        let machine = machine_for(&program);
         let job = Rc::new(Job { output: Arc::clone(&output), refusals: Refusals::default() });
         let first = Process::start_in(&machine, program.may_exit(), None, Some(Rc::clone(&job)));
         if let Some(is_reply) = is_reply {
@@ -156,7 +153,19 @@ pub(crate) fn register(machine: Rc<Machine>) -> Rc<Machine> {
 }
 
 fn current() -> Option<Rc<Machine>> {
-    MACHINES.with_borrow(|all| all.get(&process::current())?.0.upgrade())
+    machine_of(process::current())
+}
+
+pub(super) fn machine_of(process: ProcessId) -> Option<Rc<Machine>> {
+    MACHINES.with_borrow(|all| all.get(&process)?.0.upgrade())
+}
+
+/// The machine on which `program` runs as a job.
+pub(super) fn machine_for(program: &Program) -> Rc<Machine> {
+    current().unwrap_or_else(|| {
+        system::sync_new_paths(true);
+        register(Machine::new(false, calls::RUN, program.extras.root.as_ref()))
+    })
 }
 
 /// Runs `program` as the program of the current machine.

@@ -9,7 +9,7 @@
 //!
 //! | modules | hold |
 //! |---|---|
-//! | `supervisor`, `client`, `job` | what the harness starts: a program, a client, a command |
+//! | `supervisor`, `client`, `job`, `debugger` | what the harness starts or asks for |
 //! | `calls` | the table of system calls, which decodes their arguments |
 //! | `task`, `fs`, `net`, `ipc` | processes and threads; files; sockets; futexes and System V |
 //! | `cpu`, `time` | running guest code, and all that depends on the processor; clocks |
@@ -19,6 +19,7 @@ mod calls;
 mod client;
 #[expect(unsafe_code, reason = "it switches between the simulator and guest code")]
 mod cpu;
+mod debugger;
 mod fs;
 mod ipc;
 pub(crate) mod job;

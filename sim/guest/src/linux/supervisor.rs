@@ -28,6 +28,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 /// Runs `program` on the current machine.
 pub(crate) async fn serve(program: Program) -> End {
+    super::debugger::attach(&program);
     system::sync_new_paths(!program.has_strict_sync);
     let (send, ended) = oneshot::channel();
     system::spawn_local(async move {

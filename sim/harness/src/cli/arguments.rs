@@ -115,6 +115,16 @@ pub(super) struct ReplayArguments {
     /// A new or empty folder for those disks; default: a new one in target/sim-failures.
     #[arg(long, value_name = "FOLDER", requires = "until")]
     pub(super) disks: Option<PathBuf>,
+    /// Runs a command on that machine at that time, in place of writing the disks; default: sh. All
+    /// further words belong to the command.
+    #[arg(long, value_names = ["MACHINE", "COMMAND"], num_args = 1.., allow_hyphen_values = true, requires = "until", conflicts_with = "disks")]
+    pub(super) exec: Vec<String>,
+    /// Writes all packets to this file, for Wireshark or tcpdump.
+    #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
+    pub(super) pcap: Option<PathBuf>,
+    /// Starts gdb, with the symbols of this machine's programs. It stops at a crash.
+    #[arg(long, value_name = "MACHINE", conflicts_with_all = ["seeds", "exec"])]
+    pub(super) gdb: Option<String>,
     #[command(flatten)]
     limit: Limit,
     /// Runs the plan once with each of these seeds, A..B (without B), and prints its failure rate.

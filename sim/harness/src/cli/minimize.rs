@@ -21,6 +21,7 @@ use crate::shrink::{Focus, Kind};
 use crate::subject::{Keeping, Subject};
 use crate::sweep::trunk::Trunk;
 use crate::sweep::{self, Options};
+use crate::symptom::{detail, named};
 
 /// How the name of a minimized plan ends.
 pub(super) const MINIMIZED: &str = ".min.json";
@@ -143,7 +144,7 @@ impl<S: Subject> Cli<'_, S> {
             file: &file,
             failure: failure.clone(),
             jobs,
-            wanted: (symptom(&failure), self.subject.symptom(&failure)),
+
             deadline: started.checked_add(effort.time.unwrap_or(TIME_BUDGET)),
             status: Status::default(),
             runs: 0,
@@ -151,7 +152,8 @@ impl<S: Subject> Cli<'_, S> {
             keeps_guards,
         };
         save_failure(&file, &plan)?;
-        let mut small = search.focus(plan.with(|header| header.expect = None))?;
+        let small = search.guess(plan.with(|header| header.expect = None))?;
+        let mut small = search.focus(small)?;
         output::line(&format!("saving     the best plan so far in {}", file.display()));
         // Fewer requests may need fewer faults, and fewer nodes fewer requests.
         for _ in 0..ROUNDS_MAX {
@@ -237,7 +239,7 @@ struct Search<'a, S: Subject> {
     /// How that plan fails.
     failure: Report,
     jobs: usize,
-    wanted: ((Verdict, String), String),
+
     deadline: Option<Instant>,
     status: Status,
     runs: usize,
@@ -251,6 +253,16 @@ impl<S: Subject> Search<'_, S> {
         self.runs < self.runs_max && self.deadline.is_none_or(|end| Instant::now() < end)
     }
 
+    /// The subject may blame a fault that only seems to fit. So a run in which the same requests go
+    /// wrong in the same way counts too.
+    fn is_alike(&self, report: &Report) -> bool {
+        let (both, subject) = ([report, &self.failure], self.cli.subject);
+        let [new, old] = both.map(|one| (named(&one.explanation), detail(&one.explanation)));
+        symptom(report) == symptom(&self.failure)
+            && (subject.symptom(report) == subject.symptom(&self.failure)
+                || !old.0.is_empty() && new == old)
+    }
+
     /// The place of the first of `plans` that can replace the original.
     fn first_alike(&mut self, plans: &[&S::Plan]) -> Result<Option<usize>, CommandError> {
         let mutated = |plan: &S::Plan| guards::mutated(plan).filter(|_| self.keeps_guards);
@@ -259,7 +271,7 @@ impl<S: Subject> Search<'_, S> {
             self.cli.run_from(&mut self.trunk, self.failure.verdict, tried.collect(), self.jobs)?;
         self.runs += reports.len();
         for (at, (plan, mut report)) in plans.iter().zip(reports).enumerate() {
-            if (symptom(&report), self.cli.subject.symptom(&report)) != self.wanted {
+            if !self.is_alike(&report) {
                 continue;
             }
             let failure = report.clone();
@@ -282,6 +294,21 @@ impl<S: Subject> Search<'_, S> {
             }
         }
         Ok(None)
+    }
+
+    /// The first of the subject's [guesses](Subject::guesses) that is right, or else `plan`.
+    fn guess(&mut self, plan: S::Plan) -> Result<S::Plan, CommandError> {
+        let guesses = self.cli.subject.guesses(&plan, &self.failure);
+        self.trunk = Trunk::new(guesses.first().unwrap_or(&plan).clone(), None);
+        for some in guesses.chunks(self.jobs) {
+            if self.may_go_on()
+                && let Some(at) = self.first_alike(&Vec::from_iter(some))?
+            {
+                return Ok(some[at].clone());
+            }
+        }
+        self.trunk = Trunk::new(plan.clone(), None);
+        Ok(plan)
     }
 
     /// Cuts what the failure does not name, as far as it still happens.

@@ -8,10 +8,13 @@ mod arguments;
 pub(crate) mod case;
 mod causality;
 mod demo;
+pub(crate) mod gdb;
 mod guards;
 mod known;
 mod minimize;
 mod mutants;
+#[cfg(madsim)]
+mod pcap;
 pub(crate) mod program;
 mod rate;
 mod replay;
@@ -104,6 +107,12 @@ impl<F: clap::Args> Commands<F> {
             | Command::Demo { .. }
             | Command::Mutants(_) => None,
         }
+    }
+
+    /// True if the command reads from the user's terminal.
+    #[doc(hidden)]
+    pub fn is_interactive(&self) -> bool {
+        matches!(self, Self::Any(Command::Replay(own)) if own.gdb.is_some() || !own.exec.is_empty())
     }
 
     fn execute_as(self, subject: &impl Subject<Flags = F>, program: Program) -> u8 {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::arguments::{OutputArguments, ReplayArguments};
 use super::{Cli, CommandError, known};
-use crate::plan::Plan;
+use crate::plan::{Plan, Stage};
 use crate::report::Report;
 use crate::subject::{Keeping, Subject};
 use crate::sweep::Summary;
@@ -14,13 +14,15 @@ use crate::{inputs, output};
 impl<S: Subject> Cli<'_, S> {
     /// Runs the seed, the plan file, or the folder of plan files that `what` names.
     pub(super) fn replay(&self, arguments: &ReplayArguments) -> Result<u8, CommandError> {
-        let ReplayArguments { what, verbose, mutant, until, seeds, jobs, .. } = arguments;
+        let ReplayArguments { what, mutant, until, seeds, jobs, .. } = arguments;
         let path = Path::new(what);
         if path.is_dir() {
             let flags = [
                 mutant.as_ref().and(Some("mutant")),
                 until.and(Some("until")),
                 seeds.as_ref().and(Some("seeds")),
+                arguments.pcap.as_ref().and(Some("pcap")),
+                arguments.gdb.as_ref().and(Some("gdb")),
             ];
             if let Some(flag) = flags.into_iter().flatten().next() {
                 return Err(CommandError::Flag(format!("--{flag} needs one plan, not a folder")));
@@ -36,11 +38,30 @@ impl<S: Subject> Cli<'_, S> {
             self.before_runs(&plan);
             return self.rate(&plan, seeds.clone(), arguments);
         }
-        let started = Instant::now();
-        let keeping = if *verbose { Keeping::TraceAndLogs } else { Keeping::Nothing };
+        if let Some(machine) = &arguments.gdb {
+            super::gdb::enter(&plan, machine, &self.program.failures())?;
+            self.before_runs(&plan);
+        }
         #[cfg(madsim)]
-        if let Some(until) = until {
-            return self.until(&plan, keeping, *until, arguments);
+        if let Some(file) = &arguments.pcap {
+            return super::pcap::record(file, &plan.stage(), || self.replay_once(plan, arguments));
+        }
+        self.replay_once(plan, arguments)
+    }
+
+    fn replay_once(
+        &self,
+        mut plan: S::Plan,
+        arguments: &ReplayArguments,
+    ) -> Result<u8, CommandError> {
+        let (what, started) = (&arguments.what, Instant::now());
+        let keeping = if arguments.verbose { Keeping::TraceAndLogs } else { Keeping::Nothing };
+        #[cfg(madsim)]
+        if let Some(until) = arguments.until {
+            return match arguments.exec.split_first() {
+                None => self.until(&plan, keeping, until, arguments),
+                Some(command) => self.exec(&plan, keeping, until, command),
+            };
         }
         let (mut report, trace) = self.run(&plan, keeping);
         report.real_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -65,6 +86,15 @@ impl<S: Subject> Cli<'_, S> {
         }
         Ok(report.verdict.exit_code())
     }
+}
+
+/// The number of the node with this name, or of the first one of this role.
+pub(super) fn node_called(stage: &Stage, name: &str) -> Result<u32, CommandError> {
+    let names = Vec::from_iter(stage.nodes.iter().map(|node| node.name.as_str()));
+    let place = names.iter().position(|own| *own == name || own.strip_suffix("-1") == Some(name));
+    place.map(|place| place as u32 + 1).ok_or_else(|| {
+        CommandError::Flag(format!("there is no machine {name:?}: use one of {}", names.join(", ")))
+    })
 }
 
 /// Says whether the run is the one that the plan's file recorded.

@@ -1,13 +1,17 @@
-//! `replay --until`: stops a run, and writes the disks of its machines to real folders.
+//! `replay --until`: stops a run, and writes the disks of its machines to real folders, or runs a
+//! command on one of them.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use starling_world::debugger::Visit;
 use starling_world::post_mortem;
 
 use super::arguments::ReplayArguments;
+use super::replay::node_called;
 use super::{Cli, CommandError};
 use crate::output;
+use crate::plan::Plan as _;
 use crate::subject::{Keeping, Subject};
 
 impl<S: Subject> Cli<'_, S> {
@@ -49,6 +53,33 @@ impl<S: Subject> Cli<'_, S> {
             output::line("disk       no machine has a file yet");
         }
         Ok(if disks.is_stopped { 0 } else { report.verdict.exit_code() })
+    }
+
+    /// Returns the exit code of the command.
+    pub(super) fn exec(
+        &self,
+        plan: &S::Plan,
+        keeping: Keeping,
+        until: Duration,
+        (machine, words): (&String, &[String]),
+    ) -> Result<u8, CommandError> {
+        let (stage, words) =
+            (plan.stage(), words.strip_prefix(&["--".to_owned()]).unwrap_or(words));
+        let visit =
+            Visit::new(node_called(&stage, machine)?, stage.nodes.len() as u32, words.into());
+        let until_ns = u64::try_from(until.as_nanos()).unwrap_or(u64::MAX);
+        let ((report, trace), exit) =
+            post_mortem::visit(until_ns, visit, || self.run(plan, keeping));
+        trace.iter().for_each(|line| output::line(line));
+        let Some(exit) = exit else {
+            let end = Duration::from_millis(report.simulated_ms);
+            output::notice(&format!(
+                "the run has ended at {end:?}: {}",
+                report.explanation.split("\n\n[").next().unwrap_or_default()
+            ));
+            return Ok(report.verdict.exit_code());
+        };
+        exit.map_err(|why| CommandError::Flag(format!("--exec on {machine}: {why}")))
     }
 
     /// A path that is free. A program may still run on the disks of an earlier replay.

@@ -98,11 +98,16 @@ impl<M: Model> Linearizable<M> {
     fn violation(&self, history: &History<M>, stuck: &Stuck) -> Violation {
         let mut state = self.initial.clone();
         let mut notes: Vec<(usize, String)> = Vec::new();
+        let mut writes = Vec::new();
         for (number, place) in (1..).zip(&stuck.order) {
+            let before = state.clone();
             state.apply(&history[*place].op);
+            writes.extend((state != before).then_some(*place));
             notes.push((*place, format!("number {number} in the order, leaves {state:?}")));
         }
-        notes.drain(..notes.len().saturating_sub(EARLIER_MAX));
+        // The last write stays, however many reads follow it.
+        let earlier = ..notes.len().saturating_sub(EARLIER_MAX);
+        notes.extract_if(earlier, |(place, _)| Some(&*place) != writes.last()).for_each(drop);
         let is_open = |place: &&usize| !stuck.order.contains(place) && **place != stuck.call;
         let (unknown, concurrent): (Vec<usize>, Vec<usize>) = stuck
             .pending
@@ -128,6 +133,11 @@ impl<M: Model> Linearizable<M> {
         Violation {
             text: format!("no order of the operations explains {}", words(call)),
             calls: vec![stuck.call],
+            reads: notes
+                .iter()
+                .map(|(place, _)| *place)
+                .filter(|place| !writes.contains(place))
+                .collect(),
             counterexample: notes.iter().map(interval).collect(),
         }
     }

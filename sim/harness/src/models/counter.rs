@@ -66,6 +66,10 @@ struct Floor {
 }
 
 impl Check<Op, Response> for Counter {
+    fn may_write(&self, op: &Op) -> bool {
+        matches!(op, Op::Add(_))
+    }
+
     fn name(&self) -> &str {
         "counter"
     }

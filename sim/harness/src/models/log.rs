@@ -153,6 +153,10 @@ impl Log {
 }
 
 impl Check<Op, Response> for Log {
+    fn may_write(&self, op: &Op) -> bool {
+        matches!(op, Op::Append(_))
+    }
+
     fn name(&self) -> &str {
         "log"
     }

@@ -132,6 +132,10 @@ impl Queue {
 }
 
 impl Check<Op, Response> for Queue {
+    fn may_write(&self, op: &Op) -> bool {
+        matches!(op, Op::Enqueue(_) | Op::Ack { .. } | Op::Dequeue)
+    }
+
     fn name(&self) -> &str {
         "queue"
     }

@@ -72,6 +72,10 @@ impl Set {
 }
 
 impl Check<Op, Response> for Set {
+    fn may_write(&self, op: &Op) -> bool {
+        matches!(op, Op::Add(_))
+    }
+
     fn name(&self) -> &str {
         "set"
     }

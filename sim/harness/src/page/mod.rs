@@ -6,6 +6,7 @@
 pub(crate) mod causality;
 mod diagram;
 mod difference;
+pub(crate) mod sequence;
 pub mod step;
 mod story;
 mod words;
@@ -75,6 +76,7 @@ impl Page<'_> {
         for step in steps {
             lines.push(format!("{:>10}  {:<4} {}", seconds(step.at_ns), step.who, step.text));
         }
+        lines.extend(self.story.sequence.lines());
         lines.extend(self.story.causality.lines());
         lines.push(String::new());
         lines.extend(self.commands.iter().map(|(what, how)| format!("{how:<50} # {what}")));
@@ -109,6 +111,7 @@ impl Page<'_> {
             "player": story.player,
             "difference": difference,
             "causality": story.causality,
+            "sequence": story.sequence,
             "commands": self.commands,
         })
     }

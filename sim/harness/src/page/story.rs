@@ -7,6 +7,7 @@ use starling_events::Packed;
 use starling_events::world::{FaultBegins, FaultEnds, FaultId};
 
 use super::causality::Causality;
+use super::sequence::Sequence;
 use super::{Step, seconds, split};
 use crate::effect::Disturbance;
 use crate::machine::{ClientNo, NodeNo};
@@ -53,6 +54,8 @@ pub struct Story {
     /// How likely the failure was at each moment, if that was measured.
     #[serde(skip)]
     pub(crate) causality: Causality,
+    #[serde(default)]
+    pub(crate) sequence: Sequence,
 }
 
 /// What the diagram draws.
@@ -200,6 +203,7 @@ impl Story {
             beliefs: None,
             player: None,
             causality: Causality::default(),
+            sequence: Sequence::default(),
         }
     }
 }

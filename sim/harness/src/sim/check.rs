@@ -39,6 +39,12 @@ pub trait Check<Op, R>: Send + Sync + 'static {
     /// The name of the invariant.
     fn name(&self) -> &str;
 
+    /// False for an operation that stores nothing.
+    #[doc(hidden)]
+    fn may_write(&self, _op: &Op) -> bool {
+        true
+    }
+
     /// Checks the calls of one run, which are in the order of their starts.
     fn check(&self, history: &[Call<Op, R>]) -> Checked;
 }
@@ -64,12 +70,14 @@ pub struct Violation {
     pub calls: Vec<usize>,
     /// Those calls as a picture.
     pub(crate) counterexample: Vec<Interval>,
+    /// The places of those that have written nothing, so that no lost write is theirs.
+    pub(crate) reads: Vec<usize>,
 }
 
 impl Violation {
     /// A violation that the calls at these places in the history prove.
     pub fn new(text: impl Into<String>, calls: impl IntoIterator<Item = usize>) -> Self {
-        Self { text: text.into(), calls: calls.into_iter().collect(), counterexample: Vec::new() }
+        Self { text: text.into(), calls: calls.into_iter().collect(), ..Self::default() }
     }
 }
 
@@ -127,10 +135,18 @@ pub(super) struct AnyCheck {
 impl AnyCheck {
     pub(super) fn new<Op: 'static, R: 'static>(check: impl Check<Op, R>) -> Self {
         let name = check.name().to_owned();
-        let check = move |history: &dyn Any| {
-            let history = history.downcast_ref::<Vec<Call<Op, R>>>();
-            check.check(history.expect("a check has the types of the clients"))
-        };
+        let check =
+            move |history: &dyn Any| {
+                let history = history.downcast_ref::<Vec<Call<Op, R>>>();
+                let history = history.expect("a check has the types of the clients");
+                let mut checked = check.check(history);
+                if let Some(Violation { calls, reads, .. }) = &mut checked.violation {
+                    reads.extend(calls.iter().filter(|at| {
+                        history.get(**at).is_some_and(|call| !check.may_write(&call.op))
+                    }));
+                }
+                checked
+            };
         Self { name, types: types::<Op, R>(), check: Box::new(check) }
     }
 }

@@ -9,7 +9,7 @@ use super::check::{Call, Outcome};
 use super::run::Checked;
 use crate::output::plain;
 use crate::page::{seconds, shorten};
-use crate::report::{Excerpt, Verdict};
+use crate::report::{Excerpt, THREADS, Verdict};
 use crate::symptom::is_stack_frame;
 
 /// The most that is shown: machines, lines of each, losses, files of each, and changes of each.
@@ -24,9 +24,6 @@ type Ack = Call<String, String>;
 
 /// A write belongs to a call if it comes within this time after the ack.
 const WRITTEN_WITHIN_NS: u64 = 2_000_000_000;
-
-/// The time for which a response may be on its way.
-const IN_FLIGHT_NS: u64 = 50_000_000;
 
 /// How likely the loss of a file is the cause. The first field weighs most.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +52,13 @@ impl Checked {
             machines.retain(is_to_blame);
         }
         let mut all = self.losses(&machines);
+        let stuck =
+            machines.iter().filter(|(_, remains)| !is_safety && !remains.threads.is_empty());
+        let threads = Vec::from_iter(stuck.take(2 * MACHINES_MAX).map(|(name, remains)| Excerpt {
+            title: format!("{THREADS} {name}"),
+            lines: remains.threads.iter().map(|line| clean(line)).collect(),
+            is_proof: false,
+        }));
         machines.retain(|(_, remains)| !remains.output.is_empty() || !remains.logs.is_empty());
         let needs_output = !is_safety || !self.run.stuck.is_empty();
         for (name, remains) in machines.iter().take(MACHINES_MAX).filter(|_| needs_output) {
@@ -64,6 +68,7 @@ impl Checked {
                 all.extend(tail(&format!("the end of {path} on {name}"), text.lines()));
             }
         }
+        all.extend(threads);
         all
     }
 
@@ -82,17 +87,15 @@ impl Checked {
                 ));
             }
         }
+        // A violation that names requests is explained only by a loss that fits one of them.
+        let has_requests = (0..self.calls.len()).any(|place| self.is_involved(place));
+        all.retain(|(.., excerpt)| excerpt.is_proof || !has_requests);
         all.sort_by_key(|(suspicion, at_ns, _)| Reverse((*suspicion, *at_ns)));
         let count = shown(all.iter().map(|((is_proof, _), ..)| *is_proof), LOSSES_MAX);
         let others = all.drain(count..).count();
         all.sort_by_key(|(_, at_ns, _)| *at_ns);
         if let Some((.., last)) = all.last_mut().filter(|_| others > 0) {
             last.lines.push(format!("other losses in this run: {others}"));
-        }
-        let has_requests = (0..self.calls.len()).any(|place| self.is_involved(place));
-        if let Some((.., last)) = all.last_mut().filter(|(.., last)| has_requests && !last.is_proof)
-        {
-            last.lines.push("no lost change fits a request of the violation".to_owned());
         }
         all.into_iter().map(|(.., excerpt)| excerpt).collect()
     }
@@ -108,7 +111,7 @@ impl Checked {
     }
 
     /// When the first violation showed. No later loss is its cause.
-    fn shown_ns(&self) -> Option<u64> {
+    pub(super) fn shown_ns(&self) -> Option<u64> {
         let found = self.found.first().filter(|_| self.run.report.verdict == Verdict::Safety)?;
         let wrong = found.violation.counterexample.iter().find(|row| row.is_wrong);
         let calls = found.violation.calls.iter().filter_map(|place| self.calls.get(*place));
@@ -117,8 +120,7 @@ impl Checked {
     }
 
     fn files(&self, loss: &Loss) -> (Suspicion, Vec<String>) {
-        let mut files: Vec<_> =
-            loss.files.iter().map(|file| (self.ack(loss, file), file)).collect();
+        let mut files: Vec<_> = loss.files.iter().map(|file| (self.ack(file), file)).collect();
         files.sort_by_key(|((suspicion, _), _)| Reverse(*suspicion));
         let count = shown(files.iter().map(|((one, _), _)| one.is_proof && one.is_file), FILES_MAX);
         let shown = files.iter().take(count).flat_map(|((_, ack), file)| history(file, *ack));
@@ -127,8 +129,8 @@ impl Checked {
         (files.first().map(|first| first.0.0).unwrap_or_default(), shown.chain(others).collect())
     }
 
-    /// The acked call that the lost changes of `file` most likely belong to.
-    fn ack(&self, loss: &Loss, file: &Damaged) -> (Suspicion, Option<&Ack>) {
+    /// The acked write of the violation that the lost changes of `file` most likely belong to.
+    fn ack(&self, file: &Damaged) -> (Suspicion, Option<&Ack>) {
         let is_file = !file.path.ends_with('/');
         let lost = file.changes.iter().filter(|one| !is_file || matches!(one.1, Unsynced::Lost(_)));
         let lost: Vec<u64> = lost.map(|one| one.0).collect();
@@ -150,14 +152,10 @@ impl Checked {
                 *lost.get(lost.partition_point(|at_ns| *at_ns < from_ns))?
             };
             let is_proof = self.is_involved(place) && next <= to_ns + WRITTEN_WITHIN_NS;
-            // A call that ends long after the loss may have been repeated.
-            let is_during = next <= to_ns && (is_proof || to_ns <= loss.at_ns + IN_FLIGHT_NS);
+            let is_during = next <= to_ns;
             let is_acked = matches!(outcome, Outcome::Ok(_)) && Some(to_ns) != shown_ns;
-            (is_acked && (is_proof || is_during)).then_some((
-                Suspicion { is_proof, is_during, ..plain },
-                next.abs_diff(to_ns),
-                call,
-            ))
+            (is_acked && is_proof && !self.found.first()?.violation.reads.contains(&place))
+                .then_some((Suspicion { is_proof, is_during, ..plain }, next.abs_diff(to_ns), call))
         };
         let calls =
             self.calls.iter().enumerate().filter(|_| self.run.report.verdict == Verdict::Safety);

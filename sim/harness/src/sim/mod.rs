@@ -13,16 +13,21 @@ pub(crate) mod faults;
 mod incident;
 pub(crate) mod job;
 mod limits;
+#[cfg(madsim)]
+pub(crate) mod messages;
 mod mix;
 #[cfg(madsim)]
 pub(crate) mod orchestrator;
 #[cfg(madsim)]
 mod probes;
+mod races;
 pub(crate) mod recovery;
 pub(crate) mod role;
 #[cfg(madsim)]
 mod run;
 pub(crate) mod script;
+#[cfg(madsim)]
+mod sequence;
 #[cfg(madsim)]
 mod shared_start;
 pub(crate) mod stated;
@@ -43,6 +48,7 @@ use serde::de::DeserializeOwned;
 use crate::dice::Die;
 use crate::mutants::Mutant;
 use crate::page::Story;
+use crate::page::sequence::Decoder;
 use crate::plan::PlanError;
 use crate::report::Report;
 use crate::subject::{Catalog, Keeping, NoFlags, Subject};
@@ -84,6 +90,7 @@ pub struct Sim {
     known_failures: Vec<KnownFailure>,
     images: crate::inputs::Digests,
     has_timer_slack: bool,
+    decoder: Option<Decoder>,
     #[cfg(madsim)]
     starts: shared_start::Known,
 }
@@ -107,6 +114,7 @@ impl Default for Sim {
             known_failures: Vec::new(),
             images: crate::inputs::Digests::new(),
             has_timer_slack: false,
+            decoder: None,
             #[cfg(madsim)]
             starts: shared_start::Known::default(),
         }
@@ -248,6 +256,12 @@ impl Sim {
         self.has_timer_slack = true;
     }
 
+    /// Sets what puts the messages on a page into words.
+    #[doc(hidden)]
+    pub fn decoder(&mut self, decoder: Decoder) {
+        self.decoder = Some(decoder);
+    }
+
     /// Adds a job.
     #[doc(hidden)]
     pub fn job(&mut self, job: Job) {
@@ -376,12 +390,14 @@ impl Subject for Sim {
 
     /// Keeps the operations that the violation names, as `#17`.
     fn focus(&self, plan: &Script, failure: &Report) -> Option<Script> {
-        let words = failure.explanation.split_whitespace();
-        let named: Vec<u32> =
-            words.filter_map(|word| word.strip_prefix('#')?.parse().ok()).collect();
+        let named = crate::symptom::named(&failure.explanation);
         let mut smaller = plan.clone();
         smaller.operations.retain(|operation| named.contains(&operation.id));
         Some(smaller)
+    }
+
+    fn guesses(&self, plan: &Script, failure: &Report) -> Vec<Script> {
+        self.focus(plan, failure).map(|named| races::pairs(&named)).unwrap_or_default()
     }
 
     fn symptom(&self, failure: &Report) -> String {

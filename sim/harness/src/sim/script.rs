@@ -43,7 +43,7 @@ pub struct Script {
     /// Nodes begin with the disks that all seeds share. Else each prepares its own.
     #[serde(default)]
     pub(super) shared_start: bool,
-    /// The sleeps of guests on nodes end at multiples of this.
+    /// The sleeps of guests on nodes end at ticks of this length.
     #[serde(default)]
     pub(super) timer_slack_us: u16,
     pub(super) length: Length,

@@ -1,7 +1,7 @@
 //! Tells the run of a [`Sim`] in words.
 
 use starling_events::world;
-use starling_world::trace;
+use starling_world::{capture, trace};
 
 use super::Sim;
 use super::run::{Checked, outcome, run};
@@ -55,9 +55,11 @@ const OPERATIONS_MAX: usize = 12;
 
 /// Runs `plan`, and tells the run.
 pub(super) fn story(sim: &Sim, plan: &Script) -> Story {
-    let (report, checked) = guarded_with(|| {
-        let checked = run(sim, plan, Keeping::Trace);
-        (checked.run.report.clone(), checked)
+    let ((report, checked), capture) = capture::during(|| {
+        guarded_with(|| {
+            let checked = run(sim, plan, Keeping::Trace);
+            (checked.run.report.clone(), checked)
+        })
     });
     let Some(checked) = checked else { return Story::new(plan, report, Vec::new()) };
     let events = checked.run.trace.events().zip(crate::run::events(&checked.run.trace));
@@ -122,6 +124,14 @@ pub(super) fn story(sim: &Sim, plan: &Script) -> Story {
     story.settings.extend(roles.chain(plan.mutant.iter().map(|name| format!("mutant {name}"))));
     story.about_steps = "What nodes and clients did.".to_owned();
     story.steps = steps(plan, &checked, proofs, lead.and_then(|lead| lead.observation));
+    if story.report.verdict != Verdict::Ok {
+        let messages = super::messages::of(&capture.packets, sim.decoder);
+        story.sequence = super::sequence::of(&checked, &messages, plan.nodes.len() as u32);
+        story
+            .sequence
+            .about
+            .extend(capture.is_cut.then_some(" The run sends too much, so its end is missing."));
+    }
     story.timeline.groups = GROUPS.map(str::to_owned).into();
     story.timeline.requests.extend(checked.calls.iter().enumerate().map(|(place, call)| Request {
         at_ns: (call.from_ns, call.to_ns),

@@ -34,6 +34,7 @@ pub use checks::{Cases, Checks};
 pub use findings::{Finding, Findings};
 pub use guard::{guarded, guarded_with};
 pub use overlaps::Span;
+
 #[doc(hidden)]
 pub use process::{close_on_exec, mute};
 pub use summary::{Figures, Summary};

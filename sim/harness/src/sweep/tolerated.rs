@@ -82,6 +82,9 @@ fn failures(report: &Report) -> Vec<(&str, String)> {
         all.extend(new.map(|check| (check.as_str(), String::new())));
         all.last_mut().into_iter().for_each(|(_, text)| text.extend([paragraph, "\n"]));
     }
+    // Most stacks are the same whatever has failed.
+    let mut report = report.clone();
+    report.evidence.retain(|excerpt| !excerpt.title.starts_with(crate::report::THREADS));
     all.first_mut().into_iter().for_each(|(_, text)| *text = report.with_evidence(text));
     all
 }

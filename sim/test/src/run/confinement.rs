@@ -53,8 +53,11 @@ const CALLS: &[i64] = &[
 /// The folder with the files of all images. A run cannot list it, so it finds no other image's.
 static CACHE: OnceLock<PathBuf> = OnceLock::new();
 
+static HAS_TERMINAL: OnceLock<bool> = OnceLock::new();
+
 /// Confines all runs of `file`, if it has an image.
-pub(super) fn arrange(file: &File) {
+pub(super) fn arrange(file: &File, has_terminal: bool) {
+    HAS_TERMINAL.get_or_init(|| has_terminal);
     let Some(first) = file.images.first() else { return };
     CACHE.get_or_init(|| first.image.files.canonicalize().unwrap_or_default());
     let mut programs = Vec::from_iter(file.scripts.iter().map(|script| &script.program));
@@ -150,6 +153,10 @@ fn limit_calls(writes: bool) -> Result<bool> {
         (SYS_prlimit64, only(0, -1, &[0])?),
         (SYS_tgkill, only(0, -1, &[std::process::id().cast_signed()])?),
     ]);
+    if HAS_TERMINAL.get() == Some(&true) {
+        // Not TIOCSTI, which would type into the user's shell.
+        rules.insert(SYS_ioctl, only(1, -1, &[TCGETS, TCSETS, TIOCGWINSZ].map(|one| one as i32))?);
+    }
     let of_disks = [SYS_fchmod, SYS_linkat, SYS_mkdir, SYS_symlink, SYS_utimensat];
     rules.extend(of_disks.into_iter().filter(|_| writes).map(|call| (call, Vec::new())));
     // With this error, libc goes on from a recent call to an older one.

@@ -24,7 +24,7 @@ const OUTPUT_LINES: usize = 10;
 
 /// Returns the exit code: 0 if nothing is in the way, else 1.
 pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Duration) -> u8 {
-    super::confinement::arrange(file);
+    super::confinement::arrange(file, false);
     let mut doctor =
         Doctor { file, path, idle: BTreeSet::new(), failures: 0, limit, longest: Duration::ZERO };
     doctor.services();
@@ -94,8 +94,10 @@ impl Doctor<'_> {
         let mut failed: BTreeMap<usize, String> = missing.collect();
         loop {
             self.put_aside(&failed);
-            let findings = self.examine("services", |_| {}).0;
+            let (findings, story) = self.examine("services", |_| {});
             if findings.is_empty() {
+                advice::uncompiled(self.file, &story.report)
+                    .inspect(|note| output::line(&format!("note       {note}")));
                 break;
             }
             let blamed =

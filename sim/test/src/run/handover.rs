@@ -23,13 +23,14 @@ use crate::file::{File, Given};
 
 const VARIABLE: &str = "STARLING_HANDOVER";
 /// The variables that this program reads by itself.
-const KEPT: [&str; 8] = [
+const KEPT: [&str; 9] = [
     "CARGO_PKG_NAME",
     "COMPOSE_FILE",
     "HOME",
     "LD_LIBRARY_PATH",
     "PATH",
     "RUST_BACKTRACE",
+    "TERM",
     twins::ELSEWHERE,
     twins::LEAK,
 ];
@@ -96,12 +97,16 @@ impl Handover {
     }
 
     /// Returns only if that fails, with the exit code.
-    pub(crate) fn restart(self, file: &File) -> u8 {
+    pub(crate) fn restart(self, file: &File, keeps_input: bool) -> u8 {
         super::confinement::gaps().for_each(|gap| output::notice(&format!("warning    {gap}")));
         let error = env::current_exe().and_then(|own| {
             let (mut command, mut words) = (Command::new(own), env::args_os());
             let names = KEPT.into_iter().chain(file.inherited.iter().map(String::as_str));
-            command.arg0(words.next().unwrap_or_default()).args(words).stdin(Stdio::null());
+            command.arg0(words.next().unwrap_or_default()).args(words).stdin(if keeps_input {
+                Stdio::inherit()
+            } else {
+                Stdio::null()
+            });
             command.env_clear().envs(names.filter_map(|name| Some((name, env::var_os(name)?))));
             sweep::close_on_exec();
             Ok(command.env(VARIABLE, serde_json::to_string(&self)?).exec())

@@ -8,6 +8,7 @@ mod client;
 mod command;
 mod confinement;
 mod control;
+mod decode;
 mod deploy;
 mod doctor;
 mod handover;
@@ -41,7 +42,8 @@ pub(crate) fn execute(
     name: &str,
     options: Vec<std::ffi::OsString>,
 ) -> u8 {
-    confinement::arrange(file);
+    confinement::arrange(file, command.is_interactive());
+    starling_harness::internal::debug_with(starling_guest::internal::GDB_SCRIPT);
     command.execute_file(&simulation(file), name, path, options)
 }
 
@@ -55,6 +57,7 @@ fn simulation(file: &'static File) -> Sim {
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
         file.duration.inspect(|duration| sim.length(*duration));
         sim.faults(faults(file));
+        sim.decoder(decode::decode);
         file.failing_max.inspect(|most| sim.max_failing((*most).into()));
         file.images.iter().for_each(|one| sim.image(&one.name, &one.image.digest));
         file.known_failures.iter().for_each(|known| sim.known_failure(known.clone()));

@@ -4,7 +4,7 @@ use super::Project;
 
 /// It rewrites its state in place and never syncs. It cannot finish a first start that was cut.
 fn careless(more: &str) -> Project {
-    let project = Project::new(&format!("services: {{ db: {{ command: sh db.sh, ready: {{ command: test -s state }}, trusted: '${{TRUSTED:-no}}' }} }}
+    let project = Project::new(&format!("services: {{ db: {{ command: sh db.sh, ready: {{ command: test -s state }}, trusted: '${{TRUSTED:-no}}', shared_start: no }} }}
 duration: 20s
 {more}"));
     project.write(

@@ -5,6 +5,7 @@
 mod causes;
 mod commands;
 mod compose;
+mod debugging;
 mod dependencies;
 mod deploys;
 mod disks;
@@ -17,6 +18,7 @@ mod models;
 mod pulls;
 mod releases;
 mod services;
+mod starts;
 mod strict;
 mod tiny;
 mod workloads;

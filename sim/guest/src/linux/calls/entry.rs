@@ -70,7 +70,9 @@ async fn call(t: &Thread, has_trapped: bool) {
     }
     t.charge();
     refusals::expire(&t.process);
+    t.is_in_call.set(true);
     let answer = table::answer(t, number, arguments).await;
+    t.is_in_call.set(false);
     if !system::is_alive() {
         return t.has_ended.set(true);
     }

@@ -496,6 +496,12 @@ pub(super) fn name(number: u64) -> String {
         .map_or_else(|| format!("number {number}"), |call| call.name().to_owned())
 }
 
+/// The call at which `t` has stopped, with its arguments.
+pub(crate) fn current(t: &Thread) -> String {
+    let (number, words) = t.context.borrow().call();
+    format!("{}({})", name(number), shown(t, number, &words, None))
+}
+
 /// The line that [`Program::print_calls`](crate::Program::print_calls) prints for a call.
 pub(super) fn line(t: &Thread, number: u64, words: [u64; 6], answer: &Result) -> String {
     let is_address = [Sysno::mmap, Sysno::mremap, Sysno::brk, Sysno::shmat].map(|call| call as u64);

@@ -76,7 +76,7 @@ const SET_SYSCALL_USER_DISPATCH: c_int = 59;
 pub(crate) struct Context {
     vectors: [u8; VECTOR_BYTES],
     /// In the order of the kernel's `gregs`.
-    registers: [u64; 18],
+    pub(crate) registers: [u64; 18],
     pub(crate) thread_pointer: u64,
 }
 

@@ -26,5 +26,7 @@ pub(crate) mod proc;
 pub(crate) mod read_only;
 pub(crate) mod root;
 pub(crate) mod status;
+#[expect(unsafe_code, reason = "it passes calls on to the real terminal")]
+pub(crate) mod terminal;
 pub(crate) mod timerfd;
 pub(crate) mod volume;

@@ -287,16 +287,19 @@ impl Mapping {
             && is_plain(self)
             && is_plain(other);
         if fits {
-            // SAFETY: both are writable and of this length, and no reference to them exists.
-            unsafe {
-                std::ptr::swap_nonoverlapping(
-                    self.start as *mut u64,
-                    other.now_at() as _,
-                    self.len() as usize / 8,
-                )
-            };
+            for offset in (0..self.len()).step_by(PAGE as usize) {
+                let [one, two] = [self.start, other.now_at()]
+                    .map(|at| (at + offset) as *mut [u8; PAGE as usize]);
+                // SAFETY: both pages are writable, and no reference to them exists.
+                let (one, two) = unsafe { (&mut *one, &mut *two) };
+                // Most are equal, and many were never touched.
+                if one != two {
+                    (*one, *two) = (*two, *one);
+                }
+            }
             self.spot.swap(&other.spot);
             self.is_parked.swap(&other.is_parked);
+            PARKINGS.set(PARKINGS.get() + 1);
         }
         fits
     }

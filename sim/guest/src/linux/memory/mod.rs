@@ -121,6 +121,11 @@ impl Memory {
         });
     }
 
+    /// True if it has asked for addresses that other programs may need too.
+    pub(crate) fn roams(&self) -> bool {
+        self.view.family.roams.get()
+    }
+
     /// Puts the mappings in place, so that the guest can run.
     pub(crate) fn enter(&self) {
         self.view.enter();

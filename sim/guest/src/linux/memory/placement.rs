@@ -56,7 +56,7 @@ impl Memory {
     /// The first gap `within` these addresses.
     fn gap(&self, within: Range<u64>, len: u64) -> Option<u64> {
         let mut at = within.start;
-        for one in self.view.table().values() {
+        for one in super::view::overlapping(&self.view.table(), within.start, within.end) {
             if one.start >= at + len {
                 break;
             }

@@ -29,7 +29,7 @@ pub(super) struct Family {
     /// Where its mappings go, unless it names addresses.
     pub(super) range: Range<u64>,
     /// It has had a mapping outside of that.
-    roams: Cell<bool>,
+    pub(super) roams: Cell<bool>,
     /// The table of a dead holder stays until the next switch, which needs it.
     holder: RefCell<Rc<RefCell<Table>>>,
     /// [`PARKINGS`] when all mappings of the holder were last in place. `u64::MAX`: even some within
@@ -58,7 +58,11 @@ pub(super) struct View {
 }
 
 /// The mappings that have a part of `start..end`, in their order.
-fn overlapping(table: &Table, start: u64, end: u64) -> impl Iterator<Item = &Rc<Mapping>> {
+pub(super) fn overlapping(
+    table: &Table,
+    start: u64,
+    end: u64,
+) -> impl Iterator<Item = &Rc<Mapping>> {
     let before = table.range(..start).next_back().filter(|(_, one)| one.end > start);
     before.into_iter().chain(table.range(start..end)).map(|(_, one)| one)
 }
@@ -120,7 +124,11 @@ impl View {
         let suspects =
             overlapping(&own, 0, whole.start).chain(overlapping(&own, whole.end, u64::MAX));
         for mapping in suspects.filter(|mapping| mapping.is_parked.get()) {
-            self.of_others(mapping.start..mapping.end, |other| other.set_parked(true));
+            self.of_others(mapping.start..mapping.end, |other| {
+                if !std::ptr::eq(other, &**mapping) && !other.trade_places(mapping) {
+                    other.set_parked(true);
+                }
+            });
             mapping.set_parked(false);
         }
         whole_at.set(PARKINGS.get());

@@ -1,7 +1,9 @@
 //! Says where a guest thread is. It unwinds the stack by the `.eh_frame` of the guest's files,
 //! and by frame pointers where there is none, as in Go.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use addr2line::Loader;
 use addr2line::gimli::{self, CfaRule, RegisterRule, UnwindSection as _};
@@ -14,15 +16,23 @@ const FRAMES_MAX: usize = 64;
 const EH_FRAME_BYTES_MAX: u64 = 256 << 20;
 
 /// One line for each function, innermost first. Files need debug information for line numbers.
-pub(super) fn backtrace(process: &Process, context: &Context) -> String {
+pub(crate) fn backtrace(process: &Process, context: &Context) -> String {
+    thread_local!(static LOADERS: RefCell<Loaders> = RefCell::default());
+    LOADERS.with_borrow_mut(|loaders| unwind(process, context, loaders))
+}
+
+/// The symbols of real files.
+type Loaders = BTreeMap<PathBuf, Option<Loader>>;
+
+fn unwind(process: &Process, context: &Context, loaders: &mut Loaders) -> String {
     let images = process.images.borrow();
-    let (mut pointers, mut loaders, mut lines) = (context.pointers(), BTreeMap::new(), Vec::new());
+    let (mut pointers, mut lines) = (context.pointers(), Vec::new());
     for depth in 0..FRAMES_MAX {
         // A return address is behind its call, and may be in the next function.
         let at = pointers[0].wrapping_sub(u64::from(depth > 0));
         let Some(image) = images.iter().rfind(|image| image.addresses.contains(&at)) else { break };
         let open = || starling_world::fence::lifted(|| Loader::new(&image.real).ok());
-        let loader = loaders.entry(&image.path).or_insert_with(open);
+        let loader = loaders.entry(image.real.clone()).or_insert_with(open);
         let offset = at - image.shift();
         let names = loader.as_ref().map(|loader| names(loader, offset)).unwrap_or_default();
         if names.is_empty() {

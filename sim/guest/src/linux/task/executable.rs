@@ -56,6 +56,18 @@ impl Command {
         })
     }
 
+    /// Looks for a bare name on the `PATH` of `process`.
+    pub(super) fn search(&mut self, process: &Process) {
+        let folders =
+            process.program.environment.get("PATH").map_or(PATH, String::as_str).split(':');
+        let mut paths = folders.map(|folder| [folder.as_bytes(), b"/", &self.path].concat());
+        if let Some(path) =
+            paths.find(|path| !self.path.contains(&b'/') && open(process, path).is_ok())
+        {
+            self.path = path;
+        }
+    }
+
     /// Opens the ELF file that runs, and returns it with its canonical path. Each script puts its
     /// interpreter in front of the arguments.
     pub(crate) fn open(&mut self, process: &Process) -> Result<Executable> {
@@ -90,6 +102,11 @@ fn interpreter(head: &[u8]) -> Result<Vec<Vec<u8>>> {
     require(!line.is_empty(), ENOEXEC)?;
     let (name, argument) = line.split_at(blank.unwrap_or(line.len()));
     Ok([name.to_vec(), trim(argument)].into_iter().filter(|word| !word.is_empty()).collect())
+}
+
+/// `None`: it is a function.
+pub(crate) fn path_of(program: &Program) -> Option<&std::path::Path> {
+    if let Code::Executable(path) = &program.code { Some(path) } else { None }
 }
 
 /// Makes the path of the executable absolute. A bare name that is no file in the test's folder is

@@ -104,6 +104,19 @@ pub(crate) extern "C" fn starling_guest_mapped(
     std::hint::black_box((machine, path, start));
 }
 
+/// The same for a thread that fails the run. `files` has the path and the shift of each file of its
+/// process, and then a zero.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub(crate) extern "C" fn starling_guest_failed(
+    title: *const u8,
+    registers: *const u64,
+    files: *const u64,
+) {
+    // With the same body as the other one, the two would be merged.
+    std::hint::black_box((title, registers, files, true));
+}
+
 /// In a client: its channel to the harness. Call it once.
 pub(crate) fn channel() -> std::os::unix::net::UnixStream {
     // SAFETY: a client starts with this descriptor, and nothing else owns it.

@@ -83,6 +83,7 @@ pub(crate) struct Machine {
     last_id: Rc<Cell<i32>>,
     /// With a root of its own, ids begin with this one at each start.
     first_id: Option<i32>,
+    phase_ns: u64,
 }
 
 /// A row of the process table. It outlasts `execve`, and stays until the parent has waited for it.
@@ -169,9 +170,15 @@ impl Machine {
             end,
             entries,
             scheduler: Scheduler::new(),
+            phase_ns: u64::from(own.0.number()) * 1_618_034,
             last_id,
             first_id,
         })
+    }
+
+    /// The first tick at or after `ns`, of a timer with this period. Machines tick out of step.
+    pub(super) const fn tick_after(&self, ns: u64, period_ns: u64) -> u64 {
+        ns.saturating_add((self.phase_ns + period_ns - ns % period_ns) % period_ns)
     }
 
     /// An id for a new process or thread.

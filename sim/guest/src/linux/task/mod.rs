@@ -22,3 +22,4 @@ pub(crate) mod state;
 pub(crate) mod stopwatch;
 pub(crate) mod thread;
 pub(crate) mod timers;
+mod turns;

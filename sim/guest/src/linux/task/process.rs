@@ -125,9 +125,12 @@ impl Process {
         let refuse = |why: String| -> ! { system::fail(format!("{name} cannot start: {why}.")) };
         let lack = |why: &str| -> ! { give_up(format!("{name} cannot start: {why}.")) };
         Cpu::prepare().unwrap_or_else(|why| lack(&why));
-        executable::locate(&mut program);
+        if !program.extras.searches_path {
+            executable::locate(&mut program);
+        }
         names::prepare(&program).unwrap_or_else(|why| refuse(why));
-        let command = Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
+        let mut command =
+            Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
         let memory = Memory::new().unwrap_or_else(|_| lack("too many programs run at once"));
         let path = String::from_utf8_lossy(&command.path).into_owned();
         let entry =
@@ -161,6 +164,9 @@ impl Process {
         names::enter_working_folder(&empty);
         if empty.is_main() {
             root::empty_volatile(&empty);
+        }
+        if empty.program.extras.searches_path {
+            command.search(&empty);
         }
         match empty.load(command, |_| {}) {
             Ok(first) => Rc::clone(&first.process),

@@ -49,6 +49,7 @@ pub(crate) struct Thread {
     pauses: Cell<u32>,
     /// It waits for an event or a time, and not for the disk or its turn.
     pub(crate) is_idle: Cell<bool>,
+    pub(crate) is_in_call: Cell<bool>,
 }
 
 impl Thread {
@@ -69,11 +70,13 @@ impl Thread {
             calls: Cell::new(0),
             pauses: Cell::new(0),
             is_idle: Cell::new(false),
+            is_in_call: Cell::new(false),
         });
         process.threads.borrow_mut().insert(thread.id, Rc::downgrade(&thread));
         let own = Rc::clone(&thread);
         system::spawn_local(async move {
             let mut running = (own.process.machine.run)(&own);
+            let mut turn = super::turns::Turn::default();
             let mut shown = (own.name.get(), own.label());
             poll_fn(|cx| {
                 CURRENT.set(Rc::downgrade(&own));
@@ -81,6 +84,7 @@ impl Thread {
                     return Poll::Ready(());
                 }
 
+                std::task::ready!(turn.poll(&own.process, cx));
                 own.calls.set(0);
                 own.is_idle.set(false);
                 if shown.0 != own.name.get() {
@@ -183,7 +187,11 @@ impl Thread {
         end: Option<Deadline>,
         mut ready: impl FnMut(&Waker) -> Option<T>,
     ) -> Result<Option<T>> {
-        let end = end.map(|end| end.with_slack(self.process.program.extras.timer_slack));
+        let slack_ns = self.process.program.extras.timer_slack.as_nanos() as u64;
+        let end = end.map(|end| match slack_ns {
+            0 => end,
+            _ => end.put_off(|ns| self.process.machine.tick_after(ns, slack_ns)),
+        });
         let mut alarm = Alarm::default();
         poll_fn(|cx: &mut task::Context<'_>| {
             if let Some(value) = ready(cx.waker()) {
@@ -217,17 +225,39 @@ impl Thread {
         pulse::Label::new(&format!("{name}{of}{} on {}", self.process.command(), self.process.name))
     }
 
-    /// Its name and its backtrace.
-    pub(crate) fn place(&self) -> String {
+    /// Its id and its name.
+    pub(crate) fn title(&self) -> String {
         let name = self.name.get();
         let name =
             String::from_utf8_lossy(name.split(|byte| *byte == 0).next().unwrap_or_default());
-        let title = format!("thread {} {}", self.id, name.escape_debug());
-        format!(
+        format!("thread {} {}", self.id, name.escape_debug()).trim_end().to_owned()
+    }
+
+    /// Its title and its backtrace, for a failure of the run. gdb stops here.
+    pub(crate) fn place(&self) -> String {
+        let text = format!(
             "{}:\n{}",
-            title.trim_end(),
+            self.title(),
             backtrace::backtrace(&self.process, &self.context.borrow())
-        )
+        );
+        let images = self.process.images.borrow();
+        let real = images.iter().filter(|image| {
+            image.real.is_absolute()
+                && super::loader::headers(&self.process.memory, image.addresses.start).is_ok()
+        });
+        let paths = Vec::from_iter(real.map(|image| {
+            ([image.real.as_os_str().as_encoded_bytes(), b"\0"].concat(), image.shift())
+        }));
+        let words = Vec::from_iter(
+            paths.iter().flat_map(|(path, shift)| [path.as_ptr() as u64, *shift]).chain([0]),
+        );
+        let title = format!("{}\0", self.process.title());
+        super::function::starling_guest_failed(
+            title.as_ptr(),
+            self.context.borrow().registers.as_ptr(),
+            words.as_ptr(),
+        );
+        text
     }
 
     /// Ends the run, with the backtrace of this thread.

@@ -102,11 +102,9 @@ impl Deadline {
         Self { at: self.at + length, ..self }
     }
 
-    /// The next multiple of `slack`, unless it has passed.
-    pub(crate) fn with_slack(self, slack: Duration) -> Self {
-        let late = u64::try_from(self.at.as_nanos())
-            .ok()
-            .and_then(|ns| ns.checked_next_multiple_of(slack.as_nanos() as u64));
+    /// Moves its nanoseconds, unless it has passed.
+    pub(crate) fn put_off(self, later: impl FnOnce(u64) -> u64) -> Self {
+        let late = u64::try_from(self.at.as_nanos()).ok().map(later);
         Self {
             at: late.filter(|_| !self.left().is_zero()).map_or(self.at, Duration::from_nanos),
             ..self

@@ -154,6 +154,10 @@ impl Transactions {
 type History = [Call<Op, Response>];
 
 impl Check<Op, Response> for Transactions {
+    fn may_write(&self, op: &Op) -> bool {
+        matches!(op, Op::Transaction(steps) if steps.iter().any(|step| matches!(step, Step::Append { .. })))
+    }
+
     fn name(&self) -> &str {
         "transactions"
     }

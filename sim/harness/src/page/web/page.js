@@ -56,6 +56,32 @@ function evidence() {
     ]));
 }
 
+/** The messages around the failure, as a sequence diagram. */
+function sequence() {
+  const { about, lanes, rows } = data.sequence;
+  if (rows.length === 0) return null;
+  const connections = [...new Set(rows.filter(row => row.lanes).map(row => row.flow[0]))];
+  const arrow = ([from, to], [connection]) => make("span", {
+    class: `arrow ${from < to ? "right" : "left"}`,
+    style: `--first:${Math.min(from, to)};--length:${Math.abs(from - to)};` +
+      `color:var(--group-${connections.indexOf(connection) % 4})`,
+    role: "img",
+    "aria-label": `${lanes[from]} to ${lanes[to]}`,
+  });
+  const row = ({ at_ns: at, lanes: ends, flow, text, fate, tone }) => make("li",
+    { class: `${tone} ${ends ? "" : "note"} ${fate ? "late" : ""}`, tabindex: 0 },
+    make("span", { class: "soft when" }, seconds(at / 1000)),
+    make("span", { class: "lanes" }, ends && arrow(ends, flow)),
+    make("code", { class: flow[1] && "soft" }, fate ? make("b", {}, `${fate} `) : null, text));
+  return make("section", {},
+    make("h2", {}, "Messages"),
+    make("p", { class: "soft" }, `${about} A connection keeps its color. Click on a long text.`),
+    make("ol", { class: "sequence", style: `--lanes:${lanes.length}` },
+      make("li", { class: "names" }, make("span"),
+        make("span", {}, ...lanes.map(name => make("b", {}, name)))),
+      ...rows.map(row)));
+}
+
 /** The faults that are listed at once. */
 const FAULTS_SHOWN = 8;
 
@@ -270,7 +296,9 @@ function show() {
   const story = data.has_trace
     ? [counterexample(), life(), diagram.element, beliefs(), operators(), difference()]
     : [make("p", {}, "The run ended early, so no event of it is left. The commands below help.")];
-  const sections = [verdict(), evidence(), needed(), causality(), ...story, commands()];
+  const sections = [
+    verdict(), evidence(), sequence(), needed(), causality(), ...story, commands(),
+  ];
   document.getElementById("page").append(...sections.filter(section => section !== null));
   diagram.draw();
   root.dataset.state = "ready";

@@ -1,0 +1,62 @@
+//! A sequence diagram: what the machines have sent each other around a failure.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Tone, seconds, shorten};
+
+/// The messages that a decoder knows in one direction of a connection, in their order: their bytes
+/// and their words. One without words is not shown.
+pub type Decoded = Vec<(Range<usize>, String)>;
+
+/// Gets what the client and the server of a connection have sent.
+pub(crate) type Decoder = fn([&[u8]; 2]) -> [Decoded; 2];
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Sequence {
+    pub(crate) about: String,
+    /// The names of the machines, from left to right.
+    pub(crate) lanes: Vec<String>,
+    pub(crate) rows: Vec<Row>,
+}
+
+/// A message, or a note between messages.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Row {
+    pub(crate) at_ns: u64,
+    /// The lanes of the sender and the receiver.
+    pub(crate) lanes: Option<[usize; 2]>,
+    pub(crate) text: String,
+    /// The number of its connection, and whether it comes from the server.
+    pub(crate) flow: (usize, bool),
+    /// Empty if it arrives in the usual time.
+    pub(crate) fate: String,
+    pub(crate) tone: Tone,
+}
+
+impl Sequence {
+    /// A paragraph, with an empty line before it.
+    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+        let width = 2 * self.lanes.iter().map(String::len).max().unwrap_or(0) + 3;
+        let line = move |row: &Row| {
+            let way = row
+                .lanes
+                .map(|ends| ends.map(|at| &*self.lanes[at]).join(" > "))
+                .unwrap_or_default();
+            format!(
+                "{:>10}  {way:<width$}  {} {}",
+                seconds(row.at_ns),
+                shorten(&row.text, 160),
+                row.fate
+            )
+            .trim_end()
+            .to_owned()
+        };
+        self.rows
+            .first()
+            .map(|_| format!("\n{}", self.about))
+            .into_iter()
+            .chain(self.rows.iter().map(line))
+    }
+}

@@ -1,0 +1,151 @@
+//! Puts the packets of a run together to messages.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use starling_world::capture::{Kind, Seen};
+
+use crate::page::sequence::{Decoded, Decoder};
+use crate::page::shorten;
+
+const CHARS_MAX: usize = 600;
+
+/// What one machine has sent to another at one moment.
+pub(super) struct Message {
+    pub(super) sent_ns: u64,
+    /// When the last of its bytes could be read. `None`: never.
+    pub(super) arrived_ns: Option<u64>,
+    pub(super) machines: [u32; 2],
+    pub(super) text: String,
+    /// The number of its connection, and whether it comes from the server.
+    pub(super) flow: (usize, bool),
+}
+
+/// One direction of a connection.
+#[derive(Default)]
+struct Stream {
+    machines: [u32; 2],
+    bytes: Vec<u8>,
+    /// How far it was sent, and how far it had arrived without a gap, with the times.
+    sent: Vec<(usize, u64)>,
+    arrived: Vec<(usize, u64)>,
+    /// The starts and ends of what has arrived behind a gap.
+    early: BTreeMap<usize, usize>,
+    /// The first reset: when it was sent, and when one arrived.
+    reset_ns: [Option<u64>; 2],
+    is_open: bool,
+    port: u16,
+    flow: (usize, bool),
+}
+
+/// All messages between machines, in the order in which they were sent.
+pub(super) fn of(packets: &[Seen], decoder: Option<Decoder>) -> Vec<Message> {
+    let (mut connections, mut all) = (BTreeMap::<usize, [Stream; 2]>::new(), Vec::<Message>::new());
+    let mut datagrams = BTreeMap::new();
+    for seen @ Seen { at_ns, flow, data, machines, .. } in
+        packets.iter().filter(|one| one.machines[0] != one.machines[1])
+    {
+        let key = (flow.source, flow.target, data);
+        if seen.kind != Kind::Datagram {
+            connections.entry(flow.connection).or_default()[usize::from(flow.is_reply)].add(seen);
+        } else if !seen.is_arrival {
+            datagrams.entry(key).or_insert_with(Vec::new).push(all.len());
+            all.push(Message {
+                sent_ns: *at_ns,
+                arrived_ns: None,
+                machines: *machines,
+                flow: (usize::MAX, false),
+                text: format!("UDP: {}", as_text(data)),
+            });
+        } else if let Some(place) = datagrams.get_mut(&key).and_then(Vec::pop) {
+            all[place].arrived_ns = Some(*at_ns);
+        }
+    }
+    for streams in connections.values() {
+        let decoded = decoder
+            .map(|decode| decode([&streams[0].bytes, &streams[1].bytes]))
+            .unwrap_or_default();
+        all.extend(
+            streams.iter().zip(decoded).flat_map(|(stream, decoded)| stream.messages(decoded)),
+        );
+    }
+    all.sort_by_key(|message| message.sent_ns);
+    all
+}
+
+impl Stream {
+    fn add(&mut self, seen: &Seen) {
+        let (start, end) = (seen.offset as usize, seen.offset as usize + seen.data.len());
+        (self.machines, self.port) = (seen.machines, seen.flow.source.port());
+        self.flow = (seen.flow.connection, seen.flow.is_reply);
+        self.is_open |= seen.kind == Kind::Syn;
+        if seen.kind == Kind::Reset {
+            self.reset_ns[usize::from(seen.is_arrival)].get_or_insert(seen.at_ns);
+        } else if start < end && seen.is_arrival {
+            self.early.insert(start, end);
+            let mut whole = self.arrived.last().map_or(0, |last| last.0);
+            while let Some(next) = self.early.first_entry().filter(|next| *next.key() <= whole) {
+                whole = whole.max(next.remove());
+            }
+            self.arrived.push((whole, seen.at_ns));
+        } else if start < end && start == self.bytes.len() {
+            self.bytes.extend_from_slice(&seen.data);
+            self.sent.pop_if(|last| last.1 == seen.at_ns);
+            self.sent.push((end, seen.at_ns));
+        }
+    }
+
+    /// What is behind the `decoded` part is shown as it was written.
+    fn messages(&self, mut decoded: Decoded) -> Vec<Message> {
+        for (end, _) in &self.sent {
+            let start = decoded.last().map_or(0, |last| last.0.end);
+            decoded
+                .extend((start < *end).then(|| (start..*end, as_text(&self.bytes[start..*end]))));
+        }
+        let time = |marks: &[(usize, u64)], end: usize| {
+            marks.get(marks.partition_point(|mark| mark.0 < end)).map(|mark| mark.1)
+        };
+        let sent_ns = |part: &(Range<usize>, String)| time(&self.sent, part.0.start + 1);
+        decoded.retain(|(_, text)| !text.is_empty());
+        let message = |parts: &[(Range<usize>, String)]| {
+            let texts = Vec::from_iter(parts.iter().take(CHARS_MAX).map(|(_, text)| text.as_str()));
+            Some(Message {
+                sent_ns: sent_ns(parts.first()?)?,
+                arrived_ns: time(&self.arrived, parts.last()?.0.end),
+                machines: self.machines,
+                flow: self.flow,
+                text: as_text(texts.join(" | ").as_bytes()),
+            })
+        };
+        let reset = self.reset_ns[0].map(|sent_ns| Message {
+            sent_ns,
+            arrived_ns: self.reset_ns[1],
+            machines: self.machines,
+            flow: self.flow,
+            text: if self.is_open {
+                "(resets the connection)".to_owned()
+            } else {
+                format!("(port {} is closed)", self.port)
+            },
+        });
+        decoded
+            .chunk_by(|one, next| sent_ns(one) == sent_ns(next))
+            .filter_map(message)
+            .chain(reset)
+            .collect()
+    }
+}
+
+/// One line. Each series of bytes that are no text becomes a dot.
+pub fn as_text(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(8 * CHARS_MAX)]);
+    let mut letters = Vec::from_iter(text.trim().chars().map(|letter| match letter {
+        ' ' | '\t' | '\r' | '\n' => ' ',
+        // These would turn the direction of the text.
+        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | char::REPLACEMENT_CHARACTER => '·',
+        _ if letter.is_control() => '·',
+        _ => letter,
+    }));
+    letters.dedup_by(|next, last| next == last && [' ', '·'].contains(next));
+    shorten(&String::from_iter(letters), CHARS_MAX)
+}

@@ -1,0 +1,78 @@
+//! RESP 2 and 3, the protocols of Valkey and Redis.
+
+use redis_protocol::resp2::types::OwnedFrame as Old;
+use redis_protocol::resp3::types::{OwnedFrame as New, Resp3Frame as _};
+use redis_protocol::{resp2, resp3};
+use starling_harness::internal::{Decoded, as_text};
+
+use super::{Next, each};
+
+/// The parsers recurse without a limit. A message with more lists is not decoded.
+const LISTS_MAX: usize = 1_000;
+/// A longer value, such as a script, would hide those behind it.
+const CHARS_MAX: usize = 200;
+
+pub(super) fn decode(streams: [&[u8]; 2]) -> [Decoded; 2] {
+    streams.map(|all| {
+        let lists = Vec::from_iter((1..all.len()).filter(|at| {
+            b"*%~>|".contains(&all[at - 1]) && (all[*at].is_ascii_digit() || all[*at] == b'+')
+        }));
+        each(all, |bytes| {
+            let start = all.len() - bytes.len();
+            let end = lists.get(lists.partition_point(|at| *at < start) + LISTS_MAX);
+            next(&all[start..*end.unwrap_or(&all.len())])
+        })
+    })
+}
+
+fn next(bytes: &[u8]) -> Next {
+    let (len, text) = match resp2::decode::decode(bytes) {
+        Ok(found) => found.map(|(frame, len)| (len, old(&frame)))?,
+        Err(_) => {
+            resp3::decode::complete::decode(bytes).ok()?.map(|(frame, len)| (len, new(&frame)))?
+        }
+    };
+    let is_list = bytes[0] == b'*' && text.starts_with('[') && text.len() > 2;
+    Some((len, if is_list { text[1..text.len() - 1].to_owned() } else { text }))
+}
+
+fn old(frame: &Old) -> String {
+    match frame {
+        Old::SimpleString(bytes) | Old::BulkString(bytes) => word(bytes),
+        Old::Error(text) => format!("(error) {text}"),
+        Old::Integer(number) => number.to_string(),
+        Old::Array(all) => list(all.iter().map(old)),
+        Old::Null => "(nil)".to_owned(),
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "the library has a text for each scalar")]
+fn new(frame: &New) -> String {
+    let sorted =
+        |all: &mut dyn Iterator<Item = String>| list(std::collections::BTreeSet::from_iter(all));
+    match frame {
+        New::Array { data, .. } | New::Push { data, .. } => list(data.iter().map(new)),
+        New::Set { data, .. } => sorted(&mut data.iter().map(new)),
+        New::Map { data, .. } => {
+            sorted(&mut data.iter().map(|(key, value)| format!("{}={}", new(key), new(value))))
+        }
+        New::Boolean { data, .. } => data.to_string(),
+        _ => frame
+            .as_bytes()
+            .map(word)
+            .or_else(|| frame.to_string())
+            .unwrap_or_else(|| "(nil)".to_owned()),
+    }
+}
+
+fn list(all: impl IntoIterator<Item = String>) -> String {
+    format!("[{}]", Vec::from_iter(all).join(" "))
+}
+
+fn word(bytes: &[u8]) -> String {
+    let mut text = as_text(bytes);
+    if let Some((at, _)) = text.char_indices().nth(CHARS_MAX) {
+        text.replace_range(at.., "…");
+    }
+    if text.is_empty() || text.contains(' ') { format!("'{text}'") } else { text }
+}
