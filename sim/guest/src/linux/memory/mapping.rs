@@ -272,8 +272,8 @@ impl Mapping {
         PARKINGS.set(PARKINGS.get() + u64::from(is_parked));
     }
 
-    /// Parks this mapping and puts `other` in its place by an exchange of their bytes, if they are alike
-    /// and so small that this is quicker than a move. False if not.
+    /// Parks this mapping and puts `other` in its place by an exchange of their bytes, if they are
+    /// alike and so small that this is quicker than a move. False if not.
     pub(super) fn trade_places(&self, other: &Self) -> bool {
         const BYTES_MAX: u64 = 64 << 10;
         let is_plain = |one: &Self| {

@@ -32,8 +32,8 @@ pub(super) struct Family {
     pub(super) roams: Cell<bool>,
     /// The table of a dead holder stays until the next switch, which needs it.
     holder: RefCell<Rc<RefCell<Table>>>,
-    /// [`PARKINGS`] when all mappings of the holder were last in place. `u64::MAX`: even some within
-    /// its range may be parked.
+    /// [`PARKINGS`] when all mappings of the holder were last in place. `u64::MAX`: even some
+    /// within its range may be parked.
     whole_at: Cell<u64>,
     /// The table whose mappings linger in each zone, by the start of that.
     lingering: RefCell<BTreeMap<u64, Weak<RefCell<Table>>>>,

@@ -100,7 +100,10 @@ pub(crate) fn load(
     entries.extend((libc::AT_UID..=libc::AT_EGID).zip(ids).map(|(kind, id)| [kind, id.into()]));
     // The calls of musl have no shape that can be patched, and that of the vDSO has.
     let is_musl = linker.is_some() && process.state.linker.get() == (0, 0);
-    if is_musl || is_go(&process.memory, &program) {
+    let is_go = is_go(&process.memory, &program);
+    // Go tries at least 32 places for its heap. At one of its own it need not take turns.
+    process.memory.spare_hints.set(if is_go { 16 } else { 0 });
+    if is_musl || is_go {
         let start = process.memory.map(Wish::Anywhere, PAGE, PROT_READ | PROT_EXEC, None)?;
         process.memory.force(start, &cpu::vdso())?;
         entries.push([libc::AT_SYSINFO_EHDR, start]);
