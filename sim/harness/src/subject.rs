@@ -137,8 +137,8 @@ pub trait Branching<P>: Sync {
 
     /// Runs `plan` until the nodes are ready, and goes on with the one that `next` then returns.
     ///
-    /// With `at_ms` it runs up to that time of the plan. The next one must then be `plan` with one more
-    /// reseed, and may lack faults that have not begun.
+    /// With `at_ms` it runs up to that time of the plan. The next one must then be `plan` with one
+    /// more reseed, and may lack faults that have not begun.
     fn run_and_branch(&self, plan: &P, at_ms: Option<u64>, next: NextPlan) -> Report;
 }
 

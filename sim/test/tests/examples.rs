@@ -32,6 +32,12 @@ fn postgresql_loses_updates_without_a_row_lock() {
 }
 
 #[test]
+fn django_loses_updates_only_if_it_saves_what_it_has_read() {
+    assert_passes_and_repeats("django");
+    assert_eq!(run("django", &[("LOSSY", "on")], "sweep --seeds 1..11"), 1);
+}
+
+#[test]
 fn etcd_is_linearizable() {
     assert_eq!(run("etcd", &[], "sweep --seeds 1..11"), 0);
 }

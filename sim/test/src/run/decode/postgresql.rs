@@ -83,7 +83,8 @@ fn parameters(mut rest: &[u8]) -> Option<String> {
     Some(text)
 }
 
-/// No message has the types, so a binary value is shown in hex unless it looks like a small integer.
+/// No message has the types, so a binary value is shown in hex unless it looks like a small
+/// integer.
 fn value(bytes: Option<&[u8]>) -> String {
     let Some(bytes) = bytes else { return "NULL".to_owned() };
     if str::from_utf8(bytes)
