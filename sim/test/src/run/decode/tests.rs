@@ -1,3 +1,5 @@
+//! Each decoder on whole, cut and broken streams.
+
 use super::decode;
 
 fn words(streams: [&[u8]; 2]) -> [String; 2] {
