@@ -67,6 +67,13 @@ pub trait Workload: Send + 'static {
         std::future::ready(Vec::new())
     }
 
+    /// Has no effect: [`run`] has one plan, so there is nothing to choose.
+    #[doc(hidden)]
+    #[deprecated(note = "leave it out")]
+    fn branch(&mut self) -> Option<usize> {
+        None
+    }
+
     /// What injects the faults whose cause is [`Cause::Own`].
     fn own_faults(&self) -> Option<Arc<dyn OwnFaults>> {
         None
