@@ -46,6 +46,42 @@ pub(crate) const ROWS: &[Row] = &[
         assert_eq!(map(0x5000_0000, 4096, WRITABLE, MAP_32BIT), 0x5000_0000);
         assert!((1..1 << 31).contains(&map(0, 4096, WRITABLE, MAP_32BIT)));
     }),
+    ("what a child maps is unknown to its parent, who can use the same addresses", || {
+        use std::io::{Read as _, Write as _};
+        let (mut own, mut other) = std::os::unix::net::UnixStream::pair().unwrap();
+        let (child, mut word, mut status) = (call!(SYS_fork), [0; 8], -1);
+        if child == 0 {
+            let at = map(0, 4096, WRITABLE, 0);
+            swap(at, 7);
+            let met = other.write_all(&at.to_le_bytes()).and_then(|()| other.read_exact(&mut word));
+            call!(SYS_exit_group, i32::from(met.is_err() || swap(at, 0) != 7));
+        }
+        own.read_exact(&mut word).unwrap();
+        let at = i64::from_le_bytes(word);
+        assert_eq!(call!(SYS_getrandom, at, 1, 0), error(EFAULT));
+        assert_eq!((map(at, 4096, WRITABLE, MAP_FIXED_NOREPLACE), swap(at, 9)), (at, 0));
+        own.write_all(&word).unwrap();
+        assert_eq!(
+            (call!(SYS_wait4, child, &raw mut status, 0, 0), status, swap(at, 0)),
+            (child, 0, 9)
+        );
+    }),
+    ("the vDSO has each of its functions", || {
+        for name in ["clock_gettime", "clock_getres", "gettimeofday", "time", "getcpu"] {
+            let (symbol, mut words) = (format!("__vdso_{name}\0"), [u64::MAX; 2]);
+            let to = words.as_mut_ptr() as usize;
+            let [first, second] = if name.starts_with("clock") { [0, to] } else { [to, 0] };
+            // SAFETY: each takes up to three words, and writes up to two.
+            unsafe {
+                let vdso = dlopen(c"linux-vdso.so.1".as_ptr(), RTLD_LAZY | RTLD_NOLOAD);
+                let found = dlvsym(vdso, symbol.as_ptr().cast(), c"LINUX_2.6".as_ptr());
+                let function: Option<extern "C" fn(usize, usize, usize)> =
+                    std::mem::transmute(found);
+                function.expect(name)(first, second, 0);
+            }
+            assert_ne!(words[0], u64::MAX, "{name}");
+        }
+    }),
     ("a child gets zeros or nothing, as advised", || {
         let [wiped, omitted] = [MADV_WIPEONFORK, MADV_DONTFORK].map(|advice| {
             let at = map(0, 4096, WRITABLE, 0);

@@ -47,8 +47,6 @@ pub(crate) struct Memory {
     heap_end: Cell<u64>,
     /// An address in the stack of the first thread.
     pub(crate) stack: Cell<u64>,
-    /// How many more hints may be declined because another program has their addresses.
-    pub(crate) spare_hints: Cell<u8>,
 }
 
 /// A mapping, or a part of one.
@@ -100,19 +98,13 @@ impl Memory {
         let range = addresses::take_range()?;
         let (heap_end, (has_grown, stack)) =
             (Cell::new(range.end - HEAP_BYTES), Default::default());
-        Ok(Self { view: View::new(range), has_grown, heap_end, stack, spare_hints: Cell::new(0) })
+        Ok(Self { view: View::new(range), has_grown, heap_end, stack })
     }
 
     /// The memory of a forked child. Private pages are copied when one of the two changes them.
     pub(crate) fn fork(&self) -> Self {
         let (heap_end, stack) = (self.heap_end.clone(), self.stack.clone());
-        Self {
-            view: self.view.fork(),
-            has_grown: Cell::new(true),
-            heap_end,
-            stack,
-            spare_hints: Cell::new(0),
-        }
+        Self { view: self.view.fork(), has_grown: Cell::new(true), heap_end, stack }
     }
 
     /// Shares what cannot change at these `addresses` with all who have loaded the same `file`

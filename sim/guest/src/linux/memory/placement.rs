@@ -30,13 +30,7 @@ impl Memory {
         let len = pages(len);
         let start = match wish {
             Wish::Fixed(at) => at,
-            Wish::Hint(at)
-                if self.is_free(at, len)
-                    && addresses::admit(&(at..at + len))
-                    && !self.declines(at..at + len) =>
-            {
-                at
-            }
+            Wish::Hint(at) if self.is_free(at, len) && addresses::admit(&(at..at + len)) => at,
             Wish::Low => self.gap(SECOND_GIB, len).ok_or(Error::Errno(ENOMEM))?,
             Wish::Hint(_) | Wish::Anywhere => {
                 require(len <= GAP_BYTES_MAX, ENOMEM)?;
@@ -57,15 +51,6 @@ impl Memory {
             true => Ok((start, end)),
             false => withheld(ENOMEM, "a_mapping_at_this_address"),
         }
-    }
-
-    fn declines(&self, hinted: Range<u64>) -> bool {
-        let (left, mut is_taken) = (self.spare_hints.get(), false);
-        if left > 0 {
-            self.view.of_others(hinted, |_| is_taken = true);
-        }
-        self.spare_hints.set(left - u8::from(is_taken));
-        is_taken
     }
 
     /// The first gap `within` these addresses.

@@ -30,7 +30,13 @@ fn unwind(process: &Process, context: &Context, loaders: &mut Loaders) -> String
     for depth in 0..FRAMES_MAX {
         // A return address is behind its call, and may be in the next function.
         let at = pointers[0].wrapping_sub(u64::from(depth > 0));
-        let Some(image) = images.iter().rfind(|image| image.addresses.contains(&at)) else { break };
+        let Some(image) = images.iter().rfind(|image| image.addresses.contains(&at)) else {
+            // In the vDSO, or after a call of a wild pointer, the way back is on top of the stack.
+            let [_, stack, frame] = pointers;
+            let (0, Ok(back)) = (depth, process.memory.read(stack)) else { break };
+            pointers = [back, stack + 8, frame];
+            continue;
+        };
         let open = || starling_world::fence::lifted(|| Loader::new(&image.real).ok());
         let loader = loaders.entry(image.real.clone()).or_insert_with(open);
         let offset = at - image.shift();
@@ -40,9 +46,8 @@ fn unwind(process: &Process, context: &Context, loaders: &mut Loaders) -> String
             lines.push(format!("    {file} + {offset:#x}"));
         }
         lines.extend(names.into_iter().map(|name| format!("    {name}")));
-        let chained =
-            || by_frame_pointer(process, pointers).filter(|_| !has_tables(process, image));
-        let Some(next) = caller(process, image, at, pointers).or_else(chained) else { break };
+        let next = caller(process, image, at, pointers);
+        let Some(next) = next.unwrap_or_else(|| by_frame_pointer(process, pointers)) else { break };
         pointers = next;
     }
     lines.join("\n")
@@ -64,24 +69,20 @@ fn names(loader: &Loader, offset: u64) -> Vec<String> {
     names
 }
 
-fn has_tables(process: &Process, image: &Image) -> bool {
-    let segments = loader::headers(&process.memory, image.addresses.start).map(|all| all.1);
-    segments.unwrap_or_default().iter().any(|segment| segment.p_type == libc::PT_GNU_EH_FRAME)
-}
-
 /// The pointers of the caller, in code that keeps a chain of frames.
 fn by_frame_pointer(process: &Process, [_, _, frame]: [u64; 3]) -> Option<[u64; 3]> {
     let [outer, back] = process.memory.read::<[u64; 2]>(frame).ok()?;
     Some([back, frame + 16, outer])
 }
 
-/// The pointers of the frame that has called the one at `at`.
+/// The pointers of the frame that has called the one at `at`. The outer `None` says that no
+/// table knows that address.
 fn caller(
     process: &Process,
     image: &Image,
     at: u64,
     [_, stack, frame]: [u64; 3],
-) -> Option<[u64; 3]> {
+) -> Option<Option<[u64; 3]>> {
     let memory = &process.memory;
     let (_, segments) = loader::headers(memory, image.addresses.start).ok()?;
     let index = segments.iter().find(|segment| segment.p_type == libc::PT_GNU_EH_FRAME)?;
@@ -99,7 +100,7 @@ fn caller(
             .ok()?;
         let mut unwinding = gimli::UnwindContext::new();
         let row = entry.unwind_info_for_address(&table, &bases, &mut unwinding, at).ok()?;
-        let CfaRule::RegisterAndOffset { register, offset } = row.cfa() else { return None };
+        let CfaRule::RegisterAndOffset { register, offset } = row.cfa() else { return Some(None) };
         let base = [stack, frame][DWARF_POINTERS.iter().position(|known| *known == register.0)?];
         let top = base.wrapping_add_signed(*offset);
         let saved = |register| {
@@ -107,7 +108,7 @@ fn caller(
             memory.read::<u64>(top.wrapping_add_signed(offset)).ok()
         };
         let frame = saved(gimli::Register(DWARF_POINTERS[1])).unwrap_or(frame);
-        Some([saved(entry.cie().return_address_register())?, top, frame])
+        Some(saved(entry.cie().return_address_register()).map(|back| [back, top, frame]))
     };
     memory.with(table_at, memory.readable(table_at, EH_FRAME_BYTES_MAX), step).ok()?
 }

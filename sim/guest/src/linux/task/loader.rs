@@ -98,31 +98,11 @@ pub(crate) fn load(
     ]);
     let ids = credentials.ids.iter().flat_map(|ids| [ids.real, ids.effective]);
     entries.extend((libc::AT_UID..=libc::AT_EGID).zip(ids).map(|(kind, id)| [kind, id.into()]));
-    // The calls of musl have no shape that can be patched, and that of the vDSO has.
-    let is_musl = linker.is_some() && process.state.linker.get() == (0, 0);
-    let is_go = is_go(&process.memory, &program);
-    // Go tries at least 32 places for its heap. At one of its own it need not take turns.
-    process.memory.spare_hints.set(if is_go { 16 } else { 0 });
-    if is_musl || is_go {
-        let start = process.memory.map(Wish::Anywhere, PAGE, PROT_READ | PROT_EXEC, None)?;
-        process.memory.force(start, &cpu::vdso())?;
-        entries.push([libc::AT_SYSINFO_EHDR, start]);
-    }
+    let vdso = process.memory.map(Wish::Anywhere, PAGE, PROT_READ | PROT_EXEC, None)?;
+    process.memory.force(vdso, &cpu::vdso())?;
+    entries.push([libc::AT_SYSINFO_EHDR, vdso]);
     let first = entry(linker.as_ref().unwrap_or(&program));
     Ok(Context::new(first, stack(process, command, entries)?))
-}
-
-/// True if `image` has a note of Go's linker.
-fn is_go(memory: &Memory, image: &Image) -> bool {
-    let notes = image.segments.iter().filter(|segment| segment.p_type == libc::PT_NOTE);
-    let mut words = notes.flat_map(|note| {
-        (0..note.p_filesz.min(PAGE)).step_by(4).map(|at| note.p_vaddr.wrapping_add(at))
-    });
-    words.any(|at| {
-        memory
-            .read::<u32>(image.shift.wrapping_add(at))
-            .is_ok_and(|word| word.to_le_bytes() == *b"Go\0\0")
-    })
 }
 
 fn add_stubs(process: &Process, at: Wish) -> Result<()> {
