@@ -115,11 +115,6 @@ impl Extras {
         &mut program.extras
     }
 
-    /// True if a set-up command of `program` has `word` in an argument.
-    pub fn sets_up_with(program: &Program, word: &str) -> bool {
-        program.set_up.iter().flat_map(|one| &one.arguments).any(|argument| argument.contains(word))
-    }
-
     /// What a message calls the setting with this `method`.
     pub fn setting(&self, method: &str) -> String {
         let own = self.setting_names.iter().find(|(known, _)| *known == method);

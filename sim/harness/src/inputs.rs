@@ -26,6 +26,22 @@ enum Input {
     File(String),
     /// The checksum of its names.
     Folder(u32),
+    /// Only the shared start has read it.
+    Shared(Box<Input>),
+}
+
+impl Input {
+    fn bare(&self) -> &Self {
+        if let Self::Shared(inner) = self { inner } else { self }
+    }
+
+    fn digest(&self) -> String {
+        match self {
+            Self::File(path) => of_file(path).unwrap_or_else(|_| "unreadable".to_owned()),
+            Self::Folder(names) => format!("{names:08x}"),
+            Self::Shared(inner) => inner.digest(),
+        }
+    }
 }
 
 /// Of the run in this process.
@@ -42,16 +58,17 @@ pub fn note_folder(path: &Path, names: BTreeSet<&OsString>) {
     note(&path.join(""), Input::Folder(crc32fast::hash(&names.join(&b'/'))));
 }
 
-/// The paths of what the run of `report` has read.
+/// The paths of what the run of `report` has read itself.
 pub fn read_by(report: &crate::report::Report) -> impl Iterator<Item = &str> {
-    report.inputs.0.keys().map(String::as_str)
+    let own = report.inputs.0.iter().filter(|(_, input)| !matches!(input, Input::Shared(_)));
+    own.map(|(name, _)| name.as_str())
 }
 
 fn note(path: &Path, input: Input) {
     let Inputs(all) = &mut *NOTED.lock().unwrap_or_else(PoisonError::into_inner);
     let mut name = path.to_string_lossy().into_owned();
     // Two machines may have different files at one path.
-    while all.get(&name).is_some_and(|known| *known != input) {
+    while all.get(&name).is_some_and(|known| known.bare() != input.bare()) {
         name += " (another)";
     }
     if all.len() < NOTED_MAX {
@@ -66,18 +83,16 @@ impl Inputs {
         std::mem::take(&mut NOTED.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Notes them for the run in this process.
+    /// Notes those of a shared start, before the run in this process reads any.
     #[cfg(madsim)]
     pub(crate) fn note_again(&self) {
-        self.0.iter().for_each(|(name, input)| note(name.as_ref(), input.clone()));
+        self.0
+            .iter()
+            .for_each(|(name, input)| note(name.as_ref(), Input::Shared(input.clone().into())));
     }
 
     pub(crate) fn digests(&self) -> Digests {
-        let digest = |input: &Input| match input {
-            Input::File(path) => of_file(path).unwrap_or_else(|_| "unreadable".to_owned()),
-            Input::Folder(names) => format!("{names:08x}"),
-        };
-        self.0.iter().map(|(name, input)| (name.clone(), digest(input))).collect()
+        self.0.iter().map(|(name, input)| (name.clone(), input.digest())).collect()
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use starling_guest::internal::Extras;
 use starling_harness::internal::{Date, FileSystem};
 use starling_harness::output::Status;
 use starling_harness::report::{Report, Verdict};
@@ -70,19 +69,15 @@ pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
 }
 
 /// Python reads a source only if it has no compiled form of it.
-pub(super) fn uncompiled(file: &File, report: &Report) -> Option<String> {
+pub(super) fn uncompiled(report: &Report) -> Option<String> {
     const SOURCES_MIN: usize = 50;
     let sources = Vec::from_iter(
         starling_harness::inputs::read_by(report).filter(|path| path.ends_with(".py")),
     );
-    let has_followed = file
-        .services
-        .iter()
-        .any(|one| Extras::sets_up_with(&one.replicas[0].program, "compileall"));
-    (sources.len() >= SOURCES_MIN && !has_followed).then(|| {
+    (sources.len() >= SOURCES_MIN).then(|| {
         format!(
             "Python compiles {} modules at each start, such as {}. Seeds cost less after \
-         `python -m compileall`, where they are installed or in `pre_start`",
+             `python -m compileall` where they are installed",
             sources.len(),
             crate::file::text::shown(sources[sources.len() / 2])
         )

@@ -96,7 +96,7 @@ impl Doctor<'_> {
             self.put_aside(&failed);
             let (findings, story) = self.examine("services", |_| {});
             if findings.is_empty() {
-                advice::uncompiled(self.file, &story.report)
+                advice::uncompiled(&story.report)
                     .inspect(|note| output::line(&format!("note       {note}")));
                 break;
             }
