@@ -32,6 +32,7 @@ struct Suspicion {
     is_proof: bool,
     /// A lost change was made during that call.
     is_during: bool,
+    is_sought: bool,
     is_outside_tmp: bool,
     is_file: bool,
     is_ever_synced: bool,
@@ -138,6 +139,7 @@ impl Checked {
         let unnamed = file.changes.iter().find(|one| matches!(one.1, Unsynced::Undone(_)));
         let unnamed = unnamed.zip(file.synced_ns).map(|(one, synced_ns)| one.0..synced_ns);
         let plain = Suspicion {
+            is_sought: !file.is_ignored,
             is_outside_tmp: !file.path.starts_with("/tmp/"),
             is_file,
             is_ever_synced: file.synced_ns.is_some(),
@@ -151,7 +153,8 @@ impl Checked {
             } else {
                 *lost.get(lost.partition_point(|at_ns| *at_ns < from_ns))?
             };
-            let is_proof = self.is_involved(place) && next <= to_ns + WRITTEN_WITHIN_NS;
+            let is_proof =
+                !file.is_ignored && self.is_involved(place) && next <= to_ns + WRITTEN_WITHIN_NS;
             let is_during = next <= to_ns;
             let is_acked = matches!(outcome, Outcome::Ok(_)) && Some(to_ns) != shown_ns;
             (is_acked && is_proof && !self.found.first()?.violation.reads.contains(&place))

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
+use std::path::Path;
 
 use super::Disk;
 use super::names::{Body, Entry, InodeId, NameChange, ROOT};
@@ -37,6 +38,9 @@ pub struct Damaged {
     pub synced_ns: Option<u64>,
     /// Its first unsynced changes, each with its time.
     pub changes: Vec<(u64, Unsynced)>,
+    /// No program has looked for it since the power loss, so the loss has had no effect.
+    #[doc(hidden)]
+    pub is_ignored: bool,
 }
 
 /// What became of a change that was not synced.
@@ -128,12 +132,32 @@ impl Disk {
             path: self.last_path(id) + if self.inode(id).is_dir() { "/" } else { "" },
             synced_ns: self.inode(id).synced_ns,
             changes,
+            is_ignored: is_power_loss && self.notes_searches && !self.inode(id).is_dir(),
         };
         let files: Vec<Damaged> = all.into_iter().map(damaged).collect();
         if !files.is_empty() {
             self.losses.drain(..(self.losses.len() + 1).saturating_sub(LOSSES_MAX));
             self.losses.push(Loss { at_ns: self.now_ns, is_power_loss, files });
         }
+    }
+
+    /// Notes that a program looks for `path`. With `sees_below`, it also learns which files are
+    /// missing below that.
+    #[doc(hidden)]
+    pub fn note_search(&mut self, path: &Path, sees_below: bool) {
+        self.notes_searches = true;
+        let (mut losses, path) = (std::mem::take(&mut self.losses), path.to_string_lossy());
+        for file in losses.iter_mut().flat_map(|loss| &mut loss.files).filter(|one| one.is_ignored)
+        {
+            file.is_ignored =
+                file.path.strip_prefix(path.trim_end_matches('/')).is_none_or(|rest| {
+                    let is_missed = sees_below
+                        && rest.starts_with('/')
+                        && self.metadata(file.path.as_ref()).is_err();
+                    !rest.is_empty() && !is_missed
+                });
+        }
+        self.losses = losses;
     }
 
     /// The path that an inode got last, also if it has been removed since. Empty for the root.
@@ -147,8 +171,6 @@ impl Disk {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::disk::OpenMode;
 
@@ -162,9 +184,34 @@ mod tests {
         disk.sync(file).unwrap();
         disk.write(file, 7, vec![1; 2_000].into()).unwrap();
         disk.crash_keeping(&BTreeSet::new());
-        let [Damaged { path, synced_ns, changes }] = &disk.losses[0].files[..] else { panic!() };
+        let [Damaged { path, synced_ns, changes, .. }] = &disk.losses[0].files[..] else {
+            panic!()
+        };
         assert_eq!((&**path, *synced_ns), ("/1.wal", Some(5)));
         let rename = Unsynced::Undone("the rename of 1.tmp to 1.wal".to_owned());
         assert_eq!(changes, &[(5, Unsynced::Lost(7..2_007)), (0, rename)]);
+    }
+
+    #[test]
+    fn a_loss_is_ignored_until_a_search_could_show_it() {
+        for (keeps_name, path, sees_below, is_ignored) in [
+            (true, "/log", false, false),
+            (false, "/", true, false),
+            (false, "/", false, true),
+            (false, "/lo", true, true),
+            (true, "/", true, true),
+        ] {
+            let mut disk = Disk::new(1);
+            disk.note_search("/log".as_ref(), false);
+            let file = disk.open("/log".as_ref(), OpenMode::CreateNew).unwrap();
+            if keeps_name {
+                disk.sync_dir("/".as_ref()).unwrap();
+            }
+            disk.write(file, 0, vec![1; 9].into()).unwrap();
+            disk.crash_keeping(&BTreeSet::new());
+            disk.note_search(path.as_ref(), sees_below);
+            let log = disk.losses[0].files.iter().find(|one| one.path == "/log").unwrap();
+            assert_eq!(log.is_ignored, is_ignored, "{keeps_name} {path} {sees_below}");
+        }
     }
 }

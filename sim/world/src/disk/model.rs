@@ -60,6 +60,8 @@ pub struct Disk {
     /// The simulated time. The world sets it.
     pub(crate) now_ns: u64,
     pub(crate) losses: Vec<super::Loss>,
+    /// Its programs call [`Disk::note_search`].
+    pub(super) notes_searches: bool,
     /// The bytes that [`Disk::contents`] has returned last.
     pub(super) lent: Vec<u8>,
 }
@@ -85,6 +87,7 @@ impl Disk {
             orders_appends: false,
             now_ns: 0,
             losses: Vec::new(),
+            notes_searches: false,
             lent: Vec::new(),
         };
         disk.wipe();

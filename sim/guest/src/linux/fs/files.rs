@@ -70,6 +70,7 @@ pub(crate) async fn open(t: &Thread, at: At, mut flags: i32, mode: u32) -> Resul
     let at = At { follows, ..at };
     let found = match flags & O_CREAT {
         0 => paths::look(t, &at).await?,
+        _ if flags & O_ACCMODE == O_WRONLY && !is_exclusive => paths::look_to_write(t, &at).await?,
         _ => paths::look_to_change(t, &at).await?,
     };
     if flags & O_CREAT != 0 && (found.node.is_none() || is_exclusive) {

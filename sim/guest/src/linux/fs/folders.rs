@@ -78,6 +78,7 @@ impl Folder {
     /// Its entries in the order of a hash, as on ext4. The seed and the machine choose the hash.
     fn list(&self, process: &Process) -> Result<Vec<(OsString, Status)>> {
         let path = self.location.current_path()?;
+        paths::note_search(&path, true);
         let files = process.program.files.keys().map(PathBuf::as_path);
         let mut names: BTreeSet<OsString> = paths::next_names(&path, files).collect();
         names.extend(builtin::names(process, &path));

@@ -135,6 +135,10 @@ pub(crate) struct Found {
 }
 
 impl Found {
+    fn note_search(&self) {
+        note_search(&self.path, self.node.is_none());
+    }
+
     pub(crate) fn existing(&self) -> Result<&Node> {
         self.node.as_ref().ok_or(Error::Errno(ENOENT))
     }
@@ -168,17 +172,33 @@ pub(crate) async fn look(t: &Thread, at: &At) -> Result<Found> {
 
 /// Like [`resolve`], with the latency of the disk if the folder is or will be there.
 pub(super) async fn look_to_change(t: &Thread, at: &At) -> Result<Found> {
-    let found = resolve(&t.process, at)?;
+    look_to_write(t, at).await.inspect(Found::note_search)
+}
+
+/// The same for a call whose result does not tell what was there.
+pub(super) async fn look_to_write(t: &Thread, at: &At) -> Result<Found> {
+    let found = walk(&t.process, at)?;
     found
         .parent
         .stored()
         .map_or_else(Volume::disk, |own| own.volume.clone())
         .wait(Work::Name)
         .await;
-    resolve(&t.process, at)
+    walk(&t.process, at)
 }
 
 pub(crate) fn resolve(process: &Process, at: &At) -> Result<Found> {
+    walk(process, at).inspect(Found::note_search)
+}
+
+/// Reports blame only such losses as a program has looked for.
+pub(super) fn note_search(path: &Path, sees_below: bool) {
+    let encoded = path.to_str().is_none().then(|| volume::encode_path(path));
+    let _is_up = Volume::disk()
+        .with(|disk| disk.note_search(encoded.as_deref().unwrap_or(path), sees_below));
+}
+
+fn walk(process: &Process, at: &At) -> Result<Found> {
     require(!at.text.is_empty(), ENOENT)?;
     let start = match at.folder as i32 {
         _ if at.text[0] == b'/' => PathBuf::new(),
@@ -211,7 +231,7 @@ pub(crate) fn resolve(process: &Process, at: &At) -> Result<Found> {
             } else if matches!(folder, Node::Implied) && builtin::is_of_the_kernel(&path) {
                 refusals::note_missing_file(process);
             }
-            require(left.is_empty(), ENOENT)?;
+            require(left.is_empty(), ENOENT).inspect_err(|_| note_search(&path, true))?;
             return Ok(Found { path, node: None, parent: folder.clone() });
         };
         // The link of a descriptor leads to the open file itself, which may have no name.
