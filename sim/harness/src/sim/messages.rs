@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use starling_world::capture::{Kind, Seen};
 
 use crate::page::sequence::{Decoded, Decoder};
 use crate::page::shorten;
 
 const CHARS_MAX: usize = 600;
+/// So much of a message is searched for values.
+const SEARCHED_BYTES: usize = 16 << 10;
 
 /// What one machine has sent to another at one moment.
 pub(super) struct Message {
@@ -17,8 +21,27 @@ pub(super) struct Message {
     pub(super) arrived_ns: Option<u64>,
     pub(super) machines: [u32; 2],
     pub(super) text: String,
+    /// Its first bytes.
+    bytes: Vec<u8>,
     /// The number of its connection, and whether it comes from the server.
     pub(super) flow: (usize, bool),
+}
+
+impl Message {
+    /// True if it has one of the [`forms`] of a value, also where its text is cut.
+    pub(super) fn has(&self, forms: &[String]) -> bool {
+        let sent = String::from_utf8_lossy(&self.bytes);
+        forms.iter().any(|form| self.text.contains(form) || sent.contains(form))
+    }
+}
+
+/// `value` itself, and the letters that it gives at each of its three places within base64.
+pub(super) fn forms(value: &str) -> impl Iterator<Item = String> {
+    let encoded = move |before: usize| {
+        let whole = STANDARD_NO_PAD.encode(" ".repeat(before) + value);
+        whole[(before * 8).div_ceil(6)..(before + value.len()) * 8 / 6].to_owned()
+    };
+    (0..3).map(encoded).chain([value.to_owned()])
 }
 
 /// One direction of a connection.
@@ -56,6 +79,7 @@ pub(super) fn of(packets: &[Seen], decoder: Option<Decoder>) -> Vec<Message> {
                 machines: *machines,
                 flow: (usize::MAX, false),
                 text: format!("UDP: {}", as_text(data)),
+                bytes: data.iter().take(SEARCHED_BYTES).copied().collect(),
             });
         } else if let Some(place) = datagrams.get_mut(&key).and_then(Vec::pop) {
             all[place].arrived_ns = Some(*at_ns);
@@ -114,6 +138,11 @@ impl Stream {
                 arrived_ns: time(&self.arrived, parts.last()?.0.end),
                 machines: self.machines,
                 flow: self.flow,
+                bytes: self.bytes[parts.first()?.0.start..parts.last()?.0.end]
+                    .iter()
+                    .take(SEARCHED_BYTES)
+                    .copied()
+                    .collect(),
                 text: as_text(texts.join(" | ").as_bytes()),
             })
         };
@@ -122,6 +151,7 @@ impl Stream {
             arrived_ns: self.reset_ns[1],
             machines: self.machines,
             flow: self.flow,
+            bytes: Vec::new(),
             text: if self.is_open {
                 "(resets the connection)".to_owned()
             } else {
@@ -148,4 +178,18 @@ pub fn as_text(bytes: &[u8]) -> String {
     }));
     letters.dedup_by(|next, last| next == last && [' ', '·'].contains(next));
     shorten(&String::from_iter(letters), CHARS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_found_at_each_place_in_base64() {
+        for before in ["", "[", "[[", "[[["] {
+            let sent = STANDARD_NO_PAD.encode(format!("{before}641417435]"));
+            let has = |value| forms(value).any(|form| sent.contains(&form));
+            assert!(has("641417435") && !has("641427435"), "{before}");
+        }
+    }
 }

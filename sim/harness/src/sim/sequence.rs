@@ -1,10 +1,11 @@
 //! Picks the messages that the page of a run shows.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use starling_events::world;
 
-use super::messages::Message;
+use super::messages::{Message, forms};
 use super::recovery::FIRST_PROBE;
 use super::run::Checked;
 use super::story::words;
@@ -38,13 +39,14 @@ pub(super) fn of(checked: &Checked, all: &[Message], nodes: u32) -> Sequence {
         let most = (MESSAGES_MAX / named.len() / 2).max(2);
         chosen.extend(during.clone().take(most).chain(during.clone().rev().take(most)));
         let values = Vec::from_iter(
-            call.op.split(|c: char| !c.is_ascii_digit()).filter(|word| word.len() >= DIGITS_MIN),
+            call.op
+                .split(|c: char| !c.is_ascii_digit())
+                .filter(|word| word.len() >= DIGITS_MIN)
+                .flat_map(forms),
         );
         let later = during.end..shown_ns.map_or(all.len(), place);
         chosen.extend(
-            later
-                .filter(|at| values.iter().any(|value| all[*at].text.contains(value)))
-                .take(MENTIONS_MAX),
+            later.filter(|at| !values.is_empty() && all[*at].has(&values)).take(MENTIONS_MAX),
         );
         if Some(call.to_ns) == shown_ns {
             wrong = during.rev().find(|at| all[*at].machines[1] == nodes + call.client.0);
@@ -71,7 +73,7 @@ pub(super) fn of(checked: &Checked, all: &[Message], nodes: u32) -> Sequence {
     };
     let (mut rows, mut next) = (Vec::new(), chosen.first().copied().unwrap_or(0));
     for at in chosen {
-        let Message { sent_ns, arrived_ns, machines: ends, text, flow } = &all[at];
+        let Message { sent_ns, arrived_ns, machines: ends, text, flow, .. } = &all[at];
         rows.extend((next < at).then(|| {
             note(all[next].sent_ns, format!("other messages: {}", at - next), Tone::Plain)
         }));
@@ -95,19 +97,27 @@ pub(super) fn of(checked: &Checked, all: &[Message], nodes: u32) -> Sequence {
         next = at + 1;
     }
     let span = rows.first().zip(rows.last()).map_or(0..0, |(first, last)| first.at_ns..last.at_ns);
-    let faults = checked.run.trace.events().filter(|event| span.contains(&event.at_ns)).filter_map(
-        |event| {
-            let (_, title) =
-                [(world::FaultBegins::NAME, "fault"), (world::FaultEnds::NAME, "over")]
-                    .into_iter()
-                    .find(|(kind, _)| *kind == event.kind)?;
-            Some(note(event.at_ns, format!("{title}: {}", words(checked, event)), Tone::Less))
-        },
-    );
+    let faults = faults(checked, &span).map(|(at_ns, text)| note(at_ns, text, Tone::Less));
     rows.extend(faults.take(FAULTS_MAX));
     rows.sort_by_key(|row| row.at_ns);
     let name = |machine| {
         if machine == 0 { "outside".to_owned() } else { checked.run.machine_name(machine) }
     };
     Sequence { about: about.to_owned(), lanes: machines.into_iter().map(name).collect(), rows }
+}
+
+/// The beginnings and ends of the faults that last during a part of `span`.
+fn faults(checked: &Checked, span: &Range<u64>) -> impl Iterator<Item = (u64, String)> {
+    let mut shown = Vec::new();
+    for event in checked.run.trace.events().take_while(|event| event.at_ns < span.end) {
+        if event.kind == world::FaultBegins::NAME {
+            shown.push(("fault", event));
+        } else if event.kind == world::FaultEnds::NAME {
+            shown.push(("over", event));
+            shown.retain(|(_, other)| other.a != event.a || span.start <= event.at_ns);
+        }
+    }
+    shown
+        .into_iter()
+        .map(|(title, event)| (event.at_ns, format!("{title}: {}", words(checked, event))))
 }

@@ -11,7 +11,7 @@ use super::causes::fault;
 impl Project {
     /// Runs `line` in a shell, with the program as `$0`. Returns stdout.
     #[track_caller]
-    fn typed(&self, line: &str) -> String {
+    pub(super) fn typed(&self, line: &str) -> String {
         let mut shell = Command::new("sh");
         let output = shell
             .args(["-c", line, env!("CARGO_BIN_EXE_starling-test")])
@@ -84,7 +84,8 @@ fn a_power_loss_is_blamed_only_for_a_write_that_fits_it() {
     let project = Project::new("
 services:
   db: { command: 'redis-server --protected-mode no --dir /data --appendonly ${AOF:-no} --appendfsync no' }
-  other: { command: sh -c 'sleep 18; while echo a >> notes; do sleep 0.1; done' }
+  other:
+    command: sh -c '${FIRST:-:}; while echo a >> notes; do sleep 1; done'
 workload: { model: '${MODEL:-set}', protocol: resp, target: 'db:6379', rate: 2 }
 duration: 20s");
     let faults = [
@@ -92,13 +93,38 @@ duration: 20s");
         (19_500, json!({"power_loss": {"nodes": ["n2"]}})),
     ];
     project.plan((0..).zip(&faults).map(|(id, (ms, what))| fault(id, *ms, what)).collect(), 99);
-    let text =
-        project.expect("replay 'my app/plan.json'", 1, &["the set has lost", "disk_lost_pending"]);
-    assert!(!text.contains("lost in the power loss"), "{text}");
+    // A file that nothing reads, one that is written later, and one that fits by its time.
+    for (first, is_blamed) in [(":", false), ("cat notes; sleep 18", false), ("cat notes", true)] {
+        let line = format!("'FIRST={first}' replay 'my app/plan.json'");
+        let text = project.expect(&line, 1, &["the set has lost", "disk_lost_pending"]);
+        assert_eq!(text.contains("lost in the power loss"), is_blamed, "{first}: {text}");
+    }
+    let line = "'FIRST=cat notes' report 'my app/plan.json' --text";
+    assert!(!project.expect(line, 1, &["The set has lost"]).contains("in the power loss"));
 
     let text =
         project.expect("AOF=yes MODEL=register sweep --seeds 1..31 --keep-going", 1, &["ack    #"]);
     assert!(!text.lines().any(|line| line.contains("ack    #") && line.contains("Read")), "{text}");
+}
+
+#[test]
+fn the_diagram_has_a_fault_that_began_before_its_messages() {
+    if needs::REDIS.is_missing() {
+        return;
+    }
+    let project = Project::new(
+        "
+services: { db: { command: redis-server --protected-mode no }, other: { command: sleep 999 } }
+workload: { model: set, protocol: resp, target: 'db:6379', rate: 1 }
+duration: 20s",
+    );
+    let pause = |id, ms, for_ms| json!({"id": id, "at": {"ms": ms}, "for_ms": for_ms, "what": {"pause": {"node": "n2"}}});
+    let crash = fault(2, 15_000, &json!({"crash": {"node": "n1"}}));
+    project.plan(json!([pause(0, 0, 1), pause(1, 2, 9_000), crash]), 4);
+    let text = project.expect("report 'my app/plan.json' --whole --text", 1, &[]);
+    let diagram = text.split("\n\n").find(|part| part.starts_with("The messages")).expect(&text);
+    assert!(diagram.lines().nth(1).unwrap().contains("fault: "), "{diagram}");
+    assert_eq!(diagram.matches("fault: ").count(), 2, "{diagram}");
 }
 
 const STUCK: &str = "#include <pthread.h>

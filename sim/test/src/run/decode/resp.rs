@@ -20,9 +20,28 @@ pub(super) fn decode(streams: [&[u8]; 2]) -> [Decoded; 2] {
         each(all, |bytes| {
             let start = all.len() - bytes.len();
             let end = lists.get(lists.partition_point(|at| *at < start) + LISTS_MAX);
-            next(&all[start..*end.unwrap_or(&all.len())])
+            snapshot(bytes).or_else(|| next(&all[start..*end.unwrap_or(&all.len())]))
         })
     })
+}
+
+/// What a primary sends to a new replica before its commands: empty lines, and then a file. That
+/// has no CRLF behind it, and either a length or a mark for its end.
+fn snapshot(bytes: &[u8]) -> Next {
+    if bytes.first() == Some(&b'\n') {
+        return Some((1, String::new()));
+    }
+    let (head, rest) = bytes.split_at(bytes.iter().take(64).position(|byte| *byte == b'\n')? + 1);
+    let head_text = str::from_utf8(head).ok()?.strip_prefix('$')?.trim_end();
+    let len = match head_text.strip_prefix("EOF:").filter(|mark| !mark.is_empty()) {
+        Some(mark) => {
+            rest.windows(mark.len()).position(|part| part == mark.as_bytes())? + mark.len()
+        }
+        None => head_text.parse().ok()?,
+    };
+    let is_file = [&b"REDIS"[..], b"VALKEY"].iter().any(|magic| rest.starts_with(magic))
+        && !rest.get(len..)?.starts_with(b"\r");
+    is_file.then(|| (head.len() + len, "(a snapshot)".to_owned()))
 }
 
 fn next(bytes: &[u8]) -> Next {

@@ -40,6 +40,10 @@ fn resp_has_two_versions_and_a_bounded_depth() {
         b"$-1\r\n*0\r\n-ERR no\r\n%1\r\n+a\r\n*2\r\n,1.5\r\n_\r\n",
     );
     assert_eq!(words([request, replies]), ["GET 'a b'", "(nil)|[]|(error) ERR no|[a=[1.5 (nil)]]"]);
+    for file in ["$6\r\nREDIS0", "$EOF:ab\r\nVALKEY0ab"] {
+        let stream = format!("\n{file}$5\r\nREDIS\r\n");
+        assert_eq!(words([request, stream.as_bytes()])[1], "(a snapshot)|REDIS");
+    }
     for list in ["*1\r\n", "~+1\r\n"] {
         assert_eq!(decode([request, list.repeat(200_000).as_bytes()])[1], []);
     }
