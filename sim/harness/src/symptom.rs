@@ -42,6 +42,11 @@ pub(crate) fn named(explanation: &str) -> Vec<u32> {
     explanation.split_whitespace().filter_map(|word| word.strip_prefix('#')?.parse().ok()).collect()
 }
 
+/// True if both explanations name the same requests, and say the same of them.
+pub(crate) fn has_same_requests(one: &str, other: &str) -> bool {
+    !named(one).is_empty() && named(one) == named(other) && detail(one) == detail(other)
+}
+
 /// What tells apart the failures of one check, or two crashes of one program.
 pub(crate) fn detail(explanation: &str) -> String {
     let first = explanation.lines().next().unwrap_or_default();
@@ -60,6 +65,16 @@ pub(crate) fn detail(explanation: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_same_requests_must_go_wrong_in_the_same_way() {
+        let lost = "[set] it has lost #7 at 3 s";
+        assert!(has_same_requests(lost, "[set] it has lost #7 at 4 s"));
+        for other in ["it has lost #8", "it has lost #7 #8", "it has invented #7"] {
+            assert!(!has_same_requests(lost, &format!("[set] {other}")), "{other}");
+        }
+        assert!(!has_same_requests("[set] it has lost 1", "[set] it has lost 1"));
+    }
 
     #[test]
     fn failures_differ_by_their_causes_and_not_by_names_or_times() {

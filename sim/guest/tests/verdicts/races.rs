@@ -87,6 +87,13 @@ fn each_lost_update_is_found() {
     }
 }
 
+#[test]
+fn a_command_runs_beside_the_server_with_its_variables() {
+    let line = "replay 1 --until end --pcap run.pcap --exec counter /bin/sh -c 'echo way=$WAY'";
+    let (text, passed) = command("races::no_update_is_lost", line);
+    assert!(passed && FIXES.iter().any(|fix| text.contains(&format!("way={}", fix.0))), "{text}");
+}
+
 /// Threads wait for each other in loops without a call. The holder sleeps, so they must spin.
 #[starling_harness::test(seeds = 2)]
 fn spinning_is_no_crash(sim: &mut Sim) {

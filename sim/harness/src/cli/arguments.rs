@@ -117,7 +117,8 @@ pub(super) struct ReplayArguments {
     pub(super) disks: Option<PathBuf>,
     /// Runs a command on that machine at that time, in place of writing the disks; default: sh. All
     /// further words belong to the command.
-    #[arg(long, value_names = ["MACHINE", "COMMAND"], num_args = 1.., allow_hyphen_values = true, requires = "until", conflicts_with = "disks")]
+    #[arg(long, value_names = ["MACHINE", "COMMAND"], num_args = 1.., allow_hyphen_values = true)]
+    #[arg(requires = "until", conflicts_with = "disks")]
     pub(super) exec: Vec<String>,
     /// Writes all packets to this file, for Wireshark or tcpdump.
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]

@@ -21,7 +21,7 @@ use crate::shrink::{Focus, Kind};
 use crate::subject::{Keeping, Subject};
 use crate::sweep::trunk::Trunk;
 use crate::sweep::{self, Options};
-use crate::symptom::{detail, named};
+use crate::symptom::has_same_requests;
 
 /// How the name of a minimized plan ends.
 pub(super) const MINIMIZED: &str = ".min.json";
@@ -256,11 +256,10 @@ impl<S: Subject> Search<'_, S> {
     /// The subject may blame a fault that only seems to fit. So a run in which the same requests go
     /// wrong in the same way counts too.
     fn is_alike(&self, report: &Report) -> bool {
-        let (both, subject) = ([report, &self.failure], self.cli.subject);
-        let [new, old] = both.map(|one| (named(&one.explanation), detail(&one.explanation)));
+        let subject = self.cli.subject;
         symptom(report) == symptom(&self.failure)
             && (subject.symptom(report) == subject.symptom(&self.failure)
-                || !old.0.is_empty() && new == old)
+                || has_same_requests(&report.explanation, &self.failure.explanation))
     }
 
     /// The place of the first of `plans` that can replace the original.

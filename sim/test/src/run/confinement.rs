@@ -88,8 +88,9 @@ pub(super) fn arrange(file: &File, has_terminal: bool) {
 
 /// What this kernel cannot do. Both mechanisms apply to one thread, so a spare one tries them.
 pub(super) fn gaps() -> impl Iterator<Item = &'static str> {
-    let works =
-        || [limit_files(&[], None), limit_calls(false)].map(|result| result.unwrap_or(false));
+    let works = || {
+        [limit_files(&[], None), limit_calls(false, false)].map(|result| result.unwrap_or(false))
+    };
     let texts = [
         "this kernel has no Landlock: a hostile image could read and change your files",
         "this kernel has no seccomp filters: a hostile image could use your network and processes",
@@ -107,7 +108,7 @@ fn restrict(readable: &[PathBuf], writable: Option<&Path>) -> Result<()> {
         None,
         CapabilitySets { effective: kept, permitted: kept, inheritable: CapabilitySet::empty() },
     )?;
-    limit_calls(writable.is_some()).map(drop)
+    limit_calls(writable.is_some(), HAS_TERMINAL.get() == Some(&true)).map(drop)
 }
 
 /// False: the kernel has no Landlock.
@@ -130,7 +131,7 @@ fn limit_files(readable: &[PathBuf], writable: Option<&Path>) -> Result<bool> {
 }
 
 /// False: the kernel has no filters. One that `writes` may create files.
-fn limit_calls(writes: bool) -> Result<bool> {
+fn limit_calls(writes: bool, has_terminal: bool) -> Result<bool> {
     // The call is allowed if the argument at `index` has one of the `values` in the bits of `mask`.
     let only = |index: u8, mask: i32, values: &[i32]| -> Result<Vec<SeccompRule>> {
         let rule = |value: &i32| {
@@ -153,7 +154,7 @@ fn limit_calls(writes: bool) -> Result<bool> {
         (SYS_prlimit64, only(0, -1, &[0])?),
         (SYS_tgkill, only(0, -1, &[std::process::id().cast_signed()])?),
     ]);
-    if HAS_TERMINAL.get() == Some(&true) {
+    if has_terminal {
         // Not TIOCSTI, which would type into the user's shell.
         rules.insert(SYS_ioctl, only(1, -1, &[TCGETS, TCSETS, TIOCGWINSZ].map(|one| one as i32))?);
     }
@@ -214,5 +215,20 @@ mod tests {
             });
         });
         other.wait().unwrap();
+    }
+
+    #[test]
+    fn a_terminal_allows_no_other_ioctl() {
+        for has_terminal in [false, true] {
+            let (reader, _writer) = std::io::pipe().unwrap();
+            let ask = move || {
+                assert!(super::limit_calls(false, has_terminal).unwrap());
+                assert_eq!(rustix::io::ioctl_fionread(&reader), Err(rustix::io::Errno::NOSYS));
+                assert!(!std::io::IsTerminal::is_terminal(&std::os::fd::OwnedFd::from(reader)));
+                std::io::Error::last_os_error().raw_os_error()
+            };
+            let error = if has_terminal { libc::ENOTTY } else { libc::ENOSYS };
+            assert_eq!(std::thread::spawn(ask).join().unwrap(), Some(error));
+        }
     }
 }

@@ -41,7 +41,11 @@ test $(tail -c 2 holes) = a -a $(date +%s) -ge $(stat -c %Y facts); echo id=$(ca
         id(&project, &format!("{more} replay 1")) == id(&project, &format!("{more} replay 2"))
     };
     assert!(is_shared(""));
-    for more in ["SHARED=no", "'MORE=touch /dev/shm/a'", "'MORE=(: </dev/tcp/other/1) || true'"] {
+    project.write("claim", "{\"always\": \"it is set up\", \"condition\": true}\n");
+    let asserts = "'MORE=cat /app/claim >> $STARLING_ASSERTIONS'";
+    for more in
+        ["SHARED=no", asserts, "'MORE=touch /dev/shm/a'", "'MORE=(: </dev/tcp/other/1) || true'"]
+    {
         assert!(!is_shared(more), "{more}");
     }
     let sweep = project.expect("sweep --seeds 1..5 --digests", 0, &[]);
@@ -116,8 +120,41 @@ fn doctor_notes_modules_that_are_compiled_at_each_start() {
     (0..60).for_each(|number| project.write(&format!("m{number}.py"), ""));
     project
         .write("main.py", "import time\nfor n in range(60): __import__(f'm{n}')\ntime.sleep(999)");
-    project.expect("doctor", 0, &["Python compiles 61 modules"]);
+    project.expect("'FIRST=grep -r -L a .' doctor", 0, &["Python compiles 61 modules"]);
     assert!(
         !project.expect("'FIRST=python3 -m compileall -q .' doctor", 0, &[]).contains("compiles")
     );
+}
+
+#[test]
+fn only_a_program_at_fixed_addresses_waits_for_its_turn_and_only_for_one() {
+    let project = Project::new("services: { a: { command: ./own, replicas: 3 } }\nduration: 20s");
+    project.write(
+        "own.c",
+        r#"#include <stdio.h>
+#include <time.h>
+#include <unistd.h>
+long now() {
+    struct timespec at; clock_gettime(CLOCK_MONOTONIC, &at);
+    return at.tv_sec * 1000000 + at.tv_nsec / 1000;
+}
+int main() {
+    long most = 0;
+    for (int round = 0; round < 2000; round++) {
+        long due = now() + round % 97; usleep(round % 97);
+        long late = now() - due; most = late > most ? late : most;
+    }
+    dprintf(1, "id=%ld\n", most); pause();
+}"#,
+    );
+    for (flag, slack_us, late_us) in
+        [("-no-pie", 1, 25..55), ("-no-pie", 0, 0..5), ("-pie", 1, 0..5)]
+    {
+        project.typed(&format!("cc -fPIE {flag} -o own own.c"));
+        let mut plan: Value = serde_json::from_str(&project.expect("plan 1", 0, &[])).unwrap();
+        (plan["faults"], plan["timer_slack_us"]) = (json!([]), json!(slack_us));
+        project.write("plan.json", &plan.to_string());
+        let most: u64 = id(&project, "replay 'my app/plan.json'").parse().unwrap();
+        assert!(late_us.contains(&most), "{flag} {slack_us}: {most}");
+    }
 }

@@ -155,7 +155,8 @@ type History = [Call<Op, Response>];
 
 impl Check<Op, Response> for Transactions {
     fn may_write(&self, op: &Op) -> bool {
-        matches!(op, Op::Transaction(steps) if steps.iter().any(|step| matches!(step, Step::Append { .. })))
+        let appends = |step: &Step| matches!(step, Step::Append { .. });
+        matches!(op, Op::Transaction(steps) if steps.iter().any(appends))
     }
 
     fn name(&self) -> &str {
