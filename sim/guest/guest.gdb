@@ -6,6 +6,8 @@ end
 set follow-fork-mode child
 set breakpoint pending on
 set confirm off
+# libthread_db takes the thread pointer of a guest for one of the host's glibc, and fails.
+set libthread-db-search-path /dev/null
 # The simulator gets system calls, `rdtsc`, `cpuid` and its timer as signals.
 handle SIGSYS SIGSEGV SIGILL SIGVTALRM nostop noprint pass
 # It also single-steps guests. The trap flag tells its steps from those of gdb.
@@ -15,12 +17,27 @@ commands
   silent
   signal SIGTRAP
 end
+# `thread apply 1 -s` ignores errors: the host lacks the files that a run has written.
 break *starling_guest_mapped
 commands
   silent
   set language c
   if $_streq((char *) $rdi, $machine)
-    eval "pipe add-symbol-file \"%s\" -o %lu | cat >/dev/null", (char *) $rsi, $rdx
+    eval "pipe thread apply 1 -s add-symbol-file \"%s\" -o %lu | cat >/dev/null", (char *) $rsi, $rdx
+  end
+  set language auto
+  continue
+end
+break *starling_guest_unmapped
+commands
+  silent
+  set language c
+  if $_streq((char *) $rdi, $machine)
+    eval "thread apply 1 -q -s remove-symbol-file -a %lu", $rsi
+    # That may have been its separate debug file. Only fixed addresses can have another user.
+    if $rsi >> 32
+      eval "thread apply 1 -q -s remove-symbol-file -a %lu", $rsi
+    end
   end
   set language auto
   continue
@@ -36,7 +53,7 @@ commands
   disable breakpoints
   symbol-file
   while $file[0] != 0
-    eval "pipe add-symbol-file \"%s\" -o %lu | cat >/dev/null", (char *) $file[0], $file[1]
+    eval "pipe thread apply 1 -s add-symbol-file \"%s\" -o %lu | cat >/dev/null", (char *) $file[0], $file[1]
     set $file += 2
   end
   set $r8 = $saved[0]

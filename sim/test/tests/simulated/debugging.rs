@@ -168,6 +168,38 @@ known_failures: [{ check: progress, symptom: take_twice }]",
     project.expect("PATH=/none replay 1 --gdb a", 64, &["cannot start `gdb`"]);
 }
 
+/// It has no thread pointer, and its code covers the addresses of small programs.
+const BARE: &str = r#"
+void answer(int number) { __asm__(".fill 200000, 1, 0x90"); }
+void _start(void) { answer(42); __asm__("syscall" : : "a"(231), "D"(0)); }"#;
+
+#[test]
+fn gdb_follows_the_programs_of_a_script_with_any_c_library() {
+    if needs::GDB.is_missing() {
+        return;
+    }
+    let project = Project::new(
+        "
+services:
+  a:
+    working_dir: /data
+    command: sh -ec 'cp /bin/true .; ./true; for n in 1 2; do /app/bare; sleep 1; done; sleep 999'
+faults: [pause]
+duration: 20s",
+    );
+    project.write("bare.c", BARE);
+    project.typed("cc -g -nostdlib -static-pie -fno-stack-protector -o bare bare.c");
+    let text = project.typed(
+        r#"printf 'break bare.c:2\nrun\ncontinue\nmaint print objfiles\ncontinue\n' | "$0" replay 1 --gdb a 2>&1"#,
+    );
+    assert_eq!(text.matches("answer (number=42)").count(), 2, "{text}");
+    let files = Vec::from_iter(text.lines().filter(|line| line.starts_with("Object file ")));
+    let count = |name| files.iter().filter(|line| line.contains(name)).count();
+    // The simulator and the shell have a C library each.
+    assert_eq!(["/bare:", "/cp:", "/sleep:", "/libc.so"].map(count), [1, 0, 0, 2], "{files:#?}");
+    assert!(text.contains("exited normally"), "{text}");
+}
+
 #[test]
 fn a_command_sees_a_machine_as_it_is_at_a_moment() {
     let project = Project::new(

@@ -8,8 +8,9 @@ use std::path::PathBuf;
 use addr2line::Loader;
 use addr2line::gimli::{self, CfaRule, RegisterRule, UnwindSection as _};
 
+use super::image::Image;
 use super::loader;
-use super::process::{Image, Process};
+use super::process::Process;
 use crate::linux::cpu::{Context, DWARF_POINTERS};
 
 const FRAMES_MAX: usize = 64;

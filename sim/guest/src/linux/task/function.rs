@@ -104,6 +104,13 @@ pub(crate) extern "C" fn starling_guest_mapped(
     std::hint::black_box((machine, path, start));
 }
 
+/// The same for the file at `address`, which no process has any more.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub(crate) extern "C" fn starling_guest_unmapped(machine: *const std::ffi::c_char, address: u64) {
+    std::hint::black_box((machine, address));
+}
+
 /// The same for a thread that fails the run. `files` has the path and the shift of each file of its
 /// process, and then a zero.
 #[unsafe(no_mangle)]

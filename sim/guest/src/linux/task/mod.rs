@@ -8,6 +8,7 @@ pub(crate) mod executable;
 #[expect(unsafe_code, reason = "it calls functions by their addresses")]
 pub(crate) mod function;
 pub(crate) mod groups;
+mod image;
 pub(crate) mod limits;
 pub(crate) mod loader;
 pub(crate) mod machine;

@@ -4,11 +4,8 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
-use std::ffi::CString;
 use std::fmt;
-use std::ops::Range;
-use std::os::unix::ffi::OsStrExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
 use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
@@ -16,15 +13,16 @@ use starling_world::{machine, rng, system};
 
 use super::credentials::Credentials;
 use super::executable::{self, Command};
+use super::image::Image;
 use super::machine::{Entry, Exited, Job, Machine};
 use super::output::{self, Output};
 use super::thread::Thread;
-use super::{function, loader, refusals, signals, state};
+use super::{loader, refusals, signals, state};
 use crate::linux::cpu::Cpu;
 use crate::linux::fs::descriptor::Table;
 use crate::linux::fs::devices::Special;
 use crate::linux::fs::file::Open;
-use crate::linux::fs::host::{self, Executable};
+use crate::linux::fs::host::Executable;
 use crate::linux::fs::{names, root};
 use crate::linux::ipc::robust;
 use crate::linux::memory::Memory;
@@ -52,8 +50,9 @@ pub(crate) struct Process {
     pub(crate) environment: Rc<[u8]>,
     /// It runs a function of the simulator's executable.
     pub(crate) is_function: bool,
+    /// They are dropped before the memory, from which gdb then takes its breakpoints.
+    pub(crate) images: RefCell<Vec<Rc<Image>>>,
     pub(crate) memory: Rc<Memory>,
-    pub(crate) images: RefCell<Vec<Image>>,
     pub(crate) threads: RefCell<BTreeMap<i32, Weak<Thread>>>,
     pub(crate) rng: RefCell<rng::Rng>,
     pub(crate) descriptors: Table,
@@ -70,24 +69,6 @@ enum Stage {
     Ending(End),
     /// It has ended in this way, or another program has its place.
     Gone(Option<End>),
-}
-
-/// A file that is mapped from its first byte.
-#[derive(Clone)]
-pub(crate) struct Image {
-    pub(crate) addresses: Range<u64>,
-    /// What the guest and its backtraces call it.
-    pub(crate) path: PathBuf,
-    /// Where the host has it. Empty if it does not.
-    pub(crate) real: PathBuf,
-}
-
-impl Image {
-    /// What is added to the addresses in the file.
-    pub(crate) fn shift(&self) -> u64 {
-        // Only an executable at fixed addresses is so low.
-        if self.addresses.start < 1 << 32 { 0 } else { self.addresses.start }
-    }
 }
 
 /// How a process ended.
@@ -370,20 +351,5 @@ impl Process {
         let paragraphs: Vec<String> =
             paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
         system::fail(paragraphs.join("\n\n"))
-    }
-
-    pub(crate) fn note_image(&self, start: u64, len: u64, path: &Path) {
-        let (path, real) = match self.program.extras.root {
-            Some(_) => (path.into(), root::real_path(self, path).unwrap_or_default()),
-            None => {
-                let real = host::real_path(self, path).into_owned();
-                (real.clone(), real)
-            }
-        };
-        let image = Image { addresses: start..start + len, path, real };
-        let [name, path] = [self.name.as_bytes(), image.real.as_os_str().as_bytes()]
-            .map(|text| CString::new(text).unwrap_or_default());
-        function::starling_guest_mapped(name.as_ptr(), path.as_ptr(), image.shift());
-        self.images.borrow_mut().push(image);
     }
 }

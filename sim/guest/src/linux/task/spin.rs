@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use starling_world::{system, time};
 
-use super::process::Image;
 use super::schedule::{self, STALL_MAX};
 use super::thread::Thread;
 use super::{budget, signals};
@@ -201,7 +200,7 @@ fn search(t: &Thread, most: usize) -> Result<Found, Stop> {
 fn instruction(t: &Thread, at: u64) -> Instruction {
     let images = t.process.images.borrow();
     let image = images.iter().rfind(|image| image.addresses.contains(&at));
-    (t.process.executable.clone(), at - image.map_or(0, Image::shift))
+    (t.process.executable.clone(), at - image.map_or(0, |image| image.shift()))
 }
 
 /// The place of the state in `cycle` that is chosen wherever the cycle begins: the least of those
