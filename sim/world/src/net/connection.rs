@@ -255,13 +255,18 @@ impl Incoming {
         self.ready_bytes
     }
 
+    /// True if `segment` only repeats what has arrived.
+    pub(crate) const fn has(&self, segment: &Segment) -> bool {
+        segment.end() <= self.expected
+    }
+
     /// Adds a segment. Returns true if the reader has something new.
     pub(crate) fn accept(&mut self, segment: Segment) -> bool {
         if segment.seq > self.expected {
             self.early.insert(segment.seq, segment);
             return false;
         }
-        if segment.end() <= self.expected {
+        if self.has(&segment) {
             return false;
         }
         assert_eq!(segment.seq, self.expected, "a retransmitted segment is unchanged");

@@ -276,7 +276,7 @@ impl World {
             self.refuse((to, from), sender, segment);
             return;
         };
-        if c.owner.is_none() && !segment.data.is_empty() {
+        if c.owner.is_none() && !segment.data.is_empty() && !c.incoming.has(&segment) {
             // The program has closed the connection and will never read this.
             self.forget(receiver);
             self.refuse((to, from), sender, segment);

@@ -179,6 +179,36 @@ fn sender_times_out_if_only_the_way_back_is_cut() {
 }
 
 #[test]
+fn closed_socket_resets_for_new_bytes_but_not_for_repeated_ones() {
+    for (more, expected) in [("", "response: 4"), ("more", "response: ConnectionReset")] {
+        let notes = Notes::default();
+        let client = notes.clone();
+        world(1, async move {
+            let (a, b) = two();
+            serve(a, |mut stream| async move {
+                stream.read_exact(&mut [0; 4]).await.unwrap();
+                ms(20).await;
+                stream.write_all(b"pong").await.unwrap();
+            });
+            connect(b, move |mut stream| async move {
+                ms(30).await;
+                stream.write_all(b"ping").await.unwrap();
+                ms(100).await;
+                stream.write_all(more.as_bytes()).await.unwrap();
+                client.result("response", stream.read_to_end(&mut Vec::new()).await);
+            });
+            // The request is not acked, so it comes again before the response does.
+            ms(20).await;
+            link::block(a, b, true);
+            ms(80).await;
+            link::block(a, b, false);
+            exited(&[a, b]).await;
+        });
+        assert_eq!(notes.all(), [expected]);
+    }
+}
+
+#[test]
 fn machine_resets_old_connections_after_a_power_loss() {
     let notes = Notes::default();
     let client = notes.clone();
