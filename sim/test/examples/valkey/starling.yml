@@ -1,7 +1,13 @@
 # Valkey keeps each acked write if it syncs its log before it responds.
+#
+# A rare seed still fails, like `unsynced.json` with `MODEL=log`. Valkey does not sync the log that
+# it loads after a kill, so a client can read an unacked write that a power loss then takes.
+# `SYNC_FIRST=on` fixes that.
 services:
   db:
-    command: valkey-server --protected-mode no --appendonly yes --appendfsync ${FSYNC:-always}
+    command: >-
+      ${SYNC_FIRST:+sh -c 'sync; exec "$$@"' sh}
+      valkey-server --protected-mode no --appendonly yes --appendfsync ${FSYNC:-always}
     ready: 6379
 workload:
   model: ${MODEL:-register}
