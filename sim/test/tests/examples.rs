@@ -15,12 +15,21 @@ fn run(example: &str, variables: &[(&str, &str)], line: &str) -> i32 {
 #[test]
 fn valkey_keeps_each_model_only_if_it_syncs() {
     for model in ["register", "set", "counter", "lock", "queue", "log", "transactions"] {
-        assert_eq!(run("valkey", &[("MODEL", model)], "sweep --seeds 1..101"), 0, "{model}");
+        let variables = [("MODEL", model), ("SYNC_FIRST", "on")];
+        assert_eq!(run("valkey", &variables, "sweep --seeds 1..101"), 0, "{model}");
         assert_eq!(
             run("valkey", &[("MODEL", model)], "sweep --seeds 1..1001 --mutant no-sync"),
             1,
             "{model}"
         );
+    }
+}
+
+#[test]
+fn valkey_shows_an_unsynced_write_after_a_kill() {
+    for (sync, code) in [("", 1), ("on", 0)] {
+        let variables = [("MODEL", "log"), ("SYNC_FIRST", sync)];
+        assert_eq!(run("valkey", &variables, "replay examples/valkey/unsynced.json"), code);
     }
 }
 
@@ -44,7 +53,7 @@ fn etcd_is_linearizable() {
 
 fn assert_passes_and_repeats(example: &str) {
     assert_eq!(run(example, &[], "sweep --seeds 1..11 --seed-limit 10m"), 0);
-    assert_eq!(run(example, &[], "check-determinism --seeds 1..3"), 0);
+    assert_eq!(run(example, &[], "check-determinism --seeds 1..3 --seed-limit 10m"), 0);
 }
 
 /// Runs the command that the file of an example names for its build.

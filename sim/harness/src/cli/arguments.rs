@@ -80,10 +80,11 @@ impl<F: clap::Args> Command<F> {
             | Self::Replay(ReplayArguments { limit, .. })
             | Self::Report(ReportArguments { limit, .. })
             | Self::Mutants(MutantArguments { limit, .. })
+            | Self::Twins(TwinArguments { limit, .. })
             | Self::Corpus { limit, .. }
             | Self::Minimize { limit, .. }
             | Self::Demo { limit, .. } => limit.seed_limit,
-            Self::Twins(_) | Self::Plan { .. } => Duration::MAX,
+            Self::Plan { .. } => Duration::MAX,
         }
     }
 }
@@ -251,6 +252,8 @@ pub(super) struct TwinArguments {
     /// Parallel runs; default: one for each core.
     #[arg(long, short)]
     pub(super) jobs: Option<usize>,
+    #[command(flatten)]
+    pub(super) limit: Limit,
 }
 
 /// The mutants, and the plans that are tried with each.

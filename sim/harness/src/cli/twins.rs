@@ -18,7 +18,8 @@ const BEFORE: usize = 5;
 pub(super) fn twins(program: &Program, arguments: &TwinArguments) -> Result<u8, CommandError> {
     let seeds = &arguments.seeds;
     let (range, jobs) = (format!("{}..{}", seeds.start, seeds.end), super::jobs(arguments.jobs));
-    let twins = both(program, &format!("sweep --seeds {range} --keep-going --digests -j {jobs}"))?;
+    let limits = format!("-j {jobs} --seed-limit {}ms", arguments.limit.seed_limit.as_millis());
+    let twins = both(program, &format!("sweep --seeds {range} --keep-going --digests {limits}"))?;
     let mut differing = Vec::new();
     for seed in seeds.clone() {
         if digest(&twins[0], "first", seed)? != digest(&twins[1], "second", seed)? {

@@ -13,6 +13,7 @@ fn a_slow_run_says_how_far_it_came() {
     let text = project.expect("sweep --seeds 1 --seed-limit 2s", 4, &parts);
     assert!(!text.contains(" 0.0 s simulated"), "{text}");
     project.expect("doctor --seed-limit 1s", 1, &parts);
+    project.expect("check-determinism --seeds 1 --seed-limit 1s", 4, &parts[..1]);
     project.expect("report 1 --whole --text --seed-limit 1s", 4, &parts[..1]);
     project.expect("PAUSE=999 doctor", 0, &["200 seeds take about", "`trusted: true`"]);
 }
