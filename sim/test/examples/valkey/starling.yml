@@ -1,8 +1,8 @@
 # Valkey keeps each acked write if it syncs its log before it responds.
 #
-# A rare seed still fails, like `unsynced.json` with `MODEL=log`. Valkey does not sync the log that
-# it loads after a kill, so a client can read an unacked write that a power loss then takes.
-# `SYNC_FIRST=on` fixes that.
+# About one seed in 200 still fails, like `unsynced.json` with `MODEL=log`. Valkey does not sync the
+# log that it loads after a kill, so a client can read an unacked write that a power loss then
+# takes. `SYNC_FIRST=on` fixes that. It needs `valkey-server` in /usr/bin or /usr/local/bin.
 services:
   db:
     command: >-
