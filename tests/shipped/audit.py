@@ -52,6 +52,7 @@ def audit(member: str) -> bool:
     if verdict != "All is well.":
         return False
     api, (quorate, single) = Api(member), keys()
+    ledger.add("well", ring=api.closed_ring())
     found = api.read(quorate) | api.read(single, "all")
     state(always="all-is-well", **ledger.judge(found, began, time.time(), quarantined()))
     return len(found) == len(quorate + single)

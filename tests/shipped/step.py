@@ -47,7 +47,8 @@ def replace(node: str) -> None:
     fill = f"cp -r {source['name']}" if source else "mkdir"
     print(f"replace the directory of {node}: {fill}")
     old = f"old-{len(ledger.entries('replacement'))}"
-    ledger.add("replacement", node=node, snapshot_at=source["began"] if source else 0)
+    began, ended = (source["began"], source["at"]) if source else (0, 0)
+    ledger.add("replacement", node=node, snapshot_at=began, snapshot_end=ended)
     shell(node, REPLACE.format(old=old, fill=fill))
 
 

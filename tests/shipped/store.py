@@ -86,6 +86,16 @@ class Api:
             self.link.close()
         return [{"status": 0}] * len(ops)
 
+    def closed_ring(self) -> int | None:
+        """The number of the ring, if it is known that no replica moves."""
+        try:
+            self.link.request("GET", "/v1/cluster/change", headers=self.headers)
+            change = json.load(self.link.getresponse())
+            return None if change.get("open", True) else change["ring"]
+        except self.errors:
+            self.link.close()
+            return None
+
     def read(self, keys: list[tuple[str, str]], r: str = "quorum") -> dict[tuple[str, str], dict]:
         """The values of those keys that can be read now."""
         ops = [{"bucket": bucket, "key": key} for bucket, key in keys]

@@ -25,10 +25,10 @@ def write(member: str) -> None:
                 ledger.add("write", **op, began=began, acks=2 if "etag" in result else w)
                 own.append({"bucket": op["bucket"], "key": key, "context": result["context"]})
         if own and random.random() < 0.2:
-            op = own.pop(random.randrange(len(own)))
+            began, op = time.time(), own.pop(random.randrange(len(own)))
             ledger.add("deleting", **op)
             if api.batch("delete", [op])[0]["status"] == 200:
-                ledger.add("deleted", **op)
+                ledger.add("deleted", **op, began=began, acks=2)
         time.sleep(random.uniform(0, 4))
     state(sometimes=f"{member} acks a write", condition=bool(own))
 
