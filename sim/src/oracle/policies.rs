@@ -1,15 +1,13 @@
 //! A bucket that is created during a run has one policy, and all its requests follow that.
 //!
-//! | check | violation |
-//! |---|---|
-//! | `policy-settled` | after healing, nodes disagree on a policy, or a bucket stays closed |
-//! | `one-policy` | a creation's 200 or 409 contradicts the final policy, or the writes so far |
-//! | `policy-race` | a write was acked under another policy than the final one, or a read was |
-//! | `policy-kept` | such a write is neither readable after healing, nor is any value quarantined |
+//! Exemption `voters-lost`: A majority of the nodes lost data, and may have forgotten the creation.
 //!
-//! **Exemptions.** `voters-lost`: a majority of the nodes lost data, and may have forgotten a
-//! decision. `copies-lost`: as many nodes as acked the request lost data. They may have forgotten
-//! the write, or the policy. `policy-kept` has only `data-lost`: a node lost data after the write.
+//! Exemption `copies-lost`: As many nodes lost data as acked the write, or one did for a read. They
+//! may have forgotten the policy, or a write from before it. So a loss counts only until the
+//! request has ended and the bucket is known to be created. It explains no wrong ETag of a bucket
+//! that is not linearizable.
+//!
+//! Exemption `data-lost`: A node lost data after the write. This applies only to `policy-kept`.
 
 use std::collections::BTreeSet;
 
@@ -21,14 +19,23 @@ use crate::observed::Observed;
 use crate::observed::policies::{Request, What};
 use crate::plan::extras::Conflicts;
 
+/// After healing, all nodes name one policy for a bucket, and it takes a write.
+///
+/// One more bucket can be created then.
 const SETTLED: Check = Check::liveness(10, "policy-settled");
+/// The response to each creation of a bucket agrees with the bucket's final policy.
 const ONE_POLICY: Check = Check::safety(10, "one-policy");
+/// A request that races the creation of its bucket follows the final policy.
+///
+/// It has an ETag exactly if that is linearizable, and no read misses an acked write there. A
+/// bucket with an acked write from before its creation keeps siblings.
 const RACE: Check = Check::safety(14, "policy-race");
+/// A write that was acked under an outdated policy ends up readable or quarantined.
 const KEPT: Check = Check::safety(14, "policy-kept");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
-    let lost = nodes_that_lost_data(evidence);
-    let voters_lost = (lost.len() >= evidence.policies.majority).then_some("voters-lost");
+    let lost = nodes_that_lost_data(evidence, u64::MAX);
+    let voters_lost = (lost >= evidence.policies.majority).then_some("voters-lost");
     for (bucket, settled) in &evidence.policies.finals {
         let requests = evidence.policies.requests.iter().filter(|one| one.bucket == *bucket);
         let requests: Vec<&Request> = requests.collect();
@@ -56,15 +63,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
                 report(found, KEPT, format!("it has dropped the write of {}", told(request)));
             }
             let Some((check, holds)) = verdict(request, policy, &requests) else { continue };
-            let copies_lost = match request.what {
-                What::Written { acks, .. } => lost.len() as u64 >= acks.max(1),
-                What::Found { .. } | What::Absent { .. } => !lost.is_empty(),
-                What::Created(_)
-                | What::OtherPolicy(_)
-                | What::HasKeys
-                | What::Undecided(_)
-                | What::NotAcked => false,
-            };
+            let copies_lost = has_lost_copies(evidence, request, policy, &requests);
             if found.count(check, voters_lost.or(copies_lost.then_some("copies-lost"))) && !holds {
                 let text = format!("its policy is {policy:?}, which contradicts {}", told(request));
                 report(found, check, text);
@@ -108,15 +107,39 @@ fn may_be_lost(evidence: &Observed, write: &Request) -> bool {
     evidence.policies.removes_nodes || later.any(|d| takes_data(d.fault.what))
 }
 
-fn nodes_that_lost_data(evidence: &Observed) -> BTreeSet<NodeNo> {
-    let losses = evidence.disturbances.iter().filter_map(|d| match (d.fault.at, d.fault.what) {
-        (
-            Target::Machine(Machine::Node(node)),
-            Effect::Damaged | Effect::RolledBack | Effect::SilentLoss,
-        ) => Some(node),
-        _ => None,
+/// True if lost data can explain that `request` did not follow the final `policy`.
+fn has_lost_copies(
+    evidence: &Observed,
+    request: &Request,
+    policy: Conflicts,
+    all: &[&Request],
+) -> bool {
+    let copies = match (request.what, policy) {
+        (What::Written { acks, .. }, Conflicts::Linearizable)
+        | (What::Written { acks, has_etag: false, .. }, Conflicts::Lww) => acks.max(1),
+        (What::Found { .. } | What::Absent { .. }, Conflicts::Linearizable) => 1,
+        _ => return false,
+    };
+    let proofs = [What::Created(policy), What::OtherPolicy(policy)];
+    let created = all.iter().find(|one| proofs.contains(&one.what));
+    let until_ns = created.map_or(u64::MAX, |one| one.end_ns.max(request.end_ns));
+    nodes_that_lost_data(evidence, until_ns) as u64 >= copies
+}
+
+fn nodes_that_lost_data(evidence: &Observed, until_ns: u64) -> usize {
+    let losses = evidence.disturbances.iter().filter_map(|d| {
+        let Target::Machine(Machine::Node(node)) = d.fault.at else { return None };
+        let removal = evidence.rings.removed.iter().find(|one| one.node == node);
+        let lost_ns = match (d.fault.what, removal) {
+            (Effect::Damaged, _) => d.start_ns,
+            // The others do without a removed node before it hears of that.
+            (Effect::RolledBack, Some(removal)) => d.end_ns.min(removal.from_ns),
+            (Effect::RolledBack | Effect::SilentLoss, _) => d.end_ns,
+            _ => return None,
+        };
+        (lost_ns <= until_ns).then_some(node)
     });
-    losses.collect()
+    losses.collect::<BTreeSet<NodeNo>>().len()
 }
 
 fn told(Request { node, what, start_ns, end_ns, .. }: &Request) -> String {
@@ -148,6 +171,38 @@ mod tests {
             let mut found = Ledger::default();
             check(&evidence, &mut found);
             assert_eq!(found.violations.is_empty(), passes, "{is_kept} {lost_ns}");
+        }
+    }
+
+    #[test]
+    fn a_loss_exempts_only_what_it_can_explain() {
+        let written = |has_etag, acks| Written { key: 1, has_etag, acks };
+        let found = |has_etag| Found { key: 1, has_etag };
+        // The bucket is created at 10.
+        for (policy, what, at_ns, lost_ns, passes) in [
+            (Linearizable, written(false, 1), 20, 20, true),
+            (Linearizable, written(false, 1), 20, 21, false),
+            (Linearizable, written(false, 2), 20, 20, false),
+            (Linearizable, found(false), 20, 20, true),
+            (Linearizable, found(false), 20, 21, false),
+            (Lww, written(false, 1), 5, 10, true),
+            (Lww, written(false, 1), 5, 11, false),
+            (Lww, written(true, 1), 20, 20, false),
+            (Siblings, found(true), 20, 20, false),
+        ] {
+            let node = NodeNo(1);
+            let request =
+                |what, at_ns| Request { bucket: 1, node, what, start_ns: at_ns, end_ns: at_ns };
+            let requests = vec![request(Created(policy), 10), request(what, at_ns)];
+            let finals = vec![(1, Ok(policy))];
+            let policies = Policies { requests, finals, majority: 2, ..Policies::default() };
+            let mut evidence = Observed { policies, ..Observed::default() };
+            let fault = Effect::RolledBack.on(node);
+            evidence.disturbances =
+                vec![crate::history::Disturbance { fault, start_ns: 0, end_ns: lost_ns }];
+            let mut found = Ledger::default();
+            check(&evidence, &mut found);
+            assert_eq!(found.violations.is_empty(), passes, "{policy:?} {what:?} {lost_ns}");
         }
     }
 
