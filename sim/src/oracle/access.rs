@@ -3,6 +3,12 @@
 //! A case is a probe that got a response. It must have status 401 if its token is invalid, 403 if
 //! the token lacks the right, and neither of them otherwise. The table of rights here uses no code
 //! of the node.
+//!
+//! Exemption `secret-file-reload`: The edit that invalidates this token on this node is at most 5.8
+//! s old, not counting pauses. Nodes reload the file every 5 s.
+//!
+//! Exemption `clock-skew`: The expiring token is within 50 ms of its expiry, or the node's clock
+//! had a fault. Tokens expire by that clock.
 
 use super::story::seconds;
 use super::{Check, Ledger, Violation};
@@ -12,6 +18,9 @@ use crate::observed::Observed;
 use crate::observed::operator::{Probe, Purpose, Token};
 use crate::plan::access::{Access, Edit};
 
+/// An invalid access token gets 401, one without the right gets 403, and any other gets neither.
+///
+/// Revocation during a waiting read is not checked.
 const ACCESS_CONTROL: Check = Check::safety(13, "access-control");
 
 /// Nodes reload the secret file within 5 s. The rest is for a clock that is 10 % slow, and for the

@@ -17,6 +17,7 @@ use crate::history::{Kept, Operation, Outcome};
 use crate::machine::NodeNo;
 use crate::oracle::{Check, Ledger};
 
+/// If a response counts k acks, k nodes have stored the key.
 const ACKS_ARE_STORED: Check = Check::safety(6, "acks-are-stored");
 
 pub(super) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {

@@ -3,13 +3,16 @@
 //! **Violation:** a response whose token cannot cover a write that the token in the request surely
 //! covers ([`super::knowledge`]). It does not matter how many replicas the read asked.
 //!
-//! **Exemptions:** writes that no node may remember. Faults have undone all their acks
-//! ([`super::undone`]), or they were `never-acked` and a node has crashed or lost data since.
+//! A write is exempt if faults have [undone](super::undone) all its acks.
+//!
+//! Exemption `never-acked`: The context covers a write without an ack, and a node has crashed or
+//! lost data since. A read can show a write before its sync.
 
 use super::knowledge::KeyView;
 use super::story::Story;
 use crate::oracle::{Check, Ledger};
 
+/// A read with `after` shows that state or a newer one.
 const READ_AFTER: Check = Check::safety(6, "read-after");
 
 pub(super) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {

@@ -6,8 +6,18 @@
 //! had the same number, two nodes that answered for one replica at the same time, and a node that
 //! removed its data before another one held the replica.
 //!
-//! **Excuses** a removed node from its removal until it hears of it, and a deleted replica that no
-//! node holds again where N changes. A run that was cut short has no lists.
+//! A run that was cut short has no lists.
+//!
+//! Exemption `removed-node`: The node held the replica between its removal and learning of it.
+//!
+//! Exemption `older-image`: The node runs on a disk image from before it gave the replica away. It
+//! serves that until it meets an intact node.
+//!
+//! Exemption `ring-unheard`: A node on a replaced directory acts on an old ring, and must let go
+//! later. Each node with a newer ring was cut off or paused in the 3 s before, or down in the 200
+//! ms before.
+//!
+//! Exemption `replica-retired`: N changes, and no node holds that replica again.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +29,16 @@ use crate::history::{Cleared, Effect, Health, Held, Listed, Membership, RingTake
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// After healing, each node has the same members and ring as the others.
+///
+/// While incarnations keep rising, it must have those that any node knew half the detection bound
+/// earlier.
 const AGREEMENT: Check = Check::liveness(10, "agreement");
+/// No two nodes adopt different rings with the same number.
 const ONE_RING: Check = Check::safety(10, "one-ring-per-number");
+/// While a node holds a replica, no other node does.
 const ONE_HOLDER: Check = Check::safety(10, "one-holder");
+/// A node deletes a replica only when another node holds it.
 const HELD_ELSEWHERE: Check = Check::safety(10, "hand-over-before-delete");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

@@ -23,7 +23,9 @@ use crate::observed::Observed;
 use crate::plan::Level;
 use crate::plan::deadlines::Deadline;
 
+/// A request that the plan marks succeeds.
 const AVAILABILITY: Check = Check::liveness(7, "availability");
+/// A marked request meets its deadline.
 const LATENCY: Check = Check::liveness(7, "latency");
 
 const MS: u64 = 1_000_000;

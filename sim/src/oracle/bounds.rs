@@ -12,6 +12,9 @@ use crate::history::Sample;
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// Each sample of a gauge is within its limit.
+///
+/// Gauges are sampled once a second, so a shorter peak is missed.
 const BOUNDS: Check = Check::safety(12, "bounds");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

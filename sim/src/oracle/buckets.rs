@@ -4,6 +4,9 @@
 //! A case is a run that asked. Values expire meanwhile, so both must lie between the listing before
 //! and the one after. A listing shows equal siblings once, so the bytes have only a lower bound.
 //! A linearizable bucket that the run left out is an exempt case of its own.
+//!
+//! Exemption `short-timeout`: Requests across datacenters time out in under 2 s, which is too short
+//! to list the linearizable bucket. The other buckets are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +14,9 @@ use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
 use crate::observed::operator::BucketProbe;
 
+/// After healing, the counts of `/v1/buckets` and a listing by prefix agree with a full listing.
+///
+/// One run in four asks. None of its requests may fail three times.
 const BUCKET_COUNT: Check = Check::safety(6, "bucket-count");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

@@ -10,6 +10,12 @@
 //! Where replicas never compare their data, a crash may leave the tombstone of a collected key at
 //! some of them. Others do not take it back from a read. So there it counts as nothing. An expired
 //! value is such a tombstone: it has an expiry, and the read of all home replicas shows no value.
+//!
+//! Exemption `no-anti-entropy`: The plan switches anti-entropy off. `convergence` then exempts only
+//! a collected key.
+//!
+//! Exemption `not-awaited`: Even seeds do not wait for the collection, so that their final reads
+//! see tombstones.
 
 use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object, Sibling};
@@ -21,9 +27,15 @@ use crate::observed::Observed;
 use crate::observed::protocol::Probe;
 use crate::oracle::{Check, Ledger};
 
+/// After healing, a key's home replicas are byte-equal, and the final read returns what they hold.
 const CONVERGENCE: Check = Check::liveness(3, "convergence");
+/// Soon after healing, all replicas are equal and verified, and no hint is left.
+///
+/// The bound is 30 s plus one anti-entropy period, or three periods with several datacenters.
 const IN_TIME: Check = Check::liveness(3, "healed-in-time");
+/// After healing, all deleted keys are collected.
 const COLLECTED: Check = Check::liveness(3, "tombstones-collected");
+/// A node's Merkle trees match a scan of its data.
 const TREES: Check = Check::safety(3, "hash-trees");
 
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {

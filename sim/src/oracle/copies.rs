@@ -8,6 +8,12 @@
 //! of a hint's owner once a hint of the key was too old. Under `sync: interval`, it also excuses a
 //! write that a node may have acked and lost before its sync. It judges nothing while a hint is
 //! left, which is a violation by itself.
+//!
+//! Exemption `acks-undone`: Faults may have undone all acks of the write.
+//!
+//! Exemption `not-synced`: With `sync: interval`, a node died before it had to sync the write.
+//!
+//! Exemption `hints-left`: `hints-drained` has failed.
 
 use super::handoff::may_be_unsynced;
 use super::knowledge::{KeyView, Known};
@@ -18,6 +24,7 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// Once the hints are delivered, a write with k acks is on k home replicas.
 const COPIES: Check = Check::safety(9, "hinted-handoff");
 
 pub(super) fn check(

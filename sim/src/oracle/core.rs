@@ -3,8 +3,22 @@
 //! **Violation:** the harness saw something undone after its bound. Lost and late packets extend
 //! the bound by the time that they took.
 //!
-//! **Exemptions:** what the harness saw in the way, a restart by an operator, and a limit that the
-//! plan lowers.
+//! Exemption `ring-change`: The ring is open or changes meanwhile. It cannot close without all
+//! storage nodes. During the outages, `hint-time` is also exempt if hints from before a ring change
+//! are left. A hint whose owner gave the key away needs all its replicas.
+//!
+//! Exemption `unverified`: An unverified copy waits for a datacenter outside the core. A read is
+//! also exempt if the core has no other replica. A register is exempt if a core node has lost data,
+//! or lacks its first votes, which take all replicas.
+//!
+//! Exemption `limit-reached`: A node refused a call or a hint at a limit that the plan lowers, or
+//! this very hint reached `hints.age_s`.
+//!
+//! Exemption `node-fault`: A node was restarted during this phase, by an operator or after it
+//! stopped by itself.
+//!
+//! Exemption `no-anti-entropy`: The plan switches anti-entropy off. This applies only to
+//! `repair-time`.
 
 use super::steps::first_of;
 use super::story::seconds;
@@ -16,10 +30,21 @@ use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted};
 use crate::observed::registers::RegisterStep;
 
+/// The healthy core serves each request whose quorum it has, after at most 2 s of retries.
+///
+/// Each node gets a strict write, a read and a sloppy write, at the highest levels that the core
+/// can meet in its datacenter. With a majority it also gets a linearizable write. While the ring is
+/// open it gets only the sloppy write, for a key whose replicas do not move.
 const SERVES: Check = Check::liveness(7, "core-serves");
+/// Hints for a node that is up are delivered in time.
+///
+/// Each hint of a holder adds a round trip and a write to the bound.
 const HINTS: Check = Check::liveness(9, "hint-time");
+/// A write for a replica that is away gets a hint, and reaches it in time after its return.
 const HANDOFF: Check = Check::liveness(9, "hint-arrives");
+/// Anti-entropy spreads writes in time: within the healthy core, and then to all replicas.
 const REPAIR: Check = Check::liveness(3, "repair-time");
+/// After the outages, all nodes see each other as up within the detection bound.
 const SPLIT_ENDS: Check = Check::liveness(8, "split-ends");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

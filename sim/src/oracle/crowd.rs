@@ -9,6 +9,11 @@ use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
 use crate::observed::crowd::Request;
 
+/// Up to 128 clients that write or watch one key at once are all served in time.
+///
+/// A write takes 20 slow syncs at most, plus a replica's share of those that `rare_small_batch`
+/// adds. A watch ends within 250 ms after the write, and each waiter for a lock gets as long. Links
+/// add their delays.
 const CROWD: Check = Check::liveness(7, "crowd");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

@@ -27,6 +27,18 @@
 //! within the bound after that. Why rule 2 is right: both reporters must miss the heartbeats on
 //! their own links and through other nodes, and a report expires within the bound. Wrong clocks
 //! excuse nothing: the bound leaves room for a clock that is a tenth too slow.
+//!
+//! Exemption `just-started`: The process is younger than the bound, so reports about its
+//! predecessor may still spread.
+//!
+//! Exemption `node-fault`: Within the bound, the node was down, paused or isolated, or had a disk
+//! fault. `stopped` is also exempt around a real stop, or while a fault may have delayed an old
+//! goodbye. The goodbye of a killed process counts only if a node noted it before the kill.
+//!
+//! Exemption `link-fault`: The node's links to two others were bad, which makes two reporters.
+//! `unreachable` needs only one.
+//!
+//! Exemption `run-ended`: The run ended less than a bound after the last fault.
 
 mod incidents;
 mod outages;
@@ -44,8 +56,19 @@ use crate::observed::Observed;
 use crate::observed::core::Core;
 use crate::oracle::{Check, Ledger};
 
+/// The other nodes mark a silent node down within the detection bound.
+///
+/// The bound is 15 gossip intervals, or 45 with several datacenters, plus 10 link delays. A shorter
+/// fault is no case.
+///
+/// In an outage the bound is 8 intervals in the node's own datacenter, if two core nodes are there.
+/// It is 15 after irregular heartbeats: a start, pause or isolation within 12 intervals, or a bad
+/// link or more than two faults within 32. It stays at 45 if heartbeats have lately come through
+/// another datacenter.
 const FOUND: Check = Check::liveness(8, "failure-detection");
+/// No node marks a running process down.
 const MISTAKEN: Check = Check::safety(8, "false-positive");
+/// In the end, each node sees each other one as up.
 const ALL_UP: Check = Check::liveness(8, "up-after-healing");
 
 /// The longest time between a process's goodbye and its end: `timeouts.drain_ms` for clients, the

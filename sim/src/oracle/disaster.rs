@@ -1,6 +1,11 @@
 //! What a cluster may forget in a plan beyond the budget. Each takes evidence of that very loss.
 //!
 //! All other checks hold in a disaster too. So a write with a surviving copy is there in the end.
+//!
+//! Exemption `disaster`: The plan is beyond the budget for lost data. `one-ring-per-number` is
+//! exempt once half of a ring's storage nodes have lost their directories. So is `ring-change`, if
+//! no node has kept that ring, or another ring got its number. A read other than the final one is
+//! exempt if N changes, and the key has lost all copies of the old or the new N.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

@@ -13,6 +13,7 @@ use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
 use crate::observed::registers::{Floor, Got, Request};
 
+/// ETags keep rising from an export to an import, and after it.
 const ETAG_FLOOR: Check = Check::safety(14, "etag-floor");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

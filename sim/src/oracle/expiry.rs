@@ -5,10 +5,12 @@
 //! that may have found the value. `watched-expiry`: a read that waits says "unchanged" of such a
 //! value.
 //!
-//! **Exemptions:** the TTL has passed in true time, but not by these clocks (`clock-skew`), or a
-//! node may have taken a request after its client gave up (`no-response`).
-//!
 //! [`lost`](super::lost) sees a value that is gone before its time.
+//!
+//! A TTL that has passed in true time but not by these clocks counts as `clock-skew`.
+//!
+//! Exemption `no-response`: A node may have taken the write or renewal after its client gave up.
+//! The TTL starts only then.
 
 use super::knowledge::{Item, KeyView};
 use super::meeting::Promise;
@@ -17,7 +19,9 @@ use crate::history::{OpId, Operation, Outcome};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// No read shows an expired value.
 const EXPIRY: Check = Check::safety(4, "expiry");
+/// A watch of a value that has expired does not get `304`.
 const WATCHED_EXPIRY: Check = Check::safety(4, "watched-expiry");
 
 pub(super) fn check(

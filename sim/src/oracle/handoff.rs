@@ -7,10 +7,6 @@
 //!    expiry;
 //! 3. a node that dropped a hint before it was as old as `hints.age_s`.
 //!
-//! **Excuses** for 2, since the note may come before the hint is in the log: an end of the process
-//! or a power loss until [`Hints::durable_ns`] after the note, not counting the time for which the
-//! machine stood still or its disk was in trouble; a disk that lost data at any time since.
-//!
 //! **Excuses** for 3: a disk that was rolled back, since old hints return with it. Age is the time
 //! for which the holder ran, so a clock that jumps excuses nothing. A clock that is wrong may run a
 //! tenth too fast.
@@ -19,6 +15,14 @@
 //! one hint for the end of all, and 3 counts the age from the first.
 //!
 //! [`lost`](super::lost) and [`copies`](super::copies) see whether the write itself survives.
+//!
+//! Exemption `not-synced`: The holder died within 200 ms after it stored the hint, which may not
+//! have been in the log yet. Pauses, disk faults and the 10 s after those do not count.
+//!
+//! Exemption `disk-lost-data`: The holder's disk was rolled back or lost data since. An earlier
+//! rollback counts if a later process reports that it quarantines its hints.
+//!
+//! Exemption `run-ended`: The run was cut short.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +35,11 @@ use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
+/// No hint is left after healing.
 const DRAINED: Check = Check::liveness(9, "hints-drained");
+/// Each hint is kept until it is delivered or expires.
 const KEPT: Check = Check::safety(9, "hint-kept");
+/// A hint expires only when it is as old as `hints.age_s`.
 const AGE: Check = Check::safety(9, "hint-age");
 
 /// One hint: its holder, its owner and its key.

@@ -7,10 +7,17 @@
 //!
 //! **Cases:** the requests with a response. A listing is a read of each key.
 //!
-//! **Exemptions** hold from the time at which a key's replicas may have lost a chosen value:
-//! `silent-loss` at any one of them, `majority-lost` at so many at once. They end with
-//! the first acked PUT after the last loss, unless a clock had a fault or imports put ETags ahead
-//! of the clocks. `too-many-orders` is a limit of the checker.
+//! The exemptions for lost data end with the key's first acked PUT after its last loss, unless a
+//! clock had a fault or imports put ETags ahead of the clocks.
+//!
+//! Exemption `majority-lost`: A majority of the key's replicas have lost data at once. One on a
+//! replaced directory counts until all its partitions vote. With ring changes any node counts,
+//! recovered or not.
+//!
+//! Exemption `silent-loss`: One of the key's replicas has lost data and cannot know.
+//!
+//! Exemption `too-many-orders`: The search for an order reached its bound. This is a limit of the
+//! oracle.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +32,7 @@ use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::observed::registers::{Asked, Got, If, RegisterStep, Request, Version};
 
+/// One order of a key's requests explains all their responses.
 const LINEARIZABILITY: Check = Check::safety(14, "linearizability");
 
 /// How far clocks without a fault may be apart.

@@ -5,13 +5,14 @@
 //! shown had a token that covers the write ([`super::knowledge`]). The violation is of point 11 if
 //! a machine lost its power after the write began, else of point 1.
 //!
-//! **Exemptions:** a write of which faults may have undone all acks ([`super::undone`]). In an LWW
-//! bucket, an earlier write may win within the injected `clock-skew`. A run that is cut short has
-//! `no-final-read`.
-//!
 //! Never accuses a store that is right: everything that *may* stand behind a shown item counts,
 //! writes without an answer among them. It misses a loss that a delete hides, if the delete's token
 //! may have covered the write.
+//!
+//! A write is exempt if faults may have [undone](super::undone) all its acks. In an LWW bucket, an
+//! earlier write may win within the injected `clock-skew`.
+//!
+//! Exemption `no-final-read`: The run was cut short.
 
 use super::Violation;
 use super::knowledge::{Attempt, KeyView, Reading};
@@ -20,7 +21,9 @@ use crate::history::{Effect, Target};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// The final read returns each acked write, or one that replaced it.
 const LOST_WRITE: Check = Check::safety(1, "lost-write");
+/// The final read returns each acked write after which a machine lost power, or its replacement.
 const DURABILITY: Check = Check::safety(11, "durability");
 
 pub(super) fn check(

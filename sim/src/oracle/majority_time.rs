@@ -2,6 +2,14 @@
 //!
 //! They come from the clocks that the world has set. A node's report only narrows them. Where the
 //! replicas are unknown, they hold for the worst choice. An *offset* is a lead over the true time.
+//!
+//! Exemption `clock-skew`: By the injected clocks, an earlier LWW write has the higher timestamp,
+//! or a value has not expired. The margin is 1 ms for each clock.
+//!
+//! A wrong clock counts if it may be in the majority. It also counts if the node may not hear a
+//! majority of right ones, and reports that it corrected its time for this key. Such a node may go
+//! by any other, or by an earlier majority. A node whose own clock is outvoted gets 300 ms and the
+//! delay of its links.
 
 use super::availability::health::Faults;
 use super::clocks::{Clocks, Span, TICK_NS};

@@ -1,7 +1,4 @@
-//! `availability/may-stop`: a replica that is down does not count for a yes.
-//! `availability/may-stop-refusal`: while all is well, a node that quorums can spare gets a yes.
-//! `availability/may-stop-full-disk`: a replica whose log is stalled does not count for a yes.
-//! `availability/may-stop-majority`: no yes if a register needs every one of its replicas.
+//! Checks the responses to `starling cluster may-stop`.
 //!
 //! The requests during a stop have [deadlines](super::availability), as in any incident.
 
@@ -13,9 +10,13 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::operator::MayStop;
 
+/// `may-stop` says no if another replica is down and too few would be left.
 const MAY_STOP: Check = Check::liveness(7, "may-stop");
+/// After 10 calm seconds, `may-stop` says yes if the default quorums can spare a replica.
 const REFUSAL: Check = Check::liveness(7, "may-stop-refusal");
+/// `may-stop` says no if another replica's log is stalled and too few would take writes.
 const FULL_DISK: Check = Check::liveness(7, "may-stop-full-disk");
+/// `may-stop` says no for one of the only two replicas of a register.
 const MAJORITY: Check = Check::liveness(7, "may-stop-majority");
 
 /// How long after a fault nodes may still reconnect and verify their data.

@@ -3,20 +3,25 @@
 //! The three numbers are those of one datacenter, or of all if a request has the level `global`.
 //! Nothing is promised across datacenters unless a request has `each` or `global`.
 //!
-//! | exemption | when |
-//! |---|---|
-//! | `fallback` | the read counted a fallback, or the overlap needs the ack of one |
-//! | `sloppy-at-removed-node` | a sloppy read of one replica may have asked a removed node |
-//! | `source-unreachable` | a replica lost the write, and another home replica was unreachable |
-//! | those of [`super::undone`] | all acks are undone, or those in the overlap silently |
-//!
-//! Only the first half of `fallback`, and the second row, apply once the write has reached more
-//! than N − R home replicas that never lose data.
-//!
 //! A replica that knows of its loss answers no read until it has compared its data with every home
 //! replica that is up. So its ack still counts, unless one was unreachable. Example with W = 2 of
 //! 3: a and b acked the write, a lost its disk, and b is down. Then a can compare only with c. But
 //! if all replicas of a datacenter lost data and are cut off from the others, none may answer.
+//!
+//! A read is exempt if faults have [undone](super::undone) all acks, or silently those in the
+//! overlap. Hinted, undone and lost acks exempt nothing once the write has reached more than N − R
+//! home replicas that stay in place and never lose data.
+//!
+//! Exemption `fallback`: The read counted a fallback's reply, or the overlap needs a hinted ack.
+//! Sloppy quorums need not overlap then. In runs with two versions, this applies to all sloppy
+//! reads.
+//!
+//! Exemption `sloppy-at-removed-node`: A sloppy read with R=1 may have asked a node that has not
+//! learned of its removal. The contacted node is not a storage node throughout. Only strict reads
+//! confirm the ring.
+//!
+//! Exemption `source-unreachable`: A replica lost the write, and another home replica was
+//! unreachable between that and the read. A replica recovers from live ones only.
 
 use std::collections::BTreeSet;
 

@@ -4,38 +4,8 @@
 //! replicas hold after healing, and sampled gauges. It has its own model of causality, decodes no
 //! token, and compares copies as bytes. It uses the node's decoder to look into a stored copy.
 //!
-//! | point | invariant in `sim/docs/invariants.md` | file |
-//! |---|---|---|
-//! | 1, 11 | no acked write is lost; 11 if a power loss came after it began | `lost` |
-//! | 2 | a value that is read was written to that key | `phantom` |
-//! | 3 | after healing, the home replicas of a key are byte-equal | `convergence` |
-//! | 4 | what an acked write or delete replaced never comes back | `resurrection` |
-//! | 4 | no value is shown after its time to live | `expiry` |
-//! | 1, 4 | a value lives as long as its latest PATCH says | `renewal` |
-//! | 5 | siblings shown together are concurrent, and there are not too many | `siblings` |
-//! | 6 | a strict read with R + W > N shows every acked write, or what replaced it | `stale` |
-//! | 6 | a read with `after` knows all that its client has seen, or waits for more | `after` |
-//! | 6 | k acks mean that k nodes had kept a copy or a hint | `acks` |
-//! | 6 | R home replicas say "not found", never a fallback | `not_found` |
-//! | 6 | the count of a bucket and a listing by prefix agree with the whole listing | `buckets` |
-//! | 7 | a request fails only if too few nodes that it needs can be reached | `availability` |
-//! | 7 | where nothing is wrong, answers come soon | `availability` |
-//! | 7, 12 | a valid request is never refused with a 4xx, an invalid one always | `refusals` |
-//! | 8 | nodes that are down are found in time, and no others | `detection` |
-//! | 9 | k acks mean k home replicas with the write, once hints are delivered | `copies` |
-//! | 9 | a hint is kept until its owner has it; none is left after healing | `handoff` |
-//! | 10 | one ring of a number, one holder of a replica, one list of members | `agreement` |
-//! | 3, 7 to 9 | a healthy core serves, repairs and delivers hints in time | `core` |
-//! | 7 | many clients of one key are all served in time | `crowd` |
-//! | 12 | gauges stay within their bounds | `bounds` |
-//! | 1 to 11 | a node leaves no step out on its way to an answer | `steps/` |
-//! | 12 | a write is refused for its siblings only if there can be so many | `siblings` |
-//! | 7 | a stop that `may-stop` allows leaves each key its quorum | `may_stop` |
-//! | 10 | the final ring is the one that operators asked for | `ring_change` |
-//! | 13 | a token has its rights while it is valid, and no others | `access` |
-//! | 14 | the requests for a register have one order | `linearizable` |
-//! | 10, 14 | a bucket that is created has one policy, which its requests follow | `policies` |
-//! | 3, 7 | a register works with a majority, and leaves no state | `register_progress` |
+//! `sim/docs/checks.md` lists all checks with their files. `cargo manual` writes it from their doc
+//! comments.
 //!
 //! Each file begins with the promise, what it accuses, and what excuses it until when. Two rules
 //! hold for all:

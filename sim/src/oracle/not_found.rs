@@ -17,6 +17,7 @@ use crate::history::Outcome;
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 
+/// A read gets 404 without a context only if R home replicas were reachable.
 const NOT_FOUND: Check = Check::safety(6, "not-found");
 
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {

@@ -18,6 +18,7 @@ use super::{Check, Ledger};
 use crate::history::{Operation, Outcome};
 use crate::observed::Observed;
 
+/// A PATCH gets 404 or 409 only if a quorum read may have shown no value, or a conflict.
 const PATCH_REFUSAL: Check = Check::safety(7, "patch-refusal");
 
 pub(super) fn check(

@@ -14,6 +14,7 @@ use crate::history::{Kind, OpId, Outcome};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// Each value in a response was written to that key.
 const PHANTOM_VALUE: Check = Check::safety(2, "phantom-value");
 
 pub(super) fn check(

@@ -14,8 +14,11 @@ use crate::history::{Flaw, Operation, Outcome};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// A valid request gets no 4xx, except 409 for a write and 404 for a PATCH.
 const VALID: Check = Check::safety(7, "valid-request");
+/// If an invalid request gets a 4xx, that is the documented one.
 const STATUS: Check = Check::safety(7, "refusal-status");
+/// An invalid request is never served.
 const INVALID: Check = Check::safety(12, "invalid-request");
 
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {

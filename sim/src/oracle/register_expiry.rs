@@ -4,10 +4,13 @@
 //! or renews it by its ETag, or fails to create the key because of it. The value has ended when a
 //! [majority of the clocks](super::majority_time) are past the latest expiry that it can have.
 //!
-//! **Cases:** acked writes with a TTL. **Exemption:** `clock-skew`, if that is uncertain at the
-//! first request after the TTL: too many clocks are wrong, or a right one may be unheard.
-//!
 //! [`Lifetimes::earliest_end_ns`] tells `linearizability` from when on a value may be gone.
+//!
+//! **Cases:** acked writes with a TTL.
+//!
+//! Exemption `clock-skew`: At the first request after the TTL, a majority of the clocks may not be
+//! past the expiry. Half of them are wrong, or one is while a fault or a ring change may hide
+//! another.
 
 use super::linearizable::{SKEW_NS, told, written};
 use super::majority_time::{MajorityTime, REMEMBERED_NS, minority};
@@ -15,6 +18,9 @@ use super::{Check, Ledger};
 use crate::observed::Observed;
 use crate::observed::registers::{Asked, Got, If, Request};
 
+/// No request finds a linearizable value after its TTL has ended.
+///
+/// The margin is 100 ms. With a wrong clock it is 700 ms and a round trip.
 const EXPIRY: Check = Check::safety(14, "register-expiry");
 
 /// A write counts as checked if its value has certainly ended this long after its TTL.

@@ -1,11 +1,4 @@
 //! The liveness of a linearizable bucket.
-//!
-//! - `register-progress`: a request that the plan marks succeeds in time if a majority of the key's
-//!   replicas are well, and any others are known to be silent. That holds for hot keys too.
-//! - `register-failover`: when one replica hangs or is cut off, a request at another node has its
-//!   response half a second later, beside the time that it needs anyway.
-//! - `register-healed`: after healing, each key can be read and replaced.
-//! - `registers-collected`: deletes and failed writes leave no state.
 
 use super::story::seconds;
 use super::{Check, Ledger, Violation};
@@ -14,9 +7,16 @@ use crate::observed::Observed;
 use crate::observed::registers::{Got, Request};
 use crate::plan::incidents::Failure;
 
+/// A marked request for a linearizable key succeeds in time while a majority is well.
+///
+/// It gets 500 ms, or 200 ms and 24 link delays, once the other replicas have been silent for 2 s.
+/// No request is marked in a plan with ring changes or rival proposers.
 const PROGRESS: Check = Check::liveness(7, "register-progress");
+/// A replica that hangs or is cut off delays a marked linearizable request by 500 ms at most.
 const FAILOVER: Check = Check::liveness(7, "register-failover");
+/// After healing, each linearizable key can be read and replaced.
 const HEALED: Check = Check::liveness(7, "register-healed");
+/// Deletes and failed writes of linearizable keys leave no state. One run in four waits for that.
 const COLLECTED: Check = Check::liveness(3, "registers-collected");
 
 /// The time of a request beside its links, and the time that a new cluster needs before it votes.

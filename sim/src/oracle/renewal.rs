@@ -6,13 +6,16 @@
 //! **Violations:** the read lacks the value before any of these lifetimes can have ended (1), or
 //! shows the value after all have ended (4).
 //!
-//! **Exemptions:** those of [`super::meeting`]. The renewals of a key's latest write are checked.
-//! It is an `unknown-value` if that write was retried, or a concurrent one may have replaced it.
-//! Lifetimes are measured by the clocks of the nodes. If one may have ended and one not, there is
-//! an `unknown-expiry`.
-//!
 //! [`resurrection`](super::resurrection) checks that a renewal never outlives a write that replaced
 //! its value. It needs no rule for that: to the oracle, a PATCH writes nothing.
+//!
+//! The renewals of a key's latest write are checked, with the exemptions of [`super::meeting`].
+//!
+//! Exemption `unknown-value`: The renewed write was retried, or a concurrent write may have
+//! replaced it.
+//!
+//! Exemption `unknown-expiry`: By the nodes' clocks, one possible lifetime has ended and another
+//! has not.
 
 use super::clocks::{Span, TICK_NS};
 use super::knowledge::{Attempt, Item, KeyView, Reading};
@@ -23,7 +26,9 @@ use crate::history::Operation;
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// A renewed value stays until its new lifetime ends.
 const RENEWAL: Check = Check::safety(1, "renewal");
+/// A renewed value is gone once its new lifetime has ended.
 const RENEWED_EXPIRY: Check = Check::safety(4, "renewed-expiry");
 
 pub(super) fn check(

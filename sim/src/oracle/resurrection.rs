@@ -6,8 +6,12 @@
 //! for the final read, and for a read that began after the ack and has a replica in common
 //! with W ([`super::meeting`]).
 //!
-//! **Exemptions:** those of [`super::meeting`]. A value that was `retried` may be shown while any
-//! of its attempts is not dead. A value whose actor was `pruned` may return ([`super::pruned`]).
+//! The exemptions of [`super::meeting`] apply, and [`super::pruned`] has the rules of pruning.
+//!
+//! Exemption `retried`: Another attempt of the value was not replaced. A retry is a second write.
+//!
+//! Exemption `pruned`: A node has pruned the actor of the replaced value, so it may return as a
+//! sibling.
 
 use super::Violation;
 use super::bits::Bits;
@@ -16,6 +20,7 @@ use super::story::{Story, list};
 use crate::history::OpId;
 use crate::oracle::{Check, Ledger};
 
+/// A read that must know a write never shows a value that this write replaced.
 const RESURRECTION: Check = Check::safety(4, "resurrection");
 
 pub(super) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {

@@ -14,7 +14,9 @@ use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
 use crate::observed::operator::{Operator, Placement};
 
+/// The final ring has the storage nodes, weights and zones that operators asked for.
 const RING_CHANGE: Check = Check::safety(10, "ring-change");
+/// The plan of `--lost` counts each partition that loses all its replicas.
 const CLAIMED_LOSS: Check = Check::safety(10, "claimed-loss");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

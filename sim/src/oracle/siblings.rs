@@ -31,8 +31,11 @@ use crate::history::{OpId, Outcome};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// A read shows no value twice, none beside its replacement, and only one in an LWW bucket.
 const CAUSALITY: Check = Check::safety(5, "causality");
+/// An ack reports no more siblings than the concurrent writes allow.
 const SIBLING_COUNT: Check = Check::safety(5, "sibling-count");
+/// A write gets 409 only if its key can have that many siblings.
 const SIBLING_LIMIT: Check = Check::safety(12, "sibling-limit");
 
 /// The number of earlier writes that are told with a wrong ack.

@@ -19,7 +19,11 @@ use crate::history::Outcome;
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// A read reflects each earlier write whose acks overlap its quorum.
 const STALE_READ: Check = Check::safety(6, "stale-read");
+/// The counts in an ack fit its request.
+///
+/// While N changes, `required` has only an upper bound.
 const ACK_COUNTS: Check = Check::safety(6, "ack-counts");
 
 pub(super) fn check(

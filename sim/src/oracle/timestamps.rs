@@ -9,8 +9,8 @@
 //!
 //! **Violation:** the later write has the lower timestamp.
 //!
-//! **Exemptions:** a replica other than the coordinator has had a fault lately, or the write may
-//! have given up its read: it took long, or asked for no majority (`replicas-unread`).
+//! Exemption `replicas-unread`: The write may not have read the future timestamp. It asked for no
+//! majority, or took 300 ms or half its timeout, or another replica had a fault lately.
 
 use super::knowledge::{Attempt, KeyView};
 use super::majority_time::REMEMBERED_NS;
@@ -18,7 +18,11 @@ use super::story::{Story, seconds};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// An LWW timestamp is within 2 s of what the replicas' clocks and earlier writes allow.
 const TIMESTAMP: Check = Check::safety(1, "timestamp");
+/// An LWW write that a majority acks wins over an earlier one with a timestamp from the future.
+///
+/// The two must be 4.5 s apart or more.
 const FUTURE_TIMESTAMP: Check = Check::safety(1, "future-timestamp");
 
 /// The lead from which on a timestamp is in the future.

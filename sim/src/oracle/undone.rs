@@ -5,11 +5,15 @@
 //! which a hint or a replica moved later. Many faults of one node undo one ack. In the end, a
 //! write must survive even without acks if it had reached a home replica that never lost data.
 //!
-//! | exemption | fault |
-//! |---|---|
-//! | `data-lost` | damage after the write began, a rollback to before it, or the node's removal |
-//! | `no-room-to-salvage` | earlier damage, found while the plan's small hint store was full |
-//! | `not-synced` | `sync: interval`: the process ended before it had to sync, or could |
+//! Exemption `data-lost`: Damage after the write began, a rollback to before it, or a node's
+//! removal undid the acks. Once a node has a ring with a lower N, a write may be on fewer than W
+//! disks.
+//!
+//! Exemption `no-room-to-salvage`: Earlier damage undid the acks. The node found it while its hint
+//! store was full, at a limit that the plan lowers.
+//!
+//! Exemption `not-synced`: With `sync: interval`, a crash undid the acks. It came within 10 ms, or
+//! after a disk fault or a pause that held the sync up.
 
 use std::collections::BTreeSet;
 

@@ -18,6 +18,7 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::network::Incident;
 
+/// A write wakes a watch within 500 ms of its ack, plus two deadlines, while no node fails.
 const WAITING_READ: Check = Check::liveness(7, "waiting-read");
 
 /// The time in which a write wakes a request, without the links.

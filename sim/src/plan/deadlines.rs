@@ -2,6 +2,18 @@
 //!
 //! A client's request may begin late, so a mark names a time and not an operation. A mark that is
 //! missing costs coverage, and raises no alarm.
+//!
+//! A request is marked if its node is well, and its level can be met without the nodes of an
+//! [incident](super::incidents). These are not marked:
+//!
+//! - a write that may be forwarded to a failing node, unless that has been silent for 2 s;
+//! - a read or PATCH with a context while any storage node fails, which may hold its write;
+//! - a request whose timeout is below its deadline, or whose batch has one that is not marked;
+//! - all after a fault that is no incident: one of all nodes, or with a trigger or an aim;
+//! - all in a plan whose links lose, reorder or queue packets, or that lowers limits.
+//!
+//! A deadline is 200 ms plus the time on links, or 20 ms once nothing has happened for 11 s. Each
+//! failing node adds 230 ms to a read, and a write that needs fallbacks gets 1 s more.
 
 use std::collections::BTreeSet;
 

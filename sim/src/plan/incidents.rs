@@ -1,7 +1,17 @@
 //! Reads the faults of a plan as *incidents*: some nodes fail, all others and their links are well.
 //!
 //! Faults that overlap, or follow each other without time to recover, are one incident. The times
-//! are those of `node/docs/consistency.md`.
+//! are those of `node/docs/operations.md#recovery-times`.
+//!
+//! | a node counts as failing after the end of | for |
+//! |---|---|
+//! | a crash or pause | 3 s |
+//! | a stop, power loss, isolation or link fault | 5 s |
+//! | a disk fault | 6 s |
+//! | a replaced directory; any fault, for requests at a node that began outside the ring | 10 s |
+//! | damage or a removal | the rest of the plan |
+//!
+//! Links add their delays, and ring changes 2 s.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

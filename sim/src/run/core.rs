@@ -12,6 +12,10 @@
 //!
 //! It writes only keys of its own, so it repairs nothing that the nodes must repair. The
 //! [oracle](crate::oracle) compares each wait with its bound.
+//!
+//! The core gets 11 s to recover, or the detection bound if that is longer. The other bounds are
+//! those of `node/docs/operations.md#recovery-times`. Most get 20 link delays more, and lost or
+//! late packets add up to 10 s.
 
 mod goal;
 mod missed;

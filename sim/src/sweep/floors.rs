@@ -31,7 +31,7 @@ const RARE: [&str; 8] = [
 
 /// The names in the first column of the manual's tables of checks.
 fn documented() -> Vec<&'static str> {
-    let rows = include_str!("../../docs/invariants.md").lines();
+    let rows = include_str!("../../docs/checks.md").lines();
     let cells =
         rows.filter_map(|row| row.split_once("| safety |").or(row.split_once("| liveness |")));
     cells.flat_map(|(names, _)| names.split('`').skip(1).step_by(2)).collect()
@@ -43,7 +43,7 @@ pub(crate) fn missed(checks: &Checks) -> Vec<String> {
     for (label, cases) in &checks.0 {
         let name = label.rsplit('/').next().unwrap_or_default();
         if !unchecked.contains(&name) {
-            missed.push(format!("sim/docs/invariants.md lacks the check {label}"));
+            missed.push(format!("sim/docs/checks.md lacks the check {label}"));
         }
         unchecked.retain(|other| *other != name || cases.checked == 0);
         let percent = cases.percent();

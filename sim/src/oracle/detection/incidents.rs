@@ -15,7 +15,9 @@ use crate::oracle::story::seconds;
 use crate::oracle::{Check, Ledger};
 use crate::plan::incidents::Failure;
 
+/// Nodes whose link is cut stay up for each other while a third one reaches both.
 const BRIDGED: Check = Check::liveness(8, "bridged");
+/// A ping through a helper gets its response while all three nodes are well.
 const RELAYED: Check = Check::liveness(8, "relayed-ping");
 
 /// The intervals in which all hear of a node that has restarted behind cut links.

@@ -17,7 +17,11 @@ use crate::oracle::core::circumstances;
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Ledger};
 
+/// Each node of its datacenter pings a silent node within the detection bound.
+///
+/// It asks helpers within one more interval, unless it was paused lately.
 const PROBE: Check = Check::liveness(8, "probe-time");
+/// From the detection bound on, no node of the healthy core marks another one down.
 const CORE_UP: Check = Check::liveness(8, "core-up");
 
 /// The bound in gossip intervals while heartbeats are regular: 1 for the last one to spread, 5 of

@@ -6,6 +6,8 @@
 //!   decision is durable: a full disk may take its time.
 //! - Writes since damage stay in their separate record until their range was compared.
 //! - A node that takes a new id, since its directory is an older copy, distrusts that directory.
+//!
+//! Exemption `earlier-process`: The range was verified before this process started.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +19,11 @@ use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Ledger};
 
+/// A copy counts as verified only after it was compared with each live replica.
 const COMPARED: Check = Check::safety(6, "compare-before-verify");
+/// A node that finds its directory outdated distrusts all its data.
 const DISTRUSTED: Check = Check::safety(6, "older-directory");
+/// The record of writes to an unverified copy stays until its range was compared.
 const WRITES_KEPT: Check = Check::safety(1, "writes-since-damage");
 
 pub(super) fn check(evidence: &Observed, processes: &[Process<'_>], found: &mut Ledger) {

@@ -5,9 +5,11 @@
 //! **Violation:** a read or a scan finds another object than the last one written before it began.
 //! After a restart, that is the last durable one or a later one, and the first read decides.
 //!
-//! **Exemptions:** the first read of a key on a replaced disk (`disk-replaced`). A key in a range
-//! with injected damage, until its next write (`damaged`). But such a copy must be right if it
-//! counts as verified before it was compared.
+//! Exemption `disk-replaced`: This is the first read of the key after the world has replaced the
+//! directory, or damaged its log, manifest or identity.
+//!
+//! Exemption `damaged`: The node has found injected damage in the key's range, and the key was not
+//! written since. A copy that counts as verified before it was compared is not exempt.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +20,7 @@ use crate::observed::Observed;
 use crate::observed::engines::{Entry, Step};
 use crate::oracle::{Check, Ledger};
 
+/// Each storage engine returns what was last written to it.
 const MODEL: Check = Check::safety(1, "engine-model");
 
 /// What the engine may hold of one key.

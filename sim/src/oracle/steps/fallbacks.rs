@@ -3,6 +3,9 @@
 //! Soon after a write is minted, each other home replica has stored the key, or some node has
 //! stored a hint for it. A remote datacenter counts as one replica. No fault of that replica is an
 //! exemption: those are what hints are for.
+//!
+//! Exemption `fallback-fault`: A possible fallback or the link to it was disturbed within 4 s.
+//! Fallbacks are tried in turn.
 
 use super::super::story::{Story, seconds};
 use super::placement::{Peers, Placement, datacenter};
@@ -14,6 +17,9 @@ use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
+/// Soon after a write, each other home replica has a copy, or some node has a hint for it.
+///
+/// The bound is 1 s plus 20 link delays. A remote datacenter gets 2 s.
 const COPY_OR_HINT: Check = Check::liveness(7, "copy-or-hint");
 
 /// The bound for a local replica, without link delays.

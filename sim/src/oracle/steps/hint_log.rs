@@ -2,6 +2,10 @@
 //!
 //! Hints are in no table. If the log loses one, a crash loses its write. If a restart brings a
 //! delivered one back, a value may return whose tombstone was collected since.
+//!
+//! Exemption `not-synced`: The removal of the hint was not durable yet.
+//!
+//! Exemption `disk-lost-data`: The disk has lost the removal of the hint.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +15,9 @@ use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Ledger};
 
+/// When a node releases log segments, each of its hints is still in the log.
 const IN_LOG: Check = Check::safety(9, "hint-in-log");
+/// A restart brings no dropped hint back.
 const STAYS_DROPPED: Check = Check::safety(4, "hint-stays-dropped");
 
 /// Checks the notes of one node.

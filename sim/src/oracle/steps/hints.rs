@@ -20,6 +20,7 @@ use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
+/// A hint is dropped only when its recipients have all of it.
 const DELIVERED: Check = Check::safety(9, "deliver-before-drop");
 
 /// A hint that was sent.

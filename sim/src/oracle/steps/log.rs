@@ -12,6 +12,9 @@
 //!
 //! **Excuses** for 3 a pause of the process. Any file counts as the one that should be synced, so
 //! this misses a bug while the node writes tables.
+//!
+//! Exemption `batch-unseen`: The batch was durable before the start, or the process died before it
+//! began to write it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +25,15 @@ use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Ledger};
 
+/// With `sync: always`, and for a delivered hint, a node syncs before it acks.
 const ACK: Check = Check::safety(11, "sync-before-ack");
+/// With `sync: interval`, an idle log begins to write within 10 ms of an ack.
 const INTERVAL: Check = Check::liveness(11, "sync-interval");
+/// The directory of a new log segment is synced before a batch goes there.
 const SEGMENT: Check = Check::safety(11, "sync-new-segment");
+/// A node syncs before it votes for a ring.
 const VOTE: Check = Check::safety(10, "sync-before-vote");
+/// A node syncs before it gives a replica away.
 const HAND_OVER: Check = Check::safety(10, "sync-before-hand-over");
 
 /// The exemption for a batch that was durable before the start, or died with the process.

@@ -11,6 +11,9 @@
 //!
 //! **Excuses** for 2 a process that was started, ended or paused once more at that time, and for 3
 //! other faults of that node, and fewer than two others that knew it and had no fault then.
+//!
+//! Exemption `too-few-observers`: Fewer than two undisturbed nodes knew the stopped one. A goodbye
+//! is one datagram.
 
 use super::super::story::seconds;
 use super::{Moment, concerns, faults, first_of, report};
@@ -19,8 +22,11 @@ use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// A member is marked down only after 2 gossip intervals of silence.
 const JUST_HEARD: Check = Check::safety(8, "silent-before-down");
+/// A node notices that it was paused or suspended for 4 gossip intervals.
 const OWN_PAUSE: Check = Check::liveness(8, "own-pause-noticed");
+/// Some node hears of each clean shutdown.
 const GOODBYE: Check = Check::liveness(8, "goodbye-heard");
 
 /// A member that was heard within this many intervals is not down, whatever others report.

@@ -24,7 +24,21 @@
 //! **Accuses** also what a node finds wrong itself when it looks at its work again
 //! ([`SELF_CHECKS`]).
 //!
-//! **Excuses** only what each file says. Runs with nodes of an older version have no steps.
+//! Runs with nodes of an older version have no steps. These exemptions are common to several files:
+//!
+//! Exemption `replica-moves`: The replica moves in a ring that the node may be using, or that ring
+//! was replaced before all nodes were ready. For `copy-or-hint` and `read-repair`, all replicas
+//! count as moving while N changes.
+//!
+//! Exemption `older-ring`: The node lacks the newest ring. After a removal or a change of N, peers
+//! refuse it.
+//!
+//! Exemption `node-fault`: A node that has to act was down, paused or isolated, or had a disk fault
+//! within 10 s.
+//!
+//! Exemption `limit-reached`: A node that takes part refused a request or a hint at a limit.
+//!
+//! Exemption `run-ended`: The run ended within the bound.
 
 mod copies;
 mod engines;

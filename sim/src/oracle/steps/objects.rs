@@ -10,9 +10,13 @@ use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Ledger};
 
+/// Each write gets a new dot.
 const UNIQUE_DOT: Check = Check::safety(1, "unique-dot");
+/// The coordinator of a write stores it.
 const STORED: Check = Check::safety(1, "new-write-wins");
+/// A node writes as a new actor after a restart, a log failure or damage.
 const ACTOR_RETIRED: Check = Check::safety(1, "new-actor-after-loss");
+/// Objects with different causal contexts have different digests.
 const DIGEST: Check = Check::safety(3, "distinct-digests");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

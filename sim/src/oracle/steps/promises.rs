@@ -13,6 +13,7 @@ use crate::machine::NodeNo;
 use crate::observed::engines::Step;
 use crate::oracle::{Check, Ledger};
 
+/// At a step such as an ack, a power loss would keep each file that the node relies on.
 const DURABLE: Check = Check::safety(11, "durable-before-trusted");
 
 pub(super) fn check(node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {

@@ -11,6 +11,7 @@ use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Ledger};
 
+/// An old directory offers a partition to its present replicas before it removes it.
 const HANDED_OFF: Check = Check::safety(1, "hand-off-before-delete");
 
 /// Checks the `notes` of one node, from all its processes.

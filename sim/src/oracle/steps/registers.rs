@@ -11,9 +11,13 @@ use crate::observed::protocol::Noted;
 use crate::observed::registers::RegisterStep;
 use crate::oracle::{Check, Ledger};
 
+/// A majority has accepted each value of a register that is read or acked.
 const CHOSEN: Check = Check::safety(14, "majority-holds");
+/// A node on a replaced directory recovers its votes before it votes on a register.
 const RECOVERS: Check = Check::safety(14, "recover-before-vote");
+/// A recovery of votes copies from a replica of each majority.
 const HELPERS: Check = Check::safety(14, "enough-helpers");
+/// A node that has helped a recovery votes in no round that began before.
 const ENDS_ROUNDS: Check = Check::safety(14, "help-ends-rounds");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

@@ -5,6 +5,9 @@
 //! and their link is an exemption.
 //!
 //! A read past its deadline must not repair: its replies may hold values that were collected since.
+//!
+//! Exemption `link-fault`: The link between coordinator and replica was bad, or lost or delayed a
+//! packet. A repair is not retried for long.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,9 @@ use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
+/// A read repairs each stale replica that it finds, within 1.5 s plus 10 link delays.
 const READ_REPAIR: Check = Check::liveness(3, "read-repair");
+/// A read that is past its deadline repairs nothing.
 const FRESH_REPAIR: Check = Check::safety(4, "no-overdue-repair");
 
 /// The bound, without link delays.

@@ -7,8 +7,9 @@
 //! 2. a ring that was decided by half of the voters or fewer;
 //! 3. a node that asks one node for a replica again and again, and never the one that still has it.
 //!
-//! **Excuses** for 2 a voter that has lost its promises, and for 3 a newer ring than the node's,
-//! or a replica of the partition that has no holder at some moment.
+//! Exemption `voter-lost-state`: A voter has lost its Paxos state.
+//!
+//! Exemption `no-holder`: A replica of the partition was being handed over, or its holder was down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +21,11 @@ use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
+/// A replica is given away only to a node with an equal copy.
 const COPIED: Check = Check::safety(10, "copy-before-hand-over");
+/// A majority has voted for each ring that is decided.
 const MAJORITY: Check = Check::safety(10, "majority-decides");
+/// A request that misses a replica does not ask the same node four times in a row.
 const HOLDER_FOUND: Check = Check::liveness(7, "holder-found");
 
 /// So often in a row one request may hear from one node that it does not hold the replica.

@@ -10,6 +10,7 @@ use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
+/// A tombstone is collected only after each home replica has confirmed it.
 const CONFIRMED: Check = Check::safety(4, "confirm-before-collect");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {

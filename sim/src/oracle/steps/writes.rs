@@ -17,7 +17,9 @@ use crate::history::{KeyIndex, Kind, OpId, Outcome, ValueId, Written};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
+/// A value is stored as a new write at most as often as clients sent it.
 const ONE_WRITE: Check = Check::safety(4, "one-write-per-request");
+/// A fallback coordinates each write as a new actor.
 const FALLBACK_ACTOR: Check = Check::safety(1, "fallback-actor");
 
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
