@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the CPU time that sweeps need for hard bugs: see sim/docs/finding-bugs.md."""
+"""Measures the CPU time that sweeps need for hard bugs: see sim/docs/mutation-testing.md."""
 
 import argparse
 import os

@@ -333,11 +333,17 @@ fn pages_that_code_and_alerts_name_exist() {
 }
 
 #[test]
-fn readme_links_to_every_page_of_docs() {
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let is_missing = |path: &String| path.contains("/docs/") && !readme.contains(path.as_str());
+fn contents_have_every_page_of_docs() {
+    let contents = root().join("node/docs/SUMMARY.md");
+    let text = fs::read_to_string(&contents).unwrap();
+    let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    let files = links.chain(["SUMMARY.md"]).map(|link| contents.with_file_name(link));
+    let listed = Vec::from_iter(files.filter_map(|file| file.canonicalize().ok()));
+    let is_missing = |path: &String| {
+        path.contains("/docs/") && !listed.contains(&root().join(path).canonicalize().unwrap())
+    };
     let missing: Vec<String> = pages().into_iter().map(|(p, _)| p).filter(is_missing).collect();
-    assert_none("not in the README's table of pages", &missing);
+    assert_none("not in node/docs/SUMMARY.md", &missing);
 }
 
 #[test]

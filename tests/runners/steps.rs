@@ -186,8 +186,8 @@ fn usual() -> Vec<Step> {
     ]
 }
 
-/// All but the first compile our crates once more: in the other world, with other features, or
-/// outside the workspace.
+/// Most of these compile our crates once more: in the other world, with other features, or outside
+/// the workspace.
 fn extra() -> Vec<Step> {
     let step = Step::new;
     let outside = |name, what, folder: &str, options: &str| {
@@ -227,6 +227,7 @@ fn extra() -> Vec<Step> {
             Check::CountsTests,
         )
         .of_guests(),
+        step("book", "the manual as a website", "book", Check::Succeeds),
         outside("fuzz", "the fuzz targets compile", "fuzz", "--no-default-features"),
         outside("engines", "the benchmark of engines compiles", "engine_bench", "--all-features"),
         outside("peers", "the benchmark of other stores compiles", "peer_bench", ""),

@@ -195,3 +195,29 @@ fn init(path: &Path, name: &str) -> u8 {
     }
     written.map_or(USAGE, |()| 0)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commands_in_the_manual_are_valid() {
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+        let pages = docs.read_dir().unwrap().map(|page| page.unwrap().path());
+        let pages = pages.chain([docs.join("../../README.md")]);
+        let mut checked = 0;
+        for page in pages.filter(|page| page.extension().is_some_and(|e| e == "md")) {
+            let text = std::fs::read_to_string(&page).unwrap();
+            for line in text.split("```").skip(1).step_by(2).flat_map(str::lines) {
+                let Some(at) = line.find("starling-test ").filter(|_| !line.contains("again:"))
+                else {
+                    continue;
+                };
+                let parsed = Arguments::try_parse_from(shlex::split(&line[at..]).unwrap());
+                assert!(parsed.is_ok(), "{}: {line}: {parsed:?}", page.display());
+                checked += 1;
+            }
+        }
+        assert!(checked > 20, "only {checked} commands were found");
+    }
+}

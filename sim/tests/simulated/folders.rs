@@ -1,5 +1,5 @@
 //! One data folder on a simulated disk: of another node, used twice, or on a device in trouble.
-//! Each case ends with a typed error or with all that was confirmed. `sim/docs/faults.md` says
+//! Each case ends with a typed error or with all that was confirmed. `sim/docs/guide.md` says
 //! what random runs cover.
 
 use std::future::Future;

@@ -25,16 +25,26 @@ fn shell_lines(page: &str) -> impl Iterator<Item = &str> {
     page.split("```sh\n").skip(1).flat_map(|rest| rest.split("```").next().unwrap().lines())
 }
 
-/// A comment `# → TEXT` in the README says that the command prints TEXT. `…` stands for anything.
 #[test]
 fn readme_commands_print_what_it_says() {
+    run_commands("README.md");
+}
+
+#[test]
+fn getting_started_prints_what_it_says() {
+    run_commands("node/docs/getting-started.md");
+}
+
+/// Runs the commands of a page, from `starling dev` on.
+///
+/// A comment `# → TEXT` says that the command prints TEXT. `…` stands for anything.
+fn run_commands(page: &str) {
     if needs::CURL.is_missing() {
         return;
     }
-    let readme = read("README.md");
-    let (_, store) = readme.split_once("\n## The store\n").unwrap();
-    let mut lines = shell_lines(store).filter(|line| !line.starts_with("cargo "));
-    assert!(lines.next().unwrap().starts_with("starling dev "));
+    let text = read(page);
+    let mut lines = shell_lines(&text);
+    assert!(lines.any(|line| line.starts_with("starling dev ")));
 
     let (folder, port) = (tempfile::tempdir().unwrap(), free_row(3));
     let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));

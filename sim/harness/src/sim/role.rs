@@ -53,7 +53,7 @@ pub struct Server {
     pub timer_slack: Duration,
 }
 
-/// The rules for what a power loss leaves: see `sim/docs/guest-files.md`.
+/// The rules for what a power loss leaves: see `sim/docs/faults.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

@@ -35,12 +35,12 @@ pub(super) const TOP: &[Key] = &[
     (
         "max_failing",
         Text,
-        "The most replicas of all services together that [fail at once](#limit-the-faults).",
+        "The most replicas of all services together that [fail at once](faults.md#limit-the-faults).",
     ),
     (
         "disk",
         DISK,
-        "The [file system](guest-files.md#file-systems) of each service that names none: `ext4`, \
+        "The [file system](faults.md#file-systems) of each service that names none: `ext4`, \
          the default, `xfs` or `posix`.",
     ),
     (
@@ -167,7 +167,11 @@ pub(super) const SERVICE: &[Key] = &[
     ),
     ("one_shot", Text, "With `true` it runs once, without faults, and must exit with 0."),
     ("faults", TEXTS, "Its faults, in place of those of the file."),
-    ("max_failing", Text, "The most of its replicas that [fail at once](#limit-the-faults)."),
+    (
+        "max_failing",
+        Text,
+        "The most of its replicas that [fail at once](faults.md#limit-the-faults).",
+    ),
     ("upgrade", Keys(&[UPGRADE]), "Its [next version](deploys.md#upgrades), and a `migration`."),
     (
         "zero_downtime",
@@ -179,7 +183,11 @@ pub(super) const SERVICE: &[Key] = &[
         Text,
         "With `false`, seeds do not [share](finding-bugs.md#share-a-start) its first disk.",
     ),
-    ("trusted", Text, "With `true` it is a [dependency](#dependencies), and not under test."),
+    (
+        "trusted",
+        Text,
+        "With `true` it is a [dependency](faults.md#dependencies), and not under test.",
+    ),
     ("disk", DISK, "Its file system, in place of that of the file."),
     (
         "torn_appends",

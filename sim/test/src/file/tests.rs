@@ -212,9 +212,13 @@ fn the_manual_has_each_key() {
 fn the_files_of_the_manual_and_the_examples_have_no_mistake() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut checked = 0;
-    for page in
-        ["../../README.md", "../docs/tutorial.md", "../docs/starling-yml.md", "../docs/deploys.md"]
-    {
+    for page in [
+        "../../README.md",
+        "../docs/tutorial.md",
+        "../docs/starling-yml.md",
+        "../docs/deploys.md",
+        "../docs/faults.md",
+    ] {
         for block in std::fs::read_to_string(root.join(page)).unwrap().split("```yaml\n").skip(1) {
             let mut problems = Vec::new();
             let tree = yaml::parse(block.split("```").next().unwrap(), None).unwrap();

@@ -1,4 +1,4 @@
-//! What ext4 and XFS keep beyond the promises of POSIX. `sim/docs/guest-files.md` has the sources.
+//! What ext4 and XFS keep beyond the promises of POSIX. `sim/docs/faults.md` has the sources.
 //!
 //! Changes of names and truncations form one *sequence*. A sync commits it up to the last change of
 //! that inode, and so does age. A power loss keeps a prefix of the rest. Old data is written back.
