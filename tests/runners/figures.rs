@@ -27,16 +27,23 @@ struct Figure {
     /// The figure is multiplied by this before it is shown.
     scale: f64,
     unit: &'static str,
+    /// The next line with `range:` belongs to it.
+    has_range: bool,
 }
 
 /// A figure without a unit, right behind its text.
 const fn plain(what: &'static str, behind: &'static [&'static str]) -> Figure {
-    Figure { what, behind, skip: 0, scale: 1.0, unit: "" }
+    Figure { what, behind, skip: 0, scale: 1.0, unit: "", has_range: false }
 }
 
 /// A row of the table that compares the storage engine with fjall: the ratio is its third number.
 const fn engine(what: &'static str, behind: &'static [&'static str]) -> Figure {
     Figure { skip: 2, unit: " times fjall", ..plain(what, behind) }
+}
+
+/// A ratio to another store, with the range of its rounds.
+const fn peer(what: &'static str, behind: &'static [&'static str]) -> Figure {
+    Figure { has_range: true, ..plain(what, behind) }
 }
 
 const fn seconds(what: &'static str, behind: &'static [&'static str]) -> Figure {
@@ -78,6 +85,7 @@ const MEASUREMENTS: &[Measurement] = &[
             skip: 0,
             scale: 1e-3,
             unit: " ms",
+            has_range: false,
         }],
     },
     Measurement {
@@ -120,6 +128,7 @@ const MEASUREMENTS: &[Measurement] = &[
                 skip: 0,
                 scale: 1e-6,
                 unit: " MB/s",
+                has_range: false,
             },
             plain("rebuild: p99 relative to before", &["\"p99_replay_to_before\":"]),
         ],
@@ -145,20 +154,22 @@ const MEASUREMENTS: &[Measurement] = &[
     Measurement {
         command: "run --release --manifest-path tests/peer_bench/Cargo.toml peers",
         figures: &[
-            plain("PUT, W=2, relative to etcd", &["PUT W=2 over etcd:", " = "]),
-            plain("GET, R=2, relative to etcd", &["GET R=2 over etcd:", " = "]),
-            plain("PUT, W=2, relative to Valkey", &["PUT W=2 over Valkey:", " = "]),
-            plain("GET, R=1, relative to Valkey", &["GET R=1 over Valkey:", " = "]),
+            peer("PUT, W=2, relative to etcd", &["PUT W=2 over etcd:", " = "]),
+            peer("GET, R=2, relative to etcd", &["GET R=2 over etcd:", " = "]),
+            peer("PUT, W=2, relative to Valkey", &["PUT W=2 over Valkey:", " = "]),
+            peer("GET, R=1, relative to Valkey", &["GET R=1 over Valkey:", " = "]),
+            peer("PUT, W=2, untuned, relative to Valkey", &["untuned PUT:", " = "]),
+            peer("GET, R=1, untuned, relative to Valkey", &["untuned GET:", " = "]),
             plain("GET, R=1: CPU time relative to Valkey", &["GET R=1 over Valkey:", "CPU time"]),
-            plain("keys in batches of 50, relative to Valkey's GET", &["Valkey's GET:", " = "]),
-            plain("keys in batches of 50, relative to Valkey's MGET", &["Valkey's MGET:", " = "]),
+            peer("keys in batches of 50, relative to Valkey's GET", &["Valkey's GET:", " = "]),
+            peer("keys in batches of 50, relative to Valkey's MGET", &["Valkey's MGET:", " = "]),
         ],
     },
     Measurement {
         command: "run --release --manifest-path tests/peer_bench/Cargo.toml cas",
         figures: &[
-            plain("compare-and-set, relative to etcd", &["compare-and-set over etcd:", " = "]),
-            plain("linearizable read, relative to etcd", &["read over etcd:", " = "]),
+            peer("compare-and-set, relative to etcd", &["compare-and-set over etcd:", " = "]),
+            peer("linearizable read, relative to etcd", &["read over etcd:", " = "]),
             seconds(
                 "longest pause of compare-and-set when a node dies",
                 &["longest pause after SIGKILL:"],
@@ -266,7 +277,14 @@ fn row(figure: &Figure, output: &str) -> String {
         || "no figure".to_owned(),
         |number| format!("{}{}", short(number * figure.scale), figure.unit),
     );
-    format!("| {} | {measured} |\n", figure.what)
+    let range = range(output, figure.behind[0]).filter(|_| figure.has_range).unwrap_or_default();
+    format!("| {} | {measured}{range} |\n", figure.what)
+}
+
+/// The first range behind `text`, in parentheses.
+fn range(output: &str, text: &str) -> Option<String> {
+    let (_, rest) = output.split_once(text)?.1.split_once("range: ")?;
+    Some(format!(" ({})", rest.lines().next()?))
 }
 
 /// The number behind `texts`, which follow one another in `output`, after `skip` other numbers.
@@ -312,6 +330,14 @@ fn head() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_ratio_to_a_peer_has_its_own_range() {
+        let output =
+            "a: 4 / 2 = 2.00\n  range: 1.90 to 2.10\nb: 1 / 2 = 0.50\n  range: 0.40 to 0.60\n";
+        assert_eq!(row(&peer("B", &["b:", " = "]), output), "| B | 0.50 (0.40 to 0.60) |\n");
+        assert_eq!(row(&plain("B", &["b:", " = "]), output), "| B | 0.50 |\n");
+    }
 
     #[test]
     fn figures_are_found_in_json_and_in_tables() {

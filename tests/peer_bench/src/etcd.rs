@@ -92,6 +92,10 @@ fn field(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
 }
 
 impl load::Client for Client {
+    fn inherit(&mut self, earlier: Self) {
+        self.revisions = earlier.revisions;
+    }
+
     async fn request(&mut self, work: Work, keys: &[u32]) -> Result<()> {
         let is_put = matches!(work, Work::Put);
         let mut message = vec![0; 5];

@@ -45,9 +45,12 @@ pub enum Work {
 }
 
 /// One connection to a store. Any response but success is an error.
-pub trait Client: 'static {
+pub trait Client: Sized + 'static {
     /// Does `work` with `keys`: one, unless it is a batch.
     async fn request(&mut self, work: Work, keys: &[u32]) -> Result<()>;
+
+    /// Takes over what an earlier connection knew of its keys.
+    fn inherit(&mut self, _earlier: Self) {}
 }
 
 /// A store that has its keys, and the connections to it.
@@ -117,14 +120,37 @@ impl<C: Client> Load<C> {
         Ok(Self { clients, keys, processes })
     }
 
-    /// Connects again, with all connections to the first `count` processes.
-    pub async fn reconnect(
+    /// Connects to all processes or to one of them, whichever does `work` fastest.
+    ///
+    /// A leader saves a hop, and on few cores one busy process may beat three that take turns.
+    pub async fn choose(
         &mut self,
-        count: usize,
+        work: Work,
+        connect: impl AsyncFn(&[SocketAddr], usize) -> Result<C>,
+    ) -> Result<(&mut Self, Work)> {
+        let mut best = (0.0, None);
+        for place in [None, Some(0), Some(1), Some(2)] {
+            self.reconnect(place, &connect).await?;
+            let rate = self.measure(work, Duration::from_secs(1)).await?.rate;
+            if rate > best.0 {
+                best = (rate, place);
+            }
+        }
+        self.reconnect(best.1, &connect).await?;
+        Ok((self, work))
+    }
+
+    /// Connects again: to the process at `place`, or else to all.
+    async fn reconnect(
+        &mut self,
+        place: Option<usize>,
         connect: impl AsyncFn(&[SocketAddr], usize) -> Result<C>,
     ) -> Result<()> {
+        let all = &self.processes.addresses;
         for (at, client) in self.clients.iter_mut().enumerate() {
-            *client = connect(&self.processes.addresses, at % count).await?;
+            let new = connect(all, place.unwrap_or(at % all.len())).await?;
+            let earlier = std::mem::replace(client, new);
+            client.inherit(earlier);
         }
         Ok(())
     }

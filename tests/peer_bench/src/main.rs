@@ -10,6 +10,7 @@
 
 mod etcd;
 mod load;
+mod ordinary;
 mod pause;
 mod processes;
 mod size;
@@ -29,7 +30,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 /// The keys of the comparison with peers.
 const KEYS: u32 = 10_000;
 /// Each store is measured so often, in turns. The median counts.
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 7;
 const TURN: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
@@ -70,30 +71,31 @@ async fn peers(binary: &Path) -> Result<()> {
     let mut ours = Load::fill(ours, KEYS, starling::connect).await?;
     if let Some(program) = processes::on_path("etcd") {
         let mut etcd = Load::fill(etcd::start(&program).await?, KEYS, etcd::connect).await?;
-        compare("PUT W=2 over etcd", (&mut ours, Work::Put), (&mut etcd, Work::Put)).await?;
-        compare("GET R=2 over etcd", (&mut ours, Work::Get), (&mut etcd, Work::Get)).await?;
+        for (what, work) in [("PUT W=2 over etcd", Work::Put), ("GET R=2 over etcd", Work::Get)] {
+            let own = ours.choose(work, starling::connect).await?;
+            compare(what, own, etcd.choose(work, etcd::connect).await?).await?;
+        }
     } else {
         println!("skipped: etcd is not on PATH (Debian has it as etcd-server)");
     }
     if let Some(program) = processes::on_path("valkey-server") {
         let mut valkey = Load::fill(valkey::start(&program).await?, KEYS, valkey::connect).await?;
-        compare("PUT W=2 over Valkey", (&mut ours, Work::Put), (&mut valkey, Work::Put)).await?;
-        // On few cores, one busy process may serve more reads than three that take turns.
-        let (mut own, mut theirs) = ([vec![], vec![]], [vec![], vec![]]);
-        for count in [1, 3] {
-            ours.reconnect(count, starling::connect).await?;
-            valkey.reconnect(count, valkey::connect).await?;
-            for (at, work) in [Work::GetOne, Work::Batch].into_iter().enumerate() {
-                let (first, second) = in_turns((&mut ours, work), (&mut valkey, work)).await?;
-                println!("{work:?} at {count} of 3 processes\n  {first}\n  {second}");
-                own[at].push(first);
-                theirs[at].push(second);
-            }
+        for (what, work, theirs) in [
+            ("PUT W=2 over Valkey", Work::Put, Work::Put),
+            ("GET R=1 over Valkey", Work::GetOne, Work::GetOne),
+            ("batch over Valkey's GET", Work::Batch, Work::GetOne),
+            ("batch over Valkey's MGET", Work::Batch, Work::Batch),
+        ] {
+            let own = ours.choose(work, starling::connect).await?;
+            compare(what, own, valkey.choose(theirs, valkey::connect).await?).await?;
         }
-        let ([get, batch], [their_get, mget]) = (own.map(best), theirs.map(best));
-        print_ratio("GET R=1 over Valkey", get, their_get);
-        print_ratio("batch over Valkey's GET", batch, their_get);
-        print_ratio("batch over Valkey's MGET", batch, mget);
+        drop(ours);
+        let untuned = starling::start_with_threads(binary, 0).await?;
+        let mut untuned = Load::fill(untuned, KEYS, ordinary::connect).await?;
+        for (what, work) in [("untuned PUT", Work::Put), ("untuned GET", Work::GetOne)] {
+            let theirs = valkey.choose(work, valkey::connect).await?;
+            compare(what, (&mut untuned, work), theirs).await?;
+        }
     } else {
         println!("skipped: valkey-server is not on PATH (conda-forge has it)");
     }
@@ -108,7 +110,8 @@ async fn cas(binary: &Path) -> Result<()> {
         for (what, work) in
             [("compare-and-set over etcd", Work::Put), ("linearizable read over etcd", Work::Get)]
         {
-            compare(what, (&mut ours, work), (&mut etcd, work)).await?;
+            let own = ours.choose(work, starling::connect_comparing).await?;
+            compare(what, own, etcd.choose(work, etcd::connect_comparing).await?).await?;
         }
     } else {
         println!("skipped: etcd is not on PATH (Debian has it as etcd-server)");
@@ -120,42 +123,27 @@ async fn cas(binary: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Prints keys a second of both, and then their ratio.
+/// Prints the round with the median ratio, and then the range of all.
 async fn compare<A: load::Client, B: load::Client>(
     what: &str,
     ours: (&mut Load<A>, Work),
     theirs: (&mut Load<B>, Work),
 ) -> Result<()> {
-    let (own, other) = in_turns(ours, theirs).await?;
-    print_ratio(what, own, other);
-    Ok(())
-}
-
-/// Returns the median turn of both.
-async fn in_turns<A: load::Client, B: load::Client>(
-    ours: (&mut Load<A>, Work),
-    theirs: (&mut Load<B>, Work),
-) -> Result<(Measured, Measured)> {
-    let (mut own, mut other) = (Vec::new(), Vec::new());
+    let mut rounds = Vec::new();
     for _ in 0..ROUNDS {
-        own.push(ours.0.measure(ours.1, TURN).await?);
-        other.push(theirs.0.measure(theirs.1, TURN).await?);
+        let own = ours.0.measure(ours.1, TURN).await?;
+        let other = theirs.0.measure(theirs.1, TURN).await?;
+        rounds.push((own.rate / other.rate, own, other));
     }
-    Ok((sorted(own)[ROUNDS / 2], sorted(other)[ROUNDS / 2]))
+    rounds.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let (_, own, other) = rounds[ROUNDS / 2];
+    print_ratio(what, own, other);
+    println!("  range: {:.2} to {:.2}", rounds[0].0, rounds[ROUNDS - 1].0);
+    Ok(())
 }
 
 fn print_ratio(what: &str, first: Measured, second: Measured) {
     let (ratio, cpu) = (first.rate / second.rate, first.store.cpu_us / second.store.cpu_us);
     println!("{what}: {:.0} / {:.0} = {ratio:.2}, CPU time {cpu:.2}", first.rate, second.rate);
     println!("  {first}\n  {second}");
-}
-
-fn best(turns: Vec<Measured>) -> Measured {
-    sorted(turns)[0]
-}
-
-/// Sorts by rate, the highest first.
-fn sorted(mut turns: Vec<Measured>) -> Vec<Measured> {
-    turns.sort_by(|a, b| b.rate.total_cmp(&a.rate));
-    turns
 }

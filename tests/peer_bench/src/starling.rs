@@ -15,6 +15,11 @@ use crate::processes::Processes;
 
 /// Starts three nodes with one thread each, and default settings otherwise.
 pub async fn start(binary: &Path) -> Result<Processes> {
+    start_with_threads(binary, 1).await
+}
+
+/// [`start`] with so many threads. 0 is the default: one for each core.
+pub async fn start_with_threads(binary: &Path, threads: usize) -> Result<Processes> {
     let mut processes = Processes::new()?;
     let seeds: Vec<String> = processes.internal.iter().map(|rpc| format!("\"{rpc}\"")).collect();
     for at in 0..3 {
@@ -22,8 +27,8 @@ pub async fn start(binary: &Path) -> Result<Processes> {
             (processes.addresses[at], processes.internal[at], seeds.join(", "));
         let settings = format!(
             "cluster: bench\nnode: n{at}\ndata: n{at}\nhttp: \"{http}\"\nrpc: \"{rpc}\"\n\
-             threads: 1\nfounders: [n0, n1, n2]\nseeds: [{seeds}]\n\
-             buckets: {{cas: {{conflicts: linearizable}}}}\n"
+             threads: {threads}\nfounders: [n0, n1, n2]\nseeds: [{seeds}]\n\
+             buckets: {{cas: {{conflicts: linearizable}}, lww: {{conflicts: lww}}}}\n"
         );
         std::fs::write(processes.folder().join(format!("n{at}.yml")), settings)?;
         processes.spawn(binary, &format!("serve --config n{at}.yml"))?;
@@ -101,6 +106,10 @@ impl Client {
 }
 
 impl load::Client for Client {
+    fn inherit(&mut self, earlier: Self) {
+        self.contexts = earlier.contexts;
+    }
+
     async fn request(&mut self, work: Work, keys: &[u32]) -> Result<()> {
         const HEAD: &str = "HTTP/1.1\r\nhost: localhost\r\n";
         let (key, out) = (name(keys[0]), &mut self.out);

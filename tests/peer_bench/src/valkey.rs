@@ -1,6 +1,7 @@
 //! Valkey over RESP: a primary and two replicas, which all sync each write.
 //!
-//! A write waits until the primary and one replica have it on disk.
+//! A write waits until the primary and one replica have it on disk. The log is never rewritten,
+//! which Valkey would by default do every few seconds under this load.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -24,7 +25,8 @@ pub async fn start(program: &Path) -> Result<Processes> {
             if at == 0 { String::new() } else { format!("replicaof 127.0.0.1 {primary}") };
         let settings = format!(
             "bind 127.0.0.1\nport {port}\ndir {port}\nsave \"\"\nappendonly yes\n\
-             appendfsync always\nrepl-diskless-sync-delay 0\n{follows}\n"
+             appendfsync always\nauto-aof-rewrite-percentage 0\n\
+             repl-diskless-sync-delay 0\n{follows}\n"
         );
         std::fs::write(processes.folder().join(format!("{port}.conf")), settings)?;
         processes.spawn(program, &format!("{port}.conf"))?;
