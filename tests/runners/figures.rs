@@ -322,7 +322,7 @@ fn head() -> String {
     let commit = said("git", &["rev-parse", "--short", "HEAD"]);
     format!(
         "# Figures\n\nMeasured by `cargo figures` on {date}, at commit {commit}, with {cores} cores \
-         of {model}.\n[Performance](../node/docs/performance.md) has the method, and says what \
+         of\n{model}.\n[Performance](../node/docs/performance.md) has the method, and says what \
          limits them.\n"
     )
 }

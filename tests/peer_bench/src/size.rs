@@ -77,7 +77,7 @@ fn time_commands(binary: &Path, cluster: &Cluster, keys: u32) -> Result<()> {
         starling::command(binary, node, &["put", "small", &key.to_string(), "1"])?;
     }
     for (what, command, lines) in
-        [("export", &["export", "small"][..], 10), ("count", &["buckets"], 4)]
+        [("export", &["export", "small"][..], 10), ("count", &["buckets"], 5)]
     {
         let began = Instant::now();
         let output = starling::command(binary, node, command)?;
