@@ -13,6 +13,9 @@ use crate::usage::Usage;
 const CONNECTIONS: u32 = 64;
 /// The keys of one batch.
 const BATCH: usize = 50;
+/// How often [`Load::choose`] tries each place, and for how long.
+const PROBES: u32 = 4;
+const PROBE: Duration = Duration::from_millis(600);
 
 /// The size of each value.
 pub const VALUE_BYTES: usize = 1_000;
@@ -128,15 +131,16 @@ impl<C: Client> Load<C> {
         work: Work,
         connect: impl AsyncFn(&[SocketAddr], usize) -> Result<C>,
     ) -> Result<(&mut Self, Work)> {
-        let mut best = (0.0, None);
-        for place in [None, Some(0), Some(1), Some(2)] {
-            self.reconnect(place, &connect).await?;
-            let rate = self.measure(work, Duration::from_secs(1)).await?.rate;
-            if rate > best.0 {
-                best = (rate, place);
+        let mut places = [None, Some(0), Some(1), Some(2)].map(|place| (place, 0.0));
+        // The places take turns, so that a slow moment of the machine does not decide.
+        for _ in 0..PROBES {
+            for (place, rates) in &mut places {
+                self.reconnect(*place, &connect).await?;
+                *rates += self.measure(work, PROBE).await?.rate;
             }
         }
-        self.reconnect(best.1, &connect).await?;
+        places.sort_by(|a, b| b.1.total_cmp(&a.1));
+        self.reconnect(places[0].0, &connect).await?;
         Ok((self, work))
     }
 
