@@ -32,7 +32,11 @@ fn saved_plans_are_read_whole_and_keep_their_verdicts() {
         return;
     }
     for folder in folders() {
-        let project = Project::new("");
+        let project = match folder.join("service/compose.yaml").exists() {
+            true => Project::with_image(""),
+            false => Some(Project::new("")),
+        };
+        let Some(project) = project else { continue };
         for file in files(folder.join("service")) {
             project.write(file.file_name().unwrap().to_str().unwrap(), &read(&file));
         }
@@ -40,7 +44,15 @@ fn saved_plans_are_read_whole_and_keep_their_verdicts() {
             let mut old: Value = text.parse().unwrap();
             project.write("../plan.json", &text);
             let new = project.expect("plan plan.json", 0, &[]);
-            assert!(keeps(&old, &new.parse().unwrap()), "{new}");
+            // Notes about images follow the plan.
+            let mut values = serde_json::Deserializer::from_str(&new).into_iter();
+            let mut read: Value = values.next().unwrap().unwrap();
+            if let Some(recorded) = old.get("images") {
+                // The image is built anew, so the plan gets another digest, and a note says so.
+                assert!(new.contains("not the plan's"), "{new}");
+                read["images"] = recorded.clone();
+            }
+            assert!(keeps(&old, &read), "{new}");
             assert_eq!(old["expect"]["verdict"], "safety");
             project.expect("replay plan.json", 1, &["plan.json: safety", "aimed:"]);
 
