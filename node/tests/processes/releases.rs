@@ -143,3 +143,18 @@ fn gossip_secret_keeps_out_a_node_with_another_one() {
     })
     .unwrap();
 }
+
+/// An operator tells releases apart by their versions.
+#[test]
+fn patch_number_rises_with_each_release_and_the_clients_have_it() {
+    let releases = include_str!("../../../tests/releases/list").lines();
+    let since_0_1_0 = releases.skip_while(|release| *release != "122a719f").count();
+    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!(version, format!("0.1.{since_0_1_0}"), "see tests/releases/README.md");
+    for manifest in [
+        include_str!("../../clients/python/pyproject.toml"),
+        include_str!("../../clients/typescript/package.json"),
+    ] {
+        assert!(manifest.contains(&format!("\"{version}\"")), "{manifest}");
+    }
+}

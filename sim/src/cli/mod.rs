@@ -30,7 +30,7 @@ fn name() -> &'static str {
 
 /// Deterministic simulation testing: runs Starling clusters under seeded faults, checks invariants.
 #[derive(Debug, Parser)]
-#[command(name = name(), bin_name = name(), disable_help_subcommand = true)]
+#[command(name = name(), bin_name = name(), version, disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
