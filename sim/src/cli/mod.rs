@@ -17,6 +17,8 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use starling_harness::cli::{self, Commands, USAGE, WRONG_BUILD, parse_duration, parse_range};
+#[cfg(madsim)]
+use starling_world::spin;
 
 use crate::import::BundleError;
 use crate::output;
@@ -169,6 +171,7 @@ pub fn main_mixed(
     + Sync
     + 'static,
 ) -> u8 {
+    spin::limit(spin::Limits::default());
     cli::main(&Store { before: Some(std::sync::Arc::new(before)) })
 }
 
@@ -177,6 +180,11 @@ fn dispatch(command: Command) -> Result<u8, CommandError> {
         matches!(command, Command::Common(_) | Command::Detectors(_) | Command::Import(_));
     if !cfg!(madsim) && !any_world {
         return Err(CommandError::WrongBuild);
+    }
+    // The other commands measure, and a thousand nodes do much at one moment.
+    #[cfg(madsim)]
+    if matches!(command, Command::Common(_) | Command::Coverage(_)) {
+        spin::limit(spin::Limits::default());
     }
     match command {
         Command::Common(command) => Ok(command.execute(&Store::default(), name())),

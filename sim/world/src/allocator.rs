@@ -9,6 +9,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ptr::{self, null_mut};
+use std::sync::atomic::{Ordering, compiler_fence};
 use std::sync::{Mutex, PoisonError};
 
 /// Sizes of small blocks are multiples of this, and so are their addresses.
@@ -47,6 +48,28 @@ thread_local! {
     // It has no destructor, so other destructors can still use it.
     static HEAP: Heap = const { Heap::new() };
     static TESTAMENT: Testament = const { Testament };
+    static IS_IN_SYSTEM: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Lets a signal handler allocate that never returns to the code which it has interrupted. That
+/// code may have left a free list half changed. False: it may hold a lock of `malloc`.
+pub(crate) fn abandon_heap() -> bool {
+    if IS_IN_SYSTEM.get() {
+        return false;
+    }
+    HEAP.with(|heap| heap.swap(&Heap::new()));
+    true
+}
+
+/// Makes a `call` of the system's allocator. The fences show the flag to a signal handler.
+#[inline]
+fn in_system<T>(call: impl FnOnce() -> T) -> T {
+    IS_IN_SYSTEM.set(true);
+    compiler_fence(Ordering::SeqCst);
+    let result = call();
+    compiler_fence(Ordering::SeqCst);
+    IS_IN_SYSTEM.set(false);
+    result
 }
 
 impl Heap {
@@ -85,7 +108,7 @@ impl Heap {
         }
         if length < size {
             // SAFETY: the layout is not empty.
-            (start, length) = (unsafe { System.alloc(CHUNK) }, CHUNK.size());
+            (start, length) = (unsafe { in_system(|| System.alloc(CHUNK)) }, CHUNK.size());
             if start.is_null() {
                 return start;
             }
@@ -132,7 +155,7 @@ unsafe impl GlobalAlloc for Allocator {
         match class_of(layout.size(), layout) {
             Some(class) => HEAP.with(|heap| heap.take(class)),
             // SAFETY: the caller's promise.
-            None => unsafe { System.alloc(layout) },
+            None => unsafe { in_system(|| System.alloc(layout)) },
         }
     }
 
@@ -142,7 +165,7 @@ unsafe impl GlobalAlloc for Allocator {
         unsafe {
             match class_of(layout.size(), layout) {
                 Some(class) => HEAP.with(|heap| heap.give(class, block)),
-                None => System.dealloc(block, layout),
+                None => in_system(|| System.dealloc(block, layout)),
             }
         }
     }
@@ -151,7 +174,7 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: the caller's promise; a block has the size of its layout at least.
         unsafe {
             if class_of(layout.size(), layout).is_none() {
-                return System.alloc_zeroed(layout);
+                return in_system(|| System.alloc_zeroed(layout));
             }
             let block = self.alloc(layout);
             if !block.is_null() {
@@ -166,7 +189,7 @@ unsafe impl GlobalAlloc for Allocator {
         // `layout`. A new block does not overlap it.
         unsafe {
             match (class_of(layout.size(), layout), class_of(size, layout)) {
-                (None, None) => System.realloc(block, layout, size),
+                (None, None) => in_system(|| System.realloc(block, layout, size)),
                 (old, new) if old == new => block,
                 (_, _) => {
                     let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));

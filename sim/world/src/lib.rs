@@ -85,6 +85,9 @@ pub mod signal;
 #[cfg(madsim)]
 mod slab;
 #[cfg(madsim)]
+#[doc(hidden)]
+pub mod spin;
+#[cfg(madsim)]
 pub mod system;
 #[cfg(madsim)]
 pub mod task;

@@ -62,6 +62,7 @@ pub fn add_alias(machine: MachineId, alias: &str) {
 ///
 /// # Panics
 /// If the machine already runs a process.
+#[track_caller]
 pub fn start<F>(machine: MachineId, boot: impl FnOnce() -> F + Send + 'static)
 where
     F: Future + Send + 'static,
@@ -74,10 +75,11 @@ where
     });
     let node = madsim.create_node().name(name).build();
     let process = world::with(|w| w.process_starts(machine, node.id()));
-    node.spawn(async move {
+    let main = Box::pin(async move {
         boot().await;
         end(process, End::Exit);
     });
+    node.spawn(crate::spin::counting_polls(main, std::panic::Location::caller()));
 }
 
 /// Kills the machine's process, as SIGKILL does. The machine stays on. Does nothing if none runs.

@@ -2,6 +2,7 @@
 //! the run.
 
 use std::future::Future;
+use std::panic::Location;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use rand::Rng as _;
 
 pub use madsim::task::yield_now;
 
+use crate::spin;
 use crate::time;
 use crate::world;
 
@@ -46,6 +48,7 @@ impl<T> Future for JoinHandle<T> {
 }
 
 /// Starts `future` as a new task.
+#[track_caller]
 pub fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -53,7 +56,7 @@ where
 {
     // Boxed, so that the executor's code is compiled once for each output, not for each future.
     let future: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(future);
-    JoinHandle(madsim::task::spawn(future))
+    JoinHandle(madsim::task::spawn(spin::counting_polls(future, Location::caller())))
 }
 
 /// Starts `future` as a detached task, unless the process is ending. Unlike [`spawn`], it may be

@@ -171,6 +171,7 @@ impl World {
         deadline: Instant,
         cx: &Context<'_>,
     ) -> Id<Timer> {
+        self.count_step();
         let machine = &self.machines[process.machine.0 as usize];
         let reading = deadline.0.saturating_sub(HEAD_START_NS);
         let at_ns = machine.clock.when(reading.saturating_add(machine.started_reading));

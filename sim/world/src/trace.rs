@@ -295,6 +295,7 @@ impl World {
         }
         let at_ns = self.now();
         self.trace.push(Event { at_ns, process, kind, a, b });
+        self.count_step();
         while let Some((_, seed)) = self.reseeds.pop_if(|(due_ns, _)| *due_ns <= at_ns) {
             self.reseed(seed);
         }

@@ -80,8 +80,14 @@ where
     }
     // madsim seeds the standard library's hash keys only once a thread, so each run needs its own.
     let thread = std::thread::Builder::new().name("world".into()).stack_size(STACK_BYTES);
-    let world = thread.spawn(move || execute(config, main));
-    match world.expect("the operating system gives the simulation one thread").join() {
+    let (running, ended) = std::sync::mpsc::channel();
+    let world = thread.spawn(move || {
+        let _running = running;
+        execute(config, main)
+    });
+    let world = world.expect("the operating system gives the simulation one thread");
+    crate::spin::watchdog::watch(&world, &ended);
+    match world.join() {
         Ok(finished) => finished,
         Err(panic) => std::panic::resume_unwind(panic),
     }
@@ -92,6 +98,7 @@ pub(crate) const STACK_BYTES: usize = 32 << 20;
 
 fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F::Output>> {
     crate::pulse::begin();
+    crate::spin::begin();
     let schedule = crate::rng::number(config.seed, "schedule", &[]);
     let runtime = Runtime::with_seed_and_config(schedule, madsim::Config::default());
     let program = async move {
@@ -325,6 +332,7 @@ impl World {
             self.run_after_borrow(action);
         }
         crate::pulse::beat(now);
+        crate::spin::watchdog::note_time(now);
         while self.armed.first().is_some_and(|at_ns| *at_ns <= now) {
             self.armed.pop_first();
         }
