@@ -563,16 +563,25 @@ impl Engine {
     /// itself: its hints may have been handed over since, and their objects deleted and collected.
     ///
     /// # Errors
-    /// [`WriteError::Closed`].
+    /// [`WriteError::Stalled`], [`WriteError::Closed`]: some hints are left.
     pub async fn drop_hints(&self) -> Result<u64, WriteError> {
+        /// Writes under way may add hints during a sync. Under load there are always more.
+        const PASSES_MAX: usize = 3;
         let mut dropped = 0;
-        loop {
-            dropped += self.shared.hints.remove_all();
+        for _ in 0..PASSES_MAX {
+            while let Err(error) = self.shared.hints.remove_all(&mut dropped) {
+                let sync_makes_room = matches!(error, WriteError::PendingFull { .. });
+                if !sync_makes_room && !mutant("dropping-hints-spins") {
+                    return Err(error);
+                }
+                self.synced().await?;
+            }
             self.synced().await?;
             if self.stats().hints == 0 {
-                return Ok(dropped);
+                break;
             }
         }
+        Ok(dropped)
     }
 }
 

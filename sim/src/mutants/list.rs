@@ -330,6 +330,7 @@ const RINGS: &[Bug] = &[
     ("only-the-planned-node-is-asked", "requests do not look for a replica that has not moved yet"),
     ("removed-node-keeps-its-data", "a node that was removed from the ring goes on to hold data"),
     ("removal-waits-for-the-disk", "a removed node serves reads until it has stored that ring"),
+    ("dropping-hints-spins", "a removed node with a full disk tries to drop its hints for ever"),
     ("lone-reply-needs-no-witness", "a removed node answers strict reads with R=1 by itself"),
     ("removed-node-is-not-fenced", "its replicas get new holders before all know of the removal"),
     ("removed-node-counts-in-reads", "the reply of a removed node counts in reads"),

@@ -191,23 +191,23 @@ impl HintStore {
         self.commits.with(|pending| remove(&mut self.lock(), pending, owner, key, digest))
     }
 
-    /// Removes all hints, as far as the log can note it now. Returns their number.
-    pub(super) fn remove_all(&self) -> u64 {
-        let mut removed = 0;
+    /// Removes all hints, and adds their number to `removed`.
+    ///
+    /// # Errors
+    /// [`WriteError`]: the log takes no more now, so the remaining hints are kept.
+    pub(super) fn remove_all(&self, removed: &mut u64) -> Result<(), WriteError> {
         loop {
             let step = self.commits.with(|pending| {
                 let mut hints = self.lock();
                 let some = hints.walk(None, HINT_STEP);
-                let is_removed = |((owner, key), _batch): &&(Position, u64)| {
+                for ((owner, key), _batch) in &some {
                     let digest = hints.get(owner, key).map_or(0, |hint| hint.object.digest());
-                    remove(&mut hints, pending, owner, key, digest) == Ok(true)
-                };
-                some.iter().take_while(is_removed).count()
-            });
-            removed += step as u64;
-            // Fewer than asked for: there are no more, or the log takes no more now.
+                    *removed += u64::from(remove(&mut hints, pending, owner, key, digest)?);
+                }
+                Ok::<_, WriteError>(some.len())
+            })?;
             if step < HINT_STEP {
-                return removed;
+                return Ok(());
             }
         }
     }

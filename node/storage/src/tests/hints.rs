@@ -383,3 +383,28 @@ proptest! {
         run(follow(steps));
     }
 }
+
+#[test]
+fn hints_are_dropped_only_while_the_disk_has_room() {
+    run(async {
+        let dir = temp_dir();
+        // The ends of all hints do not fit into the log at once.
+        let small = Options {
+            batch_bytes_max: 4096,
+            pending_bytes_max: 8192,
+            record_bytes_max: 4096,
+            ..plain()
+        };
+        let engine = open(dir.path(), small).await;
+        for n in 0..600 {
+            hint(&engine, "n2", n, object("old"), 1).await;
+        }
+        engine.shared.commits.reserve_missing("no space");
+        let refused = engine.drop_hints().await;
+        assert!(matches!(refused, Err(WriteError::Stalled { .. })), "{refused:?}");
+        assert_eq!(engine.stats().hints, 600);
+
+        engine.shared.commits.reserve_held();
+        assert_eq!(engine.drop_hints().await, Ok(600));
+    });
+}
