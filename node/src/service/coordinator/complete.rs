@@ -10,6 +10,7 @@ use crate::domain::quorum::Level;
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::GetStanding;
+use crate::runtime::time;
 use crate::service::calls;
 use crate::service::replica::requests::AnsweredHere;
 
@@ -51,6 +52,9 @@ impl Coordinator {
                 let counts =
                     was_complete && reply.is_ok() && self.is_complete(head, partition, node).await;
                 return (node, reply.ok().filter(|_| counts));
+            }
+            if time::now() >= head.deadline {
+                return (node, None);
             }
         }
     }
