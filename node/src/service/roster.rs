@@ -9,7 +9,7 @@
 //! It also holds the newest [generation](super::generation) of each data folder that the members
 //! have had. So an older copy of a folder is recognized even after all nodes were stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ use super::gossip::Gossip;
 use crate::domain::causality::NodeId;
 use crate::domain::event;
 use crate::domain::formats::FormatLevel;
-use crate::domain::membership::{Health, MemberInfo, View};
+use crate::domain::membership::{Health, MemberInfo};
 use crate::rpc::identity::{LocalInfo, Sighting};
 use crate::runtime::fs::{self, File, OpenMode};
 use crate::runtime::{mutant, time};
@@ -146,20 +146,11 @@ pub(crate) async fn follow_and_tell(
             note_seen(&mut seen, &saved, &view.info);
         }
         seen.values().copied().for_each(&tell);
-        let heard = heard.iter().filter(|view| view.health != Health::Unknown);
-        let mut members: BTreeMap<&str, &MemberInfo> = BTreeMap::new();
-        for node in view.owners() {
-            let name = view.name(node);
-            let old = saved.iter().find(|member| *member.name == *name);
-            members.extend(old.map(|member| (name, member)));
-        }
-        let (spares, proxies): (Vec<&View>, Vec<&View>) =
-            heard.partition(|view| view.info.vnodes > 0);
-        members.extend(spares.into_iter().map(|view| (&*view.info.name, &view.info)));
-        let missing = MEMBERS_MIN.saturating_sub(members.len());
-        members.extend(proxies.into_iter().take(missing).map(|v| (&*v.info.name, &v.info)));
-        let owners = view.owners().into_iter().map(|node| view.name(node));
-        let unknown: Vec<&str> = owners.filter(|name| !members.contains_key(name)).collect();
+        let owners: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
+        let known = heard.iter().filter(|view| view.health != Health::Unknown);
+        let members = members_to_save(&owners, known.map(|view| &view.info).collect(), &saved);
+        let unknown: Vec<&str> =
+            owners.into_iter().filter(|name| !members.contains_key(name)).collect();
         let members: Vec<MemberInfo> = members.into_values().cloned().collect();
         let is_due = seen != saved_seen && time::now().since(saved_at) >= SAVE_GENERATIONS_EVERY;
         if is_due || members.iter().map(place).ne(saved.iter().map(place)) {
@@ -176,6 +167,31 @@ pub(crate) async fn follow_and_tell(
             event::OwnerSavedEarly { unknown: unknown.len() }.note();
         }
     }
+}
+
+/// The members for the file, by name. A `saved` one stays while gossip has not `heard` it: after
+/// the next restart, it may be the only one that runs.
+fn members_to_save<'a>(
+    owners: &[&str],
+    heard: Vec<&'a MemberInfo>,
+    saved: &'a [MemberInfo],
+) -> BTreeMap<&'a str, &'a MemberInfo> {
+    let heard_names: BTreeSet<&str> = heard.iter().map(|member| &*member.name).collect();
+    let mut members = BTreeMap::new();
+    let mut candidates = heard;
+    for member in saved {
+        if owners.contains(&&*member.name) {
+            members.insert(&*member.name, member);
+        } else if !heard_names.contains(&*member.name) && !mutant("unheard-members-are-not-saved") {
+            candidates.push(member);
+        }
+    }
+    let (spares, proxies): (Vec<_>, Vec<_>) =
+        candidates.into_iter().partition(|member| member.vnodes > 0);
+    members.extend(spares.into_iter().map(|member| (&*member.name, member)));
+    let missing = MEMBERS_MIN.saturating_sub(members.len());
+    members.extend(proxies.into_iter().take(missing).map(|member| (&*member.name, member)));
+    members
 }
 
 /// Notes the generation of a `live` member. If it had another folder in `before`, that folder is
@@ -313,5 +329,17 @@ mod tests {
             }
         })
         .unwrap();
+    }
+
+    #[test]
+    fn a_saved_member_stays_until_it_is_heard_or_a_heard_proxy_takes_its_place() {
+        let saved = [member("owner", 1), member("proxy", 0), member("spare", 1)];
+        let after_hearing = |heard: &[MemberInfo]| -> Vec<MemberInfo> {
+            let members = members_to_save(&["owner"], heard.iter().collect(), &saved);
+            members.into_values().cloned().collect()
+        };
+        assert_eq!(after_hearing(&[]), saved);
+        let newer = [member("owner", 2), member("second-proxy", 0), member("spare", 2)];
+        assert_eq!(after_hearing(&newer), newer);
     }
 }

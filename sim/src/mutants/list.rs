@@ -277,6 +277,7 @@ const MEMBERSHIP: &[Bug] = &[
     ("forgotten-proxy-is-not-reported", "a node that missed a proxy's death gets no second report"),
     ("forgotten-proxy-stays-out", "a proxy that was forgotten is never a member again"),
     ("generations-are-not-saved", "a restart forgets how new the folders of others are"),
+    ("unheard-members-are-not-saved", "a restart forgets the spare nodes that are down"),
     ("older-folder-is-trusted", "a node that starts on an older copy of its folder trusts it"),
 ];
 
