@@ -454,6 +454,7 @@ const REGISTERS: &[Bug] = &[
     ("floor-needs-a-disk", "a proposer with a full disk gives out ETags below an imported one"),
     ("proposer-needs-no-lease", "a proposer that has missed an import keeps its ballot"),
     ("import-waits-for-no-lease", "an import does not wait for a proposer that it cannot reach"),
+    ("import-trusts-an-old-ring", "an import raises the ETags only at former replicas"),
     ("collected-ballots-are-forgotten", "an acceptor has no floor"),
     ("promises-stay-for-ever", "a register that has only a promise is never collected"),
     ("expiry-of-a-register-is-not-written", "each node hides an expired register by its own clock"),

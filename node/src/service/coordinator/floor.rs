@@ -24,6 +24,7 @@ use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::floor::RaiseFloor;
 use crate::rpc::message::register::GetStanding;
+use crate::rpc::message::ring::GetMoves;
 use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
@@ -93,7 +94,8 @@ impl Coordinator {
     ) -> (NodeIndex, Raise) {
         let raise = match view.peer(node) {
             Some(peer) => match calls::call(peer, head, &RaiseFloor(floor)).await {
-                Ok(()) => Raise::Durable,
+                Ok(()) if self.has_no_newer_ring(view, node, head).await => Raise::Durable,
+                Ok(()) => Raise::Failed,
                 Err(_) if peer.level().is_some_and(|level| level < FormatLevel::CATALOG) => {
                     Raise::Unknown
                 }
@@ -105,6 +107,20 @@ impl Coordinator {
             },
         };
         (node, raise)
+    }
+
+    /// True if `node` confirms that it has no newer ring than `view`. Under a newer one, it may
+    /// have handed its replicas over before it got the floor.
+    async fn has_no_newer_ring(&self, view: &View, node: NodeIndex, head: RequestHead) -> bool {
+        let Some(peer) = view.peer(node).filter(|_| !mutant("import-trusts-an-old-ring")) else {
+            return true;
+        };
+        let Ok(moves) = calls::call(peer, head, &GetMoves).await else { return false };
+        let is_newer = moves.ring > view.ring().number();
+        if is_newer {
+            self.cluster.note_newer_ring(view.name(node));
+        }
+        !is_newer
     }
 
     /// The highest floor among the live replicas of `key`.
