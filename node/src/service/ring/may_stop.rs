@@ -11,7 +11,7 @@ use super::RingKeeper;
 use super::condition::Condition;
 use crate::domain::quorum::{Level, Need, Slots};
 use crate::domain::register::tally::majorities;
-use crate::domain::ring::{DatacenterId, PartitionId, Ring};
+use crate::domain::ring::{DatacenterId, PartitionId, Ring, RingNumber};
 use crate::runtime::mutant;
 
 impl RingKeeper {
@@ -47,11 +47,20 @@ impl RingKeeper {
         needs: impl FnOnce(&Ring, DatacenterId) -> Vec<Need>,
     ) -> Option<Vec<String>> {
         let view = self.view();
+        let own = view.ring().number();
+        let heard = self.gossip.newest_ring().filter(|(_, at)| self.gossip.live(at).is_some());
+        if let Some(reason) = why_outdated(own, heard.map(|(ring, _)| ring)) {
+            return Some(vec![reason]);
+        }
         let node = view.ring().index_of(name).filter(|node| view.owners().contains(node))?;
         let mut reasons = Vec::new();
         let mut missing = BTreeSet::new();
         let names: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
         let (all, mut conditions) = join(self.all_moves(), self.conditions(names)).await;
+        let newest = all.iter().filter_map(|(_, moves)| Some(moves.as_ref()?.ring)).max();
+        if let Some(reason) = why_outdated(own, newest) {
+            return Some(vec![reason]);
+        }
         for (other, moves) in all.into_iter().filter(|(other, _)| other != name) {
             let unverified = moves.map(|moves| moves.unverified);
             let Some(why) = why_missing(unverified, conditions.remove(&other)) else { continue };
@@ -87,6 +96,12 @@ impl RingKeeper {
     }
 }
 
+/// Why this node cannot tell who holds data, if the `newest` ring of the others is not its `own`.
+fn why_outdated(own: RingNumber, newest: Option<RingNumber>) -> Option<String> {
+    let newer = newest.filter(|newest| *newest > own)?;
+    Some(format!("the node that was asked lacks ring {newer}: try again, or ask another one"))
+}
+
 /// Why a node does not count as a replica, by its two reports. `None`: it counts.
 fn why_missing(unverified: Option<u32>, condition: Option<Condition>) -> Option<String> {
     let Some((unverified, condition)) = unverified.zip(condition) else {
@@ -118,5 +133,14 @@ mod tests {
         ] {
             assert_eq!(why_missing(unverified, condition).as_deref(), expected);
         }
+    }
+
+    #[test]
+    fn only_a_newer_ring_elsewhere_makes_the_answer_unknown() {
+        let own = RingNumber::FIRST.next();
+        for newest in [None, Some(RingNumber::FIRST), Some(own)] {
+            assert_eq!(why_outdated(own, newest), None);
+        }
+        assert!(why_outdated(own, Some(own.next())).unwrap().contains("lacks ring 3"));
     }
 }
