@@ -271,6 +271,10 @@ const MEMBERSHIP: &[Bug] = &[
     ("reports-outweigh-heartbeats", "a member is declared down though its heartbeat just came"),
     ("down-members-stay-down", "a member that was down is never up again"),
     ("old-heartbeat-is-a-sign-of-life", "a heartbeat that is heard again counts as a sign of life"),
+    (
+        "late-heartbeat-is-a-sign-of-life",
+        "a dead node's last heartbeat comes late, and marks it up",
+    ),
     ("no-member-helps-to-ping", "a silent member is not pinged through others"),
     ("own-pause-is-not-noticed", "after a pause, a node blames the others for the silence"),
     ("goodbye-is-ignored", "a member that stops is taken for live"),

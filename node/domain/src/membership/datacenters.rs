@@ -20,12 +20,32 @@ use super::Machine;
 use super::members::Entry;
 use super::probing::Probe;
 use super::types::{Effects, Health};
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
 /// A member tells one of another datacenter what it knows each time that this many rounds passed.
 const FAR_ROUNDS: u64 = 5;
 
+/// The most heartbeats that a member sends only to other datacenters before it dies. Each pong has
+/// a new one. A member that runs has soon sent more.
+const LATE_BEATS_MAX: u64 = 3;
+
 impl Machine {
+    /// True if the newest heartbeat of a member in the own datacenter may be from before its death,
+    /// and have come back through another datacenter. A member that runs raises its heartbeat in
+    /// each interval, so its silence here is too long for so few of them.
+    pub(super) fn is_late(&self, hash: u64, now: Instant) -> bool {
+        let Some(entry) = self.members.get(hash) else { return false };
+        if entry.is_far || !entry.arrivals.heard || entry.record.version.beat.stopped() {
+            return false;
+        }
+        let silence = now.since(entry.arrivals.last);
+        (1..=LATE_BEATS_MAX).contains(&entry.late_beats)
+            && silence > self.options.interval * (entry.late_beats as u32 + 1)
+            && self.members.values().any(|other| other.is_far)
+            && !mutant("late-heartbeat-is-a-sign-of-life")
+    }
+
     /// True if a member of another datacenter gets a summary in this round. Each member has other
     /// rounds for it. A process that joins asks in each round.
     pub(super) fn is_far_round(&self) -> bool {

@@ -38,6 +38,9 @@ pub(super) struct Entry {
     pub(super) health_since: Instant,
     /// When its heartbeats arrived.
     pub(super) arrivals: Arrivals,
+    /// The heartbeats by which its version has risen since the last arrival. They came
+    /// [late](super::Machine::is_late), and are no sign of life.
+    pub(super) late_beats: u64,
     /// The silence limit and the last arrival that it was computed from. Each member is checked
     /// about ten times between two arrivals.
     silence_limit: Option<((Instant, bool), Duration)>,
@@ -60,6 +63,7 @@ impl Entry {
             health,
             health_since: now,
             arrivals: Arrivals::new(now),
+            late_beats: 0,
             silence_limit: None,
             probe: Probe::Idle,
             next_check: now,

@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use rand::Rng;
 
 use super::members::Slot;
+use super::round::Source;
 use super::types::{Effects, Health};
 use super::wire::{Message, Version};
 use super::{Machine, SPREAD_MAX, sample};
@@ -264,7 +265,7 @@ impl Machine {
         out: &mut Effects,
     ) {
         self.drop_placeholder(target);
-        self.receive_version(target, version, now, out);
+        self.receive_version(target, version, Source::Itself, now, out);
         if event::ARE_READ
             && origin == self.own_hash
             && self.members.get(target).is_some_and(|entry| {

@@ -62,6 +62,15 @@ pub(super) enum Compared {
     RecordMissing,
 }
 
+/// How the version of a member has come here.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// In a datagram or a pong of that member, so it is fresh.
+    Itself,
+    /// From what another member knows, so it may be old.
+    Hearsay,
+}
+
 /// Content of an answer, most important first. It may take several datagrams.
 #[derive(Default)]
 struct Reply {
@@ -238,7 +247,8 @@ impl Machine {
         if !header.announced {
             return false;
         }
-        let compared = self.receive_version(header.sender, header.version, now, out);
+        let compared =
+            self.receive_version(header.sender, header.version, Source::Itself, now, out);
         if matches!(compared, Compared::RecordMissing) {
             return true;
         }
@@ -286,7 +296,7 @@ impl Machine {
             if self.ignores_hearsay(hash, version) {
                 continue;
             }
-            match self.receive_version(hash, version, now, out) {
+            match self.receive_version(hash, version, Source::Hearsay, now, out) {
                 Compared::Same => {}
                 Compared::SenderIsBehind { beats, known } => newer.push((beats, hash, known)),
                 Compared::SenderLacksRecord => records.push(hash),
@@ -311,6 +321,7 @@ impl Machine {
         &mut self,
         hash: u64,
         version: Version,
+        source: Source,
         now: Instant,
         out: &mut Effects,
     ) -> Compared {
@@ -337,9 +348,14 @@ impl Machine {
             let beats = known.beat.heartbeat() - version.beat.heartbeat();
             return Compared::SenderIsBehind { beats, known };
         }
-        if version.beat > known.beat || mutant("old-heartbeat-is-a-sign-of-life") {
+        let is_confirmed = source == Source::Itself && entry.late_beats > 0;
+        if version.beat > known.beat || is_confirmed || mutant("old-heartbeat-is-a-sign-of-life") {
             entry.record.version = version;
-            self.note_alive(hash, version.beat, now, out);
+            let beats = version.beat.heartbeat() - known.beat.heartbeat();
+            entry.late_beats = entry.late_beats.saturating_add(beats);
+            if source == Source::Itself || !self.is_late(hash, now) {
+                self.note_alive(hash, version.beat, now, out);
+            }
         }
         Compared::Same
     }
@@ -412,7 +428,7 @@ impl Machine {
             let is_missing = if hash == self.own_hash {
                 self.receive_own_version(version, None, now, out)
             } else {
-                let compared = self.receive_version(hash, version, now, out);
+                let compared = self.receive_version(hash, version, Source::Hearsay, now, out);
                 matches!(compared, Compared::RecordMissing)
             };
             if is_missing {
@@ -455,7 +471,7 @@ impl Machine {
             None => self.add_member(hash, record, header, now, out),
             Some(known) if known.info.name != record.info.name => self.counters.refused += 1,
             Some(known) if known.version.incarnation >= record.version.incarnation => {
-                self.receive_version(hash, record.version, now, out);
+                self.receive_version(hash, record.version, Source::Hearsay, now, out);
             }
             Some(_) => self.replace_record(hash, record, header, now, out),
         }

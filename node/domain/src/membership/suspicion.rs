@@ -81,6 +81,7 @@ impl Machine {
     pub(super) fn note_alive(&mut self, hash: u64, beat: Beat, now: Instant, out: &mut Effects) {
         let Some(entry) = self.members.get_mut(hash) else { return };
         entry.probe = Probe::Idle;
+        entry.late_beats = 0;
         entry.reports.clear();
         self.suspects.remove(&hash);
         if beat.stopped() && !mutant("goodbye-is-ignored") {

@@ -1,6 +1,6 @@
 //! Slow links between datacenters make no member down, and a dead link makes it unreachable.
 
-use super::net::{Net, info};
+use super::net::{Net, address, info};
 use crate::membership::Health;
 
 /// Starts `near` nodes in datacenter "here" and then `far` nodes in "there", with slow links
@@ -114,4 +114,36 @@ fn a_member_that_only_one_remembers_is_found_wherever_it_was() {
         net.run_ms(45_000);
         assert_eq!(net.nodes[0].machine.health(&gone.name), expected, "{datacenter}");
     }
+}
+
+#[test]
+fn last_heartbeat_that_returns_from_another_datacenter_revives_no_member() {
+    for seed in 0..10 {
+        let mut net = two_datacenters(3, 3, seed);
+        net.cuts.extend([0, 1].into_iter().flat_map(|to| (3..6).map(move |from| (from, to))));
+        // Only node 3 gets the heartbeat in this pong.
+        net.call(2, |machine, _, out| machine.receive_ping(0, address(3), out));
+        net.crash(2);
+        net.run_ms(8_000);
+        assert_eq!([0, 1].map(|slot| net.health(slot, 2)), [Health::Down; 2], "seed {seed}");
+
+        net.cuts.clear();
+        net.run_ms(40_000);
+        let near_downs = net.downs(2).iter().filter(|(_, slot)| *slot < 2).count();
+        assert_eq!(near_downs, 2, "seed {seed}: it was up in between");
+        assert_eq!([3, 4, 5].map(|slot| net.health(slot, 2)), [Health::Down; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn paused_member_is_up_again_even_where_only_others_hear_it() {
+    let mut net = two_datacenters(3, 3, 1);
+    net.pause(2, 10_000);
+    net.run_ms(9_900);
+    assert_eq!([0, 1].map(|slot| net.health(slot, 2)), [Health::Down; 2]);
+    net.cuts.insert((2, 0));
+    net.run_ms(1_100);
+    assert_eq!(net.health(1, 2), Health::Up);
+    net.run_ms(4_000);
+    assert_eq!(net.health(0, 2), Health::Up);
 }
