@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::join;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::buckets::WINDOW_MAX;
 use super::complete::Counted;
@@ -24,6 +24,7 @@ use crate::domain::key::{Key, Token};
 use crate::domain::listing::bucket::{BucketListing, Cursor};
 use crate::domain::listing::census::{Usage, visible_bytes};
 use crate::domain::quorum::{Level, ReadAnswer};
+use crate::domain::refusal::Refusal;
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::extension::GetCensus;
@@ -33,8 +34,12 @@ use crate::runtime::time::{self, Instant};
 /// The bytes of one page of a listing that counts.
 const PAGE_BYTES: u32 = 256 << 10;
 
-/// Partitions whose census is requested at once. The default ring takes four round trips.
-const CENSUSES_MAX: usize = 256;
+/// Partitions whose census is requested at once. The default ring takes one round trip.
+const CENSUSES_MAX: usize = 1024;
+
+/// The requests for a census that all counts together have open at a replica: one for objects and
+/// one for registers in each such partition. That leaves half of a connection's calls to others.
+pub(super) const CENSUS_CALLS_MAX: usize = 2 * CENSUSES_MAX;
 
 /// The buckets and keys that are counted.
 pub(crate) struct Scope<'a> {
@@ -99,7 +104,8 @@ impl Coordinator {
             (0..view.ring().partitions()).map(|at| view.ring().token_range(PartitionId(at)));
         let partitions =
             stream::iter(ranges.collect::<Vec<_>>()).map(|range| count.partition(range));
-        partitions.buffer_unordered(CENSUSES_MAX).try_collect::<()>().await?;
+        let at_once = if mutant("censuses-take-four-round-trips") { 256 } else { CENSUSES_MAX };
+        partitions.buffer_unordered(at_once).try_collect::<()>().await?;
         Ok(count.found.into_inner().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -126,7 +132,9 @@ impl Count<'_> {
             coordinator
                 .pages(head, last, (level, Counted::Verified), request, |_, census| Some(census))
         };
+        let place = self.place_for_call(head).await.map_err(ScanError::Refused)?;
         let censuses = coordinator.repeat_if_resized(ask).await.map_err(ScanError::Refused)?;
+        drop(place);
         let Some(buckets) = by_bucket(&censuses) else {
             let _place = self.listings.acquire().await;
             return self.scan(first, last).await.map(|()| censuses.into());
@@ -162,7 +170,9 @@ impl Count<'_> {
             |replica| coordinator.reply_of_voter(head, last, GetCensus { replica, token: last });
         let ask =
             || coordinator.gather(head, last, &[Level::Global], ask, |_, census| Some(census));
+        let Ok(place) = self.place_for_call(head).await else { return uncounted };
         let Ok(censuses) = coordinator.repeat_if_resized(ask).await else { return uncounted };
+        drop(place);
         let buckets = by_bucket(&censuses);
         for bucket in std::mem::take(&mut uncounted) {
             let usages = buckets.as_ref().map(|all| all.get(bucket).map_or(&[][..], Vec::as_slice));
@@ -181,6 +191,14 @@ impl Count<'_> {
             }
         }
         uncounted
+    }
+
+    /// Waits for one of the [`CENSUS_CALLS_MAX`] places, until the deadline of `head`.
+    async fn place_for_call(&self, head: RequestHead) -> Result<SemaphorePermit<'_>, Refusal> {
+        match time::timeout_at(head.deadline, self.coordinator.census_calls.acquire()).await {
+            Ok(Ok(place)) => Ok(place),
+            Ok(Err(_)) | Err(time::Elapsed) => Err(Refusal::Overloaded { retry_after_ms: 1_000 }),
+        }
     }
 
     /// Counts one bucket of a partition by listing it.

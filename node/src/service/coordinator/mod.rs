@@ -149,6 +149,7 @@ pub struct Coordinator {
     metrics: Arc<Metrics>,
     timeouts: Timeouts,
     background: Arc<Semaphore>,
+    census_calls: Semaphore,
     /// When a key with many siblings was last logged, in nanoseconds of the monotonic clock; 0:
     /// never.
     warned_ns: AtomicU64,
@@ -178,6 +179,7 @@ impl Coordinator {
             metrics,
             timeouts,
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
+            census_calls: Semaphore::new(census::CENSUS_CALLS_MAX),
             warned_ns: AtomicU64::new(0),
             slow_log: SlowLog::default(),
             hot_keys: HotKeys::default(),
