@@ -63,8 +63,8 @@ use crate::oracle::{Check, Ledger};
 ///
 /// In an outage the bound is 8 intervals in the node's own datacenter, if two core nodes are there.
 /// It is 15 after irregular heartbeats: a start, pause or isolation within 12 intervals, or a bad
-/// link or more than two faults within 32. It stays at 45 if heartbeats have lately come through
-/// another datacenter.
+/// link or more than two faults within 32. After a start, only the intervals count in which
+/// heartbeats could arrive. It stays at 45 if they have lately come through another datacenter.
 const FOUND: Check = Check::liveness(8, "failure-detection");
 /// No node marks a running process down.
 const MISTAKEN: Check = Check::safety(8, "false-positive");

@@ -237,7 +237,33 @@ impl Watch<'_> {
             .any(|d| core.nodes.iter().chain([&node]).any(|at| is_of(d, at)));
         let gaps: BTreeSet<u64> = within(REMEMBERED_INTERVALS).map(|d| d.end_ns).collect();
         let was_bad = within(REMEMBERED_INTERVALS).any(|d| d.fault.what == Effect::LinkBad);
-        !is_fresh && !was_bad && gaps.len() <= GAPS_MAX
+        let start = Span { from_ns: core.from_ns, to_ns: core.from_ns };
+        let is_young = self.running(start).any(|observer| {
+            core.nodes.contains(&observer.node)
+                && self.has_heard_little(observer, node, core.from_ns)
+        });
+        !is_fresh && !is_young && !was_bad && gaps.len() <= GAPS_MAX
+    }
+
+    /// True if faults have hidden `node` from `observer`, and left it under [`FRESH_INTERVALS`]
+    /// of heartbeats from its start to `at_ns`. A detector learns from heartbeats, not from time.
+    fn has_heard_little(&self, observer: &Process, node: NodeNo, at_ns: u64) -> bool {
+        let hides = |d: &&Disturbance| {
+            d.start_ns < at_ns
+                && d.end_ns > observer.start_ns
+                && (d.fault.silences(node.into())
+                    || d.fault.silences(observer.node.into())
+                    || d.fault == Effect::LinkCut.on_link(node, observer.node))
+        };
+        let mut hidden: Vec<&Disturbance> = self.disturbances.iter().filter(hides).collect();
+        hidden.sort_by_key(|d| d.start_ns);
+        let (mut heard_ns, mut since_ns) = (0, observer.start_ns);
+        for fault in &hidden {
+            heard_ns += fault.start_ns.saturating_sub(since_ns);
+            since_ns = since_ns.max(fault.end_ns);
+        }
+        heard_ns += at_ns.saturating_sub(since_ns);
+        !hidden.is_empty() && heard_ns < FRESH_INTERVALS * self.membership.interval_ns
     }
 
     /// The first belief of `observer` about `node` in `span` that is not right, in words.

@@ -214,3 +214,14 @@ fn a_wait_gets_more_time_only_for_what_happened_to_its_nodes() {
         assert_eq!(judge(what, 7_501, &[fault], None), expected, "{what:?}, {fault:?}");
     }
 }
+
+#[test]
+fn a_detector_is_young_until_it_could_hear_twelve_intervals_of_heartbeats() {
+    for (from, to_ms, expected) in
+        [(3, 4_301, "ok"), (3, 4_300, "violation"), (2, 4_301, "violation")]
+    {
+        let cut = during(500, to_ms, Effect::LinkCut.on_link(node(from), node(1)));
+        let run = phase("1>3:down@6000 2>3:down@6000", &[cut]);
+        assert_eq!(verdict(&run, "failure-detection"), expected, "{cut:?}");
+    }
+}
