@@ -1,6 +1,6 @@
 //! Evidence about the buckets that were created during a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::machine::NodeNo;
 use crate::plan::extras::Conflicts;
@@ -12,6 +12,8 @@ pub(crate) struct Policies {
     pub(crate) requests: Vec<Request>,
     /// What all nodes said of each bucket after healing. Empty: the run was cut short.
     pub(crate) finals: Vec<(u32, Result<Conflicts, String>)>,
+    /// The buckets whose write after healing had less time than the WAN takes.
+    pub(crate) hurried: BTreeSet<u32>,
     /// For each bucket and key with a plain write in a linearizable bucket: true if it has a value
     /// after healing, or a quarantine has values.
     pub(crate) kept: BTreeMap<(u32, u32), bool>,

@@ -8,6 +8,9 @@
 //! that is not linearizable.
 //!
 //! Exemption `data-lost`: A node lost data after the write. This applies only to `policy-kept`.
+//!
+//! Exemption `short-timeout`: The write of `policy-settled` is linearizable, and has used up a
+//! timeout of less than three WAN round trips. All nodes must still name one policy.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +49,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             found
                 .report(check, Violation { point, key: None, ops: Vec::new(), explanation, story });
         };
-        found.count(SETTLED, None);
+        found.count(SETTLED, evidence.policies.hurried.contains(bucket).then_some("short-timeout"));
         let policy = match settled {
             Ok(policy) => *policy,
             Err(why) => {

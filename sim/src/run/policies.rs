@@ -22,6 +22,7 @@ use crate::dice::Dice;
 use crate::events;
 use crate::machine::NodeNo;
 use crate::observed::policies::{Policies, Request, What};
+use crate::plan::Plan;
 use crate::plan::extras::{Conflicts, Creation};
 
 /// The names of the buckets begin with this.
@@ -36,6 +37,8 @@ const CREATE_WITHIN: Duration = Duration::from_secs(10);
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);
 /// The writes of one client.
 const WRITES: u64 = 8;
+/// The round trips between datacenters that the manual gives for a linearizable write.
+const WAN_ROUND_TRIPS: u64 = 3;
 
 /// The operators and clients of a run, and what they have seen.
 pub(super) struct Workload {
@@ -50,13 +53,19 @@ pub(super) struct Workload {
 struct Users {
     cluster: Arc<Cluster>,
     requests: Arc<Mutex<Vec<Request>>>,
+    /// See [`Policies::hurried`].
+    hurried: Arc<Mutex<BTreeSet<u32>>>,
 }
 
 impl Workload {
     /// Starts the creations, whose times count from `start_ns`. `None`: the plan has none.
     pub(super) fn begin(cluster: &Arc<Cluster>, start_ns: u64) -> Option<Self> {
         cluster.plan.extras.creations.first()?;
-        let users = Users { cluster: Arc::clone(cluster), requests: Arc::default() };
+        let users = Users {
+            cluster: Arc::clone(cluster),
+            requests: Arc::default(),
+            hurried: Arc::default(),
+        };
         let machines =
             [0, 1].map(|at| add_machine(&format!("bucket user {at}"), FIRST_MACHINE + at));
         let racing = users.clone();
@@ -123,6 +132,7 @@ impl Workload {
         Policies {
             requests,
             finals: self.finals,
+            hurried: std::mem::take(&mut *lock(&self.users.hurried)),
             kept: self.kept,
             acks_after_sync: plan.settings.sync_always,
             removes_nodes: plan
@@ -151,7 +161,8 @@ impl Users {
                 if time::now() >= at(plan.length.faults_ms) {
                     return;
                 }
-                self.write(bucket, writer, writer.0, die.pick(&["one", "quorum", "quorum"])).await;
+                let query = [("w", die.pick(&["one", "quorum", "quorum"]))];
+                self.write(bucket, writer, writer.0, &query, self.patience()).await;
                 self.read(bucket, die.pick(&plan.node_numbers()), writer.0).await;
                 time::sleep(Duration::from_millis(die.magnitude(1, 2_000))).await;
             }
@@ -180,7 +191,17 @@ impl Users {
         }
         // The clients' keys may be at the limit of siblings.
         let unused = (starling_world::now() / 1_000_000) as u32;
-        let is_open = self.write(bucket, first, unused, "quorum").await != What::NotAcked;
+        let timeout_ms = budget::request_max_ms(&self.cluster.plan);
+        let query = [("w", "quorum"), ("timeout_ms", &timeout_ms.to_string())];
+        let (within, began) = (Duration::from_millis(budget::give_up_ms(timeout_ms)), time::now());
+        let mut is_open = self.write(bucket, first, unused, &query, within).await != What::NotAcked;
+        if !is_open
+            && told == Some(Conflicts::Linearizable)
+            && had_too_little_time(&self.cluster.plan, time::now().since(began))
+        {
+            lock(&self.hurried).insert(bucket);
+            is_open = true;
+        }
         told.filter(|_| is_open).ok_or_else(|| format!("{first} takes no write for it"))
     }
 
@@ -225,10 +246,17 @@ impl Users {
         self.record(bucket, node, what, start_ns)
     }
 
-    async fn write(&self, bucket: u32, node: NodeNo, key: u32, w: &str) -> What {
+    async fn write(
+        &self,
+        bucket: u32,
+        node: NodeNo,
+        key: u32,
+        query: &[(&str, &str)],
+        within: Duration,
+    ) -> What {
         let start_ns = starling_world::now();
-        let target = kv_target(&format!("{PREFIX}{bucket}"), &key.to_string(), &[("w", w)]);
-        let what = match self.send(node, client::Request::put(target, "1"), self.patience()).await {
+        let target = kv_target(&format!("{PREFIX}{bucket}"), &key.to_string(), query);
+        let what = match self.send(node, client::Request::put(target, "1"), within).await {
             (200, body, has_etag) => What::Written {
                 key,
                 has_etag,
@@ -280,4 +308,35 @@ impl Users {
 
 fn policy_in(body: &Value) -> Option<Conflicts> {
     serde_json::from_value(body["conflicts"].clone()).ok()
+}
+
+/// True if a linearizable write that `took` so long has used up the longest timeout that the nodes
+/// allow, and its round trips between datacenters can take longer.
+fn had_too_little_time(plan: &Plan, took: Duration) -> bool {
+    let Some(wan) = plan.links.across_datacenters else { return false };
+    let timeout = Duration::from_millis(budget::request_max_ms(plan));
+    took >= timeout && timeout < Duration::from_micros(2 * WAN_ROUND_TRIPS * wan.delay_max_us)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Link;
+
+    #[test]
+    fn only_a_write_that_times_out_within_three_wan_round_trips_had_too_little_time() {
+        let mut plan = crate::plan::draw(1);
+        plan.clients.clear();
+        plan.settings.request_timeout_ms = 600;
+        for (delay_us, took_ms, expected) in [
+            (Some(100_001), 600, true),
+            (Some(100_000), 600, false),
+            (Some(100_001), 599, false),
+            (None, 600, false),
+        ] {
+            let link = |delay_max_us| Link { delay_max_us, ..plan.links.within_zone };
+            plan.links.across_datacenters = delay_us.map(link);
+            assert_eq!(had_too_little_time(&plan, Duration::from_millis(took_ms)), expected);
+        }
+    }
 }
