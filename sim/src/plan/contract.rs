@@ -64,6 +64,12 @@ impl Plan {
         })
     }
 
+    /// True if the ring may have to go on without a majority of its voters' promises.
+    #[cfg(madsim)]
+    pub(crate) fn may_lose_voters(&self) -> bool {
+        !self.is_within_budget() || self.changes.iter().any(|change| !change.lost.is_empty())
+    }
+
     /// The nodes that may lose their directories, and those that may lose any data.
     fn losses(&self) -> (BTreeSet<NodeNo>, BTreeSet<NodeNo>) {
         let mut replaced: BTreeSet<_> =

@@ -118,6 +118,9 @@ impl Changes {
                 let began_ns = starling_world::now();
                 *lock(&begins) = Some((place, began_ns));
                 change.lost.iter().for_each(|node| world.await_given_up(*node));
+                if plan.may_lose_voters() {
+                    change.remove.iter().for_each(|node| world.await_given_up(*node));
+                }
                 let autojoin = is_autojoin(&plan, change);
                 let making = async {
                     if autojoin && place > 0 {

@@ -32,7 +32,8 @@ impl Faults {
     }
 
     /// Empties the disk of the lost `node` whenever it asks for that. A fault may bring its old
-    /// directory back, or hide the new ring from its first start.
+    /// directory back, or hide the new ring from its first start. A removed node counts as lost
+    /// once the ring has lost its voters.
     pub(in crate::run) fn await_given_up(&self, node: NodeNo) {
         self.at_each_end(node, move |faults| {
             if faults.cluster.last_words(node).contains("up with --lost") {
