@@ -60,7 +60,8 @@ pub(super) const REPAIR_MS: u64 = 10_000;
 /// replicas that are too many for 10 s, for requests that began before.
 pub(super) const REMOVE_MS: u64 = 20_000;
 
-/// The longest time until the ring is changed and its data has moved, after every node is ready.
+/// The longest time from one change of the ring to the next, and from the last one until its data
+/// has moved, once every node is ready.
 pub(super) const MOVE_MS: u64 = 60_000;
 
 /// The longest time until a change of the ring is made and its data has moved where no fault

@@ -221,19 +221,26 @@ impl Changes {
     /// # Errors
     /// A sentence about what did not happen in time.
     pub(super) async fn settled(&mut self, cluster: &Cluster) -> Result<Ring, String> {
-        // An operator first waits for the nodes of each removal to be down.
-        let changes = cluster.plan.changes.iter();
-        let removals = changes.filter(|one| !one.remove.is_empty() || !one.lost.is_empty()).count();
-        let within_ms = budget::MOVE_MS * removals.max(1) as u64;
-        let deadline = time::now() + Duration::from_millis(within_ms);
-        let Ok(last) = time::timeout_at(deadline, &mut self.made).await else {
-            let heard = lock(&self.heard).clone();
-            return Err(format!(
-                "an operator cannot change the ring, {} s after the last fault: {heard}; {}",
-                within_ms / 1_000,
-                progress(cluster).await,
-            ));
+        // Changes queue up during faults, and each waits for the one before. So each has its time.
+        let within = Duration::from_millis(budget::MOVE_MS);
+        let mut deadline = time::now() + within;
+        let last = loop {
+            if let Ok(last) = time::timeout_at(deadline, &mut self.made).await {
+                break last;
+            }
+            let began_ns = lock(&self.begun).map_or(0, |(_, began_ns)| began_ns);
+            let taken = Duration::from_nanos(starling_world::now() - began_ns);
+            if taken >= within {
+                let heard = lock(&self.heard).clone();
+                return Err(format!(
+                    "an operator cannot change the ring in {} s without faults: {heard}; {}",
+                    within.as_secs(),
+                    progress(cluster).await,
+                ));
+            }
+            deadline = time::now() + (within - taken);
         };
+        let deadline = time::now() + within;
         let last = last.unwrap_or_default();
         loop {
             let mut rings = Vec::new();
