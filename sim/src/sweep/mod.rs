@@ -48,8 +48,12 @@ mod tests {
         report.events.insert("checked:stale-read".to_owned(), 5);
         summary.add("17", &report.into());
         let page = summary.render_brief(Duration::from_secs(1), 2);
-        assert!(page.lines().count() <= 32 && page.lines().all(|line| line.len() <= 100), "{page}");
-        for name in FaultKind::NAMES.into_iter().chain(crate::oracle::names()) {
+        assert!(page.lines().count() <= 18 && page.lines().all(|line| line.len() <= 100), "{page}");
+        for name in crate::oracle::names().chain([
+            "invariants stale-read\n",
+            "5 checked, 0 exempt",
+            " more kinds\n",
+        ]) {
             assert!(page.contains(name), "{name} is not in {page}");
         }
         assert!(page.ends_with("runs       1: all ok\n"), "{page}");

@@ -92,7 +92,7 @@ pub(crate) fn has_vsyscall() -> bool {
 
 #[test]
 fn the_summary_lists_the_probed_calls() {
-    let (text, _) = crate::common::command("rows_pass_in_the_world", "sweep --seeds 1..2");
+    let (text, _) = crate::common::command("rows_pass_in_the_world", "sweep -v --seeds 1..2");
     let list = text.split_once("\nprobed ").expect(&text).1;
     assert!(list.contains("acct") && list.contains("get_mempolicy"), "{text}");
 }

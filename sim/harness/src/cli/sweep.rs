@@ -24,6 +24,13 @@ const UNREPEATABLE: &str = "this failure does not repeat";
 /// The most seeds of a sweep on which floors are measured. Each may cost a second run.
 const FLOOR_SEEDS_MAX: usize = 1_000;
 
+/// What runs must show together, if none of them fails.
+struct Demands<'a> {
+    /// Says what they lack. It also gets the counts of the mild plans.
+    missed: &'a dyn Fn(&Summary, &Checks) -> Vec<String>,
+    has_floors: bool,
+}
+
 impl<S: Subject> Cli<'_, S> {
     /// Runs the seeds that `arguments` name. Before them come the regression plans, if asked for.
     pub(super) fn seeds(&self, arguments: &SweepArguments<S::Flags>) -> Result<u8, CommandError> {
@@ -100,11 +107,8 @@ impl<S: Subject> Cli<'_, S> {
             let untested = self.subject.untested(summary).filter(|_| !is_spare).into_iter();
             untested.chain(unmet).chain(floors.unwrap_or_default()).collect()
         };
-        let verdict = self.go(groups, total, options, &arguments.outputs, missed)?;
-        if arguments.floors && verdict == Verdict::Ok {
-            output::line("floors     all met");
-        }
-        Ok(verdict.exit_code())
+        let demands = Demands { missed: &missed, has_floors: arguments.floors };
+        Ok(self.go(groups, total, options, &arguments.outputs, &demands)?.exit_code())
     }
 
     /// Replays all plans in `folder`.
@@ -132,18 +136,19 @@ impl<S: Subject> Cli<'_, S> {
         };
         let total = cases.len() as u64;
         let groups = cases.into_iter().map(|case| vec![case]);
-        Ok(self.go(groups, total, options, outputs, |_, _| Vec::new())?.exit_code())
+        let demands = Demands { missed: &|_, _| Vec::new(), has_floors: false };
+        Ok(self.go(groups, total, options, outputs, &demands)?.exit_code())
     }
 
-    /// Runs `groups`, writes the plans of those that fail, and prints the summary. If none fails,
-    /// `missed` says what they lack together. It also gets the counts of the mild plans.
+    /// Runs `groups`, writes the plans of those that fail, and prints the summary. Its last line is
+    /// the verdict.
     fn go<'c>(
         &self,
         groups: impl IntoIterator<Item = Vec<Case<'c, S::Plan>>>,
         total: u64,
         options: Options,
         outputs: &OutputArguments,
-        missed: impl FnOnce(&Summary, &Checks) -> Vec<String>,
+        demands: &Demands<'_>,
     ) -> Result<Verdict, CommandError>
     where
         S::Plan: 'c,
@@ -219,7 +224,7 @@ impl<S: Subject> Cli<'_, S> {
             count if 2 * count > seeds => vec![format!(
                 "{count} of {seeds} seeds end in a known failure, so too little is tested"
             )],
-            _ => missed(&summary, &of_mild),
+            _ => (demands.missed)(&summary, &of_mild),
         };
         if !missed.is_empty() {
             // Else the files for CI would show a green sweep.
@@ -234,9 +239,11 @@ impl<S: Subject> Cli<'_, S> {
         } else {
             summary.render_brief(took, options.jobs)
         };
-        output::line(page.trim_end());
+        let (counts, verdict) = page.trim_end().rsplit_once('\n').unwrap_or_default();
+        output::line(counts);
         known.lines().for_each(|line| output::line(&format!("known      {line}")));
         if !missed.is_empty() {
+            output::line(verdict);
             missed.iter().for_each(|sentence| output::line(&format!("FAILED     {sentence}")));
             return Ok(Verdict::Harness);
         }
@@ -245,6 +252,10 @@ impl<S: Subject> Cli<'_, S> {
             output::line(&format!("failed     {} like this: {}", runs.len(), runs[0].title()));
             output::line(&format!("again      {again}    (its plan: {})", plan.display()));
         }
+        if demands.has_floors && findings.failed.is_empty() {
+            output::line("floors     all met");
+        }
+        output::line(verdict);
         Ok(summary.verdict())
     }
 
@@ -402,10 +413,9 @@ pub(super) fn status_line(at: Progress, total: u64) -> String {
     let filled = (WIDTH * at.done / total.max(1)).min(WIDTH) as usize;
     let bar = format!("{}{}", "#".repeat(filled), ".".repeat(WIDTH as usize - filled));
     format!(
-        "[{bar}] {}/{total}  {:.1} runs/s  {:.0} to 1  {} failed",
+        "[{bar}] {}/{total}  {:.1} runs/s  {} failed",
         at.done,
         at.done as f64 / seconds,
-        at.simulated_ms as f64 / 1e3 / seconds,
         at.failed,
     )
 }
@@ -436,7 +446,7 @@ mod tests {
         };
         insta::assert_snapshot!(
             status_line(at, 200),
-            @"[######..................] 50/200  5.0 runs/s  300 to 1  1 failed"
+            @"[######..................] 50/200  5.0 runs/s  1 failed"
         );
     }
 }

@@ -36,7 +36,7 @@ pub struct Cases {
 }
 
 impl Cases {
-    fn exempt(&self) -> u64 {
+    pub(super) fn exempt(&self) -> u64 {
         self.exempt.values().sum()
     }
 

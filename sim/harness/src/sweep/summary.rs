@@ -14,6 +14,12 @@ use crate::subject::Catalog;
 /// How many of the slowest runs are named.
 const SLOWEST: usize = 3;
 
+/// The brief page has a table for at most so many invariants. It only names more.
+const TABLE_ROWS_MAX: usize = 10;
+
+/// The most lines of a list on the brief page.
+const LIST_LINES_MAX: usize = 3;
+
 /// Sums up what a system measures in its runs.
 pub trait Figures {
     /// Adds the [figures](Report::figures) of one run.
@@ -193,9 +199,16 @@ impl Summary {
             .take(SLOWEST)
             .map(|(ms, name)| format!("{name} ({:.2} s)", *ms as f64 / 1e3))
             .collect();
-        put(&mut page, &format!("\nslowest    {}", slowest.join(", ")));
+        put(&mut page, "");
+        self.render_gaps(&mut page);
+        put(&mut page, &format!("slowest    {}", slowest.join(", ")));
         put(&mut page, &format!("digest     {}", self.digest()));
-        self.render_verdict(&mut page, took, jobs);
+        let seconds = took.as_secs_f64().max(1e-3);
+        let speed = self.simulated_ms as f64 / 1e3 / seconds;
+        let rate = self.runs.len() as f64 / seconds;
+        let time = self.time_line(took, jobs);
+        put(&mut page, &format!("{time}: {speed:.0} to 1, {rate:.1} runs a second"));
+        self.render_verdict(&mut page);
         page.trim_start().to_owned()
     }
 
@@ -215,31 +228,51 @@ impl Summary {
         let mut faults: Vec<_> = self.faults.iter().filter(|(_, fault)| fault.times > 0).collect();
         faults.sort_by_key(|(_, fault)| std::cmp::Reverse(fault.times));
         let faults = faults.iter().map(|(name, fault)| format!("{} {name}", fault.times));
-        put_list(&mut page, "faults", faults);
-        put_list(&mut page, "not begun", self.not_injected().into_iter());
+        put_short_list(&mut page, "faults", faults);
+        // What guests saw of the real machine, so that a replay elsewhere may differ.
+        put_short_list(&mut page, "host leaks", self.events_after("leaked_"));
+        self.render_invariants(&mut page);
+        put(&mut page, &format!("\ndigest     {}", self.digest()));
+        put(&mut page, &self.time_line(took, jobs));
+        self.render_verdict(&mut page);
+        page.trim_start().to_owned()
+    }
+
+    fn render_invariants(&self, page: &mut String) {
+        if self.invariants.len() <= TABLE_ROWS_MAX {
+            self.checks.brief(&self.invariants).iter().for_each(|line| put(page, line));
+            return;
+        }
+        let having_cases = |wanted: bool| {
+            self.invariants.iter().filter(move |name| (self.checked(name) > 0) == wanted).cloned()
+        };
+        put_short_list(page, "invariants", having_cases(true));
+        put_short_list(page, "unchecked", having_cases(false));
+        let (mut checked, mut exempt) = (0, 0);
+        for cases in self.invariants.iter().filter_map(|name| self.checks.0.get(name)) {
+            checked += cases.checked;
+            exempt += cases.exempt();
+        }
+        put(page, &format!("cases      {checked} checked, {exempt} exempt; -v says why"));
+    }
+
+    /// Writes what the plans had and the runs lacked, and the calls that guests did without.
+    fn render_gaps(&self, page: &mut String) {
+        put_list(page, "not begun", self.not_injected().into_iter());
         let skipped =
             self.events.iter().filter(|(_, event)| event.times > 0).filter_map(|(name, event)| {
                 Some(format!("{} {}", event.times, name.strip_prefix(SKIPPED)?))
             });
-        put_list(&mut page, "skipped", skipped);
+        put_list(page, "skipped", skipped);
+        put_list(page, "probed", self.events_after("probed_"));
         if let (met @ 1.., all) = self.overlaps.counts() {
-            put(&mut page, &format!("overlaps   {met} of {all} pairs of kinds; -v names the rest"));
+            put(page, &format!("overlaps   {met} of {all} pairs of kinds"));
         }
-        let named = |prefix| self.events.keys().filter_map(move |kind| kind.strip_prefix(prefix));
-        // Calls that guests did without, and what they saw of the real machine.
-        put_list(&mut page, "probed", named("probed_").map(str::to_owned));
-        put_list(&mut page, "host leaks", named("leaked_").map(str::to_owned));
-        let never = |all: &BTreeMap<String, Counter>| all.values().filter(|c| c.times == 0).count();
-        let (faults, events) = (never(&self.faults), never(&self.events));
-        if faults + events > 0 {
-            let line =
-                format!("unreached  {faults} kinds of fault, {events} of event; -v names them");
-            put(&mut page, &line);
-        }
-        self.checks.brief(&self.invariants).iter().for_each(|line| put(&mut page, line));
-        put(&mut page, &format!("\ndigest     {}", self.digest()));
-        self.render_verdict(&mut page, took, jobs);
-        page.trim_start().to_owned()
+    }
+
+    /// The events whose names begin with `prefix`, without it.
+    fn events_after(&self, prefix: &str) -> impl Iterator<Item = String> {
+        self.events.keys().filter_map(move |kind| kind.strip_prefix(prefix)).map(str::to_owned)
     }
 
     fn render_headlines(&self) -> String {
@@ -264,18 +297,12 @@ impl Summary {
         reasons.into_iter().map(|(why, times)| format!("{times} {why}")).collect()
     }
 
-    fn render_verdict(&self, page: &mut String, took: Duration, jobs: usize) {
-        let seconds = took.as_secs_f64().max(1e-3);
-        let simulated = self.simulated_ms as f64 / 1e3;
-        put(
-            page,
-            &format!(
-                "time       {simulated:.0} s simulated in {seconds:.1} s with {jobs} at once: \
-                 {:.0} to 1, {:.1} runs a second",
-                simulated / seconds,
-                self.runs.len() as f64 / seconds,
-            ),
-        );
+    fn time_line(&self, took: Duration, jobs: usize) -> String {
+        let (simulated, seconds) = (self.simulated_ms as f64 / 1e3, took.as_secs_f64());
+        format!("time       {simulated:.0} s simulated in {seconds:.1} s with {jobs} at once")
+    }
+
+    fn render_verdict(&self, page: &mut String) {
         let verdicts = self.verdicts.iter().map(|(v, count)| format!("{count} {}", v.name()));
         let verdicts: Vec<String> =
             verdicts.chain((self.known > 0).then(|| format!("{} known", self.known))).collect();
@@ -355,6 +382,19 @@ fn put_list(page: &mut String, title: &str, items: impl Iterator<Item = String>)
     }
     if !lines.is_empty() {
         put(page, &lines.join(",\n"));
+    }
+}
+
+/// Like [`put_list`], in at most [`LIST_LINES_MAX`] lines. It counts the items that do not fit.
+fn put_short_list(page: &mut String, title: &str, items: impl Iterator<Item = String>) {
+    let items: Vec<String> = items.collect();
+    for shown in (0..=items.len()).rev() {
+        let rest = (shown < items.len()).then(|| format!("and {} more kinds", items.len() - shown));
+        let mut list = String::new();
+        put_list(&mut list, title, items[..shown].iter().cloned().chain(rest));
+        if list.lines().count() <= LIST_LINES_MAX {
+            return page.push_str(&list);
+        }
     }
 }
 

@@ -183,6 +183,6 @@ fn a_run_counts_the_faults_that_it_cannot_inject() {
     assert_eq!(report.faults, [("crash".to_owned(), 1)].into());
     assert_eq!(report.events["not_injected:partition:no_target"], 1);
     summary.add("1", &report);
-    let page = summary.render_brief(Duration::ZERO, 1);
+    let page = summary.render("", Duration::ZERO, 1);
     assert!(page.contains("not begun  2 no_target, 1 no_trigger, 1 too_late\n"), "{page}");
 }

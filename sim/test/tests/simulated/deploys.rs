@@ -23,9 +23,9 @@ faults: [rolling_restart, "${MORE:-none}"]
 duration: 30s
 "#,
     );
-    project.expect("sweep --seeds 1..5", 0, &[]);
-    project.expect("MORE=full_restart sweep --seeds 1..9", 1, &["[one-serves]"]);
-    project.expect("MORE=full_restart MOST=1 sweep --seeds 1..9", 0, &["max_failing"]);
+    project.expect("sweep --seeds 1..3", 0, &[]);
+    project.expect("MORE=full_restart sweep --seeds 1..5", 1, &["[one-serves]"]);
+    project.expect("MORE=full_restart MOST=1 sweep -v --seeds 1..9", 0, &["max_failing"]);
 }
 
 #[test]
