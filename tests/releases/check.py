@@ -142,6 +142,16 @@ def check_interface(cluster: Cluster, released: set[str]) -> None:
     until_empty("released, and gone", still_missing)
 
 
+def lines_to_check(release: Path) -> set[str]:
+    """Its interface, without the flags and settings that the check of the last release covers."""
+    lines = set((release / "interface.txt").read_text().splitlines())
+    last = release.parent / (release.parent / "list").read_text().split()[-1]
+    if last != release:
+        covered = (last / "interface.txt").read_text().splitlines()
+        lines -= {line for line in covered if line.startswith(("flag ", "setting "))}
+    return lines
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path)
@@ -180,7 +190,7 @@ def main() -> None:
             check_contexts(cluster)
             if cluster.has_tokens:
                 check_tokens(cluster)
-            check_interface(cluster, set((release / "interface.txt").read_text().splitlines()))
+            check_interface(cluster, lines_to_check(release))
             if has_recovery:
                 recovery.check_watermarks(cluster)
 

@@ -157,4 +157,4 @@ def known_settings(program: Path, folder: Path, settings: list[str]) -> Iterator
         errors = run(program, "config", "--check", file, check=False)
         if re.search(rf"\b{name}: (found a [^;]*; )?allowed:", errors):
             yield f"setting {setting}"
-    file.unlink()
+    file.unlink(missing_ok=True)

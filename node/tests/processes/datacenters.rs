@@ -147,6 +147,7 @@ async fn write_and_read(
             }
         }
         count += 1;
+        starling::runtime::time::sleep(super::load::PAUSE).await;
     }
     Ok(count)
 }

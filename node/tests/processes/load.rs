@@ -4,16 +4,21 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use hyper::http::HeaderValue;
 use starling::client::{Client, Request};
-use starling::runtime::task;
+use starling::runtime::{task, time};
 use starling::tls::Trust;
 
 use super::soon;
 use super::wait::until;
 
 const WRITERS: usize = 8;
+
+/// The pause after a write while the test waits for something other than acks, such as a ring
+/// change. Writes are still under way most of the time, and other tests get the processor too.
+pub(super) const PAUSE: Duration = Duration::from_millis(30);
 
 /// What clients show to nodes, and which nodes they trust.
 #[derive(Clone, Default)]
@@ -35,6 +40,8 @@ impl Credentials {
 pub(super) struct Load {
     stop: Arc<AtomicBool>,
     acks: Arc<AtomicUsize>,
+    /// Up to so many acks, the writers make no pauses.
+    hurry_until: Arc<AtomicUsize>,
     writers: Vec<task::JoinHandle<Written>>,
 }
 
@@ -55,17 +62,20 @@ impl Load {
     pub(super) fn start_with(credentials: &Credentials, addresses: &[SocketAddr]) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acks = Arc::new(AtomicUsize::new(0));
+        let hurry_until = Arc::new(AtomicUsize::new(0));
         let writers = (0..WRITERS)
             .map(|writer| {
                 let address = addresses[writer % addresses.len()];
                 let client = credentials.client(address);
-                task::spawn(write(writer, client, stop.clone(), acks.clone()))
+                task::spawn(write(writer, client, stop.clone(), acks.clone(), hurry_until.clone()))
             })
             .collect();
-        Self { stop, acks, writers }
+        Self { stop, acks, hurry_until, writers }
     }
 
     pub(super) async fn reach(&self, acks: usize) {
+        // The next step of the test, such as a kill, still meets the full load.
+        self.hurry_until.store(acks + 200, Ordering::Relaxed);
         until(&format!("{acks} writes are acked"), async || {
             let reached = self.acks.load(Ordering::Relaxed);
             if reached >= acks {
@@ -95,6 +105,7 @@ async fn write(
     mut client: Client,
     stop: Arc<AtomicBool>,
     acks: Arc<AtomicUsize>,
+    hurry_until: Arc<AtomicUsize>,
 ) -> Written {
     let mut written = Written::default();
     let mut contexts: BTreeMap<String, String> = BTreeMap::new();
@@ -109,7 +120,9 @@ async fn write(
             Ok(answer) if answer.status == 200 => {
                 contexts.extend(answer.context.map(|context| (key.clone(), context)));
                 written.acked.insert(key, value);
-                acks.fetch_add(1, Ordering::Relaxed);
+                if acks.fetch_add(1, Ordering::Relaxed) >= hurry_until.load(Ordering::Relaxed) {
+                    time::sleep(PAUSE).await;
+                }
             }
             other => {
                 written.unknown.insert(key, value);

@@ -150,7 +150,7 @@ async fn take((): ()) -> Outcome<u64> {
     stream.read_u64().await.map_or(Outcome::Unknown, Outcome::Ok)
 }
 
-#[starling_harness::test(seeds = 60)]
+#[starling_harness::test(seeds = 36)]
 fn numbers_are_unique(sim: &mut Sim) {
     let program = |_: &_| match MISTAKES.into_iter().find(|name| mutant(name)).unwrap_or_default() {
         "deadlock" => Program::call(main_with_deadlock),

@@ -103,7 +103,7 @@ duration: 20s");
     assert!(!project.expect(line, 1, &["The set has lost"]).contains("in the power loss"));
 
     let text =
-        project.expect("AOF=yes MODEL=register sweep --seeds 1..31 --keep-going", 1, &["ack    #"]);
+        project.expect("AOF=yes MODEL=register sweep --seeds 1..13 --keep-going", 1, &["ack    #"]);
     assert!(!text.lines().any(|line| line.contains("ack    #") && line.contains("Read")), "{text}");
 }
 

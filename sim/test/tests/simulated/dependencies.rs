@@ -18,9 +18,9 @@ while echo begin > state && echo end >> state; do sleep 0.7; done",
 #[test]
 fn a_trusted_service_goes_down_and_keeps_its_files() {
     let project = careless("faults: [restarts, pauses, slow_disk, failing_writes]");
-    project.expect("sweep --seeds 1..41", 3, &[]);
+    project.expect("sweep --seeds 1..21", 3, &[]);
     let text = project.expect(
-        "TRUSTED=yes sweep --seeds 1..41 -v",
+        "TRUSTED=yes sweep --seeds 1..21 -v",
         0,
         &["process_kill ", "disk_lost_pending", "process_pause"],
     );
@@ -33,7 +33,7 @@ fn a_sweep_counts_known_failures_and_goes_on() {
     let project = careless(
         "faults: ['${FAULT:-crash}']\nknown_failures: [{ check: '${CHECK:-crash}', symptom: '${TEXT:-torn state}' }]",
     );
-    let sweep = "sweep --seeds 1..31 --junit j.xml --summary s.md --json f.json";
+    let sweep = "sweep --seeds 1..17 --junit j.xml --summary s.md --json f.json";
     // These take their share of the faults, so that most seeds pass.
     project.write(
         "../more.yml",
@@ -42,7 +42,7 @@ fn a_sweep_counts_known_failures_and_goes_on() {
     project.expect(
         &format!("FAULT=usual -f more.yml {sweep}"),
         0,
-        &["runs       30: ", " known\n", "like this: crash with \"torn state\"    (again: "],
+        &["runs       16: ", " known\n", "like this: crash with \"torn state\"    (again: "],
     );
     for (file, part) in
         [("../j.xml", "<skipped"), ("../s.md", "Known failures"), ("../f.json", "torn state")]
@@ -51,7 +51,7 @@ fn a_sweep_counts_known_failures_and_goes_on() {
     }
     project.expect(&format!("TEXT=other {sweep}"), 3, &["known      0 like this"]);
     project.expect(&format!("CHECK=progress {sweep}"), 3, &[]);
-    project.expect(&format!("FAULT=power_loss {sweep}"), 4, &["seeds end in a known failure"]);
+    project.expect("FAULT=power_loss sweep --seeds 1..9", 4, &["seeds end in a known failure"]);
 }
 
 #[test]

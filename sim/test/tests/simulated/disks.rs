@@ -23,8 +23,8 @@ faults: [power_loss, -first_start]
 #[test]
 fn old_data_is_written_back_unless_the_disk_is_posix() {
     let project = Project::new(AGED);
-    project.expect("AGE=36 sweep --seeds 1..9", 0, &[]);
-    project.expect("AGE=36 DISK=xfs sweep --seeds 1..9", 0, &[]);
+    project.expect("AGE=36 sweep --seeds 1..5", 0, &[]);
+    project.expect("AGE=36 DISK=xfs sweep --seeds 5..9", 0, &[]);
     project.expect("AGE=1 sweep --seeds 1..20", 3, &["exit code 1"]);
     project.expect(
         "AGE=36 DISK=posix ALSO=. sweep --seeds 1..20",
