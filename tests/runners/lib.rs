@@ -6,3 +6,17 @@ pub mod needs;
 pub const REAL: &str = "--workspace --exclude starling-world --exclude starling-harness \
                         --exclude starling-guest --exclude starling-sim --exclude starling-test \
                         --exclude starling-image";
+
+/// Options of the alias `cargo sim`.
+pub const SIM: [&str; 6] = [
+    "--config",
+    "build.rustflags=['--cfg','madsim']",
+    "--config",
+    "build.target-dir='target/sim'",
+    "--profile",
+    "sim",
+];
+
+/// The packages whose tests run in the simulated world.
+pub const SIMULATED: &str = "-p starling-world -p starling-harness -p starling-guest -p starling-sim \
+                             -p starling-image -p starling-test -p starling-tests";

@@ -86,6 +86,7 @@ fn renamed(manifest: &str) -> String {
         end.map_or("", |end| &part[end..])
     });
     let manifest: String = without_programs.collect();
+    let manifest = manifest.replace("default-run = \"starling\"\n", "");
     // That package is not exported, and only tests need it.
     let manifest = manifest.replace("starling-tests = { path = \"../tests\" }\n", "");
     manifest.replacen("name = \"starling-node\"", "name = \"starling-before\"\nautobins = false", 1)
@@ -172,7 +173,8 @@ mod tests {
 
     #[test]
     fn earlier_node_is_a_library_with_another_name() {
-        let manifest = "[package]\nname = \"starling-node\"\n\n[lib]\nname = \"starling\"\n\n\
+        let manifest = "[package]\nname = \"starling-node\"\ndefault-run = \"starling\"\n\n\
+                        [lib]\nname = \"starling\"\n\n\
                         [[bin]]\nname = \"starling\"\npath = \"src/main.rs\"\n\n[lints]\nx = 1\n";
         assert_eq!(
             renamed(manifest),

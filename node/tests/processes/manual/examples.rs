@@ -83,7 +83,6 @@ fn run_commands(page: &str) {
 fn cargo_commands_of_the_readme_exist() {
     let aliases = read(".cargo/config.toml");
     for line in shell_lines(&read("README.md")) {
-        let line = line.trim_start_matches("RUSTFLAGS=\"--cfg madsim\"");
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["cargo", "install", "--locked", "--path", package, ..] => {
                 assert!(path(package).join("src/main.rs").exists(), "{line}");
