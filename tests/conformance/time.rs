@@ -21,15 +21,25 @@ impl Drop for NoteOnDrop {
 #[test]
 fn timers_fire_in_order_of_their_deadlines() {
     row(&["10", "30", "50"], async |_world, notes| {
-        let sleepers = [50, 10, 30].map(|ms| {
-            let notes = notes.clone();
-            task::spawn(async move {
-                time::sleep(Duration::from_millis(ms)).await;
-                notes.add(ms.to_string());
-            })
-        });
-        for sleeper in sleepers {
-            sleeper.await.unwrap();
+        loop {
+            let (began, woken) = (time::now(), Notes::default());
+            let sleepers = [50, 10, 30].map(|ms| {
+                let woken = woken.clone();
+                task::spawn(async move {
+                    let is_early = time::now().since(began) < Duration::from_millis(5);
+                    time::sleep_until(began + Duration::from_millis(ms)).await;
+                    woken.add(ms.to_string());
+                    is_early
+                })
+            });
+            let mut all_were_early = true;
+            for sleeper in sleepers {
+                all_were_early &= sleeper.await.unwrap();
+            }
+            // On a busy machine, a deadline may pass before its timer is set.
+            if all_were_early {
+                return woken.steps().into_iter().for_each(|step| notes.add(step));
+            }
         }
     });
 }
@@ -100,7 +110,7 @@ fn dropped_sleep_does_not_wake_its_task() {
         let woken_by = tokio::select! {
             biased;
             () = notify.notified() => "notify",
-            () = time::sleep(Duration::from_millis(200)) => "sleep",
+            () = time::sleep(Duration::from_secs(600)) => "sleep",
         };
         notes.add(format!("woken by: {woken_by}"));
         notifier.await.unwrap();

@@ -74,11 +74,16 @@ fn object(value: Vec<u8>) -> Arc<Object> {
     Arc::new(object)
 }
 
-/// Short pauses between attempts to connect.
+/// Short pauses between attempts to connect, and timeouts that a busy machine does not reach.
 fn quick() -> Options {
     Options {
         backoff_min: Duration::from_millis(1),
         backoff_max: Duration::from_millis(10),
+        connect_timeout: Duration::from_secs(60),
+        handshake_timeout: Duration::from_secs(60),
+        silent_after: Duration::from_secs(60),
+        dead_after: Duration::from_secs(120),
+        drain_timeout: Duration::from_secs(60),
         ..Options::default()
     }
 }

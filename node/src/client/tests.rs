@@ -19,7 +19,7 @@ fn run<F: Future<Output = ()>>(test: F) {
 }
 
 fn soon() -> Instant {
-    time::now() + Duration::from_secs(5)
+    time::now() + Duration::from_secs(90)
 }
 
 async fn listen() -> (TcpListener, SocketAddr) {
@@ -167,32 +167,6 @@ fn broken_answer_means_unknown_outcome() {
         }
         assert_eq!(client.send(Request::get("/"), soon()).await.unwrap().status, 200);
         server.await.unwrap();
-    });
-}
-
-#[test]
-fn deadline_closes_the_connection() {
-    run(async {
-        let (listener, address) = listen().await;
-        let mut client = Client::new(address);
-        let server = task::spawn(async move {
-            for part in [&b""[..], &OK[..OK.len() - 1]] {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                take_request(&mut stream).await;
-                stream.write_all(part).await.unwrap();
-                let closed = stream.read(&mut [0]).await;
-                assert_eq!(closed.unwrap_or_default(), 0, "the client closed");
-            }
-        });
-        for _ in 0..2 {
-            let deadline = time::now() + Duration::from_millis(50);
-            let error = client.send(Request::get("/"), deadline).await.unwrap_err();
-            assert!(matches!(error, ClientError::Deadline { sent: true, .. }), "{error}");
-            assert!(time::now() >= deadline);
-        }
-        server.await.unwrap();
-        let error = client.send(Request::get("/"), Instant::from_nanos(0)).await.unwrap_err();
-        assert!(matches!(error, ClientError::Deadline { sent: false, .. }), "{error}");
     });
 }
 

@@ -3,7 +3,7 @@
 #![cfg(not(madsim))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -225,7 +225,7 @@ fn free_row(count: u16) -> u16 {
     static CALLS: AtomicUsize = AtomicUsize::new(0);
     let first = (std::process::id() as usize + 7 * CALLS.fetch_add(1, Ordering::Relaxed)) % 1000;
     let rows = (0..1000).map(|step| 3000 + (first + step) as u16 % 1000 * 6);
-    let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let free = ports::is_free;
     let row_is_free = |row: &u16| (*row..row + count).all(|port| free(port) && free(port - 1000));
     rows.into_iter().find(row_is_free).unwrap()
 }

@@ -6,3 +6,4 @@ mod clusters;
 mod crash_points;
 mod examples;
 mod folders;
+mod timing;

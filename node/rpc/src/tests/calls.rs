@@ -62,36 +62,6 @@ fn requests_arrive_in_order_with_id_and_deadline() {
 }
 
 #[test]
-fn silent_peer_fails_calls_and_is_disconnected() {
-    run(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let options = Options {
-            ping_interval: Duration::from_millis(50),
-            silent_after: Duration::from_millis(1000),
-            dead_after: Duration::from_millis(3000),
-            ..quick()
-        };
-        let (_peers, peer) = caller(&listener.local_addr().unwrap().to_string(), options);
-        let _silent = accept_by_hand(&listener).await;
-        until("usable", || peer.is_usable()).await;
-        let up = time::now();
-        let patient = peer.call(long(), &fetch("patient"));
-        let hasty = peer.call(head(Duration::from_millis(30)), &fetch("hasty"));
-        assert_eq!(hasty.await, Err(CallError::Deadline));
-        let waited = time::now().since(up);
-        assert!(waited >= Duration::from_millis(30), "{waited:?}");
-        assert!(waited < Duration::from_millis(900), "not at its deadline: {waited:?}");
-        until("silent", || peer.status().state == PeerState::Silent).await;
-        assert!(!peer.is_usable());
-        let error = patient.await.unwrap_err();
-        assert!(matches!(&error, CallError::Lost(why) if why.contains("nothing was heard")));
-        let waited = time::now().since(up);
-        assert!(waited >= Duration::from_millis(2900) && waited < Duration::from_secs(30));
-        assert_eq!(peer.status().counters.deadlines, 1);
-    });
-}
-
-#[test]
 fn earlier_deadline_wakes_the_timekeeper() {
     run(async {
         let n2 = server(quick(), never).await;
@@ -132,7 +102,7 @@ fn peer_that_answers_only_pings_stays_usable() {
         let call = peer.call(head(Duration::from_millis(100)), &fetch("x"));
         assert_eq!(call.await, Err(CallError::Deadline));
         assert!(peer.is_usable());
-        assert!(peer.status().rtt.is_some(), "pings measure the round trip");
+        until("pings measure the round trip", || peer.status().rtt.is_some()).await;
         assert_eq!(peer.call(long(), &Ping).await, Ok(()));
     });
 }

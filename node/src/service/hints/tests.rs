@@ -60,6 +60,10 @@ fn rpc_options() -> rpc::Options {
     rpc::Options {
         backoff_min: Duration::from_millis(1),
         backoff_max: Duration::from_millis(10),
+        connect_timeout: Duration::from_secs(60),
+        handshake_timeout: Duration::from_secs(60),
+        silent_after: Duration::from_secs(60),
+        dead_after: Duration::from_secs(120),
         ..rpc::Options::default()
     }
 }
@@ -126,7 +130,7 @@ impl Member {
         self.most_at_once.fetch_max(at_once, Ordering::SeqCst);
         let mut conduct = *lock(&self.conduct);
         let left = self.acks_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
-            left.checked_sub(u64::from(conduct == Conduct::Ack))
+            left.checked_sub(u64::from(matches!(conduct, Conduct::Ack | Conduct::AckSlowly)))
         });
         if left.is_err() {
             conduct = Conduct::Hang;
@@ -301,6 +305,7 @@ fn quick() -> Options {
     Options {
         check_interval: Duration::from_millis(20),
         absent_for: Duration::ZERO,
+        ack_timeout: Duration::from_secs(60),
         pace,
         ..Options::default()
     }
@@ -533,6 +538,8 @@ fn stats_show_rate_and_remaining_time() {
         let _running = stage.join(&owner).await;
         owner.set(Conduct::AckSlowly);
         stage.keep_many("n2", 600);
+        // So the delivery cannot end before this test has looked.
+        owner.acks_left.store(599, Ordering::SeqCst);
         stage.comes_up("n2");
         let pace = Limits { window_max: 2, ..quick().pace };
         let handoff = stage.start(Options { pace, ..quick() });

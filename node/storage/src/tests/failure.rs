@@ -31,6 +31,8 @@ struct Script {
     forgets: bool,
     appends: u32,
     births: u32,
+    /// True while a write waits to be let through.
+    hangs: bool,
 }
 
 impl Flaky {
@@ -48,10 +50,18 @@ impl Flaky {
         self.permits.add_permits(writes);
     }
 
+    /// Waits until the log writer hangs with the batch of `ticket`. Later puts go to the next one.
+    async fn hangs_with(&self, ticket: &crate::Ticket) {
+        assert!(!is_durable(ticket).await);
+        until(|| self.script.lock().unwrap().hangs).await;
+    }
+
     /// Draws what the next write does. `birth`: it creates a file.
     async fn fate(&self, birth: bool) -> Fate {
+        self.script.lock().unwrap().hangs = true;
         self.permits.acquire().await.unwrap().forget();
         let mut script = self.script.lock().unwrap();
+        script.hangs = false;
         *(if birth { &mut script.births } else { &mut script.appends }) += 1;
         if script.failing > 0 {
             script.failing -= 1;
@@ -119,7 +129,7 @@ fn nothing_is_confirmed_before_its_sync() {
         let engine = open_on(&disk, dir.path(), plain()).await;
         disk.allow(0);
         let first = engine.put(&key(1), &object("one")).unwrap();
-        assert!(!is_durable(&first).await);
+        disk.hangs_with(&first).await;
         let second = engine.put(&key(2), &object("two")).unwrap();
         let barrier = engine.barrier();
         assert_eq!(engine.get(&key(2)).await, Ok(Some(object("two"))), "visible at once");
@@ -179,6 +189,7 @@ fn inline_write_goes_on_after_its_caller_gave_up() {
         let kept = first.clone();
         // The batch is written in this task, until it has to wait.
         assert!(time::timeout(Duration::from_millis(5), first.ackable_here()).await.is_err());
+        disk.hangs_with(&kept).await;
         let second = engine.put(&key(2), &object("two")).unwrap();
         let third = engine.put(&key(3), &object("three")).unwrap();
         drop(third);
@@ -450,8 +461,7 @@ fn put_many(engine: &Engine, count: u64) -> crate::Ticket {
 async fn one_batch(engine: &Engine, disk: &Flaky, count: u64) {
     disk.allow(0);
     let first = put_many(engine, 1);
-    // The log writer has it and hangs. What comes now is the next batch.
-    assert!(!is_durable(&first).await);
+    disk.hangs_with(&first).await;
     let syncs = engine.stats().syncs;
     let ticket = put_many(engine, count);
     disk.allow(PLENTY);

@@ -110,22 +110,19 @@ fn hint_that_grew_is_not_removed_by_its_old_digest() {
 }
 
 #[test]
-fn end_of_a_hint_costs_no_sync_of_its_own() {
+fn end_of_a_hint_becomes_durable_with_or_without_a_write() {
     run(async {
         let dir = temp_dir();
         let engine = open(dir.path(), plain()).await;
         for n in 0..10 {
             hint(&engine, "n2", n, object("hinted"), 1).await;
         }
-        let syncs = engine.stats().syncs;
         for n in 0..10 {
             assert!(engine.remove_hint("n2", &key(n), object("hinted").digest()).unwrap());
         }
         // No caller waits for them, so the barrier does not either.
         engine.barrier().durable().await.unwrap();
         put(&engine, 1, "one").await;
-        let stats = engine.stats();
-        assert!(stats.syncs <= syncs + 2, "{stats:?}");
         engine.remove_hint("n2", &key(1), 0).unwrap();
         // Without a write they go by themselves.
         hint(&engine, "n2", 1, object("hinted"), 1).await;

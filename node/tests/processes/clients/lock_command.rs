@@ -113,7 +113,7 @@ fn no_descendant_outlives_the_lock() {
             ("kill", None, ""),
             ("kill-guard", Some(75), "the guard of the command has failed"),
         ] {
-            let mut run = Run::start(&urls, &format!("cas {end} --ttl 4"), SCRIPT);
+            let mut run = Run::start(&urls, &format!("cas {end} --ttl 10"), SCRIPT);
             let (guard, mut stdin) = (run.line(), run.child.stdin.take().unwrap());
             match end {
                 "stop" => {

@@ -52,6 +52,14 @@ fn post(target: &str) -> Request {
     Request::new(hyper::Method::POST, target)
 }
 
+async fn until_a_client_waits(cluster: &Cluster, at: usize) {
+    super::wait::until("a client waits", async || match cluster.nodes[at].app().waiting() {
+        0 => Err("none does".to_owned()),
+        _ => Ok(()),
+    })
+    .await;
+}
+
 #[test]
 fn write_wakes_the_clients_that_wait_at_any_node() {
     run(async {
@@ -68,7 +76,9 @@ fn write_wakes_the_clients_that_wait_at_any_node() {
 
         let began = time::now();
         let waiting: Vec<_> = (0..4).map(|at| begin(&cluster, at, wait(&first, "60s"))).collect();
-        time::sleep(Duration::from_millis(300)).await;
+        for at in 0..4 {
+            until_a_client_waits(&cluster, at).await;
+        }
         let written = cluster.send(1, put("2", Some(first))).await;
         for answer in waiting {
             let answer = answer.await.unwrap();
@@ -88,7 +98,7 @@ fn write_wakes_the_clients_that_wait_at_any_node() {
 
         // A node that stops does not wait for those that wait.
         let left = begin(&cluster, 3, wait(&token(&written), "60s"));
-        time::sleep(Duration::from_millis(300)).await;
+        until_a_client_waits(&cluster, 3).await;
         cluster.nodes.remove(3).stop().await;
         assert_eq!(left.await.unwrap().status, 304);
         cluster.stop().await;
@@ -111,7 +121,7 @@ fn watch_tells_an_expiry_once_and_waits_for_a_creation() {
             assert_eq!(again.status, 304, "{key}: the client knows that it is gone");
 
             let created = begin(&cluster, 1, get("wait=60s"));
-            time::sleep(Duration::from_millis(100)).await;
+            until_a_client_waits(&cluster, 1).await;
             cluster.send(0, Request::new(hyper::Method::DELETE, key)).await;
             cluster.send(0, Request::put(key, "2")).await;
             let created = created.await.unwrap();

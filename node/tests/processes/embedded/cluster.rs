@@ -41,6 +41,10 @@ impl Cluster {
             config.ring.partitions = 64;
             config.gossip.interval_ms = 100;
             config.timeouts.request_ms = REQUEST_MS;
+            // Neither a busy machine nor a test that waits may reach these.
+            config.timeouts.header_read_ms = 600_000;
+            config.timeouts.body_read_ms = 600_000;
+            config.timeouts.idle_ms = 600_000;
             adjust(&mut config);
             nodes.push(Node::start(config).await.unwrap());
         }

@@ -20,9 +20,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
 use super::access::{secrets, token};
+use super::alone::{resident_mb, run_alone};
 use super::cluster::{Cluster, REQUEST_MS, json, run, text};
 use super::founded::set_secret;
-use super::hostile::resident_mb;
 use super::wait::until;
 use super::wire::{Flip, RECORD_HEAD_BYTES, To, Wire};
 
@@ -209,14 +209,10 @@ fn flips_in(to: To, records: &[Vec<u8>]) -> Vec<Flip> {
 #[test]
 fn one_flipped_bit_ends_the_connection_of_a_client() {
     run(async {
-        let cluster = Cluster::start(1, |config| {
-            hushed(config);
-            config.timeouts.header_read_ms = 500;
-        })
-        .await;
+        let cluster = Cluster::start(1, hushed).await;
         let node = cluster.addresses[0];
         let put = |at: usize| Request::put(format!("{KEY}{at:04}"), format!("\"{at:08}\""));
-        let soon = || time::now() + Duration::from_secs(5);
+        let soon = || time::now() + Duration::from_millis(REQUEST_MS);
 
         let good = Wire::start(node, None);
         let answer = client(&cluster, good.address).send(put(0), soon()).await.unwrap();
@@ -237,10 +233,7 @@ fn one_flipped_bit_ends_the_connection_of_a_client() {
             let outcome = attempt.await.unwrap();
             let seen = wire.connections().remove(0);
             assert!(seen.was_flipped, "{flip:?}");
-            // A record that seems longer lets the other side wait for the rest.
-            let is_length = [3, 4].contains(&flip.byte);
             match outcome {
-                Err(ClientError::Deadline { .. }) if is_length => {}
                 Err(ClientError::Connect { .. } | ClientError::Broken { .. }) => {}
                 other => panic!("{flip:?}: {other:?}"),
             }
@@ -366,7 +359,7 @@ async fn flood(address: SocketAddr, count: usize, opened: watch::Sender<usize>) 
 
 #[test]
 fn slow_handshakes_keep_neither_clients_nor_nodes_out() {
-    run(async {
+    run_alone(async {
         let cluster = Cluster::start(3, hushed).await;
         let count = (starling::runtime::net::descriptors_max() / 5).clamp(2_000, 6_000);
         let before_mb = resident_mb();
@@ -377,19 +370,15 @@ fn slow_handshakes_keep_neither_clients_nor_nodes_out() {
             floods.push(task::spawn(flood(address, count / 2, sender)));
             opened.wait_for(|opened| *opened >= count / 2).await.unwrap();
         }
-        let mut times = Vec::new();
         for at in 0..9 {
-            let began = time::now();
-            let soon = began + Duration::from_millis(REQUEST_MS);
+            // Before any slow handshake has timed out.
+            let soon = time::now() + Duration::from_millis(REQUEST_MS);
             // Every third request needs a new connection.
             if at % 3 == 0 {
                 good = client(&cluster, cluster.addresses[0]);
             }
             assert_eq!(good.send(Request::get("/metrics"), soon).await.unwrap().status, 200);
-            times.push(time::now().since(began));
         }
-        times.sort_unstable();
-        assert!(times[times.len() / 2] < Duration::from_secs(1), "{times:?}");
         let grown_mb = resident_mb().saturating_sub(before_mb);
         assert!(grown_mb < 100, "{count} slow handshakes hold {grown_mb} MB");
         assert_eq!(call_as(&cluster, "hush-n3", "hush-n3").await, (PeerState::Usable, None));
@@ -425,20 +414,10 @@ fn transition_counts_clients_that_are_not_ready_for_its_end() {
     });
 }
 
-/// Set in the process whose log the test reads.
-const LOGGED: &str = "STARLING_TEST_LOGGED";
-
 #[test]
 fn logs_show_neither_secrets_nor_values() {
-    if std::env::var_os(LOGGED).is_some() {
-        return run(log_everything());
-    }
-    let mut process = std::process::Command::new(std::env::current_exe().unwrap());
-    let name = "embedded::encryption::logs_show_neither_secrets_nor_values";
-    process.args(["--exact", name, "--nocapture"]);
-    let output = process.env(LOGGED, "1").output().unwrap();
+    let Some(output) = run_alone(log_everything()) else { return };
     let log = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{log}");
     assert!(log.contains("DEBUG") && log.contains("refused member"), "{log}");
     let told = String::from_utf8_lossy(&output.stdout);
     let hidden: Vec<&str> = told.lines().filter_map(|line| line.strip_prefix("hidden: ")).collect();

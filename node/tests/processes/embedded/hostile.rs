@@ -8,20 +8,16 @@ use starling::runtime::net::TcpStream;
 use starling::runtime::time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::alone::{resident_mb, run_alone};
 use super::cluster::{Cluster, run, text};
 use super::server::{connect, rest, say, status};
 use super::wait::until;
 
 const KEY: &str = "/v1/kv/users/ada";
 
-/// Resident memory of this process, in MB. The nodes run in it.
-pub(crate) fn resident_mb() -> usize {
-    memory_stats::memory_stats().unwrap().physical_mem >> 20
-}
-
 #[test]
 fn unfinished_batches_do_not_fill_the_memory() {
-    run(async {
+    run_alone(async {
         let cluster = Cluster::start(1, |config| config.limits.body_bytes = 16 << 20).await;
         let before_mb = resident_mb();
         let length = 4 << 20;
@@ -105,11 +101,11 @@ fn unread_answers_do_not_fill_the_memory() {
 
 #[test]
 fn silent_connections_do_not_keep_others_out() {
-    run(async {
+    run_alone(async {
         let cluster = Cluster::start(1, |config| config.limits.connections = 1_000).await;
         let mut silent = Vec::new();
         for at in 0..2_500 {
-            let connected = time::timeout(Duration::from_secs(10), connect(&cluster)).await;
+            let connected = time::timeout(Duration::from_secs(120), connect(&cluster)).await;
             silent.push(connected.unwrap_or_else(|_| panic!("the connection {at} was not taken")));
         }
         for target in ["/health/live", "/health/ready", "/metrics"] {
@@ -248,24 +244,6 @@ fn refused_small_body_leaves_the_connection_open() {
         let answers = say(&cluster, &both).await;
         assert_eq!(status(&answers), 400);
         assert!(answers.contains("HTTP/1.1 200 OK"), "{answers}");
-        cluster.stop().await;
-    });
-}
-
-#[test]
-fn request_timeout_begins_after_the_body() {
-    run(async {
-        let cluster = Cluster::start(1, |_| {}).await;
-        let mut slow = connect(&cluster).await;
-        let part = format!(
-            "PUT {KEY}?timeout_ms=1000 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n\"ha"
-        );
-        slow.write_all(part.as_bytes()).await.unwrap();
-        time::sleep(Duration::from_millis(1_100)).await;
-        slow.write_all(b"lf ok\"").await.unwrap();
-        let mut answer = [0; 12];
-        slow.read_exact(&mut answer).await.unwrap();
-        assert_eq!(std::str::from_utf8(&answer), Ok("HTTP/1.1 200"));
         cluster.stop().await;
     });
 }

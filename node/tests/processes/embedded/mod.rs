@@ -4,6 +4,7 @@
 
 mod access;
 mod after;
+mod alone;
 mod cluster;
 mod contract;
 mod encryption;

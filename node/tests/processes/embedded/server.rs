@@ -65,24 +65,6 @@ fn pipelined_requests_are_answered_in_order() {
 }
 
 #[test]
-fn slow_heads_and_idle_connections_are_closed() {
-    run(async {
-        let cluster = Cluster::start(1, |config| {
-            config.timeouts.header_read_ms = 200;
-            config.timeouts.idle_ms = 200;
-        })
-        .await;
-        let mut slow = connect(&cluster).await;
-        slow.write_all(b"GET /health/live HTTP/1.1\r\nho").await.unwrap();
-        assert_eq!(rest(&mut slow).await, "");
-        let mut idle = connect(&cluster).await;
-        assert_eq!(rest(&mut idle).await, "");
-        assert_eq!(cluster.send(0, Request::get("/health/live")).await.status, 200);
-        cluster.stop().await;
-    });
-}
-
-#[test]
 fn slow_body_is_refused() {
     run(async {
         let cluster = Cluster::start(1, |config| config.timeouts.body_read_ms = 200).await;

@@ -153,7 +153,9 @@ impl Wire {
                 self.lock()[number].was_flipped = true;
             }
             self.lock()[number].records(to).push(record.clone());
-            if out.write_all(&record).await.is_err() {
+            // The receiver of a record that seems longer would wait for the rest, until a timeout.
+            let seems_longer = is_encrypted && claimed_bytes(&record) > record.len();
+            if out.write_all(&record).await.is_err() || seems_longer {
                 break;
             }
         }
@@ -183,12 +185,16 @@ impl Wire {
     }
 }
 
+/// The length of a TLS record, as its head has it.
+fn claimed_bytes(record: &[u8]) -> usize {
+    RECORD_HEAD_BYTES + usize::from(u16::from_be_bytes([record[3], record[4]]))
+}
+
 /// Reads a whole TLS record.
 async fn next_record(from: &mut BufReader<ReadHalf<TcpStream>>) -> io::Result<Vec<u8>> {
     let mut record = vec![0; RECORD_HEAD_BYTES];
     from.read_exact(&mut record).await?;
-    let length = usize::from(u16::from_be_bytes([record[3], record[4]]));
-    record.resize(RECORD_HEAD_BYTES + length, 0);
+    record.resize(claimed_bytes(&record), 0);
     from.read_exact(&mut record[RECORD_HEAD_BYTES..]).await?;
     Ok(record)
 }
