@@ -19,7 +19,9 @@ impl Background {
                 crate::set_variables(nice.args(["-n", "19", env!("CARGO")]).args(words));
                 nice.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
                 let Ok(mut cargo) = nice.spawn() else { return };
-                while cargo.try_wait().is_ok_and(|status| status.is_none()) {
+                while crate::cpu::try_wait_in_background(&mut cargo)
+                    .is_ok_and(|status| status.is_none())
+                {
                     if dropped.recv_timeout(crate::CHECK_END_EVERY)
                         != Err(RecvTimeoutError::Timeout)
                     {

@@ -14,6 +14,9 @@ pub const HAS_GUESTS: bool =
 /// That platform, for people.
 pub const GUEST_PLATFORM: &str = "Linux with glibc on x86-64";
 
+/// This variable is set for tests that must need no program.
+pub const FORBIDDEN: &str = "VERIFY_WITHOUT_PROGRAMS";
+
 /// A program that some tests need.
 #[derive(Clone, Copy)]
 #[non_exhaustive]
@@ -30,7 +33,15 @@ pub struct Need {
 
 impl Need {
     /// Returns its path. Without one, it says that the calling test is skipped.
+    ///
+    /// # Panics
+    /// If programs are [`FORBIDDEN`].
     pub fn find(&self) -> Option<PathBuf> {
+        assert!(
+            std::env::var_os(FORBIDDEN).is_none(),
+            "this test needs {}: add it to NEED_PROGRAMS in tests/runners/steps.rs",
+            self.name
+        );
         (self.search)().or_else(|| skip(self.name))
     }
 

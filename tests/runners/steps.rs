@@ -1,7 +1,7 @@
 //! The steps of `cargo verify`.
 
-use starling_runners::REAL;
 use starling_runners::needs::{self, Need};
+use starling_runners::{REAL, SIM, SIMULATED};
 
 /// One step of the verification.
 pub(crate) struct Step {
@@ -9,8 +9,9 @@ pub(crate) struct Step {
     pub(crate) what: &'static str,
     pub(crate) cargo: Vec<String>,
     pub(crate) check: Check,
-    /// It runs only by its name, or with `--all`.
-    pub(crate) is_extra: bool,
+    pub(crate) tier: Tier,
+    /// The name of another step, which runs this one too.
+    pub(crate) part_of: Option<&'static str>,
     /// It runs only on the platform of guests.
     pub(crate) is_of_guests: bool,
     /// Without one of these, the whole step is skipped.
@@ -19,17 +20,39 @@ pub(crate) struct Step {
     pub(crate) uses: Vec<Need>,
 }
 
+/// When a step runs, unless steps are named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tier {
+    /// Also with `--quick`. It needs only Rust and a C compiler.
+    Quick,
+    /// Without `--quick`.
+    Usual,
+    /// Only with `--all`.
+    Extra,
+}
+
 impl Step {
     /// A step of each run, which needs only cargo.
     pub(crate) fn new(name: &'static str, what: &'static str, words: &str, check: Check) -> Self {
         let cargo = words.split_whitespace().map(str::to_owned).collect();
         let (requires, uses) = (Vec::new(), Vec::new());
-        Self { name, what, cargo, check, is_extra: false, is_of_guests: false, requires, uses }
+        let (tier, part_of) = (Tier::Usual, None);
+        Self { name, what, cargo, check, tier, part_of, is_of_guests: false, requires, uses }
     }
 
     fn in_sim(mut self) -> Self {
         self.cargo.splice(1..1, SIM.map(str::to_owned));
         self
+    }
+
+    fn part_of(self, whole: &'static str) -> Self {
+        Self { part_of: Some(whole), ..self }
+    }
+
+    /// True if its tests often wait for nodes. It then runs more of them than there are cores, and
+    /// later steps are built in the meantime.
+    pub(crate) fn waits_often(&self) -> bool {
+        matches!(self.name, "store" | "test")
     }
 
     fn of_guests(self) -> Self {
@@ -51,7 +74,7 @@ impl Step {
         let (at, flag) = match (self.cargo[0].as_str(), self.name) {
             ("test" | "programs", _) => (1, "--no-fail-fast"),
             ("clippy" | "check" | "doc", _) => (1, "--keep-going"),
-            (_, "sweep") => (self.cargo.len(), "--keep-going"),
+            (_, "seeds" | "sweep") => (self.cargo.len(), "--keep-going"),
             _ => return,
         };
         self.cargo.insert(at, flag.to_owned());
@@ -60,6 +83,9 @@ impl Step {
     /// The command that builds for this step and runs nothing. `None` if it has nothing of its own
     /// to build, or builds in the usual folder, whose lock other steps need.
     pub(crate) fn build(&self) -> Option<Vec<String>> {
+        if self.cargo[0] == "sim" {
+            return Some(vec!["sim".to_owned(), "--version".to_owned()]);
+        }
         let is_elsewhere = |word: &String| word.contains("target-dir") || word == "programs";
         let only_build = match self.cargo[0].as_str() {
             "test" | "programs" => Some("--no-run".to_owned()),
@@ -103,34 +129,51 @@ const NOT_IN_PRODUCTION: &[&str] = &[
 const STORE: &[&str] =
     &["starling-api", "starling-cryptography", "starling-domain", "starling-http1"];
 
-/// Options of the alias `cargo sim`.
-const SIM: [&str; 6] = [
-    "--config",
-    "build.rustflags=['--cfg','madsim']",
-    "--config",
-    "build.target-dir='target/sim'",
-    "--profile",
-    "sim",
-];
-
 /// Options for the crates that are no part of the workspace. They share their dependencies.
 const OUTSIDE: &str = "--config build.rustflags=['--cfg','fuzzing'] --target-dir target/outside";
 
-/// The packages whose tests run in the simulated world.
-const SIMULATED: &str = "-p starling-world -p starling-harness -p starling-guest -p starling-sim \
-                         -p starling-image -p starling-test -p starling-tests";
+/// Parts of the names of the real world's tests that need other programs. The step `store` skips
+/// exactly those that the step `test` runs.
+const NEED_PROGRAMS: &[&str] = &[
+    "clients::",
+    "clocks::a_",
+    "clocks::one_",
+    "linearizable::all_clients",
+    "manual::examples::",
+    "page::page_",
+    "prometheus::",
+    "releases::",
+    "web::",
+];
 
-/// The step whose tests often wait for nodes. It runs more of them than there are cores, and later
-/// steps are built in the meantime.
-pub(crate) const WAITING: &str = "test";
+/// The sweep with which the README begins.
+const FIRST_SWEEP: &str = "sim sweep --seeds 1..25";
 
 /// All steps, in their order.
 pub(crate) fn steps() -> Vec<Step> {
-    let extra = extra().into_iter().map(|step| Step { is_extra: true, ..step });
-    usual().into_iter().chain(extra).collect()
+    let quick = quick().into_iter().map(|step| Step { tier: Tier::Quick, ..step });
+    let extra = extra().into_iter().map(|step| Step { tier: Tier::Extra, ..step });
+    lints().into_iter().chain(quick).chain(usual()).chain(extra).collect()
 }
 
-fn usual() -> Vec<Step> {
+fn quick() -> Vec<Step> {
+    let step = Step::new;
+    let tests = format!("test {REAL} --tests -- --skip {}", NEED_PROGRAMS.join(" --skip "));
+    vec![
+        step("store", "unit tests, and clusters of real processes", &tests, Check::CountsTests)
+            .part_of("test"),
+        step("corpus", "regression plans in seeds/", "sim corpus", Check::Succeeds),
+        step(
+            "mutants",
+            "planted bugs are still found",
+            "sim mutants --quick --seeds 64",
+            Check::Succeeds,
+        ),
+        step("seeds", "the sweep of the README", FIRST_SWEEP, Check::Shows).part_of("sweep"),
+    ]
+}
+
+fn lints() -> Vec<Step> {
     let step = Step::new;
     vec![
         step("format", "rustfmt", "fmt --all --check", Check::Succeeds).requires(&[needs::RUSTFMT]),
@@ -150,13 +193,26 @@ fn usual() -> Vec<Step> {
         lint("lint", "clippy, real world", REAL),
         lint("lint-sim", "clippy, simulated world", SIMULATED).in_sim(),
         step("docs", "rustdoc, every link", "doc -q --workspace --no-deps", Check::Succeeds),
+    ]
+}
+
+fn usual() -> Vec<Step> {
+    let step = Step::new;
+    vec![
         step(
             "test",
-            "unit tests, real sockets and files",
-            &format!("test {REAL}"),
+            "clients, browser, other programs, earlier releases",
+            &format!("test {REAL} --tests -- {}", NEED_PROGRAMS.join(" ")),
             Check::CountsTests,
         )
         .uses(needs::OF_REAL_WORLD),
+        step(
+            "doctests",
+            "examples in the documentation",
+            &format!("test {REAL} --doc"),
+            Check::CountsTests,
+        )
+        .part_of("test"),
         step(
             "test-sim",
             "tests in the simulated world",
@@ -166,14 +222,14 @@ fn usual() -> Vec<Step> {
         .in_sim()
         .uses(&[needs::CHROMIUM])
         .uses(needs::OF_GUESTS),
-        step("corpus", "regression plans in seeds/", "sim corpus", Check::Shows),
         step(
-            "mutants",
-            "planted bugs are still found",
-            "sim mutants --quick --seeds 64",
-            Check::Shows,
-        ),
-        step("sweep", "seeds 1 to 200", "sim sweep --seeds 1..201 --floors", Check::Shows),
+            "nightly",
+            "the long tests of guests compile",
+            &format!("build {SIMULATED} --test *"),
+            Check::Succeeds,
+        )
+        .in_sim(),
+        step("sweep", "200 more seeds", "sim sweep --seeds 25..225 --floors", Check::Shows),
         step(
             "shipped",
             "the program and its clients as guests",
@@ -250,10 +306,23 @@ mod tests {
     fn builds_ahead_run_no_test_and_leave_the_usual_folder_alone() {
         let ahead = |step: &Step| Some((step.name, step.build()?));
         let builds: BTreeMap<_, _> = steps().iter().filter_map(ahead).collect();
-        assert!(builds.keys().eq(&["engines", "fuzz", "guests", "peers", "test-sim"]));
-        for words in builds.values() {
-            assert!(words[0] == "check" || words.ends_with(&["--no-run".to_owned()]), "{words:?}");
+        for name in ["corpus", "fuzz", "guests", "test-sim"] {
+            assert!(builds.contains_key(name), "{name}");
         }
+        assert!(!builds.contains_key("store") && !builds.contains_key("test"));
+        for words in builds.values() {
+            let runs_nothing = ["--no-run", "--version"].contains(&words.last().unwrap().as_str());
+            assert!(words[0] == "check" || runs_nothing, "{words:?}");
+        }
+    }
+
+    #[test]
+    fn quick_steps_need_no_program_and_have_the_sweep_of_the_readme() {
+        for step in quick() {
+            assert!(step.requires.is_empty() && step.uses.is_empty() && !step.is_of_guests);
+        }
+        let first = include_str!("../../README.md").lines().find(|line| line.starts_with("cargo "));
+        assert!(first.unwrap().starts_with(&format!("cargo {FIRST_SWEEP} ")), "{first:?}");
     }
 
     /// Each crate that is built for `packages`, with its features.

@@ -9,6 +9,8 @@
 #![expect(clippy::print_stdout, reason = "a command-line program")]
 
 mod background;
+mod choice;
+mod cpu;
 mod preflight;
 mod steps;
 
@@ -21,14 +23,9 @@ use std::time::{Duration, Instant};
 use starling_runners::needs;
 
 use background::Background;
+use choice::{Choice, USAGE};
 use preflight::Preflight;
-use steps::{Check, Step, WAITING, steps};
-
-const USAGE: &str = "usage: cargo verify [OPTION]... [STEP]...
-
---all         also the steps that run each night
---keep-going  a failing step does not end the run
---list        lists the steps";
+use steps::{Check, Step, Tier, steps};
 
 /// A step is stuck if it prints nothing and its processes hardly use the processor for this long. A
 /// step that works may be silent for longer.
@@ -45,37 +42,38 @@ const WORK_S_MIN: f64 = 2.0;
 const CHECK_END_EVERY: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
-    let mut names: Vec<String> = std::env::args().skip(1).collect();
-    let [with_extra, keep_going, lists, helps] = ["--all", "--keep-going", "--list", "--help"]
-        .map(|flag| names.extract_if(.., |name| name == flag).count() > 0);
+    let choice = match Choice::parse(std::env::args().skip(1)) {
+        Ok(choice) => choice,
+        Err(problem) => {
+            println!("{problem}\n{USAGE}");
+            return ExitCode::from(64);
+        }
+    };
     let mut steps = steps();
-    if helps {
+    if choice.helps {
         println!("{USAGE}");
         return ExitCode::SUCCESS;
     }
-    if lists {
+    if choice.lists {
         for step in &steps {
-            let when = if step.is_extra { " (with --all)" } else { "" };
+            let when = match step.tier {
+                Tier::Quick => " (also with --quick)",
+                Tier::Usual => "",
+                Tier::Extra => " (with --all)",
+            };
             println!("{:10} {}{when}: cargo {}", step.name, step.what, quoted(&step.cargo));
         }
         return ExitCode::SUCCESS;
     }
-    if let Some(unknown) = names.iter().find(|name| steps.iter().all(|step| step.name != **name)) {
-        println!("there is no step {unknown}\n{USAGE}");
-        return ExitCode::from(64);
-    }
-    steps.retain(|step| match names.is_empty() {
-        true => with_extra || !step.is_extra,
-        false => names.iter().any(|name| name == step.name),
-    });
-    if keep_going {
+    steps.retain(|step| choice.has(step));
+    if choice.keep_going {
         steps.iter_mut().for_each(Step::keep_going);
     }
-    verify(steps, keep_going)
+    verify(steps, &choice)
 }
 
 /// Says what will be skipped, and runs the rest.
-fn verify(mut steps: Vec<Step>, keep_going: bool) -> ExitCode {
+fn verify(mut steps: Vec<Step>, choice: &Choice) -> ExitCode {
     let started = Instant::now();
     let preflight = Preflight::of(&steps, needs::HAS_GUESTS, |need| (need.search)().is_some());
     if let Some(advice) = preflight.advice() {
@@ -90,8 +88,19 @@ fn verify(mut steps: Vec<Step>, keep_going: bool) -> ExitCode {
         let obstacle = preflight.obstacle(step);
         obstacle.inspect(|what| println!("skipped: the step {} needs {what}", step.name)).is_none()
     });
-    let (tests, failed) = run_all(&steps, keep_going);
+    let (tests, failed) = run_all(&steps, choice.keep_going);
     println!();
+    if choice.is_quick {
+        println!("The full `cargo verify` adds:");
+        for step in steps::steps().iter().filter(|step| step.tier == Tier::Usual) {
+            println!("  {:9} {}", step.name, step.what);
+        }
+        println!();
+    }
+    if let Some(cpu::Used { by_steps_s, in_background_s }) = cpu::used() {
+        let all_s = by_steps_s + in_background_s;
+        println!("{all_s} CPU s, of which {in_background_s} built later steps in the background");
+    }
     for step in &failed {
         println!("{} failed. By hand: cargo {}", step.name, quoted(&step.cargo));
     }
@@ -127,10 +136,10 @@ impl Tests {
 /// Runs the steps. Returns the tests of those that passed, and those that failed.
 fn run_all(steps: &[Step], keep_going: bool) -> (Tests, Vec<&Step>) {
     let (mut all, mut failed) = (Tests::default(), Vec::new());
-    let mut _ahead = None;
+    let mut ahead = None;
     for (at, step) in steps.iter().enumerate() {
-        if step.name == WAITING {
-            _ahead = Some(Background::start(steps[at..].iter().filter_map(Step::build).collect()));
+        if step.waits_often() && ahead.is_none() {
+            ahead = Some(Background::start(steps[at..].iter().filter_map(Step::build).collect()));
         }
         match run(step, at + 1, steps.len()) {
             Ok(tests) => {
@@ -150,7 +159,8 @@ fn run_all(steps: &[Step], keep_going: bool) -> (Tests, Vec<&Step>) {
 }
 
 fn quoted(words: &[String]) -> String {
-    let quote = |w: &String| if w.contains(['[', '\'']) { format!("\"{w}\"") } else { w.clone() };
+    let quote =
+        |w: &String| if w.contains(['[', '\'', '*']) { format!("\"{w}\"") } else { w.clone() };
     words.iter().map(quote).collect::<Vec<_>>().join(" ")
 }
 
@@ -166,21 +176,30 @@ fn run(step: &Step, at: usize, of: usize) -> Result<Tests, String> {
     let shows = matches!(step.check, Check::Shows);
     print!("{head} … {}", if shows { "\n" } else { "" });
     flush();
-    let started = Instant::now();
+    let (started, used_before) = (Instant::now(), cpu::used());
+    let took = || {
+        let cpu_s =
+            cpu::used().zip(used_before).map(|(now, then)| now.by_steps_s - then.by_steps_s);
+        let cpu = cpu_s.map(|seconds| format!(", {seconds} CPU s")).unwrap_or_default();
+        format!("{} s{cpu}", started.elapsed().as_secs())
+    };
     let mut cargo = Command::new(env!("CARGO"));
     set_variables(cargo.args(&step.cargo));
-    if step.name == WAITING && std::env::var_os("RUST_TEST_THREADS").is_none() {
+    if step.tier == Tier::Quick {
+        cargo.env(needs::FORBIDDEN, "1");
+    }
+    if step.waits_often() && std::env::var_os("RUST_TEST_THREADS").is_none() {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         cargo.env("RUST_TEST_THREADS", (cores + 2).to_string());
     }
     if shows {
         let status = cargo.status().map_err(|e| format!("cargo cannot be run: {e}"))?;
-        let seconds = started.elapsed().as_secs();
-        println!("{head}: {} ({seconds} s)", if status.success() { "ok" } else { "FAILED" });
+        let took = took();
+        println!("{head}: {} ({took})", if status.success() { "ok" } else { "FAILED" });
         return if status.success() { Ok(Tests::default()) } else { Err(String::new()) };
     }
     let (output, success) = capture(&mut cargo, &head)?;
-    let seconds = started.elapsed().as_secs();
+    let took = took();
     let skipped = skips(&output);
     let verdict = match success {
         true if is_ci() && !skipped.is_empty() => Err("with CI=true, no test may skip".to_owned()),
@@ -188,9 +207,9 @@ fn run(step: &Step, at: usize, of: usize) -> Result<Tests, String> {
         false => Err(output),
     };
     match verdict.as_ref().map(|tests| tests.passed) {
-        Ok(0) => println!("ok ({seconds} s)"),
-        Ok(tests) => println!("ok, {tests} tests ({seconds} s)"),
-        Err(_) => println!("FAILED ({seconds} s)"),
+        Ok(0) => println!("ok ({took})"),
+        Ok(tests) => println!("ok, {tests} tests ({took})"),
+        Err(_) => println!("FAILED ({took})"),
     }
     for why in skipped {
         println!("    skipped: {why}");
