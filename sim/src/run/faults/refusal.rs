@@ -12,7 +12,7 @@ use super::Faults;
 use crate::events;
 use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
-use crate::plan::Kept;
+use crate::plan::{Kept, RingChange};
 use crate::run::cluster::Death;
 use crate::run::lock;
 
@@ -36,7 +36,10 @@ impl Faults {
     /// once the ring has lost its voters.
     pub(in crate::run) fn await_given_up(&self, node: NodeNo) {
         self.at_each_end(node, move |faults| {
-            if faults.cluster.last_words(node).contains("up with --lost") {
+            let eras = trace::count(events::node::EraBegun::NAME);
+            if faults.cluster.last_words(node).contains("up with --lost")
+                && has_lost_voters(&faults.cluster.plan.changes, eras)
+            {
                 faults.empty_disk(node);
             }
         });
@@ -85,5 +88,25 @@ impl Faults {
         disk::wipe(machines.node_machine(node));
         self.log(Disturbance { fault: Effect::RolledBack.on(node), start_ns: 0, end_ns: now_ns });
         machines.release(node);
+    }
+}
+
+/// True if an operator declares nodes lost, or nodes have begun `eras` since most voters had new
+/// directories. Otherwise a removed node must go on without its data.
+fn has_lost_voters(changes: &[RingChange], eras: u64) -> bool {
+    eras > 0 || changes.iter().any(|change| !change.lost.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_node_may_stop_only_after_voters_were_lost() {
+        let removal = || RingChange { remove: vec![NodeNo(1)], ..RingChange::default() };
+        let loss = RingChange { lost: vec![NodeNo(2)], ..RingChange::default() };
+        assert!(!has_lost_voters(&[removal()], 0));
+        assert!(has_lost_voters(&[removal()], 1));
+        assert!(has_lost_voters(&[removal(), loss], 0));
     }
 }
