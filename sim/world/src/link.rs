@@ -83,11 +83,15 @@ pub fn set(from: MachineId, to: MachineId, spec: LinkSpec) {
 pub fn update(from: MachineId, to: MachineId, change: impl FnOnce(&mut LinkSpec)) {
     world::with(|w| {
         let default = w.links.default;
+        let was_cut = w.links.is_cut(from, to);
         let link = w.links.link(from, to);
         change(link.spec.get_or_insert(default));
         // No other link has changed, and a cluster of n machines sets n² of them.
         if !link.held.is_empty() {
             w.release_held();
+        }
+        if !was_cut && w.links.is_cut(from, to) {
+            w.lose_delayed_acks(from, to);
         }
     });
 }

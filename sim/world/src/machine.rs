@@ -25,7 +25,7 @@ use crate::disk::Disk;
 use crate::post_mortem::Remains;
 use crate::process::{MachineId, ProcessId};
 use crate::rng::{self, Rng};
-use crate::system::kills::{self, Kills};
+use crate::system::kills::{self, Death, Kills};
 use crate::world::{self, Waiters, World};
 
 /// Adds a machine. It has no power until its first [`start`].
@@ -323,6 +323,9 @@ impl World {
     fn process_ends(&mut self, process: ProcessId, how: End) -> Option<NodeId> {
         let now = self.now();
         self.check_stop(now);
+        // A process may exit before the power loss that it has put off.
+        let has_lost_power = self.seeming_death(process.machine) == Some(Death::PowerLoss);
+        let how = if has_lost_power { End::PowerLoss } else { how };
         let machine = self.machine_mut(process.machine);
         machine.disk.advance(now);
         let over = if how == End::PowerLoss { !machine.powered } else { machine.process.is_none() };

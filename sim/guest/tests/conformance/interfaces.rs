@@ -1,6 +1,7 @@
 //! Network interfaces, and who may have a port.
 
 use std::ffi::CStr;
+use std::io::Write as _;
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::time::Duration;
@@ -23,6 +24,19 @@ fn bound<T: From<OwnedFd>>(kind: i32, option: i32, port: u16) -> Result<T, i64> 
 
 fn settle() {
     std::thread::sleep(Duration::from_millis(20));
+}
+
+/// The client and the server of a connection. Its listener had `option`, and is closed.
+fn connected(option: i32) -> (TcpStream, TcpStream) {
+    let listener: TcpListener = bound(SOCK_STREAM, option, 0).unwrap();
+    listener.set_nonblocking(false).unwrap();
+    (TcpStream::connect(listener.local_addr().unwrap()).unwrap(), listener.accept().unwrap().0)
+}
+
+/// The error of a listener with `option` on `port`, once all packets have arrived.
+fn bind_error(option: i32, port: u16) -> Option<i64> {
+    settle();
+    bound::<OwnedFd>(SOCK_STREAM, option, port).err()
 }
 
 pub(crate) const ROWS: &[Row] = &[
@@ -87,6 +101,34 @@ pub(crate) const ROWS: &[Row] = &[
                 [closes_first.then_some(error(EADDRINUSE)), None]
             );
         }
+    }),
+    ("SO_REUSEADDR helps only against a connection that had it too", || {
+        for (option, expected) in [(SO_KEEPALIVE, Some(error(EADDRINUSE))), (SO_REUSEADDR, None)] {
+            let (client, server) = connected(option);
+            let port = server.local_addr().unwrap().port();
+            assert_eq!(bind_error(SO_REUSEADDR, port), expected, "established");
+            drop(server);
+            assert_eq!(bind_error(SO_REUSEADDR, port), expected, "FIN_WAIT2");
+            drop(client);
+            assert_eq!(bind_error(SO_REUSEADDR, port), expected, "TIME_WAIT");
+        }
+    }),
+    ("a client has TIME_WAIT too, and its server holds the port until it closes", || {
+        let (client, server) = connected(SO_KEEPALIVE);
+        let ports = [&client, &server].map(|end| end.local_addr().unwrap().port());
+        drop(client);
+        assert_eq!(bind_error(SO_KEEPALIVE, ports[1]), Some(error(EADDRINUSE)));
+        drop(server);
+        assert_eq!(bind_error(SO_REUSEADDR, ports[0]), Some(error(EADDRINUSE)));
+        assert_eq!(bind_error(SO_KEEPALIVE, ports[1]), None);
+    }),
+    ("a reset leaves no TIME_WAIT", || {
+        let (mut client, server) = connected(SO_KEEPALIVE);
+        let port = server.local_addr().unwrap().port();
+        drop(server);
+        settle();
+        client.write_all(b"late").unwrap();
+        assert_eq!(bind_error(SO_KEEPALIVE, port), None);
     }),
     ("a connection that was reset is accepted with its address", || {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -64,6 +64,13 @@ pub trait Plan: Clone + PartialEq {
         None
     }
 
+    /// True if TCP has the rules of Linux for delayed acks and TIME_WAIT. Plans that were saved
+    /// without them keep their runs.
+    #[doc(hidden)]
+    fn has_linux_tcp(&self) -> bool {
+        false
+    }
+
     /// The list `reseed` of its file. `None`: it has no such field.
     #[doc(hidden)]
     fn reseeds(&self) -> Option<&[Reseed]> {

@@ -40,6 +40,9 @@ pub struct Script {
     /// A rolling restart waits until each node is ready. Else it goes by the clock alone.
     #[serde(default)]
     pub(super) awaits_ready: bool,
+    /// See [`Plan::has_linux_tcp`].
+    #[serde(default)]
+    pub(super) linux_tcp: bool,
     /// Nodes begin with the disks that all seeds share. Else each prepares its own.
     #[serde(default)]
     pub(super) shared_start: bool,
@@ -289,6 +292,10 @@ impl Plan for Script {
         self.date.map(Date::ms)
     }
 
+    fn has_linux_tcp(&self) -> bool {
+        self.linux_tcp
+    }
+
     fn reseeds(&self) -> Option<&[Reseed]> {
         Some(&self.reseed)
     }
@@ -309,6 +316,7 @@ impl Plan for Script {
         fields.extend((!self.reseed.is_empty()).then(|| lines("reseed", &self.reseed)));
         fields.extend(self.date.map(|date| field("date", &date.to_string())));
         fields.extend(self.awaits_ready.then(|| field("awaits_ready", &true)));
+        fields.extend(self.linux_tcp.then(|| field("linux_tcp", &true)));
         fields.extend(self.shared_start.then(|| field("shared_start", &true)));
         fields.extend(
             (self.timer_slack_us > 0).then(|| field("timer_slack_us", &self.timer_slack_us)),

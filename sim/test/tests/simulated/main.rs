@@ -5,6 +5,7 @@
 mod causes;
 mod commands;
 mod compose;
+mod connections;
 mod debugging;
 mod dependencies;
 mod deploys;

@@ -8,7 +8,8 @@
 //! arrive, so they are not acknowledged one by one. An acknowledgement is sent with data, or alone
 //! when much of a buffer has become free. A segment goes to `lost` if it did not arrive, or if it
 //! could not be acknowledged because the way back is cut. The sender then retransmits it with the
-//! usual timer, backoff and time limit.
+//! usual timer, backoff and time limit. The same happens if a [delayed](super::delayed_ack)
+//! acknowledgement never leaves.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -17,10 +18,13 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::address::errno::EPIPE;
+use super::delayed_ack::DelayedAck;
 use super::listener::ListenerId;
+use super::time_wait::Hold;
 use super::tuning::{Silence, Tuning};
 use crate::process::{MachineId, ProcessId};
 use crate::slab::Id;
+use crate::tcp::TcpSpec;
 
 pub(crate) type ConnId = Id<Connection>;
 
@@ -81,6 +85,19 @@ pub(crate) struct Connection {
     pub(crate) incoming: Incoming,
     pub(crate) tuning: Tuning,
     pub(crate) silence: Silence,
+    pub(crate) delayed_ack: DelayedAck,
+    pub(crate) hold: Hold,
+    /// It has ended its stream before the peer did.
+    pub(crate) has_closed_first: bool,
+}
+
+/// The machines and addresses of a connection, as one end sees them.
+#[derive(Clone, Copy)]
+pub(crate) struct Ends {
+    pub(crate) here: MachineId,
+    pub(crate) there: MachineId,
+    pub(crate) local: SocketAddr,
+    pub(crate) remote: SocketAddr,
 }
 
 pub(crate) struct Outgoing {
@@ -113,6 +130,31 @@ pub(crate) struct Incoming {
 }
 
 impl Connection {
+    /// An end without an owner and a peer, which has sent nothing yet.
+    pub(crate) fn new(ends: Ends, tuning: Tuning, spec: &TcpSpec, now: u64) -> Self {
+        let Ends { here, there, local, remote } = ends;
+        Self {
+            owner: None,
+            here,
+            there,
+            local,
+            remote,
+            peer: None,
+            state: State::SynSent,
+            opened_at: now,
+            error: None,
+            reader: None,
+            writer: None,
+            out: Outgoing::new(0),
+            incoming: Incoming::new(tuning.window(spec)),
+            tuning: Tuning { keepalive: None, ..tuning },
+            silence: Silence::default(),
+            delayed_ack: DelayedAck::default(),
+            hold: Hold::of(tuning.reuses_address),
+            has_closed_first: false,
+        }
+    }
+
     /// Registers the task to be woken when there is something to read.
     pub(crate) fn wait_to_read(&mut self, cx: &Context<'_>) {
         wait(&mut self.reader, cx);
@@ -258,6 +300,11 @@ impl Incoming {
     /// True if `segment` only repeats what has arrived.
     pub(crate) const fn has(&self, segment: &Segment) -> bool {
         segment.end() <= self.expected
+    }
+
+    /// True if `segment` follows what has arrived, and fills no gap.
+    pub(crate) fn is_next(&self, segment: &Segment) -> bool {
+        segment.seq == self.expected && self.early.is_empty()
     }
 
     /// Adds a segment. Returns true if the reader has something new.

@@ -8,17 +8,21 @@ use starling_events::world::{self as events, Label};
 
 use super::connection::{ConnId, Connection, Segment};
 use super::listener::{Listener, ListenerId};
+use super::time_wait::TimeWait;
 use super::udp::{Socket, SocketId};
 use crate::link::{Delivery, PacketInfo};
 use crate::process::{MachineId, ProcessId};
 use crate::rng::{self, Rng};
 use crate::slab::Slab;
+use crate::system::kills::Death;
 use crate::tcp::TcpSpec;
 use crate::world::{Scheduled, World};
 
 /// All sockets of all machines.
 pub(crate) struct Net {
     pub(crate) tcp: TcpSpec,
+    /// See [`set_linux_rules`](crate::tcp::set_linux_rules).
+    pub(crate) has_linux_rules: bool,
     pub(crate) by_ip: BTreeMap<IpAddr, MachineId>,
     pub(crate) hosts: Vec<Host>,
     pub(crate) connections: Slab<Connection>,
@@ -36,8 +40,8 @@ pub(crate) struct Host {
     pub(crate) active: BTreeSet<u16>,
     /// Connections that this machine accepted, by own port and peer.
     pub(crate) passive: BTreeMap<(u16, SocketAddr), ConnId>,
-    /// The own addresses of accepted connections that this end has closed first, and until when.
-    pub(crate) time_waits: BTreeMap<SocketAddr, u64>,
+    /// By their own ports and addresses.
+    pub(crate) time_waits: BTreeMap<(u16, IpAddr), TimeWait>,
     pub(crate) last_tcp_port: u16,
     pub(crate) last_udp_port: u16,
 }
@@ -46,6 +50,7 @@ impl Net {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             tcp: TcpSpec::default(),
+            has_linux_rules: true,
             by_ip: BTreeMap::new(),
             hosts: vec![Host::default()],
             connections: Slab::new(),
@@ -156,6 +161,10 @@ impl World {
     pub(crate) fn transmit(&mut self, flight: InFlight) -> Sent {
         let bytes = flight.packet.len();
         let (from, to) = (flight.from, flight.to);
+        let is_new = matches!(flight.packet, Packet::Syn { .. } | Packet::Datagram { .. });
+        if self.seeming_death(from).is_some_and(|death| death == Death::PowerLoss || is_new) {
+            return Sent::Lost;
+        }
         self.machines[from.0 as usize].has_contacts |= to != from && to != MachineId::HARNESS;
         self.capture(&flight, false);
         let route = (to.0, bytes as u32);
@@ -204,12 +213,14 @@ impl World {
     }
 
     fn arrive(&mut self, flight: InFlight) {
-        if self.machines[flight.to.0 as usize].powered {
+        let has_power = self.machines[flight.to.0 as usize].powered
+            && self.seeming_death(flight.to) != Some(Death::PowerLoss);
+        if has_power {
             self.capture(&flight, true);
         }
         let InFlight { from, to, packet } = flight;
         let route = (from.0, packet.len() as u32);
-        if !self.machines[to.0 as usize].powered {
+        if !has_power {
             self.emit_of_machine(
                 to,
                 events::PacketToDeadMachine { route, label: packet.label() }.pack(),
@@ -260,6 +271,7 @@ impl World {
     /// Removes all sockets of a machine without sending a packet.
     pub(crate) fn net_power_loss(&mut self, machine: MachineId) {
         for id in self.net.connections.ids_where(|c| c.here == machine) {
+            self.lose_delayed_ack(id);
             self.net.connections.remove(id);
         }
         for id in self.net.listeners.ids_where(|l| l.owner.machine == machine) {

@@ -26,7 +26,7 @@ pub(crate) struct Listener {
     pub(crate) half_open: usize,
     pub(crate) waiters: Waiters,
     pub(crate) tuning: Tuning,
-    reuse: Reuse,
+    pub(crate) reuse: Reuse,
 }
 
 /// A socket that accepts connections. Dropping it resets connections that were not accepted.
@@ -103,7 +103,7 @@ impl World {
         reuse: Reuse,
     ) -> io::Result<(ListenerId, SocketAddr)> {
         self.check_local(owner, address.ip())?;
-        if reuse == Reuse::Nothing && self.has_lingering(owner, address) {
+        if address.port() != 0 && self.is_held(owner.machine, address, reuse) {
             return Err(os_error(errno::EADDRINUSE));
         }
         let listeners = &self.net.listeners;
@@ -137,19 +137,6 @@ impl World {
         });
         on_port.push(id);
         Ok((id, local))
-    }
-
-    /// True if an accepted connection has this address, or is in TIME_WAIT with it.
-    fn has_lingering(&self, owner: ProcessId, address: SocketAddr) -> bool {
-        let host = &self.net.hosts[owner.machine.0 as usize];
-        let open = host.passive.values().filter_map(|id| self.net.connections.get(*id));
-        let open = open
-            .filter(|c| c.state == super::connection::State::Established && !c.incoming.fin)
-            .map(|c| c.local);
-        let closed =
-            host.time_waits.iter().filter(|(_, end)| self.now() < **end).map(|(local, _)| *local);
-        open.chain(closed)
-            .any(|local| local.port() == address.port() && conflicts(local.ip(), address.ip()))
     }
 
     pub(crate) fn close_listener(&mut self, id: ListenerId) {

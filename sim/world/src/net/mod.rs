@@ -5,11 +5,13 @@
 
 pub(crate) mod address;
 pub(crate) mod connection;
+mod delayed_ack;
 pub(crate) mod kernel;
 pub(crate) mod listener;
 mod short;
 pub(crate) mod stream;
 pub(crate) mod tcp;
+mod time_wait;
 pub(crate) mod tuning;
 pub(crate) mod udp;
 

@@ -11,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::address::{ToSocketAddrs, errno, free_port, os_error};
-use super::connection::{ConnId, Connection, Incoming, Outgoing, State};
-use super::tuning::{Silence, Tuning};
+use super::connection::{ConnId, Connection, Ends, State};
+use super::tuning::Tuning;
 use crate::process::{MachineId, ProcessId, when_alive};
 use crate::world::{self, World};
 
@@ -292,24 +292,11 @@ impl World {
             return Err(os_error(errno::EADDRINUSE));
         }
         let local = SocketAddr::new(source, port);
-        let id = self.net.connections.insert(Connection {
-            owner: Some(owner),
-            here: owner.machine,
-            // The harness never answers, like an address without a machine.
-            there: there.unwrap_or(MachineId::HARNESS),
-            local,
-            remote,
-            peer: None,
-            state: State::SynSent,
-            opened_at: self.now(),
-            error: None,
-            reader: None,
-            writer: None,
-            out: Outgoing::new(0),
-            incoming: Incoming::new(tuning.window(&self.net.tcp)),
-            tuning: Tuning { keepalive: None, ..tuning },
-            silence: Silence::default(),
-        });
+        // The harness never answers, like an address without a machine.
+        let there = there.unwrap_or(MachineId::HARNESS);
+        let ends = Ends { here: owner.machine, there, local, remote };
+        let new = Connection::new(ends, tuning, &self.net.tcp, self.now());
+        let id = self.net.connections.insert(Connection { owner: Some(owner), ..new });
         self.send_syn(id, 0);
         Ok(End { id, local, remote })
     }

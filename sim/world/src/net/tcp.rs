@@ -16,10 +16,10 @@ use std::net::SocketAddr;
 
 use starling_events::world as events;
 
-use super::address::{errno, receiver};
-use super::connection::{ConnId, Connection, Fin, Incoming, Outgoing, Segment, State};
+use super::address::{Reuse, errno, receiver};
+use super::connection::{ConnId, Connection, Ends, Fin, Outgoing, Segment, State};
 use super::kernel::{InFlight, NetEvent, Packet, Sent};
-use super::tuning::{Silence, Tuning};
+use super::time_wait::Hold;
 use crate::process::MachineId;
 use crate::world::{Scheduled, World};
 
@@ -102,6 +102,7 @@ impl World {
             Some((*id, listener?.local.ip()))
         });
         let listener = receiver(listening, source, target.ip());
+        let listener = listener.filter(|_| self.seeming_death(to).is_none());
         let Some(listener_id) = listener else {
             self.emit_of_machine(to, events::TcpRefused { port: target.port() }.pack());
             self.transmit(InFlight { from: to, to: from, packet: Packet::Reset { to: client } });
@@ -119,23 +120,15 @@ impl World {
             return;
         }
         listener.half_open += 1;
-        let owner = listener.owner;
+        let (owner, hold) = (listener.owner, Hold::of(listener.reuse != Reuse::Nothing));
+        let ends = Ends { here: to, there: from, local: target, remote: source };
         let connection = Connection {
             owner: Some(owner),
-            here: to,
-            there: from,
-            local: target,
-            remote: source,
             peer: Some(client),
             state: State::SynReceived(listener_id),
-            opened_at: self.now(),
-            error: None,
-            reader: None,
-            writer: None,
             out: Outgoing::new(edge),
-            incoming: Incoming::new(tuning.window(&self.net.tcp)),
-            tuning: Tuning { keepalive: None, ..tuning },
-            silence: Silence::default(),
+            hold,
+            ..Connection::new(ends, tuning, &self.net.tcp, self.now())
         };
         let id = self.net.connections.insert(connection);
         self.net.host(to).passive.insert(key, id);
@@ -213,14 +206,18 @@ impl World {
     }
 
     fn send_segment(&mut self, id: ConnId, segment: Segment) {
+        let now = self.now();
         let Some(c) = self.net.connections.get_mut(id) else { return };
         let Some(peer) = c.peer else { return };
         let (from, to) = (c.here, c.there);
         let (ack, edge) = c.incoming.announce();
+        c.delayed_ack.respond(now);
         // The copy that stays here shares the bytes.
         let packet = Packet::Data { to: peer, from: id, segment: segment.clone(), ack, edge };
         if self.transmit(InFlight { from, to, packet }) == Sent::Lost {
             self.unconfirmed(id, segment);
+        } else if let Some(c) = self.net.connections.get_mut(id) {
+            c.delayed_ack.sent();
         }
     }
 
@@ -230,11 +227,11 @@ impl World {
         let (from, to) = (c.here, c.there);
         let (ack, edge) = c.incoming.announce();
         let packet = Packet::Ack { to: peer, from: id, ack, edge };
-        if self.transmit(InFlight { from, to, packet }) == Sent::Arrives {
-            return;
-        }
+        let sent = self.transmit(InFlight { from, to, packet });
         let Some(c) = self.net.connections.get_mut(id) else { return };
-        if !c.incoming.retry_armed {
+        if sent == Sent::Arrives {
+            c.delayed_ack.sent();
+        } else if !c.incoming.retry_armed {
             c.incoming.retry_armed = true;
             let at_ns = self.now() + backoff(RETRANSMIT_NS, retry);
             self.schedule(at_ns, Scheduled::Net(NetEvent::AckRetry(id, retry + 1)));
@@ -270,6 +267,7 @@ impl World {
         segment: Segment,
         ack: (u64, u64),
     ) {
+        let now = self.now();
         self.establish(receiver);
         let known = self.net.connections.get_mut(receiver);
         let Some(c) = known.filter(|c| c.state == State::Established) else {
@@ -283,6 +281,9 @@ impl World {
             return;
         }
         let copy = Segment { seq: segment.seq, data: segment.data.clone(), fin: segment.fin };
+        if self.net.has_linux_rules && from != to {
+            c.delayed_ack.receive(copy.clone(), c.incoming.is_next(&segment), now);
+        }
         if c.incoming.accept(segment) {
             self.wake.extend(c.reader.take());
         }
@@ -433,17 +434,12 @@ impl World {
 
     /// Ends the outgoing stream after the bytes that were written.
     pub(crate) fn finish_writing(&mut self, id: ConnId) {
-        const TIME_WAIT_NS: u64 = 60_000_000_000;
-        let now = self.now();
         if let Some(c) = self.net.connections.get_mut(id)
             && c.out.fin == Fin::Open
             && c.state == State::Established
         {
             c.out.fin = Fin::Queued;
-            let host = &mut self.net.hosts[c.here.0 as usize];
-            if !c.incoming.fin && !host.active.contains(&c.local.port()) {
-                host.time_waits.insert(c.local, now + TIME_WAIT_NS);
-            }
+            self.note_closing(id);
             self.pump(id);
         }
     }
@@ -496,6 +492,7 @@ impl World {
         {
             listener.half_open -= 1;
         }
+        self.begin_time_wait(&c);
         let host = self.net.host(c.here);
         let key = (c.local.port(), c.remote);
         if host.passive.get(&key) == Some(&id) {

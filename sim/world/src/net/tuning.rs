@@ -27,6 +27,8 @@ pub struct Tuning {
     /// The silence before the first probe, the time between probes, and the number of probes
     /// without an answer after which the connection fails. `None`: no probes are sent.
     pub keepalive: Option<(Duration, Duration, u32)>,
+    /// An outgoing connection lets sockets with `SO_REUSEADDR` bind to its port.
+    pub reuses_address: bool,
 }
 
 impl Tuning {

@@ -4,8 +4,8 @@ use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
 use crate::machine;
-use crate::process::MachineId;
-use crate::world;
+use crate::process::{MachineId, ProcessId};
+use crate::world::{self, World};
 
 /// Gets true for a power loss and false for a kill. Returns true if the process stays.
 type Intercept = Box<dyn FnMut(bool) -> bool + Send>;
@@ -16,8 +16,32 @@ pub(crate) struct Kills {
     has_intercepted: bool,
     /// The process decides when it dies. It waits here for a kill.
     deferring: Option<Waker>,
-    /// The kill that it owes: true for a power loss.
-    owed: Option<bool>,
+    owed: Option<Death>,
+}
+
+/// A death that is put off. The graver one is greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Death {
+    Kill,
+    PowerLoss,
+}
+
+impl World {
+    /// How the process of `machine` has died for the network, while it [goes on](defer_kills) with
+    /// its files.
+    pub(crate) fn seeming_death(&self, machine: MachineId) -> Option<Death> {
+        let process = self.machines[machine.0 as usize].process.as_ref()?;
+        process.kills.owed.filter(|_| self.net.has_linux_rules)
+    }
+
+    fn take_sockets_of_dying(&mut self, machine: MachineId) {
+        let epoch = self.machines[machine.0 as usize].epoch;
+        match self.seeming_death(machine) {
+            Some(Death::Kill) => self.net_process_died(ProcessId { machine, epoch }),
+            Some(Death::PowerLoss) => self.net_power_loss(machine),
+            None => {}
+        }
+    }
 }
 
 /// Asks `intercept` before each kill of the calling process, with true for a power loss. If it
@@ -28,7 +52,8 @@ pub fn intercept_kills(intercept: impl FnMut(bool) -> bool + Send + 'static) {
     }
 }
 
-/// Puts off a kill or a power loss of the calling process until `prepare` has run.
+/// Puts off a kill or a power loss of the calling process until `prepare` has run. To other
+/// machines it is dead at once.
 pub async fn defer_kills(prepare: impl Future<Output = ()>) {
     let own = crate::process::current().machine;
     poll_fn(|cx| {
@@ -38,8 +63,8 @@ pub async fn defer_kills(prepare: impl Future<Output = ()>) {
     .await;
     prepare.await;
     match with(own, std::mem::take).and_then(|kills| kills.owed) {
-        Some(true) => machine::power_loss(own),
-        Some(false) | None => machine::kill_process(own),
+        Some(Death::PowerLoss) => machine::power_loss(own),
+        Some(Death::Kill) | None => machine::kill_process(own),
     }
 }
 
@@ -52,10 +77,12 @@ pub fn is_dying(machine: MachineId) -> bool {
 pub(crate) fn is_intercepted(machine: MachineId, is_power_loss: bool) -> bool {
     let defer = |kills: &mut Kills| {
         let waker = kills.deferring.clone()?;
-        (kills.owed, kills.has_intercepted) = (kills.owed.max(Some(is_power_loss)), true);
+        let death = if is_power_loss { Death::PowerLoss } else { Death::Kill };
+        (kills.owed, kills.has_intercepted) = (kills.owed.max(Some(death)), true);
         Some(waker)
     };
     if let Some(waker) = with(machine, defer).flatten() {
+        world::with(|w| w.take_sockets_of_dying(machine));
         waker.wake();
         return true;
     }

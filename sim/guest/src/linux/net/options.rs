@@ -71,6 +71,9 @@ impl Options {
             let [idle, interval] = [TCP_KEEPIDLE, TCP_KEEPINTVL].map(tcp).map(Duration::from_secs);
             (idle, interval, if own_limit.is_some() { u32::MAX } else { tcp(TCP_KEEPCNT) as u32 })
         });
+        tuning.reuses_address = [libc::SO_REUSEADDR, libc::SO_REUSEPORT]
+            .iter()
+            .any(|name| self.is_on((SOL_SOCKET, *name)));
         tuning
     }
 }
