@@ -5,12 +5,16 @@ include:
 # Runs begin on this date. Certificates must be valid then.
 date: TOMORROW
 
+# Partitions, resets, crashes, power losses, pauses, clock steps and slow disks, and what proxies and
+# NAT do to connections.
+faults: [usual, middleboxes]
+
 # Keys here go on top of those of the same service there.
 # services:
 #   app:
 #     replicas: 2
 #     ready: http://localhost:8080/health
-#     faults: [usual, disk_full]
+#     faults: [usual, middleboxes, disk_full]
 #   db:
 #     trusted: false   # also test its durability
 #   dashboard: !reset  # leave it out

@@ -14,12 +14,12 @@ services:
     #   NODE: "{{name}}"
     #   LOG_LEVEL: ${LOG_LEVEL:-info}
     # depends_on:
-    #   db:
-  #   # A dependency is not under test. It goes down, but no fault damages its files.
-  #   trusted: true { condition: service_healthy }
+    #   db: { condition: service_healthy }
     # restart: always  # Without this, a program that exits fails the run.
 
   # db:
+  #   # A dependency is not under test. It goes down, but no fault damages its files.
+  #   trusted: true
   #   environment:
   #     PATH: /usr/lib/postgresql/${PG_VERSION:-15}/bin:/usr/bin:/bin
   #     PGDATA: /data/db
@@ -53,9 +53,9 @@ workload:
 #   # It runs after the faults, and fails the run by its exit code.
 #   integration: { command: [python3, -m, unittest] }
 
-# Partitions, crashes, power losses, pauses, clock steps and slow disks. Add and remove kinds like
-# this, here or in a service: [usual, disk_full, -power_loss]
-faults: [usual]
+# Partitions, resets, crashes, power losses, pauses, clock steps and slow disks, and what proxies and
+# NAT do to connections. Add and remove kinds here or in a service: [usual, disk_full, -power_loss]
+faults: [usual, middleboxes]
 
 # When runs begin. Move it on if a certificate is newer.
 date: TOMORROW

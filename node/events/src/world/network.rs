@@ -50,4 +50,8 @@ crate::events! {
     TcpShortRead { bytes: usize, possible: usize } "reads {bytes} of {possible} bytes";
     TcpShortWrite { bytes: usize, possible: usize } "writes {bytes} of {possible} bytes";
     TcpTimeout { peer: u32 } "its connection times out";
+    MiddleboxReset { peer: u32 } "a middlebox resets its connection";
+    MiddleboxClosed { peer: u32 } "a middlebox accepts a connection for it, and closes that";
+    MiddleboxDropped { peer: u32 } "a middlebox forgets its idle connection";
+    MiddleboxStalled { peer: u32 } "a middlebox keeps the bytes of one connection from it";
 }

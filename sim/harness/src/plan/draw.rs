@@ -92,6 +92,11 @@ impl Draw<'_> {
         some
     }
 
+    /// True if a fault of connections also hits those with clients.
+    pub(crate) fn includes_clients(&mut self) -> bool {
+        self.die.chance(60) || self.nodes.len() == 1
+    }
+
     /// The delay of a slow link.
     pub(crate) fn extra_ms(&mut self) -> u64 {
         self.die.magnitude(5, 3_000)

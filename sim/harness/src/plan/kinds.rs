@@ -575,6 +575,94 @@ enum Later {
             pause_ms: d.die.magnitude(500, 4_000),
         },
     },
+    /// All connections of a node are reset at both ends. While it lasts, more may follow.
+    ConnectionReset {
+        /// The node.
+        node: NodeNo,
+        /// True: also its connections with clients.
+        clients: bool,
+        /// Packets with data that reset their connection and do not arrive, of a million.
+        share_ppm: u32,
+    } = Row {
+        name: "connection_reset",
+        words: |n| {
+            let all = format!("{} are reset", n.connections(node, *clients));
+            match share_ppm {
+                0 => all,
+                _ => format!("{all}, and again at {} of the packets", percent(*share_ppm)),
+            }
+        },
+        usual: true,
+        needs: Peer,
+        draw: |d| {
+            let share_ppm = if d.die.chance(30) { 0 } else { d.die.magnitude(5_000, 500_000) };
+            let (node, clients) = (d.node, d.includes_clients());
+            FaultKind::ConnectionReset { node, clients, share_ppm: share_ppm as u32 }
+        },
+    },
+    /// New connections to a node are accepted and closed, as by a proxy that has no backend. Open
+    /// ones go on.
+    AcceptAndClose {
+        /// The node.
+        node: NodeNo,
+        /// True: also its connections with clients.
+        clients: bool,
+    } = Row {
+        name: "accept_and_close",
+        words: |n| {
+            let from = if *clients { "" } else { " from other nodes" };
+            format!("a proxy accepts new connections to {}{from}, and closes them", n.one(node))
+        },
+        usual: false,
+        needs: Peer,
+        draw: |d| FaultKind::AcceptAndClose { node: d.node, clients: d.includes_clients() },
+    },
+    /// Idle connections of a node are dropped in silence, as by a NAT gateway. They stay dead when
+    /// the fault ends.
+    IdleDrop {
+        /// The node.
+        node: NodeNo,
+        /// True: also its connections with clients.
+        clients: bool,
+        /// The time without a packet after which a connection is dropped.
+        idle_ms: u64,
+    } = Row {
+        name: "idle_drop",
+        words: |n| {
+            let all = n.connections(node, *clients);
+            format!("{all} are dropped in silence after {idle_ms} ms without a packet")
+        },
+        usual: false,
+        needs: Peer,
+        draw: |d| FaultKind::IdleDrop {
+            node: d.node,
+            clients: d.includes_clients(),
+            idle_ms: d.die.magnitude(200, 10_000),
+        },
+    },
+    /// The bytes of one connection arrive only when the fault ends, while all others flow. It is the
+    /// next connection that has bytes in this direction.
+    StalledConnection {
+        /// The node.
+        node: NodeNo,
+        /// True: also its connections with clients.
+        clients: bool,
+        /// True: bytes to the node. False: bytes from it.
+        inbound: bool,
+    } = Row {
+        name: "stalled_connection",
+        words: |n| {
+            let (all, way) = (n.connections(node, *clients), if *inbound { "to" } else { "from" });
+            format!("on one of {all}, the bytes {way} it come late")
+        },
+        usual: false,
+        needs: Peer,
+        draw: |d| FaultKind::StalledConnection {
+            node: d.node,
+            clients: d.includes_clients(),
+            inbound: d.die.chance(60),
+        },
+    },
 }
 
 } } }

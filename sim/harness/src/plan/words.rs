@@ -17,6 +17,12 @@ impl Names<'_> {
         list(&nodes.iter().copied().map(self.0).collect::<Vec<_>>())
     }
 
+    /// "the connections of n1", with or without those of `clients`.
+    pub(super) fn connections(&self, node: &NodeNo, clients: bool) -> String {
+        let others = if clients { "" } else { " with other nodes" };
+        format!("the connections of {}{others}", self.one(node))
+    }
+
     /// "n1 is", or "n1 and n2 are".
     pub(super) fn are(&self, nodes: &[NodeNo]) -> String {
         format!("{} {}", self.all(nodes), if nodes.len() == 1 { "is" } else { "are" })

@@ -7,14 +7,17 @@
 mod aim;
 mod effects;
 mod links;
+mod middleboxes;
 mod record;
 mod schedule;
 mod script;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use starling_events::world;
+use starling_world::net::middlebox::Action;
 use starling_world::{clock, disk, machine, tcp, trace};
 
 use super::cluster::{Cluster, Death};
@@ -231,6 +234,9 @@ impl Faults {
     fn change(&self, place: usize, kind: &FaultKind, begins: bool) {
         let machine = |node: &NodeNo| self.cluster.node_machine(*node);
         let left = |count: &u32| if begins { u64::from(*count) } else { 0 };
+        let middlebox = |node: &NodeNo, clients: &bool, action| {
+            self.set_middlebox(place, *node, *clients, begins.then_some(action));
+        };
         match kind {
             FaultKind::Partition { .. }
             | FaultKind::OneWay { .. }
@@ -247,6 +253,18 @@ impl Faults {
             | FaultKind::ClientFlappingLink { .. }
             | FaultKind::ClientLossyDatagrams { .. } => self.set_links(),
             FaultKind::ShortIo { .. } => self.set_short_io(),
+            FaultKind::ConnectionReset { node, clients, share_ppm } => {
+                middlebox(node, clients, Action::Reset(f64::from(*share_ppm) / 1e6));
+            }
+            FaultKind::AcceptAndClose { node, clients } => {
+                middlebox(node, clients, Action::AcceptAndClose);
+            }
+            FaultKind::IdleDrop { node, clients, idle_ms } => {
+                middlebox(node, clients, Action::DropIdle(Duration::from_millis(*idle_ms)));
+            }
+            FaultKind::StalledConnection { node, clients, inbound } => {
+                middlebox(node, clients, Action::Stall { is_inbound: *inbound });
+            }
             FaultKind::Crash { node } | FaultKind::Away { node } => {
                 self.set_down(place, &[*node], Death::Kill, begins);
             }

@@ -71,9 +71,9 @@ impl Faults {
         Self(Vec::new())
     }
 
-    /// The faults that any service should bear: those of network and processes, short reads and
-    /// writes, power loss, clock drift and steps, and slow disks. No disk fails or forgets what was
-    /// synced.
+    /// The faults that any service should bear: those of network and processes, connection resets,
+    /// short reads and writes, power loss, clock drift and steps, and slow disks. No disk fails or
+    /// forgets what was synced.
     pub fn usual() -> Self {
         Self(
             Fault::ALL

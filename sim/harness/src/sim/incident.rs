@@ -14,8 +14,15 @@ use crate::plan::draw::{self, Needs, Size};
 use crate::plan::{At, FaultKind};
 
 /// The kinds with which a role falls silent, and keeps its connections.
-const SILENCES: &[Fault] =
-    &[Fault::Isolate, Fault::Partition, Fault::OneWay, Fault::Pause, Fault::PauseMany];
+const SILENCES: &[Fault] = &[
+    Fault::Isolate,
+    Fault::Partition,
+    Fault::OneWay,
+    Fault::Pause,
+    Fault::PauseMany,
+    Fault::IdleDrop,
+    Fault::StalledConnection,
+];
 /// Clients go on for this long after an incident.
 const AFTER_MS: u64 = 5_000;
 /// A long incident meets a system that has run for this long, if there is room.

@@ -19,7 +19,7 @@ const NOTES: usize = 0;
 const PROCESSES: usize = 1;
 
 /// The beginnings of the kinds of the world's events, with their groups.
-const WORLD: [(&str, usize); 14] = [
+const WORLD: [(&str, usize); 15] = [
     (world::Stdout::NAME, 4),
     (world::Stderr::NAME, 4),
     (world::Failure::NAME, PROCESSES),
@@ -32,6 +32,7 @@ const WORLD: [(&str, usize); 14] = [
     ("fault_", PROCESSES),
     ("disk_", 2),
     ("tcp_", 3),
+    ("middlebox_", 3),
     ("datagram_", 3),
     ("packet_", 3),
 ];

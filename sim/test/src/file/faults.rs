@@ -21,6 +21,10 @@ const GROUPS: [(&str, &str); 4] = [
 pub(super) const RELEASES: [Fault; 2] = [Fault::Upgrade, Fault::Rollback];
 pub(super) const DEPLOYS: [Fault; 3] = [Fault::RollingRestart, Fault::Upgrade, Fault::Rollback];
 
+/// The group `middleboxes`. Only its resets are usual.
+pub(crate) const MIDDLEBOXES: [Fault; 4] =
+    [Fault::ConnectionReset, Fault::AcceptAndClose, Fault::IdleDrop, Fault::StalledConnection];
+
 pub(super) fn usual() -> Vec<Fault> {
     let is_usual = |fault: &Fault| Faults::usual().without(*fault) != Faults::usual();
     Fault::ALL.iter().copied().filter(is_usual).chain(RELEASES).collect()
@@ -109,10 +113,22 @@ fn kinds(item: &Node) -> Read<Vec<Fault>> {
         name == "usual" || name == group(fault) || name == "deploys" && DEPLOYS.contains(fault)
     });
     found.extend(Fault::ALL.iter().filter(|fault| fault.name() == name));
+    if name == "middleboxes" {
+        found.extend(MIDDLEBOXES);
+    }
     if found.is_empty() && name != "none" && name != FIRST_START {
-        let groups =
-            ["usual", "none", "network", "restarts", "deploys", "pauses", "clocks", FIRST_START]
-                .into_iter();
+        let groups = [
+            "usual",
+            "none",
+            "network",
+            "middleboxes",
+            "restarts",
+            "deploys",
+            "pauses",
+            "clocks",
+            FIRST_START,
+        ]
+        .into_iter();
         let advice = choices(&name, groups.chain(Fault::ALL.iter().map(|fault| fault.name())));
         return item.refuse(format!("there is no fault `{name}`. {advice}"));
     }

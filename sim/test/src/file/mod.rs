@@ -8,7 +8,7 @@
 
 mod compose;
 mod container;
-mod faults;
+pub(crate) mod faults;
 pub(crate) mod images;
 mod keys;
 mod locate;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use starling_harness::Fault;
 use starling_harness::internal::{Date, FileSystem};
 use starling_harness::output::Status;
 use starling_harness::report::{Report, Verdict};
@@ -9,6 +10,7 @@ use starling_harness::subject::{Keeping, Subject as _};
 use starling_harness::sweep::{self, Options};
 
 use crate::file::File;
+use crate::file::faults::MIDDLEBOXES;
 
 /// The default of `sweep --count`.
 const SEEDS: u64 = 200;
@@ -63,9 +65,19 @@ pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
             file.workload.as_ref().is_some_and(|workload| workload.strict.is_none()),
             "the workload would demand more with `strict: true`",
         ),
+        (
+            lacks_middleboxes(file),
+            "`faults: [usual, middleboxes]` would also stall connections, and drop idle ones",
+        ),
     ]
     .into_iter()
     .filter_map(|(applies, note)| applies.then_some(note))
+}
+
+/// True if the file has resets, and none of the other faults of middleboxes.
+fn lacks_middleboxes(file: &File) -> bool {
+    let is_drawn = |kind: &Fault| file.services.iter().any(|one| one.faults.kinds.contains(kind));
+    MIDDLEBOXES.iter().all(|kind| is_drawn(kind) == (*kind == Fault::ConnectionReset))
 }
 
 /// Python reads a source only if it has no compiled form of it.

@@ -76,3 +76,65 @@ fn a_trusted_server_that_is_killed_closes_its_connections_at_once() {
     let place = |part| text.find(part).unwrap_or_else(|| panic!("no {part}:\n{text}"));
     assert!(place("Connection refused") < place("process_kill"), "{text}");
 }
+
+/// Plans one fault of the server's connections, from 2 s to 6 s.
+fn break_connections(project: &Project, kind: &str, mut fields: Value) {
+    (fields["node"], fields["clients"]) = (json!("n1"), json!(false));
+    let fault = json!({"id": 0, "at": {"ms": 2_000}, "for_ms": 4_000, "what": {kind: fields}});
+    project.plan(json!([fault]), 0);
+}
+
+#[test]
+fn usual_faults_find_a_client_that_never_reconnects() {
+    let Some(project) = peers("faults: [network]") else { return };
+    project.expect("FRAGILE=1 sweep --seeds 1..41", 3, &["the connection broke"]);
+    for share_ppm in [0, 500_000] {
+        break_connections(&project, "connection_reset", json!({"share_ppm": share_ppm}));
+        project.expect(&format!("FRAGILE=1 {REPLAY}"), 3, &["reset by peer"]);
+        project.expect(REPLAY, 0, &["middlebox_reset"]);
+    }
+}
+
+#[test]
+fn a_connection_that_is_dropped_in_silence_needs_a_timeout_or_traffic() {
+    let Some(project) = peers("faults: [middleboxes]") else { return };
+    break_connections(&project, "idle_drop", json!({"idle_ms": 1_500}));
+    project.expect(&format!("PAUSE=2 {REPLAY}"), 1, &["[goes-on]", "middlebox_dropped"]);
+    project.expect(&format!("PAUSE=2 TIMEOUT=1 {REPLAY}"), 0, &["middlebox_dropped"]);
+    let busy = project.expect(&format!("PAUSE=0.1 {REPLAY}"), 0, &[]);
+    assert!(!busy.contains("middlebox_dropped"), "{busy}");
+    project.expect("PAUSE=2 sweep --seeds 1..41", 1, &["[goes-on]"]);
+    project.expect("PAUSE=2 TIMEOUT=1 sweep --seeds 1..9", 0, &[]);
+}
+
+#[test]
+fn a_write_that_comes_late_undoes_its_retry_and_what_followed() {
+    if needs::REDIS.is_missing() || needs::SYSTEM_PYTHON.is_missing() {
+        return;
+    }
+    let project = Project::new(
+        "services: { db: { command: redis-server --protected-mode no --hz 1 } }
+workload: { model: register, command: python3 -S retries.py, target: 'db:6379', clients: 1, rate: 5 }
+duration: 20s
+faults: ['${FAULT}']",
+    );
+    project.write(
+        "retries.py",
+        r#"import json, socket, sys
+for op in map(json.loads, sys.stdin):
+    line = f"SET {op['key']} {op['value']}" if op["op"] == "write" else f"GET {op['key']}"
+    while True:
+        try:
+            with socket.create_connection(("db", 6379), 2) as link:
+                link.sendall(line.encode() + b"\r\n")
+                words = link.recv(99).decode().split()
+            if words:
+                break
+        except OSError:
+            pass
+    print(json.dumps({"status": "ok", "value": (words + [None])[1]}), flush=True)
+"#,
+    );
+    project.expect("FAULT=accept_and_close sweep --seeds 1..4 -v", 0, &["middlebox_closed"]);
+    project.expect("FAULT=stalled_connection sweep --seeds 1..61", 1, &["[linearizable]"]);
+}

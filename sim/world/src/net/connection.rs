@@ -89,6 +89,8 @@ pub(crate) struct Connection {
     pub(crate) hold: Hold,
     /// It has ended its stream before the peer did.
     pub(crate) has_closed_first: bool,
+    /// A [middlebox](super::middlebox) has forgotten it, so none of its packets arrives.
+    pub(crate) is_dropped: bool,
 }
 
 /// The machines and addresses of a connection, as one end sees them.
@@ -152,6 +154,7 @@ impl Connection {
             delayed_ack: DelayedAck::default(),
             hold: Hold::of(tuning.reuses_address),
             has_closed_first: false,
+            is_dropped: false,
         }
     }
 

@@ -8,6 +8,7 @@ use starling_events::world::{self as events, Label};
 
 use super::connection::{ConnId, Connection, Segment};
 use super::listener::{Listener, ListenerId};
+use super::middlebox::Middleboxes;
 use super::time_wait::TimeWait;
 use super::udp::{Socket, SocketId};
 use crate::link::{Delivery, PacketInfo};
@@ -28,7 +29,8 @@ pub(crate) struct Net {
     pub(crate) connections: Slab<Connection>,
     pub(crate) listeners: Slab<Listener>,
     pub(crate) sockets: Slab<Socket>,
-    /// Random numbers that cut reads and writes short.
+    pub(crate) middleboxes: Middleboxes,
+    /// Random numbers that cut reads and writes short, and reset connections.
     pub(crate) rng: Rng,
 }
 
@@ -56,6 +58,7 @@ impl Net {
             connections: Slab::new(),
             listeners: Slab::new(),
             sockets: Slab::new(),
+            middleboxes: Middleboxes::new(),
             rng: rng::stream(seed, "short-io", &[]),
         }
     }
@@ -86,6 +89,8 @@ pub(crate) enum NetEvent {
     Expire(ConnId),
     /// A connection checks how long its peer has been silent. It was scheduled for this time.
     Keepalive(ConnId, u64),
+    /// The middlebox with this number looks for idle connections.
+    DropIdle(usize),
 }
 
 #[derive(Clone, Debug)]
@@ -127,7 +132,33 @@ pub(crate) enum Sent {
 }
 
 impl Packet {
-    fn len(&self) -> usize {
+    /// The end of a connection that it is for.
+    pub(super) const fn receiver(&self) -> Option<ConnId> {
+        match self {
+            Packet::Data { to, .. }
+            | Packet::Ack { to, .. }
+            | Packet::Keepalive { to, .. }
+            | Packet::Reset { to }
+            | Packet::SynAck { client: to, .. } => Some(*to),
+            Packet::Syn { .. } | Packet::Unreachable { .. } | Packet::Datagram { .. } => None,
+        }
+    }
+
+    /// The end of an established connection that has sent it, if it says so.
+    pub(super) const fn sender(&self) -> Option<ConnId> {
+        match self {
+            Packet::Data { from, .. }
+            | Packet::Ack { from, .. }
+            | Packet::Keepalive { from, .. } => Some(*from),
+            Packet::Syn { .. }
+            | Packet::SynAck { .. }
+            | Packet::Reset { .. }
+            | Packet::Unreachable { .. }
+            | Packet::Datagram { .. } => None,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
         match self {
             Packet::Data { segment, .. } => segment.data.len(),
             Packet::Datagram { data, .. } => data.len(),
@@ -170,8 +201,12 @@ impl World {
         let route = (to.0, bytes as u32);
         let label = flight.packet.label();
         let datagram = matches!(flight.packet, Packet::Datagram { .. });
-        let packet = PacketInfo { bytes, datagram };
-        match self.links.deliver(from, to, packet, self.now()) {
+        let delivery = if self.is_dropped(&flight.packet) {
+            Delivery::Blocked
+        } else {
+            self.links.deliver(from, to, PacketInfo { bytes, datagram }, self.now())
+        };
+        match delivery {
             Delivery::Arrives(at_ns, again) => {
                 self.emit_of_machine(from, events::PacketSent { route, label }.pack());
                 let transit_ns = at_ns - self.now();
@@ -209,12 +244,26 @@ impl World {
             NetEvent::AckRetry(id, retry) => self.retry_ack(id, retry),
             NetEvent::Expire(id) => self.forget(id),
             NetEvent::Keepalive(id, due_ns) => self.check_silence(id, due_ns),
+            NetEvent::DropIdle(number) => self.drop_idle_connections(number),
         }
     }
 
+    fn has_power(&self, machine: MachineId) -> bool {
+        self.machines[machine.0 as usize].powered
+            && self.seeming_death(machine) != Some(Death::PowerLoss)
+    }
+
     fn arrive(&mut self, flight: InFlight) {
-        let has_power = self.machines[flight.to.0 as usize].powered
-            && self.seeming_death(flight.to) != Some(Death::PowerLoss);
+        if self.net.middleboxes.is_empty() || !self.has_power(flight.to) {
+            self.deliver(flight);
+        } else if let Some(flight) = self.pass_middleboxes(flight) {
+            self.deliver(flight);
+        }
+    }
+
+    /// Gives a packet to the kernel of its machine.
+    pub(super) fn deliver(&mut self, flight: InFlight) {
+        let has_power = self.has_power(flight.to);
         if has_power {
             self.capture(&flight, true);
         }

@@ -8,6 +8,8 @@ pub(crate) mod connection;
 mod delayed_ack;
 pub(crate) mod kernel;
 pub(crate) mod listener;
+#[doc(hidden)]
+pub mod middlebox;
 mod short;
 pub(crate) mod stream;
 pub(crate) mod tcp;

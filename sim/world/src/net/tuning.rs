@@ -59,6 +59,11 @@ pub(crate) struct Silence {
 }
 
 impl Connection {
+    /// When the last packet of its peer came.
+    pub(crate) fn last_heard_ns(&self) -> u64 {
+        self.silence.since_ns.max(self.opened_at)
+    }
+
     pub(crate) const fn hear(&mut self, now: u64) {
         (self.silence.since_ns, self.silence.probes) = (now, 0);
     }

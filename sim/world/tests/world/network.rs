@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::common::{Notes, exited, ms, now_ms, two, world};
 use starling_world::link::{self, LinkSpec};
+use starling_world::net::middlebox::{self, Action};
 use starling_world::net::{TcpListener, TcpStream, UdpSocket};
 use starling_world::process::MachineId;
 use starling_world::tcp::{self, TcpSpec};
@@ -410,4 +411,87 @@ fn full_backlog_delays_a_connection() {
         });
         exited(&[a, b]).await;
     });
+}
+
+#[test]
+fn a_proxy_without_a_backend_closes_new_connections_and_keeps_old_ones() {
+    let notes = Notes::default();
+    let seen = notes.clone();
+    world(1, async move {
+        let (a, b) = two();
+        serve(a, |mut stream| async move {
+            ms(500).await;
+            stream.write_all(b"old").await.unwrap();
+        });
+        connect(b, |mut old| async move {
+            ms(200).await;
+            // No program listens on this port.
+            let mut new = TcpStream::connect("a:81").await.unwrap();
+            notes.result("new", new.read(&mut [0; 9]).await);
+            notes.result("old", old.read(&mut [0; 9]).await);
+            ms(1_000).await;
+            notes.result("later", TcpStream::connect("a:81").await.map(drop));
+        });
+        ms(100).await;
+        middlebox::add(0, a, vec![b], Action::AcceptAndClose);
+        ms(900).await;
+        middlebox::remove(0);
+        exited(&[b]).await;
+    });
+    assert_eq!(seen.all(), ["new: 0", "old: 3", "later: ConnectionRefused"]);
+}
+
+#[test]
+fn stalled_bytes_are_overtaken_and_outlive_their_sender() {
+    let notes = Notes::default();
+    let seen = notes.clone();
+    world(1, async move {
+        let (a, b) = two();
+        middlebox::add(0, a, vec![b], Action::Stall { is_inbound: true });
+        machine::start(a, || async move {
+            let listener = TcpListener::bind(ANY).await.unwrap();
+            loop {
+                let (mut stream, notes) = (listener.accept().await.unwrap().0, notes.clone());
+                task::spawn(async move {
+                    let mut text = String::new();
+                    stream.read_to_string(&mut text).await.unwrap();
+                    notes.add(format!("{text} at {} s", now_ms() / 1_000));
+                });
+            }
+        });
+        connect(b, |mut first| async move {
+            first.write_all(b"first").await.unwrap();
+            drop(first);
+            TcpStream::connect("a:80").await.unwrap().write_all(b"second").await.unwrap();
+        });
+        ms(70_000).await;
+        middlebox::remove(0);
+        ms(10).await;
+    });
+    assert_eq!(seen.all(), ["second at 0 s", "first at 70 s"]);
+}
+
+#[test]
+fn an_ack_that_waits_when_its_link_is_cut_is_lost() {
+    for (cut_after_ms, has_retransmitted) in [(20, true), (60, false)] {
+        let finished = world(1, async move {
+            let (a, b) = two();
+            serve(a, |mut stream| async move {
+                stream.read_u8().await.unwrap();
+                stream.write_u8(1).await.unwrap();
+                keep(stream).await;
+            });
+            connect(b, |mut stream| async move {
+                stream.write_u8(1).await.unwrap();
+                stream.read_u8().await.unwrap();
+                ms(1_000 - now_ms()).await;
+                stream.write_u8(2).await.unwrap();
+                keep(stream).await;
+            });
+            ms(1_000 + cut_after_ms).await;
+            link::block(a, b, true);
+            ms(1_000).await;
+        });
+        assert_eq!(finished.trace.count("tcp_retransmit") > 0, has_retransmitted);
+    }
 }

@@ -57,6 +57,12 @@ impl Faults {
             FaultKind::ClientLossyDatagrams { node, .. } => {
                 self.at_clients(Effect::DatagramsRough, *node, &BOTH)
             }
+            FaultKind::ConnectionReset { node, clients, .. }
+            | FaultKind::AcceptAndClose { node, clients }
+            | FaultKind::IdleDrop { node, clients, .. }
+            | FaultKind::StalledConnection { node, clients, .. } => {
+                self.middlebox_effects(*node, *clients)
+            }
             // They are legal at any time, so they explain nothing.
             FaultKind::ShortIo { .. } => Vec::new(),
             // These are logged node by node, as each goes down, comes back, or gets other data.
