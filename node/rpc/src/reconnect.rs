@@ -372,6 +372,7 @@ impl Shared {
             return Ok(now + (silent_after - ping_interval));
         };
         let due = |after: Duration| (signs.last_heard + after).max(sent + (after - ping_interval));
+        let dead_after = dead_after * if mutant("silent-connection-is-kept") { 20 } else { 1 };
         if now >= due(dead_after) {
             return Err(LinkError::Silent(now.since(signs.last_heard)));
         }

@@ -394,6 +394,7 @@ const LIVENESS: &[Bug] = &[
         "in a datacenter that lost its disks, two replicas wait 10 s for each other",
     ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
+    ("silent-connection-is-kept", "a node keeps a connection without pongs for a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),
     ("slow-replica-holds-up-a-read", "a read does not ask another replica when one is slow"),

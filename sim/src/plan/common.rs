@@ -31,6 +31,10 @@ impl common::Plan for Scenario {
         self.outage_faults().into_iter().map(with_cause).collect()
     }
 
+    fn has_linux_tcp(&self) -> bool {
+        self.extras.linux_tcp
+    }
+
     fn reseeds(&self) -> Option<&[common::Reseed]> {
         Some(&self.extras.reseed)
     }

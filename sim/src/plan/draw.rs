@@ -156,6 +156,8 @@ const FEATURES: &[Feature] = features! {
      60 Setup     false extras::crowd,
     100 Setup     false extras::client_options,
      25 Setup     false extras::short_io,
+     20 Faults    false fault::middleboxes,
+    100 Setup     false extras::linux_tcp,
 };
 
 /// The loads of seeds, with their weights. A seed with the load 0 has only incidents.
@@ -257,7 +259,11 @@ impl Scenario {
 
     /// The same for a suspend, which a [`Plan`] cannot hold.
     fn add_suspend(&mut self, at_ms: u64, for_ms: u64, node: NodeNo) {
-        let what = common::FaultKind::Suspend { node };
+        self.add_later(at_ms, for_ms, common::FaultKind::Suspend { node });
+    }
+
+    /// The same for any kind that a [`Plan`] cannot hold.
+    fn add_later(&mut self, at_ms: u64, for_ms: u64, what: common::FaultKind) {
         let fault =
             common::Fault { id: self.next_fault_id(), at: common::At::Ms(at_ms), for_ms, what };
         self.attempt(|plan| plan.later.push(fault));

@@ -38,6 +38,8 @@ pub(crate) struct Extras {
     pub(crate) formed_batches: bool,
     /// The clients that send level `global` in place of `each`, for plain reads and writes.
     pub(crate) global_clients: Vec<ClientNo>,
+    /// TCP has the rules of Linux for delayed acks and TIME_WAIT.
+    pub(crate) linux_tcp: bool,
     /// The faults that stay for a last phase, when all others end.
     pub(crate) outages: Vec<Outage>,
     /// Listings of a bucket whose `limit` is a multiple of 3 ask for the prefix `k1`.

@@ -20,8 +20,14 @@ use super::extras::Extras;
 use super::{At, Fault, FaultKind, Plan, PlanError};
 use crate::mutants;
 
-/// The one kind of fault that seeds draw and [`FaultKind`] lacks.
+/// A kind of fault that seeds draw and [`FaultKind`] lacks.
 pub(crate) const SHORT_IO: &str = starling_harness::Fault::ShortIo.name();
+
+/// More such kinds: those that break connections while both ends live.
+pub(crate) const MIDDLEBOXES: [starling_harness::Fault; 4] = {
+    use starling_harness::Fault::{AcceptAndClose, ConnectionReset, IdleDrop, StalledConnection};
+    [ConnectionReset, AcceptAndClose, IdleDrop, StalledConnection]
+};
 
 /// A [`Plan`] with all further fields of its file. This is what `cargo sim` draws, runs and saves.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -46,6 +46,10 @@ pub(super) fn short_io(plan: &mut Scenario, rng: &mut Die) {
     plan.later.push(common::Fault { id, at: common::At::Ms(0), for_ms, what });
 }
 
+pub(super) fn linux_tcp(plan: &mut Scenario, _: &mut Die) {
+    plan.extras.linux_tcp = true;
+}
+
 /// The nodes of the first change join by themselves. They may leave, and then do so again.
 pub(super) fn autojoin(plan: &mut Scenario, rng: &mut Die) {
     let Some(first) = plan.changes.first().cloned() else { return };

@@ -7,6 +7,7 @@ use crate::dice::Die;
 use crate::machine::NodeNo;
 use crate::plan::access::Edit;
 use crate::plan::contract::REPLACING;
+use crate::plan::scenario::MIDDLEBOXES;
 use crate::plan::{Action, At, Damage, FaultKind, Kept, Moment, Plan, Scenario};
 
 /// The faults of a burst begin within this time.
@@ -71,6 +72,17 @@ pub(super) fn suspends(plan: &mut Scenario, rng: &mut Die) {
     for _ in 0..rng.within(1, 4) {
         let (at_ms, for_ms) = times(rng, plan, "suspend");
         plan.add_suspend(at_ms, for_ms, rng.pick(&plan.node_numbers()));
+    }
+}
+
+/// Connections between nodes and with clients are reset, closed, dropped or stalled.
+pub(super) fn middleboxes(plan: &mut Scenario, rng: &mut Die) {
+    let nodes = plan.node_numbers();
+    for _ in 0..rng.within(1, 6) {
+        let (kind, node) = (rng.pick(&MIDDLEBOXES).name(), rng.pick(&nodes));
+        let (at_ms, for_ms) = times(rng, plan, kind);
+        let what = draw::kind(rng, &nodes, plan.zones(), kind, node);
+        plan.add_later(at_ms, for_ms, what);
     }
 }
 

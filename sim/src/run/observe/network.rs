@@ -21,6 +21,9 @@ const PING_NS: u64 = 500_000_000;
 /// The longest effect of a loss: a connection attempt of 1 s fails, and the next follows in 2 s.
 const RECONNECT_NS: u64 = 3_500_000_000;
 
+/// The time until a silent connection is given up: a handshake has 5 s, and a ping less.
+const NOTICED_NS: u64 = 5_000_000_000;
+
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     if observed.steps.is_empty() {
         // Nodes of an earlier release take part, which do not promise today's bounds.
@@ -45,6 +48,14 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                 let Some(to) = machine(plan, to) else { continue };
                 add_loss(network, &layout, (at, to), at_ns, label);
             },
+            world::MiddleboxReset { peer } => add_break(network, plan, at, peer, at_ns, 0),
+            world::MiddleboxClosed { peer } => add_break(network, plan, at, peer, at_ns, 0),
+            world::MiddleboxDropped { peer } => {
+                add_break(network, plan, at, peer, at_ns, NOTICED_NS);
+            },
+            world::MiddleboxStalled { peer } => {
+                add_break(network, plan, at, peer, at_ns, NOTICED_NS);
+            },
             world::ProcessStart => {
                 let Machine::Node(node) = at else { continue };
                 starting.entry(node).or_insert(at_ns);
@@ -68,6 +79,21 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         network.add(Incident::Starting(node), from_ns, end_ns);
     }
     network.layout = Some(layout);
+}
+
+/// A middlebox has broken a connection of `at` with the machine number `peer`. Its ends know that
+/// within `silent_ns`, and then connect again.
+fn add_break(
+    network: &mut Network,
+    plan: &Plan,
+    at: Machine,
+    peer: u32,
+    at_ns: u64,
+    silent_ns: u64,
+) {
+    if let Some(peer) = machine(plan, peer) {
+        network.add(Incident::Loss(peer, at), at_ns, at_ns + silent_ns + RECONNECT_NS);
+    }
 }
 
 fn add_loss(
