@@ -92,7 +92,7 @@ pub mod internal {
     #[cfg(madsim)]
     pub use crate::sim::messages::as_text;
     #[cfg(madsim)]
-    pub use crate::sim::orchestrator::{is_out_of_rotation, note_disturbance};
+    pub use crate::sim::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::sim::recovery::{FIRST_PROBE, Latest, Recovery};
     pub use crate::sim::role::{FileSystem, Prepared, address_of, check_name};
     pub use crate::sim::stated::{Demand, Stated};

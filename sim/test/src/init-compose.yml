@@ -9,6 +9,9 @@ date: TOMORROW
 # NAT do to connections.
 faults: [usual, middleboxes]
 
+# A sweep fails if the check of the model has to exempt nearly all of its cases.
+min_checked: 20%
+
 # Keys here go on top of those of the same service there.
 # services:
 #   app:
@@ -24,6 +27,7 @@ faults: [usual, middleboxes]
 #   model: counter
 #   protocol: http
 #   target: app:8080
+#   strict: [true, zero_errors, fresh_reads]
 #   requests:
 #     read: GET /counters/{{key}}
 #     add: POST /counters/{{key}}?amount={{amount}}

@@ -36,8 +36,9 @@ workload:
   # Or `https` or `resp`, or your own client: `command: [python3, client.py]`.
   protocol: http
   target: app:8080
-  # Each replica must recover, a set has no duplicates, and some clients stall or vanish.
-  strict: true
+  # `true`: each replica must recover, a set has no duplicates, and some clients stall or vanish.
+  # `zero_errors`: no request fails without a fault. `fresh_reads`: no read of a set is stale.
+  strict: [true, zero_errors, fresh_reads]
   # Without a model, only crashes and progress are checked. Each model has its own requests:
   # register (read, write, cas), set and counter (read, add), lock (acquire, release),
   # queue (enqueue, dequeue, ack), log (append, read), and transactions (transaction).
@@ -56,6 +57,9 @@ workload:
 # Partitions, resets, crashes, power losses, pauses, clock steps and slow disks, and what proxies and
 # NAT do to connections. Add and remove kinds here or in a service: [usual, disk_full, -power_loss]
 faults: [usual, middleboxes]
+
+# A sweep fails if the check of the model has to exempt nearly all of its cases.
+min_checked: 20%
 
 # When runs begin. Move it on if a certificate is newer.
 date: TOMORROW

@@ -12,6 +12,7 @@ use crate::output::{self, Status};
 use crate::plan::{Plan, recorded};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
+use crate::sweep::findings::span;
 use crate::sweep::tolerated::Tolerated;
 use crate::sweep::{self, Checks, Finding, Findings, Options, Progress, Summary};
 use crate::symptom::LAST_OUTPUT;
@@ -390,7 +391,14 @@ fn write(
         format!("{value:#}\n")
     };
     write(&outputs.json, &json, false)?;
-    write(&outputs.summary, &|all| all.markdown_with(known), true)
+    let markdown = |findings: &Findings| {
+        let mut text = findings.markdown_with(known);
+        if findings.failed.is_empty() {
+            text.extend(summary.reservations().iter().map(|one| format!("\nBut {}.\n", span(one))));
+        }
+        text
+    };
+    write(&outputs.summary, &markdown, true)
 }
 
 fn print_failure(name: &str, report: &Report, verbose: bool) {

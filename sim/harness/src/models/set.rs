@@ -55,11 +55,12 @@ impl Op {
     }
 }
 
-/// The check `set`. A case is an acked element that a last read must have.
+/// The check `set`. A case is an acked element that a read must have.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Set {
     has_durable_reads: bool,
+    has_fresh_reads: bool,
 }
 
 impl Set {
@@ -67,6 +68,13 @@ impl Set {
     #[must_use]
     pub const fn with_durable_reads(mut self) -> Self {
         self.has_durable_reads = true;
+        self
+    }
+
+    /// Each read must have all elements that were acked before it began, and not only the last.
+    #[must_use]
+    pub const fn with_fresh_reads(mut self) -> Self {
+        self.has_fresh_reads = true;
         self
     }
 }
@@ -89,6 +97,8 @@ impl Check<Op, Response> for Set {
             );
         // The place of the first read that had each element.
         let mut seen = BTreeMap::new();
+        // The first acked element that an earlier read lacks, with those two calls.
+        let mut stale = None;
         for (place, call) in history.iter().enumerate() {
             let all = match &call.outcome {
                 Outcome::Ok(Response::Elements(all)) => all,
@@ -99,6 +109,14 @@ impl Check<Op, Response> for Set {
             if call.op != Op::LastRead {
                 for value in all.iter().filter(|_| self.has_durable_reads) {
                     seen.entry(*value).or_insert(place);
+                }
+                if self.has_fresh_reads {
+                    for (value, add) in added.acked(call.from_ns) {
+                        checked.cases += 1;
+                        if !all.contains(&value) {
+                            stale.get_or_insert((value, [add, place]));
+                        }
+                    }
                 }
                 continue;
             }
@@ -118,6 +136,11 @@ impl Check<Op, Response> for Set {
                 let calls = added.attempts(*value).take(SHOWN_MAX).chain([*read, place]);
                 violate(&mut checked, format!("{value} was read, and is then lost"), calls);
             }
+        }
+        // A read also lacks an element that is lost for good, which is the better explanation.
+        if let Some((value, calls)) = stale {
+            let text = format!("stale read: it lacks {value}, which was acked before it began");
+            violate(&mut checked, text, calls);
         }
         checked
     }

@@ -85,6 +85,7 @@ pub struct Sim {
     failing_max: Option<usize>,
     jobs: Vec<Job>,
     settle: Duration,
+    checked_percent_min: u16,
     ready_within: Option<Duration>,
     date: Option<date::Date>,
     known_failures: Vec<KnownFailure>,
@@ -109,6 +110,7 @@ impl Default for Sim {
             failing_max: None,
             jobs: Vec::new(),
             settle: Duration::ZERO,
+            checked_percent_min: 0,
             ready_within: None,
             date: None,
             known_failures: Vec::new(),
@@ -224,6 +226,12 @@ impl Sim {
     /// Waits this long before the last operations, so that replicas can converge.
     pub fn settle(&mut self, time: Duration) {
         self.settle = time;
+    }
+
+    /// A sweep fails if a [`check`](Self::check) has checked less than this `percent` of its cases,
+    /// and has exempted the others.
+    pub fn min_checked(&mut self, percent: u16) {
+        self.checked_percent_min = percent;
     }
 
     /// Sets the time in which all nodes must be ready, at the start and after the faults. The
@@ -435,7 +443,9 @@ impl Subject for Sim {
         } else if self.checks_downtime() && summary.checked(downtime::NAME) == 0 {
             Some("no request has met a deploy without other faults".to_owned())
         } else {
-            None
+            let least = self.checked_percent_min;
+            let thin = self.checks.iter().find_map(|check| summary.thin_check(&check.name, least));
+            thin.map(|sentence| format!("{sentence}, and `min_checked` is {least} %"))
         }
     }
 }

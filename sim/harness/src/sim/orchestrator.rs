@@ -48,6 +48,14 @@ pub fn note_disturbance() {
     });
 }
 
+/// True once a fault or a deploy has begun.
+pub fn is_disturbed() -> bool {
+    STATE.with_borrow(|state| {
+        let state = lock(state);
+        state.disturbed_ns.or(state.deployed_ns).is_some()
+    })
+}
+
 /// What deploys and faults have done so far.
 #[derive(Default)]
 pub(super) struct State {

@@ -84,6 +84,9 @@ pub enum Prepared {
 type Preparation =
     Arc<dyn Fn(Server) -> Pin<Box<dyn Future<Output = Option<Prepared>> + Send>> + Send + Sync>;
 
+/// Gets the index of a machine. The error says why it does not count as up.
+type Uptime = Arc<dyn Fn(usize) -> Result<(), String> + Send + Sync>;
+
 /// Machines that run the same program.
 #[derive(Clone)]
 pub struct Role {
@@ -93,6 +96,7 @@ pub struct Role {
     pub(super) preparation: Option<Preparation>,
     pub(super) port: Option<u16>,
     pub(super) probe: Option<Arc<dyn Fn(usize) -> Attempt + Send + Sync>>,
+    pub(super) uptime: Option<Uptime>,
     pub(super) stops_itself: bool,
     pub(super) spares_first_start: bool,
     pub(super) disk: Option<FileSystem>,
@@ -125,6 +129,7 @@ impl Role {
             preparation: None,
             port: None,
             probe: None,
+            uptime: None,
             stops_itself: false,
             spares_first_start: false,
             disk: None,
@@ -153,6 +158,17 @@ impl Role {
         probe: impl Fn(usize) -> F + Send + Sync + 'static,
     ) -> &mut Self {
         self.probe = Some(Arc::new(move |index| Box::pin(probe(index))));
+        self
+    }
+
+    /// A run goes on until `check` accepts each [index](Server::index), or else fails `progress`. A
+    /// process in a crash loop may be ready again and again.
+    #[doc(hidden)]
+    pub fn stays_up(
+        &mut self,
+        check: impl Fn(usize) -> Result<(), String> + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.uptime = Some(Arc::new(check));
         self
     }
 

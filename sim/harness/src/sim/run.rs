@@ -24,7 +24,7 @@ use super::role::{FileSystem, Role, Server};
 use super::script::{Script, kind_of};
 use super::shared_start::{self, Start};
 use super::stated::Stated;
-use super::work::PROGRESS_WITHIN;
+use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
 use super::{PROGRESS, Sim, downtime};
 use crate::plan::aim;
 
@@ -485,6 +485,24 @@ impl Running {
         stuck
     }
 
+    /// Waits until each node has stayed up once. Returns a sentence for each that does not.
+    async fn await_uptime(&self) -> Vec<String> {
+        let deadline = time::now() + self.shared.ready_within + PROGRESS_WITHIN;
+        let mut stuck = Vec::new();
+        for node in self.cluster.stage().node_numbers() {
+            let Some(check) = &self.shared.role(node).uptime else { continue };
+            while let Err(why) = check(self.shared.plan().index_in_role(node.index())) {
+                if time::now() >= deadline {
+                    let name = self.cluster.stage().machine_name(node.0);
+                    stuck.push(format!("node {name} does not stay up: {why}"));
+                    break;
+                }
+                time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        stuck
+    }
+
     async fn observe<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -540,6 +558,9 @@ impl Workload for Running {
             let jobs = Arc::clone(&self.shared).last_jobs();
             let last = start_on(self.cluster.client_machine(*client), jobs);
             stuck.extend(last.await.expect("a client's machine is never stopped").err());
+        }
+        if stuck.is_empty() && self.shared.plan().awaits_uptime {
+            stuck = self.await_uptime().await;
         }
         stuck
     }

@@ -40,6 +40,9 @@ pub struct Script {
     /// A rolling restart waits until each node is ready. Else it goes by the clock alone.
     #[serde(default)]
     pub(super) awaits_ready: bool,
+    /// The run ends only when each node [stays up](super::role::Role::stays_up).
+    #[serde(default)]
+    pub(super) awaits_uptime: bool,
     /// See [`Plan::has_linux_tcp`].
     #[serde(default)]
     pub(super) linux_tcp: bool,
@@ -316,6 +319,7 @@ impl Plan for Script {
         fields.extend((!self.reseed.is_empty()).then(|| lines("reseed", &self.reseed)));
         fields.extend(self.date.map(|date| field("date", &date.to_string())));
         fields.extend(self.awaits_ready.then(|| field("awaits_ready", &true)));
+        fields.extend(self.awaits_uptime.then(|| field("awaits_uptime", &true)));
         fields.extend(self.linux_tcp.then(|| field("linux_tcp", &true)));
         fields.extend(self.shared_start.then(|| field("shared_start", &true)));
         fields.extend(

@@ -246,7 +246,7 @@ impl Findings {
 }
 
 /// `text` as code within a line of Markdown. Outside of code, even a bare URL becomes a link.
-fn span(text: &str) -> String {
+pub(crate) fn span(text: &str) -> String {
     format!("`{}`", text.replace('`', "'").replace(char::is_control, " "))
 }
 

@@ -8,7 +8,7 @@
 #[cfg(madsim)]
 pub(crate) mod branches;
 mod checks;
-mod findings;
+pub(crate) mod findings;
 mod guard;
 mod overlaps;
 #[expect(unsafe_code, reason = "fork has no safe wrapper")]

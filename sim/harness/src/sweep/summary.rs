@@ -20,6 +20,12 @@ const TABLE_ROWS_MAX: usize = 10;
 /// The most lines of a list on the brief page.
 const LIST_LINES_MAX: usize = 3;
 
+/// The verdict of a sweep names an invariant that has checked a smaller share of its cases.
+const CHECKED_PERCENT_LOW: u16 = 25;
+
+/// It also says so if a smaller share of the requests has succeeded.
+const SUCCEEDED_PERCENT_LOW: u64 = 10;
+
 /// Sums up what a system measures in its runs.
 pub trait Figures {
     /// Adds the [figures](Report::figures) of one run.
@@ -102,6 +108,28 @@ impl Summary {
     /// The most frequent exemption of `check`.
     pub(crate) fn exemption(&self, check: &str) -> Option<&str> {
         Some(self.checks.0.get(check)?.reasons().first()?.0)
+    }
+
+    /// A sentence, if `check` has cases and has checked less than this `percent` of them.
+    pub(crate) fn thin_check(&self, check: &str, percent: u16) -> Option<String> {
+        let cases = self.checks.0.get(check).filter(|cases| cases.percent() < percent.into())?;
+        let (reason, _) = *cases.reasons().first()?;
+        Some(format!(
+            "{check} has checked only {:.1} % of its cases (most are exempt as {reason})",
+            cases.percent()
+        ))
+    }
+
+    /// A sentence for each reason why passing runs show little.
+    pub(crate) fn reservations(&self) -> Vec<String> {
+        let thin = |name: &String| self.thin_check(name, CHECKED_PERCENT_LOW);
+        let mut all: Vec<String> = self.invariants.iter().filter_map(thin).collect();
+        let (ok, total) =
+            (self.succeeded(), self.requests.values().map(Outcomes::total).sum::<u64>());
+        if 100 * ok < SUCCEEDED_PERCENT_LOW * total {
+            all.push(format!("only {ok} of {total} requests have succeeded"));
+        }
+        all
     }
 
     /// The counts of all checks, for other programs.
@@ -311,7 +339,13 @@ impl Summary {
         } else {
             &verdicts.join(", ")
         };
-        put(page, &format!("runs       {}: {told}", self.runs.len()));
+        let reservations =
+            if self.verdict() == Verdict::Ok { self.reservations() } else { Vec::new() };
+        let but = if reservations.is_empty() { "" } else { ", but " };
+        put(
+            page,
+            &format!("runs       {}: {told}{but}{}", self.runs.len(), reservations.join("; ")),
+        );
     }
 
     fn render_overlaps(&self, page: &mut String) {

@@ -66,6 +66,11 @@ pub(super) const TOP: &[Key] = &[
         "The time in which all services must be ready, at the start and after the faults. \
          Default: 30s, and what each `healthcheck` adds.",
     ),
+    (
+        "min_checked",
+        Text,
+        "A sweep fails if the model has checked a smaller share of its cases, such as `20%`.",
+    ),
     ("settle", Text, "A pause before the last operations and scripts, for replicas to converge."),
     (
         "mutants",

@@ -101,6 +101,7 @@ pub(crate) struct File {
     pub(crate) failing_max: Option<u16>,
     pub(crate) ready_timeout: Duration,
     pub(crate) settle: Duration,
+    pub(crate) checked_percent_min: Option<u16>,
     pub(crate) date: Option<Date>,
     pub(crate) known_failures: Vec<KnownFailure>,
     pub(crate) mutants: Vec<Mutant>,
@@ -330,6 +331,7 @@ impl Context<'_> {
             duration,
             ready_timeout,
             failing_max: root.optional("max_failing", service::failing_max)?,
+            checked_percent_min: root.optional("min_checked", percent)?,
             date,
             known_failures,
             settle,
@@ -383,6 +385,14 @@ impl Context<'_> {
             false => Ok(()),
         }
     }
+}
+
+/// Reads a share such as `20%`. A bare number could be a fraction, so it is refused.
+fn percent(node: &Node) -> Read<u16> {
+    let number = node.text().trim().strip_suffix('%').and_then(|text| text.trim().parse().ok());
+    number.filter(|number| *number <= 100).ok_or_else(|| {
+        node.problem(format!("`{}` is no share: write a whole number up to 100%", node.text()))
+    })
 }
 
 fn known_failure(node: &Node) -> Read<KnownFailure> {

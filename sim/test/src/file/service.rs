@@ -43,6 +43,8 @@ pub(crate) struct Service {
     pub(crate) disk: FileSystem,
     /// It does not start again after exit code 0.
     pub(crate) restarts_on_failure: bool,
+    /// Its program may end by itself.
+    pub(crate) may_restart: bool,
     /// It runs to its end, once.
     pub(crate) runs_once: bool,
     pub(crate) has_pre_start: bool,
@@ -212,6 +214,7 @@ fn version(
         },
         disk: file_system(node, disk)?,
         restarts_on_failure: restart == "on-failure",
+        may_restart: restart != "no",
         runs_once: node.is_on("one_shot")?,
         start_period,
         aliases: Vec::new(),

@@ -5,12 +5,13 @@ use std::time::Duration;
 use starling_harness::Fault;
 use starling_harness::internal::{Date, FileSystem};
 use starling_harness::output::Status;
-use starling_harness::report::{Report, Verdict};
+use starling_harness::report::{Outcomes, Report, Verdict};
 use starling_harness::subject::{Keeping, Subject as _};
 use starling_harness::sweep::{self, Options};
 
 use crate::file::File;
 use crate::file::faults::MIDDLEBOXES;
+use crate::file::workload::Model;
 
 /// The default of `sweep --count`.
 const SEEDS: u64 = 200;
@@ -52,6 +53,8 @@ pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
 
 /// What the file may have forgotten.
 pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
+    let strict = file.workload.as_ref().map(|workload| workload.strict);
+    let is_set = file.workload.as_ref().is_some_and(|workload| workload.model == Model::Set);
     [
         (
             file.workload.is_none() && file.scripts.is_empty(),
@@ -62,8 +65,16 @@ pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
             "each service is under test: give a dependency `trusted: true`",
         ),
         (
-            file.workload.as_ref().is_some_and(|workload| workload.strict.is_none()),
+            strict.is_some_and(|strict| strict.is_none()),
             "the workload would demand more with `strict: true`",
+        ),
+        (
+            strict.is_some_and(|strict| !strict.unwrap_or_default().zero_errors),
+            "requests may fail without any fault. `strict: [true, zero_errors]` forbids that",
+        ),
+        (
+            is_set && !strict.flatten().unwrap_or_default().fresh_reads,
+            "only the last reads must be fresh. With `fresh_reads` in `strict`, all must",
         ),
         (
             lacks_middleboxes(file),
@@ -78,6 +89,13 @@ pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
 fn lacks_middleboxes(file: &File) -> bool {
     let is_drawn = |kind: &Fault| file.services.iter().any(|one| one.faults.kinds.contains(kind));
     MIDDLEBOXES.iter().all(|kind| is_drawn(kind) == (*kind == Fault::ConnectionReset))
+}
+
+/// Says how many requests of a run without faults have had errors, if any.
+pub(super) fn errors(report: &Report) -> Option<String> {
+    let errors = report.events.get(super::errors::ERROR)?;
+    let all: u64 = report.requests.values().map(Outcomes::total).sum();
+    Some(format!(", but {errors} of {all} requests fail without any fault"))
 }
 
 /// Python reads a source only if it has no compiled form of it.

@@ -11,7 +11,7 @@ use starling_world::process::{self, ProcessId};
 use starling_world::system;
 
 use super::wire::Wire;
-use super::{assertions, command, http, resp};
+use super::{assertions, command, errors, http, resp};
 use crate::file::placeholders;
 use crate::file::text::shown;
 use crate::file::workload::{Protocol, Target, Workload};
@@ -115,6 +115,7 @@ pub(super) async fn perform<R>(
         state.receipt = reply.receipt.clone();
         decode(&reply.result).map_err(|wanted| invalid(&about, &reply, wanted))
     });
+    errors::check(workload, &about, response.as_ref().err());
     state.misses = (client.operation, misses + usize::from(response.is_err()));
     STATES.with_borrow_mut(|all| all.insert(process::current(), state));
     let (outcome, why) = match response {

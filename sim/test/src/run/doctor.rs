@@ -152,7 +152,10 @@ impl Doctor<'_> {
         let (findings, story) = self.examine(title, add);
         let texts: Vec<&str> = findings.iter().map(|one| one.text.as_str()).collect();
         match findings.first() {
-            None => output::line(&format!("ok         {title}")),
+            None => {
+                let remark = advice::errors(&story.report).filter(|_| title == "workload");
+                output::line(&format!("ok         {title}{}", remark.unwrap_or_default()));
+            }
             Some(Finding { service: Some(_), .. }) => self.fail(title, &texts.join("\n")),
             Some(_) => self.fail(title, &(texts.join("\n") + &self.outputs(&story))),
         }

@@ -11,11 +11,13 @@ mod control;
 mod decode;
 mod deploy;
 mod doctor;
+mod errors;
 mod handover;
 mod http;
 mod models;
 mod register;
 mod resp;
+mod restarts;
 mod script;
 mod service;
 mod strict;
@@ -59,6 +61,7 @@ fn simulation(file: &'static File) -> Sim {
         sim.faults(faults(file));
         sim.decoder(decode::decode);
         file.failing_max.inspect(|most| sim.max_failing((*most).into()));
+        file.checked_percent_min.inspect(|percent| sim.min_checked(*percent));
         file.images.iter().for_each(|one| sim.image(&one.name, &one.image.digest));
         file.known_failures.iter().for_each(|known| sim.known_failure(known.clone()));
     })

@@ -1,13 +1,15 @@
 //! Each model's operations as requests, and its responses from their results.
 
-use std::fmt::Debug;
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
 use std::iter::repeat_n;
 use std::time::Duration;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use starling_harness::internal::{FIRST_PROBE, Recovery};
+use starling_harness::register::KEYS;
 use starling_harness::transactions::Isolation;
 use starling_harness::{Clients, Outcome, Rng, Sim, linearizable};
 
@@ -51,6 +53,36 @@ pub(super) fn add(
 /// The name of an operation, and what makes one from a new number.
 type Probe<Op> = (&'static str, fn(u64) -> Op);
 
+/// An operation of a workload without a model.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Named {
+    /// Each attempt draws its key.
+    AnyKey(String),
+    /// One name, with its key.
+    WithKey(BTreeMap<String, String>),
+}
+
+impl Named {
+    fn parts(&self) -> (&str, Option<&str>) {
+        match self {
+            Self::AnyKey(name) => (name, None),
+            Self::WithKey(one) => {
+                one.first_key_value().map_or(("", None), |(name, key)| (name, Some(key)))
+            }
+        }
+    }
+}
+
+impl Debug for Named {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.parts() {
+            (name, None) => write!(f, "{name:?}"),
+            (name, Some(key)) => write!(f, "{name:?} with the key {key:?}"),
+        }
+    }
+}
+
 struct Load<'a> {
     sim: &'a mut Sim,
     workload: &'static Workload,
@@ -66,25 +98,33 @@ impl Load<'_> {
         #[derive(Debug)]
         struct Done;
         let (names, targets) = (&self.workload.operations, self.targets);
-        let encode = move |name: &String, values: Values| {
-            if !names.contains(name) {
+        let encode = move |op: &Named, values: Values| {
+            let (name, key) = op.parts();
+            if !names.iter().any(|known| known == name) {
                 starling_world::system::fail(format!(
                     "the plan has the operation {name:?}, which the file lacks."
                 ));
             }
             let mut client = starling_harness::client();
-            let key = values.name(client.rng.pick(&starling_harness::register::KEYS));
+            let key = values.name(key.unwrap_or_else(|| client.rng.pick(&KEYS)));
             Request::new(name, key).with("value", values.text(client.operation.into()))
         };
         let recovery = self
             .recovery::<()>(Duration::ZERO, &[])
             .map(|none| names.iter().fold(none, |all, name| all.probe(name, false, move |_| name)));
-        let clients = self.clients(|rng| rng.pick(names), encode, |_, _, _| Ok(Done));
-        clients.recovery(recovery).last(names.iter().flat_map(|name| repeat_n(name, targets)));
+        // Each name meets each target, and each key.
+        let mut last = Vec::new();
+        for name in names {
+            for key in KEYS.into_iter().cycle().take(targets.max(KEYS.len())) {
+                last.push(Named::WithKey(BTreeMap::from([(name.clone(), key.to_owned())])));
+            }
+        }
+        let draw = |rng: &mut Rng| Named::AnyKey(rng.pick(names));
+        self.clients(draw, encode, |_, _, _| Ok(Done)).recovery(recovery).last(last);
     }
 
     fn register(&mut self) {
-        use starling_harness::register::{KEYS, Op};
+        use starling_harness::register::Op;
 
         use super::register::{Register, Response, next};
         let encode = |op: &Op, values: Values| {
@@ -102,14 +142,16 @@ impl Load<'_> {
             Op::CompareAndSet { .. } if !success(result)? => Ok(Response::Rejected),
             Op::Write { .. } | Op::CompareAndSet { .. } => Ok(Response::Written),
         };
-        let (has_cas, targets, key) = (self.has("cas"), self.targets, || KEYS[0].to_owned());
+        let (has_cas, targets) = (self.has("cas"), self.targets);
         let reads =
             KEYS.into_iter().flat_map(|key| repeat_n(Op::Read { key: key.into() }, targets));
-        // The first must write, and the second must not.
-        let swaps = [2, 3].map(|value| Op::CompareAndSet { key: key(), expected: Some(1), value });
-        let writes = [Op::Write { key: key(), value: 1 }]
-            .into_iter()
-            .chain(swaps.into_iter().filter(|_| has_cas));
+        let writes = KEYS.into_iter().flat_map(|key| {
+            // The first must write, and the second must not.
+            let swaps =
+                [2, 3].map(|value| Op::CompareAndSet { key: key.into(), expected: Some(1), value });
+            let write = Op::Write { key: key.into(), value: 1 };
+            [write].into_iter().chain(swaps.into_iter().filter(move |_| has_cas))
+        });
         let recovery = self.recovery(
             Duration::ZERO,
             &[
@@ -137,7 +179,7 @@ impl Load<'_> {
             let Op::Add(value) = op else { return Request::new("read", values.name("set")) };
             Request::new("add", values.name("set")).with("value", values.text(*value))
         };
-        let Strict { no_duplicates, durable_reads, .. } = self.strict;
+        let Strict { no_duplicates, durable_reads, fresh_reads, .. } = self.strict;
         let decode = move |op: &Op, result: &Value, values: Values| {
             if let Op::Add(_) = op {
                 Ok(Response::Added)
@@ -150,11 +192,8 @@ impl Load<'_> {
         let last = repeat_n(Op::LastRead, self.targets).chain([Op::Add(1)]);
         let recovery = self.recovery(Duration::ZERO, &[("add", Op::Add), ("read", |_| Op::Read)]);
         self.clients(Op::draw, encode, decode).recovery(recovery).last(last);
-        self.sim.check(if durable_reads {
-            Set::default().with_durable_reads()
-        } else {
-            Set::default()
-        });
+        let set = if durable_reads { Set::default().with_durable_reads() } else { Set::default() };
+        self.sim.check(if fresh_reads { set.with_fresh_reads() } else { set });
     }
 
     fn counter(&mut self, is_eventual: bool) {
@@ -339,9 +378,11 @@ impl Load<'_> {
         // These may be repeated, so they have a key that nobody reads.
         let append = |value| Op::Transaction(vec![Step::Append { key: 0, value }]);
         let recovery = self.recovery(Duration::ZERO, &[("transaction", append)]);
-        transactions::set_up(self.clients(Op::draw, encode, decode))
-            .recovery(recovery)
-            .last([append(1)]);
+        let set_up = match self.strict.recovery {
+            true => transactions::set_up_with_last_appends,
+            false => transactions::set_up,
+        };
+        set_up(self.clients(Op::draw, encode, decode)).recovery(recovery).last([append(1)]);
         self.sim.check(Transactions::new(isolation));
     }
 

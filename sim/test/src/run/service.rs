@@ -24,6 +24,7 @@ use starling_world::{aim, machine, process, signal, system, time};
 use tokio::sync::{mpsc, oneshot};
 
 use super::assertions::tapped;
+use super::restarts::Restarts;
 
 use super::{control, deploy, http, wire, with_output};
 use crate::file::File;
@@ -48,6 +49,7 @@ struct State {
     /// When its ports were first tried, and whether one was ever open.
     tried_ns: Option<u64>,
     has_listened: bool,
+    restarts: Restarts,
     /// Asks it to check its readiness again.
     checks: Option<mpsc::UnboundedSender<oneshot::Sender<Result<(), String>>>>,
 }
@@ -84,6 +86,9 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
             .aliases(aliases)
             .ready_when(move |index| probe(place, index));
         deploy::describe(role, file, place);
+        if file.services[place].may_restart && !file.services[place].runs_once {
+            role.stays_up(move |index| state(place, index, |state| state.restarts.check(now())));
+        }
         if shared_part(&file.services[place]).is_some() {
             role.shared_start(move |server| {
                 Process { services: planted(file), place, server, is_controlled }.prepare()
@@ -142,6 +147,11 @@ pub(super) async fn probe(place: usize, index: usize) -> Result<(), String> {
     }
 }
 
+/// The time since the start of the run.
+fn now() -> Duration {
+    Duration::from_nanos(starling_world::now())
+}
+
 /// Why a process ended. The harness prints its `Debug` text.
 struct Ended(String);
 
@@ -176,19 +186,22 @@ impl Process {
             }
         }
         let program = if service.runs_once { program.may_exit() } else { program };
+        self.own(|state| state.restarts.start(now()));
         let exit = tokio::select! {
             biased;
             exit = serve(program.clone()) => exit,
             never = self.attend() => match never {},
             never = control::while_running(replica, &program), if self.is_controlled => match never {},
         };
+        let (is_success, output) = (exit.code == Some(0), last_output());
+        self.own(|state| state.restarts.end(now(), is_success, &exit.words, &output));
         let fail = |why: &str| -> ! {
             system::fail(with_output(
                 &format!("{name} ends with {}, {why}.", exit.words),
                 &last_output(),
             ))
         };
-        match (exit.code == Some(0), service.runs_once, service.restarts_on_failure) {
+        match (is_success, service.runs_once, service.restarts_on_failure) {
             (true, true, _) => {
                 self.reach(Stage::Completed);
                 std::future::pending().await

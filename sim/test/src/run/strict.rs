@@ -8,7 +8,7 @@ use starling_harness::internal::Latest;
 use starling_harness::{Outcome, lock, queue};
 use starling_world::system;
 
-use super::client;
+use super::{client, errors};
 
 /// What an unreliable client makes of its `next` step, a release or an ack. The service takes back
 /// what it holds after `expiry`. One that vanishes `disconnects`, or only forgets.
@@ -22,7 +22,9 @@ pub(super) fn unreliable<Op>(
     let percent = Dice::new(client.seed).stream("unreliable", 0, 0).pick(&[0, 0, 5, 30]);
     if client.is_last || !client.rng.chance(percent) {
         return Some(next);
-    } else if client.rng.chance(50) {
+    }
+    errors::note_unreliable_client();
+    if client.rng.chance(50) {
         system::count("client_stalled");
         return Some((expiry * client.rng.within(90, 150) as u32 / 100, next.1));
     }

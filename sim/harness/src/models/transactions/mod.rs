@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::unique;
+use crate::sim::recovery::Latest;
 use crate::{Call, Check, Checked, Clients, Outcome, Rng};
 
 /// The keys that are in use at one time.
@@ -33,6 +34,8 @@ const KEYS: u64 = 4;
 /// After so many appends, another key takes the place of one. That keeps reads short.
 const APPENDS_MAX: u64 = 16;
 const KEYS_OF_A_LAST_READ: usize = 16;
+/// No plan has so many appends.
+const FIRST_LAST_VALUE: u64 = 100_000_000;
 
 /// A transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +112,37 @@ impl Op {
 /// If their types are not [`Op`] and [`Response`].
 pub fn set_up(clients: &mut Clients) -> &mut Clients {
     clients.arrange::<Op, Response>(spread)
+}
+
+/// Like [`set_up`]. After the last reads, each key must also take an append.
+#[doc(hidden)]
+pub fn set_up_with_last_appends(clients: &mut Clients) -> &mut Clients {
+    clients.arrange::<Op, Response>(spread_and_append).amend(with_new_values)
+}
+
+fn spread_and_append(operations: &mut [Op]) -> Vec<Op> {
+    let mut last = spread(operations);
+    for place in 0..last.len() {
+        let append = |(Step::Read(key) | Step::Append { key, .. })| Step::Append { key, value: 0 };
+        last.push(Op::Transaction(last[place].steps().into_iter().map(append).collect()));
+    }
+    last
+}
+
+/// Gives each attempt of a last append its own value. A repeated one would exempt its key.
+fn with_new_values(mut op: Op, earlier: Latest<'_, '_, Op, Response>) -> Op {
+    let is_last = |step: &Step| matches!(step, Step::Append { value: 0, .. });
+    if let Op::Transaction(steps) = &mut op
+        && steps.iter().all(is_last)
+    {
+        let new = FIRST_LAST_VALUE + earlier.count() as u64;
+        for step in steps {
+            if let Step::Append { value, .. } = step {
+                *value = new;
+            }
+        }
+    }
+    op
 }
 
 /// Gives the operations of a plan their keys and values, from 1. Returns the last reads.

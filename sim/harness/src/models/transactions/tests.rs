@@ -241,3 +241,17 @@ fn lists_stay_short_and_each_is_read_in_the_end() {
     assert_eq!(state.values().map(Vec::len).max(), Some(APPENDS_MAX as usize));
     assert!(last.iter().flat_map(Op::steps).eq(state.into_keys().map(Step::Read)));
 }
+
+#[test]
+fn each_written_key_gets_a_last_append_with_a_new_value_for_each_attempt() {
+    let append = |key, value| Step::Append { key, value };
+    let mut planned = [Op::Transaction(vec![append(3, 7), Step::Read(2), append(4, 8)])];
+    let last = super::spread_and_append(&mut planned);
+    let blank = Op::Transaction(vec![append(1, 0), append(3, 0)]);
+    assert_eq!(last, [Op::LastRead(vec![1, 3]), blank.clone()]);
+    let first = super::with_new_values(blank.clone(), &mut std::iter::empty());
+    let second =
+        super::with_new_values(blank, &mut [(first.clone(), Outcome::Unknown)].into_iter());
+    assert!(first.steps().iter().all(|step| !second.steps().contains(step)), "{second:?}");
+    assert_eq!(super::with_new_values(planned[0].clone(), &mut std::iter::empty()), planned[0]);
+}
