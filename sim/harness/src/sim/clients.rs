@@ -24,6 +24,8 @@ use crate::machine::ClientNo;
 #[derive(Clone)]
 pub struct Clients {
     pub(super) count: Count,
+    /// Seeds draw the number of clients as they like.
+    pub(super) has_open_count: bool,
     pub(super) operations: Arc<dyn Operations>,
     pub(super) timeout: Option<Duration>,
     pub(super) per_second: Option<u32>,
@@ -37,7 +39,7 @@ pub struct Clients {
 /// Gets a call that has ended. Returns a pause and the next operation, if there is one.
 type Follow = Arc<dyn Fn(&AnyCall) -> Option<(Duration, Value)> + Send + Sync>;
 
-type Arrange = Arc<dyn Fn(Vec<&mut Value>) -> Vec<Value> + Send + Sync>;
+type Arrange = Arc<dyn Fn(Vec<&mut Value>, &mut Die) -> Vec<Value> + Send + Sync>;
 type Amend = Arc<dyn Fn(&Value, ClientNo, &[AnyCall]) -> Value + Send + Sync>;
 
 impl Clients {
@@ -54,6 +56,7 @@ impl Clients {
         let operations = Arc::new(Typed { draw, call, types: PhantomData });
         Self {
             count,
+            has_open_count: false,
             operations,
             timeout: Some(Duration::from_secs(5)),
             per_second: None,
@@ -77,7 +80,15 @@ impl Clients {
         self
     }
 
-    /// Sets the operations of all clients in one second. By default each seed draws 2 to 40.
+    /// Lets each seed draw the number of clients.
+    #[doc(hidden)]
+    pub fn any_count(&mut self) -> &mut Self {
+        (self.count, self.has_open_count) = ((1..=super::load::CLIENTS_MAX).into(), true);
+        self
+    }
+
+    /// Sets the operations of all clients in one second. By default each seed draws 2 to 40, and
+    /// each tenth seed is *busy*: it has 200 a second for 6 s, and no faults.
     ///
     /// # Panics
     /// Above 1,000.
@@ -107,14 +118,14 @@ impl Clients {
     /// that come first after the faults.
     pub(crate) fn arrange<Op: Serialize + DeserializeOwned + 'static, R: 'static>(
         &mut self,
-        change: fn(&mut [Op]) -> Vec<Op>,
+        change: fn(&mut [Op], &mut Die) -> Vec<Op>,
     ) -> &mut Self {
         let (made, wanted) = (self.operations.types(), types::<Op, R>());
         assert!(made == wanted, "this model is for {}; clients make {}", wanted.1, made.1);
         self.last.get_or_insert_default();
-        self.arrange = Some(Arc::new(move |texts| {
+        self.arrange = Some(Arc::new(move |texts, rng| {
             let mut all = Vec::from_iter(texts.iter().map(|op| from_json(op)));
-            let last = change(&mut all);
+            let last = change(&mut all, rng);
             texts.into_iter().zip(&all).for_each(|(text, op)| *text = to_json(op));
             last.iter().map(to_json).collect()
         }));

@@ -2,7 +2,7 @@
 
 use super::Sim;
 use super::clients::Clients;
-use super::role::Count;
+use super::load::{self, Load};
 use super::script::{JobRun, LastOperation, Node, Operation, Script};
 use crate::dice::{Dice, Die};
 use crate::machine::ClientNo;
@@ -16,6 +16,9 @@ const SLACKS_US: [(u64, u16); 3] = [(1, 50), (4, 1_000), (3, 4_000)];
 
 /// The plan of `seed`, with the machines and the start of `trunk`.
 pub(super) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
+    if let Some(clients) = sim.clients.as_ref().filter(|_| load::is_busy(sim, seed)) {
+        return busy(sim, clients, seed);
+    }
     let stretched =
         super::incident::stretched_ms(sim, seed).map(|ms| of_length(sim, (trunk, seed), ms));
     let needs_it =
@@ -62,10 +65,22 @@ pub(super) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
 fn of_length(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
     let (mut script, dice) = (empty(sim, (trunk, seed), faults_ms), Dice::new(seed));
     if let Some(clients) = &sim.clients {
-        add_operations(&mut script, clients, dice, sim.usual_ms());
+        let (mut rng, trunk) = (dice.stream("clients", 0, 0), (trunk != seed).then_some(trunk));
+        let load = Load::usual(clients, &mut rng, trunk, faults_ms, sim.usual_ms());
+        add_operations(&mut script, clients, &load, &mut rng, dice);
     }
     add_jobs(&mut script, sim, dice);
     script.faults = super::mix::faults(sim, &script, seed);
+    script
+}
+
+/// The plan of a [busy](load) seed.
+fn busy(sim: &Sim, clients: &Clients, seed: u64) -> Script {
+    let (mut script, dice) = (empty(sim, (seed, seed), load::BUSY_MS), Dice::new(seed));
+    script.links.clients = load::BUSY_LINK;
+    let mut rng = dice.stream("clients", 0, 0);
+    add_operations(&mut script, clients, &Load::busy(clients, &mut rng), &mut rng, dice);
+    add_jobs(&mut script, sim, dice);
     script
 }
 
@@ -81,7 +96,7 @@ fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
     let (zones, is_drifting) = (die.within(1, ZONES_MAX.into()), die.chance(50));
     let mut nodes = Vec::new();
     for role in &sim.roles {
-        for _ in 0..count(&mut die, &role.count) {
+        for _ in 0..role.count.draw(&mut die) {
             let drift_ppm = if is_drifting { draw::signed(&mut die, 1, 200) } else { 0 };
             let zone = (nodes.len() as u64 % zones) as u32 + 1;
             nodes.push(Node { role: role.name.clone(), zone, drift_ppm, disk: role.disk });
@@ -90,30 +105,17 @@ fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
     nodes
 }
 
-fn add_operations(script: &mut Script, clients: &Clients, dice: Dice, usual_ms: u64) {
-    let mut die = dice.stream("clients", 0, 0);
-    // Clients are machines, so their number is that of the trunk.
-    let mut of_trunk = Dice::new(script.seed).stream("clients", 0, 0);
-    let rng = if script.reseed.is_empty() { &mut die } else { &mut of_trunk };
-    script.clients = (1..).map(ClientNo).take(count(rng, &clients.count)).collect();
-    let per_second = clients.per_second.unwrap_or_else(|| die.pick(&[2, 5, 10, 40]));
-    let faults_ms = script.length.faults_ms;
-    // A stretched run has no more operations than others, unless their rate is set.
-    let all = per_second * (clients.per_second.map_or(usual_ms, |_| faults_ms) / 1_000) as u32;
+fn add_operations(script: &mut Script, clients: &Clients, load: &Load, die: &mut Die, dice: Dice) {
+    script.clients = (1..).map(ClientNo).take(load.clients).collect();
     let op = |id: u32| clients.operations.draw(&mut dice.stream("operation", 0, id.into()));
-    // Operations that are spread evenly would hardly ever overlap.
-    let (burst, mut at_ms) = (die.pick(&[1, 3, 8]), 0);
-    for id in 0..all {
-        if id % burst == 0 {
-            at_ms = die.within(0, faults_ms - 10);
-        }
-        let (at_ms, client) = (at_ms + die.within(0, 9), die.pick(&script.clients));
+    for (id, (at_ms, client)) in (0..).zip(load.schedule(die, script.length.faults_ms)) {
         script.operations.push(Operation { id, at_ms, client, op: op(id) });
     }
+    let all = script.operations.len() as u32;
     script.operations.sort_by_key(|operation| (operation.at_ms, operation.id));
     let drawn = || (all..).take(script.nodes.len()).map(op).collect();
     let planned = script.operations.iter_mut().map(|operation| &mut operation.op);
-    let first = clients.arrange.as_ref().map(|arrange| arrange(planned.collect()));
+    let first = clients.arrange.as_ref().map(|arrange| arrange(planned.collect(), die));
     let last = first.into_iter().flatten().chain(clients.last.clone().unwrap_or_else(drawn));
     script.last_operations = (all..).zip(last).map(|(id, op)| LastOperation { id, op }).collect();
 }
@@ -131,8 +133,4 @@ fn add_jobs(script: &mut Script, sim: &Sim, dice: Dice) {
         }
     }
     script.scripts.sort_by_key(|run| run.at_ms.unwrap_or(u64::MAX));
-}
-
-fn count(die: &mut Die, Count(range): &Count) -> usize {
-    die.within(*range.start() as u64, *range.end() as u64) as usize
 }

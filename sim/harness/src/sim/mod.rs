@@ -13,6 +13,7 @@ pub(crate) mod faults;
 mod incident;
 pub(crate) mod job;
 mod limits;
+mod load;
 #[cfg(madsim)]
 pub(crate) mod messages;
 mod mix;
@@ -205,7 +206,7 @@ impl Sim {
     }
 
     /// Sets the simulated time of faults and operations. By default it is 40 s, but a few
-    /// seeds take up to 4 minutes, for a long outage.
+    /// seeds take up to 4 minutes, for a long outage. [Busy seeds](Clients::per_second) take 6 s.
     ///
     /// # Panics
     /// Below 20 s, in which the longer faults have no room, and above an hour.

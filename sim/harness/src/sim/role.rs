@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::job::Attempt;
+use crate::dice::Die;
 
 /// The most machines of one role, or clients.
 const COUNT_MAX: usize = 1_000;
@@ -17,6 +18,12 @@ const COUNT_MAX: usize = 1_000;
 /// A number of machines: a fixed one, or a range from which each seed draws.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Count(pub(super) RangeInclusive<usize>);
+
+impl Count {
+    pub(super) fn draw(&self, rng: &mut Die) -> usize {
+        rng.within(*self.0.start() as u64, *self.0.end() as u64) as usize
+    }
+}
 
 impl From<usize> for Count {
     fn from(count: usize) -> Self {

@@ -92,7 +92,9 @@ impl Branching<Script> for Sim {
     fn may_branch(&self, seed: u64) -> bool {
         let has_calm_start = self.roles.iter().all(|role| role.spares_first_start)
             || super::aims::at_first_start(self, seed).is_none();
-        has_calm_start && super::incident::stretched_ms(self, seed).is_none()
+        has_calm_start
+            && super::incident::stretched_ms(self, seed).is_none()
+            && !super::load::is_busy(self, seed)
     }
 
     fn draw_branch(&self, trunk: u64, seed: u64) -> Script {

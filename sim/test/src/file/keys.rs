@@ -288,7 +288,7 @@ pub(super) const WORKLOAD: &[Key] = &[
     ("headers", Named(&Text), "Headers of each HTTP request."),
     ("encoding", Word(&["base64"]), "With `base64`, keys and values travel in that form."),
     ("password", Text, "For the `AUTH` of RESP."),
-    ("clients", Text, "The number of clients, up to 100. Default: 4."),
+    ("clients", Text, "The number of clients, up to 100. By default each seed [draws](#load) it."),
     (
         "rate",
         Text,

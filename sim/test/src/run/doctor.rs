@@ -31,7 +31,7 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
     if let Some(workload) = &file.workload {
         // With one client, no race hides what is wrong with the file.
         doctor.clients("workload", &workload.missing, |sim| {
-            models::add(sim, file, workload, 1, Some(2))
+            models::add(sim, file, workload, Some(1), Some(2))
         });
     }
     if file.services.iter().any(|one| one.next.is_some()) {
@@ -48,7 +48,7 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
     for one in scripts {
         earlier.push(one);
         let works = doctor.clients(&format!("script {}", one.name), &one.missing, |sim| {
-            workload.inspect(|workload| models::add(sim, file, workload, 1, Some(2)));
+            workload.inspect(|workload| models::add(sim, file, workload, Some(1), Some(2)));
             earlier.iter().for_each(|one| script::add(sim, file, one, None));
         });
         earlier.pop_if(|_| !works);

@@ -20,13 +20,13 @@ use crate::file::File;
 use crate::file::strict::Strict;
 use crate::file::workload::{Model, Promises, Workload};
 
-/// Adds so many `clients`, and the check. After the faults they read at each target, and then each
-/// other kind of operation must succeed.
+/// Adds the `clients` and the check. Seeds draw what is `None`. After the faults they read at each
+/// target, and then each other kind of operation must succeed.
 pub(super) fn add(
     sim: &mut Sim,
     file: &File,
     workload: &'static Workload,
-    clients: u16,
+    clients: Option<u16>,
     rate: Option<u16>,
 ) {
     let mut load = Load {
@@ -86,7 +86,7 @@ impl Debug for Named {
 struct Load<'a> {
     sim: &'a mut Sim,
     workload: &'static Workload,
-    clients: u16,
+    clients: Option<u16>,
     rate: Option<u16>,
     targets: usize,
     strict: Strict,
@@ -435,8 +435,11 @@ impl Load<'_> {
         // Each protocol ends a late request by itself, and says why.
         let clients = self
             .sim
-            .clients(usize::from(self.clients), draw, call)
+            .clients(usize::from(self.clients.unwrap_or(1)), draw, call)
             .timeout(workload.timeout + Duration::from_secs(1));
+        if self.clients.is_none() {
+            clients.any_count();
+        }
         self.rate.map(u32::from).into_iter().fold(clients, Clients::per_second)
     }
 }

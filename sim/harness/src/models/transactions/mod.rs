@@ -31,8 +31,9 @@ use crate::{Call, Check, Checked, Clients, Outcome, Rng};
 
 /// The keys that are in use at one time.
 const KEYS: u64 = 4;
-/// After so many appends, another key takes the place of one. That keeps reads short.
-const APPENDS_MAX: u64 = 16;
+/// After so many appends, another key takes the place of one. Each seed draws one of these. Long
+/// lists show more of the order, and short ones have more races for the first append.
+const APPENDS_MAX: [u64; 4] = [4, 4, 8, 16];
 const KEYS_OF_A_LAST_READ: usize = 16;
 /// No plan has so many appends.
 const FIRST_LAST_VALUE: u64 = 100_000_000;
@@ -120,8 +121,8 @@ pub fn set_up_with_last_appends(clients: &mut Clients) -> &mut Clients {
     clients.arrange::<Op, Response>(spread_and_append).amend(with_new_values)
 }
 
-fn spread_and_append(operations: &mut [Op]) -> Vec<Op> {
-    let mut last = spread(operations);
+fn spread_and_append(operations: &mut [Op], rng: &mut Rng) -> Vec<Op> {
+    let mut last = spread(operations, rng);
     for place in 0..last.len() {
         let append = |(Step::Read(key) | Step::Append { key, .. })| Step::Append { key, value: 0 };
         last.push(Op::Transaction(last[place].steps().into_iter().map(append).collect()));
@@ -146,7 +147,8 @@ fn with_new_values(mut op: Op, earlier: Latest<'_, '_, Op, Response>) -> Op {
 }
 
 /// Gives the operations of a plan their keys and values, from 1. Returns the last reads.
-fn spread(operations: &mut [Op]) -> Vec<Op> {
+fn spread(operations: &mut [Op], rng: &mut Rng) -> Vec<Op> {
+    let appends_max = rng.pick(&APPENDS_MAX);
     let (mut appends, mut keys, mut values) = (BTreeMap::new(), BTreeMap::new(), 0);
     let mut written = BTreeSet::new();
     for op in operations {
@@ -154,7 +156,7 @@ fn spread(operations: &mut [Op]) -> Vec<Op> {
         for step in steps {
             let (Step::Read(key) | Step::Append { key, .. }) = step;
             let (count, new) = (appends.entry(*key).or_insert(0), keys.len() as u64 + 1);
-            *key = *keys.entry((*key, *count / APPENDS_MAX)).or_insert(new);
+            *key = *keys.entry((*key, *count / appends_max)).or_insert(new);
             if let Step::Append { key, value } = step {
                 (*count, values) = (*count + 1, values + 1);
                 *value = values;

@@ -236,9 +236,9 @@ fn no_cycle_is_shorter_than_the_one_that_is_found() {
 fn lists_stay_short_and_each_is_read_in_the_end() {
     let (mut rng, mut state) = (Dice::new(1).stream("test", 0, 0), State::new());
     let mut ops = Vec::from_iter((0..1_000).map(|_| Op::draw(&mut rng)));
-    let last = spread(&mut ops);
+    let last = spread(&mut ops, &mut rng);
     ops.iter().for_each(|op| drop(apply(op, &mut state)));
-    assert_eq!(state.values().map(Vec::len).max(), Some(APPENDS_MAX as usize));
+    assert!(APPENDS_MAX.contains(&(state.values().map(Vec::len).max().unwrap() as u64)));
     assert!(last.iter().flat_map(Op::steps).eq(state.into_keys().map(Step::Read)));
 }
 
@@ -246,7 +246,7 @@ fn lists_stay_short_and_each_is_read_in_the_end() {
 fn each_written_key_gets_a_last_append_with_a_new_value_for_each_attempt() {
     let append = |key, value| Step::Append { key, value };
     let mut planned = [Op::Transaction(vec![append(3, 7), Step::Read(2), append(4, 8)])];
-    let last = super::spread_and_append(&mut planned);
+    let last = super::spread_and_append(&mut planned, &mut Dice::new(1).stream("test", 0, 0));
     let blank = Op::Transaction(vec![append(1, 0), append(3, 0)]);
     assert_eq!(last, [Op::LastRead(vec![1, 3]), blank.clone()]);
     let first = super::with_new_values(blank.clone(), &mut std::iter::empty());
