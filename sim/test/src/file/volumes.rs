@@ -169,8 +169,10 @@ pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(
 /// lists the folder of its script, and each name moves its heap.
 pub(super) fn hide_by_products(folder: &Path, extras: &mut Extras) {
     fn is_by_product(name: &str) -> bool {
-        let ends =
-            [".log", ".out", ".err", ".txt", ".md", ".html", ".xml", ".json", ".yml", ".yaml", "~"];
+        let ends = [
+            ".log", ".out", ".err", ".txt", ".md", ".html", ".xml", ".json", ".yml", ".yaml",
+            ".pcap", ".pcapng", "~",
+        ];
         is_ours(name) || name.starts_with('.') || ends.iter().any(|end| name.ends_with(end))
     }
     // The first two mounts are those that every program has.
