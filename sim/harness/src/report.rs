@@ -18,6 +18,9 @@ pub(crate) const REQUIRED: &str = "required:";
 /// How the title of the evidence with the stacks of a machine begins.
 pub(crate) const THREADS: &str = "the threads of";
 
+/// How the titles of the evidence begin whose last lines matter most.
+pub(crate) const LAST_LINES: [&str; 2] = ["the last output of", "the end of"];
+
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -68,7 +71,7 @@ pub struct Report {
 pub(crate) struct Excerpt {
     pub(crate) title: String,
     pub(crate) lines: Vec<String>,
-    /// True for a loss that fits a request of the violation.
+    /// True for a loss that took the value of a write that the violation names.
     pub(crate) is_proof: bool,
 }
 

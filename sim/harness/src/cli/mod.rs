@@ -19,6 +19,7 @@ pub(crate) mod program;
 mod rate;
 mod replay;
 mod report;
+mod screen;
 mod sweep;
 mod twins;
 #[cfg(madsim)]
@@ -244,8 +245,12 @@ impl<S: Subject> Cli<'_, S> {
 
 /// Writes a file, and makes its folder.
 fn save(file: &Path, text: &str) -> std::io::Result<()> {
-    file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    make_folder_of(file)?;
     std::fs::write(file, text)
+}
+
+fn make_folder_of(file: &Path) -> std::io::Result<()> {
+    file.parent().map_or(Ok(()), std::fs::create_dir_all)
 }
 
 /// Writes the plan of a failing run.

@@ -33,6 +33,7 @@ pub(super) fn record(
     run: impl FnOnce() -> Result<u8, CommandError>,
 ) -> Result<u8, CommandError> {
     let failed = |error| CommandError::Output(path.to_owned(), error);
+    super::make_folder_of(path).map_err(failed)?;
     // A confined run cannot open it.
     let mut file = BufWriter::new(File::create(path).map_err(failed)?);
     let (code, capture) = capture::during(run);

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::arguments::{OutputArguments, Shard, SweepArguments};
 use super::case::{self, Case};
 use super::minimize::Effort;
-use super::{Cli, CommandError, guards, known, save_failure};
+use super::{Cli, CommandError, guards, known, make_folder_of, save_failure, screen};
 use crate::output::{self, Status};
 use crate::plan::{Plan, recorded};
 use crate::report::{Report, Verdict};
@@ -15,7 +15,6 @@ use crate::subject::{Keeping, Subject};
 use crate::sweep::findings::span;
 use crate::sweep::tolerated::Tolerated;
 use crate::sweep::{self, Checks, Finding, Findings, Options, Progress, Summary};
-use crate::symptom::LAST_OUTPUT;
 
 /// The most groups of a sweep of which a failure is minimized. Each takes up to a minute.
 const MINIMIZED_MAX: usize = 5;
@@ -377,8 +376,9 @@ fn write(
     let write = |file: &Option<PathBuf>, text: &dyn Fn(&Findings) -> String, adds: bool| {
         let Some(file) = file else { return Ok(()) };
         let mut options = std::fs::OpenOptions::new();
-        let opened = options.create(true).write(true).append(adds).truncate(!adds).open(file);
-        opened
+        options.create(true).write(true).append(adds).truncate(!adds);
+        make_folder_of(file)
+            .and_then(|()| options.open(file))
             .and_then(|mut opened| opened.write_all(text(findings).as_bytes()))
             .map_err(|error| CommandError::Output(file.clone(), error))
     };
@@ -403,15 +403,12 @@ fn write(
 
 fn print_failure(name: &str, report: &Report, verbose: bool) {
     output::line(&format!("\nFAILED  {name}  {}", report.line()));
-    let all: Vec<&str> = report.explanation.split("\n\n").collect();
-    let has_output = all.get(1).is_some_and(|second| second.starts_with(LAST_OUTPUT));
-    let count = if verbose { all.len() } else { 1 + usize::from(has_output) };
-    let (shown, rest) = (all[..count].join("\n\n"), all.len() - count);
-    for line in report.with_evidence(&shown).lines() {
+    let text = match verbose {
+        true => report.with_evidence(&report.explanation),
+        false => screen::lines(report).join("\n"),
+    };
+    for line in text.lines() {
         output::line(format!("  {line}").trim_end());
-    }
-    if rest > 0 {
-        output::line(&format!("  and {rest} more, which a replay prints"));
     }
 }
 
