@@ -13,8 +13,11 @@ use crate::world::World;
 /// The most memory that a capture takes.
 const BYTES_MAX: usize = 512 << 20;
 
+/// The same for one that nobody has asked for. It is read only if the run fails.
+const KEPT_BYTES_MAX: usize = 32 << 20;
+
 /// The packets of one run, in the order of their times.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Capture {
     /// A packet is here when it is sent, and again when it arrives.
@@ -24,6 +27,8 @@ pub struct Capture {
     /// The way to each end of a connection.
     flows: BTreeMap<ConnId, Flow>,
     bytes: usize,
+    /// Somebody has asked for it with [`during`].
+    is_requested: bool,
 }
 
 /// One direction of a connection, or the way of a datagram.
@@ -91,6 +96,13 @@ pub fn during<T>(run: impl FnOnce() -> T) -> (T, Capture) {
     (run(), last(Option::take).unwrap_or_default())
 }
 
+/// Records the packets of this world for its [trace](crate::trace::Trace::capture).
+pub fn keep() {
+    crate::world::with(|w| {
+        w.capture.get_or_insert_default();
+    });
+}
+
 impl Flow {
     /// The other direction.
     #[must_use]
@@ -101,16 +113,16 @@ impl Flow {
 
 impl Capture {
     pub(crate) fn requested() -> Option<Self> {
-        last(|last| last.as_ref().map(|_| Self::default()))
+        last(|last| last.as_ref().map(|_| Self { is_requested: true, ..Self::default() }))
     }
 
-    pub(crate) fn finish(self) {
-        last(|last| last.as_mut().map(|last| *last = self));
+    pub(crate) fn finish(&self) {
+        last(|last| last.as_mut().map(|last| last.clone_from(self)));
     }
 
     #[cold]
     fn add(&mut self, flight: &InFlight, at_ns: u64, is_arrival: bool) -> Option<()> {
-        self.is_cut = self.bytes > BYTES_MAX;
+        self.is_cut = self.bytes > if self.is_requested { BYTES_MAX } else { KEPT_BYTES_MAX };
         (!self.is_cut).then_some(())?;
         let new = |source, target| Flow {
             connection: self.packets.len(),

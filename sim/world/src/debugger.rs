@@ -1,9 +1,10 @@
 //! Looks into the machines of a run: lists their threads, and runs a command on one of them.
 
 use std::cell::Cell;
+use std::net::SocketAddr;
 use std::pin::Pin;
 
-use crate::process::MachineId;
+use crate::process::{MachineId, ProcessId};
 use crate::{machine, world};
 
 /// The exit code of a command, or why it cannot run.
@@ -12,9 +13,22 @@ pub type Exit = Result<u8, String>;
 pub type Exec = fn(Vec<String>) -> Pin<Box<dyn Future<Output = Exit> + Send>>;
 /// Lines that say where the threads of a machine are.
 pub type Threads = fn(MachineId) -> Vec<String>;
+/// The threads of a process that wait on the connection with this local and remote address.
+/// `None`: it is no guest. This is called when the world is gone.
+pub type Waiters = fn(ProcessId, [SocketAddr; 2]) -> Option<Vec<String>>;
 
 thread_local! {
     static GUESTS: Cell<Option<(Threads, Exec)>> = const { Cell::new(None) };
+    static WAITERS: Cell<Option<Waiters>> = const { Cell::new(None) };
+}
+
+/// Sets what finds the threads that wait on a connection.
+pub fn attach_waiters(waiters: Waiters) {
+    WAITERS.set(Some(waiters));
+}
+
+pub(crate) fn waiters(process: ProcessId, ends: [SocketAddr; 2]) -> Option<Vec<String>> {
+    WAITERS.get()?(process, ends)
 }
 
 /// Sets what looks into the guests of this run.

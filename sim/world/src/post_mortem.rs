@@ -7,7 +7,9 @@ use std::task::{Context, Poll};
 
 use crate::aim::Aims;
 use crate::debugger::{Exit, Visit};
-use crate::disk::{Loss, Snapshot};
+use crate::disk::{Content, Loss, Snapshot};
+use crate::net::dead::DeadConnection;
+use crate::process::MachineId;
 use crate::world::{Waiters, World};
 
 /// The lines of output that are kept of each machine.
@@ -27,6 +29,10 @@ pub struct Remains {
     pub has_crashed: bool,
     /// Where its threads were when the run got stuck.
     pub threads: Vec<String>,
+    /// The dead connections on which its program waits.
+    pub dead_connections: Vec<DeadConnection>,
+    /// The path and the content of each file that the run has written.
+    pub files: Vec<(String, Content)>,
 }
 
 impl Remains {
@@ -142,7 +148,12 @@ impl World {
     /// Moves the remains of all machines to the trace.
     pub(crate) fn collect_remains(&mut self) {
         self.copy_disks();
+        for number in 0..self.machines.len() {
+            let dead = self.awaited_dead_connections(MachineId(number as u32));
+            self.machines[number].remains.dead_connections = dead;
+        }
         self.trace.remains.extend(self.machines.iter_mut().map(|machine| Remains {
+            files: machine.disk.written_files(),
             logs: machine.disk.log_tails(),
             losses: std::mem::take(&mut machine.disk.losses),
             ..std::mem::take(&mut machine.remains)

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use starling_events::Packed;
 
+use crate::capture::Capture;
 use crate::post_mortem::Remains;
 use crate::process::{MachineId, ProcessId};
 use crate::world::{self, World};
@@ -78,6 +79,7 @@ pub struct Trace {
     /// What more lines may take.
     room_for_lines: usize,
     pub(crate) remains: Vec<Remains>,
+    pub(crate) capture: Capture,
 }
 
 #[derive(Debug)]
@@ -110,6 +112,7 @@ impl Trace {
             lines: Vec::new(),
             room_for_lines: OUTPUT_BYTES_MAX,
             remains: Vec::new(),
+            capture: Capture::default(),
         }
     }
 
@@ -148,6 +151,12 @@ impl Trace {
     #[doc(hidden)]
     pub fn remains(&self) -> &[Remains] {
         &self.remains
+    }
+
+    /// The packets of the run, if they were recorded.
+    #[doc(hidden)]
+    pub const fn capture(&self) -> &Capture {
+        &self.capture
     }
 
     /// Keeps a line of output. False: there is no more room, which the last line says.

@@ -121,7 +121,8 @@ fn execute<F: Future>(config: Config, main: F) -> Finished<std::thread::Result<F
     let mut world = world.expect("the world was put there before the program ran");
     crate::pulse::show(&crate::pulse::Label::new("the checks after the run"));
     world.collect_remains();
-    world.capture.take().into_iter().for_each(Capture::finish);
+    world.capture.iter().for_each(Capture::finish);
+    world.trace.capture = world.capture.take().unwrap_or_default();
     Finished { output, simulated: Duration::from_nanos(world.now()), trace: world.trace }
 }
 

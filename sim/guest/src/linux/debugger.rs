@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -13,6 +14,7 @@ use tokio::sync::oneshot;
 use crate::Program;
 use crate::linux::fs::file::Open;
 use crate::linux::fs::terminal::Terminal;
+use crate::linux::net::inet::Inet;
 use crate::linux::task::machine::Job;
 use crate::linux::task::output::LastLines;
 use crate::linux::task::process::{End, Process};
@@ -32,6 +34,7 @@ thread_local! {
 /// Notes that the current machine runs `program`.
 pub(super) fn attach(program: &Program) {
     PROGRAMS.with_borrow_mut(|all| all.insert(process::current().machine, program.clone()));
+    debugger::attach_waiters(waiters);
     debugger::attach(threads, |words| {
         Box::pin(async {
             let (tell, ended) = oneshot::channel();
@@ -39,6 +42,24 @@ pub(super) fn attach(program: &Program) {
             ended.await.map_err(|error| error.to_string())?
         })
     });
+}
+
+/// The threads that wait on the connection with these `ends`: in a call on it, or in one that polls.
+fn waiters(id: ProcessId, ends: [SocketAddr; 2]) -> Option<Vec<String>> {
+    // A socket also knows the threads whose wait on it has timed out.
+    const CALLS: [&str; 7] = ["read", "recv", "write", "send", "poll", "select", "splice"];
+    let mut found = Vec::new();
+    for process in job::machine_of(id)?.processes() {
+        let files = process.descriptors.files();
+        let Some(bell) = files.iter().find_map(|open| Inet::bell_of(open, ends)) else { continue };
+        for t in process.threads().iter().filter(|t| t.is_in_call.get() && t.listens_to(bell)) {
+            let call = calls::name(t.context.borrow().call().0);
+            if CALLS.iter().any(|part| call.contains(part)) {
+                found.push(format!("{} of {} waits in {call}", t.title(), process.command()));
+            }
+        }
+    }
+    Some(found)
 }
 
 /// Threads with the same stack are shown once.

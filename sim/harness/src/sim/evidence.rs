@@ -1,46 +1,34 @@
-//! Picks what the machines of a failed run show of the cause: lost writes, output and log files.
+//! Picks what the machines of a failed run show of the cause: dead connections, the trail of a
+//! value, lost writes, output and log files.
 
-use std::cmp::Reverse;
+mod losses;
+mod trail;
 
-use starling_world::disk::{Damaged, Loss, Unsynced};
+use starling_world::net::dead::{Cause, DeadConnection};
 use starling_world::post_mortem::Remains;
 
-use super::check::{Call, Outcome};
+use super::check::Call;
 use super::run::Checked;
 use crate::output::plain;
+use crate::page::sequence::Decoder;
 use crate::page::{seconds, shorten};
-use crate::report::{Excerpt, THREADS, Verdict};
+use crate::report::{Excerpt, LAST_LINES, THREADS, Verdict};
 use crate::symptom::is_stack_frame;
 
-/// The most that is shown: machines, lines of each, losses, files of each, and changes of each.
+/// The most that is shown: machines, lines of each, and threads that wait on dead connections.
 const MACHINES_MAX: usize = 3;
 const LINES_MAX: usize = 10;
-const LOSSES_MAX: usize = 3;
-const FILES_MAX: usize = 4;
-const CHANGES_MAX: usize = 4;
+const WAITERS_MAX: usize = 32;
 const LINE_CHARS_MAX: usize = 400;
 
 type Ack = Call<String, String>;
 
-/// A write belongs to a call if it comes within this time after the ack.
-const WRITTEN_WITHIN_NS: u64 = 2_000_000_000;
-
-/// How likely the loss of a file is the cause. The first field weighs most.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Suspicion {
-    /// Its ack is one of the calls that prove the failure.
-    is_proof: bool,
-    /// A lost change was made during that call.
-    is_during: bool,
-    is_sought: bool,
-    is_outside_tmp: bool,
-    is_file: bool,
-    is_ever_synced: bool,
-}
+/// Nodes with their names.
+type Machines<'a> = [(String, &'a Remains)];
 
 impl Checked {
-    /// The evidence of a run with so many nodes.
-    pub(super) fn evidence(&self, nodes: usize) -> Vec<Excerpt> {
+    /// The evidence of a run with so many nodes. What says most about the cause comes first.
+    pub(super) fn evidence(&self, nodes: usize, decoder: Option<Decoder>) -> Vec<Excerpt> {
         let machines = (0..).zip(self.run.trace.remains()).skip(1).take(nodes);
         let mut machines: Vec<(String, &Remains)> =
             machines.map(|(number, remains)| (self.run.machine_name(number), remains)).collect();
@@ -52,7 +40,8 @@ impl Checked {
         if !is_safety && machines.iter().any(is_to_blame) {
             machines.retain(is_to_blame);
         }
-        let mut all = self.losses(&machines);
+        let mut all = Vec::from_iter(self.dead_connections());
+        all.extend(self.data(&machines, decoder));
         let stuck =
             machines.iter().filter(|(_, remains)| !is_safety && !remains.threads.is_empty());
         let threads = Vec::from_iter(stuck.take(2 * MACHINES_MAX).map(|(name, remains)| Excerpt {
@@ -62,43 +51,77 @@ impl Checked {
         }));
         machines.retain(|(_, remains)| !remains.output.is_empty() || !remains.logs.is_empty());
         let needs_output = !is_safety || !self.run.stuck.is_empty();
+        let [last_output, end_of] = LAST_LINES;
         for (name, remains) in machines.iter().take(MACHINES_MAX).filter(|_| needs_output) {
             let output = remains.output.iter().map(String::as_str);
-            all.extend(tail(&format!("the last output of {name}"), output));
+            all.extend(tail(&format!("{last_output} {name}"), output));
             for (path, text) in &remains.logs {
-                all.extend(tail(&format!("the end of {path} on {name}"), text.lines()));
+                all.extend(tail(&format!("{end_of} {path} on {name}"), text.lines()));
             }
         }
         all.extend(threads);
         all
     }
 
-    /// The most suspect losses, or else the last ones, in the order of their times.
-    fn losses(&self, machines: &[(String, &Remains)]) -> Vec<Excerpt> {
-        let (mut all, shown_ns) = (Vec::new(), self.shown_ns().unwrap_or(u64::MAX));
-        for (name, remains) in machines {
-            for loss in remains.losses.iter().filter(|loss| loss.at_ns <= shown_ns) {
-                let (Suspicion { is_proof, is_during, .. }, lines) = self.files(loss);
-                let cause = if loss.is_power_loss { "the power loss" } else { "the failed sync" };
-                let title = format!("what {name} lost in {cause} at {}", seconds(loss.at_ns));
-                all.push((
-                    (is_proof, is_proof && is_during),
-                    loss.at_ns,
-                    Excerpt { title, lines, is_proof },
-                ));
+    /// The threads of all machines that wait on dead connections. A server may keep many that no
+    /// client uses any more, so the ends that have opened theirs come first.
+    fn dead_connections(&self) -> Option<Excerpt> {
+        let mut waits: Vec<(String, &String, &DeadConnection, usize)> = Vec::new();
+        for (number, remains) in (0..).zip(self.run.trace.remains()) {
+            let (name, first) = (self.run.machine_name(number), waits.len());
+            for dead in &remains.dead_connections {
+                for waiter in &dead.waiters {
+                    let way = |one: &DeadConnection| (one.peer, one.port, one.is_outgoing);
+                    let mut own = waits[first..].iter_mut();
+                    match own.find(|known| known.1 == waiter && way(known.2) == way(dead)) {
+                        Some((.., more)) => *more += 1,
+                        None => waits.push((name.clone(), waiter, dead, 0)),
+                    }
+                }
             }
         }
-        // A violation that names requests is explained only by a loss that fits one of them.
-        let has_requests = (0..self.calls.len()).any(|place| self.is_involved(place));
-        all.retain(|(.., excerpt)| excerpt.is_proof || !has_requests);
-        all.sort_by_key(|(suspicion, at_ns, _)| Reverse((*suspicion, *at_ns)));
-        let count = shown(all.iter().map(|((is_proof, _), ..)| *is_proof), LOSSES_MAX);
-        let others = all.drain(count..).count();
-        all.sort_by_key(|(_, at_ns, _)| *at_ns);
-        if let Some((.., last)) = all.last_mut().filter(|_| others > 0) {
-            last.lines.push(format!("other losses in this run: {others}"));
+        waits.sort_by_key(|(_, _, dead, _)| !dead.is_outgoing);
+        let mut lines = Vec::new();
+        for (name, waiter, dead, more) in waits.iter().take(WAITERS_MAX) {
+            let (peer, port) = (self.run.machine_name(dead.peer.number()), dead.port);
+            let way = match dead.is_outgoing {
+                true => format!("to {peer}:{port}"),
+                false => format!("from {peer} to port {port}"),
+            };
+            let more = if *more > 0 { format!(", and {more} more") } else { String::new() };
+            let cause = if dead.cause == Cause::PowerLoss {
+                format!("{peer} lost its power")
+            } else if dead.cause == Cause::Dropped {
+                "It was dropped in silence".to_owned()
+            } else {
+                format!("{peer} gave it up")
+            };
+            let at = seconds(dead.since_ns);
+            let line = format!("{name}: {waiter} on its connection {way}{more}. {cause} at {at}");
+            lines.push(clean(&line));
         }
-        all.into_iter().map(|(.., excerpt)| excerpt).collect()
+        let others = waits.len().saturating_sub(WAITERS_MAX);
+        lines.extend((others > 0).then(|| format!("other threads: {others}")));
+        let title = "threads that wait on a dead connection".to_owned();
+        (!lines.is_empty()).then_some(Excerpt { title, lines, is_proof: false })
+    }
+
+    /// What has become of the value that a violation is about, and what the disks have lost.
+    fn data(&self, machines: &Machines<'_>, decoder: Option<Decoder>) -> Vec<Excerpt> {
+        let losses = losses::until(machines, self.shown_ns().unwrap_or(u64::MAX));
+        let trail = self.trail(machines, decoder);
+        let mut all = Vec::new();
+        if let Some(trail) = &trail {
+            all.extend(losses::blamed(trail));
+            all.push(trail.excerpt(self.run.trace.capture().is_cut));
+        }
+        all.extend(losses::emptied(&losses));
+        if !(0..self.calls.len()).any(|place| self.is_involved(place)) {
+            all.extend(losses::detailed(&losses));
+        } else if !trail.is_some_and(|trail| trail.was_in_a_file()) {
+            all.extend(losses::unmatched(&losses));
+        }
+        all
     }
 
     /// True if the first violation names the call at `place`.
@@ -119,93 +142,11 @@ impl Checked {
         let observed = found.observation.map(|place| self.run.trace.observations()[place].at_ns);
         observed.or(wrong.and_then(|row| row.to_ns)).or(calls.map(|call| call.to_ns).max())
     }
-
-    fn files(&self, loss: &Loss) -> (Suspicion, Vec<String>) {
-        let mut files: Vec<_> = loss.files.iter().map(|file| (self.ack(file), file)).collect();
-        files.sort_by_key(|((suspicion, _), _)| Reverse(*suspicion));
-        let count = shown(files.iter().map(|((one, _), _)| one.is_proof && one.is_file), FILES_MAX);
-        let shown = files.iter().take(count).flat_map(|((_, ack), file)| history(file, *ack));
-        let others = files.len() - count;
-        let others = (others > 0).then(|| format!("other files and folders: {others}"));
-        (files.first().map(|first| first.0.0).unwrap_or_default(), shown.chain(others).collect())
-    }
-
-    /// The acked write of the violation that the lost changes of `file` most likely belong to.
-    fn ack(&self, file: &Damaged) -> (Suspicion, Option<&Ack>) {
-        let is_file = !file.path.ends_with('/');
-        let lost = file.changes.iter().filter(|one| !is_file || matches!(one.1, Unsynced::Lost(_)));
-        let lost: Vec<u64> = lost.map(|one| one.0).collect();
-        // Only a name can be lost in spite of a later sync.
-        let unnamed = file.changes.iter().find(|one| matches!(one.1, Unsynced::Undone(_)));
-        let unnamed = unnamed.zip(file.synced_ns).map(|(one, synced_ns)| one.0..synced_ns);
-        let plain = Suspicion {
-            is_sought: !file.is_ignored,
-            is_outside_tmp: !file.path.starts_with("/tmp/"),
-            is_file,
-            is_ever_synced: file.synced_ns.is_some(),
-            ..Suspicion::default()
-        };
-        let shown_ns = self.shown_ns();
-        let rank = |(place, call): (usize, _)| {
-            let &Call { from_ns, to_ns, ref outcome, .. } = call;
-            let next = if unnamed.as_ref().is_some_and(|span| span.contains(&from_ns)) {
-                to_ns
-            } else {
-                *lost.get(lost.partition_point(|at_ns| *at_ns < from_ns))?
-            };
-            let is_proof =
-                !file.is_ignored && self.is_involved(place) && next <= to_ns + WRITTEN_WITHIN_NS;
-            let is_during = next <= to_ns;
-            let is_acked = matches!(outcome, Outcome::Ok(_)) && Some(to_ns) != shown_ns;
-            (is_acked && is_proof && !self.found.first()?.violation.reads.contains(&place))
-                .then_some((Suspicion { is_proof, is_during, ..plain }, next.abs_diff(to_ns), call))
-        };
-        let calls =
-            self.calls.iter().enumerate().filter(|_| self.run.report.verdict == Verdict::Safety);
-        let best = calls
-            .filter_map(rank)
-            .min_by_key(|(suspicion, gap_ns, _)| (Reverse(*suspicion), *gap_ns));
-        best.map_or((plain, None), |(suspicion, _, call)| (suspicion, Some(call)))
-    }
 }
 
-/// How many of a sorted list are shown: those at its start that fit the proof, or else any.
-fn shown(fits: impl ExactSizeIterator<Item = bool>, most: usize) -> usize {
-    let all = fits.len();
-    match fits.take_while(|fits| *fits).count() {
-        0 => all.min(most),
-        fitting => fitting.min(most),
-    }
-}
-
-const fn is_kept((_, change): &(u64, Unsynced)) -> bool {
-    matches!(change, Unsynced::Kept(_))
-}
-
-/// The path of `file`, and then its last sync, its changes and `ack`, in the order of their times.
-fn history(file: &Damaged, ack: Option<&Ack>) -> Vec<String> {
-    let (kept, mut lost): (Vec<_>, Vec<_>) = file.changes.iter().partition(|one| is_kept(one));
-    let from_ns = ack.map_or(0, |ack| ack.from_ns);
-    lost.sort_by_key(|(at_ns, change)| (!matches!(change, Unsynced::Undone(_)), *at_ns < from_ns));
-    let others = lost.drain(lost.len().min(CHANGES_MAX)..).count();
-    // A later write that is kept shows that the device has changed the order.
-    // Headers are at the start of files.
-    let later = kept.into_iter().filter(|kept| lost.iter().any(|lost| lost.0 <= kept.0));
-    let later = later
-        .min_by_key(|(_, kept)| if let Unsynced::Kept(bytes) = kept { bytes.start } else { 0 });
-    let mut rows = Vec::from_iter(file.synced_ns.map(|at_ns| (at_ns, "last sync".to_owned())));
-    rows.extend(lost.into_iter().chain(later).map(|(at_ns, change)| (*at_ns, change.to_string())));
-    rows.extend(
-        ack.map(|ack| (ack.to_ns, format!("ack    #{} {} to {}", ack.id, ack.op, ack.client))),
-    );
-    rows.sort_by_key(|(at_ns, _)| *at_ns);
-    let never = if file.synced_ns.is_none() { ", never synced" } else { "" };
-    let mut lines = vec![format!("{}{never}", file.path)];
-    lines.extend(
-        rows.iter().map(|(at_ns, text)| format!("{:>11.6} s  {text}", *at_ns as f64 / 1e9)),
-    );
-    lines.extend((others > 0).then(|| format!("{:15}other lost changes: {others}", "")));
-    lines.iter().map(|line| clean(line)).collect()
+/// A line of a history.
+fn row(at_ns: u64, text: &str) -> String {
+    format!("{:>11.6} s  {text}", at_ns as f64 / 1e9)
 }
 
 /// The last of `lines`. Of a stack trace, it has only the first frame.

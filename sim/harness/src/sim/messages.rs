@@ -21,8 +21,7 @@ pub(super) struct Message {
     pub(super) arrived_ns: Option<u64>,
     pub(super) machines: [u32; 2],
     pub(super) text: String,
-    /// Its first bytes.
-    bytes: Vec<u8>,
+    pub(super) bytes: Vec<u8>,
     /// The number of its connection, and whether it comes from the server.
     pub(super) flow: (usize, bool),
 }
@@ -30,7 +29,7 @@ pub(super) struct Message {
 impl Message {
     /// True if it has one of the [`forms`] of a value, also where its text is cut.
     pub(super) fn has(&self, forms: &[String]) -> bool {
-        let sent = String::from_utf8_lossy(&self.bytes);
+        let sent = String::from_utf8_lossy(&self.bytes[..self.bytes.len().min(SEARCHED_BYTES)]);
         forms.iter().any(|form| self.text.contains(form) || sent.contains(form))
     }
 }
@@ -79,7 +78,7 @@ pub(super) fn of(packets: &[Seen], decoder: Option<Decoder>) -> Vec<Message> {
                 machines: *machines,
                 flow: (usize::MAX, false),
                 text: format!("UDP: {}", as_text(data)),
-                bytes: data.iter().take(SEARCHED_BYTES).copied().collect(),
+                bytes: data.to_vec(),
             });
         } else if let Some(place) = datagrams.get_mut(&key).and_then(Vec::pop) {
             all[place].arrived_ns = Some(*at_ns);
@@ -138,11 +137,7 @@ impl Stream {
                 arrived_ns: time(&self.arrived, parts.last()?.0.end),
                 machines: self.machines,
                 flow: self.flow,
-                bytes: self.bytes[parts.first()?.0.start..parts.last()?.0.end]
-                    .iter()
-                    .take(SEARCHED_BYTES)
-                    .copied()
-                    .collect(),
+                bytes: self.bytes[parts.first()?.0.start..parts.last()?.0.end].to_vec(),
                 text: as_text(texts.join(" | ").as_bytes()),
             })
         };

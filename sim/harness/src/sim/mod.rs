@@ -37,6 +37,8 @@ mod steps;
 #[cfg(madsim)]
 mod story;
 #[cfg(madsim)]
+mod value;
+#[cfg(madsim)]
 mod work;
 
 use std::fmt::Debug;

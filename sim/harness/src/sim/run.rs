@@ -153,6 +153,9 @@ fn run_with(
     let (inside, limits) = (Arc::clone(&shared), Limits::of(sim, plan));
     let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
         equip(&inside, cluster);
+        if inside.clients.is_some() {
+            starling_world::capture::keep();
+        }
         Running {
             orchestrator: Orchestrator::new(&inside, cluster, limits),
             shared: inside,
@@ -186,7 +189,7 @@ fn run_with(
     checked.check_stated(sim);
     checked.conclude(sim);
     if checked.run.report.verdict != Verdict::Ok {
-        checked.run.report.evidence = checked.evidence(plan.nodes.len());
+        checked.run.report.evidence = checked.evidence(plan.nodes.len(), sim.decoder);
         checked.run.report.called_ms = std::mem::take(&mut *lock(&shared.called_ms));
     }
     checked

@@ -149,3 +149,67 @@ faults: [crash, '${SIGN:-}first_start']",
     };
     assert!(is_drawn("") && !is_drawn("-"));
 }
+
+#[test]
+fn a_value_that_is_safe_on_disk_is_not_blamed_on_a_lost_write() {
+    if needs::REDIS.is_missing() {
+        return;
+    }
+    // Nothing moves the jobs to the list that is read.
+    let project = Project::new(
+        "services:
+  db: { command: redis-server --protected-mode no --appendonly yes --appendfsync always }
+workload:
+  model: set
+  protocol: resp
+  target: db:6379
+  rate: 10
+  requests: { add: 'LPUSH jobs {{value}}', read: LRANGE done 0 -1 }
+duration: 20s",
+    );
+    let aim = json!({"node": "n1", "step": "sync", "count": 1, "unsynced": true});
+    let what = json!({"power_loss": {"nodes": ["n1"]}});
+    let faults = (0..5).map(
+        |id| json!({"id": id, "at": {"ms": id * 3_000}, "aim": aim, "for_ms": 100, "what": what}),
+    );
+    project.plan(faults.collect(), 999);
+    let parts = ["disk_lost_pending", "was seen last:", "> db-1  LPUSH jobs ", "incr.aof on db-1"];
+    let text = project.expect("replay 'my app/plan.json'", 1, &parts);
+    assert!(!text.contains("lost in the power loss") && !text.contains("ack    #"), "{text}");
+}
+
+#[test]
+fn a_failure_names_the_paths_that_a_power_loss_emptied_or_removed() {
+    let project = Project::new(
+        "services:
+  db:
+    working_dir: /data
+    command: sh -c 'test ! -e pid || exit 1; touch pid; sync; echo 1 > pid; mkdir -p a/b; sleep 999'
+duration: 20s",
+    );
+    project.plan(json!([fault(0, 1_000, &json!({"power_loss": {"nodes": ["n1"]}}))]), 0);
+    let mut plan: Value =
+        std::fs::read_to_string(project.path("plan.json")).unwrap().parse().unwrap();
+    // The seed decides what survives.
+    let has_both = (1..40).any(|seed| {
+        plan["seed"] = seed.into();
+        project.write("plan.json", &plan.to_string());
+        let text = project.expect("replay 'my app/plan.json'", 3, &[]);
+        text.contains(" s: emptied /data/pid; removed /data/a/\n")
+    });
+    assert!(has_both);
+}
+
+#[test]
+fn the_first_screen_of_a_failure_is_short_and_names_each_check() {
+    let checks = (1..10).map(|number| format!("  c{number}: sh -c 'seq 99; exit 1'\n"));
+    let project = Project::new(&format!(
+        "services: {{ db: {{ command: sleep 999 }} }}\nfaults: [none]\nscripts:\n{}",
+        checks.collect::<String>()
+    ));
+    let text = project.expect("sweep --seeds 1 --json new/f.json", 1, &["\n          99\n"]);
+    let screen = text.split_once("  again: ").unwrap().0;
+    assert!(screen.lines().count() < 30, "{screen}");
+    assert!((1..10).all(|number| screen.contains(&format!("c{number}"))), "{screen}");
+    assert!(project.path("../new/f.json").is_file());
+}

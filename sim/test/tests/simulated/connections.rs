@@ -62,7 +62,8 @@ fn a_client_without_a_timeout_hangs_once_its_request_is_acked() {
         let Some(project) = peers(&format!("trusted: {trusted}")) else { return };
         cut_power_in_a_request(&project, 100);
         // A trusted server runs on for a while. The FIN for its idle connection must not leave.
-        project.expect(&format!("DELAY=0.9 IDLE=1 {REPLAY}"), 1, &["[goes-on]"]);
+        let cause = "waits in recvfrom on its connection to server-1:7000. server-1 lost its power";
+        project.expect(&format!("DELAY=0.9 IDLE=1 {REPLAY}"), 1, &["[goes-on]", cause]);
         project.expect(&format!("DELAY=0.9 IDLE=1 TIMEOUT=2 {REPLAY}"), 0, &[]);
     }
 }
@@ -99,7 +100,7 @@ fn usual_faults_find_a_client_that_never_reconnects() {
 fn a_connection_that_is_dropped_in_silence_needs_a_timeout_or_traffic() {
     let Some(project) = peers("faults: [middleboxes]") else { return };
     break_connections(&project, "idle_drop", json!({"idle_ms": 1_500}));
-    project.expect(&format!("PAUSE=2 {REPLAY}"), 1, &["[goes-on]", "middlebox_dropped"]);
+    project.expect(&format!("PAUSE=2 {REPLAY}"), 1, &["[goes-on]", "It was dropped in silence"]);
     project.expect(&format!("PAUSE=2 TIMEOUT=1 {REPLAY}"), 0, &["middlebox_dropped"]);
     let busy = project.expect(&format!("PAUSE=0.1 {REPLAY}"), 0, &[]);
     assert!(!busy.contains("middlebox_dropped"), "{busy}");
@@ -137,4 +138,37 @@ for op in map(json.loads, sys.stdin):
     );
     project.expect("FAULT=accept_and_close sweep --seeds 1..4 -v", 0, &["middlebox_closed"]);
     project.expect("FAULT=stalled_connection sweep --seeds 1..61", 1, &["[linearizable]"]);
+}
+
+#[test]
+fn any_failure_names_the_threads_that_wait_on_a_dead_connection_and_no_others() {
+    let Some(project) = peers("faults: [power_loss]") else { return };
+    project.write(
+        "threads.py",
+        r#"import select, selectors, socket, threading, time
+def by_epoll(link):
+    selector = selectors.EpollSelector()
+    selector.register(link, selectors.EVENT_READ)
+    selector.select()
+def gives_up(link):
+    select.select([link], [], [], 0.1)
+    time.sleep(999)
+for wait in by_epoll, lambda link: select.select([link], [], []), gives_up:
+    threading.Thread(target=wait, args=[socket.create_connection(("server", 7000))], daemon=True).start()
+time.sleep(999)
+"#,
+    );
+    let more = "  worker:
+    command: python3 -S threads.py
+    depends_on: { server: { condition: service_healthy } }
+  unrelated: { command: sh -c 'sleep 10; exit 1' }
+scripts:";
+    let file = std::fs::read_to_string(project.path("starling.yml")).unwrap();
+    project.write("starling.yml", &file.replace("scripts:", more));
+    let what = json!({"power_loss": {"nodes": ["n1"]}});
+    project.plan(json!([{"id": 0, "at": {"ms": 3_000}, "for_ms": 100, "what": what}]), 0);
+    let text = project.expect(REPLAY, 3, &[]);
+    let waits = text.lines().filter_map(|line| line.strip_prefix("    worker-1: thread "));
+    let calls = waits.filter_map(|line| line.split_once(" waits in ")?.1.split(' ').next());
+    assert_eq!(Vec::from_iter(calls), ["epoll_wait", "pselect6"], "{text}");
 }

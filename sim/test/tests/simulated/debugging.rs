@@ -69,15 +69,14 @@ web.ThreadingHTTPServer(('', 80), Handler).serve_forever()");
     let packets = project.typed("tcpdump -nvv -r - < run.pcap");
     assert_eq!(packets.matches(r#"RESP "SET""#).count(), 2, "{packets}");
     assert!(packets.contains("(correct)") && !packets.contains("incorrect"), "{packets}");
-    project.expect(
-        &format!("replay {small} --pcap no/run.pcap"),
-        4,
-        &["cannot write to no/run.pcap"],
-    );
+    project.expect(&format!("replay {small} --pcap 'my app/new/run.pcap'"), 1, &[]);
+    assert!(project.path("new/run.pcap").is_file());
+    let below_a_file = format!("replay {small} --pcap 'my app/run.pcap/a'");
+    project.expect(&below_a_file, 4, &["cannot write to my app/run.pcap/a"]);
 }
 
 #[test]
-fn a_power_loss_is_blamed_only_for_a_write_that_fits_it() {
+fn a_power_loss_is_blamed_only_for_the_bytes_of_the_missing_value() {
     if needs::REDIS.is_missing() {
         return;
     }
@@ -93,11 +92,12 @@ duration: 20s");
         (19_500, json!({"power_loss": {"nodes": ["n2"]}})),
     ];
     project.plan((0..).zip(&faults).map(|(id, (ms, what))| fault(id, *ms, what)).collect(), 99);
-    // A file that nothing reads, one that is written later, and one that fits by its time.
-    for (first, is_blamed) in [(":", false), ("cat notes; sleep 18", false), ("cat notes", true)] {
+    // A file that nothing reads, and one that is read and has writes at the times of the acks.
+    for (first, is_named) in [(":", false), ("cat notes", true)] {
         let line = format!("'FIRST={first}' replay 'my app/plan.json'");
         let text = project.expect(&line, 1, &["the set has lost", "disk_lost_pending"]);
-        assert_eq!(text.contains("lost in the power loss"), is_blamed, "{first}: {text}");
+        assert!(text.contains("in the end no file has it") && !text.contains("ack    #"), "{text}");
+        assert_eq!(text.contains("no bytes tie it to this failure"), is_named, "{first}: {text}");
     }
     let line = "'FIRST=cat notes' report 'my app/plan.json' --text";
     assert!(!project.expect(line, 1, &["The set has lost"]).contains("in the power loss"));

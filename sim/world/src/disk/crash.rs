@@ -114,6 +114,7 @@ impl Disk {
 
     pub(super) fn crash(&mut self, mut keep: impl FnMut(Unit) -> bool) -> Fate {
         self.process_died();
+        let exposed = self.expose(self.unsynced_inodes());
         let (ordered, are_ordered) =
             (self.ordered_calls(), self.orders_appends && !self.is_posix());
         let is_name = |op| self.journal.binary_search_by_key(&op, |entry| entry.seq).is_ok();
@@ -138,6 +139,7 @@ impl Disk {
         }
         fate.add(self.resolve_names(|op| keep(Unit { op, part: Part::Name })));
         self.reload();
+        self.note_changes(exposed);
         self.counters.power_losses += 1;
         self.counters.lost_units += fate.lost;
         fate

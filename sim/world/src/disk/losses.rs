@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::Disk;
+use super::contents::Changed;
 use super::names::{Body, Entry, InodeId, NameChange, ROOT};
 
 /// The most losses of a disk that are kept, and the most changes of one file in each.
@@ -26,6 +27,8 @@ pub struct Loss {
     pub is_power_loss: bool,
     /// The files and folders that have lost something.
     pub files: Vec<Damaged>,
+    /// The paths that differ since.
+    pub changed: Vec<Changed>,
 }
 
 /// A file or folder that has lost changes.
@@ -137,7 +140,12 @@ impl Disk {
         let files: Vec<Damaged> = all.into_iter().map(damaged).collect();
         if !files.is_empty() {
             self.losses.drain(..(self.losses.len() + 1).saturating_sub(LOSSES_MAX));
-            self.losses.push(Loss { at_ns: self.now_ns, is_power_loss, files });
+            self.losses.push(Loss {
+                at_ns: self.now_ns,
+                is_power_loss,
+                files,
+                changed: Vec::new(),
+            });
         }
     }
 

@@ -32,6 +32,7 @@ mod deprecated;
 #[cfg(madsim)]
 pub use deprecated::*;
 
+mod contents;
 #[cfg(madsim)]
 mod control;
 mod crash;
@@ -61,6 +62,8 @@ pub use control::{
     snapshot, stall, used, watch, wipe,
 };
 
+#[doc(hidden)]
+pub use contents::{Changed, Content, Difference, Left};
 pub use crash::{Part, Unit};
 pub use faults::{Counters, Rotten};
 pub use file::Fate;

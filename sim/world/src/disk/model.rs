@@ -308,13 +308,14 @@ impl Disk {
             self.counters.sync_errors += 1;
             let seq = self.next();
             let mut fate = Fate::default();
-            let forget = failed.forgets_pages();
+            let (forget, exposed) = (failed.forgets_pages(), self.expose([id]));
             let changed = self.change(id, |file| {
                 fate = file.fail_sync(seq, forget, |_, part| failed.keeps(part));
             });
             assert!(changed.is_ok() || fate == Fate::default(), "a folder has no pages");
             self.counters.lost_units += fate.lost;
             self.note_loss(false, &[]);
+            self.note_changes(exposed);
             return Synced::Failed(os_error(errno::EIO), fate);
         }
         self.counters.syncs += 1;

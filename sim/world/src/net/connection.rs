@@ -18,6 +18,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 
 use super::address::errno::EPIPE;
+use super::dead::Cause;
 use super::delayed_ack::DelayedAck;
 use super::listener::ListenerId;
 use super::time_wait::Hold;
@@ -91,6 +92,8 @@ pub(crate) struct Connection {
     pub(crate) has_closed_first: bool,
     /// A [middlebox](super::middlebox) has forgotten it, so none of its packets arrives.
     pub(crate) is_dropped: bool,
+    /// Since when and why nothing will arrive.
+    pub(crate) death: Option<(u64, Cause)>,
 }
 
 /// The machines and addresses of a connection, as one end sees them.
@@ -155,6 +158,7 @@ impl Connection {
             hold: Hold::of(tuning.reuses_address),
             has_closed_first: false,
             is_dropped: false,
+            death: None,
         }
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use starling_events::world::{self as events, Label};
 
 use super::connection::{ConnId, Connection, Segment};
+use super::dead::Cause;
 use super::listener::{Listener, ListenerId};
 use super::middlebox::Middleboxes;
 use super::time_wait::TimeWait;
@@ -321,7 +322,8 @@ impl World {
     pub(crate) fn net_power_loss(&mut self, machine: MachineId) {
         for id in self.net.connections.ids_where(|c| c.here == machine) {
             self.lose_delayed_ack(id);
-            self.net.connections.remove(id);
+            let peer = self.net.connections.remove(id).and_then(|c| c.peer);
+            self.note_death(peer, Cause::PowerLoss);
         }
         for id in self.net.listeners.ids_where(|l| l.owner.machine == machine) {
             self.net.listeners.remove(id);

@@ -11,6 +11,7 @@ use rand::Rng as _;
 use starling_events::world as events;
 
 use super::connection::{ConnId, Connection, Ends, Outgoing, State};
+use super::dead::Cause;
 use super::kernel::{InFlight, NetEvent, Packet};
 use super::tcp::nanos;
 use super::time_wait::Hold;
@@ -209,6 +210,7 @@ impl World {
             c.is_dropped = true;
             let (here, there) = (c.here, c.there);
             self.emit_of_machine(here, events::MiddleboxDropped { peer: there.0 }.pack());
+            self.note_death(Some(id), Cause::Dropped);
         }
     }
 }

@@ -5,6 +5,8 @@
 
 pub(crate) mod address;
 pub(crate) mod connection;
+#[doc(hidden)]
+pub mod dead;
 mod delayed_ack;
 pub(crate) mod kernel;
 pub(crate) mod listener;

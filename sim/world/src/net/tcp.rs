@@ -18,6 +18,7 @@ use starling_events::world as events;
 
 use super::address::{Reuse, errno, receiver};
 use super::connection::{ConnId, Connection, Ends, Fin, Outgoing, Segment, State};
+use super::dead::Cause;
 use super::kernel::{InFlight, NetEvent, Packet, Sent};
 use super::time_wait::Hold;
 use crate::process::MachineId;
@@ -424,8 +425,9 @@ impl World {
     pub(super) fn time_out(&mut self, id: ConnId) {
         let Some(c) = self.net.connections.get_mut(id) else { return };
         let (here, there) = (c.here, c.there);
-        let orphan = c.owner.is_none();
+        let (orphan, peer) = (c.owner.is_none(), c.peer);
         c.break_with(errno::ETIMEDOUT, &mut self.wake);
+        self.note_death(peer, Cause::Abandoned);
         self.emit_of_machine(here, events::TcpTimeout { peer: there.0 }.pack());
         if orphan {
             self.forget(id);
@@ -493,6 +495,7 @@ impl World {
             listener.half_open -= 1;
         }
         self.begin_time_wait(&c);
+        self.note_death(c.peer, Cause::Abandoned);
         let host = self.net.host(c.here);
         let key = (c.local.port(), c.remote);
         if host.passive.get(&key) == Some(&id) {

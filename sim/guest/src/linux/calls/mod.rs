@@ -27,7 +27,7 @@ mod vocabulary;
 use crate::linux::task::machine::Run;
 
 pub use table::CALLS;
-pub(crate) use table::current;
+pub(crate) use table::{current, name};
 
 /// How each thread of a machine runs.
 pub(crate) const RUN: Run = |t| Box::pin(entry::run(t));

@@ -491,7 +491,7 @@ pub(super) async fn answer(t: &Thread, number: u64, words: [u64; 6]) -> Result {
     }
 }
 
-pub(super) fn name(number: u64) -> String {
+pub(crate) fn name(number: u64) -> String {
     Sysno::new(number as usize)
         .map_or_else(|| format!("number {number}"), |call| call.name().to_owned())
 }

@@ -53,6 +53,11 @@ impl Bell {
         }
     }
 
+    /// True if the next ring wakes the task of `waker`, also through an epoll instance.
+    pub(crate) fn wakes(&self, waker: &Waker) -> bool {
+        self.listeners.wakes(waker)
+    }
+
     /// Tells `epoll` of each ring under this `number`, or stops that.
     pub(super) fn set_watched(&self, epoll: &Bell, number: i32, is_watched: bool) {
         let (epolls, epoll) = (&mut self.listeners.lock().epolls, Arc::downgrade(&epoll.listeners));
@@ -76,6 +81,13 @@ impl Bell {
 impl Listeners {
     fn lock(&self) -> MutexGuard<'_, Lists> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn wakes(&self, waker: &Waker) -> bool {
+        let lists = self.lock();
+        let mut epolls = lists.epolls.iter().filter_map(|(epoll, _)| epoll.upgrade());
+        lists.threads.iter().any(|known| known.data() == waker.data())
+            || epolls.any(|epoll| epoll.wakes(waker))
     }
 
     fn ring(&self) {

@@ -3,6 +3,7 @@
 //! Machines have IPv4 addresses. An IPv6 socket reaches them as `::ffff:a.b.c.d`, and its own
 //! machine as `::1` too.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
@@ -24,7 +25,7 @@ use super::options::Options;
 use super::resolver;
 use super::socket::{Protocol, Received, Socket};
 use crate::linux::fs::bell::{Bell, events};
-use crate::linux::fs::file::{Direction, FileOps, Io};
+use crate::linux::fs::file::{Direction, FileOps, Io, Open};
 use crate::linux::memory::layouts::Plain as _;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, Waiting, done, errno, require};
@@ -70,6 +71,14 @@ impl Inet {
             state: State::New.into(),
             bell,
         }
+    }
+
+    /// The bell of `open`, if that is the connection with this local and remote address.
+    pub(crate) fn bell_of(open: &Open, ends: [SocketAddr; 2]) -> Option<&Bell> {
+        let socket: &Socket = open.expect(libc::ENOTSOCK).ok()?;
+        let own: &Self = (&*socket.protocol as &dyn Any).downcast_ref()?;
+        let State::Connected(stream) = &*own.state.try_borrow().ok()? else { return None };
+        ([stream.local_addr().ok()?, stream.peer_addr().ok()?] == ends).then_some(&own.bell)
     }
 
     /// Tells the world and those who wait of a new state or new settings.

@@ -16,6 +16,7 @@ use super::process::Process;
 use super::stopwatch::Stopwatch;
 use super::{backtrace, budget, schedule, signals};
 use crate::linux::cpu::{Context, Cpu, Fault, Pace, Stop};
+use crate::linux::fs::bell::Bell;
 use crate::linux::ipc::futex;
 use crate::linux::memory::PAGE;
 use crate::linux::time::clocks::{Alarm, Deadline};
@@ -214,6 +215,11 @@ impl Thread {
     /// Makes its [`wait`](Self::wait) look again.
     pub(crate) fn wake(&self) {
         self.waker.borrow().wake_by_ref();
+    }
+
+    /// True if the next ring of `bell` wakes it.
+    pub(crate) fn listens_to(&self, bell: &Bell) -> bool {
+        bell.wakes(&self.waker.borrow())
     }
 
     /// What a sweep calls it if the run is slow. Threads of one kind have the same label.
