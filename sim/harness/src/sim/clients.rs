@@ -88,7 +88,7 @@ impl Clients {
     }
 
     /// Sets the operations of all clients in one second. By default each seed draws 2 to 40, and
-    /// each tenth seed is *busy*: it has 200 a second for 6 s, and no faults.
+    /// each tenth seed is *busy*: it has 180 a second for 5 s, and no faults.
     ///
     /// # Panics
     /// Above 1,000.

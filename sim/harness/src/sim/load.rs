@@ -11,9 +11,9 @@ use crate::machine::ClientNo;
 use crate::plan::Link;
 
 /// The time for the operations of a busy seed. Those that have not begun by then are left out.
-pub(super) const BUSY_MS: u64 = 6_000;
-/// About twice the mean of other seeds. A busy seed saves the cost of faults and of idle time.
-const BUSY_OPERATIONS: u32 = 1_200;
+pub(super) const BUSY_MS: u64 = 5_000;
+/// Other seeds perform about 500. So the mean cost of a seed grows by less than a tenth.
+const BUSY_OPERATIONS: u32 = 900;
 /// The clients' link in a busy seed. Its long tail lets whole operations overtake a slow one.
 pub(super) const BUSY_LINK: Link = Link {
     delay_min_us: 50,

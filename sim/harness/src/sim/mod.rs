@@ -208,7 +208,7 @@ impl Sim {
     }
 
     /// Sets the simulated time of faults and operations. By default it is 40 s, but a few
-    /// seeds take up to 4 minutes, for a long outage. [Busy seeds](Clients::per_second) take 6 s.
+    /// seeds take up to 4 minutes, for a long outage. [Busy seeds](Clients::per_second) take 5 s.
     ///
     /// # Panics
     /// Below 20 s, in which the longer faults have no room, and above an hour.
