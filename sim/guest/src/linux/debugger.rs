@@ -44,7 +44,8 @@ pub(super) fn attach(program: &Program) {
     });
 }
 
-/// The threads that wait on the connection with these `ends`: in a call on it, or in one that polls.
+/// The threads that wait on the connection with these `ends`: in a call on it, or in one that
+/// polls.
 fn waiters(id: ProcessId, ends: [SocketAddr; 2]) -> Option<Vec<String>> {
     // A socket also knows the threads whose wait on it has timed out.
     const CALLS: [&str; 7] = ["read", "recv", "write", "send", "poll", "select", "splice"];

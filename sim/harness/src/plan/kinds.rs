@@ -640,8 +640,8 @@ enum Later {
             idle_ms: d.die.magnitude(200, 10_000),
         },
     },
-    /// The bytes of one connection arrive only when the fault ends, while all others flow. It is the
-    /// next connection that has bytes in this direction.
+    /// The bytes of one connection arrive only when the fault ends, while all others flow. It is
+    /// the next connection that has bytes in this direction.
     StalledConnection {
         /// The node.
         node: NodeNo,

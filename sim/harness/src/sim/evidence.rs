@@ -92,13 +92,12 @@ impl Checked {
             let cause = if dead.cause == Cause::PowerLoss {
                 format!("{peer} lost its power")
             } else if dead.cause == Cause::Dropped {
-                "It was dropped in silence".to_owned()
+                "it was dropped in silence".to_owned()
             } else {
                 format!("{peer} gave it up")
             };
-            let at = seconds(dead.since_ns);
-            let line = format!("{name}: {waiter} on its connection {way}{more}. {cause} at {at}");
-            lines.push(clean(&line));
+            lines.push(clean(&format!("{name}: {waiter} on its connection {way}{more}")));
+            lines.push(format!("    {cause} at {}", seconds(dead.since_ns)));
         }
         let others = waits.len().saturating_sub(WAITERS_MAX);
         lines.extend((others > 0).then(|| format!("other threads: {others}")));

@@ -29,6 +29,12 @@ async fn server(me: Server) -> io::Result<()> {
             });
         }
     });
+    // This connection stays idle.
+    task::spawn(async {
+        time::sleep(TICK).await;
+        let _idle = TcpStream::connect("db-1:80").await;
+        std::future::pending::<()>().await;
+    });
     let path = me.folder.join("log");
     let file = match File::open(&path, OpenMode::ReadWrite).await {
         Ok(file) => file,
@@ -94,6 +100,10 @@ fn signs(name: &str) -> &'static [&'static str] {
         "lossy_datagrams" => &["packet_lost", "packet_duplicated"],
         "slow_link" => &["observed"],
         "short_io" => &["tcp_short_read", "tcp_short_write"],
+        "connection_reset" => &["middlebox_reset"],
+        "accept_and_close" => &["middlebox_closed"],
+        "idle_drop" => &["middlebox_dropped"],
+        "stalled_connection" => &["middlebox_stalled"],
         "crash" | "away" | "crash_minority" | "full_restart" => &["process_kill"],
         "rolling_restart" => &["process_stop_asked"],
         "upgrade" => &["node_upgraded"],

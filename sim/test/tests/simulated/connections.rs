@@ -62,7 +62,7 @@ fn a_client_without_a_timeout_hangs_once_its_request_is_acked() {
         let Some(project) = peers(&format!("trusted: {trusted}")) else { return };
         cut_power_in_a_request(&project, 100);
         // A trusted server runs on for a while. The FIN for its idle connection must not leave.
-        let cause = "waits in recvfrom on its connection to server-1:7000. server-1 lost its power";
+        let cause = "recvfrom on its connection to server-1:7000\n        server-1 lost its power";
         project.expect(&format!("DELAY=0.9 IDLE=1 {REPLAY}"), 1, &["[goes-on]", cause]);
         project.expect(&format!("DELAY=0.9 IDLE=1 TIMEOUT=2 {REPLAY}"), 0, &[]);
     }
@@ -100,7 +100,7 @@ fn usual_faults_find_a_client_that_never_reconnects() {
 fn a_connection_that_is_dropped_in_silence_needs_a_timeout_or_traffic() {
     let Some(project) = peers("faults: [middleboxes]") else { return };
     break_connections(&project, "idle_drop", json!({"idle_ms": 1_500}));
-    project.expect(&format!("PAUSE=2 {REPLAY}"), 1, &["[goes-on]", "It was dropped in silence"]);
+    project.expect(&format!("PAUSE=2 {REPLAY}"), 1, &["[goes-on]", "it was dropped in silence"]);
     project.expect(&format!("PAUSE=2 TIMEOUT=1 {REPLAY}"), 0, &["middlebox_dropped"]);
     let busy = project.expect(&format!("PAUSE=0.1 {REPLAY}"), 0, &[]);
     assert!(!busy.contains("middlebox_dropped"), "{busy}");

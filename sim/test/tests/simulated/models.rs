@@ -44,6 +44,8 @@ fn a_list_keeps_the_promises_of_a_queue_and_a_stack_or_a_ring_does_not() {
         (&format!("{plain}, exclusive: true"), 64, "needs the operation `ack`"),
     ] {
         let Some(project) = project(&format!("model: queue, {keys}")) else { return };
-        project.expect("sweep --seeds 1..11", code, &[text]);
+        // A sweep ends at its first failure, and some mistakes need a race.
+        let end = if code == 0 { 11 } else { 61 };
+        project.expect(&format!("sweep --seeds 1..{end}"), code, &[text]);
     }
 }

@@ -1,7 +1,8 @@
 //! Follows the value of an acked write through messages and files.
 //!
-//! Only its bytes tie a loss to a request, never its time. A loss is to blame if it took those bytes
-//! from a machine that had no other copy: none in a file at the end, and none that it sent later.
+//! Only its bytes tie a loss to a request, never its time. A loss is to blame if it took those
+//! bytes from a machine that had no other copy: none in a file at the end, and none that it sent
+//! later.
 
 use starling_world::disk::{Changed, Loss};
 use starling_world::post_mortem::Remains;
