@@ -172,3 +172,31 @@ fn layout(plan: &Plan, history: &History) -> Layout {
         ready_ns: first_ns.saturating_sub(first_ms * 1_000_000),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use starling_harness::plan::FaultKind;
+
+    use super::*;
+    use crate::run::{Keeping, run_version};
+
+    #[test]
+    fn a_broken_connection_excuses_its_own_link_until_the_reconnect() {
+        let file = include_str!("../../../../seeds/connection-is-dropped-in-silence.json");
+        let mut plan = Scenario::from_json(file).unwrap();
+        let reset = r#"{"connection_reset":{"node":"n1","clients":false,"share_ppm":0}}"#;
+        let reset: FaultKind = serde_json::from_str(reset).unwrap();
+        for (what, expected_ms) in [(plan.later[0].what.clone(), 8_500), (reset, 3_500)] {
+            plan.later[0].what = what;
+            let run = run_version(&plan, Keeping::Nothing, None);
+            let network = &run.remains.driven.evidence.network;
+            let excused_ms = |from: u32, to: u32| {
+                let loss = Incident::Loss(NodeNo(from).into(), NodeNo(to).into());
+                let spans = network.overlapping(loss, 0, u64::MAX);
+                spans.map(|(from_ns, to_ns)| (to_ns - from_ns) / 1_000_000).max()
+            };
+            assert_eq!(excused_ms(1, 2).max(excused_ms(2, 1)), Some(expected_ms));
+            assert_eq!(excused_ms(2, 3).max(excused_ms(3, 2)), None);
+        }
+    }
+}
