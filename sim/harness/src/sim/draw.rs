@@ -45,6 +45,7 @@ pub(super) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
         awaits_ready: true,
         awaits_uptime: sim.roles.iter().any(|role| role.uptime.is_some()),
         linux_tcp: true,
+        wide_last_links: true,
         shared_start: sim.shares_start(),
         timer_slack_us: if sim.has_timer_slack {
             machines.stream("slack", 0, 0).weighted(&SLACKS_US)

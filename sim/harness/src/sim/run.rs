@@ -11,7 +11,7 @@ use starling_events::world;
 use starling_world::net::TcpStream;
 use starling_world::process::MachineId;
 use starling_world::time::Instant;
-use starling_world::{fs, machine, signal, time, trace};
+use starling_world::{fs, link, machine, signal, time, trace};
 use tokio::sync::oneshot;
 
 use super::check::{Call, Outcome, Violation};
@@ -508,6 +508,17 @@ impl Running {
         stuck
     }
 
+    /// A last read returns all that was written. On a narrow link, no service could do so in time.
+    fn widen_links_of_observer(&self) {
+        let observer = self.cluster.observer();
+        for node in self.cluster.stage().node_numbers() {
+            let node = self.cluster.node_machine(node);
+            for (from, to) in [(observer, node), (node, observer)] {
+                link::update(from, to, |spec| spec.bandwidth_bytes_per_s = None);
+            }
+        }
+    }
+
     async fn observe<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -554,6 +565,9 @@ impl Workload for Running {
         if stuck.is_empty() {
             if !self.shared.settle.is_zero() {
                 time::sleep(self.shared.settle).await;
+            }
+            if self.shared.plan().wide_last_links {
+                self.widen_links_of_observer();
             }
             let last = Arc::clone(&self.shared).work_last(self.baseline.clone());
             stuck.extend(self.observe(last).await.err());

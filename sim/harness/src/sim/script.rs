@@ -46,6 +46,9 @@ pub struct Script {
     /// See [`Plan::has_linux_tcp`].
     #[serde(default)]
     pub(super) linux_tcp: bool,
+    /// The last operations have links without a limit of bandwidth.
+    #[serde(default)]
+    pub(super) wide_last_links: bool,
     /// Nodes begin with the disks that all seeds share. Else each prepares its own.
     #[serde(default)]
     pub(super) shared_start: bool,
@@ -321,6 +324,7 @@ impl Plan for Script {
         fields.extend(self.awaits_ready.then(|| field("awaits_ready", &true)));
         fields.extend(self.awaits_uptime.then(|| field("awaits_uptime", &true)));
         fields.extend(self.linux_tcp.then(|| field("linux_tcp", &true)));
+        fields.extend(self.wide_last_links.then(|| field("wide_last_links", &true)));
         fields.extend(self.shared_start.then(|| field("shared_start", &true)));
         fields.extend(
             (self.timer_slack_us > 0).then(|| field("timer_slack_us", &self.timer_slack_us)),

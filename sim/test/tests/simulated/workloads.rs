@@ -37,6 +37,25 @@ fn redis_keeps_each_model_only_if_it_syncs() {
 }
 
 #[test]
+fn a_narrow_link_does_not_fail_the_last_read_of_a_large_set() {
+    if needs::REDIS.is_missing() {
+        return;
+    }
+    let workload = "protocol: resp, target: 'db:6379', model: set, clients: 8, rate: 40";
+    let project = Project::new(&format!("{REDIS}workload: {{ {workload} }}"));
+    project.plan(serde_json::json!([]), usize::MAX);
+    let text = std::fs::read_to_string(project.path("plan.json")).unwrap();
+    let mut plan: serde_json::Value = text.parse().unwrap();
+    plan["operations"].as_array_mut().unwrap().retain(|one| one["op"].get("add").is_some());
+    plan["links"]["clients"]["bandwidth_bytes_per_s"] = 500.into();
+    for (is_wide, code, words) in [(true, 0, "all ok"), (false, 2, "no response within 5s")] {
+        plan["wide_last_links"] = is_wide.into();
+        project.write("plan.json", &plan.to_string());
+        project.expect("replay 'my app/plan.json'", code, &[words]);
+    }
+}
+
+#[test]
 fn redis_refuses_a_log_with_zeros() {
     if needs::REDIS.is_missing() {
         return;
