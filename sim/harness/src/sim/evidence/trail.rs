@@ -166,7 +166,7 @@ impl<'a> Trail<'a> {
         let kept = Vec::from_iter(kept.map(|(machine, path)| format!("{path} on {machine}")));
         lines.push(match self.kept.len() {
             0 => "in the end no file has it as text, base64 or a number".to_owned(),
-            ..=COPIES_MAX => format!("in the end it is in {}", kept.join(" and ")),
+            1..=COPIES_MAX => format!("in the end it is in {}", kept.join(" and ")),
             all => format!("in the end it is in {all} files, such as {}", kept.join(" and ")),
         });
         let title = format!("where {} of #{id} was seen last", self.value.text);
