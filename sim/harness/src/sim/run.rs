@@ -509,12 +509,17 @@ impl Running {
     }
 
     /// A last read returns all that was written. On a narrow link, no service could do so in time.
-    fn widen_links_of_observer(&self) {
-        let observer = self.cluster.observer();
-        for node in self.cluster.stage().node_numbers() {
-            let node = self.cluster.node_machine(node);
-            for (from, to) in [(observer, node), (node, observer)] {
-                link::update(from, to, |spec| spec.bandwidth_bytes_per_s = None);
+    fn widen_links(&self) {
+        let (cluster, stage) = (&self.cluster, self.cluster.stage());
+        let nodes = stage.node_numbers().into_iter().map(|node| cluster.node_machine(node));
+        let nodes = Vec::from_iter(nodes);
+        let mut peers = nodes.clone();
+        peers.extend(stage.client_numbers().into_iter().map(|one| cluster.client_machine(one)));
+        peers.push(cluster.observer());
+        for &node in &nodes {
+            for &peer in peers.iter().filter(|peer| **peer != node) {
+                link::update(node, peer, |spec| spec.bandwidth_bytes_per_s = None);
+                link::update(peer, node, |spec| spec.bandwidth_bytes_per_s = None);
             }
         }
     }
@@ -551,6 +556,9 @@ impl Workload for Running {
             stuck = self.join_clients(self.clients.len().saturating_sub(1)).await;
             restore();
         }
+        if self.shared.plan().wide_last_links {
+            self.widen_links();
+        }
         stuck.extend(self.orchestrator.finish().await);
         if stuck.is_empty() {
             stuck = self.cluster.all_ready().await;
@@ -565,9 +573,6 @@ impl Workload for Running {
         if stuck.is_empty() {
             if !self.shared.settle.is_zero() {
                 time::sleep(self.shared.settle).await;
-            }
-            if self.shared.plan().wide_last_links {
-                self.widen_links_of_observer();
             }
             let last = Arc::clone(&self.shared).work_last(self.baseline.clone());
             stuck.extend(self.observe(last).await.err());

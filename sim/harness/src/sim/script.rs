@@ -46,7 +46,7 @@ pub struct Script {
     /// See [`Plan::has_linux_tcp`].
     #[serde(default)]
     pub(super) linux_tcp: bool,
-    /// The last operations have links without a limit of bandwidth.
+    /// After the faults, no link has a limit of bandwidth.
     #[serde(default)]
     pub(super) wide_last_links: bool,
     /// Nodes begin with the disks that all seeds share. Else each prepares its own.

@@ -41,7 +41,8 @@ fn a_narrow_link_does_not_fail_the_last_read_of_a_large_set() {
     if needs::REDIS.is_missing() {
         return;
     }
-    let workload = "protocol: resp, target: 'db:6379', model: set, clients: 8, rate: 40";
+    let workload =
+        "protocol: resp, target: 'db:6379', model: set, clients: 8, rate: 40, strict: [recovery]";
     let project = Project::new(&format!("{REDIS}workload: {{ {workload} }}"));
     project.plan(serde_json::json!([]), usize::MAX);
     let text = std::fs::read_to_string(project.path("plan.json")).unwrap();
