@@ -22,6 +22,8 @@ mod actors;
 mod generated;
 mod limits;
 mod lock_command;
+#[cfg(target_os = "linux")]
+mod lock_signals;
 mod locks;
 mod mock;
 mod outages;

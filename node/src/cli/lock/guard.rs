@@ -189,7 +189,8 @@ fn watch(orders: u32, grace: Duration, close: bool, command: &[OsString]) -> io:
     // Only `starling lock` decides what a signal means.
     let mut own_signals = Signals::catch()?;
     tree::adopt_orphans()?;
-    let mut listener = Some(Listener::start(stage(&["listen"], &[])?)?);
+    let without_shell = |_| Listener::start(stage(&["listen"], &[])?);
+    let mut listener = Some(Listener::start(listener::shell()).or_else(without_shell)?);
     let mut told = Told::default();
     if !obey(&orders, &mut told) {
         return Ok(LOST);

@@ -7,7 +7,8 @@ use signal_hook::iterator::SignalsInfo;
 
 use super::Order;
 
-const FORWARDED: [i32; 7] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
+pub(super) const FORWARDED: [i32; 7] =
+    [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
 
 /// While this exists, those signals do not end the process.
 pub(super) struct Signals {
