@@ -159,9 +159,10 @@ export async function acquire(key, { ttl = 30, wait = Infinity, owner = "", sign
   let mayFailOver = key.hasSeveralNodes;
   /**
    * What the key holds; null: that is unknown. The first guess is that it is free.
+   * A short wait reads first, since it can give a read up at once.
    * @type {Found | null}
    */
-  let found = { values: [], context: "" };
+  let found = wait > 0 && wait < key.timeout ? null : { values: [], context: "" };
   for (;;) {
     signal?.throwIfAborted();
     try {
@@ -183,6 +184,11 @@ export async function acquire(key, { ttl = 30, wait = Infinity, owner = "", sign
       }
     } catch (error) {
       if (!(error instanceof Unavailable)) throw error;
+      if (error.outcomeUnknown) {
+        // To give up now could leave the lock taken by nobody.
+        const settledAt = Math.min(performance.now(), end) + key.timeout;
+        lease.giveUpAt = Math.max(lease.giveUpAt, settledAt);
+      }
       if (performance.now() + PAUSE_MS >= lease.giveUpAt && !mayFailOver) throw error;
       mayFailOver = false;
       found = null;

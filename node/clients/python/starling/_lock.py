@@ -154,7 +154,8 @@ def acquire(bucket: Bucket, key: str, ttl: int, wait: float, owner: str) -> Lock
     # One node that hangs must not use up the wait.
     may_fail_over = bucket._nodes.are_several
     # What the key holds; `None`: that is unknown. The first guess is that it is free.
-    found: Found | None = Found([], "")
+    # A short wait reads first, since it can give a read up at once.
+    found: Found | None = None if 0 < wait < bucket._timeout_s else Found([], "")
     while True:
         try:
             found = found or lease.read()
@@ -171,7 +172,11 @@ def acquire(bucket: Bucket, key: str, ttl: int, wait: float, owner: str) -> Lock
             if etag and time.monotonic() < sent_at + ttl * RENEW_AT:
                 lease.give_up_at = math.inf
                 return Lock(lease, etag, sent_at)
-        except Unavailable:
+        except Unavailable as error:
+            if error.outcome_unknown:
+                # To give up now could leave the lock taken by nobody.
+                settled_at = min(time.monotonic(), end) + bucket._timeout_s
+                lease.give_up_at = max(lease.give_up_at, settled_at)
             if time.monotonic() >= lease.give_up_at and not may_fail_over:
                 raise
             found, may_fail_over = None, False

@@ -110,7 +110,8 @@ impl Bucket {
         lease.give_up_at = began.checked_add(limit);
         // One node that hangs must not use up the wait.
         let mut may_fail_over = self.nodes.are_several();
-        let mut known = Known::Free;
+        // A short wait reads first, since it can give a read up at once.
+        let mut known = if limit < self.nodes.timeout { Known::Nothing } else { Known::Free };
         loop {
             let (left, sent_at) = (options.wait.saturating_sub(began.elapsed()), Instant::now());
             let next = match known {
@@ -125,8 +126,14 @@ impl Bucket {
                     written => written.map(|_| Known::Nothing),
                 },
             };
+            if let Err(Error::Unavailable { outcome_unknown: true, .. }) = next {
+                // To give up now could leave the lock taken by nobody.
+                let settled_at = began + began.elapsed().min(options.wait) + self.nodes.timeout;
+                lease.give_up_at = lease.give_up_at.map(|at| at.max(settled_at));
+            }
+            let has_time = lease.give_up_at.is_none_or(|at| Instant::now() < at);
             known = match next {
-                Err(Error::Unavailable { .. }) if began.elapsed() < limit || may_fail_over => {
+                Err(Error::Unavailable { .. }) if has_time || may_fail_over => {
                     may_fail_over = false;
                     sleep(PAUSE).await;
                     Known::Nothing

@@ -106,14 +106,16 @@ impl<'a> Lease<'a> {
         wait: Duration,
         on_wait: impl FnOnce(),
     ) -> Result<Option<Held>, Failure> {
-        let (began, mut known, mut on_wait) = (now(), Known::Free, Some(on_wait));
+        let (began, mut on_wait) = (now(), Some(on_wait));
         let mut is_outage_reported = false;
         // Without a wait for other holders, a failover gets the time of any other call.
         let limit = if wait.is_zero() { TIMEOUT } else { wait.max(REQUEST_MIN) };
         self.give_up_at.set(began.saturating_add(limit));
+        // A short wait reads first, since it can give a read up at once.
+        let mut known = if limit < TIMEOUT { Known::Nothing } else { Known::Free };
         // One node that hangs must not use up the wait.
         let may_retry =
-            || now() - began < limit || self.failures.get() < self.args.node.len().min(2);
+            || now() < self.give_up_at.get() || self.failures.get() < self.args.node.len().min(2);
         loop {
             let sent_at = now();
             let left = wait.saturating_sub(sent_at - began);
@@ -138,6 +140,12 @@ impl<'a> Lease<'a> {
                             etag: etag.into(),
                             error: RefCell::default(),
                         }));
+                    }
+                    Err(failed) if self.is_outcome_unknown.get() => {
+                        // To give up now could leave the lock taken by nobody.
+                        let settled_at = now().min(began.saturating_add(wait)) + TIMEOUT;
+                        self.give_up_at.set(self.give_up_at.get().max(settled_at));
+                        Err(failed)
                     }
                     written => written.map(|_| Known::Nothing),
                 },

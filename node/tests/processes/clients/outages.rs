@@ -184,3 +184,24 @@ fn a_short_wait_for_a_lock_ends_in_an_outage_but_outlasts_one_node() {
     })
     .unwrap();
 }
+
+#[test]
+fn a_short_wait_for_a_lock_learns_the_outcome_of_its_write() {
+    task::block_on(1, async {
+        let node = cluster(1).await;
+        let (proxy, log) = (Proxy::start(node.http[0]), Log::new(&node, "log"));
+        proxy.stall(Duration::from_secs(3));
+        let names = [languages(), vec!["command"]].concat();
+        let start = |name: &&'static str| {
+            Actor::start(name, ["attempt", &proxy.url, &format!("{PREFIX}{name}")], &log, 600)
+        };
+        let _actors: Vec<Actor> = names.iter().map(start).collect();
+        log.has(names.len(), "\n").await;
+        for name in names {
+            // On a busy machine the first read may use the wait up.
+            let has_written = proxy.has_stalled(&format!("{PREFIX}{name}"));
+            assert_eq!(log.text().contains(&format!("{name} acquired")), has_written, "{name}");
+        }
+    })
+    .unwrap();
+}

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::thread;
+use std::time::Duration;
 
 /// Each key that goes through the proxy begins so, which finds it in a path and in a batch.
 pub(super) const PREFIX: &str = "key-";
@@ -19,6 +20,9 @@ pub(super) struct Proxy {
 struct State {
     writes: BTreeMap<String, Writes>,
     is_cut: bool,
+    /// For how long all requests of a key wait, from its first write on.
+    stall: Option<Duration>,
+    stalled_keys: BTreeMap<String, Arc<Once>>,
 }
 
 /// The writes of one key.
@@ -53,6 +57,27 @@ impl Proxy {
         self.state.lock().unwrap().is_cut = true;
     }
 
+    /// From now on no response is lost, but each key stalls for `time` at its first write.
+    pub(super) fn stall(&self, time: Duration) {
+        self.state.lock().unwrap().stall = Some(time);
+    }
+
+    pub(super) fn has_stalled(&self, key: &str) -> bool {
+        self.state.lock().unwrap().stalled_keys.contains_key(key)
+    }
+
+    fn wait_for_key(&self, request: &str, time: Duration) {
+        let mut state = self.state.lock().unwrap();
+        if !request.starts_with("GET ") && !state.stalled_keys.contains_key(key(request)) {
+            state.stalled_keys.insert(key(request).to_owned(), Arc::new(Once::new()));
+        }
+        let stall = state.stalled_keys.get(key(request)).cloned();
+        drop(state);
+        if let Some(stall) = stall {
+            stall.call_once(|| thread::sleep(time));
+        }
+    }
+
     fn serve(&self, client: TcpStream, node: SocketAddr) -> io::Result<()> {
         let (mut client, mut node) =
             (BufReader::new(client), BufReader::new(TcpStream::connect(node)?));
@@ -61,9 +86,13 @@ impl Proxy {
             if self.state.lock().unwrap().is_cut {
                 continue;
             }
+            let stall = self.state.lock().unwrap().stall;
+            if let Some(time) = stall {
+                self.wait_for_key(&request, time);
+            }
             node.get_mut().write_all(request.as_bytes())?;
             let response = message(&mut node)?;
-            if !request.starts_with("GET ") && self.loses(&request, &response) {
+            if stall.is_none() && !request.starts_with("GET ") && self.loses(&request, &response) {
                 return Ok(());
             }
             client.get_mut().write_all(response.as_bytes())?;
@@ -71,14 +100,17 @@ impl Proxy {
     }
 
     fn loses(&self, write: &str, response: &str) -> bool {
-        let key = write[write.find(PREFIX).unwrap()..].split(['?', ' ', '"']).next().unwrap();
         let mut state = self.state.lock().unwrap();
-        let writes = state.writes.entry(key.to_owned()).or_default();
+        let writes = state.writes.entry(key(write).to_owned()).or_default();
         let is_applied = response.starts_with("HTTP/1.1 200");
         writes.sent += 1;
         writes.applied += usize::from(is_applied);
         is_applied && writes.applied % 2 == 1
     }
+}
+
+fn key(request: &str) -> &str {
+    request[request.find(PREFIX).unwrap()..].split(['?', ' ', '"']).next().unwrap()
 }
 
 /// Reads a request or a response.
