@@ -15,7 +15,8 @@ Runs a command of starling-test, such as `sweep --time-budget 1m`, for each FILE
 --starling PATH  tests that program in place of today's
 --smoke          runs one short seed of each file, with the debug build";
 
-const FILES: [&str; 7] = ["operator", "backup", "register", "counter", "lock", "set", "bulk"];
+const FILES: [&str; 8] =
+    ["operator", "backup", "register", "counter", "repeats", "lock", "set", "bulk"];
 
 const BUILD_QUICK: &str = "build --profile quick -p starling-node -p starling-shipped";
 const BUILD_TESTER: &str =

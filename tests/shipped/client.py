@@ -30,6 +30,8 @@ if os.environ["MODEL"] == "lock":
 number = int("".join(filter(str.isdigit, socket.gethostname())) or 0)
 command = COMMANDS[number % len(COMMANDS)]
 os.environ["URLS"] = url(*random.sample(MEMBERS, random.choice([1, len(MEMBERS)])))
+if "THROUGH" in os.environ:
+    os.environ["URLS"] = url(os.environ["THROUGH"])
 if HAS_TLS:
     os.environ["NODE_EXTRA_CA_CERTS"] = AUTHORITY
 print("runs", command[-1], "at", os.environ["URLS"])

@@ -7,7 +7,7 @@
 import { wrongType } from "./arguments.js";
 import { Refused, Unavailable } from "./errors.js";
 import { parse } from "./json.js";
-import { exchange } from "./transport.js";
+import { exchangeOnce } from "./transport.js";
 
 /** Time for which a node is asked last, after it did not answer or could not do it. */
 const REST_MS = 10_000;
@@ -128,7 +128,7 @@ export class Nodes {
     let answer;
     try {
       const message = { method, headers, body: value, signal: controller.signal };
-      response = await exchange(node.url, path, search, message);
+      response = await exchangeOnce(node.url, path, search, message);
       // This fails for the page of a proxy, which is no JSON.
       answer = response.status === 304 ? null : parse(response.text);
     } catch (error) {

@@ -25,6 +25,20 @@ export function canRequest(path) {
 }
 
 /**
+ * A proxy may repeat a PUT or DELETE, and hide that the first one has worked. So those travel as
+ * a POST. An earlier release refuses that with 405, and then gets the method itself.
+ * @type {typeof exchange}
+ */
+export async function exchangeOnce(origin, path, query, message) {
+  if (message.method === "PUT" || message.method === "DELETE") {
+    const headers = { ...message.headers, "Write-Method": message.method };
+    const response = await exchange(origin, path, query, { ...message, method: "POST", headers });
+    if (response.status !== 405) return response;
+  }
+  return exchange(origin, path, query, message);
+}
+
+/**
  * Sends a request, and reads the whole response.
  * @param {string} origin
  * @param {string} path

@@ -7,15 +7,17 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use hyper::HeaderMap;
+use hyper::header::HeaderValue;
+use hyper::{HeaderMap, Method};
 use starling_api::data::Problem;
 
 use super::credentials::{Credentials, can_trust, secret_file};
 use super::{Exit, Failure};
-use crate::client::{ClientError, Request, Response};
+use crate::client::{Client, ClientError, Request, Response};
 use crate::config::Config;
 use crate::config::address::{HostPort, is_loopback};
 use crate::domain::key::Printable;
+use crate::http::write_method::{self, WRITE_METHOD};
 use crate::runtime::time;
 
 pub(super) mod addresses;
@@ -127,7 +129,7 @@ pub(super) async fn ask_with(
     let address = addresses::choose(&node.at.to_string(), deadline).await?;
     let credentials = node.credentials(address, deadline).await?;
     let is_write = !request.method.is_safe();
-    let answer = credentials.client(address).send_with(request, headers, deadline).await;
+    let answer = send_once(credentials.client(address), request, headers, deadline).await;
     answer.map_err(|error| match error {
         ClientError::Broken { .. } | ClientError::Deadline { sent: true, .. } if is_write => {
             Failure::unavailable(format!("{error}\n  {MAY_HAVE_EFFECT}"))
@@ -138,6 +140,26 @@ pub(super) async fn ask_with(
         | ClientError::Connect { .. }
         | ClientError::TooLarge { .. } => no_response(&error),
     })
+}
+
+/// Sends a request so that no proxy repeats it, if it writes a key.
+async fn send_once(
+    mut client: Client,
+    request: Request,
+    headers: HeaderMap,
+    deadline: time::Instant,
+) -> Result<(Response, Option<String>), ClientError> {
+    if let Some(method) = write_method::value_for(&request.method, &request.target) {
+        let (post, mut headers) =
+            (Request { method: Method::POST, ..request.clone() }, headers.clone());
+        headers.insert(WRITE_METHOD, HeaderValue::from_static(method));
+        let answer = client.send_with(post, headers, deadline).await?;
+        // An earlier release refuses the POST.
+        if answer.0.status != 405 {
+            return Ok(answer);
+        }
+    }
+    client.send_with(request, headers, deadline).await
 }
 
 const MAY_HAVE_EFFECT: &str =

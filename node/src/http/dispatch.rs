@@ -32,6 +32,7 @@ use super::import;
 use super::policies;
 use super::problem::Problem;
 use super::upload::Upload;
+use super::write_method;
 use super::{App, REQUEST_ID, batch, changes, copies, foreign_pages, kv, list, ops, routes};
 use crate::domain::catalog::BucketPolicy;
 use crate::domain::key::Printable;
@@ -100,9 +101,10 @@ async fn answer(
         path = %Printable(request.uri().path()),
         "request"
     );
-    let method = Answers::place_of(request.method().as_str());
     let connection = &entry.connection;
     let (mut parts, incoming) = request.into_parts();
+    write_method::apply(&mut parts);
+    let method = Answers::place_of(parts.method.as_str());
     // Every route of GET also takes HEAD: hyper leaves out the body.
     if parts.method == Method::HEAD {
         parts.method = Method::GET;

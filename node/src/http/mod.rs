@@ -83,6 +83,7 @@ pub mod server;
 pub mod starting;
 mod transition;
 mod upload;
+pub(crate) mod write_method;
 
 pub use starling_http1::io;
 

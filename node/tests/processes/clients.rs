@@ -146,7 +146,7 @@ async fn pass_on(mut client: TcpStream, mut node: TcpStream, loses: impl Fn(&str
             read = client.read(&mut request) => {
                 let Ok(length @ 1..) = read else { return };
                 let text = String::from_utf8_lossy(&request[..length]);
-                let put = text.strip_prefix("PUT ").and_then(|put| put.split('?').next());
+                let put = text.split('?').next().filter(|_| text.contains("ethod: PUT\r\n"));
                 is_lost |= put.is_some_and(&loses);
                 node.write_all(&request[..length]).await.unwrap();
             }

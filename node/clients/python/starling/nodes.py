@@ -3,6 +3,9 @@
 A client stays with one node as long as that answers. A node that does not answer rests: the others
 are asked first. Some writes must not be repeated. They go to another node only if the last one has
 surely written nothing.
+
+A proxy may repeat a PUT or DELETE, and hide that the first one has worked. So those travel as
+a POST. An earlier release refuses that with 405, and then gets the method itself.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ import ssl
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
@@ -156,9 +159,13 @@ class _Node:
         wait_s = 0.0 if request.wait_until is None else max(request.wait_until - began, WAIT_MIN_S)
         may_have_written = False
         try:
-            connection = self._connect(timeout_s)
-            may_have_written = request.method != "GET"
-            response, body = self._exchange(connection, request, began + timeout_s, wait_s)
+            for form in _forms(request):
+                connection = self._connect(max(began + timeout_s - time.monotonic(), 0.001))
+                may_have_written = request.method != "GET"
+                response, body = self._exchange(connection, form, began + timeout_s, wait_s)
+                if response.status != 405:
+                    break
+                may_have_written = False
             # This fails for the page of a proxy, which is no JSON.
             answer = None if response.status == 304 else loads(body.decode(errors="replace"))
         except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
@@ -288,6 +295,14 @@ def error_of(
 def has_no_news(request: Request, status: int) -> bool:
     """True if a long poll has ended without what it waits for."""
     return status == (304 if "after" in request.query else 404)
+
+
+def _forms(request: Request) -> list[Request]:
+    """Returns the ways to send a request, the safest first."""
+    if request.method not in ("PUT", "DELETE"):
+        return [request]
+    headers = {**request.condition, "Write-Method": request.method}
+    return [replace(request, method="POST", condition=headers), request]
 
 
 def _authorization(token: str | None) -> dict[str, str]:

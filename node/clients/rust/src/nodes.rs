@@ -3,6 +3,9 @@
 //! A client stays with one node as long as that answers. A node that does not answer rests: the
 //! others are asked first. Some writes must not be repeated. They go to another node only if the
 //! last one has surely written nothing.
+//!
+//! A proxy may repeat a PUT or DELETE, and hide that the first one has worked. So those travel as
+//! a POST. An earlier release refuses that with 405, and then gets the method itself.
 
 use std::cmp::min;
 use std::error::Error as StdError;
@@ -369,7 +372,6 @@ impl Node {
         target: &str,
         is_sent: &mut bool,
     ) -> Result<Answer, Failure> {
-        let mut sender = self.connect().await?;
         let mut message = hyper::Request::new(Full::new(request.value.clone()));
         *message.method_mut() = request.method.clone();
         *message.uri_mut() = target.parse()?;
@@ -386,10 +388,15 @@ impl Node {
         if let Some((name, tags)) = &request.condition {
             headers.insert(name, HeaderValue::from_str(tags)?);
         }
-        *is_sent = true;
-        let answer = sender.send(message, ANSWER_BYTES_MAX).await;
-        *is_sent = !matches!(answer, Err(http1::Error::NotSent(..)));
-        let answer = answer?;
+        let answer = if matches!(request.method, Method::PUT | Method::DELETE) {
+            let mut post = message.clone();
+            *post.method_mut() = Method::POST;
+            post.headers_mut().insert("write-method", request.method.as_str().parse()?);
+            let answer = self.send(post, is_sent).await?;
+            if answer.status() == 405 { self.send(message, is_sent).await? } else { answer }
+        } else {
+            self.send(message, is_sent).await?
+        };
         let status = answer.status().as_u16();
         let header = |name: &str| answer.headers().get(name).and_then(|text| text.to_str().ok());
         let context = header("causal-context").unwrap_or_default().to_owned();
@@ -398,10 +405,24 @@ impl Node {
         let is_linearizable = header("conflict-policy") == Some("linearizable");
         let etag = header("etag").map(|tag| tag.trim_start_matches("W/").replace('"', ""));
         let body = answer.into_body();
-        self.state().unused.push((sender, Instant::now()));
         // This fails for the page of a proxy, which is no JSON.
         let body = serde_json::from_slice(if status == 304 { b"null" } else { &body[..] })?;
         Ok(Answer { status, context, expires_at, is_lww, is_linearizable, etag, body })
+    }
+
+    async fn send(
+        &self,
+        message: hyper::Request<Full<Bytes>>,
+        is_sent: &mut bool,
+    ) -> Result<hyper::Response<Bytes>, Failure> {
+        *is_sent = false;
+        let mut sender = self.connect().await?;
+        *is_sent = true;
+        let answer = sender.send(message, ANSWER_BYTES_MAX).await;
+        *is_sent = !matches!(answer, Err(http1::Error::NotSent(..)));
+        let answer = answer?;
+        self.state().unused.push((sender, Instant::now()));
+        Ok(answer)
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {

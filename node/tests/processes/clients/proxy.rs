@@ -1,4 +1,5 @@
 //! A proxy in front of a real node. It loses responses to writes that the node has applied.
+//! Like nginx, it then repeats a PUT or DELETE.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -91,9 +92,13 @@ impl Proxy {
                 self.wait_for_key(&request, time);
             }
             node.get_mut().write_all(request.as_bytes())?;
-            let response = message(&mut node)?;
+            let mut response = message(&mut node)?;
             if stall.is_none() && !request.starts_with("GET ") && self.loses(&request, &response) {
-                return Ok(());
+                if !request.starts_with("PUT ") && !request.starts_with("DELETE ") {
+                    return Ok(());
+                }
+                node.get_mut().write_all(request.as_bytes())?;
+                response = message(&mut node)?;
             }
             client.get_mut().write_all(response.as_bytes())?;
         }
