@@ -21,6 +21,7 @@ use crate::http::write_method::{self, WRITE_METHOD};
 use crate::runtime::time;
 
 pub(super) mod addresses;
+pub(super) mod default;
 mod transport;
 
 /// Address of a node's HTTP interface: `http://127.0.0.1:8001`. Without a scheme it is `https` for

@@ -22,6 +22,9 @@ pub(crate) const ACCESS_TOKEN: &str = "STARLING_TOKEN";
 /// The file of certificates with which commands verify nodes. It is no setting of a node.
 pub(crate) const AUTHORITY: &str = "STARLING_AUTHORITY";
 
+/// The nodes that commands talk to. It is no setting of a node.
+pub(crate) const NODE_URL: &str = "STARLING_URL";
+
 /// Puts the values of the variables into the file. Other programs' variables are ignored.
 pub(super) fn overlay(
     file: &mut Tree,
@@ -30,7 +33,7 @@ pub(super) fn overlay(
 ) {
     for (variable, text) in variables {
         let Some(name) = variable.strip_prefix(PREFIX) else { continue };
-        if variable == ACCESS_TOKEN || variable == AUTHORITY || variable == GOSSIP_SECRET {
+        if [ACCESS_TOKEN, AUTHORITY, NODE_URL, GOSSIP_SECRET].contains(&variable.as_str()) {
             continue;
         }
         let name = name.to_ascii_lowercase();
