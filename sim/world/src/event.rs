@@ -37,7 +37,7 @@ pub fn noted(_last: Duration) -> Vec<Noted> {
 /// whose meaning depends on the kind. Events of a dead process are ignored.
 pub fn note(kind: &'static str, token: u64, detail: u64) {
     world::try_with(|w| {
-        if let Some(process) = w.current_alive() {
+        if let Some(process) = w.current_alive().filter(|one| !w.machine(one.machine).is_muted) {
             w.emit(process, Packed { name: kind, numbers: [token, detail] });
         }
     });

@@ -101,6 +101,12 @@ pub fn block(from: MachineId, to: MachineId, blocked: bool) {
     update(from, to, |spec| spec.blocked = blocked);
 }
 
+/// Drops the packets of the link that carry more than `bytes`, in silence. `None`: no limit.
+#[doc(hidden)]
+pub fn limit_payload(from: MachineId, to: MachineId, bytes: Option<usize>) {
+    world::with(|w| w.links.link(from, to).payload_max = bytes);
+}
+
 /// Returns the settings of the link from one machine to another.
 pub fn get(from: MachineId, to: MachineId) -> LinkSpec {
     world::with(|w| w.links.spec(from, to))
@@ -116,6 +122,7 @@ pub(crate) struct Links {
 struct Link {
     /// `None` for the default.
     spec: Option<LinkSpec>,
+    payload_max: Option<usize>,
     rng: Rng,
     /// Time when the last packet has left, in simulated nanoseconds.
     idle_at: u64,
@@ -164,6 +171,7 @@ impl Links {
         let seed = self.seed;
         self.links.entry((from, to)).or_insert_with(|| Link {
             spec: None,
+            payload_max: None,
             rng: rng::stream(seed, "link", &[u64::from(from.0), u64::from(to.0)]),
             idle_at: 0,
             last_arrival: 0,
@@ -205,7 +213,7 @@ impl Links {
         let first = link.rng.next_u64();
         let second = link.rng.next_u64();
         let third = link.rng.next_u64();
-        if spec.blocked {
+        if spec.blocked || link.payload_max.is_some_and(|max| packet.bytes > max) {
             return Delivery::Blocked;
         }
         if spec.hold {

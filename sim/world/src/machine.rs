@@ -22,6 +22,7 @@ use starling_events::world as events;
 use crate::aim::Aims;
 use crate::clock::Clock;
 use crate::disk::Disk;
+use crate::net::names::Naming;
 use crate::post_mortem::Remains;
 use crate::process::{MachineId, ProcessId};
 use crate::rng::{self, Rng};
@@ -55,6 +56,12 @@ pub fn add(name: &str, ip: impl Into<IpAddr>) -> MachineId {
 /// Gives the machine one more name in DNS. Several machines may share it.
 pub fn add_alias(machine: MachineId, alias: &str) {
     world::with(|w| w.machine_mut(machine).aliases.push(alias.to_owned()));
+}
+
+/// Leaves what the machine's programs [note](crate::event::note) out of the trace.
+#[doc(hidden)]
+pub fn mute(machine: MachineId) {
+    world::with(|w| w.machine_mut(machine).is_muted = true);
 }
 
 /// Turns the machine on if it is off, and runs `boot` there as the main task of a new process. The
@@ -167,6 +174,9 @@ pub(crate) struct Machine {
     pub(crate) name: String,
     pub(crate) aliases: Vec<String>,
     pub(crate) ip: IpAddr,
+    pub(crate) naming: Naming,
+    /// Its programs add no events to the trace.
+    pub(crate) is_muted: bool,
     /// False until the first start and after a power loss: packets get no answer.
     pub(crate) powered: bool,
     pub(crate) epoch: u32,
@@ -217,6 +227,8 @@ impl Machine {
             name: String::new(),
             aliases: Vec::new(),
             ip: IpAddr::from([0, 0, 0, 0]),
+            naming: Naming::default(),
+            is_muted: false,
             powered: false,
             epoch: 0,
             process: None,
@@ -281,12 +293,12 @@ fn set_paused(machine: MachineId, paused: bool) {
 }
 
 impl World {
-    fn machine(&self, id: MachineId) -> &Machine {
+    pub(crate) fn machine(&self, id: MachineId) -> &Machine {
         assert!(id != MachineId::HARNESS, "the harness is not a machine");
         &self.machines[id.0 as usize]
     }
 
-    fn machine_mut(&mut self, id: MachineId) -> &mut Machine {
+    pub(crate) fn machine_mut(&mut self, id: MachineId) -> &mut Machine {
         assert!(id != MachineId::HARNESS, "the harness is not a machine");
         &mut self.machines[id.0 as usize]
     }

@@ -50,6 +50,10 @@ crate::events! {
     TcpShortRead { bytes: usize, possible: usize } "reads {bytes} of {possible} bytes";
     TcpShortWrite { bytes: usize, possible: usize } "writes {bytes} of {possible} bytes";
     TcpTimeout { peer: u32 } "its connection times out";
+    AddressChanged "gets another address";
+    LookupDelayed "its name lookup is slow";
+    LookupFailed "its name lookup fails";
+    LookupStale { of: u32 } "its name lookup returns an old address";
     MiddleboxReset { peer: u32 } "a middlebox resets its connection";
     MiddleboxClosed { peer: u32 } "a middlebox accepts a connection for it, and closes that";
     MiddleboxDropped { peer: u32 } "a middlebox forgets its idle connection";

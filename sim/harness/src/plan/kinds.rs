@@ -663,6 +663,66 @@ enum Later {
             inbound: d.die.chance(60),
         },
     },
+    /// The process is killed, and starts at another address when the fault ends, as a pod does.
+    /// DNS has the new address. Other nodes reach nothing at the old one.
+    NewAddress {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "new_address",
+        words: |n| format!("{} is killed, and returns at another address", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::NewAddress { node: d.node },
+    },
+    /// The name lookups of a node take longer.
+    SlowDns {
+        /// The node.
+        node: NodeNo,
+        /// The delay that is added.
+        extra_ms: u32,
+    } = Row {
+        name: "slow_dns",
+        words: |n| format!("the name lookups of {} take {extra_ms} ms longer", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::SlowDns { node: d.node, extra_ms: d.die.within(200, 8_000) as u32 },
+    },
+    /// The name lookups of a node fail.
+    DnsDown {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "dns_down",
+        words: |n| format!("the name lookups of {} fail", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::DnsDown { node: d.node },
+    },
+    /// Nodes get the previous address of a node from DNS, or an unused one if it has never moved.
+    StaleDns {
+        /// The node.
+        node: NodeNo,
+    } = Row {
+        name: "stale_dns",
+        words: |n| format!("DNS has an old address for {}", n.one(node)),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::StaleDns { node: d.node },
+    },
+    /// Large packets from other nodes to a node vanish, as in a tunnel with a wrong MTU.
+    MtuBlackHole {
+        /// The node.
+        node: NodeNo,
+        /// The largest payload that passes.
+        bytes: u32,
+    } = Row {
+        name: "mtu_black_hole",
+        words: |n| format!("packets over {bytes} bytes from other nodes to {} vanish", n.one(node)),
+        usual: false,
+        needs: Link,
+        draw: |d| FaultKind::MtuBlackHole { node: d.node, bytes: d.die.pick(&[536, 1_220, 1_400]) },
+    },
 }
 
 } } }

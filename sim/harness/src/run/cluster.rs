@@ -26,6 +26,8 @@ const RESTART_MS: u64 = 1_000;
 const NODES: u8 = 0;
 const CLIENTS: u8 = 1;
 const OBSERVER: u8 = 2;
+/// The network to which nodes move.
+const SPARE: u8 = 100;
 
 /// What runs on the machines of nodes.
 pub trait Servers: Send + Sync + 'static {
@@ -101,6 +103,7 @@ impl Cluster {
         let clients = clients.map(|c| add(&c.to_string(), host(CLIENTS, c.0))).collect();
         let observer = add("observer", observer_address());
         for (place, id) in stage.nodes.iter().zip(&nodes) {
+            starling_world::net::names::expose(*id);
             if place.drift_ppm != 0 {
                 clock::drift(*id, place.drift_ppm as i32);
             }
@@ -153,6 +156,11 @@ impl Cluster {
     /// A link between a node and a client when no fault is on it.
     pub(super) fn calm_to_clients(&self) -> LinkSpec {
         spec(self.stage.links.clients)
+    }
+
+    /// An address that no machine has at first.
+    pub(super) fn spare_address(&self, number: u32) -> IpAddr {
+        self.servers.address(host(SPARE, number))
     }
 
     /// The machine of a node.

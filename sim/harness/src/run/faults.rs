@@ -8,6 +8,7 @@ mod aim;
 mod effects;
 mod links;
 mod middleboxes;
+mod names;
 mod record;
 mod schedule;
 mod script;
@@ -68,6 +69,8 @@ struct State {
     resting: BTreeSet<usize>,
     /// The nodes that each fault keeps down, since when, and how.
     held: BTreeMap<(usize, NodeNo), (u64, Death)>,
+    /// The addresses that nodes have left, in order.
+    left_addresses: Vec<(NodeNo, std::net::IpAddr)>,
     /// True once healing begins. No fault begins after that.
     over: bool,
     log: Vec<Disturbance>,
@@ -252,6 +255,16 @@ impl Faults {
             | FaultKind::ClientLossyLink { .. }
             | FaultKind::ClientFlappingLink { .. }
             | FaultKind::ClientLossyDatagrams { .. } => self.set_links(),
+            FaultKind::MtuBlackHole { node, .. } => self.set_mtu(*node),
+            FaultKind::NewAddress { node } => {
+                self.set_down(place, &[*node], Death::Kill, begins);
+                if begins {
+                    self.move_away(*node);
+                }
+            }
+            FaultKind::SlowDns { node, .. }
+            | FaultKind::DnsDown { node }
+            | FaultKind::StaleDns { node } => self.set_dns(*node),
             FaultKind::ShortIo { .. } => self.set_short_io(),
             FaultKind::ConnectionReset { node, clients, share_ppm } => {
                 middlebox(node, clients, Action::Reset(f64::from(*share_ppm) / 1e6));

@@ -12,8 +12,14 @@ use crate::machine::NodeNo;
 use crate::plan::draw::{self, Needs, shuffled};
 use crate::plan::{self, At, FaultKind, Plan as _, Stage};
 
-pub(super) const KILLS: &[Fault] =
-    &[Fault::Crash, Fault::PowerLoss, Fault::Away, Fault::CrashMinority, Fault::FullRestart];
+pub(super) const KILLS: &[Fault] = &[
+    Fault::Crash,
+    Fault::PowerLoss,
+    Fault::Away,
+    Fault::CrashMinority,
+    Fault::FullRestart,
+    Fault::NewAddress,
+];
 pub(super) const DEPLOYS: &[Fault] = &[Fault::RollingRestart, Fault::Upgrade, Fault::Rollback];
 /// The length of a fault up to which the usual time for recovery is enough.
 pub(super) const USUAL_MS_MAX: u64 = 25_000;

@@ -374,7 +374,7 @@ impl Shared {
 impl Servers for Shared {
     fn process(&self, node: NodeNo) -> BoxFuture<'static, String> {
         let (role, index) = (self.role(node).clone(), self.plan().index_in_role(node.index()));
-        let server = Server {
+        let mut server = Server {
             name: format!("{}-{}", role.name, index + 1),
             index,
             count: self.plan().count(&role.name),
@@ -385,6 +385,8 @@ impl Servers for Shared {
         };
         let start = self.start.clone();
         Box::pin(async move {
+            // A fault may have moved it.
+            server.ip = starling_world::net::names::own_address();
             if let Some(start) = start {
                 start.recall().await;
             }

@@ -19,7 +19,7 @@ const NOTES: usize = 0;
 const PROCESSES: usize = 1;
 
 /// The beginnings of the kinds of the world's events, with their groups.
-const WORLD: [(&str, usize); 15] = [
+const WORLD: [(&str, usize); 17] = [
     (world::Stdout::NAME, 4),
     (world::Stderr::NAME, 4),
     (world::Failure::NAME, PROCESSES),
@@ -33,6 +33,8 @@ const WORLD: [(&str, usize); 15] = [
     ("disk_", 2),
     ("tcp_", 3),
     ("middlebox_", 3),
+    ("lookup_", 3),
+    (world::AddressChanged::NAME, PROCESSES),
     ("datagram_", 3),
     ("packet_", 3),
 ];

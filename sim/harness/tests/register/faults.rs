@@ -55,7 +55,7 @@ async fn server(me: Server) -> io::Result<()> {
 async fn echo(server: SocketAddr) -> io::Result<()> {
     UdpSocket::bind("0.0.0.0:0".parse::<SocketAddr>().unwrap())
         .await?
-        .send_to(b"x", server)
+        .send_to(&[0; 1_450], server)
         .await?;
     let start = time::now();
     let mut stream = TcpStream::connect(server).await?;
@@ -98,6 +98,11 @@ fn signs(name: &str) -> &'static [&'static str] {
         "partition" | "one_way" | "isolate" | "zone_split" | "flapping_link" => &["packet_blocked"],
         "lossy_link" => &["packet_lost", "tcp_retransmit"],
         "lossy_datagrams" => &["packet_lost", "packet_duplicated"],
+        "mtu_black_hole" => &["packet_blocked"],
+        "new_address" => &["process_kill", "address_changed"],
+        "slow_dns" => &["lookup_delayed"],
+        "dns_down" => &["lookup_failed"],
+        "stale_dns" => &["lookup_stale"],
         "slow_link" => &["observed"],
         "short_io" => &["tcp_short_read", "tcp_short_write"],
         "connection_reset" => &["middlebox_reset"],

@@ -25,6 +25,9 @@ pub(super) const DEPLOYS: [Fault; 3] = [Fault::RollingRestart, Fault::Upgrade, F
 pub(crate) const MIDDLEBOXES: [Fault; 4] =
     [Fault::ConnectionReset, Fault::AcceptAndClose, Fault::IdleDrop, Fault::StalledConnection];
 
+/// The group `addresses`.
+const ADDRESSES: [Fault; 4] = [Fault::NewAddress, Fault::SlowDns, Fault::DnsDown, Fault::StaleDns];
+
 pub(super) fn usual() -> Vec<Fault> {
     let is_usual = |fault: &Fault| Faults::usual().without(*fault) != Faults::usual();
     Fault::ALL.iter().copied().filter(is_usual).chain(RELEASES).collect()
@@ -115,6 +118,8 @@ fn kinds(item: &Node) -> Read<Vec<Fault>> {
     found.extend(Fault::ALL.iter().filter(|fault| fault.name() == name));
     if name == "middleboxes" {
         found.extend(MIDDLEBOXES);
+    } else if name == "addresses" {
+        found.extend(ADDRESSES);
     }
     if found.is_empty() && name != "none" && name != FIRST_START {
         let groups = [
@@ -122,6 +127,7 @@ fn kinds(item: &Node) -> Read<Vec<Fault>> {
             "none",
             "network",
             "middleboxes",
+            "addresses",
             "restarts",
             "deploys",
             "pauses",

@@ -172,3 +172,38 @@ scripts:";
     let calls = waits.filter_map(|line| line.split_once(" waits in ")?.1.split(' ').next());
     assert_eq!(Vec::from_iter(calls), ["epoll_wait", "pselect6"], "{text}");
 }
+
+#[test]
+fn faults_of_addresses_reach_a_guest_and_find_one_that_looks_up_only_once() {
+    let Some(project) = peers("faults: [addresses]") else { return };
+    project.write(
+        "peer.py",
+        r#"import os, socket, sys, time
+if sys.argv[1] == "server":
+    listener = socket.create_server(("", 7000))
+    while True:
+        listener.accept()
+first = socket.gethostbyname("server")
+while True:
+    time.sleep(0.5)
+    try:
+        began = time.monotonic()
+        address = first if os.environ.get("FRAGILE") else socket.gethostbyname("server")
+        print(address, "after", round(time.monotonic() - began), flush=True)
+        socket.create_connection((address, 7000), 1).close()
+        os.utime("/data")
+    except OSError as error:
+        print(error, flush=True)
+"#,
+    );
+    for (what, shown) in [
+        (json!({"new_address": {"node": "n1"}}), "127.101.0.2 after 0"),
+        (json!({"stale_dns": {"node": "n1"}}), "127.101.0.1 after 0"),
+        (json!({"slow_dns": {"node": "n2", "extra_ms": 3_000}}), "127.1.0.1 after 3"),
+        (json!({"dns_down": {"node": "n2"}}), "Temporary failure in name resolution"),
+    ] {
+        project.plan(json!([{"id": 0, "at": {"ms": 2_000}, "for_ms": 4_000, "what": what}]), 0);
+        project.expect(&format!("{REPLAY} -v"), 0, &[shown]);
+    }
+    project.expect("FRAGILE=1 sweep --seeds 1..21", 1, &["[goes-on]"]);
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rand::Rng as _;
 
+use super::names::{self, Resolver};
 use crate::process::{MachineId, ProcessId};
 use crate::world::{self, World};
 
@@ -124,14 +125,14 @@ pub async fn lookup_host(host: &str) -> io::Result<Vec<SocketAddr>> {
         let process = w.current();
         w.machines[process.machine.0 as usize].rng.random_range(LOOKUP_US)
     });
-    crate::time::sleep(Duration::from_micros(delay_us)).await;
+    let resolver = if name == "localhost" { Resolver::default() } else { names::begin_lookup() };
+    crate::time::sleep(Duration::from_micros(delay_us) + resolver.delay).await;
+    if resolver.is_down {
+        return Err(io::Error::other("temporary failure in name resolution"));
+    }
     let found: Vec<IpAddr> = world::with(|w| match name {
         "localhost" => vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
-        _ => {
-            let machines = w.machines.iter().skip(1);
-            let named = machines.filter(|m| m.name == name || m.aliases.iter().any(|a| a == name));
-            named.map(|machine| machine.ip).collect()
-        }
+        _ => w.records(name),
     });
     if found.is_empty() {
         return Err(io::Error::other(format!("no address is known for {name}")));
@@ -150,7 +151,7 @@ impl World {
         if self.is_localhost(ip) || ip.is_unspecified() {
             return Some(here);
         }
-        self.net.by_ip.get(&ip).copied()
+        self.net.by_ip.get(&ip).copied().filter(|machine| *machine != MachineId::HARNESS)
     }
 
     /// Returns the address from which machine `here` reaches `ip`.

@@ -26,6 +26,8 @@ pub(crate) struct Net {
     /// See [`set_linux_rules`](crate::tcp::set_linux_rules).
     pub(crate) has_linux_rules: bool,
     pub(crate) by_ip: BTreeMap<IpAddr, MachineId>,
+    /// The addresses that machines have left, each with the first one that had it.
+    pub(crate) former_ips: BTreeMap<IpAddr, MachineId>,
     pub(crate) hosts: Vec<Host>,
     pub(crate) connections: Slab<Connection>,
     pub(crate) listeners: Slab<Listener>,
@@ -55,6 +57,7 @@ impl Net {
             tcp: TcpSpec::default(),
             has_linux_rules: true,
             by_ip: BTreeMap::new(),
+            former_ips: BTreeMap::new(),
             hosts: vec![Host::default()],
             connections: Slab::new(),
             listeners: Slab::new(),

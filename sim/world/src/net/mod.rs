@@ -12,6 +12,8 @@ pub(crate) mod kernel;
 pub(crate) mod listener;
 #[doc(hidden)]
 pub mod middlebox;
+#[doc(hidden)]
+pub mod names;
 mod short;
 pub(crate) mod stream;
 pub(crate) mod tcp;

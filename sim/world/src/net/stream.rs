@@ -275,7 +275,7 @@ impl World {
         if owner == ProcessId::HARNESS {
             return Err(os_error(errno::ENETUNREACH));
         }
-        let mut remote = remote;
+        let mut remote = self.forwarded(owner.machine, remote);
         let source = self.source_ip(owner.machine, remote.ip());
         if remote.ip().is_unspecified() {
             remote.set_ip(source);

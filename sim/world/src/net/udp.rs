@@ -166,7 +166,7 @@ impl World {
         let Some(socket) = self.net.sockets.get(id) else { return Ok(()) };
         let (here, local) = (socket.owner.machine, socket.local);
         self.trace.payload(&data);
-        let mut target = target;
+        let mut target = self.forwarded(here, target);
         let source_ip = self.source_ip(here, target.ip());
         if target.ip().is_unspecified() {
             target.set_ip(source_ip);

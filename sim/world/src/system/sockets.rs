@@ -159,7 +159,11 @@ pub fn source_ip(ip: IpAddr) -> IpAddr {
 /// The address of each machine, with its names in DNS.
 pub fn hosts() -> Vec<(IpAddr, Vec<String>)> {
     world::with(|w| {
-        let machines = w.machines.iter().skip(1);
-        machines.map(|m| (m.ip, [std::slice::from_ref(&m.name), &m.aliases].concat())).collect()
+        let (here, mut hosts) = (w.current().machine, Vec::new());
+        for (id, machine) in (0..).map(crate::process::MachineId).zip(&w.machines).skip(1) {
+            let ip = if id == here { machine.ip } else { w.record(here, id) };
+            hosts.push((ip, [std::slice::from_ref(&machine.name), &machine.aliases].concat()));
+        }
+        hosts
     })
 }

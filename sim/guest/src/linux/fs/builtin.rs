@@ -93,8 +93,13 @@ fn hardware_address(index: usize) -> Node {
 }
 
 fn hosts() -> Node {
-    let lines =
-        system::hosts().into_iter().map(|(ip, names)| format!("{ip} {}\n", names.join(" ")));
+    use starling_world::net::names::{Resolver, own_address, resolver};
+    let mut hosts = system::hosts();
+    if resolver() != Resolver::default() {
+        // Lookups must reach the name server, to meet its fault.
+        hosts.retain(|(ip, _)| *ip == own_address());
+    }
+    let lines = hosts.into_iter().map(|(ip, names)| format!("{ip} {}\n", names.join(" ")));
     text(std::iter::once("127.0.0.1 localhost\n".to_owned()).chain(lines).collect::<String>())
 }
 

@@ -15,7 +15,7 @@ use libc::{
     EAGAIN, EINVAL, ENOTCONN, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, IPPROTO_TCP,
     SOL_SOCKET,
 };
-use starling_world::net::{TcpListener, TcpStream, UdpSocket};
+use starling_world::net::{TcpListener, TcpStream, UdpSocket, names};
 use starling_world::system::{self, Reuse, StreamState, Tuning};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
@@ -253,9 +253,20 @@ impl Inet {
                 take_refusal(socket)?;
                 let to = to.map(|to| self.inward(to)).transpose()?.or(*peer);
                 if to == Some(resolver::ADDRESS)
-                    && let Some(response) = resolver::respond(bytes)
+                    && let faults = names::begin_lookup()
+                    && let Some(response) = resolver::respond(bytes, faults.is_down)
                     && let Ok(server) = self.now(UdpSocket::bind(resolver::ADDRESS))
                 {
+                    if !faults.delay.is_zero() {
+                        let client = socket.local_addr()?;
+                        names::respond_after(
+                            faults.delay,
+                            resolver::ADDRESS,
+                            client,
+                            response.into(),
+                        );
+                        return Ok(bytes.len());
+                    }
                     return self
                         .now(server.send_to(&response, socket.local_addr()?))
                         .map(|_| bytes.len());

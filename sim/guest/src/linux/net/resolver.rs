@@ -1,4 +1,4 @@
-//! The name server of `/etc/resolv.conf`. It runs on each machine, so no fault touches it.
+//! The name server of `/etc/resolv.conf`. It runs on each machine, so no fault of links touches it.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -10,13 +10,14 @@ pub(crate) const ADDRESS: SocketAddr =
 const HEADER_BYTES: usize = 12;
 const RESPONSE_BYTES_MAX: usize = 512;
 const TYPE_A: [u8; 2] = [0, 1];
+const SERVER_FAILURE: u8 = 2;
 const NO_SUCH_NAME: u8 = 3;
 
 /// The start of a record: the name of the question, type A, class IN, 5 s to live, and 4 bytes.
 const RECORD: [u8; 12] = [0xc0, HEADER_BYTES as u8, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4];
 
 /// The response of RFC 1035 to `query`, with the addresses of machines. `None`: it is no query.
-pub(super) fn respond(query: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn respond(query: &[u8], is_down: bool) -> Option<Vec<u8>> {
     let (mut rest, mut labels) = (query.get(HEADER_BYTES..)?, Vec::new());
     while let len @ 1.. = *rest.split_off_first()? {
         labels.push(rest.split_off(..usize::from(len))?);
@@ -25,10 +26,16 @@ pub(super) fn respond(query: &[u8]) -> Option<Vec<u8>> {
     let mut hosts = system::hosts();
     hosts.push((Ipv4Addr::LOCALHOST.into(), vec!["localhost".to_owned()]));
     hosts.retain(|(_, names)| {
-        names.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(&name))
+        !is_down && names.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(&name))
     });
     let mut response = query[..query.len() - rest.len()].to_vec();
-    let code = if hosts.is_empty() { NO_SUCH_NAME } else { 0 };
+    let code = if is_down {
+        SERVER_FAILURE
+    } else if hosts.is_empty() {
+        NO_SUCH_NAME
+    } else {
+        0
+    };
     // An authoritative response with one question, from a server that recurses.
     response[2..HEADER_BYTES].copy_from_slice(&[
         0x84 | query[2] & 1,

@@ -63,11 +63,20 @@ impl Faults {
             | FaultKind::StalledConnection { node, clients, .. } => {
                 self.middlebox_effects(*node, *clients)
             }
+            FaultKind::MtuBlackHole { node, .. } => {
+                let inbound = self.cluster.node_pairs().into_iter().filter(|(_, to)| to == node);
+                inbound.map(|(from, to)| Effect::LinkBad.on_link(from, to)).collect()
+            }
+            // A system that keeps the addresses of its peers is not affected.
+            FaultKind::SlowDns { .. } | FaultKind::DnsDown { .. } | FaultKind::StaleDns { .. } => {
+                Vec::new()
+            }
             // They are legal at any time, so they explain nothing.
             FaultKind::ShortIo { .. } => Vec::new(),
             // These are logged node by node, as each goes down, comes back, or gets other data.
             FaultKind::RolledBackDisk { .. }
             | FaultKind::WipedDisk { .. }
+            | FaultKind::NewAddress { .. }
             | FaultKind::Crash { .. }
             | FaultKind::PowerLoss { .. }
             | FaultKind::Away { .. }

@@ -36,6 +36,18 @@ impl Faults {
         }
     }
 
+    /// Sets the largest packet that reaches `node` from other nodes.
+    pub(super) fn set_mtu(&self, node: NodeNo) {
+        let limits = self.active().into_iter().filter_map(|kind| {
+            let FaultKind::MtuBlackHole { node: to, bytes } = kind else { return None };
+            (*to == node).then_some(*bytes as usize)
+        });
+        let (limit, to) = (limits.min(), self.cluster.node_machine(node));
+        for from in self.cluster.stage().node_numbers() {
+            link::limit_payload(self.cluster.node_machine(from), to, limit);
+        }
+    }
+
     /// Applies `kind` to the link from `a` to `b`.
     fn worsen(&self, spec: &mut LinkSpec, kind: &FaultKind, a: NodeNo, b: NodeNo) {
         if self.cuts(kind, a, b) {
