@@ -46,14 +46,14 @@ use crate::http::starting::CurrentDispatcher;
 use crate::http::{App, Background, router};
 use crate::rpc::identity::LocalInfo;
 use crate::rpc::{self, Peer, Peers};
-use crate::runtime::net::{self, TcpListener, UdpSocket};
+use crate::runtime::net::{TcpListener, UdpSocket};
 use crate::runtime::{mutant, rng, task, time};
 use crate::service::anti_entropy::{self, AntiEntropy};
 use crate::service::cluster::{Cluster, View};
 use crate::service::coordinator::{Coordinator, Timeouts};
 use crate::service::founding::{self, FoundingError};
 use crate::service::generation::{Generation, RaiseEvery};
-use crate::service::gossip::Gossip;
+use crate::service::gossip::{Gossip, own_address};
 use crate::service::governor::{Governor, Rates};
 use crate::service::hints::{self, Handoff};
 use crate::service::metrics::Metrics;
@@ -127,7 +127,7 @@ pub enum StartError {
         other: SocketAddr,
     },
     /// An address cannot be listened on.
-    #[error("cannot listen on {address} for {what}: {source}: is another process using it?")]
+    #[error("cannot listen on {address} for {what}: {source}{}", hint(source))]
     Listen {
         /// http, rpc or gossip.
         what: &'static str,
@@ -136,6 +136,10 @@ pub enum StartError {
         /// The operating system's error.
         source: io::Error,
     },
+}
+
+fn hint(error: &io::Error) -> &'static str {
+    if error.kind() == io::ErrorKind::AddrInUse { ": is another process using it?" } else { "" }
 }
 
 /// A running node.
@@ -346,13 +350,14 @@ async fn start_gossip(
         |source| StartError::Listen { what: "gossip", address: config.rpc.clone(), source };
     let bound = listener.local_addr().map_err(no_address)?;
     let socket = UdpSocket::bind(bound).await.map_err(no_address)?;
-    let own = own_info(config, engine, bound).await.map_err(no_address)?;
+    let remembered = roster::load(&config.data).await?;
+    let own = own_info(config, engine, bound, &remembered).await?;
     let mut machine = Machine::new(own, time::wall_clock_ms(), gossip_options(config), time::now());
     // From the first datagram on: a node on an empty folder must not take the cluster for new.
     if let Some(ring) = ring.filter(|_| !mutant("starting-node-hides-its-ring")) {
         machine.set_ring(ring, time::now());
     }
-    for member in roster::load(&config.data).await? {
+    for member in remembered {
         machine.remember(member);
     }
     let mut seeds: Vec<String> = config.seeds.clone();
@@ -364,19 +369,32 @@ async fn start_gossip(
 }
 
 /// What this node tells other members about itself. `bound` is its rpc and gossip address.
-async fn own_info(config: &Config, engine: &Engine, bound: SocketAddr) -> io::Result<MemberInfo> {
+async fn own_info(
+    config: &Config,
+    engine: &Engine,
+    bound: SocketAddr,
+    remembered: &[MemberInfo],
+) -> Result<MemberInfo, StartError> {
     let mut own = config.own();
     if own.rpc.ends_with(":0") {
         own.rpc = bound.to_string();
     }
-    let addresses = net::lookup_host(&own.rpc).await?;
+    let last = remembered.iter().find(|last| *last.name == own.name && *last.rpc == own.rpc);
+    let gossip = own_address::first(&own.rpc, bound, last.map(|last| last.gossip)).await;
+    let gossip = gossip.map_err(|error| StartError::Listen {
+        what: "gossip",
+        address: own.rpc.clone(),
+        source: io::Error::other(format!(
+            "this node's own name does not resolve ({error}): check DNS and `advertise.rpc`"
+        )),
+    })?;
     let identity = engine.identity();
     Ok(MemberInfo {
         name: own.name.into(),
         node: identity.node,
         generation: identity.generation,
         process: FormatLevel::CURRENT.nonce(rng::fork("process nonce").next_u64()),
-        gossip: addresses.first().copied().unwrap_or(bound),
+        gossip,
         rpc: own.rpc.into(),
         http: own.http.into(),
         zone: own.zone.into(),
@@ -598,7 +616,8 @@ async fn listen(what: &'static str, address: &str) -> Result<TcpListener, StartE
 
 fn local_info(config: &Config, engine: &Engine, gossip: &Gossip) -> LocalInfo {
     let identity = engine.identity();
-    let local = LocalInfo::new(&config.cluster, &config.node, identity.node, identity.generation);
+    let local = LocalInfo::new(&config.cluster, &config.node, identity.node, identity.generation)
+        .with_directory(gossip.directory());
     match gossip.live(&config.node) {
         Some(own) => local.with_process(own.process),
         None => local,

@@ -49,6 +49,13 @@ impl Sighting {
     }
 }
 
+/// What gossip knows of the members.
+#[doc(hidden)]
+pub trait Directory: Send + Sync {
+    /// The last address of the member `name`.
+    fn address(&self, name: &str) -> Option<SocketAddr>;
+}
+
 /// The identity of this process, and the peers that it has met. Clones share the latter.
 #[derive(Clone)]
 pub struct LocalInfo {
@@ -66,6 +73,7 @@ pub struct LocalInfo {
     fence: Arc<AtomicU32>,
     /// Encrypts connections. `None`: they are not encrypted.
     tls: Option<Tls>,
+    pub(super) directory: Option<Arc<dyn Directory>>,
 }
 
 impl fmt::Debug for LocalInfo {
@@ -99,12 +107,19 @@ impl LocalInfo {
             arrivals,
             fence,
             tls: None,
+            directory: None,
         }
     }
 
     /// Encrypts all connections. Callers without the secret of the cluster are refused.
     pub fn with_tls(self, tls: Option<Tls>) -> Self {
         Self { tls, ..self }
+    }
+
+    /// Lets connections ask gossip.
+    #[doc(hidden)]
+    pub fn with_directory(self, directory: Arc<dyn Directory>) -> Self {
+        Self { directory: Some(directory), ..self }
     }
 
     /// What encrypts connections. `None`: they are not encrypted.

@@ -47,6 +47,7 @@ pub mod probe;
 pub mod terms;
 pub mod tls;
 
+mod addresses;
 mod changes;
 mod clock;
 mod connection;

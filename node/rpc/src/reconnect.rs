@@ -18,12 +18,14 @@
 //! silence only while they keep coming, and only the pong ends it.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use rand::Rng;
 
+use super::addresses::Addresses;
 use super::clock::local_time;
 use super::frame::{FrameError, FrameReader, Kind};
 use super::identity::PeerInfo;
@@ -37,12 +39,10 @@ use crate::tls::{Stream, Tls};
 use starling_domain::clocks::LocalTime;
 use starling_domain::codec::DecodeError;
 use starling_domain::event;
-use starling_runtime::net::{self, TcpStream};
+use starling_runtime::net::TcpStream;
 use starling_runtime::time::{self, Instant};
 use starling_runtime::{mutant, rng};
 
-/// Addresses of one host name that are tried.
-const ADDRESSES_MAX: usize = 8;
 /// The number of the connection's own ping. Calls have higher numbers.
 pub(super) const PING: u64 = 0;
 
@@ -109,6 +109,7 @@ async fn keep_connected(shared: &Shared) {
     let (mut backoff, mut slowed) = (backoff_min, Duration::ZERO);
     let tls = shared.local.tls();
     let is_transition = tls.is_some_and(Tls::is_transition);
+    let mut addresses = Addresses::default();
     let mut encrypts = tls.is_some();
     loop {
         if shared.options.idle_after.is_some() {
@@ -117,7 +118,7 @@ async fn keep_connected(shared: &Shared) {
         }
         let arrivals = shared.local.arrivals(&shared.name);
         shared.enter(&mut lock(&shared.channel), PeerState::Connecting, time::now());
-        let error = match connect(shared, tls.filter(|_| encrypts)).await {
+        let error = match connect(shared, &mut addresses, tls.filter(|_| encrypts)).await {
             Err(error) => {
                 // The peer may not encrypt yet, or no longer take plain connections.
                 encrypts ^= is_transition;
@@ -180,46 +181,48 @@ fn needs_configuration(error: &LinkError) -> bool {
     !matches!(refusal, HandshakeRefusal::Stopping | HandshakeRefusal::TooManyConnections)
 }
 
-/// Connects and shakes hands. `tls` encrypts the connection; `None`: it is plain.
+/// Tries each address until a handshake succeeds: another node may have one of them by now. Returns
+/// the error of the likeliest. `tls` encrypts the connection; `None`: it is plain.
 async fn connect(
     shared: &Shared,
+    addresses: &mut Addresses,
     tls: Option<&Tls>,
 ) -> Result<(Stream, FrameReader, PeerInfo), LinkError> {
-    let options = &shared.options;
-    let connect_limit = options.connect_timeout;
-    let handshake_limit = options.handshake_timeout;
-    let resolved = time::timeout(handshake_limit, net::lookup_host(&shared.addr())).await;
-    let resolved = resolved.unwrap_or_else(|elapsed| Err(io::Error::other(elapsed)));
-    let mut last = LinkError::NoAddress;
-    for addr in resolved.map_err(LinkError::Resolve)?.into_iter().take(ADDRESSES_MAX) {
-        let stream = match time::timeout(connect_limit, TcpStream::connect(addr)).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => {
-                last = LinkError::Connect(error);
-                continue;
-            }
-            Err(_) => {
-                last = LinkError::ConnectTimeout(connect_limit);
-                continue;
-            }
-        };
-        stream.set_nodelay(true).map_err(LinkError::Io)?;
-        let mut frames = FrameReader::new(HANDSHAKE_BYTES_MAX);
-        let called = async {
-            let mut stream = match tls {
-                Some(tls) => tls.connect(stream, Some(&shared.name)).await?,
-                None => Stream::plain(stream),
-            };
-            let called =
-                introduction::call(&mut stream, &mut frames, &shared.local, &shared.name, addr);
-            Ok::<_, HandshakeError>((called.await?, stream))
-        };
-        let called = time::timeout(handshake_limit, called).await;
-        let (info, stream) = called.map_err(|_| LinkError::HandshakeTimeout(handshake_limit))??;
-        frames.set_payload_bytes_max(options.payload_bytes_max);
-        return Ok((stream, frames, info));
+    let mut first = None;
+    for addr in addresses.next(shared).await? {
+        match connect_to(shared, addr, tls).await {
+            Ok(connected) => return Ok(connected),
+            Err(error) => first = first.or(Some(error)),
+        }
     }
-    Err(last)
+    Err(first.unwrap_or(LinkError::NoAddress))
+}
+
+/// Connects and shakes hands.
+async fn connect_to(
+    shared: &Shared,
+    addr: SocketAddr,
+    tls: Option<&Tls>,
+) -> Result<(Stream, FrameReader, PeerInfo), LinkError> {
+    let Options { connect_timeout, handshake_timeout, payload_bytes_max, .. } = *shared.options;
+    let connected = time::timeout(connect_timeout, TcpStream::connect(addr)).await;
+    let connected = connected.map_err(|_| LinkError::ConnectTimeout(connect_timeout))?;
+    let stream = connected.map_err(LinkError::Connect)?;
+    stream.set_nodelay(true).map_err(LinkError::Io)?;
+    let mut frames = FrameReader::new(HANDSHAKE_BYTES_MAX);
+    let called = async {
+        let mut stream = match tls {
+            Some(tls) => tls.connect(stream, Some(&shared.name)).await?,
+            None => Stream::plain(stream),
+        };
+        let called =
+            introduction::call(&mut stream, &mut frames, &shared.local, &shared.name, addr);
+        Ok::<_, HandshakeError>((called.await?, stream))
+    };
+    let called = time::timeout(handshake_timeout, called).await;
+    let (info, stream) = called.map_err(|_| LinkError::HandshakeTimeout(handshake_timeout))??;
+    frames.set_payload_bytes_max(payload_bytes_max);
+    Ok((stream, frames, info))
 }
 
 /// Ends calls at their deadlines, sends pings, and ends the connection of a silent peer.

@@ -10,7 +10,7 @@ use crate::config::address::HostPort;
 use crate::domain::access::secret::Secret;
 use crate::logging;
 use crate::node::Node;
-use crate::runtime::{net, signal, task};
+use crate::runtime::{net, signal, task, time};
 
 /// Arguments of `starling serve` and `starling proxy`.
 #[derive(Debug, clap::Args)]
@@ -83,7 +83,9 @@ async fn serve(
 /// address means that machine.
 async fn reachable_address(config: &Config) -> Option<HostPort> {
     let own: HostPort = config.advertise.rpc.parse().ok()?;
-    let addresses = net::lookup_host(&config.advertise.rpc).await.ok()?;
+    // That file needs no name server, which may be slow.
+    let lookup = net::lookup_host(&config.advertise.rpc);
+    let addresses = time::timeout(std::time::Duration::from_secs(2), lookup).await.ok()?.ok()?;
     let is_name = own.socket_addr().is_none();
     if !is_name || !addresses.first()?.ip().is_loopback() {
         return None;

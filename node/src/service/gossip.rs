@@ -4,7 +4,7 @@
 //!            datagrams                 events
 //!  socket ◀───────────▶ machine ──────────────────▶ health in Cluster, log lines, waiting callers
 //!                          ▲ addresses of seeds
-//!            resolver ─────┘
+//!            lookups ──────┘
 //! ```
 //!
 //! One round of gossip: `Inner::tick` calls [`Machine::tick`] and sends the summaries that it
@@ -14,12 +14,17 @@
 //! All state is in the machine, behind one lock. The lock is held for one datagram or tick, and
 //! never across an await.
 
+mod directory;
+mod lookups;
+pub(crate) mod own_address;
+
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use self::lookups::Lookups;
 use super::calls;
 use super::cluster::Cluster;
 use super::secrets::CurrentSecrets;
@@ -33,7 +38,7 @@ use crate::domain::membership::{
 };
 use crate::domain::ring::RingNumber;
 use crate::rpc::{Peers, local_time};
-use crate::runtime::net::{self, UdpSocket};
+use crate::runtime::net::UdpSocket;
 use crate::runtime::rng::{self, Rng};
 use crate::runtime::time;
 use crate::runtime::{mutant, rare, task};
@@ -41,14 +46,8 @@ use crate::runtime::{mutant, rare, task};
 /// Size of the receive buffer. Members send shorter datagrams, so a longer one is cut and dropped.
 const DATAGRAM_BYTES_MAX: usize = 2048;
 
-/// How often seeds are resolved again: their addresses may change.
-const RESOLVE_EVERY: Duration = Duration::from_secs(30);
-
-/// How soon seeds are resolved again if no seed has an address yet.
-const RESOLVE_AGAIN: Duration = Duration::from_secs(1);
-
-/// How long one name may take to resolve.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the connections to forgotten members are closed.
+const FORGET_EVERY: Duration = Duration::from_secs(30);
 
 /// A member that is up for this long could have helped with every ping of a suspicion.
 const HELPFUL_AFTER: Duration = Duration::from_secs(10);
@@ -93,8 +92,8 @@ pub struct Seed {
 }
 
 impl Gossip {
-    /// Starts to gossip on `socket`. `seeds` are `host:port`. They are resolved before anything
-    /// else, since a machine without any address to ask believes it is the first member. `secrets`
+    /// Starts to gossip on `socket`. `seeds` are `host:port`. It first waits for an address of
+    /// one, since a machine without any address to ask believes it is the first member. `secrets`
     /// authenticate the gossip.
     pub async fn start(
         socket: UdpSocket,
@@ -108,19 +107,21 @@ impl Gossip {
         if secrets.is_transition() {
             machine.let_in_members_without_secret();
         }
-        let found = time::timeout(RESOLVE_TIMEOUT, resolve_all(&seeds)).await.unwrap_or_default();
-        let addresses = addresses(&found);
-        let pause = if addresses.is_empty() { RESOLVE_AGAIN } else { RESOLVE_EVERY };
-        machine.set_seeds(addresses);
+        let seeds = seeds.into_iter().take(SEEDS_MAX).map(|address| {
+            let literal = address.parse().map_err(|_| "its lookup has not ended".to_owned());
+            Seed { address, found: literal.map(|literal| vec![literal]), dropped: None }
+        });
+        let bound = socket.local_addr().unwrap_or(machine.own().gossip);
         let inner = Arc::new(Inner {
             state: Mutex::new(State { machine, rng: rng::fork("gossip"), last_call: local_time() }),
             socket,
             changed: Notify::new(),
             tick_moved: Notify::new(),
             stop: Notify::new(),
-            seeds: Mutex::new(found),
+            seeds: Mutex::new(seeds.collect()),
             subscribers: OnceLock::new(),
         });
+        let lookups = Lookups::start(&inner, bound).await;
         let running = inner.clone();
         task::spawn(async move {
             tokio::select! {
@@ -128,7 +129,9 @@ impl Gossip {
                 () = running.stop.notified() => {}
                 () = running.receive() => {}
                 () = running.tick() => {}
-                () = running.resolve(seeds, pause) => {}
+                () = lookups.follow(&running) => {}
+                () = own_address::follow(&running, bound) => {}
+                () = running.forget() => {}
                 () = running.follow(secrets) => {}
             }
         });
@@ -433,20 +436,12 @@ impl Inner {
         }
     }
 
-    /// Resolves the seeds again and again, and stops calling members that were forgotten.
-    async fn resolve(&self, seeds: Vec<String>, mut pause: Duration) {
+    /// Stops calling members that were forgotten.
+    async fn forget(&self) {
         loop {
-            time::sleep(pause).await;
+            time::sleep(FORGET_EVERY).await;
             if let Some((_, peers)) = self.subscribers.get() {
                 peers.forget(|name| self.view(name).is_none());
-            }
-            let found = resolve_all(&seeds).await;
-            let addresses = addresses(&found);
-            *self.seeds() = found;
-            pause = if addresses.is_empty() { RESOLVE_AGAIN } else { RESOLVE_EVERY };
-            if !addresses.is_empty() {
-                self.lock().machine.set_seeds(addresses);
-                self.tick_moved.notify_one();
             }
         }
     }
@@ -627,29 +622,8 @@ fn log_member(event: &Event, view: &View) {
     }
 }
 
-/// All addresses of the seeds that have any now.
-fn addresses(seeds: &[Seed]) -> Vec<SocketAddr> {
-    let found = seeds.iter().filter_map(|seed| seed.found.as_ref().ok());
-    found.flatten().copied().take(SEEDS_MAX).collect()
-}
-
 /// Keys that authenticate gossip. The first one signs.
 fn gossip_keys(secrets: &CurrentSecrets) -> Vec<[u8; 32]> {
     let secrets = secrets.get();
     secrets.iter().flat_map(|secrets| secrets.accepted()).map(Secret::gossip_key).collect()
-}
-
-async fn resolve_all(seeds: &[String]) -> Vec<Seed> {
-    let mut all = Vec::new();
-    for seed in seeds.iter().take(SEEDS_MAX) {
-        let found = match time::timeout(RESOLVE_TIMEOUT, net::lookup_host(seed)).await {
-            Ok(found) => found.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no answer within {} s", RESOLVE_TIMEOUT.as_secs())),
-        };
-        if let Err(error) = &found {
-            tracing::warn!(%seed, %error, "cannot resolve a seed");
-        }
-        all.push(Seed { address: seed.clone(), found, dropped: None });
-    }
-    all
 }

@@ -257,6 +257,8 @@ const TOMBSTONES: &[Bug] = &[
 ];
 
 const MEMBERSHIP: &[Bug] = &[
+    ("first-address-is-advertised", "the gossip address is the first one of the node's name"),
+    ("names-are-looked-up-once", "gossip keeps what DNS said at the start"),
     ("unheard-owner-is-never-down", "a node that lost `members.json` ignores one that stays dead"),
     ("helper-keeps-the-pong", "a member that pings for another one does not tell it the result"),
     ("restart-is-not-passed-on", "only a member itself can tell of its restart"),

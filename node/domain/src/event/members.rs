@@ -20,6 +20,8 @@ events! {
         "outbids an earlier process of its name";
 
     [Step]
+    ClusterIdTaken { _, id: Hash } "takes a cluster id";
+    StrangerRefused "refuses a node of another cluster";
     MemberProbed { member: Member } "pings {member}, which is silent";
     HelperAsked { helper: Member, member: Member } "asks {helper} to ping {member}";
     PongTaken { member: Member } "has the response of {member} to a ping";

@@ -51,6 +51,7 @@
 
 pub use super::deprecated::in_membership::*;
 
+mod addresses;
 mod datacenters;
 mod forgetting;
 #[cfg(any(test, fuzzing))]

@@ -1,0 +1,22 @@
+//! Tells the connections between nodes what gossip knows.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+
+use super::{Gossip, Inner};
+use crate::rpc::identity::Directory;
+
+/// Gossip keeps the peers, which keep this. A strong reference would keep the socket open.
+struct Members(Weak<Inner>);
+
+impl Gossip {
+    pub(crate) fn directory(&self) -> Arc<dyn Directory> {
+        Arc::new(Members(Arc::downgrade(&self.inner)))
+    }
+}
+
+impl Directory for Members {
+    fn address(&self, name: &str) -> Option<SocketAddr> {
+        Some(self.0.upgrade()?.lock().machine.info(name)?.gossip)
+    }
+}
