@@ -33,6 +33,16 @@ bodies! {
         pub spent_keys: u64,
     }
 
+    /// When each home partition was compared with which replicas, and which may lack writes.
+    #[doc(hidden)]
+    pub struct FullRepair {
+        /// The comparisons.
+        #[serde(flatten)]
+        pub repair: Repair,
+        /// The partitions that were rebuilt while another replica was away.
+        pub incomplete: Vec<u32>,
+    }
+
     /// The state of one home partition.
     pub struct Partition {
         /// Its number.

@@ -4,20 +4,24 @@
 //! `--wait` works right after the node was started: the command waits until the node has joined the
 //! cluster. If the node restarts meanwhile, the command begins again.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::Method;
-use starling_api::admin::{Exchange, Partition, Repair};
+use starling_api::admin::{Exchange, FullRepair, Partition, Repair};
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print, print_bytes};
 use crate::client::{Request, Response};
+use crate::domain::key::Printable;
 use crate::runtime::time::{self, Instant};
 
 /// Time for one answer of the node.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two questions with `--wait`.
 const POLL_EVERY: Duration = Duration::from_millis(200);
+/// Time between two lines about the replicas that `--wait` still waits for.
+const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// Time that `--wait` waits for a node that does not answer. It may be starting, or not exist.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
@@ -31,12 +35,21 @@ pub(super) struct Args {
     #[arg(long, value_name = "NUMBER")]
     partition: Option<u32>,
     /// Wait until every partition was compared with every live replica, and none is unverified.
-    /// Waits also for a node that is starting
+    /// Waits also for a node that is starting. Exits with 3 if a rebuilt copy needs a replica that
+    /// is down
     #[arg(long)]
     wait: bool,
     /// Print the answer of the node, which is JSON
     #[arg(long)]
     json: bool,
+}
+
+/// The node's last response.
+struct Compared {
+    answer: Response,
+    progress: FullRepair,
+    /// The replicas with which a partition was not compared since the request.
+    missed: BTreeSet<String>,
 }
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
@@ -46,7 +59,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
 async fn repair(args: &Args) -> Result<Exit, Failure> {
     let mut answered_at = time::now();
     let mut printed = String::new();
-    let (answer, progress) = loop {
+    let Compared { answer, progress, missed } = loop {
         let failure = match compare(args, &mut answered_at).await {
             Ok(done) => break done,
             Err(failure) => failure,
@@ -66,15 +79,25 @@ async fn repair(args: &Args) -> Result<Exit, Failure> {
     if args.json {
         print_bytes(&[answer.body.trim_ascii_end(), b"\n"].concat())?;
     } else {
-        print(&page(&progress, args.partition))?;
+        print(&page(&progress.repair, args.partition))?;
+    }
+    if args.wait && !missed.is_empty() {
+        let (node, missed) = (Printable(&progress.repair.node), Vec::from_iter(missed).join(", "));
+        let text =
+            format!("{node} was not compared with {}, and may lack writes", Printable(&missed));
+        if is_incomplete(&progress, args.partition) {
+            let todo = "start or remove the nodes that are down, and run this again";
+            return Err(Failure::unavailable(format!("{text}\n  {todo}")));
+        }
+        note(&format!("warning: {text}"));
     }
     Ok(Exit::Ok)
 }
 
 /// Makes the node compare its partitions, and with `--wait` waits until it is done. Sets
 /// `answered_at` to the time of each answer.
-async fn compare(args: &Args, answered_at: &mut Instant) -> Result<(Response, Repair), Failure> {
-    let node = &args.node;
+async fn compare(args: &Args, answered_at: &mut Instant) -> Result<Compared, Failure> {
+    let (node, began) = (&args.node, time::now());
     let query = args.partition.map(|number| format!("?partition={number}")).unwrap_or_default();
     let begin = Request::new(Method::POST, format!("/v1/admin/repair{query}"));
     let begun = ask(node, begin, TIMEOUT).await?;
@@ -84,18 +107,25 @@ async fn compare(args: &Args, answered_at: &mut Instant) -> Result<(Response, Re
         let usage = matches!(begun.status, 400 | 404 | 405);
         return Err(Failure { exit: if usage { Exit::Usage } else { failed.exit }, ..failed });
     }
+    let mut report_at = began + REPORT_EVERY;
     loop {
         let answer = ask(node, Request::new(Method::GET, "/v1/cluster/repair"), TIMEOUT).await?;
         *answered_at = time::now();
         let progress = read(node, &answer)?;
-        if !args.wait || is_done(&progress, args.partition) {
-            return Ok((answer, progress));
+        let missed = missed(&progress.repair, args.partition, time::now().since(began));
+        if !args.wait || is_done(&progress.repair, args.partition) {
+            return Ok(Compared { answer, progress, missed });
+        }
+        if !missed.is_empty() && time::now() >= report_at {
+            report_at = time::now() + REPORT_EVERY;
+            let missed = Vec::from_iter(missed).join(", ");
+            note(&format!("waiting: not compared with {} yet", Printable(&missed)));
         }
         time::sleep(POLL_EVERY).await;
     }
 }
 
-fn read(node: &NodeUrl, answer: &Response) -> Result<Repair, Failure> {
+fn read(node: &NodeUrl, answer: &Response) -> Result<FullRepair, Failure> {
     if answer.status != 200 {
         return Err(failure(&format!("cannot read the progress of {node}"), answer));
     }
@@ -108,6 +138,26 @@ fn read(node: &NodeUrl, answer: &Response) -> Result<Repair, Failure> {
 fn is_done(progress: &Repair, asked: Option<u32>) -> bool {
     let mut asked = progress.partitions.iter().filter(|p| asked.is_none_or(|n| n == p.partition));
     !progress.busy && asked.all(|partition| !partition.unverified)
+}
+
+/// True if a requested partition was rebuilt while another replica was away.
+fn is_incomplete(progress: &FullRepair, asked: Option<u32>) -> bool {
+    progress.incomplete.iter().any(|partition| asked.is_none_or(|number| number == *partition))
+}
+
+/// The replicas with which a requested partition was not compared `within` this time.
+fn missed(progress: &Repair, asked: Option<u32>, within: Duration) -> BTreeSet<String> {
+    // The node's clock may run faster than this one.
+    let within = within + within / 4;
+    let mut missed = BTreeSet::new();
+    for partition in progress.partitions.iter().filter(|p| asked.is_none_or(|n| n == p.partition)) {
+        for Exchange { with, ago_ms } in &partition.exchanges {
+            if ago_ms.is_none_or(|ms| Duration::from_millis(ms) > within) {
+                missed.insert(with.clone());
+            }
+        }
+    }
+    missed
 }
 
 /// Describes the speed of a comparison under way, and what slows it down.
@@ -169,6 +219,9 @@ mod tests {
           not compared with n3 by this node
         ");
         assert_eq!(page(&progress, None).lines().count(), 1);
+        let missed_in = |s| Vec::from_iter(missed(&progress, None, Duration::from_secs(s)));
+        assert_eq!(missed_in(2), ["n3"]);
+        assert_eq!(missed_in(1), ["n2", "n3"]);
         let free = Repair { clients_wait: false, ..progress };
         assert!(page(&free, None).ends_with("; under way at up to 6.0 MB/s\n"));
         let idle = Repair { busy: false, ..free };

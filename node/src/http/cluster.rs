@@ -253,7 +253,7 @@ pub async fn repair(State(app): State<Arc<App>>) -> Json {
     let pace = app.anti_entropy.pace();
     let unverified = stats.iter().filter(|stats| stats.unverified).count() as u64;
     let collectable_keys = app.tombstones.candidates() as u64;
-    as_json(&admin::Repair {
+    let repair = admin::Repair {
         node: app.config.node.clone(),
         period_ms: app.config.anti_entropy.period_ms,
         busy: app.anti_entropy.is_busy(),
@@ -266,7 +266,8 @@ pub async fn repair(State(app): State<Arc<App>>) -> Json {
         unverified,
         doubtful: unverified,
         partitions: partitions.collect(),
-    })
+    };
+    as_json(&admin::FullRepair { repair, incomplete: app.replica.incomplete() })
 }
 
 /// `GET /v1/cluster/ring`: every partition's preference list, and each node's share.

@@ -290,6 +290,8 @@ const MEMBERSHIP: &[Bug] = &[
 
 const RINGS: &[Bug] = &[
     ("restored-voters-never-close-the-ring", "a change stays open if most voters lose their disks"),
+    ("status-ignores-backlogs", "the status is well although writes do not reach a node"),
+    ("may-stop-ignores-backlogs", "`may-stop` counts a replica that writes do not reach"),
     ("may-stop-ignores-down-nodes", "`may-stop` counts the replicas of nodes that are down"),
     ("may-stop-ignores-full-disks", "`may-stop` counts the replicas of nodes that take no writes"),
     ("replace-keeps-the-old-node", "`--replace` only lets the new node join"),

@@ -121,6 +121,8 @@ struct Comparison {
     failures: u32,
     /// The other side is unverified too, and has sent all that it may send in this exchange.
     is_withheld: bool,
+    /// When the first exchange since the last success got no response.
+    broken_at: Option<Instant>,
     /// End of the last exchange that succeeded.
     done_at: Option<Instant>,
 }
@@ -279,6 +281,7 @@ impl Schedule {
                     running: false,
                     failures: 0,
                     is_withheld: false,
+                    broken_at: None,
                     done_at: None,
                 };
                 comparisons.insert((partition, other.0), comparison);
@@ -458,6 +461,21 @@ impl Schedule {
         }
     }
 
+    /// Notes that a request of the exchange of `partition` got no response from `with`.
+    #[doc(hidden)]
+    pub fn note_broken(&mut self, now: Instant, partition: u32, with: NodeIndex) {
+        if let Some(comparison) = self.comparisons.get_mut(&(partition, with.0)) {
+            comparison.broken_at.get_or_insert(now);
+        }
+    }
+
+    /// The other side of each such exchange that has not succeeded since, and when it broke.
+    #[doc(hidden)]
+    pub fn broken(&self) -> impl Iterator<Item = (NodeIndex, Instant)> + '_ {
+        let ours = self.comparisons.iter().filter(|(_, comparison)| comparison.is_ours());
+        ours.filter_map(|((_, with), comparison)| Some((NodeIndex(*with), comparison.broken_at?)))
+    }
+
     /// Records the end of an exchange.
     pub fn finished(&mut self, now: Instant, ended: Ended) {
         let key = (ended.partition, ended.with.0);
@@ -487,6 +505,7 @@ impl Schedule {
         };
         comparison.failures = 0;
         comparison.is_withheld = false;
+        comparison.broken_at = None;
         comparison.done_at = Some(now);
         let completes = ended.thorough && ended.resets == self.resets;
         if comparison.reason == Reason::Incomplete && !completes {

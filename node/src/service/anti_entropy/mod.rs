@@ -316,6 +316,16 @@ impl AntiEntropy {
                 .is_busy(|node| scheduler::is_expected(&self.shared, node, now))
     }
 
+    /// The nodes with which an exchange broke and has not succeeded since, and the earliest time.
+    pub(super) fn broken(&self) -> BTreeMap<NodeIndex, Instant> {
+        let mut earliest = BTreeMap::new();
+        for (with, at) in self.shared.schedule().broken() {
+            let known = earliest.entry(with).or_insert(at);
+            *known = at.min(*known);
+        }
+        earliest
+    }
+
     /// The home partitions that are unverified.
     pub fn unverified(&self) -> Vec<u32> {
         scheduler::unverified(&self.shared.replica).into_iter().collect()

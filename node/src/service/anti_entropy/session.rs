@@ -149,7 +149,20 @@ impl Session {
 
     fn fail(&self, partitions: &[u32], error: &SessionError) {
         tracing::debug!(with = self.with.0, %error, "roots were not compared");
-        partitions.iter().for_each(|partition| self.end(*partition, Outcome::Failed));
+        for partition in partitions {
+            self.note_if_broken(*partition, error);
+            self.end(*partition, Outcome::Failed);
+        }
+    }
+
+    /// Tells the schedule if one of its exchanges has failed on the network.
+    fn note_if_broken(&self, partition: u32, error: &SessionError) {
+        let is_scheduled = self.resets.is_some() && self.equal.is_none();
+        if is_scheduled
+            && matches!(error, SessionError::Call(CallError::Deadline | CallError::Lost(_)))
+        {
+            self.shared.schedule().note_broken(time::now(), partition, self.with);
+        }
     }
 
     /// True if this copy must wait for keys that an unverified one has held back. That one sends
@@ -233,6 +246,7 @@ impl Session {
             Err(error) => {
                 tracing::debug!(partition, with = self.with.0, %error, "an exchange ended early");
                 event::ExchangeFailed { partition, with: self.with }.note();
+                self.note_if_broken(partition, &error);
                 Outcome::Failed
             }
         };

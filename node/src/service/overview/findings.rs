@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use super::{Node, Quorums, State};
 use crate::domain::membership::Health;
+use crate::runtime::mutant;
+use crate::service::ring::condition::OVERDUE;
 use crate::service::worker::listed;
 
 /// How long data of a changing ring may not move before that is a finding.
 const STANDS_STILL: Duration = Duration::from_secs(60);
 
-/// How old hints for a member may be that has been up for as long.
-const HINTS_OLD: Duration = Duration::from_secs(10 * 60);
+/// How old the hints for a whole datacenter may be. Their rate on the WAN is limited.
+const REMOTE_HINTS_OLD: Duration = Duration::from_secs(60);
 
 /// How long one node may not hear another one before that is a finding. Nodes hear of a restart one
 /// after the other.
@@ -152,26 +154,30 @@ fn standing_change(state: &State) -> Option<Finding> {
 
 fn old_hints(state: &State) -> Vec<Finding> {
     // The owner of a hint is a member, or a whole datacenter.
-    let up_for = |owner: &str| {
+    let is_up = |owner: &str| {
         let is_owner = |node: &&Node| match owner.strip_prefix('@') {
             Some(datacenter) => node.holds_data && *node.datacenter == *datacenter,
             None => *node.name == *owner,
         };
-        let owners = state.nodes.iter().filter(is_owner).filter(|node| !node.is_away());
-        owners.filter_map(|node| node.since).max()
+        state.nodes.iter().filter(is_owner).any(|node| !node.is_away())
     };
     let mut found = Vec::new();
     for node in &state.nodes {
         for kept in node.report().map(|report| &report.hints[..]).unwrap_or_default() {
             let age = Duration::from_millis(kept.oldest_ms);
-            if age < HINTS_OLD || up_for(&kept.owner).is_none_or(|time| time < HINTS_OLD) {
+            let limit = if kept.owner.starts_with('@') { REMOTE_HINTS_OLD } else { OVERDUE };
+            if age < limit || !is_up(&kept.owner) || mutant("status-ignores-backlogs") {
                 continue;
             }
             let owner = kept.owner.trim_start_matches('@');
             found.push(Finding {
                 what: format!("Writes for {owner} still wait on {}, though it is up", node.name),
                 since: Some(age),
-                todo: format!("`starling status` with the address of {} says why.", node.name),
+                todo: format!(
+                    "After an outage this ends by itself. `starling status` with the address of {} \
+                     shows the progress. If there is none, check the MTU between them.",
+                    node.name
+                ),
             });
         }
     }

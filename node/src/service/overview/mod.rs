@@ -14,6 +14,7 @@
 mod clocks;
 mod findings;
 mod majorities;
+mod network;
 mod quarantine;
 mod report;
 mod traffic;
@@ -25,6 +26,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 pub use self::findings::Finding;
+use self::network::Network;
 use self::quarantine::{FullReport, Quarantined};
 pub use self::report::{Doubt, KeptHints, Report};
 pub use self::traffic::Traffic;
@@ -183,6 +185,15 @@ pub struct Look {
     moved: Moved,
 }
 
+/// The parts of a report that [`Report`] has no fields for.
+#[derive(Default, serde::Deserialize)]
+struct Details {
+    #[serde(flatten)]
+    quarantined: Quarantined,
+    #[serde(flatten)]
+    network: Network,
+}
+
 /// How far the change of the ring is, and since when.
 #[derive(Clone, Copy, Debug)]
 struct Moved {
@@ -276,7 +287,7 @@ impl Observer {
                 node.answer = Answer::Report(Box::new(report.clone()));
             }
         }
-        let nodes = nodes.into_iter().map(|node| (node, Quarantined::default())).collect();
+        let nodes = nodes.into_iter().map(|node| (node, Details::default())).collect();
         self.sum_up(&view, nodes, time::now(), before)
     }
 
@@ -284,12 +295,12 @@ impl Observer {
     fn sum_up(
         &self,
         view: &View,
-        mut told: Vec<(Node, Quarantined)>,
+        mut told: Vec<(Node, Details)>,
         taken_at: Instant,
         before: Option<&Look>,
     ) -> Look {
         told.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
-        let (mut nodes, quarantined): (Vec<Node>, Vec<Quarantined>) = told.into_iter().unzip();
+        let (mut nodes, details): (Vec<Node>, Vec<Details>) = told.into_iter().unzip();
         if let Some(Look { overview, .. }) = before {
             let time = taken_at.since(overview.taken_at);
             nodes.iter_mut().for_each(|node| add_traffic(node, overview, time));
@@ -317,8 +328,9 @@ impl Observer {
             findings.splice(at..at, majorities::finding(view.ring(), &state.nodes));
         }
         findings.extend(clocks::findings(&self.cluster, &state.nodes));
-        for (node, quarantined) in state.nodes.iter().zip(quarantined) {
-            findings.extend(quarantined.findings(&node.name));
+        for (node, details) in state.nodes.iter().zip(details) {
+            findings.extend(details.network.findings(&node.name));
+            findings.extend(details.quarantined.findings(&node.name));
         }
         Look { overview: Arc::new(Overview { taken_at, state, findings }), moved }
     }
@@ -356,16 +368,17 @@ impl Observer {
     }
 
     /// Asks `node` for its report.
-    async fn ask(&self, view: &View, mut node: Node) -> (Node, Quarantined) {
+    async fn ask(&self, view: &View, mut node: Node) -> (Node, Details) {
         let Some(peer) = self.cluster.peer_called(&node.name) else {
             node.answer = Answer::Report(Box::new(self.report()));
-            return (node, self.quarantined());
+            let network = Network { stuck_links: self.ring.stuck_links() };
+            return (node, Details { quarantined: self.quarantined(), network });
         };
-        let mut quarantined = Quarantined::default();
+        let mut details = Details::default();
         match node.health {
             Health::Up | Health::Suspect => {}
             Health::Unknown | Health::Unreachable | Health::Down | Health::Stopped => {
-                return (node, quarantined);
+                return (node, details);
             }
         }
         let datacenter = view.ring().record().datacenter(&node.datacenter);
@@ -376,7 +389,7 @@ impl Observer {
         node.answer = match answer {
             Ok(None) => Answer::Earlier,
             Ok(Some(report)) => {
-                quarantined = serde_json::from_slice(&report).unwrap_or_default();
+                details = serde_json::from_slice(&report).unwrap_or_default();
                 Report::from_json(&report).map_or(Answer::Earlier, |r| Answer::Report(Box::new(r)))
             }
             Err(error) => {
@@ -388,7 +401,7 @@ impl Observer {
                 Answer::None
             }
         };
-        (node, quarantined)
+        (node, details)
     }
 
     /// Counts the partitions that have too few copies at nodes that answer, or just enough.

@@ -39,7 +39,7 @@ impl Replica {
     }
 
     /// The partitions that serve reads, and may lack the writes of a replica that was away.
-    pub(in crate::service) fn incomplete(&self) -> Vec<u32> {
+    pub(crate) fn incomplete(&self) -> Vec<u32> {
         let mut partitions: Vec<u32> = self.engine.incomplete().iter().copied().collect();
         partitions
             .retain(|at| *at < self.partitions.count() && self.state_of(*at).may(Duty::Serve));

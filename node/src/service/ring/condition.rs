@@ -1,4 +1,4 @@
-//! What may keep a node from doing its part in the ring: its disk, or that it is about to stop.
+//! What may keep a node from doing its part in the ring: its disk, its links, or a stop.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -7,9 +7,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{ANSWER_WITHIN, RingKeeper};
+use crate::domain::membership::Health;
 use crate::rpc::message::GetReport;
 use crate::runtime::{fs, mutant, time};
 use crate::service::calls;
+use crate::service::overview::KeptHints;
 
 /// A disk that hangs must not hold up the report.
 const SPACE_WITHIN: Duration = Duration::from_millis(200);
@@ -17,7 +19,10 @@ const SPACE_WITHIN: Duration = Duration::from_millis(200);
 /// A disk with less room counts as full, although its log has not failed yet.
 const FULL_BELOW_BYTES: u64 = 1 << 20;
 
-/// The fields of a node's report that are about its disk and its process.
+/// Replication that has not completed after this time is reported.
+pub(crate) const OVERDUE: Duration = Duration::from_secs(5);
+
+/// The fields of a node's report that are about its disk, its links and its process.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Condition {
@@ -28,6 +33,11 @@ pub(crate) struct Condition {
     pub(crate) free_bytes: Option<u64>,
     /// It got SIGTERM, and lingers.
     pub(crate) is_stopping: bool,
+    /// The hints that it keeps. The report has this field already.
+    #[serde(skip_serializing)]
+    pub(crate) hints: Vec<KeptHints>,
+    /// See [`RingKeeper::stuck_links`].
+    pub(crate) stuck_links: BTreeMap<String, u64>,
 }
 
 impl Condition {
@@ -72,7 +82,38 @@ impl RingKeeper {
             log_stalled: self.replica.engine().stats().stalled.map(|reason| reason.to_string()),
             free_bytes: space.ok().and_then(Result::ok).map(|space| space.free),
             is_stopping: self.is_stopping.load(Ordering::Relaxed),
+            hints: self.kept_hints(),
+            stuck_links: self.stuck_links(),
         }
+    }
+
+    /// The hints for each owner.
+    fn kept_hints(&self) -> Vec<KeptHints> {
+        let engine = self.replica.engine();
+        let kept = engine.hint_owners().into_iter().map(|kept| KeptHints {
+            owner: kept.owner.to_string(),
+            count: kept.count,
+            oldest_ms: engine.hint_now_ms().saturating_sub(kept.oldest_ms),
+        });
+        kept.collect()
+    }
+
+    /// The storage nodes that are up, and with which this one completes no handshake or no
+    /// anti-entropy exchange. Each has the time for which that has been so, in ms.
+    pub(crate) fn stuck_links(&self) -> BTreeMap<String, u64> {
+        let (view, broken, now) = (self.view(), self.anti_entropy.broken(), time::now());
+        let mut stuck = BTreeMap::new();
+        for node in view.owners() {
+            let lost = view.peer(node).filter(|peer| !peer.is_usable() && !peer.is_pending());
+            let times = [lost.map(|peer| peer.status().since), broken.get(&node).copied()];
+            let Some(since) = times.into_iter().flatten().min() else { continue };
+            let Some(member) = self.gossip.member(view.name(node)) else { continue };
+            let time = now.since(since.max(member.since));
+            if member.health == Health::Up && time >= OVERDUE {
+                stuck.insert(view.name(node).to_owned(), time.as_millis() as u64);
+            }
+        }
+        stuck
     }
 
     /// The conditions of those of the nodes called `names` that respond.

@@ -1,14 +1,15 @@
 //! Says whether a node may be stopped without harm to clients, such as before its machine restarts.
 //!
 //! It may if each of its partitions keeps enough other replicas that are up, are complete and take
-//! writes. A replica that is moving counts only if that is true of every node that may hold it.
+//! writes. Replication to them must complete: small messages can pass where values do not.
+//! A replica that is moving counts only if that is true of every node that may hold it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join;
 
 use super::RingKeeper;
-use super::condition::Condition;
+use super::condition::{Condition, OVERDUE};
 use crate::domain::quorum::{Level, Need, Slots};
 use crate::domain::register::tally::majorities;
 use crate::domain::ring::{DatacenterId, PartitionId, Ring, RingNumber};
@@ -61,9 +62,11 @@ impl RingKeeper {
         if let Some(reason) = why_outdated(own, newest) {
             return Some(vec![reason]);
         }
+        let mut lagging = lagging(&conditions, name);
         for (other, moves) in all.into_iter().filter(|(other, _)| other != name) {
             let unverified = moves.map(|moves| moves.unverified);
-            let Some(why) = why_missing(unverified, conditions.remove(&other)) else { continue };
+            let why = why_missing(unverified, conditions.remove(&other));
+            let Some(why) = why.or(lagging.remove(&other)) else { continue };
             let counts = !mutant("may-stop-ignores-down-nodes");
             missing.extend(view.ring().index_of(&other).filter(|_| counts));
             reasons.push(format!("{other} {why}"));
@@ -102,6 +105,23 @@ fn why_outdated(own: RingNumber, newest: Option<RingNumber>) -> Option<String> {
     Some(format!("the node that was asked lacks ring {newer}: try again, or ask another one"))
 }
 
+/// The nodes to which replication does not complete, each with the reason. Stuck links of the node
+/// that is `stopping` do not count: it may be the cause.
+fn lagging(conditions: &BTreeMap<String, Condition>, stopping: &str) -> BTreeMap<String, String> {
+    let mut found = BTreeMap::new();
+    for (name, condition) in conditions.iter().filter(|_| !mutant("may-stop-ignores-backlogs")) {
+        for other in condition.stuck_links.keys().filter(|_| name != stopping) {
+            found.insert(other.clone(), format!("cannot exchange data with {name}"));
+        }
+        for kept in &condition.hints {
+            if u128::from(kept.oldest_ms) >= OVERDUE.as_millis() {
+                found.insert(kept.owner.clone(), format!("lacks writes that wait on {name}"));
+            }
+        }
+    }
+    found
+}
+
 /// Why a node does not count as a replica, by its two reports. `None`: it counts.
 fn why_missing(unverified: Option<u32>, condition: Option<Condition>) -> Option<String> {
     let Some((unverified, condition)) = unverified.zip(condition) else {
@@ -132,6 +152,27 @@ mod tests {
             (Some(2), with(None), Some("still compares 2 partitions with others")),
         ] {
             assert_eq!(why_missing(unverified, condition).as_deref(), expected);
+        }
+    }
+
+    #[test]
+    fn a_node_lags_with_overdue_hints_or_a_stuck_link_to_one_that_stays() {
+        for (report, stopping, expected) in [
+            (r#"{"hints":[{"owner":"n3","oldest_ms":4999}]}"#, "n2", None),
+            (
+                r#"{"hints":[{"owner":"n3","oldest_ms":5000}]}"#,
+                "n1",
+                Some("lacks writes that wait on n1"),
+            ),
+            (r#"{"stuck_links":{"n3":5000}}"#, "n2", Some("cannot exchange data with n1")),
+            (r#"{"stuck_links":{"n3":5000}}"#, "n1", None),
+        ] {
+            let conditions = [("n1".to_owned(), serde_json::from_str(report).unwrap())].into();
+            assert_eq!(
+                lagging(&conditions, stopping).remove("n3").as_deref(),
+                expected,
+                "{report}"
+            );
         }
     }
 

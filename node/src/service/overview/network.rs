@@ -1,0 +1,35 @@
+//! The part of a node's report that is about the network, and the findings about it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::Finding;
+use crate::runtime::mutant;
+use crate::service::worker::listed;
+
+/// What is wrong between one node and others. Earlier releases send none of it.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Network {
+    /// The live nodes with which it cannot exchange data, and for how many ms.
+    pub(super) stuck_links: BTreeMap<String, u64>,
+}
+
+impl Network {
+    /// The findings about the node called `name`.
+    pub(super) fn findings(&self, name: &str) -> Vec<Finding> {
+        let mut found = Vec::new();
+        let others: Vec<&str> = self.stuck_links.keys().map(String::as_str).collect();
+        if !others.is_empty() && !mutant("status-ignores-backlogs") {
+            found.push(Finding {
+                what: format!("{name} hears {}, but cannot exchange data", listed(&others)),
+                since: self.stuck_links.values().max().copied().map(Duration::from_millis),
+                todo: "Small packets pass. Check the MTU and the firewall for TCP between them."
+                    .to_owned(),
+            });
+        }
+        found
+    }
+}
