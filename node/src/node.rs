@@ -33,7 +33,7 @@ use rand::RngCore;
 use crate::config::{self, Config};
 use crate::domain::access::secret::Secret;
 use crate::domain::formats::FormatLevel;
-use crate::domain::membership::{self, JoinState, Machine, MemberInfo, Rule};
+use crate::domain::membership::{self, ClusterId, JoinState, Machine, MemberInfo, Rule};
 use crate::domain::policy::Policies;
 use crate::domain::recovery::Evidence;
 use crate::domain::ring::handover::Holding;
@@ -53,6 +53,7 @@ use crate::service::cluster::{Cluster, View};
 use crate::service::coordinator::{Coordinator, Timeouts};
 use crate::service::founding::{self, FoundingError};
 use crate::service::generation::{Generation, RaiseEvery};
+use crate::service::gossip::cluster_id::IdKeeper;
 use crate::service::gossip::{Gossip, own_address};
 use crate::service::governor::{Governor, Rates};
 use crate::service::hints::{self, Handoff};
@@ -149,7 +150,7 @@ pub struct Node {
     http: Server,
     rpc: RpcServer,
     peers: Peers,
-    /// Saves addresses and generations of members, and runs the recovery of the data folder.
+    /// Saves the members and the cluster id, and runs the recovery of the data folder.
     roster: task::JoinHandle<()>,
     drain: Duration,
 }
@@ -191,13 +192,21 @@ impl Node {
     ) -> Result<Self, StartError> {
         let recorded_ring = founding::recorded_ring(&config).await?;
         let policies = policies::Start::find(&config, &engine, recorded_ring.is_some()).await;
-        let policies = policies.map_err(|source| StartError::Storage {
-            path: config.data.display().to_string(),
-            source,
-        })?;
+        let unreadable =
+            |source| StartError::Storage { path: config.data.display().to_string(), source };
+        let policies = policies.map_err(unreadable)?;
+        let mut id_keeper = IdKeeper::load(&config, &engine).await.map_err(unreadable)?;
         let rpc_listener = listen("rpc", &config.rpc).await?;
         let known = recorded_ring.as_ref().map(|state| state.record.number);
-        let gossip = start_gossip(&config, &engine, &rpc_listener, secrets.clone(), known).await?;
+        let gossip = start_gossip(
+            &config,
+            &engine,
+            &rpc_listener,
+            secrets.clone(),
+            known,
+            id_keeper.first(),
+        )
+        .await?;
         let metrics = Arc::new(Metrics::default());
         let tls = secrets.encryption(&config)?;
         let local = policies.introduce(local_info(&config, &engine, &gossip)).with_tls(tls.clone());
@@ -219,8 +228,14 @@ impl Node {
         let local = policies.introduce(local_info(&config, &engine, &gossip)).with_tls(tls);
         roster::recall(&config.data, &local).await?;
         let peers = Peers::start(&local, Vec::new(), peer_options(&config));
+        let is_fresh =
+            recorded_ring.as_ref().is_none_or(|ring| ring.folder != engine.identity().node);
         let RingState { record, acceptor, holdings, .. } =
             founding::find_ring(&config, &engine, &gossip, &peers, recorded_ring).await?;
+        if is_fresh {
+            gossip.note_fresh_start();
+        }
+        id_keeper.save(gossip.cluster_id()).await;
         let ring = Ring::new(record).with_catalog(founding::recorded_catalog(&config).await?);
         unverify_foreign(&engine, &ring, &holdings).await?;
         load_watermarks(&config, &engine, &ring).await?;
@@ -267,10 +282,11 @@ impl Node {
         let drain = Duration::from_millis(config.timeouts.drain_ms);
         let serving = Stage::Serving(background.ring.clone(), local.clone());
         let recovery = Recovery::new(&engine, &gossip, serving).follow();
+        let cluster_id = id_keeper.follow(gossip.clone(), cluster.clone());
         let remember = move |seen| local.remember(seen);
         let roster =
             roster::follow_and_tell(config.data.clone(), cluster, gossip.clone(), remember);
-        let roster = task::spawn(future::join(roster, recovery).map(drop));
+        let roster = task::spawn(future::join3(roster, recovery, cluster_id).map(drop));
         let app =
             Arc::new(App::new(config, coordinator, replica, gossip, background, metrics, secrets));
         drop(seed_check);
@@ -345,6 +361,7 @@ async fn start_gossip(
     listener: &TcpListener,
     secrets: CurrentSecrets,
     ring: Option<RingNumber>,
+    cluster_id: Option<ClusterId>,
 ) -> Result<Gossip, StartError> {
     let no_address =
         |source| StartError::Listen { what: "gossip", address: config.rpc.clone(), source };
@@ -356,6 +373,9 @@ async fn start_gossip(
     // From the first datagram on: a node on an empty folder must not take the cluster for new.
     if let Some(ring) = ring.filter(|_| !mutant("starting-node-hides-its-ring")) {
         machine.set_ring(ring, time::now());
+    }
+    if let Some(id) = cluster_id {
+        machine.set_cluster_id(id);
     }
     for member in remembered {
         machine.remember(member);

@@ -3,6 +3,16 @@
 use std::collections::BTreeMap;
 
 bodies! {
+    /// The members as one node sees them, and the id of their cluster.
+    #[doc(hidden)]
+    pub struct FullCluster {
+        /// The members, and the node itself.
+        #[serde(flatten)]
+        pub cluster: Cluster,
+        /// The id that keeps clusters of one name apart; null until there is one.
+        pub cluster_id: Option<String>,
+    }
+
     /// The members and their health, and this node's storage.
     pub struct Cluster {
         /// The name of the cluster.

@@ -28,7 +28,7 @@ pub fn all() -> Map<String, Value> {
         ("Results", response::<data::Results>()),
         ("Export", response::<bulk::Export>()),
         ("Imported", response::<bulk::Imported>()),
-        ("Cluster", response::<cluster::Cluster>()),
+        ("Cluster", response::<cluster::FullCluster>()),
         ("Ring", response::<cluster::Ring>()),
         ("Place", response::<cluster::Place>()),
         ("Hints", response::<cluster::Hints>()),

@@ -43,9 +43,12 @@ impl FormatLevel {
     /// carry their sender's clock.
     #[doc(hidden)]
     pub const CATALOG: Self = Self(3);
+    /// Gossip and handshakes may carry the [id of the cluster](super::membership::ClusterId).
+    #[doc(hidden)]
+    pub const CLUSTER_ID: Self = Self(4);
     /// The level of this program.
     #[doc(hidden)]
-    pub const CURRENT: Self = Self::CATALOG;
+    pub const CURRENT: Self = Self::CLUSTER_ID;
 
     /// Returns a process nonce that announces this level.
     #[doc(hidden)]

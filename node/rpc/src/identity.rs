@@ -24,6 +24,8 @@ use super::lock;
 use crate::terms::PolicyTerms;
 use crate::tls::Tls;
 use starling_domain::causality::NodeId;
+use starling_domain::formats::FormatLevel;
+use starling_domain::membership::ClusterId;
 use starling_runtime::rng;
 
 /// Limit of the names, and of the ids, that are remembered.
@@ -54,6 +56,15 @@ impl Sighting {
 pub trait Directory: Send + Sync {
     /// The last address of the member `name`.
     fn address(&self, name: &str) -> Option<SocketAddr>;
+
+    /// The format level of its last process.
+    fn level(&self, name: &str) -> Option<FormatLevel>;
+
+    /// The id of this node's cluster; `None`: it has none yet.
+    fn cluster_id(&self) -> Option<ClusterId>;
+
+    /// True if a connection with this process may go on, although only one side has an id.
+    fn vouches_for(&self, name: &str, seen: &Sighting) -> bool;
 }
 
 /// The identity of this process, and the peers that it has met. Clones share the latter.

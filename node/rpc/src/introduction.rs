@@ -10,6 +10,9 @@
 //! So a wrong address in a configuration file, a node of another cluster on a reused address, or a
 //! node of another version shows on both sides before the first request.
 //!
+//! The cluster id follows the other fields, unless the receiver runs an earlier release. That would
+//! refuse the frame.
+//!
 //! Nodes with different conflict policies must not exchange data: one would drop values that the
 //! other keeps, and between them a key could lose every value. The module `terms` says when they
 //! refuse each other.
@@ -27,6 +30,9 @@ use super::frame::{self, FrameError, FrameReader, Kind, VERSION};
 use super::identity::{LocalInfo, PeerInfo, Sighting};
 use starling_domain::causality::NodeId;
 use starling_domain::codec::{DecodeError, Decoder, Encode};
+use starling_domain::formats::FormatLevel;
+use starling_domain::membership::ClusterId;
+use starling_runtime::mutant;
 
 /// The longest cluster or member name, in bytes.
 pub const NAME_BYTES_MAX: usize = 255;
@@ -150,7 +156,9 @@ pub(super) async fn call<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<PeerInfo, HandshakeError> {
     let newest = |seen: Sighting| local.newest_of(seen.node);
     let hello = introduction(local, to, local.last_seen(to).and_then(newest));
-    send(stream, Kind::Hello, |out| hello.encode(out)).await?;
+    let level = local.directory.as_ref().and_then(|members| members.level(to));
+    let id = id_for(local, level.unwrap_or(FormatLevel::CURRENT));
+    send(stream, Kind::Hello, |out| hello.encode_with(id, out)).await?;
     let (kind, payload) = receive(stream, frames).await?;
     match kind {
         Kind::Welcome => {}
@@ -161,11 +169,13 @@ pub(super) async fn call<S: AsyncRead + AsyncWrite + Unpin>(
             return Err(HandshakeError::Unexpected(kind));
         }
     }
-    let other = Introduction::decode(&payload)?;
+    let (other, their_id) = Introduction::decode_with_id(&payload)?;
     let refusal = if other.cluster != local.cluster() {
         HandshakeRefusal::OtherCluster { cluster: other.cluster }
     } else if other.name != to {
         HandshakeRefusal::OtherMember { name: other.name }
+    } else if let Some(refusal) = refusal_by_id(local, &other, their_id, their_id) {
+        refusal
     } else if !local.terms().accepts(local.policies(), &other.sighting, other.policies) {
         HandshakeRefusal::OtherPolicies
     } else {
@@ -190,11 +200,13 @@ pub(super) async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
     admit: impl FnOnce(&str, &Sighting) -> Result<(), HandshakeRefusal>,
 ) -> Result<PeerInfo, HandshakeError> {
     let hello = match receive(stream, frames).await {
-        Ok((Kind::Hello, payload)) => Introduction::decode(&payload).map_err(HandshakeError::from),
+        Ok((Kind::Hello, payload)) => {
+            Introduction::decode_with_id(&payload).map_err(HandshakeError::from)
+        }
         Ok((kind, _)) => Err(HandshakeError::Unexpected(kind)),
         Err(error) => Err(error),
     };
-    let other = match hello {
+    let (other, their_id) = match hello {
         Ok(other) => other,
         Err(error @ (HandshakeError::Io(_) | HandshakeError::Closed)) => return Err(error),
         Err(error) => {
@@ -207,11 +219,14 @@ pub(super) async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
             return Err(error);
         }
     };
+    let own_id = id_for(local, FormatLevel::of_nonce(other.sighting.process));
     let policies = local.terms().welcome(local.policies(), &other.sighting, other.policies);
     let refusal = if other.cluster != local.cluster() {
         Some(HandshakeRefusal::OtherCluster { cluster: local.cluster().to_owned() })
     } else if other.to != local.name() {
         Some(HandshakeRefusal::OtherMember { name: local.name().to_owned() })
+    } else if let Some(refusal) = refusal_by_id(local, &other, their_id, own_id) {
+        Some(refusal)
     } else if policies.is_none() {
         Some(HandshakeRefusal::OtherPolicies)
     } else {
@@ -228,8 +243,36 @@ pub(super) async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
     local.terms().note(&other.name, other.policies != local.policies());
     let mut welcome = introduction(local, KNOWS_WATCH, local.newest_of(other.sighting.node));
     welcome.policies = policies.unwrap_or(welcome.policies);
-    send(stream, Kind::Welcome, |out| welcome.encode(out)).await?;
+    send(stream, Kind::Welcome, |out| welcome.encode_with(own_id, out)).await?;
     Ok(met(local, other, addr))
+}
+
+/// The cluster id that is sent to a peer of this `level`.
+fn id_for(local: &LocalInfo, level: FormatLevel) -> Option<ClusterId> {
+    local.directory.as_ref()?.cluster_id().filter(|_| level >= FormatLevel::CLUSTER_ID)
+}
+
+/// Why `other`, which has sent the id `theirs`, is refused. A refusal names the `called` side's id.
+fn refusal_by_id(
+    local: &LocalInfo,
+    other: &Introduction,
+    theirs: Option<ClusterId>,
+    called: Option<ClusterId>,
+) -> Option<HandshakeRefusal> {
+    let members = local.directory.as_ref()?;
+    let own = members.cluster_id();
+    if own == theirs
+        || mutant("cluster-id-is-ignored")
+        || mutant("handshake-ignores-the-cluster-id")
+    {
+        None
+    } else if let (Some(_), Some(_), Some(id)) = (own, theirs, called) {
+        Some(HandshakeRefusal::OtherCluster { cluster: format!("{} (id {id})", local.cluster()) })
+    } else {
+        // Gossip is about to bring the id, if both are of one cluster.
+        let is_member = members.vouches_for(&other.name, &other.sighting);
+        (!is_member).then_some(HandshakeRefusal::UnknownMember)
+    }
 }
 
 fn older_folder() -> HandshakeError {
@@ -304,7 +347,19 @@ impl Introduction {
         out.put_u64(self.policies);
     }
 
+    fn encode_with(&self, id: Option<ClusterId>, out: &mut Vec<u8>) {
+        self.encode(out);
+        if let Some(id) = id {
+            out.put_u64(id.0);
+        }
+    }
+
+    #[cfg(any(test, fuzzing))]
     pub(super) fn decode(payload: &[u8]) -> Result<Self, DecodeError> {
+        Ok(Self::decode_with_id(payload)?.0)
+    }
+
+    fn decode_with_id(payload: &[u8]) -> Result<(Self, Option<ClusterId>), DecodeError> {
         let mut from = Decoder::new(payload);
         let cluster = name(&mut from, "cluster name")?;
         let sender = name(&mut from, "member name")?;
@@ -316,8 +371,9 @@ impl Introduction {
             _ => return Err(DecodeError::Invalid("sighting")),
         };
         let policies = from.u64("policies")?;
+        let id = if from.remaining() > 0 { Some(ClusterId(from.u64("cluster id")?)) } else { None };
         from.finish()?;
-        Ok(Self { cluster, name: sender, to, sighting, saw_you, policies })
+        Ok((Self { cluster, name: sender, to, sighting, saw_you, policies }, id))
     }
 }
 

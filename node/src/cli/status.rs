@@ -8,7 +8,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use starling_api::cluster::{Cluster, Hints, Member, Transition, Work, Worker};
+use starling_api::cluster::{Cluster, FullCluster, Hints, Member, Transition, Work, Worker};
 use starling_api::overview::Overview;
 
 use super::datacenters::{are_several, copies_in};
@@ -48,9 +48,12 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         print_bytes(&[answer.body.trim_ascii_end(), b"\n"].concat())?;
         return Ok(Exit::Ok);
     }
-    let cluster: Cluster = serde_json::from_slice(&answer.body).map_err(|error| {
-        Failure::unavailable(format!("{doing}: unexpected response: {error}; see it with --json"))
-    })?;
+    let FullCluster { cluster, cluster_id } =
+        serde_json::from_slice(&answer.body).map_err(|error| {
+            Failure::unavailable(format!(
+                "{doing}: unexpected response: {error}; see it with --json"
+            ))
+        })?;
     let hints: Hints = detail(&args.node, "/v1/cluster/hints");
     let work: Work = detail(&args.node, "/v1/cluster/work");
     let overview: Overview = detail(&args.node, "/v1/cluster/overview");
@@ -58,7 +61,8 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         print(&(paragraph(&sentence, "") + "\n"))?;
     }
     let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    print(&(page(&cluster, &hints, colours) + &background_work(&work.workers)))?;
+    let id = cluster_id.map(|id| paragraph(&format!("cluster id {id}"), "")).unwrap_or_default();
+    print(&(page(&cluster, &hints, colours) + &id + &background_work(&work.workers)))?;
     Ok(Exit::Ok)
 }
 

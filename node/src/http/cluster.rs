@@ -82,7 +82,7 @@ pub async fn members(State(app): State<Arc<App>>) -> Json {
         }
     }
     let (unverified, partitions) = app.anti_entropy.progress();
-    as_json(&api::Cluster {
+    let cluster = api::Cluster {
         cluster: app.config.cluster.clone(),
         node: app.config.node.clone(),
         id: identity.node.to_string(),
@@ -115,7 +115,9 @@ pub async fn members(State(app): State<Arc<App>>) -> Json {
         },
         requests_in_flight: app.in_flight() as u64,
         transition: app.transition.as_ref().map(|transition| transition.status(&app)),
-    })
+    };
+    let cluster_id = app.gossip.cluster_id().map(|id| id.to_string());
+    as_json(&api::FullCluster { cluster, cluster_id })
 }
 
 fn member(app: &App, view: &View) -> api::Member {

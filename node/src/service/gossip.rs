@@ -14,6 +14,7 @@
 //! All state is in the machine, behind one lock. The lock is held for one datagram or tick, and
 //! never across an await.
 
+pub(crate) mod cluster_id;
 mod directory;
 mod lookups;
 pub(crate) mod own_address;

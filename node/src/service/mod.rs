@@ -18,7 +18,7 @@
 //! | which partitions vote in linearizable buckets | [`replica`] |
 //! | commands that wait for a register; ballots that go on | [`coordinator`] |
 //! | connections to peers; their clocks | [`rpc`](crate::rpc) |
-//! | members, heartbeats, suspicions | [`gossip`] |
+//! | members, heartbeats, suspicions, the cluster id | [`gossip`] |
 //! | the ring and the health of its members, as requests see them | [`cluster`] |
 //! | the secret file, as it was read last | [`secrets`] |
 //! | the ring file: the ring, what this node holds of it, its vote | [`ring`] |

@@ -136,7 +136,9 @@ async fn reason(seed: &Seed, local: &LocalInfo) -> String {
     };
     match (seed.dropped, first) {
         (Some(DropReason::OtherCluster), _) => {
-            "the node there is of another cluster: compare `cluster` in both files".to_owned()
+            "the node there is of another cluster: compare `cluster` in both files, and the \
+             ids in `starling status`"
+                .to_owned()
         }
         (Some(DropReason::OtherSecret), _) => {
             "the node there has another secret_file, or none".to_owned()

@@ -6,6 +6,7 @@
 //!   memtables, sealed ── written ───── table-8.sst         as they were at that moment
 //!   hints ───────────── written ────── log-1.log
 //!   ring ────────────── hard link ────── ring           the ring, and what the node held of it
+//!   cluster ─────────── hard link ────── cluster
 //!   manifest                           manifest-1.log      of its own
 //!   identity                           identity.snapshot   last; without it nothing opens
 //! ```
@@ -32,6 +33,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 
+use super::cluster_file;
 use super::engine::Engine;
 use super::identity::{self, Copied};
 use super::log::append::{Disk, Log, Start};
@@ -167,7 +169,7 @@ async fn prepare(data: &Path, folder: &Path) -> Result<(), CheckpointError> {
         table_number(name).is_some()
             || manifest_number(name).is_some()
             || segment_number(name).is_some()
-            || [identity::MARKER_TEMP, ring_file::FILE].contains(&name)
+            || [identity::MARKER_TEMP, ring_file::FILE, cluster_file::FILE].contains(&name)
     };
     if !entries.iter().all(|entry| !entry.is_dir && unfinished(&entry.name)) {
         return Err(CheckpointError::Exists(folder.to_path_buf()));
@@ -240,7 +242,8 @@ async fn fill(
     let mut manifest = Manifest::new(Disk, folder, copied.folder_id(), found);
     manifest.commit(&[]).await.map_err(disk("write the manifest of", folder))?;
     drop(manifest);
-    link_ring(data, folder).await?;
+    link(data, folder, ring_file::FILE).await?;
+    link(data, folder, cluster_file::FILE).await?;
     fs::sync_dir(folder).await.map_err(disk("sync", folder))?;
     identity::mark(folder, copied).await.map_err(disk("finish", folder))?;
     crate::witness::trust(event::Promise::SNAPSHOT, folder);
@@ -248,10 +251,10 @@ async fn fill(
     Ok(checkpoint)
 }
 
-/// Links the file `ring`, if there is one: engines that are used alone have none.
-async fn link_ring(data: &Path, folder: &Path) -> Result<(), CheckpointError> {
-    let from = data.join(ring_file::FILE);
-    let to = folder.join(ring_file::FILE);
+/// Links the file `name`, if there is one: engines that are used alone have none.
+async fn link(data: &Path, folder: &Path, name: &str) -> Result<(), CheckpointError> {
+    let from = data.join(name);
+    let to = folder.join(name);
     match fs::hard_link(&from, &to).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(CheckpointError::disk("link", &to)(error))

@@ -54,6 +54,7 @@ pub use deprecated::*;
 
 mod backward;
 pub mod checkpoint;
+mod cluster_file;
 mod commits;
 mod compaction;
 mod engine;

@@ -30,6 +30,7 @@ mod leases;
 mod linearizable;
 mod load;
 mod manual;
+mod networks;
 mod page;
 mod paths;
 mod policies;

@@ -86,12 +86,12 @@ impl Processes {
     }
 
     /// Makes `backup` the data directory of a stopped node; `None`: an empty one.
-    fn put_back(&self, at: usize, backup: Option<&Path>) {
+    pub(super) fn put_back(&self, at: usize, backup: Option<&Path>) {
         std::fs::remove_dir_all(self.directory(at)).unwrap();
         backup.inspect(|backup| copy(backup, &self.directory(at)));
     }
 
-    fn snapshot_of(&self, at: usize) -> PathBuf {
+    pub(super) fn snapshot_of(&self, at: usize) -> PathBuf {
         self.command_at(at, "snapshot --name s", Stdio::null());
         let kept = self.folder.path().join(format!("snapshot{at}"));
         copy(&self.directory(at).join("snapshots/s"), &kept);

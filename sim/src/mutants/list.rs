@@ -257,6 +257,9 @@ const TOMBSTONES: &[Bug] = &[
 ];
 
 const MEMBERSHIP: &[Bug] = &[
+    ("cluster-id-is-ignored", "only the names of clusters are compared"),
+    ("handshake-ignores-the-cluster-id", "only gossip refuses another cluster"),
+    ("any-caller-gives-the-cluster-id", "an empty node joins whichever cluster it hears first"),
     ("first-address-is-advertised", "the gossip address is the first one of the node's name"),
     ("names-are-looked-up-once", "gossip keeps what DNS said at the start"),
     ("unheard-owner-is-never-down", "a node that lost `members.json` ignores one that stays dead"),

@@ -36,22 +36,24 @@ pub(super) async fn let_in(plan: &Arc<Scenario>, cluster: &Cluster) -> Vec<Strin
     if !plan.settings.tls || plan.nodes.len() < 2 {
         return Vec::new();
     }
+    // With another directory, the lack of the cluster id alone would get it refused.
+    let Ok(folder) = cluster.node_id(CLAIMED).await else { return Vec::new() };
     let (answer, answered) = oneshot::channel();
     let plan = Arc::clone(plan);
     let own = SocketAddr::new(machine::ip(cluster.observer()), RPC_PORT);
     machine::start(cluster.observer(), move || async move {
         // An error says that the run is over.
-        answer.send(accepted(&plan, own).await).ok();
+        answer.send(accepted(&plan, own, folder).await).ok();
     });
     answered.await.expect("the observer's machine is never stopped")
 }
 
-async fn accepted(plan: &Scenario, own: SocketAddr) -> Vec<String> {
+async fn accepted(plan: &Scenario, own: SocketAddr, folder: NodeId) -> Vec<String> {
     let mut accepted = Vec::new();
-    if is_connected(plan, None).await {
+    if is_connected(plan, folder, None).await {
         accepted.push(format!("{CALLED} accepts a caller without encryption as {CLAIMED}"));
     }
-    if is_connected(plan, Some(encryption::certificate_of("outsider"))).await {
+    if is_connected(plan, folder, Some(encryption::certificate_of("outsider"))).await {
         accepted.push(format!("{CALLED} accepts the certificate of another member as {CLAIMED}'s"));
     }
     if is_gossip_answered(own).await {
@@ -65,11 +67,11 @@ fn called() -> SocketAddr {
 }
 
 /// True if the node takes this caller for [`CLAIMED`].
-async fn is_connected(plan: &Scenario, tls: Option<Tls>) -> bool {
+async fn is_connected(plan: &Scenario, folder: NodeId, tls: Option<Tls>) -> bool {
     let linearizable = plan.extras.registers.iter().map(|_| super::registers::BUCKET.to_owned());
     let policies = node::config(plan, CLAIMED).policies();
     let policies = policies.with_linearizable(linearizable.collect()).digest();
-    let local = LocalInfo::new(node::CLUSTER, &CLAIMED.to_string(), NodeId(1), 1);
+    let local = LocalInfo::new(node::CLUSTER, &CLAIMED.to_string(), folder, 1 << 40);
     let local = local.with_policies(policies).with_tls(tls);
     let peers = Peers::start(&local, Vec::new(), rpc::Options::default());
     let peer = peers.connect(&CALLED.to_string(), &called().to_string());

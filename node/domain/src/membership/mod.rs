@@ -42,6 +42,8 @@
 //! **Names** (`own_name.rs`): a new process listens before it announces itself, and is refused
 //! while another live process has its name.
 //!
+//! **Other clusters** (`cluster_id.rs`, `admission.rs`) are refused, even with the same name.
+//!
 //! Invariants: versions never go back; at most [`MEMBERS_MAX`] members; datagrams of at most 1,400
 //! bytes, and at most `ANSWER_DATAGRAMS_MAX` of them in answer to one; all state is bounded;
 //! equal inputs give equal outputs; a datagram changes nothing unless all of it could be read.
@@ -52,6 +54,8 @@
 pub use super::deprecated::in_membership::*;
 
 mod addresses;
+mod admission;
+mod cluster_id;
 mod datacenters;
 mod forgetting;
 #[cfg(any(test, fuzzing))]
@@ -79,12 +83,18 @@ use std::time::Duration;
 
 use rand::Rng;
 
+#[doc(hidden)]
+pub use admission::Stranger;
+#[doc(hidden)]
+pub use cluster_id::ClusterId;
 pub use types::{
     Counters, DropReason, Effects, Event, Health, JoinState, MEMBERS_MAX, MemberInfo, Options,
     Rule, TEXT_BYTES_MAX, TextLength,
 };
 pub use view::View;
 
+use self::admission::Admission;
+use self::cluster_id::Belonging;
 use self::forgetting::Forgotten;
 use self::members::{Entry, Members};
 use self::own_name::OwnName;
@@ -134,6 +144,8 @@ pub struct Machine {
     recent_ring: Option<(RingNumber, Instant)>,
     /// Hash of the cluster's name.
     cluster: u64,
+    belonging: Belonging,
+    admission: Admission,
     seal: Seal,
     /// Seal of members without a secret, while the cluster changes over to one.
     other_seal: Option<Seal>,
@@ -194,6 +206,8 @@ impl Machine {
             ring: RingNumber::default(),
             recent_ring: None,
             cluster: hash_of(&options.cluster),
+            belonging: Belonging::default(),
+            admission: Admission::default(),
             seal: Seal::new(&options.keys),
             other_seal: None,
             detector: Detector::new(options.rule, options.interval),
@@ -250,6 +264,7 @@ impl Machine {
             self.counters.refused += 1;
             return;
         }
+        self.admission.note_process(member.gossip, member.process);
         let record = Record { info: member, version: Version::default(), started_ms: 0 };
         let first_check = self.round_due;
         let mut entry = Entry::new(record, first_check);
@@ -329,7 +344,8 @@ impl Machine {
     #[doc(hidden)]
     pub fn awaits_rings(&self, names: &[&str], now: Instant) -> bool {
         let is_unknown = |name: &&str| self.members.get(hash_of(name)).is_none();
-        now < self.recovering_until.max(self.created + RINGS_WITHIN)
+        let asked_at = self.belonging.adopted_at.unwrap_or(self.created);
+        now < self.recovering_until.max(asked_at + RINGS_WITHIN)
             && (names.iter().any(is_unknown)
                 || self.members.values().any(|entry| entry.ring.is_none()))
             && !mutant("first-response-decides-the-ring")
@@ -359,6 +375,7 @@ impl Machine {
             return;
         }
         self.notice_pause(now);
+        self.settle_offer(now, rng, out);
         self.try_to_join(now, out);
         if now >= self.round_due {
             self.start_round(now, rng, out);
@@ -393,6 +410,9 @@ impl Machine {
             return;
         }
         self.notice_pause(now);
+        if !self.admit((from, &header, &message), now, rng, out) {
+            return;
+        }
         if header.sender == self.own_hash && !header.announced {
             self.note_name_wanted(header.process, from, out);
         }
@@ -401,6 +421,7 @@ impl Machine {
         match message {
             Message::Summary(summary) => self.receive_summary(&sender, summary, now, rng, out),
             Message::News(news) => self.receive_news(&sender, news, now, rng, out),
+            Message::Notice(_) => {}
             Message::Ping { origin } => self.receive_ping(origin, from, out),
             Message::Pong { origin, target, version } => {
                 self.receive_pong(origin, target, version, now, out);
@@ -514,6 +535,7 @@ impl Machine {
         }
         let announced = self.is_member();
         let header = Header {
+            cluster_id: self.belonging.id.filter(|_| !self.admission.is_earlier(to)),
             sender: self.own_hash,
             process: self.own.info.process,
             announced,
@@ -521,8 +543,12 @@ impl Machine {
             load: self.own.info.load,
             ring: self.ring.word(),
         };
+        self.send_as(&header, to, message, out);
+    }
+
+    fn send_as(&mut self, header: &Header, to: SocketAddr, message: &Message, out: &mut Effects) {
         for seal in std::iter::once(&self.seal).chain(&self.other_seal) {
-            let datagram = wire::encode(self.cluster, &header, message, seal);
+            let datagram = wire::encode(self.cluster, header, message, seal);
             self.counters.sent += 1;
             self.counters.sent_bytes += datagram.len() as u64;
             out.datagrams.push((to, datagram));

@@ -154,7 +154,9 @@ impl Machine {
     /// Becomes the member of its name if the process has listened long enough and the name is free.
     pub(super) fn try_to_join(&mut self, now: Instant, out: &mut Effects) {
         let listening_since = *self.own_name.listening_since.get_or_insert(now);
-        if self.own_name.gave_way {
+        // Members answer only once this process has their cluster id.
+        let listening_since = self.belonging.adopted_at.unwrap_or(listening_since);
+        if self.own_name.gave_way || self.belonging.offer.is_some() {
             return;
         }
         match self.own_name.state {

@@ -491,6 +491,7 @@ impl Machine {
         }
         let name = record.info.name.clone();
         let beat = record.version.beat;
+        self.admission.note_process(record.info.gossip, record.info.process);
         let mut entry = Entry::new(record, now);
         entry.note_datacenter(&self.own.info, self.options.wide_factor);
         self.members.insert(hash, entry);
@@ -531,6 +532,7 @@ impl Machine {
         let changed = record.info != MemberInfo { generation, ..known.clone() };
         let name = record.info.name.clone();
         let beat = record.version.beat;
+        self.admission.note_process(record.info.gossip, record.info.process);
         entry.record = record;
         entry.note_datacenter(&self.own.info, self.options.wide_factor);
         if restarted {

@@ -3,8 +3,9 @@
 //! | bytes | what |
 //! |---|---|
 //! | 2 | magic `f5 47` |
-//! | 1 | format, 2 |
+//! | 1 | format: 3 with the id of the cluster, else 2 |
 //! | 8 | hash of the cluster's name |
+//! | 8 or 0 | id of the cluster |
 //! | 1 | kind; the highest bit says that the sender has announced itself |
 //! | 8 | hash of the sender's name |
 //! | 8 | random number of the sender's process |
@@ -25,6 +26,7 @@ use std::sync::Arc;
 
 use bytes::BufMut;
 
+use super::cluster_id::ClusterId;
 use super::seal::{SEAL_BYTES_MAX, Seal};
 use super::types::{DropReason, MemberInfo, TEXT_BYTES_MAX};
 use crate::causality::NodeId;
@@ -34,9 +36,10 @@ use crate::codec::{DecodeError, Decoder, Encode};
 pub(super) const DATAGRAM_BYTES_MAX: usize = 1400;
 /// Longest message: a datagram without the longest header and seal.
 pub(super) const MESSAGE_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - HEADER_BYTES_MAX - SEAL_BYTES_MAX;
-const HEADER_BYTES_MAX: usize = 2 + 1 + 8 + 1 + 8 + 8 + 10 + 10 + 5 + 10;
+const HEADER_BYTES_MAX: usize = 2 + 1 + 8 + 8 + 1 + 8 + 8 + 10 + 10 + 5 + 10;
 const MAGIC: [u8; 2] = [0xf5, b'G'];
 const FORMAT: u8 = 2;
+const FORMAT_WITH_ID: u8 = 3;
 const ANNOUNCED: u8 = 0x80;
 /// No member sends larger counters. Refusing them keeps sums from overflowing.
 const COUNTER_MAX: u64 = 1 << 62;
@@ -73,6 +76,8 @@ pub(super) struct Version {
 /// Start of every datagram: says who sends it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Header {
+    /// `None`: the sender has none yet, or one side runs an earlier release.
+    pub(super) cluster_id: Option<ClusterId>,
     /// Hash of the sender's name.
     pub(super) sender: u64,
     pub(super) process: u64,
@@ -147,6 +152,34 @@ pub(super) struct News {
     pub(super) records: Vec<Record>,
 }
 
+/// Tells a node with another cluster id, or with none, whom it has reached.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Notice {
+    /// The sender's name.
+    pub(super) name: Arc<str>,
+    /// The sender's process began on an empty or restored directory, and its cluster had no id.
+    pub(super) is_fresh: bool,
+    /// The receiver has asked by itself.
+    pub(super) answers_summary: bool,
+    /// The receiver has the name of a member, or is one of the sender's seeds.
+    pub(super) expects_receiver: bool,
+    /// The [digests](Self::digest) of the addresses of the sender's seeds and members.
+    pub(super) addresses: Vec<u64>,
+}
+
+impl Notice {
+    /// So many fit beside the longest name.
+    pub(super) const ADDRESSES_MAX: usize = 128;
+
+    pub(super) fn digest(address: SocketAddr) -> u64 {
+        super::hash_of(&address.to_string())
+    }
+
+    pub(super) fn lists(&self, address: SocketAddr) -> bool {
+        self.addresses.contains(&Self::digest(address))
+    }
+}
+
 /// What a datagram says.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Message {
@@ -160,20 +193,26 @@ pub(super) enum Message {
     Pong { origin: u64, target: u64, version: Version },
     /// Asks the receiver to ping `target` for the sender. Goes to two helpers, so one may be lost.
     PingRequest { target: u64 },
+    /// Responds to each datagram without the id of this cluster, so one may be lost.
+    Notice(Notice),
 }
 
 /// Writes a datagram.
 pub(super) fn encode(cluster: u64, header: &Header, message: &Message, seal: &Seal) -> Vec<u8> {
     let mut out = Vec::with_capacity(256);
     out.put_slice(&MAGIC);
-    out.put_u8(FORMAT);
+    out.put_u8(if header.cluster_id.is_some() { FORMAT_WITH_ID } else { FORMAT });
     out.put_u64(cluster);
+    if let Some(id) = header.cluster_id {
+        out.put_u64(id.0);
+    }
     let kind = match message {
         Message::Summary(_) => 0,
         Message::News(_) => 1,
         Message::Ping { .. } => 2,
         Message::Pong { .. } => 3,
         Message::PingRequest { .. } => 4,
+        Message::Notice(_) => 5,
     };
     out.put_u8(kind | if header.announced { ANNOUNCED } else { 0 });
     out.put_u64(header.sender);
@@ -211,6 +250,13 @@ fn put_message(out: &mut Vec<u8>, message: &Message) {
             put_version(out, *version);
         }
         Message::PingRequest { target } => out.put_u64(*target),
+        Message::Notice(notice) => {
+            out.put_block(notice.name.as_bytes());
+            let flags = [notice.is_fresh, notice.answers_summary, notice.expects_receiver];
+            out.put_slice(&flags.map(u8::from));
+            out.put_varint(notice.addresses.len() as u64);
+            notice.addresses.iter().for_each(|&digest| out.put_u64(digest));
+        }
     }
 }
 
@@ -316,7 +362,8 @@ pub(super) fn decode(
     seal: &Seal,
 ) -> Result<(Header, Message), DropReason> {
     let mut start = Decoder::new(bytes);
-    let is_gossip = start.take(2, "magic") == Ok(&MAGIC) && start.u8("format") == Ok(FORMAT);
+    let (magic, format) = (start.take(2, "magic"), start.u8("format"));
+    let is_gossip = magic == Ok(&MAGIC) && matches!(format, Ok(FORMAT | FORMAT_WITH_ID));
     if !is_gossip || bytes.len() > DATAGRAM_BYTES_MAX {
         return Err(DropReason::Unreadable);
     }
@@ -328,12 +375,15 @@ pub(super) fn decode(
     if senders_cluster != cluster {
         return Err(DropReason::OtherCluster);
     }
-    read(&mut decoder).ok().filter(|_| decoder.finish().is_ok()).ok_or(DropReason::Unreadable)
+    let read = read(&mut decoder, format == Ok(FORMAT_WITH_ID));
+    read.ok().filter(|_| decoder.finish().is_ok()).ok_or(DropReason::Unreadable)
 }
 
-fn read(from: &mut Decoder<'_>) -> Result<(Header, Message), DecodeError> {
+fn read(from: &mut Decoder<'_>, has_id: bool) -> Result<(Header, Message), DecodeError> {
+    let cluster_id = if has_id { Some(ClusterId(from.u64("cluster id")?)) } else { None };
     let kind = from.u8("kind")?;
     let header = Header {
+        cluster_id,
         sender: from.u64("sender")?,
         process: from.u64("process")?,
         announced: kind & ANNOUNCED != 0,
@@ -366,6 +416,13 @@ fn read(from: &mut Decoder<'_>) -> Result<(Header, Message), DecodeError> {
             version: version(from)?,
         },
         4 => Message::PingRequest { target: from.u64("target")? },
+        5 if has_id => Message::Notice(Notice {
+            name: text(from, "name")?,
+            is_fresh: from.u8("is fresh")? != 0,
+            answers_summary: from.u8("answers summary")? != 0,
+            expects_receiver: from.u8("expects receiver")? != 0,
+            addresses: list(from, 8, |from| from.u64("address"))?,
+        }),
         _ => return Err(DecodeError::Invalid("kind")),
     };
     Ok((header, message))

@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use super::{Gossip, Inner};
-use crate::rpc::identity::Directory;
+use crate::domain::formats::FormatLevel;
+use crate::domain::membership::ClusterId;
+use crate::rpc::identity::{Directory, Sighting};
 
 /// Gossip keeps the peers, which keep this. A strong reference would keep the socket open.
 struct Members(Weak<Inner>);
@@ -18,5 +20,18 @@ impl Gossip {
 impl Directory for Members {
     fn address(&self, name: &str) -> Option<SocketAddr> {
         Some(self.0.upgrade()?.lock().machine.info(name)?.gossip)
+    }
+
+    fn level(&self, name: &str) -> Option<FormatLevel> {
+        Some(FormatLevel::of_nonce(self.0.upgrade()?.lock().machine.info(name)?.process))
+    }
+
+    fn cluster_id(&self) -> Option<ClusterId> {
+        self.0.upgrade()?.lock().machine.cluster_id()
+    }
+
+    fn vouches_for(&self, name: &str, seen: &Sighting) -> bool {
+        let inner = self.0.upgrade();
+        inner.is_some_and(|inner| inner.lock().machine.vouches_for(name, seen.node, seen.process))
     }
 }

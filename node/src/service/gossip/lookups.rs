@@ -165,7 +165,10 @@ impl Lookups {
             all.extend(&name.addresses);
         }
         let has_any = !all.is_empty();
-        inner.lock().machine.set_seeds(all);
+        let has_unresolved = inner.seeds().iter().any(|seed| seed.found.is_err());
+        let machine = &mut inner.lock().machine;
+        machine.set_seeds(all);
+        machine.note_unresolved_seeds(has_unresolved);
         has_any
     }
 }

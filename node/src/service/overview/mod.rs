@@ -250,7 +250,12 @@ impl Observer {
     /// The report for another node.
     pub(super) async fn encoded_report(&self) -> Vec<u8> {
         let condition = self.ring.condition().await;
-        let full = FullReport { report: self.report(), quarantined: self.quarantined(), condition };
+        let full = FullReport {
+            report: self.report(),
+            quarantined: self.quarantined(),
+            condition,
+            strangers: self.gossip.strangers(),
+        };
         serde_json::to_vec(&full).expect("names, numbers and texts are valid JSON")
     }
 
@@ -371,7 +376,10 @@ impl Observer {
     async fn ask(&self, view: &View, mut node: Node) -> (Node, Details) {
         let Some(peer) = self.cluster.peer_called(&node.name) else {
             node.answer = Answer::Report(Box::new(self.report()));
-            let network = Network { stuck_links: self.ring.stuck_links() };
+            let network = Network {
+                stuck_links: self.ring.stuck_links(),
+                strangers: self.gossip.strangers(),
+            };
             return (node, Details { quarantined: self.quarantined(), network });
         };
         let mut details = Details::default();

@@ -15,6 +15,8 @@ use crate::service::worker::listed;
 pub(super) struct Network {
     /// The live nodes with which it cannot exchange data, and for how many ms.
     pub(super) stuck_links: BTreeMap<String, u64>,
+    /// The nodes of other clusters that it has refused lately, in words.
+    pub(super) strangers: Vec<String>,
 }
 
 impl Network {
@@ -27,6 +29,19 @@ impl Network {
                 what: format!("{name} hears {}, but cannot exchange data", listed(&others)),
                 since: self.stuck_links.values().max().copied().map(Duration::from_millis),
                 todo: "Small packets pass. Check the MTU and the firewall for TCP between them."
+                    .to_owned(),
+            });
+        }
+        if !self.strangers.is_empty() {
+            found.push(Finding {
+                what: format!(
+                    "{name} refuses nodes of another cluster: {}",
+                    self.strangers.join(", ")
+                ),
+                since: None,
+                todo: "After the reuse of an address this ends by itself. Otherwise check `seeds` \
+                       and the data directories. If they are one cluster, give all nodes the same \
+                       `cluster_id`."
                     .to_owned(),
             });
         }

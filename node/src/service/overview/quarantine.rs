@@ -27,6 +27,7 @@ pub(super) struct FullReport {
     pub(super) quarantined: Quarantined,
     #[serde(flatten)]
     pub(super) condition: Condition,
+    pub(super) strangers: Vec<String>,
 }
 
 impl Quarantined {

@@ -121,7 +121,10 @@ fn callers_without_a_certificate_of_the_cluster_learn_nothing() {
 /// state of the connection, and why it failed.
 async fn call_as(cluster: &Cluster, name: &str, certified: &str) -> (PeerState, Option<String>) {
     let config = &cluster.nodes[0].app().config;
+    // An unknown process without the cluster id would be refused for that.
+    let member = cluster.nodes[0].app().gossip.member(name).unwrap();
     let local = LocalInfo::new(&config.cluster, name, NodeId(77), 1)
+        .with_process(member.info.process)
         .with_policies(config.policies().digest())
         .with_tls(Some(tls(&secrets(cluster), certified)));
     let peers = Peers::start(&local, Vec::new(), Options::default());

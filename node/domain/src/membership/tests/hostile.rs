@@ -23,7 +23,15 @@ fn version(incarnation: u64, heartbeat: u64) -> Version {
 }
 
 fn sender(name: &str, process: u64, version: Version) -> Header {
-    Header { sender: hash_of(name), process, announced: true, version, load: 3, ring: 0 }
+    Header {
+        cluster_id: None,
+        sender: hash_of(name),
+        process,
+        announced: true,
+        version,
+        load: 3,
+        ring: 0,
+    }
 }
 
 /// One message of each kind.

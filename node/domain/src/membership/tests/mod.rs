@@ -1,5 +1,6 @@
 //! Tests of the membership machine, on a simulated network of machines.
 
+mod clusters;
 mod datacenters;
 mod detection;
 mod formats;
