@@ -51,9 +51,11 @@ impl Subject for Store {
             false => [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE]
                 .concat(),
         };
-        let later = plan::scenario::MIDDLEBOXES.map(starling_harness::Fault::name);
-        let later =
-            later.into_iter().chain([plan::scenario::SHORT_IO]).filter(|_| !self.is_mixed());
+        let later = plan::scenario::MIDDLEBOXES.into_iter().chain(plan::scenario::ROUTING);
+        let later = later
+            .map(starling_harness::Fault::name)
+            .chain([plan::scenario::SHORT_IO])
+            .filter(|_| !self.is_mixed());
         Catalog {
             invariants: oracle::names().map(str::to_owned).collect(),
             faults: FaultKind::NAMES.into_iter().chain(later).collect(),

@@ -18,6 +18,7 @@ starling_events::events! {
     CreationUndecided { bucket: u32, status: u16 } "does not know whether it created a bucket";
     MayStopNo { node: NodeNo } "hears that n{node} may not stop";
     MayStopYes { node: NodeNo, back_ns: u64 } "hears that n{node} may stop";
+    NeighborArrived { node: NodeNo } "another cluster takes the old address of n{node}";
     RingAdviceFollowed "follows the advice of a refusal";
     RingAutojoin { ring: u64 } "a node has joined by itself";
     RingRejoin { node: NodeNo } "lets n{node} join again";
@@ -41,9 +42,12 @@ starling_events::events! {
     FinalVoter { node: NodeNo } "n{node} votes in the final ring";
     FolderRefused { node: NodeNo } "n{node} refuses its changed directory";
     FounderLostPower { node: NodeNo } "the founder n{node} loses its power";
+    InspectionBegun { asked: NodeNo } "asks n{asked} about the cluster";
     LossClaimed { partitions: u64, ring: u64 } "is told of lost partitions: {partitions}";
     MayStopRequest { node: NodeNo, asked: NodeNo } "asks n{asked} whether n{node} may stop";
     MeasureBegun "the measurement begins";
+    NeighborMixed { members: usize, keys: u64 } "knows members or keys of the other cluster";
+    NeighborStopped "a node of the second cluster ends";
     NodeReady "serves";
     RegistersCollected { in_time: bool } "looks for deleted registers that are left";
     RestoreChecked "has checked a restored directory";
@@ -56,5 +60,7 @@ starling_events::events! {
     SkippedRingChange { place: usize } "gives a ring change up";
     SkippedSnapshotCheck { node: NodeNo } "does not open the snapshot of n{node}";
     SnapshotOpened { node: NodeNo } "has opened a snapshot of n{node}";
+    StatusInspected { is_well: bool } "has read the status";
+    StopInspected { node: NodeNo, may_stop: bool } "has asked whether n{node} may stop";
     TreesProbed { wrong: Option<u32>, node: NodeNo } "compares the trees of n{node} with its data";
 }

@@ -18,6 +18,14 @@ pub(crate) struct Operator {
     pub(crate) probes: Vec<Probe>,
     /// The `may-stop` requests that got a response.
     pub(crate) may_stops: Vec<MayStop>,
+    /// The requests for the status and for `may-stop` after which no node was stopped.
+    pub(crate) inspections: Vec<Inspection>,
+    /// The hints that one process stored and delivered. Empty without inspections.
+    pub(crate) waits: Vec<HintWait>,
+    /// The node whose address a second cluster took.
+    pub(crate) displaced: Option<NodeNo>,
+    /// When that cluster was affected, and how.
+    pub(crate) contacts: Vec<(u64, String)>,
     /// The larger one of the default R and W.
     pub(crate) default_need: u8,
     /// N, in one datacenter.
@@ -117,6 +125,27 @@ pub(crate) struct MayStop {
     pub(crate) end_ns: u64,
     /// When the node was started again; `None`: the response was no.
     pub(crate) back_ns: Option<u64>,
+}
+
+/// A request for the status or for `may-stop`, and its response.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Inspection {
+    pub(crate) asked: NodeNo,
+    /// The node that is to stop; `None`: it is about the status.
+    pub(crate) stopping: Option<NodeNo>,
+    pub(crate) start_ns: u64,
+    pub(crate) end_ns: u64,
+    /// All is well, or the node may stop.
+    pub(crate) is_yes: bool,
+}
+
+/// The time from the last write to a hint until its delivery.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HintWait {
+    pub(crate) holder: NodeNo,
+    pub(crate) owner: NodeNo,
+    pub(crate) from_ns: u64,
+    pub(crate) to_ns: u64,
 }
 
 /// The weight and zone of a storage node.

@@ -35,6 +35,7 @@ mod acks;
 mod after;
 mod agreement;
 mod availability;
+mod backlog;
 mod bits;
 mod bounds;
 mod buckets;
@@ -56,6 +57,7 @@ mod lost;
 mod majority_time;
 mod may_stop;
 mod meeting;
+mod neighbor;
 mod not_found;
 mod old_ring;
 mod patch;
@@ -208,6 +210,8 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     bounds::check(evidence, &mut found);
     // Safety first, so that the limit never hides the worst verdict.
     may_stop::check(evidence, &mut found);
+    backlog::check(evidence, &mut found);
+    neighbor::check(evidence, &mut found);
     ring_change::check(evidence, &mut found);
     ring_change::check_loss(evidence, &mut found);
     buckets::check(evidence, &mut found);

@@ -6,6 +6,7 @@
 //! A third of the seeds have the contract `availability`, and incidents in place of other faults.
 //! For the others, the data that their faults destroy decides between `safety` and `disaster`.
 
+mod addresses;
 mod cluster;
 mod creations;
 mod crossed;
@@ -158,6 +159,12 @@ const FEATURES: &[Feature] = features! {
      25 Setup     false extras::short_io,
      20 Faults    false fault::middleboxes,
     100 Setup     false extras::linux_tcp,
+     40 Setup     false addresses::names,
+     30 Faults    false addresses::moves,
+     30 Faults    false addresses::dns,
+     60 Rough     false addresses::neighbor,
+      8 Faults    false addresses::black_hole,
+     15 Rough     false addresses::inspections,
 };
 
 /// The loads of seeds, with their weights. A seed with the load 0 has only incidents.

@@ -38,8 +38,14 @@ pub(crate) struct Extras {
     pub(crate) formed_batches: bool,
     /// The clients that send level `global` in place of `each`, for plain reads and writes.
     pub(crate) global_clients: Vec<ClientNo>,
+    /// An operator asks for the status and `may-stop` with this pause, and stops no node.
+    pub(crate) inspect_every_ms: Option<u64>,
     /// TCP has the rules of Linux for delayed acks and TIME_WAIT.
     pub(crate) linux_tcp: bool,
+    /// Configs have names in place of addresses.
+    pub(crate) names: Option<Names>,
+    /// A second cluster takes an address that a node has left.
+    pub(crate) neighbor: Option<Neighbor>,
     /// The faults that stay for a last phase, when all others end.
     pub(crate) outages: Vec<Outage>,
     /// Listings of a bucket whose `limit` is a multiple of 3 ask for the prefix `k1`.
@@ -50,6 +56,26 @@ pub(crate) struct Extras {
     pub(crate) reseed: Vec<Reseed>,
     /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
     pub(crate) stops: Vec<Stop>,
+}
+
+/// How nodes use DNS. They find their seeds by name, and listen at all IPv4 addresses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Names {
+    /// Each node advertises its address, as a pod does, and not its name.
+    pub(crate) advertise_address: bool,
+    /// Each name has an IPv6 address too, which comes first.
+    pub(crate) dual_stack: bool,
+}
+
+/// A cluster of two nodes with the same name, secret and node names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Neighbor {
+    /// When this node moves, its namesake restarts at its first address.
+    pub(crate) node: NodeNo,
+    /// The namesake has an empty disk then.
+    pub(crate) wiped: bool,
 }
 
 /// The numbers of clients at one key. The seed decides which of them give up.
@@ -179,6 +205,13 @@ impl Extras {
         clients.try_for_each(|client| plan.check_client(*client))?;
         let mut named = self.stops.iter().flat_map(|stop| [stop.node, stop.asked]);
         named.try_for_each(|node| plan.check_node(node))?;
+        self.neighbor.map_or(Ok(()), |neighbor| plan.check_node(neighbor.node))?;
+        if self.names.is_none() && !plan.movers().is_empty() {
+            return Err("the fault `new_address` needs `names`".into());
+        }
+        if self.inspect_every_ms.is_some_and(|ms| !(100..=86_400_000).contains(&ms)) {
+            return Err("`inspect_every_ms` takes 100 ms to a day".into());
+        }
         for mark in &self.deadlines {
             mark.at.iter().chain(&mark.without).try_for_each(|node| plan.check_node(*node))?;
             let times = [mark.to_ms, mark.read_ms, mark.write_ms, mark.fallback_ms, mark.wan_ms];

@@ -18,6 +18,7 @@ use starling_harness::plan::{self as common, Guards, Plan as _};
 use super::draw::{self, Profile};
 use super::extras::Extras;
 use super::{At, Fault, FaultKind, Plan, PlanError};
+use crate::machine::NodeNo;
 use crate::mutants;
 
 /// A kind of fault that seeds draw and [`FaultKind`] lacks.
@@ -27,6 +28,12 @@ pub(crate) const SHORT_IO: &str = starling_harness::Fault::ShortIo.name();
 pub(crate) const MIDDLEBOXES: [starling_harness::Fault; 4] = {
     use starling_harness::Fault::{AcceptAndClose, ConnectionReset, IdleDrop, StalledConnection};
     [ConnectionReset, AcceptAndClose, IdleDrop, StalledConnection]
+};
+
+/// And those of addresses, DNS and packet sizes.
+pub(crate) const ROUTING: [starling_harness::Fault; 5] = {
+    use starling_harness::Fault::{DnsDown, MtuBlackHole, NewAddress, SlowDns, StaleDns};
+    [NewAddress, SlowDns, DnsDown, StaleDns, MtuBlackHole]
 };
 
 /// A [`Plan`] with all further fields of its file. This is what `cargo sim` draws, runs and saves.
@@ -73,6 +80,13 @@ impl Scenario {
         let faults: Vec<_> =
             faults.chain(self.later.iter().cloned().map(Listed::Later)).map(aimed).collect();
         object(&self.plan.fields(&self.header(), extras, &faults))
+    }
+
+    /// The node of each fault `new_address`.
+    pub(crate) fn movers(&self) -> Vec<NodeNo> {
+        let kinds = self.later.iter().map(|fault| &fault.what);
+        let moves = kinds.filter(|what| matches!(what, common::FaultKind::NewAddress { .. }));
+        moves.flat_map(common::FaultKind::nodes).collect()
     }
 
     /// Says what is impossible in it.

@@ -43,7 +43,6 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("GET /v1/cluster/copies/{bucket}/{key}", REPORT),
     ("GET /v1/cluster/hints", REPORT),
     ("GET /v1/cluster/hot-keys", REPORT),
-    ("GET /v1/cluster/overview", REPORT),
     ("GET /v1/cluster/repair", REPORT),
     ("GET /v1/cluster/ring", REPORT),
     ("GET /v1/cluster/where/{bucket}/{key}", REPORT),

@@ -61,6 +61,11 @@ impl Cluster {
     /// Adds the machines of operators to those of the harness.
     pub(super) fn build(machines: &Arc<run::Cluster>, processes: Arc<Processes>) -> Arc<Self> {
         let plan = Arc::clone(&processes.plan);
+        if plan.extras.names.is_some_and(|names| names.dual_stack) {
+            for node in plan.node_numbers() {
+                starling_world::net::names::add_ipv6_record(machines.node_machine(node));
+            }
+        }
         let at_once = plan.changes.iter().map(|change| change.asked.len()).max().unwrap_or(0);
         // One more asks how far they are.
         let last = if at_once > 0 { at_once as u32 + 1 } else { 0 };

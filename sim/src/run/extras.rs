@@ -5,11 +5,11 @@ use std::sync::Arc;
 use starling_world::{machine, task, trace};
 
 use super::cluster::{Cluster, add_machine};
-use super::{probes, stops};
+use super::{inspections, neighbor, probes, stops};
 use crate::events;
 use crate::plan::Plan;
 
-/// Starts the access probes and the stops. The plan's times count from `start_ns`.
+/// Starts the operators and the second cluster. The plan's times count from `start_ns`.
 pub(super) fn start(cluster: &Arc<Cluster>, start_ns: u64) {
     let plan = &cluster.plan;
     count_rare_cluster(plan);
@@ -19,6 +19,16 @@ pub(super) fn start(cluster: &Arc<Cluster>, start_ns: u64) {
     }
     if !plan.extras.stops.is_empty() {
         task::spawn(stops::run(Arc::clone(cluster), add_machine("stop operator", 2), start_ns));
+    }
+    let end_ns = start_ns + plan.length.faults_ms * 1_000_000;
+    if let Some(every_ms) = plan.extras.inspect_every_ms {
+        let cluster = Arc::clone(cluster);
+        let inspect = move || inspections::run(cluster, every_ms, end_ns);
+        machine::start(add_machine("inspector", 1_000), inspect);
+    }
+    if let Some(planned) = plan.extras.neighbor {
+        let machines = [add_machine("neighbor seed", 1_001), add_machine("namesake", 1_002)];
+        task::spawn(neighbor::run(Arc::clone(cluster), planned, machines, end_ns));
     }
 }
 

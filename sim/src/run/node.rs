@@ -25,6 +25,7 @@ use tokio::sync::mpsc;
 use crate::history::{self, Health, Listed, View};
 use crate::machine::NodeNo;
 use crate::observed::operator::Placement;
+use crate::plan::extras::Names;
 use crate::plan::{self, EngineSettings, Level, Plan, Settings};
 
 use super::budget;
@@ -73,6 +74,9 @@ impl Nodes for Starling {
 /// The configuration of a node's process. Writes its secret to the disk, if there is one.
 pub(super) async fn prepare(site: &Site) -> Result<Config, String> {
     let mut config = config(&site.plan, site.node);
+    if let Some(names) = site.plan.extras.names {
+        use_names(&mut config, &site.plan, names);
+    }
     if let Some(ip) = site.elsewhere {
         config.http = SocketAddr::new(ip, HTTP_PORT).to_string();
         config.rpc = SocketAddr::new(ip, RPC_PORT).to_string();
@@ -97,6 +101,21 @@ pub(super) async fn prepare(site: &Site) -> Result<Config, String> {
         written.map_err(|error| format!("{CANNOT_START}: {error}"))?;
     }
     Ok(config)
+}
+
+/// Puts names in place of the rpc addresses.
+fn use_names(config: &mut Config, plan: &Plan, names: Names) {
+    let listed = config.members.iter_mut().map(|member| &mut member.rpc);
+    for text in listed.chain(&mut config.seeds).chain([&mut config.advertise.rpc]) {
+        if let Some(node) = plan.node_numbers().into_iter().find(|n| at(*n, RPC_PORT) == *text) {
+            *text = format!("{node}:{RPC_PORT}");
+        }
+    }
+    if names.advertise_address {
+        let ip = starling_world::net::names::own_address();
+        config.advertise.rpc = SocketAddr::new(ip, RPC_PORT).to_string();
+    }
+    (config.http, config.rpc) = (format!("0.0.0.0:{HTTP_PORT}"), format!("0.0.0.0:{RPC_PORT}"));
 }
 
 /// Lets the node serve and answers questions of the harness, until the node is asked to stop or

@@ -2,6 +2,7 @@
 
 mod data;
 mod engines;
+mod inspections;
 mod network;
 mod operator;
 mod protocol;
@@ -25,4 +26,5 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     engines::read(plan, trace, observed);
     protocol::read(plan, trace, observed);
     operator::read(plan, trace, observed);
+    inspections::read(plan, trace, observed);
 }

@@ -18,14 +18,16 @@ const RUNS_PERCENT: u64 = 95;
 const CASES_PERCENT: f64 = 80.0;
 
 /// The checks that 200 seeds need not come to. Each other one must check a case.
-const RARE: [&str; 8] = [
+const RARE: [&str; 10] = [
     "claimed-loss",
     "future-timestamp",
     "may-stop",
+    "may-stop-backlog",
     "may-stop-full-disk",
     "may-stop-majority",
     "older-directory",
     "policy-kept",
+    "status-backlog",
     "watched-expiry",
 ];
 

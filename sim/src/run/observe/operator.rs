@@ -46,6 +46,12 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                 let node = NodeNo(event.process.machine.number());
                 operator.stalls.push((node, end_ns, event.kind == node::LogStalled::NAME));
             },
+            operator::NeighborArrived { node } => operator.displaced = Some(node),
+            operator::NeighborStopped => operator.contacts.push((end_ns, "stopped".to_owned())),
+            operator::NeighborMixed { members, keys } => {
+                let what = format!("knew {members} members and {keys} keys of this one");
+                operator.contacts.push((end_ns, what));
+            },
             operator::LossClaimed { partitions } => operator.loss_claimed = Some(partitions),
             operator::MayStopRequest { asked } => may_stop = Some((asked, event.at_ns)),
             operator::MayStopNo { node } => operator.may_stops.extend(response(node, None)),

@@ -1,0 +1,21 @@
+//! Checks that two clusters never mix. There are no exemptions.
+
+use super::story::seconds;
+use super::{Check, Ledger, Violation};
+use crate::observed::Observed;
+
+/// Another cluster at a node's old address learns no member, gets no key, and does not stop.
+const APART: Check = Check::safety(10, "clusters-apart");
+
+pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+    let Some(node) = evidence.operator.displaced else { return };
+    found.count(APART, None);
+    if let Some((at_ns, what)) = evidence.operator.contacts.first() {
+        let explanation = format!(
+            "a second cluster took the old address of {node}. At {}, one of its nodes {what}.",
+            seconds(*at_ns)
+        );
+        let (ops, story) = Default::default();
+        found.report(APART, Violation { point: APART.point, key: None, ops, explanation, story });
+    }
+}

@@ -1,0 +1,48 @@
+//! Reads what the status and `may-stop` said, and which hints waited meanwhile.
+
+use std::collections::BTreeMap;
+
+use starling_world::trace::Trace;
+
+use crate::events::{Words, match_event, node, operator};
+use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::observed::operator::{HintWait, Inspection};
+use crate::plan::Scenario;
+
+pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+    if plan.extras.inspect_every_ms.is_none() {
+        return;
+    }
+    let (words, owners) = (Words::new(plan, &[]), plan.owners());
+    let found = &mut observed.operator;
+    let (mut begun, mut stored) = (None, BTreeMap::new());
+    for event in trace.events() {
+        let end_ns = event.at_ns;
+        let response = |stopping, is_yes| {
+            begun.map(|(asked, start_ns)| Inspection { asked, stopping, start_ns, end_ns, is_yes })
+        };
+        match_event!(event.packed(), {
+            operator::InspectionBegun { asked } => begun = Some((asked, end_ns)),
+            operator::StatusInspected { is_well } => {
+                found.inspections.extend(response(None, is_well));
+            },
+            operator::StopInspected { node, may_stop } => {
+                found.inspections.extend(response(Some(node), may_stop));
+            },
+            node::HintStored { key, owner } => {
+                stored.insert((event.process, key, owner.0), end_ns);
+            },
+            node::HintDelivered { key, owner } => {
+                let holder = NodeNo(event.process.machine.number());
+                if let Some(from_ns) = stored.remove(&(event.process, key, owner.0))
+                    && let Some(&owner) = words.nodes.get(&owner.0)
+                    && owners.contains(&holder)
+                {
+                    found.waits.push(HintWait { holder, owner, from_ns, to_ns: end_ns });
+                }
+            },
+            _ => {},
+        });
+    }
+}
