@@ -6,7 +6,7 @@
 //! | has an id | has another | no. It is a *stranger*, and gets a [`Notice`] |
 //! | has an id | has none yet | if its process is known. It gets a notice, to adopt the id |
 //! | has none | has an id | if its process is known, and then the id is too |
-//! | has an id | runs an earlier release | unless it has a member's name, but neither its address nor its directory |
+//! | has an id | runs an earlier release | unless only its name is that of a member |
 //!
 //! An earlier release gets datagrams without the id, so a rollback works.
 

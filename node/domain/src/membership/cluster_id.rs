@@ -3,14 +3,14 @@
 //! Two clusters from the same files have one name and one secret. Only a random id tells them
 //! apart. These cases must work:
 //!
-//! | case | how the node gets the id |
-//! |---|---|
-//! | founders, even if they start apart; a rolling upgrade; a restore of directories without an id | the first storage node by name creates it, once all others have shown that they have none |
-//! | a restart, a snapshot, a disk image | from its directory |
-//! | an empty disk, a proxy, a new node or datacenter | from the cluster that knows most of its seeds. Else, after an interval, from the one that a seed leads to |
-//! | the only seed on an empty disk | from the cluster that calls it and knows its name |
-//! | all founders were replaced, and have made a new id | the other nodes follow them |
-//! | a copy for staging | from its config |
+//! - Founders, even if they start apart; a rolling upgrade; restored directories without an id. The
+//!   first storage node by name creates it, once all others have shown that they have none.
+//! - A restart, a snapshot or a disk image. The directory has it.
+//! - An empty disk, a proxy, a new node or datacenter. It comes from the cluster that knows most of
+//!   the node's seeds. Else, after an interval, from the one that a seed leads to.
+//! - The only seed on an empty disk. It comes from the cluster that calls it and knows its name.
+//! - All founders were replaced, and have made a new id. The other nodes follow them.
+//! - A copy for staging. The config has it.
 //!
 //! A node that merely calls is not believed: it may be looking for the last user of this address.
 
