@@ -35,7 +35,8 @@ pub(crate) async fn first(
     loop {
         match look_up(host, bound).await {
             Ok(found) => return Ok(own_among(&found, bound).await.unwrap_or(found[0])),
-            Err(error) if time::now() >= give_up_at => return Err(error),
+            // Behind NAT the last address still holds. If it does not, `follow` corrects it.
+            Err(error) if time::now() >= give_up_at => return last.ok_or(error),
             Err(error) => tracing::warn!(%host, %error, "this node's own name does not resolve"),
         }
         time::sleep(UNSETTLED_EVERY).await;

@@ -68,6 +68,10 @@ impl Faults {
         if !words.starts_with(crate::run::node::CANNOT_START) {
             return;
         }
+        // The node has opened its directory by then, so the file is not the cause.
+        if words.contains("own name does not resolve") {
+            return;
+        }
         if !TYPED.iter().any(|typed| words.contains(typed)) {
             let recent = self.effects_since(now_ns.saturating_sub(START_NS));
             if recent.iter().any(|d| d.fault == Effect::DiskTrouble.on(node)) {
