@@ -245,7 +245,13 @@ impl Changes {
         loop {
             let mut rings = Vec::new();
             for node in cluster.plan.node_numbers() {
-                rings.push((node, cluster.ring(node, 0).await?));
+                match cluster.ring(node, 0).await {
+                    // A node stops when it learns that it was given up. It must be back in time.
+                    Err(_) if trace::count(events::node::GivenUp::NAME) > 0 => {
+                        rings.push((node, None));
+                    }
+                    ring => rings.push((node, ring?)),
+                }
             }
             let newest =
                 rings.iter().filter_map(|(_, ring)| ring.as_ref()).max_by_key(|r| r.number);
