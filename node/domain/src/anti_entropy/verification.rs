@@ -82,7 +82,9 @@ pub fn reconcile(
         let keep = merged_with_others(own);
         return Reconciled { send: keep.clone(), keep };
     }
-    let send = written_since.cloned().unwrap_or_default();
+    let mut send = written_since.cloned().unwrap_or_default();
+    // The engine has merged these writes without the policy.
+    send.merge_under(policy, &Object::default());
     Reconciled { keep: merged_with_others(&send), send }
 }
 
@@ -186,6 +188,17 @@ mod tests {
         // One verified copy without the value is enough.
         let result = reconcile(Policy::Siblings, &old, &[unverified(None), verified(None)], None);
         assert_eq!(result.keep, Object::new());
+    }
+
+    #[test]
+    fn writes_since_follow_the_policy_when_no_other_copy_has_the_key() {
+        let since = object(&[(OLD, &[]), (NEW, &[])]);
+        for (policy, siblings) in [(Policy::LastWrite, 1), (Policy::Siblings, 2)] {
+            let result = reconcile(policy, &since, &[verified(None)], Some(&since));
+            assert_eq!(result.keep.siblings().len(), siblings);
+            assert_eq!(result.keep.context(), since.context());
+            assert_eq!(result.send, result.keep);
+        }
     }
 
     #[test]
