@@ -24,6 +24,8 @@ const ZONE: &str = "neighbor";
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// It has run for this long when its node moves.
 const AGE: Duration = Duration::from_secs(5);
+/// An empty node hears only the other cluster for this long.
+const SEED_AWAY: Duration = Duration::from_secs(3);
 /// It runs for this long after the faults.
 const STAYS: Duration = Duration::from_secs(10);
 
@@ -50,10 +52,15 @@ pub(super) async fn run(
             machine::kill_process(namesake);
             if wiped {
                 disk::wipe(namesake);
+                machine::kill_process(seed);
             }
             names::move_to(namesake, address(node));
             trace::add(events::NeighborArrived { node }.pack());
             start(namesake, node);
+            if wiped {
+                time::sleep(SEED_AWAY).await;
+                start(seed, founders[0]);
+            }
         }
         time::sleep(LOOK_EVERY).await;
     }
