@@ -184,7 +184,7 @@ export async function acquire(key, { ttl = 30, wait = Infinity, owner = "", sign
       }
     } catch (error) {
       if (!(error instanceof Unavailable)) throw error;
-      if (error.outcomeUnknown) {
+      if (Reflect.get(error, "outcomeUnknown") === true) {
         // To give up now could leave the lock taken by nobody.
         const settledAt = Math.min(performance.now(), end) + key.timeout;
         lease.giveUpAt = Math.max(lease.giveUpAt, settledAt);
