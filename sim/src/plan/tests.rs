@@ -118,8 +118,9 @@ fn a_plan_survives_its_own_text() {
 
 #[test]
 fn a_scenario_keeps_faults_that_a_plan_lacks_in_the_same_list() {
-    let scenario =
-        (0..).map(Scenario::draw).find(|one| one.to_json().contains("short_io")).unwrap();
+    // Faults of addresses are not valid without the extra `names`.
+    let fits = |one: &Scenario| one.to_json().contains("short_io") && one.extras.names.is_none();
+    let scenario = (0..).map(Scenario::draw).find(fits).unwrap();
     let text = scenario.to_json();
     assert_eq!(Scenario::from_json(&text).unwrap(), scenario);
     let refusal = |to: &str| {
