@@ -162,19 +162,21 @@ impl Node {
     /// # Errors
     /// [`StartError`], which says what to do.
     pub async fn start(config: Config) -> Result<Self, StartError> {
-        Self::start_with(config, None).await
+        Self::start_with(config, None, None).await
     }
 
     /// [`start`](Self::start) with the deprecated `gossip.secret`. That protects only the traffic
-    /// between nodes: access tokens and TLS for clients need a secret file.
+    /// between nodes: access tokens and TLS for clients need a secret file. `cluster_id` replaces
+    /// the id in the data directory.
     pub(crate) async fn start_with(
         config: Config,
         gossip_secret: Option<Secret>,
+        cluster_id: Option<ClusterId>,
     ) -> Result<Self, StartError> {
         let secrets = CurrentSecrets::start(&config).await?;
         let secrets = gossip_secret.map_or(Ok(secrets), CurrentSecrets::of_gossip_secret)?;
         let engine = open_storage(&config).await?;
-        let started = Self::start_on(engine.clone(), config, secrets).await;
+        let started = Self::start_on(engine.clone(), config, secrets, cluster_id).await;
         if started.is_err()
             && let Err(error) = engine.close().await
         {
@@ -189,13 +191,14 @@ impl Node {
         engine: Engine,
         config: Config,
         secrets: CurrentSecrets,
+        cluster_id: Option<ClusterId>,
     ) -> Result<Self, StartError> {
         let recorded_ring = founding::recorded_ring(&config).await?;
         let policies = policies::Start::find(&config, &engine, recorded_ring.is_some()).await;
         let unreadable =
             |source| StartError::Storage { path: config.data.display().to_string(), source };
         let policies = policies.map_err(unreadable)?;
-        let mut id_keeper = IdKeeper::load(&config, &engine).await.map_err(unreadable)?;
+        let mut id_keeper = IdKeeper::load(cluster_id, &engine).await.map_err(unreadable)?;
         let rpc_listener = listen("rpc", &config.rpc).await?;
         let known = recorded_ring.as_ref().map(|state| state.record.number);
         let gossip = start_gossip(

@@ -5,9 +5,10 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 use super::{Exit, Failure, block_on, block_on_threads, config, crash};
-use crate::config::Config;
 use crate::config::address::HostPort;
+use crate::config::{CLUSTER_ID, Config};
 use crate::domain::access::secret::Secret;
+use crate::domain::membership::ClusterId;
 use crate::logging;
 use crate::node::Node;
 use crate::runtime::{net, signal, task, time};
@@ -56,6 +57,8 @@ async fn serve(
     gossip_secret: Option<Secret>,
     stop_with_stdin: bool,
 ) -> Result<Exit, Failure> {
+    let cluster_id = std::env::var_os(CLUSTER_ID).unwrap_or_default();
+    let cluster_id = read_cluster_id(&cluster_id.to_string_lossy())?;
     let name = config.node.clone();
     if let Some(address) = reachable_address(&config).await {
         let name = std::mem::replace(&mut config.advertise.rpc, address.to_string());
@@ -66,7 +69,7 @@ async fn serve(
         biased;
         // A start may wait long for other nodes.
         () = &mut stop => return Ok(Exit::Ok),
-        started = Node::start_with(config, gossip_secret) => started,
+        started = Node::start_with(config, gossip_secret, cluster_id) => started,
     };
     let node =
         node.map_err(|error| Failure::unavailable(format!("cannot start node {name}: {error}")))?;
@@ -76,6 +79,17 @@ async fn serve(
     let ended = node.run_until(stop, stop_now).await;
     ended.map_err(|lost| Failure::unavailable(lost.to_string()))?;
     Ok(Exit::Ok)
+}
+
+/// Reads the value of the variable. Quotes or other stray characters would make another id.
+fn read_cluster_id(text: &str) -> Result<Option<ClusterId>, Failure> {
+    let text = text.trim();
+    if !text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
+        return Err(Failure::usage(format!(
+            "{CLUSTER_ID}: found {text:?}; allowed: letters, digits, \"-\", \"_\" or \".\""
+        )));
+    }
+    Ok((!text.is_empty()).then(|| ClusterId::of_text(text)))
 }
 
 /// Returns an address to advertise if the name of this machine resolves to loopback. Many systems
@@ -141,6 +155,15 @@ mod tests {
         own.clone_into(&mut config.advertise.rpc);
         config.seeds = vec![own.to_owned(), seed.to_owned()];
         block_on(async { Ok(reachable_address(&config).await) }).unwrap()
+    }
+
+    #[test]
+    fn cluster_id_is_read_as_the_status_prints_it() {
+        let id = ClusterId(0x1e31_875a_a00f_b768);
+        assert_eq!(read_cluster_id(&format!(" {id}\r\n")).unwrap(), Some(id));
+        assert_eq!(read_cluster_id("").unwrap(), None);
+        assert!(read_cluster_id("staging").unwrap().is_some_and(|other| other != id));
+        assert!(read_cluster_id(&format!("\"{id}\"")).is_err());
     }
 
     #[test]

@@ -25,6 +25,10 @@ pub(crate) const AUTHORITY: &str = "STARLING_AUTHORITY";
 /// The nodes that commands talk to. It is no setting of a node.
 pub(crate) const NODE_URL: &str = "STARLING_URL";
 
+/// The id that `serve` gives its node in place of the stored one. No file has it, since files are
+/// copied between clusters.
+pub(crate) const CLUSTER_ID: &str = "STARLING_CLUSTER_ID";
+
 /// Puts the values of the variables into the file. Other programs' variables are ignored.
 pub(super) fn overlay(
     file: &mut Tree,
@@ -33,7 +37,9 @@ pub(super) fn overlay(
 ) {
     for (variable, text) in variables {
         let Some(name) = variable.strip_prefix(PREFIX) else { continue };
-        if [ACCESS_TOKEN, AUTHORITY, NODE_URL, GOSSIP_SECRET].contains(&variable.as_str()) {
+        if [ACCESS_TOKEN, AUTHORITY, NODE_URL, CLUSTER_ID, GOSSIP_SECRET]
+            .contains(&variable.as_str())
+        {
             continue;
         }
         let name = name.to_ascii_lowercase();

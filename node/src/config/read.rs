@@ -336,7 +336,6 @@ pub(super) fn check(allowed: Allowed, value: &Value) -> Result<(), String> {
     };
     let right = match allowed {
         Allowed::Name => text.is_some_and(is_name),
-        Allowed::NameOrNone => text.is_some_and(|text| text.is_empty() || is_name(text)),
         Allowed::Path => text.is_some_and(|text| !text.is_empty() && !text.contains('\0')),
         Allowed::PathOrNone => text.is_some_and(|text| !text.contains('\0')),
         Allowed::Address => text.is_some_and(is_address),
@@ -353,7 +352,7 @@ pub(super) fn check(allowed: Allowed, value: &Value) -> Result<(), String> {
     if right {
         return Ok(());
     }
-    let needs_quotes = matches!(allowed, Allowed::Name | Allowed::NameOrNone | Allowed::Path)
+    let needs_quotes = matches!(allowed, Allowed::Name | Allowed::Path)
         && (value.is_number() || value.is_boolean());
     let unquoted = text.and_then(|text| serde_json::from_str::<Value>(text).ok());
     let has_quotes = unquoted.is_some_and(|v| !v.is_string() && check(allowed, &v).is_ok());

@@ -40,8 +40,6 @@ pub(super) enum Default {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Allowed {
     Name,
-    /// A name, or an empty text.
-    NameOrNone,
     Path,
     /// A path, or an empty text.
     PathOrNone,
@@ -66,7 +64,6 @@ impl fmt::Display for Allowed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Name => f.write_str("1 to 64 letters, digits, \"-\", \"_\" or \".\""),
-            Self::NameOrNone => write!(f, "{}, or \"\" for none", Self::Name),
             Self::Path => f.write_str("a path"),
             Self::PathOrNone => f.write_str("a path, or \"\" for none"),
             Self::Address => f.write_str("host:port, such as 10.0.0.5:7001"),

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::schema::Allowed::{
-    Address, Addresses, Between, Flag, Name, NameOrNone, Names, OneOf, Path, PathOrNone, PowerOfTwo,
+    Address, Addresses, Between, Flag, Name, Names, OneOf, Path, PathOrNone, PowerOfTwo,
 };
 use super::schema::Default::{Number, Required, SameAs, Text};
 use super::schema::{Allowed, Default, Section, Setting, settings};
@@ -21,9 +21,6 @@ settings! {
     "" Config {
         /// Name of the cluster. Nodes of other clusters are refused.
         cluster: String = Required, Name;
-        /// Replaces the random id that keeps clusters of one name apart, as for a copy. Give all
-        /// nodes the same: a new name, or the id that `starling status` shows.
-        cluster_id: String = Text(""), NameOrNone;
         /// Name of this node, unique in the cluster. Its place on the ring follows from it.
         node: String = Required, Name;
         /// Folder of this node's data, relative to this file. Two nodes never share one.

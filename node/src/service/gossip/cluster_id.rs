@@ -6,7 +6,6 @@ use std::time::Duration;
 use rand::RngCore;
 
 use super::Gossip;
-use crate::config::Config;
 use crate::domain::key::Printable;
 use crate::domain::membership::ClusterId;
 use crate::runtime::{rng, time};
@@ -18,7 +17,7 @@ const LOOK_EVERY: [Duration; 2] = [Duration::from_millis(10), Duration::from_sec
 /// Strangers that a report names.
 const REPORTED_MAX: usize = 4;
 
-/// The id in the config, and that in the directory.
+/// The id that the operator has set, and that in the directory.
 pub(crate) struct IdKeeper {
     engine: Engine,
     configured: Option<ClusterId>,
@@ -26,9 +25,11 @@ pub(crate) struct IdKeeper {
 }
 
 impl IdKeeper {
-    pub(crate) async fn load(config: &Config, engine: &Engine) -> Result<Self, OpenError> {
-        let text = Some(config.cluster_id.as_str()).filter(|text| !text.is_empty());
-        let (configured, saved) = (text.map(ClusterId::of_text), engine.load_cluster_id().await?);
+    pub(crate) async fn load(
+        configured: Option<ClusterId>,
+        engine: &Engine,
+    ) -> Result<Self, OpenError> {
+        let saved = engine.load_cluster_id().await?;
         Ok(Self { engine: engine.clone(), configured, saved })
     }
 

@@ -41,7 +41,7 @@ impl Network {
                 since: None,
                 todo: "After the reuse of an address this ends by itself. Otherwise check `seeds` \
                        and the data directories. If they are one cluster, give all nodes the same \
-                       `cluster_id`."
+                       STARLING_CLUSTER_ID."
                     .to_owned(),
             });
         }
