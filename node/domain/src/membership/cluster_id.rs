@@ -10,7 +10,7 @@
 //!   the node's seeds. Else, after an interval, from the one that a seed leads to.
 //! - The only seed on an empty disk. It comes from the cluster that calls it and knows its name.
 //! - All founders were replaced, and have made a new id. The other nodes follow them.
-//! - A copy for staging. The config has it.
+//! - A copy for staging. The operator sets it.
 //!
 //! A node that merely calls is not believed: it may be looking for the last user of this address.
 
