@@ -73,8 +73,8 @@ pub enum Effect {
     /// The link is slow, lossy, duplicating, reordering or narrow.
     LinkBad,
     /// The link loses or reorders a little, or is narrow, during the whole run. Or a middlebox on
-    /// it breaks connections. A request may fail because of it. No node may be taken for down
-    /// because of it.
+    /// it breaks connections, or drops large packets. A request may fail because of it. No node may
+    /// be taken for down because of it.
     LinkRough,
     /// A few datagrams are lost or doubled. It excuses nothing.
     DatagramsRough,

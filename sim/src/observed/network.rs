@@ -37,8 +37,8 @@ pub(crate) struct Layout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Incident {
     /// A TCP packet from the first machine to the second was lost. It lasts until the
-    /// retransmission has arrived. Or a middlebox broke their connection, until they have a new
-    /// one.
+    /// retransmission has arrived. Or a middlebox or a wrong MTU broke their connection, until they
+    /// have a new one.
     Loss(Machine, Machine),
     /// Such a packet was reordered or queued. It lasts until the packet has arrived.
     Delay(Machine, Machine),

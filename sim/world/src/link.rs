@@ -137,6 +137,7 @@ pub(crate) enum Delivery {
     Arrives(u64, Option<u64>),
     Lost,
     Blocked,
+    OverMtu,
     Held,
 }
 
@@ -213,8 +214,11 @@ impl Links {
         let first = link.rng.next_u64();
         let second = link.rng.next_u64();
         let third = link.rng.next_u64();
-        if spec.blocked || link.payload_max.is_some_and(|max| packet.bytes > max) {
+        if spec.blocked {
             return Delivery::Blocked;
+        }
+        if link.payload_max.is_some_and(|max| packet.bytes > max) {
+            return Delivery::OverMtu;
         }
         if spec.hold {
             return Delivery::Held;

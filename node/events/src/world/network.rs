@@ -35,6 +35,7 @@ crate::events! {
     PacketDuplicated { route: Route, label: Label } "its packet is duplicated";
     PacketLost { route: Route, label: Label } "its packet is lost";
     PacketBlocked { route: Route, label: Label } "its packet meets a cut link";
+    PacketOverMtu { route: Route, label: Label } "its packet is too large for the link";
     PacketHeld { route: Route, label: Label } "its packet is held back";
     PacketDelivered { route: Route, label: Label } "gets a packet";
     PacketToDeadMachine { route: Route, label: Label } "has no power to get a packet";

@@ -164,6 +164,7 @@ fn messages<'e>(events: impl IntoIterator<Item = &'e Event>) -> Vec<Message> {
             world::PacketSent { route: (to, bytes), label }
             | world::PacketLost { route: (to, bytes), label }
             | world::PacketBlocked { route: (to, bytes), label }
+            | world::PacketOverMtu { route: (to, bytes), label }
             | world::PacketHeld { route: (to, bytes), label } if is_drawn(label) => {
                 if event.kind == world::PacketSent::NAME {
                     open.entry((here, to, label)).or_default().push_back(messages.len());

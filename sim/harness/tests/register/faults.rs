@@ -98,7 +98,7 @@ fn signs(name: &str) -> &'static [&'static str] {
         "partition" | "one_way" | "isolate" | "zone_split" | "flapping_link" => &["packet_blocked"],
         "lossy_link" => &["packet_lost", "tcp_retransmit"],
         "lossy_datagrams" => &["packet_lost", "packet_duplicated"],
-        "mtu_black_hole" => &["packet_blocked"],
+        "mtu_black_hole" => &["packet_over_mtu"],
         "new_address" => &["process_kill", "address_changed"],
         "slow_dns" => &["lookup_delayed"],
         "dns_down" => &["lookup_failed"],

@@ -6,7 +6,7 @@ use starling_world::trace::{Event, Trace};
 
 use crate::events::world::{self, Label};
 use crate::events::{Words, match_event, node};
-use crate::history::History;
+use crate::history::{Disturbance, Effect, History};
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout, Network};
@@ -33,6 +33,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
     let mut starting = BTreeMap::new();
+    let mut lost_gossip = Vec::new();
     for event in trace.events() {
         let Some(at) = machine(plan, event.process.machine.number()) else { continue };
         let at_ns = event.at_ns;
@@ -47,6 +48,16 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
             world::PacketLost { route: (to, _), label } => {
                 let Some(to) = machine(plan, to) else { continue };
                 add_loss(network, &layout, (at, to), at_ns, label);
+            },
+            world::PacketOverMtu { route: (to, _), label } => {
+                let Some(to) = machine(plan, to) else { continue };
+                if label.sort == Label::DATAGRAM {
+                    let fault = Effect::LinkBad.on_link(at, to);
+                    lost_gossip.push(Disturbance { fault, start_ns: at_ns, end_ns: at_ns });
+                } else {
+                    // No retransmission passes either, so the connection is silent from now on.
+                    network.add(Incident::Loss(at, to), at_ns, at_ns + NOTICED_NS + RECONNECT_NS);
+                }
             },
             world::MiddleboxReset { peer } => add_break(network, plan, at, peer, at_ns, 0),
             world::MiddleboxClosed { peer } => add_break(network, plan, at, peer, at_ns, 0),
@@ -79,6 +90,8 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         network.add(Incident::Starting(node), from_ns, end_ns);
     }
     network.layout = Some(layout);
+    observed.evidence.disturbances.extend(lost_gossip);
+    observed.evidence.disturbances.sort_by_key(|d| (d.start_ns, d.end_ns));
 }
 
 /// A middlebox has broken a connection of `at` with the machine number `peer`. Its ends know that
@@ -179,6 +192,26 @@ mod tests {
 
     use super::*;
     use crate::run::{Keeping, run_version};
+
+    #[test]
+    fn a_wrong_mtu_excuses_only_the_traffic_that_it_has_dropped() {
+        let file = include_str!("../../../../seeds/may-stop-behind-a-wrong-mtu.json");
+        let mut plan = Scenario::from_json(file).unwrap();
+        for (bytes, drops_values, drops_gossip) in
+            [(100_000, false, false), (1_400, true, false), (10, true, true)]
+        {
+            plan.later[0].what = FaultKind::MtuBlackHole { node: NodeNo(1), bytes };
+            let run = run_version(&plan, Keeping::Nothing, None);
+            let evidence = &run.remains.driven.evidence;
+            let is_excused =
+                |from, to| evidence.link_disturbed(NodeNo(from), NodeNo(to), 0, u64::MAX);
+            assert_eq!(is_excused(2, 1), drops_values, "{bytes} bytes");
+            assert!(!is_excused(2, 3), "{bytes} bytes");
+            let may_seem_down =
+                evidence.disturbances.iter().any(|d| d.fault.broken_link().is_some());
+            assert_eq!(may_seem_down, drops_gossip, "{bytes} bytes");
+        }
+    }
 
     #[test]
     fn a_broken_connection_excuses_its_own_link_until_the_reconnect() {

@@ -231,6 +231,9 @@ impl World {
             Delivery::Blocked => {
                 self.emit_of_machine(from, events::PacketBlocked { route, label }.pack())
             }
+            Delivery::OverMtu => {
+                self.emit_of_machine(from, events::PacketOverMtu { route, label }.pack())
+            }
             Delivery::Held => {
                 self.emit_of_machine(from, events::PacketHeld { route, label }.pack());
                 self.hold(flight);

@@ -63,9 +63,10 @@ impl Faults {
             | FaultKind::StalledConnection { node, clients, .. } => {
                 self.middlebox_effects(*node, *clients)
             }
+            // Small packets pass. The trace names each one that does not.
             FaultKind::MtuBlackHole { node, .. } => {
                 let inbound = self.cluster.node_pairs().into_iter().filter(|(_, to)| to == node);
-                inbound.map(|(from, to)| Effect::LinkBad.on_link(from, to)).collect()
+                inbound.map(|(from, to)| Effect::LinkRough.on_link(from, to)).collect()
             }
             // A system that keeps the addresses of its peers is not affected.
             FaultKind::SlowDns { .. } | FaultKind::DnsDown { .. } | FaultKind::StaleDns { .. } => {
