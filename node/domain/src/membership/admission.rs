@@ -43,6 +43,14 @@ pub struct Stranger {
     heard_at: Instant,
 }
 
+/// A datagram that was decoded, and is not admitted yet.
+#[derive(Clone, Copy)]
+pub(super) struct Incoming<'a> {
+    pub(super) from: SocketAddr,
+    pub(super) header: &'a Header,
+    pub(super) message: &'a Message,
+}
+
 #[derive(Default)]
 pub(super) struct Admission {
     strangers: BTreeMap<SocketAddr, Stranger>,
@@ -83,26 +91,27 @@ impl Machine {
     /// True if the datagram is to be taken.
     pub(super) fn admit(
         &mut self,
-        (from, header, message): (SocketAddr, &Header, &Message),
+        incoming: Incoming<'_>,
         now: Instant,
         rng: &mut impl Rng,
         out: &mut Effects,
     ) -> bool {
+        let Incoming { from, header, message } = incoming;
         let is_known = || self.namesake(header).is_some_and(|info| info.process == header.process);
         let is_taken = match (self.belonging.id, header.cluster_id) {
             (None, None) => true,
             (Some(own), Some(theirs)) if own == theirs || mutant("cluster-id-is-ignored") => true,
             (Some(_), Some(_)) => {
-                self.note_stranger(from, header, message, now, out);
-                self.send_notice(from, header, message, out);
+                self.note_stranger(incoming, now, out);
+                self.send_notice(incoming, out);
                 false
             }
             (Some(_), None) if knows_ids(header.process) => {
                 let is_known = is_known();
-                self.send_notice(from, header, message, out);
+                self.send_notice(incoming, out);
                 is_known
             }
-            (Some(_), None) => self.admit_earlier(from, header, message, now, out),
+            (Some(_), None) => self.admit_earlier(incoming, now, out),
             (None, Some(theirs)) if is_known() => {
                 self.set_cluster_id(theirs);
                 true
@@ -124,14 +133,8 @@ impl Machine {
         is_taken
     }
 
-    fn admit_earlier(
-        &mut self,
-        from: SocketAddr,
-        header: &Header,
-        message: &Message,
-        now: Instant,
-        out: &mut Effects,
-    ) -> bool {
+    fn admit_earlier(&mut self, incoming: Incoming<'_>, now: Instant, out: &mut Effects) -> bool {
+        let Incoming { from, header, message } = incoming;
         let Some(known) = self.namesake(header) else { return true };
         // One that starts calls only its seeds, and the members that it remembers.
         let is_expected = !header.announced
@@ -143,7 +146,7 @@ impl Machine {
         if is_expected || has_its_folder {
             return true;
         }
-        self.note_stranger(from, header, message, now, out);
+        self.note_stranger(incoming, now, out);
         if matches!(message, Message::Summary(_)) {
             // Asks for its record, and tells nothing.
             let nobody = Header {
@@ -169,14 +172,8 @@ impl Machine {
         Some(&self.members.get(header.sender)?.record.info)
     }
 
-    fn note_stranger(
-        &mut self,
-        from: SocketAddr,
-        header: &Header,
-        message: &Message,
-        now: Instant,
-        out: &mut Effects,
-    ) {
+    fn note_stranger(&mut self, incoming: Incoming<'_>, now: Instant, out: &mut Effects) {
+        let Incoming { from, header, message } = incoming;
         event::StrangerRefused.note();
         self.note_dropped(DropReason::OtherCluster, out);
         let (address, process) = (canonical(from), header.process);
@@ -197,14 +194,9 @@ impl Machine {
         strangers.insert(address, Stranger { address, name, id, is_fresh, process, heard_at: now });
     }
 
-    /// Tells the sender of `message` which cluster this is. A notice gets no response.
-    fn send_notice(
-        &mut self,
-        from: SocketAddr,
-        header: &Header,
-        message: &Message,
-        out: &mut Effects,
-    ) {
+    /// Tells the sender which cluster this is. A notice gets no response.
+    fn send_notice(&mut self, incoming: Incoming<'_>, out: &mut Effects) {
+        let Incoming { from, header, message } = incoming;
         self.admission.note_process(from, header.process);
         if matches!(message, Message::Notice(_)) {
             return;

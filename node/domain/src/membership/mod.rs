@@ -410,7 +410,8 @@ impl Machine {
             return;
         }
         self.notice_pause(now);
-        if !self.admit((from, &header, &message), now, rng, out) {
+        let incoming = admission::Incoming { from, header: &header, message: &message };
+        if !self.admit(incoming, now, rng, out) {
             return;
         }
         if header.sender == self.own_hash && !header.announced {
