@@ -267,6 +267,15 @@ impl Owners for Cluster {
         self.view().ring.record().resize.is_some()
     }
 
+    fn is_provisional(&self, owner: &str, key: &Key) -> bool {
+        let view = self.view();
+        let is_provisional = |home: &Home| {
+            view.ring.record().is_provisional(home.replica) && view.name(home.node) == owner
+        };
+        view.homes(view.partition_of(key)).iter().any(is_provisional)
+            && !crate::runtime::mutant("hint-ends-at-a-provisional-copy")
+    }
+
     fn datacenter(&self, owner: &str) -> Option<DatacenterId> {
         self.view().datacenter_called(owner)
     }

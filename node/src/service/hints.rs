@@ -16,6 +16,8 @@
 //!
 //! - The owner left the ring, or is no longer a home replica of the key. The hint goes to every
 //!   home replica that the key has now, and is removed when all of them have acked it.
+//! - A change of N adds or removes the owner's copy, which may be dropped with all that it has. The
+//!   hint goes to every home replica too.
 //! - The hint is older than [`Options::max_age`] and its owner is still away. It goes to all other
 //!   home replicas, and is removed when they have acked it: anti-entropy brings the write to the
 //!   owner. While one of them is away too, the hint stays, since it may be the only copy of the
@@ -68,6 +70,12 @@ pub trait Owners: Send + Sync + 'static {
 
     /// True while N changes. The home replicas of a key may then be about to give their copies up.
     fn is_resizing(&self) -> bool {
+        false
+    }
+
+    /// True if a change of N adds or removes the copy that `owner` has of the key.
+    #[doc(hidden)]
+    fn is_provisional(&self, _owner: &str, _key: &Key) -> bool {
         false
     }
 

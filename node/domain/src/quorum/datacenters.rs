@@ -64,6 +64,15 @@ impl RingRecord {
         slot.is_some_and(|slot| !is_before(slot))
     }
 
+    /// True if a change of N that is under way adds or removes `replica`. It is dropped without a
+    /// hand-over if the change is cancelled, or when it ends.
+    #[doc(hidden)]
+    pub fn is_provisional(&self, replica: ReplicaId) -> bool {
+        let Some(Resize { datacenter, from, to, .. }) = self.resize else { return false };
+        let mut changing = self.slots_in(datacenter).skip(usize::from(from.min(to)));
+        changing.any(|slot| self.replicas[slot].id == replica)
+    }
+
     /// True while N changes and replicas may lack writes that were acked before.
     pub fn is_filling(&self) -> bool {
         self.resize.is_some_and(|resize| !resize.is_filled)
@@ -166,6 +175,21 @@ mod tests {
         assert_eq!(read(Level::Count(2), "west"), "1 of [3]", "there are no more");
         assert_eq!(read(Level::Each, "west"), "2 of [0, 1, 2], 1 of [3]");
         assert_eq!(read(Level::Global, "west"), "3 of [0, 1, 2, 3]");
+    }
+
+    #[test]
+    fn only_the_copies_that_a_change_adds_or_removes_are_provisional() {
+        let members = ["e1", "e2", "e3"].map(|name| member(name, "east"));
+        let provisional = |record: &RingRecord| -> Vec<bool> {
+            record.replicas.iter().map(|replica| record.is_provisional(replica.id)).collect()
+        };
+        for (from, count) in [(2, 3), (3, 2)] {
+            let record = Ring::build(&members, 8, from).unwrap().record().clone();
+            let copies = Some(Copies { datacenter: None, count });
+            let open = planner::plan(&record, &Changes { copies, ..Changes::default() }).unwrap();
+            assert_eq!(provisional(&open), [false, false, true]);
+            assert!(!provisional(&planner::outcome(&open)).contains(&true));
+        }
     }
 
     #[test]

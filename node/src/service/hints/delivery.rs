@@ -80,6 +80,8 @@ enum DeliveryError {
     Unreachable,
     #[error("not all replicas of the datacenter have it, and there is no hint for the others")]
     Incomplete,
+    #[error("the replication factor began to change, so the owner may drop its copy")]
+    Resized,
 }
 
 impl Delivery {
@@ -278,6 +280,7 @@ impl Delivery {
         let is_own =
             self.owners.is_own(owner) && homes.iter().any(|home| matches!(home, Home::Here));
         let route = match route {
+            _ if self.owners.is_provisional(owner, &hint.key) => Route::Homes,
             _ if is_own => Route::Owner,
             Route::Owner if homes.iter().any(|home| home.is(owner)) => Route::Owner,
             Route::Others => Route::Others,
@@ -321,7 +324,10 @@ impl Delivery {
 
     /// Removes the hint if it has arrived, and tells the owner's pacer how it went.
     fn answered(&mut self, answered: Answered) {
-        let Answered { owner, key, digest, bytes, sent, route, result } = answered;
+        let Answered { owner, key, digest, bytes, sent, route, mut result } = answered;
+        if route == Route::Owner && self.owners.is_provisional(&owner, &key) {
+            result = result.and(Err(DeliveryError::Resized));
+        }
         let now = time::now();
         self.in_flight_bytes -= bytes;
         let clients_wait = self.governor.clients_wait();

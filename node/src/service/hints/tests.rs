@@ -191,6 +191,7 @@ struct RingState {
     members: BTreeSet<String>,
     live: BTreeMap<String, Peer>,
     homes: Vec<Home>,
+    provisional: Option<&'static str>,
 }
 
 impl Ring {
@@ -211,6 +212,10 @@ impl Owners for Ring {
 
     fn homes(&self, _: &Key) -> Vec<Home> {
         lock(&self.state).homes.clone()
+    }
+
+    fn is_provisional(&self, owner: &str, _: &Key) -> bool {
+        lock(&self.state).provisional == Some(owner)
     }
 
     fn datacenter(&self, _: &str) -> Option<DatacenterId> {
@@ -397,6 +402,29 @@ fn hint_that_grows_in_flight_is_sent_again() {
         assert!(owner.holds(&key(1), &both));
         handoff.stop().await;
     });
+}
+
+#[test]
+fn hint_does_not_end_at_a_copy_that_a_change_of_n_may_drop() {
+    for (provisional, copies_at_n3) in [("n2", 1), ("n3", 0)] {
+        run(async move {
+            let mut stage = Stage::new().await;
+            let (owner, other) = (Member::new("n2"), Member::new("n3"));
+            let _two = stage.join(&owner).await;
+            let _three = stage.join(&other).await;
+            owner.set(Conduct::AckWhenAllowed);
+            stage.keep_many("n2", 1);
+            stage.comes_up("n2");
+            let handoff = stage.start(quick());
+            until("on its way", || owner.received.load(Ordering::SeqCst) == 1).await;
+            stage.ring.change(|ring| ring.provisional = Some(provisional));
+            owner.set(Conduct::Ack);
+            owner.gate.notify_one();
+            until("delivered", || stage.kept() == 0).await;
+            assert_eq!((owner.count(), other.count()), (1, copies_at_n3));
+            handoff.stop().await;
+        });
+    }
 }
 
 #[test]
