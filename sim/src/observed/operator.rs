@@ -22,6 +22,8 @@ pub(crate) struct Operator {
     pub(crate) inspections: Vec<Inspection>,
     /// The hints that one process stored and delivered. Empty without inspections.
     pub(crate) waits: Vec<HintWait>,
+    /// The times in which monotonic clocks stood still. Empty without inspections.
+    pub(crate) suspends: Vec<Suspend>,
     /// The node whose address a second cluster took.
     pub(crate) displaced: Option<NodeNo>,
     /// When that cluster was affected, and how.
@@ -144,6 +146,14 @@ pub(crate) struct Inspection {
 pub(crate) struct HintWait {
     pub(crate) holder: NodeNo,
     pub(crate) owner: NodeNo,
+    pub(crate) from_ns: u64,
+    pub(crate) to_ns: u64,
+}
+
+/// A time in which the machine of a node was suspended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Suspend {
+    pub(crate) node: NodeNo,
     pub(crate) from_ns: u64,
     pub(crate) to_ns: u64,
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::Trace;
 
-use crate::events::{Words, match_event, node, operator};
+use crate::events::{Words, match_event, node, operator, world};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::observed::operator::{HintWait, Inspection};
+use crate::observed::operator::{HintWait, Inspection, Suspend};
 use crate::plan::Scenario;
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
@@ -17,6 +17,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let (words, owners) = (Words::new(plan, &[]), plan.owners());
     let found = &mut observed.operator;
     let (mut begun, mut stored) = (None, BTreeMap::new());
+    let mut suspended = BTreeMap::new();
     for event in trace.events() {
         let end_ns = event.at_ns;
         let response = |stopping, is_yes| {
@@ -40,6 +41,15 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                     && owners.contains(&holder)
                 {
                     found.waits.push(HintWait { holder, owner, from_ns, to_ns: end_ns });
+                }
+            },
+            world::ClockSuspend => {
+                suspended.entry(event.process).or_insert(end_ns);
+            },
+            world::ProcessResume => {
+                if let Some(from_ns) = suspended.remove(&event.process) {
+                    let node = NodeNo(event.process.machine.number());
+                    found.suspends.push(Suspend { node, from_ns, to_ns: end_ns });
                 }
             },
             _ => {},
