@@ -54,6 +54,9 @@ starling_events::events! {
     RingChanged { ring: u64, joined: usize } "has changed the ring";
     SkippedFinalRingCheck { ring: u64 } "does not check the final ring";
     SkippedGivenUpCopy { node: NodeNo } "expects no restored key from a copy that n{node} gave up";
+    SkippedGivenUpNode { node: NodeNo } "asks n{node} again later, since it was given up";
+    SkippedMisledStart { node: NodeNo } "restarts n{node}, whose seeds led to the other cluster";
+    SkippedRefusalCheck { node: NodeNo } "does not blame a file: n{node} had no DNS at its start";
     SkippedRemoval "lets a node that is up leave, in place of its removal";
     SkippedRestoreCheck "does not check the restored cluster";
     SkippedRestoredKey { place: usize } "does not check a restored key";

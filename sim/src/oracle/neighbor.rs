@@ -1,4 +1,7 @@
-//! Checks that two clusters never mix. There are no exemptions.
+//! Checks that two clusters never mix.
+//!
+//! An empty node whose seeds lead to the other cluster is restarted before they can. A sweep counts
+//! that as the skipped step `misled_start`.
 
 use super::story::seconds;
 use super::{Check, Ledger, Violation};

@@ -33,6 +33,7 @@ mod core;
 mod credentials;
 mod crowd;
 mod encryption;
+mod exits;
 mod extras;
 mod faults;
 mod film;

@@ -1,8 +1,10 @@
 //! A second cluster from the same files, as in another namespace. One of its two nodes restarts at
 //! the address that its namesake has left. No client writes to it.
 
+mod misled;
+
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use starling::config::{Advertise, Config, Replication};
@@ -36,11 +38,13 @@ pub(super) async fn run(
     end_ns: u64,
 ) {
     let founders = [NodeNo(if node == NodeNo(1) { 2 } else { 1 }), node];
+    let id = Arc::new(OnceLock::new());
     let start = |machine: MachineId, name: NodeNo| {
         let own = config(&cluster.plan, name, founders, [machine, seed].map(machine::ip));
         machine::mute(machine);
         names::expose(machine);
-        machine::start(machine, move || serve(own));
+        let id = Arc::clone(&id);
+        machine::start(machine, move || serve(own, id));
     };
     start(seed, founders[0]);
     start(namesake, node);
@@ -56,6 +60,7 @@ pub(super) async fn run(
             }
             names::move_to(namesake, address(node));
             trace::add(events::NeighborArrived { node }.pack());
+            misled::watch(&cluster, node, Arc::clone(&id));
             start(namesake, node);
             if wiped {
                 time::sleep(SEED_AWAY).await;
@@ -94,8 +99,8 @@ fn config(
     config
 }
 
-/// Runs one of its nodes until that shows a contact with the other cluster.
-async fn serve(config: Config) {
+/// Runs one of its nodes until that shows a contact with the other cluster. Sets `id`.
+async fn serve(config: Config, id: Arc<OnceLock<u64>>) {
     if !config.secret_file.as_os_str().is_empty() {
         encryption::write_secret().await.expect("its disk has no faults");
     }
@@ -103,6 +108,9 @@ async fn serve(config: Config) {
         return trace::add(events::NeighborStopped.pack());
     };
     while time::timeout(LOOK_EVERY, node.must_stop()).await.is_err() {
+        if let Some(own) = node.app().gossip.cluster_id() {
+            id.get_or_init(|| own.0);
+        }
         let known = node.app().gossip.members();
         let members = known.iter().filter(|member| *member.info.zone != *ZONE).count();
         let keys = node.storage().stats().keys;

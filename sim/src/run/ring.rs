@@ -21,6 +21,7 @@ use crate::plan::{Plan, RingChange, Scenario};
 
 use super::cluster::{Cluster, Death};
 use super::encryption::{Caller, client};
+use super::exits::Process;
 use super::faults::Faults;
 use super::nodes::Question;
 use super::{budget, lock};
@@ -245,9 +246,11 @@ impl Changes {
         loop {
             let mut rings = Vec::new();
             for node in cluster.plan.node_numbers() {
+                let asked = Process::latest(cluster.node_machine(node));
                 match cluster.ring(node, 0).await {
                     // A node stops when it learns that it was given up. It must be back in time.
-                    Err(_) if trace::count(events::node::GivenUp::NAME) > 0 => {
+                    Err(_) if asked.was_given_up() => {
+                        trace::add(events::SkippedGivenUpNode { node }.pack());
                         rings.push((node, None));
                     }
                     ring => rings.push((node, ring?)),

@@ -293,6 +293,13 @@ pub fn count(kind: &str) -> u64 {
     world::with(|w| w.trace.count(kind))
 }
 
+/// Returns the events of `kind` in `process` that were kept so far, oldest first.
+#[doc(hidden)]
+pub fn events_of(process: ProcessId, kind: &str) -> Vec<Event> {
+    let is_wanted = |event: &&Event| event.process == process && event.kind == kind;
+    world::with(|w| w.trace.events().filter(is_wanted).copied().collect())
+}
+
 impl World {
     pub(crate) fn emit(&mut self, process: ProcessId, event: Packed<'static>) {
         let Packed { name: kind, numbers: [a, b] } = event;

@@ -95,7 +95,9 @@ impl IdKeeper {
 }
 
 impl Gossip {
-    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
+    /// The id of the cluster; `None`: this node knows none yet.
+    #[doc(hidden)]
+    pub fn cluster_id(&self) -> Option<ClusterId> {
         self.inner.lock().machine.cluster_id()
     }
 

@@ -14,6 +14,7 @@ use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::{Kept, RingChange};
 use crate::run::cluster::Death;
+use crate::run::exits::Process;
 use crate::run::lock;
 
 /// Parts of the sentences with which a node may refuse its folder. Each names a file.
@@ -69,7 +70,10 @@ impl Faults {
             return;
         }
         // The node has opened its directory by then, so the file is not the cause.
-        if words.contains("own name does not resolve") {
+        if words.contains("own name does not resolve")
+            && Process::latest(self.cluster.node_machine(node)).has_waited_for_dns()
+        {
+            trace::add(events::SkippedRefusalCheck { node }.pack());
             return;
         }
         if !TYPED.iter().any(|typed| words.contains(typed)) {

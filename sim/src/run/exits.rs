@@ -1,0 +1,124 @@
+//! Evidence that a process of a node may end, for a reason that the manual names.
+//!
+//! It comes from the events of that one process. So it excuses no other node, and no later process.
+
+use starling_world::process::{MachineId, ProcessId};
+use starling_world::{machine, trace};
+
+use crate::events::{node, world};
+
+/// The 5 s for which a start waits for its own name, by the fastest clock.
+const NAME_AWAITED_NS: u64 = 4_500_000_000;
+/// The 35 s after which a lookup times out, by the same clock.
+const LOOKUP_TIMEOUT_NS: u64 = 31_500_000_000;
+
+/// One process of a node.
+#[derive(Clone, Copy)]
+pub(super) struct Process(ProcessId);
+
+impl Process {
+    /// The process that runs on `machine`, or else the one that ran last.
+    pub(super) fn latest(machine: MachineId) -> Self {
+        Self(ProcessId { machine, epoch: machine::epoch(machine) })
+    }
+
+    /// True if it has learned that the cluster gave its node up.
+    pub(super) fn was_given_up(self) -> bool {
+        !trace::events_of(self.0, node::GivenUp::NAME).is_empty()
+    }
+
+    /// True if a DNS fault hit one of its lookups, long enough ago for a start to give up.
+    pub(super) fn has_waited_for_dns(self) -> bool {
+        let ago_ns = |kind| {
+            trace::events_of(self.0, kind).first().map_or(0, |e| starling_world::now() - e.at_ns)
+        };
+        ago_ns(world::LookupFailed::NAME) >= NAME_AWAITED_NS
+            || ago_ns(world::LookupDelayed::NAME) >= LOOKUP_TIMEOUT_NS
+    }
+
+    /// True if its first cluster id is `foreign_id`, and DNS gave it the old address of
+    /// `displaced`: from a stale record, or before the address was reused at `reused_ns`.
+    pub(super) fn was_misled(self, foreign_id: u64, displaced: MachineId, reused_ns: u64) -> bool {
+        let foreign = node::ClusterIdTaken { id: node::Hash(foreign_id) }.pack();
+        let stale = world::LookupStale { of: displaced.number() }.pack();
+        let own = |kind| trace::events_of(self.0, kind);
+        let has_old_address = own(stale.name).iter().any(|e| e.packed() == stale)
+            || own(world::ProcessStart::NAME).iter().any(|e| e.at_ns < reused_ns);
+        has_old_address && own(foreign.name).first().is_some_and(|e| e.packed() == foreign)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use starling_world::{Config, time};
+
+    use super::*;
+
+    const CONFIG: Config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
+    const MOMENT: Duration = Duration::from_millis(10);
+
+    /// Runs a process that notes one event and ends.
+    async fn noting(machine: MachineId, kind: &'static str) -> Process {
+        machine::start(machine, move || async move { trace::emit(kind, 0, 0) });
+        time::sleep(MOMENT).await;
+        Process::latest(machine)
+    }
+
+    fn two_machines() -> [MachineId; 2] {
+        [1, 2].map(|number| machine::add(&format!("n{number}"), [10, 0, 0, number]))
+    }
+
+    #[test]
+    fn only_the_process_that_was_given_up_may_stop() {
+        starling_world::run(CONFIG, async {
+            let [one, other] = two_machines();
+            let given_up = noting(one, node::GivenUp::NAME).await;
+            assert!(!noting(other, "idle").await.was_given_up());
+            assert!(!noting(one, "idle").await.was_given_up());
+            assert!(given_up.was_given_up());
+        });
+    }
+
+    #[test]
+    fn only_a_process_without_an_id_is_misled_and_only_by_the_reused_address() {
+        starling_world::run(CONFIG, async {
+            let [one, displaced] = two_machines();
+            let stale = |of: MachineId| world::LookupStale { of: of.number() }.pack();
+            let [own, foreign] =
+                [1, 2].map(|id| node::ClusterIdTaken { id: node::Hash(id) }.pack());
+            for (events, reused_after_ns, is_misled) in [
+                (vec![stale(displaced), foreign], 0, true),
+                (vec![foreign], 1, true),
+                (vec![foreign], 0, false),
+                (vec![stale(one), foreign], 0, false),
+                (vec![own, stale(displaced), foreign], 1, false),
+            ] {
+                let reused_ns = starling_world::now() + reused_after_ns;
+                machine::start(one, move || async move { events.into_iter().for_each(trace::add) });
+                time::sleep(MOMENT).await;
+                assert_eq!(Process::latest(one).was_misled(2, displaced, reused_ns), is_misled);
+            }
+        });
+    }
+
+    #[test]
+    fn dns_explains_only_the_exit_of_a_process_that_has_waited_for_it() {
+        for (kind, wait_ms) in
+            [(world::LookupFailed::NAME, 4_500), (world::LookupDelayed::NAME, 31_500)]
+        {
+            starling_world::run(CONFIG, async move {
+                let [one, other] = two_machines();
+                let bystander = noting(other, "idle").await;
+                let hit = noting(one, kind).await;
+                time::sleep(Duration::from_millis(wait_ms) - 2 * MOMENT).await;
+                assert!(!hit.has_waited_for_dns(), "{kind}");
+                time::sleep(2 * MOMENT).await;
+                assert!(hit.has_waited_for_dns(), "{kind}");
+                assert!(!bystander.has_waited_for_dns());
+                assert!(!noting(one, "idle").await.has_waited_for_dns());
+            });
+        }
+    }
+}
