@@ -56,6 +56,8 @@ pub(crate) enum Incident {
     Unheard(NodeNo, NodeNo),
     /// A process of the node ran, and did not serve yet.
     Starting(NodeNo),
+    /// The node had moved or got another directory, and a fault hit its lookups.
+    AwaitsDns(NodeNo),
 }
 
 /// Intervals in the order of their starts.

@@ -22,6 +22,7 @@ events! {
     [Step]
     ClusterIdTaken { _, id: Hash } "takes a cluster id";
     StrangerRefused "refuses a node of another cluster";
+    NewAddressRefused { member: Member } "still takes {member} for up at another address";
     MemberProbed { member: Member } "pings {member}, which is silent";
     HelperAsked { helper: Member, member: Member } "asks {helper} to ping {member}";
     PongTaken { member: Member } "has the response of {member} to a ping";

@@ -28,6 +28,7 @@ use super::wire::{
     record_bytes, suspicion_bytes, version_bytes,
 };
 use super::{ANSWER_DATAGRAMS_MAX, Machine, hash_of, sample};
+use crate::event;
 use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
@@ -524,6 +525,7 @@ impl Machine {
         if restarted && entry.health == Health::Up && record.info.gossip != known.gossip {
             // A live member keeps its name. If it is dead, this member will notice soon and take
             // the new process when it hears of it again.
+            event::NewAddressRefused { member: event::Member(hash) }.note();
             self.counters.refused += 1;
             return;
         }

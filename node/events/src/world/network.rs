@@ -52,7 +52,7 @@ crate::events! {
     TcpShortWrite { bytes: usize, possible: usize } "writes {bytes} of {possible} bytes";
     TcpTimeout { peer: u32 } "its connection times out";
     AddressChanged "gets another address";
-    LookupDelayed "its name lookup is slow";
+    LookupDelayed { ms: u64 } "its name lookup takes {ms} ms longer";
     LookupFailed "its name lookup fails";
     LookupStale { of: u32 } "its name lookup returns an old address";
     MiddleboxReset { peer: u32 } "a middlebox resets its connection";

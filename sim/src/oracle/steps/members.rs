@@ -14,12 +14,16 @@
 //!
 //! Exemption `too-few-observers`: Fewer than two undisturbed nodes knew the stopped one. A goodbye
 //! is one datagram.
+//!
+//! Exemption `awaits-dns`: The paused process was still starting, and waited for DNS after a move
+//! or on another directory. Gossip, which notices pauses, begins after that.
 
 use super::super::story::seconds;
 use super::{Moment, concerns, faults, first_of, report};
 use crate::history::{Did, Disturbance, Effect, Ending, Health, Membership, Process, Step, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
+use crate::observed::network::Incident;
 use crate::oracle::{Check, Ledger};
 
 /// A member is marked down only after 2 gossip intervals of silence.
@@ -148,9 +152,11 @@ fn own_pause(
         let then = (pause.end_ns..=until_ns).contains(&step.at_ns);
         step.node == node && step.what == Did::NoticePause && then
     };
+    let had = |incident| evidence.network.has(incident, around.0, pause.start_ns);
     let why = first_of([
         (until_ns >= membership.end_ns, "run-ended"),
         (!ran || others.any(|d| d.overlaps(around.0, around.1)), "node-fault"),
+        (had(Incident::Starting(node)) && had(Incident::AwaitsDns(node)), "awaits-dns"),
     ]);
     if found.count(OWN_PAUSE, why) && !evidence.steps.iter().any(noticed) {
         let words = "ran on after a pause, and did not notice that its process had stood still";

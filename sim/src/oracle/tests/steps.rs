@@ -8,6 +8,9 @@ use crate::history::{
     Membership, Process, Step, ValueId, Vote, Written,
 };
 use crate::machine::NodeNo;
+use crate::observed::Observed;
+use crate::observed::network::Incident;
+use crate::oracle::judge_observed;
 
 const NONE: [u8; 0] = [];
 const KEY: KeyIndex = KeyIndex(0);
@@ -168,6 +171,29 @@ fn a_node_notices_its_pauses_and_what_it_has_just_heard() {
     assert_eq!(judge(&[notice, (1, down(200))]), NONE);
     assert_eq!(judge(&[(2, Did::NoticePause)]), [8]);
     assert_eq!(judge(&[notice, (1, down(150))]), [8]);
+}
+
+#[test]
+fn only_a_start_that_waits_for_dns_need_not_notice_a_pause() {
+    // Gossip must have run for two intervals when the pause begins.
+    for (starting_ms, dns_ms, is_exempt) in [(200, 200, true), (199, 500, false), (500, 199, false)]
+    {
+        let mut evidence = Observed::from(with(&[(2, Did::NoticePause)]));
+        evidence.membership = Some(Membership {
+            processes: [1, 2].map(|n| Process { node: NodeNo(n), start_ns: 0, end: None }).into(),
+            members: 2,
+            end_ns: 9_000 * MS,
+            down_within_ns: 20_000 * MS,
+            interval_ns: 100 * MS,
+            ..Membership::default()
+        });
+        evidence.disturbances = vec![during(400, 999, Effect::Paused.on(node(1)))];
+        evidence.network.add(Incident::Starting(NodeNo(1)), 0, starting_ms * MS);
+        evidence.network.add(Incident::AwaitsDns(NodeNo(1)), 0, dns_ms * MS);
+        let (found, _) = judge_observed(&evidence).unwrap();
+        assert_eq!(found.violations.is_empty(), is_exempt);
+        assert_eq!(found.cases_of("own-pause-noticed", Some("awaits-dns")), u64::from(is_exempt));
+    }
 }
 
 #[test]

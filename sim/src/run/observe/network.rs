@@ -33,7 +33,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
     let mut starting = BTreeMap::new();
-    let mut lost_gossip = Vec::new();
+    let (mut moved, mut lost_gossip) = (Vec::new(), Vec::new());
     for event in trace.events() {
         let Some(at) = machine(plan, event.process.machine.number()) else { continue };
         let at_ns = event.at_ns;
@@ -66,6 +66,16 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
             },
             world::MiddleboxStalled { peer } => {
                 add_break(network, plan, at, peer, at_ns, NOTICED_NS);
+            },
+            world::AddressChanged => moved.push(at),
+            // Until it misses the old process, it ignores the gossip of the new one.
+            node::NewAddressRefused { member } => {
+                if let Some(&member) = words.nodes.get(&member.0)
+                    && moved.contains(&member.into())
+                {
+                    let fault = Effect::LinkBad.on_link(member, at);
+                    lost_gossip.push(Disturbance { fault, start_ns: at_ns, end_ns: at_ns });
+                }
             },
             world::ProcessStart => {
                 let Machine::Node(node) = at else { continue };
@@ -192,6 +202,20 @@ mod tests {
 
     use super::*;
     use crate::run::{Keeping, run_version};
+
+    #[test]
+    fn a_move_excuses_only_a_node_that_had_not_missed_the_old_process() {
+        let file = include_str!("../../../../seeds/node-moves-while-its-peer-is-paused.json");
+        let mut plan = Scenario::from_json(file).unwrap();
+        let bad_links = |plan: &Scenario| -> BTreeSet<(Machine, Machine)> {
+            let evidence = run_version(plan, Keeping::Nothing, None).remains.driven.evidence;
+            evidence.disturbances.iter().filter_map(|d| d.fault.broken_link()).collect()
+        };
+        assert_eq!(bad_links(&plan), [(NodeNo(1).into(), NodeNo(2).into())].into());
+        plan.faults.clear();
+        plan.later[0].for_ms = 15_000;
+        assert_eq!(bad_links(&plan), [].into());
+    }
 
     #[test]
     fn a_wrong_mtu_excuses_only_the_traffic_that_it_has_dropped() {

@@ -92,7 +92,8 @@ pub fn begin_lookup() -> Resolver {
         if resolver.is_down {
             w.emit_of_machine(here, events::LookupFailed.pack());
         } else if !resolver.delay.is_zero() {
-            w.emit_of_machine(here, events::LookupDelayed.pack());
+            let ms = resolver.delay.as_millis() as u64;
+            w.emit_of_machine(here, events::LookupDelayed { ms }.pack());
         }
     });
     resolver
