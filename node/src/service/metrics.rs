@@ -230,7 +230,7 @@ counters! {
     hints_stored: "Hints stored for home replicas that missed a write.",
     hints_refused: "Hints not stored because too many were stored already.",
     hints_delivered: "Hints delivered to their owners or to all home replicas.",
-    hints_reresolved: "Hints sent to the home replicas because their owner is no home replica.",
+    hints_reresolved: "Hints sent to all home replicas because their owner is none, or N changes.",
     hints_expired: "Hints dropped at hints.age_s, after all other home replicas had the write.",
     repair_roots: "Exchanges begun with other home replicas.",
     repair_differing: "Exchanges that found a difference.",
