@@ -126,6 +126,16 @@ pub trait Subject: Sync {
 /// Lets several seeds go on from one start of the nodes.
 #[doc(hidden)]
 pub trait Branching<P>: Sync {
+    /// How many neighbouring seeds share a start in [`Subject::draw`].
+    fn seeds_per_start(&self) -> u64 {
+        1
+    }
+
+    /// The seed whose start `seed` has, if so many `seeds` share one. `None`: it runs alone.
+    fn trunk_of(&self, seed: u64, seeds: u64) -> Option<u64> {
+        (seeds > 1 && self.may_branch(seed)).then(|| seed - seed % seeds)
+    }
+
     /// False if `seed` may have faults during the start.
     fn may_branch(&self, seed: u64) -> bool;
 

@@ -193,9 +193,9 @@ pub(super) struct SweepArguments<F: clap::Args> {
     /// Plants these comma-separated bugs in all nodes; `mutants --list` shows the names.
     #[arg(long)]
     pub(super) mutant: Option<String>,
-    /// Lets so many seeds share one start of the nodes, for servers that are slow to start.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=256))]
-    pub(super) branches: u64,
+    /// Lets so many seeds share one start of the nodes; default: 8 in starling-test, else 1.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=256))]
+    pub(super) branches: Option<u64>,
     /// Runs the plans in seeds/ first.
     #[arg(long)]
     pub(super) corpus: bool,

@@ -47,10 +47,11 @@ impl<P: Plan> Case<'_, P> {
     }
 }
 
-/// Puts the seeds with one trunk together. They are among the same `branches` neighbours.
+/// Puts up to `most` seeds with one trunk together. They are among the same `branches` neighbours.
 pub(super) fn grouped<'c, P: 'c>(
     cases: impl Iterator<Item = Case<'c, P>>,
     branches: u64,
+    most: usize,
     trunk_of: impl Fn(u64) -> Option<u64>,
 ) -> impl Iterator<Item = Vec<Case<'c, P>>> {
     let seed_of =
@@ -65,6 +66,7 @@ pub(super) fn grouped<'c, P: 'c>(
         let (together, alone): (Vec<_>, Vec<_>) = [first]
             .into_iter()
             .chain(rest)
+            .take(most)
             .partition(|case| seed_of(case).and_then(&trunk_of).is_some());
         Some([together].into_iter().chain(alone.into_iter().map(|case| vec![case])))
     });

@@ -28,7 +28,7 @@ impl<S: Subject> Cli<'_, S> {
             output::line(&format!("not found  by seeds {SEEDS:?}; try `{corpus}`"));
             return Ok(1);
         };
-        output::line(&format!("found      by seed {}: {}", plan.header().seed, size(&plan, ",")));
+        output::line(&format!("found      by seed {}: {}", plan.drawn_by(), size(&plan, ",")));
         let file = self.program.failures().join("demo.json");
         save_failure(&file, &plan)?;
 

@@ -265,7 +265,7 @@ impl<S: Subject> Search<'_, S> {
         let Some((plan, report)) = runs.find(|(_, other)| fails_alike(other)) else {
             return Ok(None);
         };
-        let file = self.cli.program.failures().join(format!("{}.json", plan.header().seed));
+        let file = self.cli.program.failures().join(format!("{}.json", plan.drawn_by()));
         save_failure(&file, &recorded(plan, &report))?;
         Ok(Some(file))
     }

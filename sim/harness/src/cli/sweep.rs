@@ -11,7 +11,7 @@ use super::{Cli, CommandError, guards, known, make_folder_of, save_failure, scre
 use crate::output::{self, Status};
 use crate::plan::{Plan, recorded};
 use crate::report::{Report, Verdict};
-use crate::subject::{Keeping, Subject};
+use crate::subject::{Branching, Keeping, Subject};
 use crate::sweep::findings::span;
 use crate::sweep::tolerated::Tolerated;
 use crate::sweep::{self, Checks, Finding, Findings, Options, Progress, Summary};
@@ -38,16 +38,14 @@ impl<S: Subject> Cli<'_, S> {
             return Err(CommandError::NoFloors);
         }
         arguments.mutant.as_deref().map(|names| self.check_mutants(names)).transpose()?;
-        let (branches, branching) = (arguments.branches, self.subject.branching());
+        let branching = self.subject.branching();
+        let branches =
+            arguments.branches.or(branching.map(Branching::seeds_per_start)).unwrap_or(1);
         if branches > 1 && branching.is_none() {
             let why = "--branches is for `Sim` tests and `starling-test`: leave it out";
             return Err(CommandError::Flag(why.to_owned()));
         }
-        let trunk_of = |seed| {
-            branching
-                .filter(|one| branches > 1 && one.may_branch(seed))
-                .map(|_| seed - seed % branches)
-        };
+        let trunk_of = |seed| branching?.trunk_of(seed, branches);
         let base = arguments.base.unwrap_or_else(base_from_clock);
         let seeds = arguments.seeds.clone().unwrap_or(base..base.saturating_add(arguments.count));
         let corpus = self.program.corpus();
@@ -71,8 +69,8 @@ impl<S: Subject> Cli<'_, S> {
         let planted =
             |plan: S::Plan| plan.with(|header| header.mutant.clone_from(&arguments.mutant));
         let draw = |seed| {
-            let mut plan = match branching.zip(trunk_of(seed)) {
-                Some((branching, trunk)) => branching.draw_branch(trunk, seed),
+            let mut plan = match branching.filter(|_| arguments.branches.is_some()) {
+                Some(branching) => branching.draw_branch(trunk_of(seed).unwrap_or(seed), seed),
                 None => self.subject.draw(seed),
             };
             self.subject.adjust(&mut plan, &arguments.own);
@@ -83,7 +81,10 @@ impl<S: Subject> Cli<'_, S> {
         let files = files.unwrap_or_default();
         let all = files.len() as u64 + (seeds.end - seeds.start);
         let cases = files.into_iter().chain(seeds.map(|seed| Case::Seed(seed, &draw)));
-        let is_ours = |at: &u64| at / branches % of == number - 1;
+        // Neighbours stay together only if that leaves work for each shard and each job.
+        let per_shard = arguments.branches.unwrap_or((all / of / 4).clamp(1, branches));
+        let per_job = all.div_ceil(of).div_ceil(options.jobs as u64).clamp(1, branches);
+        let is_ours = |at: &u64| at / per_shard % of == number - 1;
         let cases = (0..all).zip(cases).filter(|(at, _)| is_ours(at)).map(|(_, case)| case);
         let mut for_floors = 0..if arguments.floors { FLOOR_SEEDS_MAX } else { 0 };
         let cases = cases.flat_map(|case| {
@@ -96,9 +97,9 @@ impl<S: Subject> Cli<'_, S> {
             }
             [Some(case), None]
         });
-        let groups = case::grouped(cases.flatten(), branches, trunk_of);
-        let (round, first) = (of.saturating_mul(branches), (number - 1).saturating_mul(branches));
-        let total = all / round * branches + (all % round).saturating_sub(first).min(branches);
+        let groups = case::grouped(cases.flatten(), branches, per_job as usize, trunk_of);
+        let (round, first) = (of.saturating_mul(per_shard), (number - 1).saturating_mul(per_shard));
+        let total = all / round * per_shard + (all % round).saturating_sub(first).min(per_shard);
         let missed = |summary: &Summary, of_mild: &Checks| {
             let unmet = summary.unmet().map(|event| format!("no run reached {event}"));
             let floors = arguments.floors.then(|| self.subject.missed_floors(of_mild)).flatten();
@@ -347,7 +348,7 @@ impl<S: Subject> Cli<'_, S> {
         let mut save = |plan: S::Plan| {
             let file = folder.join(format!("{}.json", case.name()));
             let is_extra = matches!(case, Case::Mild { is_extra: true, .. });
-            if is_extra || plan != self.subject.draw(plan.header().seed) {
+            if is_extra || plan != self.subject.draw(plan.drawn_by()) {
                 words = vec![file.display().to_string()];
             }
             let plan = recorded(plan, report);

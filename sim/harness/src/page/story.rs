@@ -194,7 +194,7 @@ impl Story {
             findings: Vec::new(),
             faults,
             requests: Vec::new(),
-            settings: vec![format!("seed {}", plan.header().seed)],
+            settings: vec![format!("seed {}", plan.drawn_by())],
             key: None,
             about_steps: String::new(),
             steps: Vec::new(),

@@ -58,6 +58,12 @@ pub trait Plan: Clone + PartialEq {
         self.with(|header| header.seed = seed)
     }
 
+    /// The seed that has drawn it. The header has the seed of its start, which may be shared.
+    #[doc(hidden)]
+    fn drawn_by(&self) -> u64 {
+        self.header().seed
+    }
+
     /// The wall clocks at the start, in milliseconds since the Unix epoch. `None`: the default.
     #[doc(hidden)]
     fn date_ms(&self) -> Option<u64> {

@@ -75,6 +75,10 @@ const LENGTH: Duration = Duration::from_secs(40);
 const LENGTHS: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(20)..=Duration::from_secs(3_600);
 
+/// Seeds with one start also have the same machines and links. More of them would save little
+/// time, and a sweep would vary less.
+const SEEDS_PER_START: u64 = 8;
+
 /// The description of a simulation.
 pub struct Sim {
     roles: Vec<Role>,
@@ -94,6 +98,7 @@ pub struct Sim {
     known_failures: Vec<KnownFailure>,
     images: crate::inputs::Digests,
     has_timer_slack: bool,
+    seeds_per_start: u64,
     decoder: Option<Decoder>,
     #[cfg(madsim)]
     starts: shared_start::Known,
@@ -119,6 +124,7 @@ impl Default for Sim {
             known_failures: Vec::new(),
             images: crate::inputs::Digests::new(),
             has_timer_slack: false,
+            seeds_per_start: 1,
             decoder: None,
             #[cfg(madsim)]
             starts: shared_start::Known::default(),
@@ -267,6 +273,12 @@ impl Sim {
         self.has_timer_slack = true;
     }
 
+    /// Lets neighbouring seeds go on from one start of all nodes.
+    #[doc(hidden)]
+    pub fn start_once(&mut self) {
+        self.seeds_per_start = SEEDS_PER_START;
+    }
+
     /// Sets what puts the messages on a page into words.
     #[doc(hidden)]
     pub fn decoder(&mut self, decoder: Decoder) {
@@ -362,7 +374,8 @@ impl Subject for Sim {
     }
 
     fn draw(&self, seed: u64) -> Script {
-        draw::script(self, seed, seed)
+        let trunk = self.branching().and_then(|own| own.trunk_of(seed, self.seeds_per_start));
+        draw::script(self, trunk.unwrap_or(seed), seed)
     }
 
     fn read(&self, text: &str) -> Result<Script, PlanError> {

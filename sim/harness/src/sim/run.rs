@@ -89,12 +89,14 @@ pub(super) fn run(sim: &Sim, plan: &Script, keeping: Keeping) -> Checked {
 }
 
 impl Branching<Script> for Sim {
+    fn seeds_per_start(&self) -> u64 {
+        self.seeds_per_start
+    }
+
     fn may_branch(&self, seed: u64) -> bool {
         let has_calm_start = self.roles.iter().all(|role| role.spares_first_start)
             || super::aims::at_first_start(self, seed).is_none();
-        has_calm_start
-            && super::incident::stretched_ms(self, seed).is_none()
-            && !super::load::is_busy(self, seed)
+        has_calm_start && !super::load::is_busy(self, seed)
     }
 
     fn draw_branch(&self, trunk: u64, seed: u64) -> Script {
@@ -144,8 +146,12 @@ fn run_with(
     crate::sweep::watch::note_length(plan.length.faults_ms, sim.usual_ms());
     let shared = Arc::new(Shared::new(sim, plan, shared_start::of(sim, plan)));
     let branch = branch.map(|(at_ms, next)| {
-        let shared = Arc::clone(&shared);
-        let read = || serde_json::from_str(&next()).expect("a plan can be read again");
+        let (shared, usual_ms) = (Arc::clone(&shared), sim.usual_ms());
+        let read = move || {
+            let plan: Script = serde_json::from_str(&next()).expect("a plan can be read again");
+            crate::sweep::watch::note_length(plan.length.faults_ms, usual_ms);
+            plan
+        };
         (at_ms, Box::new(move || Course::of(shared.next.get_or_init(read))) as _)
     });
     let extras =

@@ -294,6 +294,10 @@ impl Plan for Script {
         Self { seed, clients_seed: self.clients_seed.or(Some(self.seed)), ..self }
     }
 
+    fn drawn_by(&self) -> u64 {
+        self.clients_seed.unwrap_or(self.seed)
+    }
+
     fn date_ms(&self) -> Option<u64> {
         self.date.map(Date::ms)
     }

@@ -59,6 +59,9 @@ fn simulation(file: &'static File) -> Sim {
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
         file.duration.inspect(|duration| sim.length(*duration));
         sim.faults(faults(file));
+        if file.services.iter().all(|service| service.shares_start) {
+            sim.start_once();
+        }
         sim.decoder(decode::decode);
         file.failing_max.inspect(|most| sim.max_failing((*most).into()));
         file.checked_percent_min.inspect(|percent| sim.min_checked(*percent));

@@ -38,7 +38,7 @@ stat -c '%N %s %b %a %h %i %Y' id same holes zeros > facts; echo it is set up",
 test $(tail -c 2 holes) = a -a $(date +%s) -ge $(stat -c %Y facts); echo id=$(cat link); sleep 999",
     );
     let is_shared = |more: &str| {
-        id(&project, &format!("{more} replay 1")) == id(&project, &format!("{more} replay 2"))
+        id(&project, &format!("{more} replay 1")) == id(&project, &format!("{more} replay 12"))
     };
     assert!(is_shared(""));
     project.write("claim", "{\"always\": \"it is set up\", \"condition\": true}\n");
@@ -87,9 +87,40 @@ faults: ['${FAULT:-rolling_restart}']",
 test $(date +%s) -ge $(stat -c %Y id); echo id=$(cat id); sleep 999",
     );
     let is_shared = |more: &str| {
-        id(&project, &format!("{more} replay 1")) == id(&project, &format!("{more} replay 2"))
+        id(&project, &format!("{more} replay 1")) == id(&project, &format!("{more} replay 12"))
     };
     assert_eq!(["", "TRUSTED=no", "FAULT=pause"].map(is_shared), [true, false, false]);
+}
+
+#[test]
+fn neighbouring_seeds_start_the_whole_stack_once_and_replay_alone() {
+    let project = Project::new(
+        "
+services:
+  db: { command: sleep 999 }
+  app:
+    command: sh -e app.sh
+    ready: { command: test -e id }
+    depends_on: [db]
+    shared_start: ${SHARED:-yes}
+scripts: { last: '${LAST:-true}' }
+duration: 20s
+faults: ['${FAULT:-pause}']",
+    );
+    project.write("app.sh", "echo id=$(od -An -N8 -x /dev/urandom); touch id; sleep 999");
+    assert_eq!(id(&project, "replay 2"), id(&project, "replay 4"));
+    assert_ne!(id(&project, "replay 2"), id(&project, "replay 12"));
+    assert_ne!(id(&project, "SHARED=no replay 2"), id(&project, "SHARED=no replay 4"));
+
+    let sweep = project.expect("FAULT=crash sweep --seeds 1..10 -j1 --digests", 0, &[]);
+    for seed in 1..10 {
+        let alone = project.expect(&format!("FAULT=crash replay {seed}"), 0, &[]);
+        assert!(sweep.contains(&alone.rsplit_once("digest ").unwrap().1[..32]), "{seed}: {sweep}");
+    }
+    let plan = |seed| project.expect(&format!("FAULT=crash plan {seed}"), 0, &[]);
+    assert!((1..30).any(|seed| plan(seed).contains("first_start")));
+    project.expect("LAST=false sweep --seeds 4", 1, &["replay 4 "]);
+    project.expect("LAST=false sweep --seeds 4 --branches 1", 1, &["replay 'my app/target"]);
 }
 
 #[test]

@@ -120,7 +120,7 @@ fn http_templates_fit_each_model() {
         ));
         project.expect("sweep --seeds 1..3", 0, &[]);
         for (bug, violation) in bugs {
-            project.expect(&format!("BUG={bug} sweep --seeds 1..9 -j 1"), 1, &[violation]);
+            project.expect(&format!("BUG={bug} sweep --seeds 1..9 -j 1 -v"), 1, &[violation]);
         }
     }
 }
