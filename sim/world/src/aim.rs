@@ -125,7 +125,7 @@ impl Aim {
 }
 
 /// The name of a call on the disk, its path, and the state of that.
-fn call(step: Step<'_>, disk: &Disk) -> Option<(&'static str, String, Dirty)> {
+pub(crate) fn call(step: Step<'_>, disk: &Disk) -> Option<(&'static str, String, Dirty)> {
     let named = |path: &Path| (path.display().to_string(), disk.state_of_names());
     let (call, (path, dirty)) = match step {
         Step::Read(handle) => ("reads", disk.state_of(handle)?),

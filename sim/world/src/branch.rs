@@ -48,6 +48,11 @@ pub fn at(at_ns: u64, action: impl FnOnce() + Send + 'static) {
     world::with(|w| w.branch = Some((at_ns, Box::new(action))));
 }
 
+/// The latest time for which [`at`] would have run its action before this moment.
+pub fn latest_ns() -> u64 {
+    world::with(|w| w.turn_ns)
+}
+
 /// What [`fork`] returns on each side.
 #[derive(Debug)]
 pub enum Side {

@@ -360,9 +360,14 @@ async fn call_at<T>(
     });
     let mut call = Call { process, effect: Some(effect), gives: PhantomData };
     time::sleep(latency).await;
-    if step.is_some_and(|step| aim::step(process, step)) && !crate::system::is_alive() {
-        // A process that is killed sees no error.
-        std::future::pending::<()>().await;
+    if let Some(step) = step {
+        let was_alive = crate::system::is_alive();
+        crate::tap::before(process, step).await;
+        aim::step(process, step);
+        if was_alive && !crate::system::is_alive() {
+            // A process that is killed sees no error.
+            std::future::pending::<()>().await;
+        }
     }
     call.take_effect(|_| true).unwrap_or_else(|| Err(process_is_ending()))
 }

@@ -90,6 +90,9 @@ pub mod spin;
 #[cfg(madsim)]
 pub mod system;
 #[cfg(madsim)]
+#[doc(hidden)]
+pub mod tap;
+#[cfg(madsim)]
 pub mod task;
 #[cfg(madsim)]
 pub mod tcp;

@@ -128,6 +128,7 @@ impl World {
         self.stop.has_come = true;
         // Their destructors may call the world.
         std::mem::forget(std::mem::take(&mut self.hooks));
+        std::mem::forget(self.tap.take());
         self.machines
             .iter_mut()
             .for_each(|one| std::mem::forget::<Aims>(std::mem::take(&mut one.aims)));

@@ -235,6 +235,9 @@ pub(crate) struct World {
     pub(crate) hook_is_due: bool,
     pub(crate) stop: Stop,
     pub(crate) capture: Option<Capture>,
+    pub(crate) tap: Option<std::sync::Arc<dyn crate::tap::Tap>>,
+    /// When the driver last ran.
+    pub(crate) turn_ns: u64,
     /// See [`crate::branch::at`].
     pub(crate) branch: Option<(u64, Box<dyn FnOnce() + Send>)>,
     /// The times and seeds of later futures. The next one is last.
@@ -275,6 +278,8 @@ impl World {
             hook_is_due: false,
             stop: Stop::requested(),
             capture: Capture::requested(),
+            tap: None,
+            turn_ns: 0,
             branch: None,
             reseeds: Vec::new(),
         }
@@ -328,6 +333,7 @@ impl World {
     fn turn(&mut self, cx: &Context<'_>) {
         self.driver.get_or_insert_with(|| cx.waker().clone());
         let now = self.now();
+        self.turn_ns = now;
         self.check_stop(now);
         if let Some((_, action)) = self.branch.take_if(|(at_ns, _)| *at_ns <= now) {
             self.run_after_borrow(action);

@@ -57,6 +57,7 @@ crate::events! {
     LookupStale { of: u32 } "its name lookup returns an old address";
     MiddleboxReset { peer: u32 } "a middlebox resets its connection";
     MiddleboxClosed { peer: u32 } "a middlebox accepts a connection for it, and closes that";
-    MiddleboxDropped { peer: u32 } "a middlebox forgets its idle connection";
+    MiddleboxDropped { peer: u32 } "a middlebox forgets its connection";
+    MiddleboxResponded { peer: u32 } "a middlebox responds in its place";
     MiddleboxStalled { peer: u32 } "a middlebox keeps the bytes of one connection from it";
 }

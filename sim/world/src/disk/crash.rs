@@ -106,6 +106,19 @@ impl Disk {
         self.faults.kept_at_power_loss = Some(kept);
     }
 
+    /// Makes a power loss that comes now lose all unsynced data, and the names too unless it
+    /// `keeps_names`.
+    #[doc(hidden)]
+    pub fn lose_data_at_power_loss(&mut self, keeps_names: bool) {
+        if self.is_lossless() {
+            return;
+        }
+        self.collect_all();
+        self.write_back_old();
+        let kept = self.pending().into_iter().filter(|unit| keeps_names && unit.part == Part::Name);
+        self.keep_at_next_power_loss(kept.collect());
+    }
+
     /// Simulates a power failure that keeps exactly the pending units `kept`, without those that
     /// depend on a lost unit. All handles become invalid.
     pub fn crash_keeping(&mut self, kept: &BTreeSet<Unit>) -> Fate {

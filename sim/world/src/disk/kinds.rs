@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::names::{Body, InodeId};
-use super::{Disk, HandleId};
+use super::{Disk, FileSystem, HandleId};
+use crate::tap::Unsynced;
 
 /// What of a file or folder waits for a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +50,22 @@ impl Disk {
 
     pub(crate) const fn state_of_names(&self) -> Dirty {
         if self.journal.is_empty() { Dirty::Nothing } else { Dirty::Names }
+    }
+
+    pub(crate) fn is_lossless(&self) -> bool {
+        self.file_system == Some(FileSystem::Lossless)
+    }
+
+    pub(crate) fn unsynced(&self) -> Unsynced {
+        let is_dirty = |body: &Body| match body {
+            Body::File(file) => file.dirty().1 > 0 || file.extras.mirror.is_some(),
+            Body::Dir(_) => false,
+        };
+        let may_lose = !self.is_lossless();
+        Unsynced {
+            has_names: may_lose && !self.journal.is_empty(),
+            has_data: may_lose && self.inodes.values().any(|inode| is_dirty(&inode.body)),
+        }
     }
 
     /// The kinds of the files with writes or names that wait for a sync.

@@ -92,6 +92,8 @@ pub(crate) struct Connection {
     pub(crate) has_closed_first: bool,
     /// A [middlebox](super::middlebox) has forgotten it, so none of its packets arrives.
     pub(crate) is_dropped: bool,
+    /// A middlebox has taken it over, so what its program writes is lost.
+    pub(crate) is_muted: bool,
     /// Since when and why nothing will arrive.
     pub(crate) death: Option<(u64, Cause)>,
 }
@@ -158,6 +160,7 @@ impl Connection {
             hold: Hold::of(tuning.reuses_address),
             has_closed_first: false,
             is_dropped: false,
+            is_muted: false,
             death: None,
         }
     }

@@ -144,7 +144,7 @@ impl World {
         self.net.hosts[syn.to.0 as usize].passive.contains_key(&(target.port(), source))
     }
 
-    fn reset_both_ends(&mut self, id: ConnId) {
+    pub(super) fn reset_both_ends(&mut self, id: ConnId) {
         let Some(c) = self.net.connections.get(id).filter(|c| c.state != State::Broken) else {
             return;
         };
@@ -178,6 +178,15 @@ impl World {
         self.close_connection(server);
     }
 
+    /// Adds a middlebox that keeps the packets to the end `id`.
+    pub(super) fn stall(&mut self, number: usize, id: ConnId) {
+        let Some(c) = self.net.connections.get(id) else { return };
+        let (machine, peers, action) = (c.here, vec![c.there], Action::Stall { is_inbound: true });
+        let middlebox = Middlebox { machine, peers, action, stalled: None, kept: Vec::new() };
+        self.net.middleboxes.insert(number, middlebox);
+        self.stall_if_first(number, id);
+    }
+
     fn stall_if_first(&mut self, number: usize, id: ConnId) {
         let Some(c) = self.net.connections.get(id) else { return };
         let (here, there) = (c.here, c.there);
@@ -204,7 +213,7 @@ impl World {
         self.schedule(now + SEARCH_NS, Scheduled::Net(NetEvent::DropIdle(number)));
     }
 
-    fn drop_connection(&mut self, ends: [ConnId; 2]) {
+    pub(super) fn drop_connection(&mut self, ends: [ConnId; 2]) {
         for id in ends {
             let Some(c) = self.net.connections.get_mut(id) else { continue };
             c.is_dropped = true;

@@ -8,6 +8,7 @@ pub(crate) mod connection;
 #[doc(hidden)]
 pub mod dead;
 mod delayed_ack;
+pub(crate) mod direction;
 pub(crate) mod kernel;
 pub(crate) mod listener;
 #[doc(hidden)]

@@ -11,9 +11,10 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::address::{ToSocketAddrs, errno, free_port, os_error};
-use super::connection::{ConnId, Connection, Ends, State};
+use super::connection::{ConnId, Connection, Ends, Fin, State};
 use super::tuning::Tuning;
 use crate::process::{MachineId, ProcessId, when_alive};
+use crate::tap::Write;
 use crate::world::{self, World};
 
 /// A TCP connection. Dropping it ends the stream, or resets it if unread bytes are left.
@@ -227,9 +228,13 @@ impl End {
 
     fn poll_write(&self, cx: &Context<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let wanted = bufs.iter().map(|buf| buf.len()).sum::<usize>();
-        world::with(|w| {
+        let mut tapped = None;
+        let written = world::with(|w| {
             let limit = w.write_limit(self.id, wanted, cx);
             let Some(c) = w.net.connections.get_mut(self.id) else { return Poll::Pending };
+            if c.is_muted {
+                return Poll::Ready(Ok(wanted));
+            }
             let buffer = c.tuning.send_buffer(&w.net.tcp);
             if let Err(error) = c.check_writable() {
                 return Poll::Ready(Err(os_error(error)));
@@ -245,11 +250,20 @@ impl End {
             let data = gather(bufs, room);
             w.trace.payload(&data);
             let (here, there) = (c.here, c.there);
-            c.out.push(data);
-            w.pump(self.id);
-            w.step(here, crate::aim::Step::Sent(there, room));
+            if let Some(tap) = w.tap_of(here).filter(|_| here != there)
+                && let Some(direction) = w.direction_from(self.id)
+            {
+                tapped = Some((tap, [here, there], direction, data));
+            } else {
+                w.send_bytes(self.id, data);
+            }
             Poll::Ready(Ok(room))
-        })
+        });
+        if let Some((tap, [from, to], direction, data)) = tapped {
+            let write = Write { from, to, direction: Some(direction), bytes: &data };
+            tap.write(&write, &|| world::with(|w| w.send_bytes(self.id, data.clone())));
+        }
+        written
     }
 }
 
@@ -264,6 +278,18 @@ fn gather(bufs: &[io::IoSlice<'_>], len: usize) -> Bytes {
 }
 
 impl World {
+    /// Sends `data`, unless a tap has just ended or muted the connection.
+    fn send_bytes(&mut self, id: ConnId, data: Bytes) {
+        let Some(c) = self.net.connections.get_mut(id) else { return };
+        if c.is_muted || c.state == State::Broken || c.out.fin != Fin::Open {
+            return;
+        }
+        let (here, there, len) = (c.here, c.there, data.len());
+        c.out.push(data);
+        self.pump(id);
+        self.step(here, crate::aim::Step::Sent(there, len));
+    }
+
     /// Sends the first SYN to `remote`, from the port `bound` or a free one. Returns the new end.
     pub(crate) fn open(
         &mut self,

@@ -159,7 +159,7 @@ impl World {
         self.send_ack(client, 0);
     }
 
-    fn establish(&mut self, id: ConnId) {
+    pub(super) fn establish(&mut self, id: ConnId) {
         let Some(c) = self.net.connections.get_mut(id) else { return };
         let State::SynReceived(listener_id) = c.state else { return };
         c.state = State::Established;

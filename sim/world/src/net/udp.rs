@@ -14,6 +14,7 @@ use super::address::{ToSocketAddrs, conflicts, errno, free_port, os_error, recei
 use super::kernel::{InFlight, Packet};
 use crate::process::{MachineId, ProcessId, when_alive};
 use crate::slab::Id;
+use crate::tap::Write;
 use crate::world::{self, Waiters, World};
 
 pub(crate) type SocketId = Id<Socket>;
@@ -185,9 +186,22 @@ impl World {
             );
             return Ok(());
         }
-        self.step(here, crate::aim::Step::Sent(there, data.len()));
-        let packet = Packet::Datagram { source, target, data };
-        self.transmit(InFlight { from: here, to: there, packet });
+        let bytes = data.clone();
+        let send = move |w: &mut Self| {
+            // A tap may have killed the sender.
+            if w.net.sockets.get(id).is_some() {
+                w.step(here, crate::aim::Step::Sent(there, data.len()));
+                let packet = Packet::Datagram { source, target, data: data.clone() };
+                w.transmit(InFlight { from: here, to: there, packet });
+            }
+        };
+        match self.tap_of(here).filter(|_| here != there) {
+            None => send(self),
+            Some(tap) => self.run_after_borrow(move || {
+                let write = Write { from: here, to: there, direction: None, bytes: &bytes };
+                tap.write(&write, &|| world::with(&send));
+            }),
+        }
         Ok(())
     }
 

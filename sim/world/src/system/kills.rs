@@ -52,6 +52,11 @@ pub fn intercept_kills(intercept: impl FnMut(bool) -> bool + Send + 'static) {
     }
 }
 
+/// Makes the next kill of `machine` take all its processes at once.
+pub fn stop_intercepting_kills(machine: MachineId) {
+    with(machine, |kills| kills.intercept.take());
+}
+
 /// Puts off a kill or a power loss of the calling process until `prepare` has run. To other
 /// machines it is dead at once.
 pub async fn defer_kills(prepare: impl Future<Output = ()>) {

@@ -10,7 +10,7 @@ use std::future::Future;
 pub use files::{change_disk, sync_disk, wait_for_disk, with_disk};
 pub use files::{create_dir, file_metadata, metadata, remove_dir, sync_new_paths};
 #[doc(hidden)]
-pub use kills::{defer_kills, intercept_kills, is_dying};
+pub use kills::{defer_kills, intercept_kills, is_dying, stop_intercepting_kills};
 pub use sockets::{
     StreamState, begin_connect, begin_tuned, has_waiting, hosts, peek, peek_datagram, reset,
     source_ip, stream_state, take_error, tune_listener, tune_stream,

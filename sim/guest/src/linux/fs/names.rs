@@ -210,8 +210,19 @@ const fn key(stored: &Stored) -> u64 {
     stored.number << 1 | stored.volume.is_memory() as u64
 }
 
+/// Finds the name that `call` takes away. If the tap holds the call up, it looks again.
+async fn look_to_take(t: &Thread, at: &At, call: &'static str) -> Result<Found> {
+    let found = paths::look_to_change(t, at).await?;
+    if let Some(stored) = found.node.as_ref().and_then(Node::stored)
+        && stored.volume.tap(Step::Name(call, &encode_path(&found.path))).await
+    {
+        return paths::look_to_change(t, at).await;
+    }
+    Ok(found)
+}
+
 pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
-    let found = paths::look_to_change(t, &at).await?;
+    let found = look_to_take(t, &at, "removes").await?;
     let (node, path) = (found.existing()?, encode_path(&found.path));
     if flags != 0 {
         require(at.last() != b".", EINVAL)?;
@@ -232,7 +243,7 @@ pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
 /// The one flag is `RENAME_NOREPLACE`.
 pub(crate) async fn rename(t: &Thread, [from, to]: [At; 2], flags: i32) -> Result {
     let (source, target) =
-        (paths::look_to_change(t, &from).await?, paths::resolve(&t.process, &to)?);
+        (look_to_take(t, &from, "renames").await?, paths::resolve(&t.process, &to)?);
     let node = source.existing()?;
     require([&from, &to].iter().all(|at| !matches!(at.last(), b"" | b"." | b"..")), libc::EBUSY)?;
     require(flags == 0 || target.node.is_none(), EEXIST)?;

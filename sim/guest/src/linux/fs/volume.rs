@@ -169,6 +169,11 @@ impl Volume {
         self
     }
 
+    /// Shows the tap the call that comes next. True if that has made it wait.
+    pub(crate) async fn tap(&self, step: Step<'_>) -> bool {
+        !self.is_memory && starling_world::tap::before(self.mounts.process, step).await
+    }
+
     /// Like [`with`](Self::with). The trace gets the `event` and the `payload`, or the error.
     pub(crate) fn change<T>(
         &self,
@@ -192,6 +197,7 @@ impl Volume {
         if !self.is_memory {
             self.wait(Work::Sync).await;
             if let Some(handle) = handle {
+                self.tap(Step::Sync(handle)).await;
                 self.before(Step::Sync(handle));
             }
             system::sync_disk(self.mounts.process, done, sync)?;
