@@ -36,6 +36,7 @@
 //! | `run` | the driver: machines, supervision, fault injection (simulated world only) |
 //! | [`effect`] | what faults did, for checks that must explain a failure |
 //! | [`report`], [`sweep`] | the result of one run; many runs, one process each |
+//! | `explore` | each fault at each step of a short run |
 //! | [`shrink`], [`page`] | what can go from a failing plan; the page that explains it |
 //! | [`mutants`], [`twins`] | mutation testing; the determinism check |
 //! | [`cli`], [`testing`] | the commands, as a program and as a `#[test]` |
@@ -45,6 +46,7 @@ pub mod cli;
 mod confinement;
 pub mod dice;
 pub mod effect;
+mod explore;
 #[doc(hidden)]
 pub mod inputs;
 mod linearizability;
@@ -85,6 +87,9 @@ pub mod internal {
     pub use crate::output::plain;
     pub use crate::page::sequence::Decoded;
     pub use crate::plan::aim::Aim;
+    pub use crate::plan::step::Step;
+    #[cfg(madsim)]
+    pub use crate::run::steps::protocol::{Detector, Protocol};
     pub use crate::sim::aims::aimed_faults;
     pub use crate::sim::clients::explain;
     pub use crate::sim::date::Date;

@@ -15,6 +15,9 @@ pub(crate) const NOT_INJECTED: &str = "not_injected:";
 pub(crate) const INVARIANT: &str = "invariant:";
 pub(crate) const REQUIRED: &str = "required:";
 
+/// The event that counts the steps for which the log of a trial had no room.
+pub(crate) const STEPS_DROPPED: &str = "steps_dropped";
+
 /// How the title of the evidence with the stacks of a machine begins.
 pub(crate) const THREADS: &str = "the threads of";
 
@@ -64,6 +67,9 @@ pub struct Report {
     /// When the plan's times began; `None`: they never did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_ns: Option<u64>,
+    /// In a trial: one step of each shape since its last fault began.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) steps: Vec<crate::explore::Taken>,
 }
 
 /// Lines from a machine: its lost writes, its output, or a log file.
@@ -151,6 +157,7 @@ impl Report {
             aimed_ms: Vec::new(),
             called_ms: Vec::new(),
             start_ns: None,
+            steps: Vec::new(),
         }
     }
 

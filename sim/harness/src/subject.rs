@@ -3,9 +3,11 @@
 //! [`Sim`](crate::Sim) is a subject, and enough for most services. Implement [`Subject`] for a
 //! system with its own plans, faults, oracles or reports.
 
+use crate::machine::NodeNo;
 use crate::mutants::Mutant;
 use crate::page::Story;
-use crate::plan::{Plan, PlanError};
+use crate::plan::step::Step;
+use crate::plan::{Fault, Plan, PlanError};
 use crate::report::Report;
 use crate::sweep::{Checks, Figures, Summary};
 
@@ -50,6 +52,12 @@ pub trait Subject: Sync {
     /// `None`: its runs cannot share a start.
     #[doc(hidden)]
     fn branching(&self) -> Option<&dyn Branching<Self::Plan>> {
+        None
+    }
+
+    /// `None`: the command `explore` has nothing to run.
+    #[doc(hidden)]
+    fn exploring(&self) -> Option<&dyn Exploring<Self::Plan>> {
         None
     }
 
@@ -150,6 +158,25 @@ pub trait Branching<P>: Sync {
     /// With `at_ms` it runs up to that time of the plan. The next one must then be `plan` with one
     /// more reseed, and may lack faults that have not begun.
     fn run_and_branch(&self, plan: &P, at_ms: Option<u64>, next: NextPlan) -> Report;
+}
+
+/// What the command `explore` needs of a system. The driver finds the steps, and injects the faults.
+#[doc(hidden)]
+pub trait Exploring<P>: Sync {
+    /// A short plan that [is a trial](Plan::is_trial).
+    ///
+    /// # Errors
+    /// A sentence that says what the system lacks for it.
+    fn trial(&self, seed: u64) -> Result<P, String>;
+
+    /// What the clients of `trial` do, in a few words.
+    fn about(&self, trial: &P) -> String;
+
+    /// The nodes that may have this kind of fault.
+    fn nodes_with(&self, plan: &P, kind: crate::Fault) -> Vec<NodeNo>;
+
+    /// `plan` with `fault` behind its others. That [begins](Plan::step) at `step`.
+    fn with_fault(&self, plan: &P, fault: Fault, step: Step) -> P;
 }
 
 /// Returns the text of a plan. It may fork, and return once in each process.

@@ -17,6 +17,8 @@ mod aims;
 mod deploys;
 #[path = "register/draws.rs"]
 mod draws;
+#[path = "register/explore.rs"]
+mod explore;
 #[path = "register/faults.rs"]
 mod faults;
 #[path = "register/later_changes.rs"]

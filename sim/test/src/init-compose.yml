@@ -5,9 +5,9 @@ include:
 # Runs begin on this date. Certificates must be valid then.
 date: TOMORROW
 
-# Partitions, resets, crashes, power losses, pauses, clock steps and slow disks, and what proxies and
-# NAT do to connections.
-faults: [usual, middleboxes]
+# Partitions, resets, crashes, power losses, pauses, clock steps and slow disks; what proxies and
+# NAT do to connections; HTTP errors of trusted services, double clicks and races of two clients.
+faults: [usual, middleboxes, requests]
 
 # A sweep fails if the check of the model has to exempt nearly all of its cases.
 min_checked: 20%
@@ -17,7 +17,8 @@ min_checked: 20%
 #   app:
 #     replicas: 2
 #     ready: http://localhost:8080/health
-#     faults: [usual, middleboxes, disk_full]
+#     faults: [usual, middleboxes, requests, disk_full]
+#     repeatable: [POST /orders]  # it must bear to get these requests twice
 #   db:
 #     trusted: false   # also test its durability
 #   dashboard: !reset  # leave it out

@@ -1,4 +1,4 @@
-# Run `starling-test doctor` until it passes, and then `starling-test sweep`.
+# Run `starling-test doctor` until it passes, and then `starling-test explore` and `sweep`.
 # `starling-test schema` describes every key. Paths count from this file.
 
 services:
@@ -16,6 +16,7 @@ services:
     # depends_on:
     #   db: { condition: service_healthy }
     # restart: always  # Without this, a program that exits fails the run.
+    # repeatable: [POST /orders]  # It must bear to get these requests twice.
 
   # db:
   #   # A dependency is not under test. It goes down, but no fault damages its files.
@@ -51,12 +52,14 @@ workload:
   # max_value_size: 64KiB
 
 # scripts:
-#   # It runs after the faults, and fails the run by its exit code.
+#   # It runs after the faults, and fails the run by its exit code. `explore` also disturbs it.
 #   integration: { command: [python3, -m, unittest] }
+#   audit: { command: [python3, audit.py], explore: false }
 
-# Partitions, resets, crashes, power losses, pauses, clock steps and slow disks, and what proxies and
-# NAT do to connections. Add and remove kinds here or in a service: [usual, disk_full, -power_loss]
-faults: [usual, middleboxes]
+# Partitions, resets, crashes, power losses, pauses, clock steps and slow disks; what proxies and
+# NAT do to connections; HTTP errors of trusted services, double clicks and races of two clients.
+# Add and remove kinds here or in a service: [usual, disk_full, -power_loss]
+faults: [usual, middleboxes, requests]
 
 # A sweep fails if the check of the model has to exempt nearly all of its cases.
 min_checked: 20%

@@ -10,6 +10,8 @@ use clap::Subcommand;
 pub(super) enum Command<F: clap::Args> {
     /// Runs many seeds, a process each, and prints a verdict.
     Sweep(SweepArguments<F>),
+    /// Runs the tests once, and then tries each fault at each step that they cause.
+    Explore(ExploreArguments),
     /// Runs one seed, one plan file, or all plan files of a folder again.
     Replay(ReplayArguments),
     /// Minimizes a failing seed or plan file, and writes a page that explains the failure.
@@ -77,6 +79,7 @@ impl<F: clap::Args> Command<F> {
     pub(super) const fn run_limit(&self) -> Duration {
         match self {
             Self::Sweep(SweepArguments { limit, .. })
+            | Self::Explore(ExploreArguments { limit, .. })
             | Self::Replay(ReplayArguments { limit, .. })
             | Self::Report(ReportArguments { limit, .. })
             | Self::Mutants(MutantArguments { limit, .. })
@@ -207,6 +210,43 @@ pub(super) struct SweepArguments<F: clap::Args> {
     pub(super) floors: bool,
     #[command(flatten)]
     pub(super) outputs: OutputArguments,
+}
+
+/// How far a search goes, and what it writes.
+#[derive(Debug, clap::Args)]
+pub(super) struct ExploreArguments {
+    /// With 2, each fault is followed by a second one, at each step that it has caused.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
+    pub(super) depth: u8,
+    /// Decides the operations, the delays of packets and the order of threads.
+    #[arg(long, default_value_t = 1)]
+    pub(super) seed: u64,
+    /// Parallel runs; default: one for each core.
+    #[arg(long, short)]
+    pub(super) jobs: Option<usize>,
+    /// Tries no further fault after this time, such as 60s, 10m, 1h.
+    #[arg(long, value_parser = parse_duration)]
+    pub(super) time_budget: Option<Duration>,
+    #[command(flatten)]
+    limit: Limit,
+    /// Stops at the first failure.
+    #[arg(long)]
+    pub(super) fail_fast: bool,
+    /// Plants these comma-separated bugs in all nodes; `mutants --list` shows the names.
+    #[arg(long)]
+    pub(super) mutant: Option<String>,
+    /// Tries one part of the faults, such as 2/8: every eighth, from the second on.
+    #[arg(long, default_value = "1/1", value_parser = parse_shard)]
+    pub(super) shard: Shard,
+    /// Prints each step, and each fault with its verdict.
+    #[arg(short, long)]
+    pub(super) verbose: bool,
+    /// Where the page and the plans of failures are written; default: target/sim-failures.
+    #[arg(long)]
+    pub(super) failures: Option<PathBuf>,
+    /// Writes all faults to this file, as JUnit XML. Those that are left out are skipped tests.
+    #[arg(long)]
+    pub(super) junit: Option<PathBuf>,
 }
 
 /// One of several machines that share a sweep.

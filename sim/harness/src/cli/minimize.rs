@@ -396,7 +396,7 @@ fn faults_in_words(plan: &impl Plan) -> Vec<String> {
     plan.faults()
         .iter()
         .chain(&plan.outages())
-        .map(|fault| fault.what.words(&plan.stage()))
+        .map(|fault| crate::plan::in_words(plan, fault))
         .collect()
 }
 

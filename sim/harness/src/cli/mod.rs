@@ -8,6 +8,7 @@ mod arguments;
 pub(crate) mod case;
 mod causality;
 mod demo;
+mod explore;
 pub(crate) mod gdb;
 mod guards;
 mod known;
@@ -103,6 +104,7 @@ impl<F: clap::Args> Commands<F> {
             Command::Report(arguments) => Some(&arguments.what),
             Command::Minimize { what, .. } | Command::Plan { what } => Some(what),
             Command::Sweep(_)
+            | Command::Explore(_)
             | Command::Corpus { .. }
             | Command::Twins(_)
             | Command::Demo { .. }
@@ -169,6 +171,7 @@ impl<S: Subject> Cli<'_, S> {
         }
         match command {
             Command::Sweep(arguments) => self.seeds(&arguments),
+            Command::Explore(arguments) => self.explore(&arguments),
             Command::Corpus { folder, jobs, reseed, outputs, .. } => {
                 let folder = folder.unwrap_or_else(|| self.program.corpus());
                 if reseed {

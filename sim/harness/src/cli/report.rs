@@ -77,7 +77,7 @@ impl<S: Subject> Cli<'_, S> {
         single.chain(all).find_map(|removed| {
             let story = self.story(&kind.without(self.subject, plan, &parts[removed.clone()])?);
             let without = match &faults[removed] {
-                [fault] => fault.what.words(&plan.stage()),
+                [fault] => crate::plan::in_words(plan, fault),
                 _ => "all faults".to_owned(),
             };
             (story.report.verdict == Verdict::Ok).then_some((without, story))

@@ -261,7 +261,11 @@ impl<S: Subject> Cli<'_, S> {
     }
 
     /// Runs the first failure of each group again, and says so if that is another run.
-    fn repeat_groups(&self, findings: &mut Findings, options: Options) -> Result<(), CommandError> {
+    pub(super) fn repeat_groups(
+        &self,
+        findings: &mut Findings,
+        options: Options,
+    ) -> Result<(), CommandError> {
         let mut cases = Vec::new();
         for at in findings.groups().iter().map(|runs| runs[0]).take(MINIMIZED_MAX) {
             let Finding { plan, report, .. } = &findings.failed[at];
@@ -383,7 +387,7 @@ fn write(
             .and_then(|mut opened| opened.write_all(text(findings).as_bytes()))
             .map_err(|error| CommandError::Output(file.clone(), error))
     };
-    write(&outputs.junit, &|all| all.junit_with(known), false)?;
+    write(&outputs.junit, &|all| all.junit_with(known, &[]), false)?;
     let json = |findings: &Findings| {
         let mut value = findings.value();
         value["known_failures"] = known.json();

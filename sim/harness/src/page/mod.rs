@@ -61,6 +61,11 @@ impl Page<'_> {
         }
     }
 
+    /// The page of a search: only the verdict, the sequence diagram and the commands.
+    pub(crate) fn coverage_html(&self) -> String {
+        fill(&self.story.sentence, &self.data(None))
+    }
+
     /// The essence: the verdict, the steps, and the commands.
     pub fn text(&self) -> String {
         let Story { sentence, details, invariant, steps, counterexample, .. } = self.story;

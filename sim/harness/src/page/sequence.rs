@@ -33,6 +33,15 @@ pub(crate) struct Row {
     /// Empty if it arrives in the usual time.
     pub(crate) fate: String,
     pub(crate) tone: Tone,
+    pub(crate) marks: Vec<Mark>,
+}
+
+/// A fault that `explore` has for a step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Mark {
+    pub(crate) label: String,
+    pub(crate) sentence: String,
+    pub(crate) outcome: crate::explore::coverage::Outcome,
 }
 
 impl Sequence {

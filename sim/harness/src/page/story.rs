@@ -11,7 +11,7 @@ use super::sequence::Sequence;
 use super::{Step, seconds, split};
 use crate::effect::Disturbance;
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::{At, Cause, Fault, Plan, Stage};
+use crate::plan::{At, Cause, Fault, Plan, Stage, in_words};
 use crate::report::{Report, Verdict};
 
 /// One run in words.
@@ -167,7 +167,7 @@ impl Story {
             }
         };
         let fault = |fault: &Fault<Cause>| {
-            (fault.what.words(&stage), begins(fault, &stage, &events), fault.for_ms as f64 / 1e3)
+            (in_words(plan, fault), begins(fault, &stage, &events), fault.for_ms as f64 / 1e3)
         };
         let at_ms = |packed| {
             Some(events.iter().find(|told| told.event.packed() == packed)?.event.at_ns / 1_000_000)

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Stage;
+use super::step::{Step, Surroundings};
 use super::words::{Names, percent};
 use crate::machine::{Machine, NodeNo};
 
@@ -73,6 +74,14 @@ impl Cause {
         match self {
             Self::Common(kind) => kind.words(&|node| stage.machine_name(node.0)),
             Self::Own { words, .. } => words.clone(),
+        }
+    }
+
+    /// The same for a fault that may have a `step`.
+    pub(crate) fn words_at(&self, step: Option<&Step>, stage: &Stage) -> String {
+        match (self, step) {
+            (Self::Common(kind), Some(step)) => step.words(kind, stage, Surroundings::default()),
+            _ => self.words(stage),
         }
     }
 }
@@ -198,6 +207,11 @@ impl FaultKind {
 
 fn check_period(period_ms: u64) -> Result<(), String> {
     if period_ms < 10 { Err("flaps faster than every 10 ms".to_owned()) } else { Ok(()) }
+}
+
+fn check_status(status: u32) -> Result<(), String> {
+    let is_error = (400..600).contains(&status);
+    if is_error { Ok(()) } else { Err(format!("has the status {status}: use 400 to 599")) }
 }
 
 /// The type of a field of a fault.

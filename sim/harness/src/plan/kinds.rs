@@ -723,6 +723,50 @@ enum Later {
         needs: Link,
         draw: |d| FaultKind::MtuBlackHole { node: d.node, bytes: d.die.pick(&[536, 1_220, 1_400]) },
     },
+    /// HTTP requests to a node get an error, as from a gateway before it.
+    HttpError {
+        /// The node.
+        node: NodeNo,
+        /// With 504 a request has had its effect. With any other status it has had none.
+        status: u32,
+    } = Row {
+        name: "http_error",
+        words: |n| format!("HTTP requests to {} get {status}", n.one(node)),
+        check: check_status(*status),
+        usual: false,
+        needs: Peer,
+        draw: |d| FaultKind::HttpError { node: d.node, status: d.die.pick(&[429, 503, 504]) },
+    },
+    /// The next repeatable HTTP request to a node is sent twice, as by a double click.
+    DuplicateRequest {
+        /// The node.
+        node: NodeNo,
+        /// True: both arrive together. False: the copy comes when the first has been served.
+        at_once: bool,
+    } = Row {
+        name: "duplicate_request",
+        words: |n| {
+            let when = if *at_once { " at once" } else { "" };
+            format!("a repeatable request to {} is sent twice{when}", n.one(node))
+        },
+        usual: false,
+        needs: Peer,
+        draw: |d| FaultKind::DuplicateRequest { node: d.node, at_once: d.die.chance(60) },
+    },
+    /// One message, sync, rename or unlink of a node waits until another client has begun and
+    /// finished its work.
+    Overtaking {
+        /// The node.
+        node: NodeNo,
+        /// So many steps of the node pass first.
+        skipped: u32,
+    } = Row {
+        name: "overtaking",
+        words: |n| format!("a step of {} waits until another client has finished", n.one(node)),
+        usual: false,
+        needs: Peer,
+        draw: |d| FaultKind::Overtaking { node: d.node, skipped: d.die.within(0, 9) as u32 },
+    },
 }
 
 } } }

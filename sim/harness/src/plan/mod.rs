@@ -10,6 +10,7 @@ pub(crate) mod aim;
 pub mod draw;
 mod fault;
 mod kinds;
+pub(crate) mod step;
 pub mod text;
 mod words;
 
@@ -87,6 +88,18 @@ pub trait Plan: Clone + PartialEq {
     #[doc(hidden)]
     fn aim(&self, _fault: u32) -> Option<aim::Aim> {
         None
+    }
+
+    /// The exact step at which the fault with this id begins.
+    #[doc(hidden)]
+    fn step(&self, _fault: u32) -> Option<step::Step> {
+        None
+    }
+
+    /// True if its steps are noted, and its time for faults ends as soon as the system is quiet.
+    #[doc(hidden)]
+    fn is_trial(&self) -> bool {
+        false
     }
 
     /// The real files of the recorded run. `None`: its system has no guests.
@@ -294,6 +307,11 @@ pub(crate) fn recorded<P: Plan>(plan: P, report: &Report) -> P {
         *files = report.inputs.digests();
     }
     plan
+}
+
+/// What a fault of `plan` does, in words.
+pub(crate) fn in_words(plan: &impl Plan, fault: &Fault<Cause>) -> String {
+    fault.what.words_at(plan.step(fault.id).as_ref(), &plan.stage())
 }
 
 /// True for a field that a plan file leaves out.

@@ -11,9 +11,12 @@ use starling_world::time::Instant;
 use starling_world::{clock, machine, task, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
+use super::faults::Overtaking;
+use super::steps::Steps;
+use super::steps::protocol::Detector;
 use super::{BoxFuture, Overseer, lock};
 use crate::effect::{Disturbance, Effect};
-use crate::machine::{ClientNo, NodeNo};
+use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::plan::{Link, Stage};
 
 /// The longest time from a node's start until it is ready.
@@ -47,6 +50,18 @@ pub trait Servers: Send + Sync + 'static {
         Duration::from_millis(READY_MS)
     }
 
+    /// What decodes the protocols of the nodes, for the names of their steps.
+    #[doc(hidden)]
+    fn detector(&self) -> Option<Detector> {
+        None
+    }
+
+    /// True if `node` may get an HTTP request twice. `request` is its method and its path.
+    #[doc(hidden)]
+    fn is_repeatable(&self, _node: NodeNo, _request: &str) -> bool {
+        false
+    }
+
     /// What finds out whether `node` is ready. It runs on the observer's machine.
     fn probe(&self, node: NodeNo) -> Box<dyn Probe>;
 }
@@ -71,7 +86,7 @@ pub enum Death {
 /// The machines of a run.
 pub struct Cluster {
     stage: Stage,
-    servers: Arc<dyn Servers>,
+    pub(super) servers: Arc<dyn Servers>,
     nodes: Vec<MachineId>,
     clients: Vec<MachineId>,
     observer: MachineId,
@@ -79,6 +94,8 @@ pub struct Cluster {
     down_log: Mutex<Vec<Disturbance>>,
     exits: mpsc::UnboundedSender<NodeNo>,
     pub(crate) overseer: OnceLock<Weak<dyn Overseer>>,
+    pub(super) steps: Mutex<Steps>,
+    pub(crate) overtaking: Mutex<Overtaking>,
 }
 
 /// What the harness knows of a node.
@@ -121,6 +138,8 @@ impl Cluster {
             down_log,
             exits,
             overseer: OnceLock::new(),
+            steps: Mutex::default(),
+            overtaking: Mutex::default(),
         });
         link::set_default(spec(cluster.stage.links.clients));
         for (from, to) in cluster.node_pairs() {
@@ -171,6 +190,13 @@ impl Cluster {
     /// The machine of a client.
     pub fn client_machine(&self, client: ClientNo) -> MachineId {
         self.clients[client.index()]
+    }
+
+    /// The node or client that `machine` is. `None`: it belongs to the harness.
+    pub(super) fn planned(&self, machine: MachineId) -> Option<Machine> {
+        let number = |all: &[MachineId]| all.binary_search(&machine).ok().map(|at| at as u32 + 1);
+        let node = number(&self.nodes).map(|node| Machine::Node(NodeNo(node)));
+        node.or_else(|| Some(Machine::Client(ClientNo(number(&self.clients)?))))
     }
 
     /// The machine that probes nodes, and makes the last requests.

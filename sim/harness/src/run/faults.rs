@@ -7,14 +7,16 @@
 mod aim;
 mod effects;
 mod links;
+mod messages;
 mod middleboxes;
 mod names;
 mod record;
 mod schedule;
 mod script;
+mod tap;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use starling_events::world;
@@ -22,12 +24,14 @@ use starling_world::net::middlebox::Action;
 use starling_world::{clock, disk, machine, tcp, trace};
 
 use super::cluster::{Cluster, Death};
-use super::{BoxFuture, lock};
+use super::{BoxFuture, Course, lock};
 use crate::effect::Disturbance;
 use crate::machine::NodeNo;
-use crate::plan::aim::Aim;
+use crate::plan::step::Step;
 use crate::plan::{At, Cause, Fault, FaultKind};
 use crate::report::{NOT_INJECTED, Report};
+
+pub(super) use messages::Overtaking;
 
 /// Injects the faults that only one system has. Each is known by its place in the plan. They
 /// [log](Faults::log) their own effects.
@@ -52,12 +56,10 @@ pub(crate) trait Overseer: Send + Sync {
 
 /// The faults of a run.
 pub struct Faults {
-    planned: Vec<Fault<Cause>>,
-    /// The aim of each.
-    aims: Vec<Option<Aim>>,
-    /// The place from which on they are outages.
-    first_outage: usize,
-    cluster: Arc<Cluster>,
+    first: Course,
+    /// The same with the fault that a branch has added.
+    extended: OnceLock<Course>,
+    pub(super) cluster: Arc<Cluster>,
     state: Mutex<State>,
 }
 
@@ -83,6 +85,9 @@ struct State {
     hits: BTreeMap<u32, String>,
     /// Their times in the plan.
     aimed_ms: Vec<(u32, u64)>,
+    /// What the active faults of single messages have hit, and how many steps they have let pass.
+    hit_steps: BTreeMap<usize, messages::Hit>,
+    passed_steps: BTreeMap<usize, u64>,
 }
 
 /// What begins and ends faults.
@@ -94,7 +99,7 @@ struct Injection {
 
 impl Injection {
     fn begin(&self, place: usize) {
-        let fault = &self.faults.planned[place];
+        let fault = &self.faults.course().faults[place];
         {
             let mut state = lock(&self.faults.state);
             if state.over || state.refused.contains(&place) {
@@ -114,10 +119,13 @@ impl Injection {
         self.change(place, true);
     }
 
-    /// Runs the steps of a fault between its beginning and its end. Never returns: the caller ends
-    /// it.
+    /// Runs the steps of a fault between its beginning and its end. Returns only if it is to end
+    /// early.
     async fn play(&self, place: usize) {
         match self.faults.common(place) {
+            Some(kind) if self.faults.hits_messages(place) => {
+                return self.faults.play_on_message(place, kind.kind()).await;
+            }
             Some(kind) => self.faults.play(place, kind).await,
             None => self.own().play(place).await,
         }
@@ -132,7 +140,9 @@ impl Injection {
             state.active.remove(&place)
         };
         let Some(start_ns) = start_ns else { return };
-        trace::add(world::FaultEnds { fault: world::FaultId(faults.planned[place].id) }.pack());
+        trace::add(
+            world::FaultEnds { fault: world::FaultId(faults.course().faults[place].id) }.pack(),
+        );
         self.change(place, false);
         if let Some((overseer, _)) = faults.overseer(place) {
             overseer.ended(place);
@@ -157,27 +167,49 @@ impl Injection {
 }
 
 impl Faults {
-    pub(super) fn new(
-        (planned, aims): (Vec<Fault<Cause>>, Vec<Option<Aim>>),
-        first_outage: usize,
-        cluster: &Arc<Cluster>,
-    ) -> Arc<Self> {
+    pub(super) fn new(course: Course, cluster: &Arc<Cluster>) -> Arc<Self> {
         Arc::new(Self {
-            planned,
-            aims,
-            first_outage,
+            first: course,
+            extended: OnceLock::new(),
             cluster: Arc::clone(cluster),
             state: Mutex::default(),
         })
+    }
+
+    pub(super) fn course(&self) -> &Course {
+        self.extended.get().unwrap_or(&self.first)
+    }
+
+    /// Adds a fault whose step has not come yet.
+    pub(super) fn add(&self, Fault { id, at, for_ms, what }: Fault, step: Step) {
+        let (mut course, place) = (self.first.clone(), self.first.first_outage);
+        course.faults.insert(place, Fault { id, at, for_ms, what: Cause::Common(what) });
+        course.aims.insert(place, None);
+        course.steps.insert(place, Some(step));
+        course.first_outage += 1;
+        self.extended.set(course).expect("a branch adds one fault");
+    }
+
+    fn is_active(&self, place: usize) -> bool {
+        lock(&self.state).active.contains_key(&place)
+    }
+
+    pub(super) fn is_any_active(&self) -> bool {
+        !lock(&self.state).active.is_empty()
+    }
+
+    /// False also if there is no fault.
+    pub(super) fn have_all_begun(&self) -> bool {
+        lock(&self.state).begun.len() >= self.course().first_outage.max(1)
     }
 
     /// Leaves out all but the `kept` ones, as far as they have not begun.
     pub(super) fn keep_only(&self, kept: &[Fault<Cause>]) {
         let State { begun, refused, .. } = &mut *lock(&self.state);
         let goes = |at: &usize| {
-            !begun.contains(at) && kept.iter().all(|one| one.id != self.planned[*at].id)
+            !begun.contains(at) && kept.iter().all(|one| one.id != self.course().faults[*at].id)
         };
-        refused.extend((0..self.planned.len()).filter(goes));
+        refused.extend((0..self.course().faults.len()).filter(goes));
     }
 
     /// Logs an effect of a fault.
@@ -189,19 +221,20 @@ impl Faults {
     pub(super) fn count(&self, report: &mut Report) {
         let state = lock(&self.state);
         report.aimed_ms.clone_from(&state.aimed_ms);
-        for (place, fault) in self.planned.iter().enumerate() {
+        for (place, fault) in self.course().faults.iter().enumerate() {
             let name = fault.what.name();
             let why = match fault.at {
                 _ if state.begun.contains(&place) => {
                     *report.faults.entry(name.to_owned()).or_default() += 1;
-                    self.aims[place].inspect(|aim| aim.count_hit(report));
+                    self.course().aims[place].inspect(|aim| aim.count_hit(report));
                     continue;
                 }
                 _ if !self.has_target(place) => "no_target",
                 _ if state.refused.contains(&place) => "max_failing",
                 // The run failed before its time for faults was over.
                 _ if !state.over => continue,
-                At::Ms(_) if self.aims[place].is_none() => "too_late",
+                _ if self.course().steps[place].is_some() => "no_trigger",
+                At::Ms(_) if self.course().aims[place].is_none() => "too_late",
                 At::Ms(_) | At::On(_) => "no_trigger",
             };
             *report.events.entry(format!("{NOT_INJECTED}{name}:{why}")).or_default() += 1;
@@ -227,7 +260,7 @@ impl Faults {
 
     /// The fault at `place`, unless it is one of the system's own.
     fn common(&self, place: usize) -> Option<&FaultKind> {
-        match &self.planned[place].what {
+        match &self.course().faults[place].what {
             Cause::Common(kind) => Some(kind),
             Cause::Own { .. } => None,
         }
@@ -240,7 +273,16 @@ impl Faults {
         let middlebox = |node: &NodeNo, clients: &bool, action| {
             self.set_middlebox(place, *node, *clients, begins.then_some(action));
         };
+        if let Some(step) = self.course().steps[place].as_ref().filter(|_| begins) {
+            self.prepare_death(step, kind);
+        }
         match kind {
+            _ if self.hits_messages(place) && !begins => self.release_message(place, kind.kind()),
+            // They act when their message comes.
+            _ if self.hits_messages(place) => {}
+            FaultKind::HttpError { .. }
+            | FaultKind::DuplicateRequest { .. }
+            | FaultKind::Overtaking { .. } => {}
             FaultKind::Partition { .. }
             | FaultKind::OneWay { .. }
             | FaultKind::Isolate { .. }
@@ -331,6 +373,7 @@ impl Faults {
     fn active(&self) -> Vec<&FaultKind> {
         let state = lock(&self.state);
         let places = state.active.keys().filter(|place| !state.resting.contains(place));
+        let places = places.filter(|place| !self.hits_messages(**place));
         places.filter_map(|place| self.common(*place)).collect()
     }
 

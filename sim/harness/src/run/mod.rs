@@ -15,7 +15,9 @@
 mod cluster;
 mod faults;
 mod logs;
+pub(crate) mod steps;
 mod text;
+pub(crate) mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -29,8 +31,9 @@ use starling_world::{Config, time};
 use crate::effect::Disturbance;
 use crate::page::Event;
 use crate::plan::aim::Aim;
+use crate::plan::step::Step;
 use crate::plan::{Cause, Fault, Length, Plan, Reseed, Stage};
-use crate::report::{Report, Verdict};
+use crate::report::{Report, STEPS_DROPPED, Verdict};
 use crate::subject::Keeping;
 use crate::sweep::Span;
 
@@ -82,6 +85,18 @@ pub trait Workload: Send + 'static {
     /// Starts the clients. The plan's times count from `start_ns`.
     fn begin(&mut self, start_ns: u64);
 
+    /// In a trial: true if no client has work left. Until then, the time for faults goes on.
+    #[doc(hidden)]
+    fn is_idle(&self) -> bool {
+        false
+    }
+
+    /// In a trial: for how long after that the nodes may begin work that the clients have caused.
+    #[doc(hidden)]
+    fn settles_within(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Runs when the time for faults is over, before they end.
     fn before_healing(&mut self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
@@ -118,7 +133,7 @@ pub struct Run<E> {
     /// the system's checks change it.
     pub report: Report,
     stage: Stage,
-    faults: Vec<Fault<Cause>>,
+    course: Course,
     logged: Vec<logs::Logged>,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
     pub(crate) hits: BTreeMap<u32, String>,
@@ -136,11 +151,14 @@ pub fn run<W: Workload>(
 }
 
 /// What the driver needs of a plan, beside its machines.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Course {
     length: Length,
     faults: Vec<Fault<Cause>>,
     aims: Vec<Option<Aim>>,
+    steps: Vec<Option<Step>>,
+    is_trial: bool,
+    /// The place from which on the faults are outages.
     first_outage: usize,
     reseeds: Vec<Reseed>,
 }
@@ -153,27 +171,31 @@ impl Course {
         let aims = faults.iter().map(|fault| plan.aim(fault.id)).collect();
         Self {
             length: plan.stage().length,
+            steps: faults.iter().map(|fault| plan.step(fault.id)).collect(),
+            is_trial: plan.is_trial(),
             faults,
             aims,
             first_outage,
             reseeds: plan.reseeds().unwrap_or_default().to_vec(),
         }
     }
+
+    /// True if steps need their names. Connections must then be decoded from their first bytes.
+    pub(crate) fn names_steps(&self) -> bool {
+        self.is_trial || self.steps.iter().any(Option::is_some)
+    }
 }
 
 /// How far a run has come. It is kept outside of the world, for the report of a panic.
 #[derive(Default)]
 struct Reached {
-    faults: Vec<Fault<Cause>>,
     injector: Option<Arc<Faults>>,
     start_ns: Option<u64>,
 }
 
 impl Reached {
     fn follow(&mut self, course: &Course, cluster: &Arc<Cluster>) -> Arc<Faults> {
-        let Course { faults, aims, first_outage, .. } = course.clone();
-        self.faults.clone_from(&faults);
-        Arc::clone(self.injector.insert(Faults::new((faults, aims), first_outage, cluster)))
+        Arc::clone(self.injector.insert(Faults::new(course.clone(), cluster)))
     }
 }
 
@@ -218,6 +240,9 @@ pub(crate) fn run_with<W: Workload>(
             starling_world::mutant::note_all();
         }
         let cluster = Cluster::build(stage, servers);
+        if course.names_steps() {
+            starling_world::tap::set(cluster.clone());
+        }
         let faults = lock(&reached).follow(&course, &cluster);
         let mut workload = workload(&cluster, &faults);
         let stuck = drive(&mut workload, &cluster, faults, (course, branch), &reached).await;
@@ -228,7 +253,7 @@ pub(crate) fn run_with<W: Workload>(
         Err(panic) => (Err(panic), Vec::new(), BTreeSet::new()),
     };
     let verdict = if evidence.is_ok() { Verdict::Ok } else { Verdict::Crash };
-    let Reached { faults, injector, start_ns } = std::mem::take(&mut *lock(&reached));
+    let Reached { injector, start_ns } = std::mem::take(&mut *lock(&reached));
     let (trace, injector) = (finished.trace, injector.as_ref());
     let counters = trace.counters().into_iter();
     let mut report = Report {
@@ -242,13 +267,17 @@ pub(crate) fn run_with<W: Workload>(
     };
     if let Some(faults) = injector {
         faults.count(&mut report);
+        let (steps, dropped) = lock(&faults.cluster.steps).distinct();
+        report.steps = steps;
+        report.events.extend((dropped > 0).then(|| (STEPS_DROPPED.to_owned(), dropped)));
     }
     let spans = injector.map(|faults| faults.report_to(&mut report)).unwrap_or_default();
     report.note_overlaps(&spans);
     let disturbances = injector.map(|faults| faults.take_log()).unwrap_or_default();
     let logged = logs.map(|logs| logs.take()).unwrap_or_default();
     let hits = injector.map(|faults| faults.hits()).unwrap_or_default();
-    Run { evidence, stuck, disturbances, spans, trace, report, stage, faults, logged, hits }
+    let course = injector.map_or_else(|| Course::of(plan), |faults| faults.course().clone());
+    Run { evidence, stuck, disturbances, spans, trace, report, stage, course, logged, hits }
 }
 
 async fn drive(
@@ -291,7 +320,13 @@ async fn drive(
         }
         let scheduled = early.schedule(start_ns, workload.own_faults());
         workload.begin(start_ns);
-        time::sleep(Duration::from_millis(course.length.faults_ms)).await;
+        let length = Duration::from_millis(course.length.faults_ms);
+        if course.is_trial {
+            time::timeout(length, trial::until_quiet(workload, cluster, &faults)).await.ok();
+        } else {
+            time::sleep(length).await;
+        }
+        lock(&cluster.steps).end();
         workload.before_healing().await;
         if scheduled.leave_only_outages() {
             workload.with_core().await;
@@ -302,7 +337,9 @@ async fn drive(
     for node in cluster.stage().node_numbers().into_iter().filter(|_| !stuck.is_empty()) {
         starling_world::debugger::note_threads(cluster.node_machine(node));
     }
-    sleep_until(start_ns + course.length.total_ms * 1_000_000).await;
+    if !course.is_trial {
+        sleep_until(start_ns + course.length.total_ms * 1_000_000).await;
+    }
     faults.close_log();
     stuck
 }

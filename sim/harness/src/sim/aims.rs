@@ -72,8 +72,9 @@ pub fn aimed_faults(
     let (kinds, mut faults): (Vec<_>, _) =
         (names.map(|name| (name, nodes.to_vec())).collect(), Vec::new());
     Aims { rng: dice.stream("aims", 0, 0), stage, kinds: &kinds, faults: &mut faults }.series();
-    let split =
-        |Planned { id, at, aim, for_ms, what }| (crate::plan::Fault { id, at, for_ms, what }, aim);
+    let split = |Planned { id, at, aim, for_ms, what, .. }| {
+        (crate::plan::Fault { id, at, for_ms, what }, aim)
+    };
     faults.into_iter().map(split).collect()
 }
 
@@ -186,6 +187,6 @@ impl Aims<'_> {
 
     fn push(&mut self, at_ms: u64, aim: Option<Aim>, for_ms: u64, what: FaultKind) {
         let id = self.faults.len() as u32;
-        self.faults.push(Planned { id, at: At::Ms(at_ms), aim, for_ms, what });
+        self.faults.push(Planned { id, at: At::Ms(at_ms), aim, step: None, for_ms, what });
     }
 }

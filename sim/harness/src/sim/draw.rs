@@ -52,6 +52,7 @@ pub(super) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
         } else {
             0
         },
+        trial: false,
         length: Length { faults_ms, total_ms: faults_ms },
         nodes: nodes(sim, machines),
         links: draw::links(machines, false),
@@ -110,8 +111,19 @@ fn add_operations(script: &mut Script, clients: &Clients, load: &Load, die: &mut
     script.clients = (1..).map(ClientNo).take(load.clients).collect();
     let op = |id: u32| clients.operations.draw(&mut dice.stream("operation", 0, id.into()));
     for (id, (at_ms, client)) in (0..).zip(load.schedule(die, script.length.faults_ms)) {
-        script.operations.push(Operation { id, at_ms, client, op: op(id) });
+        script.operations.push(Operation { id, at_ms, client, overtakes: false, op: op(id) });
     }
+    add_last_operations(script, clients, die, dice);
+}
+
+/// Also lets the model arrange the other operations.
+pub(super) fn add_last_operations(
+    script: &mut Script,
+    clients: &Clients,
+    die: &mut Die,
+    dice: Dice,
+) {
+    let op = |id: u32| clients.operations.draw(&mut dice.stream("operation", 0, id.into()));
     let all = script.operations.len() as u32;
     script.operations.sort_by_key(|operation| (operation.at_ms, operation.id));
     let drawn = || (all..).take(script.nodes.len()).map(op).collect();

@@ -6,8 +6,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::stated::Stated;
+
 /// An attempt under way. The error says why it came to no result.
 pub(super) type Attempt = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+
+/// An attempt that returns its result, and does not state it.
+type Unstated = Pin<Box<dyn Future<Output = Result<Stated, String>> + Send>>;
 
 /// Work that runs at drawn times, or once after the faults.
 #[derive(Clone)]
@@ -21,11 +26,14 @@ pub struct Job {
     pub(super) limit: Duration,
     pub(super) restore: Option<fn()>,
     pub(super) run: Arc<dyn Fn() -> Attempt + Send + Sync>,
+    /// Faults hit it in a trial. Else it is an audit, and runs only after them.
+    pub(super) is_test: bool,
+    pub(super) in_trial: Option<Arc<dyn Fn() -> Unstated + Send + Sync>>,
 }
 
 impl Job {
     /// A job with 1 to `runs` runs at drawn times, or with `None` one after the last operations.
-    /// `run` must end within `limit`. It reports a failure as a [`Stated`](super::stated::Stated).
+    /// `run` must end within `limit`. It reports a failure as a [`Stated`].
     pub fn new<F: Future<Output = Result<(), String>> + Send + 'static>(
         name: &str,
         runs: Option<u32>,
@@ -39,8 +47,20 @@ impl Job {
             is_continuous: false,
             limit,
             restore: None,
+            is_test: runs.is_some(),
+            in_trial: None,
             run: Arc::new(move || Box::pin(run())),
         }
+    }
+
+    /// Makes it a test or an audit of trials. Those call `run`, and decide if its result counts.
+    #[must_use]
+    pub fn in_trials<F: Future<Output = Result<Stated, String>> + Send + 'static>(
+        self,
+        is_test: bool,
+        run: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self { is_test, in_trial: Some(Arc::new(move || Box::pin(run()))), ..self }
     }
 
     /// It may stop nodes. So healing waits for its end, and then calls `restore` to start them.

@@ -87,8 +87,14 @@ impl Mix<'_> {
         let (short_percent, long_percent) = (rng.pick(&[0, 0, 20]), rng.pick(&[0, 3, 15]));
         for round in 0..rounds {
             let dice = if round == 0 { self.dice } else { Dice::new(rng.within(0, u64::MAX)) };
-            let planned =
-                |plan::Fault { id, at, for_ms, what }| Planned { id, at, aim: None, for_ms, what };
+            let planned = |plan::Fault { id, at, for_ms, what }| Planned {
+                id,
+                at,
+                aim: None,
+                step: None,
+                for_ms,
+                what,
+            };
             let mut faults =
                 Vec::from_iter(draw::faults(dice, &stage, &kinds).into_iter().map(planned));
             aims::add_series(dice, &stage, &kinds, &mut faults);

@@ -36,6 +36,9 @@ pub(crate) mod stated;
 mod steps;
 #[cfg(madsim)]
 mod story;
+mod trial;
+#[cfg(madsim)]
+mod trial_work;
 #[cfg(madsim)]
 mod value;
 #[cfg(madsim)]
@@ -101,6 +104,8 @@ pub struct Sim {
     seeds_per_start: u64,
     decoder: Option<Decoder>,
     #[cfg(madsim)]
+    detector: Option<crate::internal::Detector>,
+    #[cfg(madsim)]
     starts: shared_start::Known,
 }
 
@@ -126,6 +131,8 @@ impl Default for Sim {
             has_timer_slack: false,
             seeds_per_start: 1,
             decoder: None,
+            #[cfg(madsim)]
+            detector: None,
             #[cfg(madsim)]
             starts: shared_start::Known::default(),
         }
@@ -285,6 +292,13 @@ impl Sim {
         self.decoder = Some(decoder);
     }
 
+    /// Sets what decodes a connection during the run, for the names of its steps.
+    #[cfg(madsim)]
+    #[doc(hidden)]
+    pub fn detector(&mut self, detector: crate::internal::Detector) {
+        self.detector = Some(detector);
+    }
+
     /// Adds a job.
     #[doc(hidden)]
     pub fn job(&mut self, job: Job) {
@@ -408,6 +422,16 @@ impl Subject for Sim {
         }
     }
 
+    fn exploring(&self) -> Option<&dyn crate::subject::Exploring<Script>> {
+        Some(self)
+    }
+
+    /// A trial ends by itself, and its audits may rely on its tests.
+    fn fit(&self, larger: &Script, smaller: Script) -> Option<Script> {
+        let is_whole = smaller.length == larger.length && smaller.scripts == larger.scripts;
+        (!larger.trial || is_whole).then_some(smaller)
+    }
+
     fn details(&self, plan: &Script) -> Vec<String> {
         plan.details()
     }
@@ -421,7 +445,8 @@ impl Subject for Sim {
     }
 
     fn guesses(&self, plan: &Script, failure: &Report) -> Vec<Script> {
-        self.focus(plan, failure).map(|named| races::pairs(&named)).unwrap_or_default()
+        let named = self.focus(plan, failure).filter(|_| !plan.trial);
+        named.map(|named| races::pairs(&named)).unwrap_or_default()
     }
 
     fn symptom(&self, failure: &Report) -> String {

@@ -113,6 +113,7 @@ pub struct Role {
     pub(super) stop_within: Duration,
     pub(super) has_zero_downtime: bool,
     pub(super) is_dependency: bool,
+    repeatable: Vec<String>,
     pub(super) migration: Vec<Arc<dyn Fn() -> Attempt + Send + Sync>>,
 }
 
@@ -146,6 +147,7 @@ impl Role {
             stop_within: Duration::from_secs(30),
             has_zero_downtime: false,
             is_dependency: false,
+            repeatable: Vec::new(),
             migration: Vec::new(),
         }
     }
@@ -220,6 +222,17 @@ impl Role {
         self
     }
 
+    /// Lets [`Fault::DuplicateRequest`](crate::Fault::DuplicateRequest) send such HTTP requests
+    /// twice. `pattern` is a method and a path, in which `*` stands for any text: `PUT /items/*`.
+    pub fn repeatable(&mut self, pattern: &str) -> &mut Self {
+        self.repeatable.push(pattern.to_owned());
+        self
+    }
+
+    pub(super) fn is_repeatable(&self, request: &str) -> bool {
+        self.repeatable.iter().any(|pattern| fits(pattern, request))
+    }
+
     /// Lets all seeds begin with the disks that `prepare` leaves, unless it returns `None`.
     #[doc(hidden)]
     pub fn shared_start<F: Future<Output = Option<Prepared>> + Send + 'static>(
@@ -265,6 +278,17 @@ impl Role {
     }
 }
 
+/// True if `text` is `pattern` with any text in place of each star.
+fn fits(pattern: &str, text: &str) -> bool {
+    let parts = Vec::from_iter(pattern.split('*'));
+    let [first, middle @ .., last] = &parts[..] else { return pattern == text };
+    let mut rest = text.strip_prefix(first);
+    for part in middle {
+        rest = rest.and_then(|rest| Some(rest.split_once(part)?.1));
+    }
+    rest.is_some_and(|rest| rest.ends_with(last))
+}
+
 /// Checks that DNS can tell a role from the `others`, their machines, and those of the harness.
 ///
 /// # Errors
@@ -303,6 +327,16 @@ pub fn address_of(node: u16) -> IpAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_star_stands_for_other_text() {
+        for pattern in ["PUT /a/1/b", "* /a/*/b", "PUT /*", "*"] {
+            assert!(fits(pattern, "PUT /a/1/b"), "{pattern}");
+        }
+        for pattern in ["PUT /a", "POST /*", "PUT /a/*/c", "PUT /a/1/b*b"] {
+            assert!(!fits(pattern, "PUT /a/1/b"), "{pattern}");
+        }
+    }
 
     #[test]
     fn no_role_has_the_name_of_a_machine() {

@@ -31,6 +31,7 @@ use crate::plan::aim;
 use crate::machine::{ClientNo, NodeNo};
 use crate::page::seconds;
 use crate::report::{Report, Verdict};
+use crate::run::steps::protocol::Detector;
 use crate::run::{
     self, BoxFuture, Cluster, Course, Extras, Probe, Run, Servers, Workload, address, lock,
 };
@@ -74,7 +75,9 @@ pub(super) struct Shared {
     pub(super) clients: Option<Clients>,
     pub(super) jobs: Vec<Job>,
     settle: Duration,
-    ready_within: Duration,
+    pub(super) ready_within: Duration,
+    detector: Option<Detector>,
+    pub(super) progress: Mutex<super::trial_work::Progress>,
     /// Each run of a job, and whether it came to a result.
     pub(super) attempts: Mutex<Vec<(String, bool)>>,
     /// `to_ns` is `u64::MAX` while a call is under way.
@@ -108,6 +111,7 @@ impl Branching<Script> for Sim {
             length: one.length,
             clients_seed: None,
             reseed: Vec::new(),
+            about: String::new(),
             expect: None,
             real_files: BTreeMap::new(),
             faults: Vec::new(),
@@ -117,7 +121,9 @@ impl Branching<Script> for Sim {
             ..plan.clone()
         };
         let mut aims = one.faults.iter().chain(&other.faults).filter_map(|fault| fault.aim);
-        aims.all(|aim| aim.from != Some(aim::Start::FirstStart)) && start(one) == start(other)
+        aims.all(|aim| aim.from != Some(aim::Start::FirstStart))
+            && Course::of(one).names_steps() == Course::of(other).names_steps()
+            && start(one) == start(other)
     }
 
     fn run_and_branch(&self, plan: &Script, at_ms: Option<u64>, next: NextPlan) -> Report {
@@ -137,19 +143,24 @@ pub(super) fn equip(shared: &Shared, cluster: &Cluster) {
     shared.start.iter().for_each(|start| start.install(cluster));
 }
 
+/// The length of a trial is only a limit, so it gets no more real time.
+fn note_length(plan: &Script, usual_ms: u64) {
+    crate::sweep::watch::note_length(if plan.trial { 0 } else { plan.length.faults_ms }, usual_ms);
+}
+
 fn run_with(
     sim: &Sim,
     plan: &Script,
     keeping: Keeping,
     branch: Option<(Option<u64>, NextPlan)>,
 ) -> Checked {
-    crate::sweep::watch::note_length(plan.length.faults_ms, sim.usual_ms());
+    note_length(plan, sim.usual_ms());
     let shared = Arc::new(Shared::new(sim, plan, shared_start::of(sim, plan)));
     let branch = branch.map(|(at_ms, next)| {
         let (shared, usual_ms) = (Arc::clone(&shared), sim.usual_ms());
         let read = move || {
             let plan: Script = serde_json::from_str(&next()).expect("a plan can be read again");
-            crate::sweep::watch::note_length(plan.length.faults_ms, usual_ms);
+            note_length(&plan, usual_ms);
             plan
         };
         (at_ms, Box::new(move || Course::of(shared.next.get_or_init(read))) as _)
@@ -361,6 +372,8 @@ impl Shared {
             jobs: sim.jobs.clone(),
             settle: sim.settle,
             ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
+            detector: sim.detector,
+            progress: Mutex::default(),
             attempts: Mutex::default(),
             calls: Mutex::default(),
             called_ms: Mutex::default(),
@@ -418,6 +431,14 @@ impl Servers for Shared {
 
     fn ready_within(&self) -> Duration {
         self.ready_within
+    }
+
+    fn detector(&self) -> Option<Detector> {
+        self.detector
+    }
+
+    fn is_repeatable(&self, node: NodeNo, request: &str) -> bool {
+        self.role(node).is_repeatable(request)
     }
 
     fn probe(&self, node: NodeNo) -> Box<dyn Probe> {
@@ -553,9 +574,26 @@ impl Workload for Running {
 
     fn begin(&mut self, start_ns: u64) {
         for client in self.shared.plan().clients.iter().copied() {
-            let work = Arc::clone(&self.shared).work(client, start_ns);
-            self.clients.push((client, start_on(self.cluster.client_machine(client), work)));
+            let (shared, cluster) = (Arc::clone(&self.shared), Arc::clone(&self.cluster));
+            let machine = cluster.client_machine(client);
+            let done = match shared.plan().trial {
+                true => start_on(machine, shared.work_in_trial(cluster, client, start_ns)),
+                false => start_on(machine, shared.work(cluster, client, start_ns)),
+            };
+            self.clients.push((client, done));
         }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.shared.is_idle(&self.cluster)
+    }
+
+    fn settles_within(&self) -> Duration {
+        self.shared.settle
+    }
+
+    async fn before_healing(&mut self) {
+        lock(&self.shared.progress).is_over = true;
     }
 
     async fn heal(&mut self) -> Vec<String> {

@@ -11,6 +11,7 @@ use super::{LENGTHS, Sim};
 use crate::inputs::Digests;
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::aim::Aim;
+use crate::plan::step::Step;
 use crate::plan::text::{self, field, lines};
 use crate::plan::{
     At, Cause, Expect, Fault, FaultKind, Guards, Header, Length, Links, Place, Plan, PlanError,
@@ -55,6 +56,9 @@ pub struct Script {
     /// The sleeps of guests on nodes end at ticks of this length.
     #[serde(default)]
     pub(super) timer_slack_us: u16,
+    /// See [`Plan::is_trial`]. Its scripts run [as tests and audits](super::trial).
+    #[serde(default)]
+    pub(super) trial: bool,
     pub(super) length: Length,
     pub(super) nodes: Vec<Node>,
     pub(super) links: Links,
@@ -71,7 +75,7 @@ pub struct Script {
     pub(super) images: Digests,
 }
 
-/// A [`Fault`] that may have an aim.
+/// A [`Fault`] that may have an aim or a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Planned {
@@ -79,6 +83,8 @@ pub(super) struct Planned {
     pub(super) at: At,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) aim: Option<Aim>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) step: Option<Step>,
     pub(super) for_ms: u64,
     pub(super) what: FaultKind,
 }
@@ -112,6 +118,9 @@ pub(super) struct Operation {
     pub(super) id: u32,
     pub(super) at_ms: u64,
     pub(super) client: ClientNo,
+    /// In a trial: it runs only while a step waits for another client.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) overtakes: bool,
     pub(super) op: Value,
 }
 
@@ -164,6 +173,8 @@ impl Script {
         for op in &self.operations {
             if !self.clients.contains(&op.client) {
                 return Err(format!("there is no client {}", op.client));
+            } else if op.overtakes && !self.trial {
+                return Err(format!("operation {} `overtakes`, which needs a `trial`", op.id));
             }
         }
         for JobRun { name, .. } in &self.scripts {
@@ -182,7 +193,12 @@ impl Script {
                 return Err(format!("two operations with id {id}"));
             }
         }
-        for Planned { id, at, aim, .. } in &self.faults {
+        for Planned { id, at, aim, step, what, .. } in &self.faults {
+            if aim.is_some() && step.is_some() {
+                return Err(format!("fault {id} has both an `aim` and a `step`: remove one"));
+            } else if let Some(step) = step {
+                step.check(at, what, &stage).map_err(|why| format!("fault {id} {why}"))?;
+            }
             aim.map_or(Ok(()), |aim| aim.check(*id, at, self.nodes.len()))?;
         }
         Fault::check_all(&self.faults(), &stage)
@@ -314,6 +330,14 @@ impl Plan for Script {
         self.faults.iter().find(|one| one.id == fault)?.aim
     }
 
+    fn step(&self, fault: u32) -> Option<Step> {
+        self.faults.iter().find(|one| one.id == fault)?.step.clone()
+    }
+
+    fn is_trial(&self) -> bool {
+        self.trial
+    }
+
     fn operations(&self) -> Vec<(u64, String)> {
         let scripts = self.scripts.iter().filter_map(|one| Some((one.at_ms?, one.name.clone())));
         let all = self.operations.iter().map(|one| (one.at_ms, kind_of(&one.op).to_owned()));
@@ -333,6 +357,7 @@ impl Plan for Script {
         fields.extend(
             (self.timer_slack_us > 0).then(|| field("timer_slack_us", &self.timer_slack_us)),
         );
+        fields.extend(self.trial.then(|| field("trial", &true)));
         fields.extend([
             field("length", &self.length),
             lines("nodes", &self.nodes),

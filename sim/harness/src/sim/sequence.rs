@@ -8,6 +8,7 @@ use starling_events::world;
 use super::messages::{Message, forms};
 use super::recovery::FIRST_PROBE;
 use super::run::Checked;
+use super::script::Script;
 use super::story::words;
 use crate::page::sequence::{Row, Sequence};
 use crate::page::{Tone, seconds};
@@ -22,8 +23,9 @@ const DIGITS_MIN: usize = 6;
 const LATE_NS: u64 = 150_000_000;
 const FAULTS_MAX: usize = 40;
 
-/// The diagram of a run with so many `nodes`.
-pub(super) fn of(checked: &Checked, all: &[Message], nodes: u32) -> Sequence {
+/// The diagram of a run of `plan`.
+pub(super) fn of(checked: &Checked, all: &[Message], plan: &Script) -> Sequence {
+    let nodes = plan.nodes.len() as u32;
     let mut named = Vec::from_iter(
         (0..).zip(&checked.calls).filter(|(at, _)| checked.is_involved(*at)).map(|(_, call)| call),
     );
@@ -53,7 +55,15 @@ pub(super) fn of(checked: &Checked, all: &[Message], nodes: u32) -> Sequence {
         }
     }
     let mut about = "The messages around the requests that the check names.";
-    if named.is_empty() {
+    if plan.faults.iter().any(|fault| fault.step.is_some()) {
+        about = "The messages around the faults, and around the requests that the check names.";
+        for event in checked.run.trace.events() {
+            if [world::FaultBegins::NAME, world::FaultEnds::NAME].contains(&event.kind) {
+                let at = place(event.at_ns);
+                chosen.extend(at.saturating_sub(LAST_MAX / 2)..all.len().min(at + LAST_MAX));
+            }
+        }
+    } else if named.is_empty() {
         about = "The last messages before the failure.";
         chosen.extend((0..shown_ns.map_or(all.len(), place)).rev().take(LAST_MAX));
     }
@@ -70,6 +80,7 @@ pub(super) fn of(checked: &Checked, all: &[Message], nodes: u32) -> Sequence {
         text,
         fate: String::new(),
         tone,
+        marks: Vec::new(),
     };
     let (mut rows, mut next) = (Vec::new(), chosen.first().copied().unwrap_or(0));
     for at in chosen {

@@ -65,6 +65,9 @@ impl Stated {
 
 impl fmt::Debug for Stated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let (None, [(Some(reason), _)]) = (self.holds, &self.cases[..]) {
+            return write!(f, "\"{}\" is exempt as `{reason}`", self.name);
+        }
         let state =
             self.holds.map_or("is declared", |holds| if holds { "holds" } else { "is false" });
         write!(f, "\"{}\" {state}", self.name)

@@ -88,8 +88,8 @@ pub(super) fn story(sim: &Sim, plan: &Script) -> Story {
                     .at_ns,
             )
         };
-        // A deploy takes as long as its nodes do.
-        if fault.what.turns().is_some()
+        // A deploy takes as long as its nodes do, and a step is held up as long as needed.
+        if (fault.what.turns().is_some() || fault.step.is_some())
             && let Some((from_ns, to_ns)) =
                 at_ns(world::FaultBegins::NAME).zip(at_ns(world::FaultEnds::NAME))
         {
@@ -129,7 +129,7 @@ pub(super) fn story(sim: &Sim, plan: &Script) -> Story {
     story.steps = steps(plan, &checked, proofs, lead.and_then(|lead| lead.observation));
     if story.report.verdict != Verdict::Ok {
         let messages = super::messages::of(&capture.packets, sim.decoder);
-        story.sequence = super::sequence::of(&checked, &messages, plan.nodes.len() as u32);
+        story.sequence = super::sequence::of(&checked, &messages, plan);
         story
             .sequence
             .about

@@ -16,7 +16,7 @@ use super::script::LastOperation;
 use crate::dice::Dice;
 use crate::machine::ClientNo;
 use crate::plan::Plan as _;
-use crate::run::{self, lock};
+use crate::run::{self, Cluster, lock};
 
 /// After the faults, the time for operations to end, and then for each last one to succeed.
 pub(super) const PROGRESS_WITHIN: Duration = Duration::from_secs(20);
@@ -93,29 +93,16 @@ impl Shared {
     }
 
     /// Performs the operations and jobs of `client` until the faults end.
-    pub(super) async fn work(self: Arc<Self>, client: ClientNo, start_ns: u64) {
+    pub(super) async fn work(
+        self: Arc<Self>,
+        cluster: Arc<Cluster>,
+        client: ClientNo,
+        start_ns: u64,
+    ) {
         let jobs = self.jobs.iter().filter(|_| self.plan().clients.last() == Some(&client));
-        let jobs: Vec<_> =
-            jobs.map(|job| task::spawn(Arc::clone(&self).repeat(job.clone(), start_ns))).collect();
-        let mut own: Vec<_> =
-            self.plan().operations.iter().filter(|op| op.client == client).collect();
-        own.sort_by_key(|operation| operation.at_ms);
-        'faults: for operation in own {
-            let (mut at_ms, mut op) = (operation.at_ms, operation.op.clone());
-            for attempt in 0..self.calls_max() {
-                if !self.reach(start_ns, at_ms).await {
-                    break 'faults;
-                }
-                if attempt == 0 {
-                    let ms = (starling_world::now() - start_ns) / 1_000_000;
-                    lock(&self.called_ms).push((operation.id, ms));
-                }
-                let called = self.perform(self.client((client, operation.id), attempt), &op).await;
-                let Some((pause, next)) = called.next else { break };
-                let passed = Duration::from_nanos(starling_world::now() - start_ns);
-                (at_ms, op) = ((passed + pause).as_millis() as u64, next);
-            }
-        }
+        let repeat = |job: &Job| Arc::clone(&self).repeat(cluster.clone(), job.clone(), start_ns);
+        let jobs: Vec<_> = jobs.map(|job| task::spawn(repeat(job))).collect();
+        self.operate(&cluster, (client, false), start_ns).await;
         // If it ended now, the run up to a later operation would differ from one without it.
         self.reach(start_ns, u64::MAX).await;
         for job in jobs {
@@ -123,12 +110,47 @@ impl Shared {
         }
     }
 
+    /// Performs the usual operations of `client`, or those with which it `overtakes`.
+    pub(super) async fn operate(
+        &self,
+        cluster: &Cluster,
+        (client, overtakes): (ClientNo, bool),
+        start_ns: u64,
+    ) {
+        let mut own = Vec::from_iter(&self.plan().operations);
+        own.retain(|op| op.client == client && op.overtakes == overtakes);
+        own.sort_by_key(|operation| operation.at_ms);
+        for operation in own {
+            let (mut at_ms, mut op) = (operation.at_ms, operation.op.clone());
+            for attempt in 0..self.calls_max() {
+                if !self.reach(start_ns, at_ms).await {
+                    return;
+                }
+                if attempt == 0 {
+                    let ms = (starling_world::now() - start_ns) / 1_000_000;
+                    lock(&self.called_ms).push((operation.id, ms));
+                }
+                let from_ns = starling_world::now();
+                let called = self.perform(self.client((client, operation.id), attempt), &op).await;
+                // In a trial, all operations of the other client overtake.
+                if !self.plan().trial {
+                    lock(&cluster.overtaking).note_finished(from_ns);
+                }
+                let Some((pause, next)) = called.next else { break };
+                let passed = Duration::from_nanos(starling_world::now() - start_ns);
+                (at_ms, op) = ((passed + pause).as_millis() as u64, next);
+            }
+        }
+    }
+
     /// Runs `job` at its times, but never twice at once.
-    async fn repeat(self: Arc<Self>, job: Job, start_ns: u64) {
+    async fn repeat(self: Arc<Self>, cluster: Arc<Cluster>, job: Job, start_ns: u64) {
         let own = self.plan().scripts.iter().filter(|run| run.name == job.name);
         for at_ms in own.filter_map(|run| run.at_ms) {
             while self.reach(start_ns, at_ms).await {
+                let from_ns = starling_world::now();
                 self.attempt(&job).await.ok();
+                lock(&cluster.overtaking).note_finished(from_ns);
                 if !job.is_continuous {
                     break;
                 }
@@ -185,6 +207,9 @@ impl Shared {
 
     /// Repeats each last job until it comes to a result.
     pub(super) async fn last_jobs(self: Arc<Self>) -> Result<(), String> {
+        if self.plan().trial {
+            return self.last_jobs_in_trial().await;
+        }
         let last = self.plan().scripts.iter().filter(|run| run.at_ms.is_none());
         for job in last.filter_map(|run| self.jobs.iter().find(|job| job.name == run.name)) {
             let deadline = time::now() + PROGRESS_WITHIN;

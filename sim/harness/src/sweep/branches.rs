@@ -7,6 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use super::{encode, guarded, outcome, process};
+use crate::explore::choices::Choice;
 use crate::plan::Plan;
 use crate::report::{Report, Verdict};
 use crate::subject::Branching;
@@ -40,7 +41,7 @@ pub(super) fn run_and_branch<P: Sync, T: Send>(
 }
 
 /// Returns each of `plans` in a child, and then `None` in this process.
-pub(super) fn fork_each(plans: impl IntoIterator<Item = String>) -> io::Result<Option<String>> {
+pub(super) fn fork_each<T>(plans: impl IntoIterator<Item = T>) -> io::Result<Option<T>> {
     for plan in plans {
         let Some(mut child) = process::fork_run()? else { return Ok(Some(plan)) };
         while !child.pump()? {}
@@ -48,4 +49,35 @@ pub(super) fn fork_each(plans: impl IntoIterator<Item = String>) -> io::Result<O
         process::send(b"\n");
     }
     Ok(None)
+}
+
+/// Returns `plan` in a child, whose run forks at the step of each of `branches`. This process hands
+/// their reports on, and then returns `None`.
+pub(super) fn fork_at_steps(plan: String, branches: Vec<Choice>) -> io::Result<Option<String>> {
+    let Some(mut child) = process::fork_run()? else {
+        await_next(branches);
+        return Ok(Some(plan));
+    };
+    while !child.pump()? {
+        while let Some(line) = child.take_line() {
+            process::send(&line);
+        }
+    }
+    child.reap().map(|_| None)
+}
+
+/// Lets the run go on to the first of `branches`. Ends the process if there is none.
+fn await_next(mut branches: Vec<Choice>) {
+    let Some(at_ns) = branches.first().map(|first| first.fork_ns) else {
+        process::finish(Vec::new)
+    };
+    starling_world::branch::at(at_ns, move || {
+        let later = branches.split_off(branches.partition_point(|one| one.fork_ns <= at_ns));
+        match fork_each(branches) {
+            Ok(Some(Choice { fault, step, .. })) => crate::run::trial::add_fault(fault, step),
+            Ok(None) => await_next(later),
+            // Without a report, a branch gets a start of its own.
+            Err(_) => process::finish(Vec::new),
+        }
+    });
 }

@@ -162,13 +162,21 @@ impl Findings {
 
     /// For systems that show tests: `JUnit` XML, with a test for each run.
     pub fn junit(&self) -> String {
-        self.junit_with(&Tolerated::new(&[]))
+        self.junit_with(&Tolerated::new(&[]), &[])
     }
 
-    /// A run with a `known` failure is a skipped test.
-    pub(crate) fn junit_with(&self, known: &Tolerated<'_>) -> String {
+    /// A run with a `known` failure is a skipped test. So is each name in `left_out`, which comes
+    /// with its reason.
+    pub(crate) fn junit_with(
+        &self,
+        known: &Tolerated<'_>,
+        left_out: &[(String, String)],
+    ) -> String {
+        let known =
+            known.runs().map(|one| (one.run.clone(), format!("known failure: {}", one.title())));
+        let skipped = Vec::from_iter(known.chain(left_out.iter().cloned()));
         let (all, failed) =
-            (known.runs().count() + self.passed.len() + self.failed.len(), self.failed.len());
+            (skipped.len() + self.passed.len() + self.failed.len(), self.failed.len());
         let mut text = format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
              <testsuites>\n<testsuite name=\"starling-sim\" tests=\"{all}\" failures=\"{failed}\">\n"
@@ -192,13 +200,13 @@ impl Findings {
                 escape(&finding.again),
             );
         }
-        for finding in known.runs() {
+        for (run, why) in &skipped {
             let _infallible = writeln!(
                 text,
                 "<testcase classname=\"sim\" name=\"{}\">\n\
-                 <skipped message=\"known failure: {}\"/>\n</testcase>",
-                escape(&finding.run),
-                escape(&finding.title())
+                 <skipped message=\"{}\"/>\n</testcase>",
+                escape(run),
+                escape(why)
             );
         }
         text + "</testsuite>\n</testsuites>\n"

@@ -1,12 +1,15 @@
 //! Runs that wait in the middle, and fork for each plan that they are sent.
 //!
-//! A child sends an empty line when it is there. Then it reads plans, each with a zero byte behind
-//! it, and sends each report as a line.
+//! A child sends an empty line whenever it is ready for an order. It reads that as a line, and
+//! sends each report as a line.
 
 use std::io::{self, PipeWriter, Write as _};
 use std::time::{Duration, Instant};
 
+use serde::{Deserialize, Serialize};
+
 use super::{Running, collect};
+use crate::explore::choices::Choice;
 use crate::plan::Plan;
 use crate::report::Report;
 use crate::subject::Branching;
@@ -20,11 +23,19 @@ pub(crate) struct Trunk<P> {
     is_broken: bool,
 }
 
+/// The text of a plan to go on with.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Order {
+    pub(crate) plan: String,
+    /// In the order of their times. If there are any, the plan runs only to fork for each.
+    pub(crate) branches: Vec<Choice>,
+}
+
 struct Slot {
     input: Option<PipeWriter>,
     is_there: bool,
-    /// The place of the plan that it runs.
-    busy: Option<usize>,
+    /// The places of the order and the branch that it runs.
+    busy: Option<(usize, usize)>,
 }
 
 impl<P: Plan + Sync> Trunk<P> {
@@ -44,7 +55,27 @@ impl<P: Plan + Sync> Trunk<P> {
         let mut reports = vec![None; plans.len()];
         let fits =
             |at: &usize| self.at_ms.is_some() || subject.is_same_start(&self.plan, &plans[*at]);
-        let mut left = Vec::from_iter((0..plans.len()).rev().filter(fits));
+        let places = Vec::from_iter((0..plans.len()).filter(fits));
+        let order = |at: &usize| Order { plan: plans[*at].to_json(), branches: Vec::new() };
+        let orders = Vec::from_iter(places.iter().map(order));
+        self.serve(subject, &orders, jobs, limit, |(order, _), report| {
+            reports[places[order]] = Some(report);
+            true
+        })?;
+        Ok(reports)
+    }
+
+    /// Runs `orders` until `ended` returns false. That gets each report, with the places of its
+    /// order and its branch. A run without a report needs a start of its own.
+    pub(crate) fn serve(
+        &mut self,
+        subject: &dyn Branching<P>,
+        orders: &[Order],
+        jobs: usize,
+        limit: Duration,
+        mut ended: impl FnMut((usize, usize), Report) -> bool,
+    ) -> io::Result<()> {
+        let mut left = Vec::from_iter((0..orders.len()).rev());
         self.children.iter_mut().for_each(|one| one.started = Instant::now());
         while !self.is_broken && !left.is_empty()
             || self.children.iter().any(|one| one.case.busy.is_some())
@@ -54,26 +85,36 @@ impl<P: Plan + Sync> Trunk<P> {
             }
             for Running { case, started, .. } in &mut self.children {
                 if let Slot { input: Some(input), is_there: true, busy: busy @ None } = case {
-                    (*busy, *started) = (left.pop(), Instant::now());
+                    (*busy, *started) = (left.pop().map(|order| (order, 0)), Instant::now());
+                    let Some((order, _)) = *busy else { continue };
                     // An error says that the child has died, which `collect` sees too.
-                    busy.and_then(|at| write!(input, "{}\0", plans[at].to_json()).ok());
+                    writeln!(input, "{}", serde_json::to_string(&orders[order])?).ok();
                 }
             }
-            let ended = collect(&mut self.children, limit)?;
-            for Running { case, child, .. } in &mut self.children {
-                let Some(line) = child.take_line() else { continue };
-                case.is_there = true;
-                if let Some(at) = case.busy.take() {
-                    reports[at] = serde_json::from_slice(&line).ok();
+            let (dead, mut goes_on) = (collect(&mut self.children, limit)?, true);
+            for Running { case, child, started, .. } in &mut self.children {
+                while let Some(line) = child.take_line() {
+                    if line == b"\n" {
+                        (case.is_there, case.busy) = (true, None);
+                    } else if let Some((order, branch)) = case.busy {
+                        (case.busy, *started) = (Some((order, branch + 1)), Instant::now());
+                        if let Ok(report) = serde_json::from_slice(&line) {
+                            goes_on &= ended((order, branch), report);
+                        }
+                    }
                 }
             }
-            for place in ended.into_iter().rev() {
+            for place in dead.into_iter().rev() {
                 let Running { case, child, .. } = self.children.swap_remove(place);
                 self.is_broken |= !case.is_there;
                 child.reap()?;
             }
+            if !goes_on {
+                self.stop();
+                break;
+            }
         }
-        Ok(reports)
+        Ok(())
     }
 
     #[cfg(not(madsim))]
@@ -85,7 +126,7 @@ impl<P: Plan + Sync> Trunk<P> {
     fn start(&self, subject: &dyn Branching<P>) -> io::Result<Running<Slot>> {
         use std::io::{BufRead as _, BufReader};
 
-        use super::branches::{fork_each, run_and_branch};
+        use super::branches::{fork_at_steps, fork_each, run_and_branch};
         use super::{mute, process};
 
         let (output, input) = io::pipe()?;
@@ -95,10 +136,18 @@ impl<P: Plan + Sync> Trunk<P> {
             mute();
             run_and_branch(subject, &self.plan, self.at_ms, || {
                 process::send(b"\n");
-                let plans = BufReader::new(output)
-                    .split(0)
-                    .map_while(|text| String::from_utf8(text.ok()?).ok());
-                fork_each(plans)?.ok_or(io::ErrorKind::UnexpectedEof.into())
+                for line in BufReader::new(output).lines() {
+                    let Order { plan, branches } = serde_json::from_str(&line?)?;
+                    let own = match branches.is_empty() {
+                        true => fork_each([plan])?,
+                        false => fork_at_steps(plan, branches)?,
+                    };
+                    if let Some(plan) = own {
+                        return Ok(plan);
+                    }
+                    process::send(b"\n");
+                }
+                Err(io::ErrorKind::UnexpectedEof.into())
             })
         })
     }
@@ -106,6 +155,12 @@ impl<P: Plan + Sync> Trunk<P> {
 
 impl<P> Drop for Trunk<P> {
     fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+impl<P> Trunk<P> {
+    fn stop(&mut self) {
         for Running { child, .. } in self.children.drain(..) {
             child.kill();
             child.reap().ok();

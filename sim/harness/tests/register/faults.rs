@@ -62,13 +62,13 @@ async fn echo(server: SocketAddr) -> io::Result<()> {
     if time::now().since(start) > Duration::from_millis(5) {
         event::observe(|| "the handshake was slow");
     }
-    stream.write_all(&[7; 100]).await?;
+    stream.write_all(format!("{:100}", "GET / HTTP/1.1\r\n\r\n").as_bytes()).await?;
     stream.read_exact(&mut [0; 100]).await.map(drop)
 }
 
 fn sim(nodes: usize, faults: Faults) -> Sim {
     let mut sim = Sim::default();
-    sim.role("db", nodes, server).ready_on(80);
+    sim.role("db", nodes, server).ready_on(80).repeatable("GET /");
     let call = async |()| {
         let server = lookup_host("db:80").await.unwrap()[0];
         echo(server).await.map_or(Outcome::Unknown, Outcome::Ok)
@@ -109,6 +109,9 @@ fn signs(name: &str) -> &'static [&'static str] {
         "accept_and_close" => &["middlebox_closed"],
         "idle_drop" => &["middlebox_dropped"],
         "stalled_connection" => &["middlebox_stalled"],
+        "http_error" => &["middlebox_responded"],
+        "duplicate_request" => &["request_duplicated"],
+        "overtaking" => &["step_overtaken"],
         "crash" | "away" | "crash_minority" | "full_restart" => &["process_kill"],
         "rolling_restart" => &["process_stop_asked"],
         "upgrade" => &["node_upgraded"],

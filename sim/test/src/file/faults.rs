@@ -28,6 +28,9 @@ pub(crate) const MIDDLEBOXES: [Fault; 4] =
 /// The group `addresses`.
 const ADDRESSES: [Fault; 4] = [Fault::NewAddress, Fault::SlowDns, Fault::DnsDown, Fault::StaleDns];
 
+/// The group `requests`.
+const REQUESTS: [Fault; 3] = [Fault::HttpError, Fault::DuplicateRequest, Fault::Overtaking];
+
 pub(super) fn usual() -> Vec<Fault> {
     let is_usual = |fault: &Fault| Faults::usual().without(*fault) != Faults::usual();
     Fault::ALL.iter().copied().filter(is_usual).chain(RELEASES).collect()
@@ -44,6 +47,26 @@ pub(crate) struct Chosen {
 }
 
 impl Chosen {
+    /// Without the faults of requests that do not fit `service`. Only a trusted one gets HTTP
+    /// errors, unless its own list names them.
+    pub(super) fn for_requests_of(mut self, service: &Node) -> Read<Self> {
+        let named = |kind: Fault| {
+            let mut own = service.items_of("faults").iter();
+            own.find(|item| !item.text().starts_with('-') && name(item) == kind.name())
+        };
+        if !service.is_on("trusted")? && named(Fault::HttpError).is_none() {
+            self.kinds.retain(|kind| *kind != Fault::HttpError);
+        }
+        if service.items_of("repeatable").is_empty() {
+            if let Some(item) = named(Fault::DuplicateRequest) {
+                return item
+                    .refuse("`duplicate_request` needs `repeatable` requests in its service");
+            }
+            self.kinds.retain(|kind| *kind != Fault::DuplicateRequest);
+        }
+        Ok(self)
+    }
+
     /// Without what a trusted service is spared. Its `own` list must not ask for that.
     pub(super) fn for_trusted(mut self, own: &[Node]) -> Read<Self> {
         const DAMAGING: [Fault; 6] = [
@@ -63,6 +86,22 @@ impl Chosen {
         }
         self.kinds.retain(|kind| !DAMAGING.contains(kind));
         Ok(Self { spares_first_start: true, ..self })
+    }
+}
+
+/// Reads an entry of `repeatable`.
+pub(super) fn repeatable(item: &Node) -> Read<String> {
+    let is_method = |word: &str| word == "*" || word.chars().all(|c| c.is_ascii_alphabetic());
+    match Vec::from_iter(item.text().split_whitespace())[..] {
+        [_, path] if path.contains(['?', '{']) => item
+            .refuse(format!("`{path}` never fits: leave the query out, and write `*` for an id")),
+        [method, path] if is_method(method) && path.starts_with(['/', '*']) => {
+            Ok(format!("{} {path}", method.to_ascii_uppercase()))
+        }
+        _ => item.refuse(format!(
+            "`{}` is no request: write a method and a path, such as `POST /orders`",
+            item.text()
+        )),
     }
 }
 
@@ -120,6 +159,8 @@ fn kinds(item: &Node) -> Read<Vec<Fault>> {
         found.extend(MIDDLEBOXES);
     } else if name == "addresses" {
         found.extend(ADDRESSES);
+    } else if name == "requests" {
+        found.extend(REQUESTS);
     }
     if found.is_empty() && name != "none" && name != FIRST_START {
         let groups = [
@@ -128,6 +169,7 @@ fn kinds(item: &Node) -> Read<Vec<Fault>> {
             "network",
             "middleboxes",
             "addresses",
+            "requests",
             "restarts",
             "deploys",
             "pauses",

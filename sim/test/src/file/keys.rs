@@ -186,12 +186,19 @@ pub(super) const SERVICE: &[Key] = &[
     (
         "shared_start",
         Text,
-        "With `false`, seeds do not [share](finding-bugs.md#share-a-start) its first disk.",
+        "With `false`, seeds do not [share](finding-bugs.md#share-a-start) its first disk, and \
+         each starts all services itself.",
     ),
     (
         "trusted",
         Text,
         "With `true` it is a [dependency](faults.md#dependencies), and not under test.",
+    ),
+    (
+        "repeatable",
+        TEXTS,
+        "HTTP requests that it may [get twice](faults.md#requests), such as `POST /orders` or \
+         `PUT /items/*`.",
     ),
     ("disk", DISK, "Its file system, in place of that of the file."),
     (
@@ -373,6 +380,12 @@ pub(super) const SCRIPT: &[Key] = &[
         TEXTS,
         "The services that it may [stop and start](deploys.md#scripts-that-stop-and-start-services), \
          or `true` for all.",
+    ),
+    (
+        "explore",
+        Text,
+        "With `false` it is an [audit](explore.md#tests-and-audits), which `explore` does not \
+         disturb.",
     ),
     ("runs", Text, "Each seed draws 1 to so many times, for `during_faults`. Default: 10."),
     ("timeout", Text, "It is killed after this time, and is inconclusive. Default: 60s."),

@@ -182,6 +182,7 @@ impl File {
                     };
                     deploys(one) == deploys(other)
                         && one.faults == other.faults
+                        && one.repeatable == other.repeatable
                         && one.disk == other.disk
                         && one.aliases == other.aliases
                 });

@@ -25,6 +25,8 @@ pub(crate) struct Script {
     pub(crate) runs: Option<u16>,
     /// It runs again and again under faults.
     pub(crate) is_continuous: bool,
+    /// `explore` disturbs it. Else it is an audit there.
+    pub(crate) is_explored: bool,
     pub(crate) timeout: Duration,
     pub(crate) inconclusive: Vec<u16>,
     /// The places of the services that it may stop and start.
@@ -37,6 +39,9 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
         return key.refuse(format!("there may be {SCRIPTS_MAX} scripts"));
     }
     let (mut scripts, mut disk) = (Vec::new(), Disk::default());
+    let meets_faults =
+        |node: &Node| node.get("when").is_some_and(|when| when.text() != "after_healing");
+    let are_all_last = !entries.iter().any(|(_, node)| meets_faults(node));
     for (key, node) in entries {
         let node = context.fill(node, None)?;
         let mut around = Surroundings::read(context, &node, None)?;
@@ -59,6 +64,9 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
             program: around.main(&node)?,
             runs,
             is_continuous: node.get("when").is_some_and(|when| when.text() == "throughout"),
+            is_explored: node
+                .optional("explore", Node::flag)?
+                .unwrap_or(are_all_last || runs.is_some()),
             timeout: node
                 .optional("timeout", |time| time.time(1))?
                 .unwrap_or(Duration::from_secs(60)),

@@ -39,6 +39,8 @@ pub(crate) struct Service {
     /// What its first start waits for: services by their places in the file.
     pub(crate) needs: Vec<(usize, Stage)>,
     pub(crate) faults: faults::Chosen,
+    /// The patterns of the requests that it may get twice.
+    pub(crate) repeatable: Vec<String>,
     /// It is lossless if the service is trusted.
     pub(crate) disk: FileSystem,
     /// It does not start again after exit code 0.
@@ -200,6 +202,7 @@ fn version(
     }
     let faults =
         node.optional("faults", |list| faults::read(list, inherited))?.unwrap_or(inherited.clone());
+    let faults = faults.for_requests_of(node)?;
     Ok(Service {
         name,
         replicas,
@@ -212,6 +215,11 @@ fn version(
         } else {
             faults
         },
+        repeatable: node
+            .items_of("repeatable")
+            .iter()
+            .map(faults::repeatable)
+            .collect::<Read<_>>()?,
         disk: file_system(node, disk)?,
         restarts_on_failure: restart == "on-failure",
         may_restart: restart != "no",

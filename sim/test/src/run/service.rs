@@ -86,6 +86,9 @@ pub(super) fn add_all(sim: &mut Sim, file: &'static File, idle: &BTreeSet<usize>
             .aliases(aliases)
             .ready_when(move |index| probe(place, index));
         deploy::describe(role, file, place);
+        for pattern in &file.services[place].repeatable {
+            role.repeatable(pattern);
+        }
         if file.services[place].may_restart && !file.services[place].runs_once {
             role.stays_up(move |index| state(place, index, |state| state.restarts.check(now())));
         }

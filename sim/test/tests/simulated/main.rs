@@ -10,6 +10,7 @@ mod debugging;
 mod dependencies;
 mod deploys;
 mod disks;
+mod explore;
 mod false_green;
 mod futures;
 mod http;

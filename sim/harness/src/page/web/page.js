@@ -62,19 +62,24 @@ function sequence() {
   if (rows.length === 0) return null;
   const connections = [...new Set(rows.filter(row => row.lanes).map(row => row.flow[0]))];
   const arrow = ([from, to], [connection]) => make("span", {
-    class: `arrow ${from < to ? "right" : "left"}`,
+    class: `arrow ${["left", "self", "right"][Math.sign(to - from) + 1]}`,
     style: `--first:${Math.min(from, to)};--length:${Math.abs(from - to)};` +
       `color:var(--group-${connections.indexOf(connection) % 4})`,
     role: "img",
     "aria-label": `${lanes[from]} to ${lanes[to]}`,
   });
-  const row = ({ at_ns: at, lanes: ends, flow, text, fate, tone }) => make("li",
+  const signs = { passed: "✓", failed: "✗", known: "✗" };
+  const mark = ({ label, sentence, outcome }) => make("span",
+    { class: outcome, title: `${sentence} (${outcome.replace("_", " ")})` },
+    `${signs[outcome] ?? "–"} ${label}`);
+  const row = ({ at_ns: at, lanes: ends, flow, text, fate, tone, marks }) => make("li",
     { class: `${tone} ${ends ? "" : "note"} ${fate ? "late" : ""}`, tabindex: 0 },
     make("span", { class: "soft when" }, seconds(at / 1000)),
     make("span", { class: "lanes" }, ends && arrow(ends, flow)),
-    make("code", { class: flow[1] && "soft" }, fate ? make("b", {}, `${fate} `) : null, text));
+    make("code", { class: flow[1] && "soft" }, fate ? make("b", {}, `${fate} `) : null, text),
+    marks.length > 0 ? make("span", { class: "marks" }, ...marks.map(mark)) : null);
   return make("section", {},
-    make("h2", {}, "Messages"),
+    make("h2", {}, data.diagram ? "Messages" : "Steps"),
     make("p", { class: "soft" }, `${about} A connection keeps its color. Click on a long text.`),
     make("ol", { class: "sequence", style: `--lanes:${lanes.length}` },
       make("li", { class: "names" }, make("span"),
@@ -292,6 +297,13 @@ let diagram = null;
 
 /** Builds the page. */
 function show() {
+  // The page of a search has no single run to draw.
+  if (!data.diagram) {
+    const sections = [verdict(), sequence(), data.commands.length > 0 ? commands() : null];
+    document.getElementById("page").append(...sections.filter(section => section !== null));
+    root.dataset.state = "ready";
+    return;
+  }
   diagram = new Diagram(data.diagram);
   const story = data.has_trace
     ? [counterexample(), life(), diagram.element, beliefs(), operators(), difference()]

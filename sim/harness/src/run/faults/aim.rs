@@ -20,7 +20,7 @@ impl Faults {
         from_ns: u64,
         begin: impl FnOnce() + Send + 'static,
     ) {
-        let (machine, id) = (self.cluster.node_machine(aim.node), self.planned[place].id);
+        let (machine, id) = (self.cluster.node_machine(aim.node), self.course().faults[place].id);
         let nodes = self.cluster.stage().nodes.len() as u32;
         let mut watch = aim::Aim::new(id.into(), aim.count, move |taken| match aim.step {
             // That is the harness, which makes the folder of a server.
@@ -40,7 +40,7 @@ impl Faults {
         watch.watch(machine, move |words| {
             if !lock(&faults.state).over {
                 lock(&faults.state).hits.insert(id, words);
-                if let (At::Ms(ms), None) = (&faults.planned[place].at, aim.from) {
+                if let (At::Ms(ms), None) = (&faults.course().faults[place].at, aim.from) {
                     let waited_ms = (starling_world::now() - from_ns) / 1_000_000;
                     lock(&faults.state).aimed_ms.push((id, ms + waited_ms));
                 }

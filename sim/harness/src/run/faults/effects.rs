@@ -63,6 +63,9 @@ impl Faults {
             | FaultKind::StalledConnection { node, clients, .. } => {
                 self.middlebox_effects(*node, *clients)
             }
+            FaultKind::HttpError { node, .. }
+            | FaultKind::DuplicateRequest { node, .. }
+            | FaultKind::Overtaking { node, .. } => self.middlebox_effects(*node, true),
             // Small packets pass. The trace names each one that does not.
             FaultKind::MtuBlackHole { node, .. } => {
                 let inbound = self.cluster.node_pairs().into_iter().filter(|(_, to)| to == node);
@@ -128,7 +131,8 @@ impl Faults {
 
     /// False for a fault that would hit nothing, such as a partition with all nodes on one side.
     pub(super) fn has_target(&self, place: usize) -> bool {
-        let Some(kind) = self.common(place) else { return true };
+        let has_step = self.course().steps[place].is_some();
+        let Some(kind) = self.common(place).filter(|_| !has_step) else { return true };
         let is_real = |fault: &Fault| !matches!(fault.at, Target::Link { from, to } if from == to);
         match kind.kind().row().needs {
             Needs::Nothing | Needs::Tcp => true,

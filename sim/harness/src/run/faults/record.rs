@@ -42,7 +42,8 @@ impl Faults {
     pub fn skip(&self, place: usize) {
         if lock(&self.state).record.skipped.insert(place) {
             trace::add(
-                world::FaultSkipped { fault: world::FaultId(self.planned[place].id) }.pack(),
+                world::FaultSkipped { fault: world::FaultId(self.course().faults[place].id) }
+                    .pack(),
             );
         }
     }
@@ -50,7 +51,7 @@ impl Faults {
     /// Counts the skipped faults in `report`. Returns the times of the others.
     pub(in crate::run) fn report_to(&self, report: &mut Report) -> Vec<Span> {
         let Record { ended, skipped } = &lock(&self.state).record;
-        let name = |place: &usize| self.planned[*place].what.name();
+        let name = |place: &usize| self.course().faults[*place].what.name();
         for place in skipped {
             *report.events.entry(format!("{SKIPPED}{}", name(place))).or_default() += 1;
         }

@@ -49,7 +49,9 @@ impl Faults {
     pub(in crate::run) fn early(self: &Arc<Self>) -> Early {
         let injection = Injection { faults: Arc::clone(self), own: None };
         let (tell, triggered) = mpsc::unbounded_channel();
-        for (place, aim) in self.aims.iter().enumerate().filter(|(at, _)| self.has_target(*at)) {
+        for (place, aim) in
+            self.course().aims.iter().enumerate().filter(|(at, _)| self.has_target(*at))
+        {
             if let Some(aim @ Aim { from: Some(Start::FirstStart), .. }) = aim {
                 self.watch_aim(place, *aim, 0, injection.starter(place, 0, tell.clone()));
             }
@@ -103,9 +105,11 @@ impl Early {
             starling_world::aim::shield(faults.cluster.node_machine(node), false);
         }
         let at_ns = |ms: &u64| start_ns.saturating_add(ms.saturating_mul(1_000_000));
-        for (place, fault) in faults.planned[..faults.first_outage].iter().enumerate() {
-            match (&fault.at, faults.aims[place]) {
-                _ if !faults.has_target(place) => {}
+        for (place, fault) in
+            faults.course().faults[..faults.course().first_outage].iter().enumerate()
+        {
+            match (&fault.at, faults.course().aims[place]) {
+                _ if !faults.has_target(place) || faults.course().steps[place].is_some() => {}
                 (_, Some(Aim { from: Some(Start::FirstStart), .. })) => {}
                 (At::Ms(ms), Some(aim)) => {
                     faults.watch_aim(
@@ -119,6 +123,8 @@ impl Early {
                 (At::On(trigger), _) => injection.watch(place, trigger, tell.clone()),
             }
         }
+        let (watching, told) = (injection.clone(), tell.clone());
+        faults.watch_steps(move |place| watching.starter(place, 0, told.clone())());
         let (waiting, started) = (injection.clone(), Arc::clone(&tasks));
         let waiter = task::spawn(async move {
             // Without a sender, the last trigger would close the channel and so wake this task.
@@ -191,7 +197,7 @@ impl Injection {
 
     /// Plays a fault that has begun, and ends it in time.
     async fn finish(self, place: usize) {
-        let over = Duration::from_millis(self.faults.planned[place].for_ms);
+        let over = Duration::from_millis(self.faults.course().faults[place].for_ms);
         if lock(&self.faults.state).refused.contains(&place) {
             return;
         }
@@ -220,6 +226,6 @@ impl Scheduled {
     }
 
     fn outages(&self) -> Range<usize> {
-        self.injection.faults.first_outage..self.injection.faults.planned.len()
+        self.injection.faults.course().first_outage..self.injection.faults.course().faults.len()
     }
 }

@@ -1,4 +1,4 @@
-//! Puts the bytes of a connection into words, for the page of a failure.
+//! Puts the bytes of a connection into words, for the page of a failure and the names of steps.
 //!
 //! The first bytes of the client tell the protocol. Decoding ends at the first message that is
 //! broken or cut short, and the page shows the rest as text.
@@ -9,18 +9,30 @@ mod resp;
 #[cfg(test)]
 mod tests;
 
-use starling_harness::internal::Decoded;
+use starling_harness::internal::{Decoded, Protocol};
 
 /// The length and the words of the message with which some bytes begin.
 type Next = Option<(usize, String)>;
 
 /// Gets what the client and the server have sent.
 pub(super) fn decode(streams: [&[u8]; 2]) -> [Decoded; 2] {
-    match streams[0] {
-        [0x16, 3, ..] => streams.map(|bytes| each(bytes, tls)),
-        [0, 0, _, _, 0, 3, 0, ..] | [0, 0, 0, _, 4, 210, 22, ..] => postgresql::decode(streams),
-        [b'*', b'0'..=b'9', ..] => resp::decode(streams),
-        _ => http::decode(streams),
+    match (streams[0], detect(streams[0])) {
+        ([0x16, 3, ..], _) => streams.map(|bytes| each(bytes, tls)),
+        (_, Some(mut protocol)) => {
+            [protocol.decode(false, streams[0]), protocol.decode(true, streams[1])]
+        }
+        (_, None) => http::decode(streams),
+    }
+}
+
+/// The protocol of a client that begins with these bytes. The harness knows HTTP and TLS itself.
+pub(super) fn detect(bytes: &[u8]) -> Option<Box<dyn Protocol>> {
+    match bytes {
+        [0, 0, _, _, 0, 3, 0, ..] | [0, 0, 0, _, 4, 210, 22, ..] => {
+            Some(Box::new(postgresql::Postgresql::default()))
+        }
+        [b'*', b'0'..=b'9', ..] => Some(Box::new(resp::Resp)),
+        _ => None,
     }
 }
 

@@ -6,36 +6,59 @@ use std::collections::BTreeMap;
 
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::message::backend::{ErrorFields, Header, Message};
-use starling_harness::internal::{Decoded, as_text};
+use starling_harness::internal::{Decoded, Protocol, as_text};
 
 use super::{Next, each, tls};
 
-pub(super) fn decode([client, server]: [&[u8]; 2]) -> [Decoded; 2] {
-    // The server answers each offer of encryption with a single byte.
-    let (mut offers, mut statements) = (0u32, BTreeMap::new());
-    let client = each(client, |bytes| match *bytes {
-        [0, 0, 0, 8, ..] => {
-            offers += 1;
-            Some((8, String::new()))
+#[derive(Default)]
+pub(super) struct Postgresql {
+    /// The server answers each offer of encryption with a single byte.
+    offers: u32,
+    statements: BTreeMap<Vec<u8>, String>,
+}
+
+impl Protocol for Postgresql {
+    fn decode(&mut self, is_reply: bool, bytes: &[u8]) -> Decoded {
+        each(bytes, |bytes| if is_reply { self.of_server(bytes) } else { self.of_client(bytes) })
+    }
+
+    /// A statement without its parameters, and a row without its values.
+    fn name<'a>(&self, text: &'a str) -> &'a str {
+        let bare = ["connect", "row"].into_iter().find(|word| text.starts_with(word));
+        bare.unwrap_or_else(|| text.split_once("; $1 = ").map_or(text, |(statement, _)| statement))
+    }
+}
+
+impl Postgresql {
+    fn of_client(&mut self, bytes: &[u8]) -> Next {
+        match *bytes {
+            [0, 0, 0, 8, _, _, _, _, ..] => {
+                self.offers += 1;
+                Some((8, String::new()))
+            }
+            [0, 0, high, low, ..] => {
+                let len = usize::from(u16::from_be_bytes([high, low]));
+                let settings = as_text(bytes.get(8..len)?).replace('·', " ");
+                Some((
+                    len,
+                    if bytes[4] == 0 {
+                        format!("connect: {settings}")
+                    } else {
+                        "cancel".to_owned()
+                    },
+                ))
+            }
+            _ => tls(bytes).or_else(|| request(bytes, &mut self.statements)),
         }
-        [0, 0, high, low, ..] => {
-            let len = usize::from(u16::from_be_bytes([high, low]));
-            let settings = as_text(bytes.get(8..len)?).replace('·', " ");
-            Some((
-                len,
-                if bytes[4] == 0 { format!("connect: {settings}") } else { "cancel".to_owned() },
-            ))
+    }
+
+    fn of_server(&mut self, bytes: &[u8]) -> Next {
+        if self.offers > 0 && !bytes.is_empty() {
+            self.offers -= 1;
+            return Some((1, String::new()));
         }
-        _ => tls(bytes).or_else(|| request(bytes, &mut statements)),
-    });
-    let server = each(server, |bytes| match offers.checked_sub(1) {
-        Some(left) => {
-            offers = left;
-            Some((1, String::new()))
-        }
-        None => tls(bytes).or_else(|| response(bytes)),
-    });
-    [client, server]
+        tls(bytes).or_else(|| response(bytes))
+    }
 }
 
 /// The first message.

@@ -3,7 +3,7 @@
 use redis_protocol::resp2::types::OwnedFrame as Old;
 use redis_protocol::resp3::types::{OwnedFrame as New, Resp3Frame as _};
 use redis_protocol::{resp2, resp3};
-use starling_harness::internal::{Decoded, as_text};
+use starling_harness::internal::{Decoded, Protocol, as_text};
 
 use super::{Next, each};
 
@@ -12,8 +12,10 @@ const LISTS_MAX: usize = 1_000;
 /// A longer value, such as a script, would hide those behind it.
 const CHARS_MAX: usize = 200;
 
-pub(super) fn decode(streams: [&[u8]; 2]) -> [Decoded; 2] {
-    streams.map(|all| {
+pub(super) struct Resp;
+
+impl Protocol for Resp {
+    fn decode(&mut self, _is_reply: bool, all: &[u8]) -> Decoded {
         let lists = Vec::from_iter((1..all.len()).filter(|at| {
             b"*%~>|".contains(&all[at - 1]) && (all[*at].is_ascii_digit() || all[*at] == b'+')
         }));
@@ -22,7 +24,14 @@ pub(super) fn decode(streams: [&[u8]; 2]) -> [Decoded; 2] {
             let end = lists.get(lists.partition_point(|at| *at < start) + LISTS_MAX);
             snapshot(bytes).or_else(|| next(&all[start..*end.unwrap_or(&all.len())]))
         })
-    })
+    }
+
+    /// The command and its key, but no password.
+    fn name<'a>(&self, text: &'a str) -> &'a str {
+        let is_secret = text.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("AUTH "));
+        let end = text.match_indices(' ').nth(if is_secret { 0 } else { 1 });
+        end.map_or(text, |(at, _)| &text[..at])
+    }
 }
 
 /// What a primary sends to a new replica before its commands: empty lines, and then a file. That

@@ -76,3 +76,24 @@ fn postgresql_shows_prepared_statements_with_their_values_and_no_password() {
         ["TLS, 2 bytes", "TLS, 0 bytes"]
     );
 }
+
+#[test]
+fn a_protocol_keeps_its_state_between_writes_and_names_no_values() {
+    let names = |writes: &[&[u8]]| {
+        let (mut protocol, mut names) = (super::detect(writes[0]).unwrap(), Vec::new());
+        for bytes in writes {
+            let decoded = protocol.decode(false, bytes);
+            names.extend(decoded.iter().map(|(_, text)| protocol.name(text).to_owned()));
+        }
+        names
+    };
+    let postgresql: [&[u8]; 3] = [
+        b"\0\0\0\x10\0\x03\0\0user\0a\0\0",
+        b"P\0\0\0\x12s\0SELECT $1\0\0\0",
+        b"B\0\0\0\x12\0s\0\0\0\0\x01\0\0\0\x01x\0\0",
+    ];
+    assert_eq!(names(&postgresql), ["connect", "prepare: SELECT $1", "SELECT $1"]);
+    let resp: [&[u8]; 2] =
+        [b"*2\r\n$4\r\nauth\r\n$1\r\nx\r\n", b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"];
+    assert_eq!(names(&resp), ["auth", "SET k"]);
+}

@@ -1,0 +1,282 @@
+//! Collects the runs of `explore`: it groups their failures, and writes plans, the page and JUnit.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::cli::arguments::ExploreArguments;
+use crate::cli::{Cli, CommandError, minimize, save, save_failure, screen};
+use crate::explore::coverage::{Coverage, Outcome};
+use crate::page::{Page, Story, shorten};
+use crate::plan::{Plan as _, recorded};
+use crate::report::{NOT_INJECTED, Report, Verdict};
+use crate::subject::Subject;
+use crate::sweep::tolerated::Tolerated;
+use crate::sweep::{Finding, Findings, Options};
+use crate::{output, symptom};
+
+/// The most sentences of a group that are printed without `--verbose`.
+const SENTENCES_MAX: usize = 5;
+
+/// How the events of [`Report::count`] begin.
+const CASES: [&str; 2] = ["checked:", "exempt:"];
+
+pub(super) struct Results<'a, S> {
+    cli: &'a Cli<'a, S>,
+    arguments: &'a ExploreArguments,
+    folder: PathBuf,
+    findings: Findings,
+    known: Tolerated<'a>,
+    groups: Vec<Group>,
+    /// What was left out beside single faults.
+    gaps: Vec<String>,
+    /// For JUnit: the names of all that was left out, each with its reason.
+    skipped: Vec<(String, String)>,
+    runs: u64,
+    cpu_ms: u64,
+    /// The sum of the runs' digests, which is the same in any order.
+    digest: u128,
+    /// The cases of each check, and its exemptions, by the names of their events.
+    cases: BTreeMap<String, u64>,
+}
+
+/// Failures with one symptom.
+struct Group {
+    symptom: String,
+    title: String,
+    /// Their places among the findings.
+    places: Vec<usize>,
+}
+
+impl<'a, S: Subject> Results<'a, S> {
+    pub(super) fn new(cli: &'a Cli<'a, S>, arguments: &'a ExploreArguments) -> Self {
+        Self {
+            cli,
+            arguments,
+            folder: arguments.failures.clone().unwrap_or_else(|| cli.program.failures()),
+            findings: Findings::default(),
+            known: Tolerated::new(cli.subject.known_failures()),
+            groups: Vec::new(),
+            gaps: Vec::new(),
+            skipped: Vec::new(),
+            runs: 0,
+            cpu_ms: 0,
+            digest: 0,
+            cases: BTreeMap::new(),
+        }
+    }
+
+    pub(super) const fn failures(&self) -> usize {
+        self.findings.failed.len()
+    }
+
+    pub(super) fn note_gap(&mut self, what: String) {
+        self.skipped.push((what.clone(), "left out".to_owned()));
+        self.gaps.push(what);
+    }
+
+    pub(super) fn skip(&mut self, name: &str, sentence: &str, why: &str) {
+        self.skipped.push((format!("{name}: {sentence}"), why.to_owned()));
+    }
+
+    /// Adds the run of a branch.
+    pub(super) fn add(
+        &mut self,
+        name: &str,
+        plan: S::Plan,
+        report: Report,
+    ) -> Result<Outcome, CommandError> {
+        self.count(&report);
+        let run = format!("{name}: {}", plan.header().about);
+        if self.arguments.verbose {
+            output::line(&format!("{:<10} {run}  ({} ms)", report.verdict.name(), report.cpu_ms));
+        }
+        if report.verdict != Verdict::Ok {
+            let finding = self.save(name, plan, &report)?;
+            let Some(alike) = self.known.runs_like(&report) else {
+                self.add_failure(finding, &report);
+                return Ok(Outcome::Failed);
+            };
+            alike.push(finding);
+            return Ok(Outcome::Known);
+        } else if report.events.keys().any(|event| event.starts_with(NOT_INJECTED)) {
+            return Ok(Outcome::NotBegun);
+        } else if self.arguments.junit.is_some() {
+            self.findings.passed.insert(run, Duration::from_millis(report.cpu_ms));
+        }
+        Ok(Outcome::Passed)
+    }
+
+    fn count(&mut self, report: &Report) {
+        self.runs += 1;
+        self.cpu_ms += report.cpu_ms;
+        self.digest =
+            self.digest.wrapping_add(u128::from_str_radix(&report.digest, 16).unwrap_or(0));
+        for (event, count) in &report.events {
+            if CASES.iter().any(|start| event.starts_with(start)) {
+                *self.cases.entry(event.clone()).or_default() += count;
+            }
+        }
+    }
+
+    fn print_counts(&self) {
+        for start in CASES {
+            let own = self.cases.iter().filter_map(|(event, count)| {
+                Some(format!("{count} {}", output::plain(event.strip_prefix(start)?.as_bytes())))
+            });
+            let own = Vec::from_iter(own).join(", ");
+            if !own.is_empty() {
+                output::line(&format!("{:<10} {own}", start.trim_end_matches(':')));
+            }
+        }
+        output::line(&format!("digest     {:016x}", self.digest as u64));
+    }
+
+    /// Writes the plan of a failure. The finding keeps little of the report: there may be many.
+    fn save(&self, name: &str, plan: S::Plan, report: &Report) -> Result<Finding, CommandError> {
+        let run = format!("{name}: {}", plan.header().about);
+        let file = self.folder.join(format!("explore-{name}.json"));
+        save_failure(&file, &recorded(plan, report))?;
+        let report = Report {
+            violated: report.violated.clone(),
+            digest: report.digest.clone(),
+            real_ms: report.cpu_ms,
+            ..Report::broken(report.verdict, report.explanation.clone())
+        };
+        Ok(Finding { run, again: self.cli.replay_line(&file), plan: file, report, needs: None })
+    }
+
+    /// The first one of a group is printed at once.
+    fn add_failure(&mut self, mut finding: Finding, report: &Report) {
+        let first = report.explanation.split("\n\n[").next().unwrap_or_default();
+        // One script may check many things, and only its output tells them apart.
+        let error = symptom::last_error(first).unwrap_or_default().trim();
+        let symptom = (minimize::symptom(report), symptom::detail(first), symptom::pattern(error));
+        let (symptom, place) = (format!("{symptom:?}"), self.failures());
+        if let Some(group) = self.groups.iter_mut().find(|group| group.symptom == symptom) {
+            group.places.push(place);
+        } else {
+            output::line(&format!("\nFAILED  {}", finding.run));
+            screen::lines(report)
+                .iter()
+                .for_each(|line| output::line(format!("  {line}").trim_end()));
+            output::line(&format!("  again: {}\n", finding.again));
+            let mut title = finding.title();
+            if !error.is_empty() && !report.violated.is_empty() {
+                title += &format!(": {}", shorten(error, 120));
+            }
+            finding.report.evidence.clone_from(&report.evidence);
+            self.groups.push(Group { symptom, title, places: vec![place] });
+        }
+        self.findings.failed.push(finding);
+    }
+
+    /// Ends a search whose trial has failed by itself.
+    pub(super) fn finish_without_fault(
+        mut self,
+        trial: &S::Plan,
+        report: Report,
+    ) -> Result<Verdict, CommandError> {
+        let plan = trial.clone().with(|header| header.about = "no fault".to_owned());
+        self.add_failure(self.save("0", plan, &report)?, &report);
+        self.write_junit()?;
+        output::line(
+            "The run without faults fails, so no fault was tried. A test must pass twice in a row, \
+             and an audit after each time.",
+        );
+        Ok(report.verdict)
+    }
+
+    /// Prints the groups and what was left out. The last line is `summary`.
+    pub(super) fn finish(
+        mut self,
+        trial: &S::Plan,
+        coverage: &Coverage,
+        summary: &str,
+        took: Duration,
+    ) -> Result<Verdict, CommandError> {
+        let jobs = crate::cli::jobs(self.arguments.jobs);
+        let options =
+            Options { jobs, time_budget: None, case_limit: self.cli.run_limit, keep_going: true };
+        self.cli.repeat_groups(&mut self.findings, options)?;
+        let mut paragraphs = Vec::from_iter(self.groups.iter().map(|group| self.paragraph(group)));
+        paragraphs.extend(self.known.lines().map(|line| format!("known      {line}")));
+        paragraphs.extend(self.gaps.iter().map(|gap| format!("left out   {gap}")));
+        if let Some(why) = untested(coverage) {
+            paragraphs.push(format!("FAILED     {why}"));
+            // Else the file for CI would show a green search.
+            let report = Report::broken(Verdict::Harness, why.to_owned());
+            let (run, again) = ("explore".to_owned(), self.cli.program.line(&["explore"]));
+            self.findings.failed.push(Finding {
+                run,
+                plan: PathBuf::new(),
+                again,
+                report,
+                needs: None,
+            });
+        }
+        let verdicts = self.findings.failed.iter().map(|finding| finding.report.verdict);
+        let verdict = verdicts.min().unwrap_or(Verdict::Ok);
+        self.print_counts();
+        paragraphs.iter().for_each(|paragraph| output::line(paragraph));
+        self.write_junit()?;
+
+        let mut story = Story::new(trial, Report::broken(verdict, String::new()), Vec::new());
+        (story.sentence, story.details) = (summary.to_owned(), paragraphs);
+        story.sequence = coverage.sequence(&trial.stage());
+        self.write_page(&story)?;
+        output::line(&format!(
+            "time       {:.1} s with {jobs} at once, and {:.2} CPU s for a branch",
+            took.as_secs_f64(),
+            self.cpu_ms as f64 / 1e3 / self.runs.max(1) as f64
+        ));
+        output::line(summary);
+        Ok(verdict)
+    }
+
+    fn paragraph(&self, Group { title, places, .. }: &Group) -> String {
+        let mut lines = vec![format!("failed     {} like this: {title}", places.len())];
+        let most = if self.arguments.verbose { usize::MAX } else { SENTENCES_MAX };
+        for place in places.iter().take(most) {
+            lines.push(format!("           {}", self.findings.failed[*place].run));
+        }
+        if places.len() > most {
+            lines.push(format!("           and {} more", places.len() - most));
+        }
+        lines.push(format!("again      {}", self.findings.failed[places[0]].again));
+        lines.join("\n")
+    }
+
+    fn write_junit(&self) -> Result<(), CommandError> {
+        let Some(file) = &self.arguments.junit else { return Ok(()) };
+        let text = self.findings.junit_with(&self.known, &self.skipped);
+        save(file, &text).map_err(|error| CommandError::Output(file.clone(), error))
+    }
+
+    fn write_page(&self, story: &Story) -> Result<(), CommandError> {
+        let mut commands = Vec::new();
+        for group in &self.groups {
+            let plan = self.findings.failed[group.places[0]].plan.to_string_lossy();
+            commands.push(("explain this failure", self.cli.program.line(&["report", &plan])));
+        }
+        let page = Page { story, is_minimal: false, commands: &commands }.coverage_html();
+        let file = self.folder.join("explore.html");
+        save(&file, &page).map_err(|error| CommandError::Output(file.clone(), error))?;
+        output::line(&format!("page       {}", file.display()));
+        Ok(())
+    }
+}
+
+/// Why a search has tested nothing. With more shards than faults, the other shards do the testing.
+fn untested(Coverage { steps, outcomes, .. }: &Coverage) -> Option<&'static str> {
+    let is_spare = outcomes.iter().all(|outcome| *outcome == Outcome::OtherShard);
+    if steps.is_empty() {
+        Some("the run has no step: no message between machines, and no sync, rename or unlink")
+    } else if outcomes.is_empty() {
+        Some("none of the allowed faults fits a step")
+    } else if !is_spare && outcomes.iter().all(|outcome| outcome.gap().is_some()) {
+        Some("no fault was tried")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,222 @@
+//! The faults that can hit a step.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Medium, Repeat, Taken};
+use crate::Fault;
+use crate::machine::{Machine, NodeNo};
+use crate::plan::step::{Keeps, Step, Surroundings};
+use crate::plan::{self, At, FaultKind, Plan};
+use crate::subject::Exploring;
+
+/// How long a node stays down.
+const DOWN_MS: u64 = 1_000;
+/// The longest that a step is held up. It is above the common timeout of 30 s.
+const HELD_MS: u64 = 35_000;
+/// The longest wait for the response to a copy, which may in turn wait for a lock of the original.
+const COPY_MS: u64 = 1_000;
+/// The time for another client to finish a request, once it has come as far as the first.
+const PASS_MS: u64 = 500;
+/// The time for a message without a response to take effect.
+const EFFECT_MS: u64 = 100;
+
+/// One fault at one step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Choice {
+    pub(crate) fault: plan::Fault,
+    pub(crate) step: Step,
+    /// As in [`Taken`].
+    pub(crate) fork_ns: u64,
+    /// The place of its step among all.
+    pub(crate) place: usize,
+    /// The fault in a word or two, and in a sentence.
+    pub(crate) label: String,
+    pub(crate) sentence: String,
+}
+
+impl Choice {
+    /// True if another fault nearby most often has the same outcome, so that this one can come
+    /// last. A kill after a message is much like one before the next, for one.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others depend only on their step")]
+    pub(crate) const fn has_neighbour(&self) -> bool {
+        let is_to_node = matches!(self.step.to, Some(Machine::Node(_)));
+        match self.fault.what {
+            FaultKind::PowerLoss { .. } | FaultKind::ConnectionReset { .. } => false,
+            FaultKind::HttpError { status, .. } => status == 429,
+            _ => self.step.after_writes > 0 || self.step.response && is_to_node,
+        }
+    }
+}
+
+/// The faults at some steps, in the order of their times.
+#[derive(Default)]
+pub(crate) struct Choices {
+    pub(crate) all: Vec<Choice>,
+    /// The kinds that would fit a step, but that no node may have.
+    pub(crate) forbidden: BTreeSet<&'static str>,
+}
+
+/// The faults that `subject` allows at the `steps` of a run of `plan`.
+pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, plan: &P, steps: &[Taken]) -> Choices {
+    let mut choices = Choices::default();
+    for (place, taken) in steps.iter().enumerate() {
+        let mut chooser = Chooser { subject, plan, place, taken, choices: &mut choices };
+        chooser.deaths();
+        match taken.medium {
+            Medium::Datagram => chooser.loss(),
+            Medium::Disk => chooser.races(),
+            Medium::Http | Medium::Stream => {
+                chooser.connection();
+                chooser.http_errors();
+                chooser.races();
+            }
+        }
+    }
+    choices
+}
+
+struct Chooser<'a, P> {
+    subject: &'a dyn Exploring<P>,
+    plan: &'a P,
+    place: usize,
+    taken: &'a Taken,
+    choices: &'a mut Choices,
+}
+
+impl<P: Plan> Chooser<'_, P> {
+    fn deaths(&mut self) {
+        let Taken { step, medium, has_unsynced_names, has_unsynced_data, .. } = self.taken;
+        let (sender, is_message) = ([Some(step.machine)], *medium != Medium::Disk);
+        let killed = self.allowed(Fault::Crash, &sender);
+        if let Some(node) = killed {
+            self.add("kill", FaultKind::Crash { node }, step.clone(), DOWN_MS);
+            if is_message {
+                self.add("kill after", FaultKind::Crash { node }, self.after(), DOWN_MS);
+            }
+        }
+        let Some(node) = self.allowed(Fault::PowerLoss, &sender) else { return };
+        let power_loss = || FaultKind::PowerLoss { nodes: vec![node] };
+        // With nothing to lose, a power loss is like a kill and silence, which are tried anyway.
+        if killed.is_none() || !is_message && *has_unsynced_data {
+            self.add("power loss", power_loss(), step.clone(), DOWN_MS);
+        }
+        let moment = if is_message { self.after() } else { step.clone() };
+        if *has_unsynced_names || *has_unsynced_data || killed.is_none() && is_message {
+            let step = Step { keeps: Some(Keeps::Nothing), ..moment.clone() };
+            self.add("power loss of all", power_loss(), step, DOWN_MS);
+        }
+        if *has_unsynced_names && *has_unsynced_data {
+            let step = Step { keeps: Some(Keeps::Names), ..moment };
+            self.add("power loss of data", power_loss(), step, DOWN_MS);
+        }
+    }
+
+    fn loss(&mut self) {
+        if self.allowed(Fault::LossyDatagrams, &self.ends()).is_some() {
+            let what = FaultKind::LossyDatagrams { loss_ppm: 1_000_000, duplicate_ppm: 0 };
+            self.add("loss", what, self.taken.step.clone(), 1);
+        }
+    }
+
+    /// A reset before a response is the reset after the effect of its request.
+    fn connection(&mut self) {
+        let (step, ends) = (&self.taken.step, self.ends());
+        let clients = ends.iter().any(|end| matches!(end, Some(Machine::Client(_))));
+        if let Some(node) = self.allowed(Fault::ConnectionReset, &ends) {
+            let what = FaultKind::ConnectionReset { node, clients, share_ppm: 0 };
+            self.add("reset", what.clone(), step.clone(), 1);
+            if !step.response && !self.taken.has_response {
+                self.add("reset after", what, self.after(), EFFECT_MS);
+            }
+        }
+        if let Some(node) = self.allowed(Fault::IdleDrop, &ends) {
+            let what = FaultKind::IdleDrop { node, clients, idle_ms: 0 };
+            self.add("silence", what, step.clone(), HELD_MS);
+        }
+        if let Some(node) = self.allowed(Fault::StalledConnection, &ends) {
+            let inbound = step.machine != node.into();
+            let what = FaultKind::StalledConnection { node, clients, inbound };
+            self.add("late", what, step.clone(), HELD_MS);
+        }
+    }
+
+    fn http_errors(&mut self) {
+        let step = &self.taken.step;
+        let (server, statuses): (_, &[u32]) =
+            if step.response { (Some(step.machine), &[504]) } else { (step.to, &[503, 429]) };
+        if self.taken.medium == Medium::Http
+            && let Some(node) = self.allowed(Fault::HttpError, &[server])
+        {
+            for status in statuses {
+                let what = FaultKind::HttpError { node, status: *status };
+                self.add(&status.to_string(), what, step.clone(), 1);
+            }
+        }
+    }
+
+    /// The faults that hold the step up while something else runs.
+    fn races(&mut self) {
+        let step = &self.taken.step;
+        if let Some(Repeat { node, is_own, .. }) = self.taken.repeat
+            && self.allowed(Fault::DuplicateRequest, &[Some(node.into())]).is_some()
+        {
+            let what = FaultKind::DuplicateRequest { node, at_once: !(is_own && step.response) };
+            self.add("duplicate", what, step.clone(), COPY_MS);
+        }
+        // A trial has one other client, which runs once.
+        let is_used =
+            self.plan.faults().iter().any(|one| one.what.name() == Fault::Overtaking.name());
+        if !is_used && let Some(node) = self.allowed(Fault::Overtaking, &self.ends()) {
+            // A timeout may end a long wait, and with it the race. So a response waits only until
+            // the other client should have passed this step. The next request waits for all of it.
+            let passed_ms = self.taken.plan_ms + PASS_MS;
+            let for_ms = if step.response { passed_ms } else { passed_ms + HELD_MS };
+            self.add(
+                "overtaking",
+                FaultKind::Overtaking { node, skipped: 0 },
+                step.clone(),
+                for_ms,
+            );
+        }
+    }
+
+    const fn ends(&self) -> [Option<Machine>; 2] {
+        [Some(self.taken.step.machine), self.taken.step.to]
+    }
+
+    /// The moment when the whole message is sent.
+    fn after(&self) -> Step {
+        Step { after_writes: self.taken.writes, ..self.taken.step.clone() }
+    }
+
+    /// The first node among `machines` that may have `kind`.
+    fn allowed(&mut self, kind: Fault, machines: &[Option<Machine>]) -> Option<NodeNo> {
+        let allowed = self.subject.nodes_with(self.plan, kind);
+        if allowed.is_empty() {
+            self.choices.forbidden.insert(kind.name());
+        }
+        machines
+            .iter()
+            .flatten()
+            .find_map(|machine| allowed.iter().copied().find(|node| *machine == (*node).into()))
+    }
+
+    fn add(&mut self, label: &str, what: FaultKind, step: Step, for_ms: u64) {
+        let around = Surroundings {
+            previous: self.taken.previous.as_ref(),
+            repeatable: self.taken.repeat.as_ref().map(|repeat| repeat.name.as_str()),
+        };
+        let others = self.plan.faults().into_iter().chain(self.plan.outages());
+        let id = others.map(|fault| fault.id + 1).max().unwrap_or(0);
+        self.choices.all.push(Choice {
+            sentence: step.words(&what, &self.plan.stage(), around),
+            fault: plan::Fault { id, at: At::Ms(0), for_ms, what },
+            step,
+            fork_ns: self.taken.fork_ns,
+            place: self.place,
+            label: label.to_owned(),
+        });
+    }
+}

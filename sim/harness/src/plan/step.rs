@@ -1,0 +1,176 @@
+//! A fault with a step begins exactly at one message, or at one call on a disk.
+//!
+//! A fault of connections then hits only the connection of that message.
+
+use serde::{Deserialize, Serialize};
+
+use super::{At, FaultKind, Stage, is_default};
+use crate::Fault;
+use crate::machine::Machine;
+
+/// The step at which a fault begins.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Step {
+    pub(crate) machine: Machine,
+    /// The receiver. `None`: it is a call on the disk.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) to: Option<Machine>,
+    /// Such as `GET /orders/*`, `COMMIT` or `syncs /data/log`.
+    pub(crate) name: String,
+    /// It is the response to a request with that name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) response: bool,
+    /// From 1, among the steps with the same fields above.
+    pub(crate) count: u64,
+    /// So many writes of the message come before the fault.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) after_writes: u32,
+    /// What a power loss leaves of the unsynced changes. `None`: a random part.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) keeps: Option<Keeps>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Keeps {
+    Nothing,
+    Names,
+}
+
+/// The kinds that hit only the message of their step.
+pub(crate) const OF_MESSAGES: [Fault; 5] = [
+    Fault::ConnectionReset,
+    Fault::IdleDrop,
+    Fault::StalledConnection,
+    Fault::LossyDatagrams,
+    Fault::HttpError,
+];
+
+/// The kinds that hit single requests, even without a step.
+#[cfg(madsim)]
+pub(crate) const OF_REQUESTS: [Fault; 3] =
+    [Fault::HttpError, Fault::DuplicateRequest, Fault::Overtaking];
+
+/// What a run knows of a step beyond its plan.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Surroundings<'a> {
+    /// The step that its machine took before.
+    pub(crate) previous: Option<&'a Step>,
+    /// The name of the repeatable request under way.
+    pub(crate) repeatable: Option<&'a str>,
+}
+
+impl Step {
+    /// Checks that the fault `what` can begin here.
+    ///
+    /// # Errors
+    /// The rest of a sentence that begins with the fault.
+    pub fn check(&self, at: &At, what: &FaultKind, stage: &Stage) -> Result<(), String> {
+        let is_missing = |machine: &Machine| match machine {
+            Machine::Node(node) => node.index() >= stage.nodes.len(),
+            Machine::Client(client) => client.index() >= stage.clients,
+        };
+        let is_own_power_loss = what.kind() == Fault::PowerLoss
+            && what.nodes().into_iter().any(|node| self.machine == node.into());
+        let needs_message =
+            OF_MESSAGES.contains(&what.kind()) || self.response || self.after_writes > 0;
+        if let Some(machine) = self.to.into_iter().chain([self.machine]).find(is_missing) {
+            Err(format!("has a `step` with {machine}, but there is no such machine"))
+        } else if self.count == 0 {
+            Err("waits for the step 0: the first is 1".to_owned())
+        } else if *at != At::Ms(0) {
+            Err("has a `step`, which counts from the start: set `at` to {\"ms\": 0}".to_owned())
+        } else if self.to.is_none() && needs_message {
+            Err("needs a message: give its `step` a `to`".to_owned())
+        } else if self.keeps.is_some() && !is_own_power_loss {
+            Err(format!("has `keeps`, which needs a `power_loss` of {}", self.machine))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The fault `what` at this step, in one sentence.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other kinds have their usual words")]
+    pub(crate) fn words(
+        &self,
+        what: &FaultKind,
+        stage: &Stage,
+        around: Surroundings<'_>,
+    ) -> String {
+        let who = called(self.machine, stage);
+        let peer = self.to.map(|to| called(to, stage)).unwrap_or_default();
+        let (client, server) = if self.response { (&peer, &who) } else { (&who, &peer) };
+        let (name, message) = (self.quoted(), format!("{} from {who} to {peer}", self.phrase()));
+        let when = match around.previous.filter(|previous| !previous.response) {
+            _ if self.after_writes > 0 => format!("right after {}", self.phrase()),
+            Some(previous) => format!("after {}, before {}", previous.phrase(), self.phrase()),
+            None => format!("before {}", self.phrase()),
+        };
+        let is_own = what.nodes().into_iter().map(Machine::Node).eq([self.machine]);
+        let request = around.repeatable.map_or("a request".to_owned(), |name| format!("`{name}`"));
+        match what {
+            FaultKind::Crash { .. } if is_own => format!("{who} dies {when}"),
+            FaultKind::PowerLoss { .. } if is_own => {
+                let lost = match self.keeps {
+                    Some(Keeps::Nothing) => " and all unsynced changes",
+                    Some(Keeps::Names) => " and the unsynced data of its files",
+                    None => "",
+                };
+                format!("{who} loses its power{lost} {when}")
+            }
+            FaultKind::ConnectionReset { .. } if self.response || self.after_writes > 0 => {
+                format!(
+                    "the connection from {client} to {server} is reset after {name} took effect"
+                )
+            }
+            FaultKind::ConnectionReset { .. } => {
+                format!("the connection from {client} to {server} is reset {when}")
+            }
+            FaultKind::IdleDrop { .. } => format!("{message} is lost, and silence follows"),
+            FaultKind::LossyDatagrams { .. } => format!("{message} is lost"),
+            FaultKind::StalledConnection { .. } => format!("{message} comes late"),
+            FaultKind::HttpError { status, .. } => {
+                let effect = if self.response { "after its effect" } else { "without effect" };
+                format!("{client} gets {status} from {server} for {name}, {effect}")
+            }
+            FaultKind::DuplicateRequest { at_once: false, .. } => format!("{name} is sent twice"),
+            FaultKind::DuplicateRequest { node, .. }
+                if self.to == Some((*node).into()) && !self.response =>
+            {
+                format!("{name} is sent twice at once")
+            }
+            FaultKind::DuplicateRequest { .. } => {
+                format!("{request} is sent again while {who} waits {when}")
+            }
+            FaultKind::Overtaking { .. } => format!("another client runs while {who} waits {when}"),
+            _ => {
+                format!("{}, when {who} is {when}", what.words(&|node| stage.machine_name(node.0)))
+            }
+        }
+    }
+
+    /// What stands behind "before" or "after".
+    pub(crate) fn phrase(&self) -> String {
+        match self.to {
+            None => format!("it {}", crate::output::plain(self.name.as_bytes())),
+            Some(_) if self.response => format!("the response to {}", self.quoted()),
+            Some(_) => self.quoted(),
+        }
+    }
+
+    fn quoted(&self) -> String {
+        const CHARS_MAX: usize = 48;
+        let name = crate::output::plain(self.name.as_bytes());
+        format!("`{}`", crate::page::shorten(&name, CHARS_MAX))
+    }
+}
+
+/// The name of a machine. The only one of its role has the name of the role.
+pub(crate) fn called(machine: Machine, stage: &Stage) -> String {
+    let Machine::Node(node) = machine else { return "the client".to_owned() };
+    let name = stage.machine_name(node.0);
+    let is_alone = |role: &&str| stage.nodes.iter().all(|other| other.name != format!("{role}-2"));
+    name.strip_suffix("-1").filter(is_alone).unwrap_or(&name).to_owned()
+}

@@ -1,0 +1,87 @@
+//! Begins the faults that wait for a [step](Step), and shows each step to those of single messages.
+
+use std::sync::Arc;
+
+use starling_world::process::{self, MachineId};
+use starling_world::system;
+use starling_world::tap::{self, Tap, Wait, Write};
+
+use super::Faults;
+use super::messages::Fate;
+use crate::plan::FaultKind;
+use crate::plan::step::{Keeps, Step};
+use crate::run::lock;
+use crate::run::steps::Seen;
+
+struct Watcher<F> {
+    faults: Arc<Faults>,
+    /// Begins the fault at a place.
+    begin: F,
+}
+
+impl Faults {
+    /// From now on, calls `begin` with the place of each fault whose step has come.
+    pub(super) fn watch_steps(self: &Arc<Self>, begin: impl Fn(usize) + Send + Sync + 'static) {
+        let course = self.course();
+        if course.names_steps() || (0..course.faults.len()).any(|at| self.hits_messages(at)) {
+            lock(&self.cluster.steps).begin(&self.cluster, course.is_trial);
+            tap::set(Arc::new(Watcher { faults: Arc::clone(self), begin }));
+        }
+    }
+
+    /// Leaves nothing of the death at `step` to chance. It runs in the process that takes the step.
+    pub(super) fn prepare_death(&self, step: &Step, kind: &FaultKind) {
+        if let Some(keeps) = step.keeps {
+            system::with_disk(process::current(), |disk| {
+                disk.lose_data_at_power_loss(keeps == Keeps::Names);
+            });
+        } else if let FaultKind::Crash { node } = kind
+            && step.machine == (*node).into()
+        {
+            system::stop_intercepting_kills(self.cluster.node_machine(*node));
+        }
+    }
+}
+
+impl<F: Fn(usize)> Watcher<F> {
+    /// Lets faults act before a step, or after as many writes as `seen` says.
+    fn reach(&self, seen: &Seen) -> Fate {
+        let (faults, mut fate) = (&self.faults, Fate::default());
+        for (place, step) in faults.course().steps.iter().enumerate() {
+            let is_due = match step {
+                Some(step) => Step { keeps: None, ..step.clone() } == seen.step,
+                None => faults.is_waiting_for(place, seen),
+            };
+            if is_due && step.is_some() {
+                (self.begin)(place);
+                lock(&faults.cluster.steps).note_fault();
+            }
+            if is_due && faults.hits_messages(place) && faults.is_active(place) {
+                faults.hit(place, seen, &mut fate);
+            }
+        }
+        fate
+    }
+}
+
+impl<F: Fn(usize) + Send + Sync> Tap for Watcher<F> {
+    fn write(&self, write: &Write<'_>, send: &dyn Fn()) {
+        let cluster = &self.faults.cluster;
+        let seen = lock(&cluster.steps).write(cluster, write);
+        let Some(mut seen) = seen else { return send() };
+        if seen.step.after_writes > 0 || !self.reach(&seen).is_lost {
+            send();
+        }
+        seen.step.after_writes += 1;
+        self.reach(&seen);
+    }
+
+    fn disk_call(&self, machine: MachineId, words: &str) -> Option<Wait> {
+        let cluster = &self.faults.cluster;
+        let seen = lock(&cluster.steps).disk_call(cluster, machine, words)?;
+        let gate = self.reach(&seen).gate?;
+        Some(Box::pin(async move {
+            gate.await.ok();
+        }))
+    }
+}

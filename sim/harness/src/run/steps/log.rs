@@ -1,0 +1,216 @@
+//! Keeps the steps of a trial, and picks one of each shape.
+//!
+//! Two steps have one *shape* if the same code has most likely taken them, with the same result.
+//! They then agree in:
+//!
+//! - the roles at both ends, the name, and the request that the sender was handling;
+//! - what came before, if the name says little, as `COMMIT` or a size does;
+//! - the words of the request and of its response. So the poll that finds a job differs from all
+//!   that find none.
+//!
+//! A shape that comes only a few times may still be from several places in the code. So it is
+//! picked once for each step that comes before it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+use starling_world::tap::Unsynced;
+
+use super::Seen;
+use super::protocol::{Label, masked};
+use crate::explore::{Medium, Repeat, Taken};
+use crate::machine::Machine;
+use crate::page::shorten;
+use crate::plan::Stage;
+use crate::plan::step::Step;
+
+const STEPS_MAX: usize = 100_000;
+const TEXT_CHARS_MAX: usize = 600;
+/// The most shapes that differ only in their words. Those may be random.
+const VARIANTS_MAX: usize = 8;
+/// A shape that comes more often is a poll or a loop.
+const FEW: u64 = 4;
+
+#[derive(Default)]
+pub(super) struct Log {
+    start_ns: u64,
+    rows: Vec<Row>,
+    /// The steps beyond [`STEPS_MAX`].
+    pub(super) dropped: u64,
+    pub(super) last_news_ns: u64,
+    names: BTreeSet<u64>,
+    /// The place of each machine's last step.
+    last: BTreeMap<Machine, usize>,
+    /// The place of the first step after the last fault began.
+    after_fault: usize,
+}
+
+/// What the log needs beside the step itself.
+pub(super) struct Entry {
+    label: Label,
+    pub(super) connection: usize,
+    pub(super) last_exchange: String,
+    /// The name of the request that its machine is handling.
+    pub(super) handler: Option<String>,
+    /// The place of the request that it responds to.
+    pub(super) request: Option<usize>,
+    /// `None`: the disk has not changed in this trial.
+    pub(super) unsynced: Option<Unsynced>,
+}
+
+struct Row {
+    taken: Taken,
+    /// The hash of its shape without the words.
+    outline: u64,
+    /// The hash of what its text does not tell once it is masked: a size, or a status.
+    mark: u64,
+    /// The place of its request or its response.
+    partner: Option<usize>,
+}
+
+impl Entry {
+    pub(super) const fn new(label: Label) -> Self {
+        Self {
+            label,
+            connection: 0,
+            last_exchange: String::new(),
+            handler: None,
+            request: None,
+            unsynced: None,
+        }
+    }
+}
+
+impl Log {
+    pub(super) fn new() -> Self {
+        Self { start_ns: starling_world::now(), ..Self::default() }
+    }
+
+    pub(super) const fn note_fault(&mut self) {
+        self.after_fault = self.rows.len();
+    }
+
+    /// Returns the place of the new step.
+    pub(super) fn add(&mut self, stage: &Stage, seen: &Seen, entry: Entry) -> Option<usize> {
+        let (step, place, now_ns) = (&seen.step, self.rows.len(), starling_world::now());
+        if place == STEPS_MAX {
+            self.dropped += 1;
+            return None;
+        }
+        let roles = (role(step.machine, stage), step.to.map(|to| role(to, stage)));
+        let name = hash((roles, &step.name, step.response));
+        if self.names.insert(name) {
+            self.last_news_ns = now_ns;
+        }
+        let previous =
+            self.last.insert(step.machine, place).map(|at| self.rows[at].taken.step.clone());
+        let before = match seen.medium {
+            Medium::Disk => previous.as_ref().map(|previous| &previous.name),
+            Medium::Stream if entry.label.opaque_len.is_some() || !step.name.contains(' ') => {
+                Some(&entry.last_exchange)
+            }
+            Medium::Stream | Medium::Http | Medium::Datagram => None,
+        };
+        let mut outline = hash((name, &entry.handler, before));
+        if let Some(request) = entry.request.map(|at| &mut self.rows[at]) {
+            (request.partner, request.taken.has_response) = (Some(place), true);
+            outline = hash((name, request.outline));
+        }
+        let repeat = seen.repeatable.as_ref().map(|request| Repeat {
+            node: request.node,
+            name: request.name.clone(),
+            is_own: seen.is_repeatable(),
+        });
+        let status = (seen.medium == Medium::Http).then_some(&entry.label.name);
+        let mark = hash((entry.label.opaque_len, status));
+        let taken = Taken {
+            step: step.clone(),
+            previous,
+            medium: seen.medium,
+            text: entry.label.text,
+            connection: entry.connection,
+            at_ns: now_ns,
+            plan_ms: (now_ns - self.start_ns) / 1_000_000,
+            fork_ns: starling_world::branch::latest_ns(),
+            writes: 1,
+            has_response: false,
+            has_unsynced_names: entry.unsynced.is_some_and(|disk| disk.has_names),
+            has_unsynced_data: entry.unsynced.is_some_and(|disk| disk.has_data),
+            repeat,
+            shape: 0,
+            shape_times: 0,
+            times: 0,
+        };
+        self.rows.push(Row { taken, outline, mark, partner: entry.request });
+        Some(place)
+    }
+
+    /// Adds a write to the message at `place`.
+    pub(super) fn extend(&mut self, place: usize, text: &str) {
+        let taken = &mut self.rows[place].taken;
+        taken.writes += 1;
+        taken.text = shorten(&format!("{} {text}", taken.text.trim_end()), TEXT_CHARS_MAX);
+    }
+
+    /// The first step of each shape since the last fault began.
+    pub(super) fn distinct(&self) -> Vec<Taken> {
+        let (shapes, mut times) = (self.shapes(), BTreeMap::<u64, u64>::new());
+        for shape in &shapes {
+            *times.entry(*shape).or_default() += 1;
+        }
+        let (mut all, mut places) = (Vec::<Taken>::new(), BTreeMap::new());
+        for (row, shape) in self.rows.iter().zip(shapes).skip(self.after_fault) {
+            let request = row.partner.filter(|_| row.taken.step.response);
+            let Taken { step, previous, .. } = &request.map_or(row, |at| &self.rows[at]).taken;
+            // What follows a response depends on the clients, and not on the code.
+            let is_of_code =
+                |one: &&Step| !one.response && matches!(step.machine, Machine::Node(_));
+            let before = previous.as_ref().filter(is_of_code).filter(|_| times[&shape] <= FEW);
+            let place = *places.entry((shape, before.map(|one| &one.name))).or_insert(all.len());
+            if place == all.len() {
+                all.push(Taken { shape, shape_times: times[&shape], ..row.taken.clone() });
+            }
+            all[place].times += 1;
+        }
+        all
+    }
+
+    /// The hash of each row's shape.
+    fn shapes(&self) -> Vec<u64> {
+        let words = Vec::from_iter(self.rows.iter().map(Row::words));
+        let (mut variants, mut shapes) = (BTreeMap::<u64, Vec<u64>>::new(), Vec::new());
+        for (place, row) in self.rows.iter().enumerate() {
+            let shape = hash((row.outline, words[place], row.partner.map(|at| words[at])));
+            let known = variants.entry(row.outline).or_default();
+            if !known.contains(&shape) && known.len() < VARIANTS_MAX {
+                known.push(shape);
+            }
+            shapes.push(if known.contains(&shape) { shape } else { known[0] });
+        }
+        shapes
+    }
+}
+
+impl Row {
+    /// The hash of its words, without their order and their number.
+    fn words(&self) -> u64 {
+        let Taken { text, step, .. } = &self.taken;
+        // Such as the number of rows that an update has changed.
+        let is_zero = step.response && text.rsplit(' ').next() == Some("0");
+        let text = masked(text);
+        let words = text.split(|c: char| !c.is_alphabetic() && c != '*');
+        hash((BTreeSet::from_iter(words.filter(|word| !word.is_empty())), is_zero, self.mark))
+    }
+}
+
+/// The name of a machine without its number.
+fn role(machine: Machine, stage: &Stage) -> Option<&str> {
+    let Machine::Node(node) = machine else { return None };
+    Some(stage.nodes[node.index()].name.trim_end_matches(|c: char| c.is_ascii_digit()))
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}

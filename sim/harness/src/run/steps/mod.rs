@@ -1,0 +1,289 @@
+//! Follows the messages and disk calls of a run, and counts them as [steps](Step).
+//!
+//! This only looks. So a run is the same up to its first fault, whichever step that waits for.
+
+mod log;
+pub(crate) mod protocol;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use starling_world::process::MachineId;
+use starling_world::tap::{self, ConnectionId, Direction, Tap, Wait, Write};
+
+use self::log::{Entry, Log};
+use self::protocol::{Label, Part, Reader};
+use super::{Cluster, lock};
+use crate::explore::{Medium, Taken};
+use crate::machine::{Machine, NodeNo};
+use crate::plan::step::Step;
+
+/// No more of a request is kept for its copy.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
+
+/// The steps of one run.
+#[derive(Default)]
+pub(crate) struct Steps {
+    conversations: BTreeMap<ConnectionId, Conversation>,
+    /// With more conversations than this, the closed ones go.
+    conversations_max: usize,
+    opened: usize,
+    /// When the plan's times began, as long as steps count.
+    start_ns: Option<u64>,
+    counts: BTreeMap<(Machine, Option<Machine>, String, bool), u64>,
+    /// The changes of each node's disk before that.
+    old_changes: BTreeMap<MachineId, u64>,
+    /// Only a trial has one.
+    log: Option<Log>,
+}
+
+/// What was said on one connection.
+#[derive(Default)]
+struct Conversation {
+    number: usize,
+    reader: Reader,
+    /// The last message of the client, and of the server.
+    last: [Option<Seen>; 2],
+    /// The request that has no response yet.
+    open: Option<Request>,
+    /// The names of the last request and its response.
+    last_exchange: String,
+}
+
+struct Request {
+    name: String,
+    to: Machine,
+    at_ns: u64,
+    /// It most likely runs a handler, which causes the next steps of its receiver.
+    has_handler: bool,
+    repeatable: Option<Arc<Repeatable>>,
+}
+
+/// A request that may be sent twice.
+pub(super) struct Repeatable {
+    pub(super) connection: ConnectionId,
+    pub(super) node: NodeNo,
+    pub(super) address: SocketAddr,
+    name: String,
+    /// What its client has written so far.
+    pub(super) bytes: Mutex<Vec<u8>>,
+}
+
+/// A step under way.
+#[derive(Clone)]
+pub(super) struct Seen {
+    /// Its `after_writes` counts the writes before this one.
+    pub(super) step: Step,
+    pub(super) medium: Medium,
+    pub(super) direction: Option<Direction>,
+    /// The repeatable request that it is, responds to, or falls into.
+    pub(super) repeatable: Option<Arc<Repeatable>>,
+    /// Its place in the log.
+    place: Option<usize>,
+}
+
+/// Before the plan's times begin, this only keeps the decoders up to date.
+impl Tap for Cluster {
+    fn write(&self, write: &Write<'_>, send: &dyn Fn()) {
+        lock(&self.steps).write(self, write);
+        send();
+    }
+
+    fn disk_call(&self, _: MachineId, _: &str) -> Option<Wait> {
+        None
+    }
+}
+
+impl Steps {
+    /// Steps count from now on.
+    pub(super) fn begin(&mut self, cluster: &Cluster, has_log: bool) {
+        self.start_ns = Some(starling_world::now());
+        self.log = has_log.then(Log::new);
+        for node in cluster.stage().node_numbers() {
+            let machine = cluster.node_machine(node);
+            self.old_changes.insert(machine, tap::disk_changes(machine));
+        }
+    }
+
+    pub(super) const fn end(&mut self) {
+        self.start_ns = None;
+    }
+
+    /// When a step with a new name was last taken.
+    pub(super) fn last_news_ns(&self) -> u64 {
+        self.log.as_ref().map_or(0, |log| log.last_news_ns)
+    }
+
+    /// Notes that a fault has begun.
+    pub(super) fn note_fault(&mut self) {
+        self.log.iter_mut().for_each(Log::note_fault);
+    }
+
+    /// One step of each shape since the last fault began, and how many steps had no room.
+    pub(super) fn distinct(&self) -> (Vec<Taken>, u64) {
+        self.log.as_ref().map(|log| (log.distinct(), log.dropped)).unwrap_or_default()
+    }
+
+    /// The step that `write` belongs to, if that counts.
+    pub(super) fn write(&mut self, cluster: &Cluster, write: &Write<'_>) -> Option<Seen> {
+        let ends = [cluster.planned(write.from)?, cluster.planned(write.to)?];
+        let Some(direction) = write.direction else {
+            let label = protocol::unknown(write.bytes);
+            let seen = self.seen(ends[0], Some(ends[1]), &label.name, Medium::Datagram);
+            return self.count(cluster, write.from, seen, Entry::new(label));
+        };
+        let mut conversation = self.take_conversation(direction.connection());
+        let (side, detector) = (usize::from(direction.is_reply), cluster.servers.detector());
+        let seen = match conversation.reader.read(direction.is_reply, write.bytes, detector) {
+            Part::First(label) => {
+                let mut seen = self.seen(ends[0], Some(ends[1]), &label.name, Medium::Stream);
+                seen.direction = Some(direction);
+                let repeatable = Repeatable::of(cluster, write, &label);
+                let entry = conversation.begin_message(&mut seen, label, repeatable);
+                conversation.last[side] = self.count(cluster, write.from, seen, entry);
+                conversation.last[side].clone()
+            }
+            Part::More(text) => conversation.last[side].as_mut().map(|seen| {
+                seen.step.after_writes += 1;
+                if let Some((log, place)) = self.log.as_mut().zip(seen.place) {
+                    log.extend(place, &text);
+                }
+                seen.clone()
+            }),
+            Part::Silent => None,
+        };
+        if let Some(Request { repeatable: Some(request), .. }) = &conversation.open
+            && !direction.is_reply
+            && lock(&request.bytes).len() < REQUEST_BYTES_MAX
+        {
+            lock(&request.bytes).extend_from_slice(write.bytes);
+        }
+        self.conversations.insert(direction.connection(), conversation);
+        seen
+    }
+
+    /// The step of a node's call on its disk, if that counts.
+    pub(super) fn disk_call(
+        &mut self,
+        cluster: &Cluster,
+        id: MachineId,
+        words: &str,
+    ) -> Option<Seen> {
+        let machine = cluster.planned(id).filter(|machine| matches!(machine, Machine::Node(_)))?;
+        let text = crate::output::plain(words.as_bytes());
+        let label = Label { name: protocol::name_of(words), text, opaque_len: None };
+        let seen = self.seen(machine, None, &label.name, Medium::Disk);
+        self.count(cluster, id, seen, Entry::new(label))
+    }
+
+    fn take_conversation(&mut self, id: ConnectionId) -> Conversation {
+        if let Some(known) = self.conversations.remove(&id) {
+            return known;
+        }
+        if self.conversations.len() > self.conversations_max {
+            self.conversations.retain(|id, _| id.is_open());
+            self.conversations_max = 64 + 2 * self.conversations.len();
+        }
+        self.opened += 1;
+        Conversation { number: self.opened, ..Conversation::default() }
+    }
+
+    /// The latest of the requests under way that `is_wanted` accepts.
+    fn latest_request(&self, is_wanted: impl Fn(&Request) -> bool) -> Option<&Request> {
+        let open = self.conversations.iter().filter_map(|(id, conversation)| {
+            conversation.open.as_ref().filter(|request| is_wanted(request) && id.is_open())
+        });
+        open.max_by_key(|request| request.at_ns)
+    }
+
+    /// A step that has no count yet.
+    fn seen(&self, machine: Machine, to: Option<Machine>, name: &str, medium: Medium) -> Seen {
+        let name = name.to_owned();
+        let step =
+            Step { machine, to, name, response: false, count: 0, after_writes: 0, keeps: None };
+        let request = self.latest_request(|request| request.repeatable.is_some());
+        let repeatable = request.and_then(|request| request.repeatable.clone());
+        Seen { step, medium, direction: None, repeatable, place: None }
+    }
+
+    /// Counts and logs a step of the machine `id`. It does not count if no run could fork before it.
+    fn count(
+        &mut self,
+        cluster: &Cluster,
+        id: MachineId,
+        mut seen: Seen,
+        mut entry: Entry,
+    ) -> Option<Seen> {
+        self.start_ns.filter(|start_ns| *start_ns < starling_world::branch::latest_ns())?;
+        let Step { machine, to, name, response, .. } = seen.step.clone();
+        let count = self.counts.entry((machine, to, name, response)).or_default();
+        *count += 1;
+        seen.step.count = *count;
+        if self.log.is_some() {
+            let handled = self.latest_request(|one| one.has_handler && one.to == machine);
+            entry.handler = handled.map(|request| request.name.clone());
+            let has_changed = self.old_changes.get(&id) != Some(&tap::disk_changes(id));
+            entry.unsynced = has_changed.then(|| tap::unsynced(id));
+            seen.place = self.log.as_mut()?.add(cluster.stage(), &seen, entry);
+        }
+        Some(seen)
+    }
+}
+
+impl Conversation {
+    /// Pairs the message `seen` with its request, or makes it the open one.
+    fn begin_message(
+        &mut self,
+        seen: &mut Seen,
+        label: Label,
+        repeatable: Option<Arc<Repeatable>>,
+    ) -> Entry {
+        let (name, mut entry) = (label.name.clone(), Entry::new(label));
+        let is_reply = seen.direction.is_some_and(|direction| direction.is_reply);
+        (entry.connection, entry.last_exchange) = (self.number, self.last_exchange.clone());
+        if matches!(self.reader, Reader::Http) {
+            seen.medium = Medium::Http;
+        }
+        if let Some(to) = seen.step.to.filter(|_| !is_reply) {
+            let is_from_client = matches!(seen.step.machine, Machine::Client(_));
+            let has_handler = is_from_client || seen.medium == Medium::Http;
+            seen.repeatable = repeatable.clone().or(seen.repeatable.take());
+            self.last_exchange.clone_from(&name);
+            let at_ns = starling_world::now();
+            self.open = Some(Request { name, to, at_ns, has_handler, repeatable });
+        } else if let Some(request) = self.open.take() {
+            (seen.step.name, seen.step.response) = (request.name, true);
+            seen.repeatable = request.repeatable.or(seen.repeatable.take());
+            entry.request = self.last[0].as_ref().and_then(|request| request.place);
+            self.last_exchange += &name;
+        }
+        entry
+    }
+}
+
+impl Repeatable {
+    /// `Some` if `write` begins a request that its receiver calls repeatable.
+    fn of(cluster: &Cluster, write: &Write<'_>, label: &Label) -> Option<Arc<Self>> {
+        let direction = write.direction.filter(|direction| !direction.is_reply)?;
+        let Machine::Node(node) = cluster.planned(write.to)? else { return None };
+        let request = protocol::without_query(protocol::http_target(write.bytes)?);
+        cluster.servers.is_repeatable(node, request).then(|| {
+            Arc::new(Self {
+                connection: direction.connection(),
+                node,
+                address: direction.server_address,
+                name: label.name.clone(),
+                bytes: Mutex::default(),
+            })
+        })
+    }
+}
+
+impl Seen {
+    /// True for a repeatable request itself, and for its response.
+    pub(super) fn is_repeatable(&self) -> bool {
+        let both = self.repeatable.as_ref().zip(self.direction);
+        both.is_some_and(|(request, direction)| request.connection == direction.connection())
+    }
+}
