@@ -47,6 +47,23 @@ fn django_loses_updates_only_if_it_saves_what_it_has_read() {
 }
 
 #[test]
+fn explore_finds_each_mistake_of_the_shop_and_no_other() {
+    assert_eq!(run("shop", &[], "explore"), 0);
+    for mistake in [
+        "claims-first",
+        "no-timeout",
+        "gives-up",
+        "no-sync",
+        "error-declines",
+        "checks-then-inserts",
+        "reads-then-writes",
+    ] {
+        let line = format!("explore --fail-fast --mutant {mistake}");
+        assert_eq!(run("shop", &[], &line), 1, "{mistake}");
+    }
+}
+
+#[test]
 fn etcd_is_linearizable() {
     assert_eq!(run("etcd", &[], "sweep --seeds 1..11"), 0);
 }
