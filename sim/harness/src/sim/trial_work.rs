@@ -61,10 +61,11 @@ impl Shared {
             lock(&self.progress).have_finished.insert(client);
         };
         let second = async {
-            self.until(|progress| {
-                lock(&cluster.overtaking).is_wanted && progress.have_operated.contains(&client)
-            })
-            .await;
+            self.until(|_| lock(&cluster.overtaking).is_wanted).await;
+            if self.plan().operations.iter().any(|op| op.overtakes && op.client == client) {
+                // A client makes one call at a time.
+                self.until(|progress| progress.have_operated.contains(&client)).await;
+            }
             if lock(&self.progress).is_over {
                 return;
             }

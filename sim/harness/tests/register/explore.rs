@@ -106,6 +106,21 @@ fn a_plan_names_its_step_exactly() {
 }
 
 #[test]
+fn a_step_waits_until_the_other_client_has_finished_and_no_longer() {
+    let sim = Sim::described(describe);
+    let step = json!({"machine": "n1", "name": "renames /data/new", "count": 1});
+    let plan = plan_with(&sim, &step, &json!({"overtaking": {"node": "n1", "skipped": 0}}));
+    let plan = sim.read(&plan.replace("\"for_ms\":9", "\"for_ms\":99000")).unwrap();
+    let lines = sim.run(&plan, Keeping::Trace).1;
+    let last = |who: &str, what: &str| {
+        let line = lines.iter().rfind(|line| line.contains(who) && line.contains(what)).unwrap();
+        line.split_whitespace().next().unwrap().parse::<f64>().unwrap()
+    };
+    let waited = last("harness", "fault_ends") - last(" c2 ", "client_returned");
+    assert!((0.0..0.05).contains(&waited), "{waited}");
+}
+
+#[test]
 fn an_impossible_step_is_refused() {
     let sim = Sim::described(describe);
     let crash = json!({"crash": {"node": "n1"}});
