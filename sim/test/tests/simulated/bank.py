@@ -20,7 +20,7 @@ def call(host, line, timeout=3):
     return body
 
 
-def serve(handle):
+def serve(handle, has_threads):
     def respond(peer):
         with peer, peer.makefile() as lines:
             method, path, _ = lines.readline().split()
@@ -29,7 +29,11 @@ def serve(handle):
 
     listener = socket.create_server(("", 80))
     while True:
-        _thread.start_new_thread(respond, (listener.accept()[0],))
+        peer = listener.accept()[0]
+        try:
+            _thread.start_new_thread(respond, (peer,)) if has_threads else respond(peer)
+        except (OSError, ValueError) as error:
+            print(error)
 
 
 def bank(method, payment):
@@ -71,11 +75,11 @@ def app(method, payment):
 
 
 if sys.argv[1] == "bank":
-    serve(bank)
+    serve(bank, has_threads=False)
 elif sys.argv[1] == "app":
     for unfinished in [] if BUG == "forgets" else booked():
         pay(unfinished)
-    serve(app)
+    serve(app, has_threads=BUG != "one-thread")
 elif sys.argv[1] == "test":
     call("app", f"POST /pay/1{os.urandom(4).hex()}")
 else:

@@ -49,6 +49,7 @@ fn each_kind_of_fault_finds_its_mistake_and_replays() {
             "from app to bank is reset after `POST /pay/*` took effect",
         ),
         ("idle_drop", "no-timeout", "`POST /pay/*` from app to bank is lost, and silence follows"),
+        ("idle_drop", "one-thread", "`POST /pay/*` from the client to app is lost"),
         ("stalled_connection", "new-key", "`POST /pay/*` from app to bank comes late"),
         (
             "http_error",

@@ -49,6 +49,16 @@ impl Direction {
         world::with(|w| w.drop_connection([self.client, self.server]));
     }
 
+    /// Breaks only the server's end, as its own timeout would, if that server is a dependency.
+    pub fn time_out_at_dependency(self) {
+        world::with(|w| {
+            let Some(end) = w.net.connections.get(self.server) else { return };
+            if w.machines[end.here.0 as usize].disk.is_lossless() {
+                w.reset_arrives(self.server);
+            }
+        });
+    }
+
     /// Keeps its bytes until the [middlebox](super::middlebox) with this `number` is removed.
     pub fn stall(self, number: usize) {
         world::with(|w| w.stall(number, if self.is_reply { self.client } else { self.server }));

@@ -150,14 +150,13 @@ impl Faults {
     pub(super) fn release_message(&self, place: usize, kind: Fault) {
         middlebox::remove(place);
         let hit = lock(&self.state).hit_steps.remove(&place);
-        match hit {
-            None => self.skip(place),
-            Some(Hit { seen: Seen { step, direction: Some(direction), .. }, .. })
-                if kind == Fault::ConnectionReset && step.after_writes > 0 =>
-            {
-                direction.reset();
-            }
-            Some(_) => {}
+        let Some(Hit { seen, .. }) = hit else { return self.skip(place) };
+        let Some(direction) = seen.direction else { return };
+        if kind == Fault::ConnectionReset && seen.step.after_writes > 0 {
+            direction.reset();
+        } else if kind == Fault::IdleDrop && seen.medium == Medium::Http {
+            // A stand-in for a web service may have one thread and no timeout.
+            direction.time_out_at_dependency();
         }
     }
 
