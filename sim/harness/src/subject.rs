@@ -160,7 +160,7 @@ pub trait Branching<P>: Sync {
     fn run_and_branch(&self, plan: &P, at_ms: Option<u64>, next: NextPlan) -> Report;
 }
 
-/// What the command `explore` needs of a system. The driver finds the steps, and injects the faults.
+/// What `explore` needs of a system. The driver finds the steps, and injects the faults.
 #[doc(hidden)]
 pub trait Exploring<P>: Sync {
     /// A short plan that [is a trial](Plan::is_trial).

@@ -68,7 +68,10 @@ pub(super) fn grouped<'c, P: 'c>(
             .chain(rest)
             .take(most)
             .partition(|case| seed_of(case).and_then(&trunk_of).is_some());
-        Some([together].into_iter().chain(alone.into_iter().map(|case| vec![case])))
+        let mut groups = vec![together];
+        groups.extend(alone.into_iter().map(|case| vec![case]));
+        groups.sort_by_key(|group| group.first().and_then(seed_of));
+        Some(groups)
     });
     blocks.flatten().filter(|group| !group.is_empty())
 }

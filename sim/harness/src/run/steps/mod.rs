@@ -207,7 +207,7 @@ impl Steps {
         Seen { step, medium, direction: None, repeatable, place: None }
     }
 
-    /// Counts and logs a step of the machine `id`. It does not count if no run could fork before it.
+    /// Counts and logs a step of the machine `id`, unless no run could fork before it.
     fn count(
         &mut self,
         cluster: &Cluster,
