@@ -54,4 +54,6 @@ fn tls_replays() {
         project.expect(&format!("{tls} sweep --seeds 1"), 0, &[", 0 unknown"]);
         project.expect(&format!("{tls} check-determinism --seeds 1"), 0, &[]);
     }
+    let line = format!("WAY=TLSv1_3 FAULT=connection_reset {tls} explore -v --shard 1/4");
+    project.expect(&line, 0, &["bytes of TLS`", "none fails"]);
 }
