@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Takes the screenshots of the manual: a node's web page, and two reports.
+"""Takes the screenshots of the manual: a node's web page, two reports, and a search.
 
 Needs `chromium` on PATH, and `pip install playwright`.
 """
@@ -65,10 +65,20 @@ def report_page(page: Page, report: Path | None) -> None:
 def bug_page(page: Page) -> None:
     """Opens the report of a published bug. `sim/test/bugs/run.py etcd-early-ack` must have run."""
     folder = ROOT / "sim/test/bugs/etcd-early-ack"
-    subprocess.run(["cargo", "starling-test", "-f", folder, "report", "20"], cwd=ROOT, check=False)
-    page.goto((folder / "target/sim-failures/20.html").as_uri())
+    subprocess.run(["cargo", "starling-test", "-f", folder, "report", "1"], cwd=ROOT, check=False)
+    page.goto((folder / "target/sim-failures/1.html").as_uri())
     page.wait_for_selector("html[data-state=ready]")
     save(page, "ol.counterexample", "sim/docs/etcd.png")
+
+
+def explore_page(page: Page) -> None:
+    """Explores the shop with a mistake. It needs the packages that its starling.yml names."""
+    folder = ROOT / "sim/test/examples/shop"
+    command = ["cargo", "starling-test", "-f", str(folder), "explore", "--mutant", "claims-first"]
+    subprocess.run(command, cwd=ROOT, check=False)
+    page.goto((folder / "target/sim-failures/explore.html").as_uri())
+    page.locator("li.wrong").last.evaluate("e => e.scrollIntoView({block: 'end'})")
+    page.locator("ol.sequence").screenshot(path=ROOT / "sim/docs/explore.png")
 
 
 def main() -> None:
@@ -85,6 +95,7 @@ def main() -> None:
         node_page(page, starling, args.port)
         report_page(page, args.report)
         bug_page(page)
+        explore_page(page)
 
 
 if __name__ == "__main__":
