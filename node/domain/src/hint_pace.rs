@@ -272,7 +272,7 @@ impl Rate {
     }
 
     fn weight_at(&self, now: Instant) -> f64 {
-        self.weight * (-now.since(self.at).as_secs_f64() / RATE_SPAN_S).exp()
+        self.weight * libm::exp(-now.since(self.at).as_secs_f64() / RATE_SPAN_S)
     }
 
     fn per_s(&self, now: Instant) -> f64 {
@@ -280,7 +280,7 @@ impl Rate {
         // The weight that one event a second would have by now. It counts at least a tenth of a
         // second, so that the first few events do not give a huge rate.
         let age = now.since(since).as_secs_f64().max(0.1);
-        let weight_of_one = RATE_SPAN_S * (1.0 - (-age / RATE_SPAN_S).exp());
+        let weight_of_one = RATE_SPAN_S * (1.0 - libm::exp(-age / RATE_SPAN_S));
         self.weight_at(now) / weight_of_one
     }
 }

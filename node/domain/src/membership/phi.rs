@@ -180,7 +180,7 @@ impl Detector {
 fn phi_of(deviations: f64) -> f64 {
     // ln(e^-x / (1 + e^-x)) with x below, written so that it neither overflows nor rounds to 0.
     let x = deviations * (1.5976 + 0.070566 * deviations * deviations);
-    let ln_tail = if x > 0.0 { -x - (-x).exp().ln_1p() } else { -(x.exp().ln_1p()) };
+    let ln_tail = -x.max(0.0) - libm::log1p(libm::exp(-x.abs()));
     -ln_tail / std::f64::consts::LN_10
 }
 
