@@ -11,7 +11,7 @@
 //!   state, and the process is [`JoinState::Outdated`].
 //! - Any other process: it asks that one, and watches its heartbeat for four intervals. If the
 //!   heartbeat rises three times, the process is [`JoinState::NameTaken`] and goes on watching.
-//!   Else, two intervals after the last rise, the other one is gone, and this one becomes the
+//!   Else, three intervals after the last rise, the other one is gone, and this one becomes the
 //!   member, with a higher incarnation.
 //!
 //! **Others keep a live member.** While they hear it, they refuse a process of its name at another
@@ -40,8 +40,9 @@ use starling_runtime::time::Instant;
 const RISES_MIN: u32 = 3;
 /// Intervals in which it must do so before this process takes the name.
 const WATCHED_INTERVALS: u32 = 4;
-/// Intervals after a rise in which the watch goes on. Ticks jitter, so one may see no rise.
-const BEATING_INTERVALS: u32 = 2;
+/// Intervals after a rise in which the watch goes on. Ticks jitter, so one may see no rise, and
+/// the answer to the next may come after more than two intervals.
+const BEATING_INTERVALS: u32 = 3;
 /// A rival that a member has not heard for this many intervals is gone.
 const RIVAL_INTERVALS: u32 = 8;
 /// No folder is opened this often. Higher generations are forged, and are ignored.

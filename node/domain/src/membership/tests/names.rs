@@ -231,3 +231,15 @@ fn old_heartbeats_of_a_dead_process_do_not_take_its_name_back() {
         assert_eq!(net.join_state(new), JoinState::Member);
     }
 }
+
+/// Both tick with jitter, so a round may bring no new heartbeat and the next one may be late.
+#[test]
+fn a_second_process_never_gets_the_name_of_a_live_member() {
+    let mut net = Net::settled(2, 1);
+    let second = net.start(info(2, 1, 50));
+    net.run_ms(3_600_000);
+    let took_it = |(_, slot, event): &(u64, usize, Event)| {
+        *slot == second && *event == Event::JoinState(JoinState::Member)
+    };
+    assert!(!net.events.iter().any(took_it));
+}
