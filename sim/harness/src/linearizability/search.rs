@@ -43,6 +43,8 @@ struct Way<M> {
     early: BTreeSet<usize>,
     /// The calls with an unknown outcome that have taken effect.
     used: BTreeSet<usize>,
+    /// A bit for each of those, modulo 128. It settles most comparisons of two ways.
+    used_bits: u128,
     order: Option<Rc<Step>>,
 }
 
@@ -70,7 +72,7 @@ pub(super) fn search<M: Model>(
     }
     moments.sort_unstable();
     let (early, used) = (BTreeSet::new(), BTreeSet::new());
-    let mut ways = vec![Way { state: initial.clone(), early, used, order: None }];
+    let mut ways = vec![Way { state: initial.clone(), early, used, used_bits: 0, order: None }];
     let mut search = Search::<M> { history, pending: BTreeMap::new(), steps: 0 };
     let mut judged = 0;
     for (_, is_end, call) in moments {
@@ -148,7 +150,14 @@ impl<M: Model> Search<'_, M> {
         let (mut early, mut used) = (way.early.clone(), way.used.clone());
         if is_known { &mut early } else { &mut used }.insert(call);
         let order = Some(Rc::new(Step { call, before: way.order.clone() }));
-        Some(Way { state, early, used, order })
+        let used_bits = way.used_bits | u128::from(!is_known) << (call % 128);
+        Some(Way { state, early, used, used_bits, order })
+    }
+}
+
+impl<M> Way<M> {
+    fn uses_subset_of(&self, other: &Self) -> bool {
+        self.used_bits & !other.used_bits == 0 && self.used.is_subset(&other.used)
     }
 }
 
@@ -157,10 +166,10 @@ impl<M: Model> Ways<M> {
     fn add(&mut self, way: &Way<M>, steps: &mut u64) -> bool {
         let alike = self.0.entry((way.state.clone(), way.early.clone())).or_default();
         *steps += alike.len() as u64 / 8;
-        if alike.iter().any(|other| other.used.is_subset(&way.used)) {
+        if alike.iter().any(|other| other.uses_subset_of(way)) {
             return false;
         }
-        alike.retain(|other| !way.used.is_subset(&other.used));
+        alike.retain(|other| !way.uses_subset_of(other));
         alike.push(way.clone());
         true
     }

@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 const CHUNK_BYTES: usize = 64 << 10;
 
+static ZEROS: [u8; CHUNK_BYTES] = [0; CHUNK_BYTES];
+
 /// Bytes that are zero unless they were written. Clones share their chunks until one changes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sparse {
     len: usize,
-    /// By their offsets. Each ends with its last written byte.
+    /// By their offsets. Each may lack zeros at its end.
     chunks: BTreeMap<usize, Arc<Vec<u8>>>,
 }
 
@@ -48,10 +50,13 @@ impl Sparse {
             let within = offset % CHUNK_BYTES;
             let (part, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES - within));
             let chunk = Arc::make_mut(self.chunks.entry(offset - within).or_default());
-            chunk.resize(chunk.len().max(within), 0);
-            let (over, behind) = part.split_at(part.len().min(chunk.len() - within));
-            chunk[within..][..over.len()].copy_from_slice(over);
-            chunk.extend_from_slice(behind);
+            // A log fills its files with zeros in advance. Those need no memory.
+            if chunk.len() > within || part != &ZEROS[..part.len()] {
+                chunk.resize(chunk.len().max(within), 0);
+                let (over, behind) = part.split_at(part.len().min(chunk.len() - within));
+                chunk[within..][..over.len()].copy_from_slice(over);
+                chunk.extend_from_slice(behind);
+            }
             (offset, bytes) = (offset + part.len(), rest);
             self.grow(offset);
         }
