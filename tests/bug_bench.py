@@ -93,7 +93,7 @@ def main() -> None:
     results: dict[str, tuple[int, float]] = {}
     if options.only != "published":
         command = [options.sim or build("sim", "starling-sim"), *common, f"{40 * options.minutes}s"]
-        flags = ["--mutant", ",".join(MUTANTS), *shlex.split(options.sim_flags)]
+        flags = ["--search=main", "--mutant", ",".join(MUTANTS), *shlex.split(options.sim_flags)]
         results |= sweep("mutants", command + flags, MUTANTS)
     for name in PUBLISHED if options.only != "mutants" else []:
         file = BUGS / name / "starling.yml"

@@ -63,6 +63,14 @@ jobs:
           chmod +x starling-sim
           ./starling-sim sweep --corpus "${seeds[@]}" --keep-going --minimize --floors \
             --junit junit.xml --summary "$GITHUB_STEP_SUMMARY"
+      - name: Each protocol alone, and small clusters
+        if: ${{ !cancelled() && github.event_name == 'schedule' }}
+        env:
+          PART: ${{ matrix.part }}
+        run: |
+          ./starling-sim sweep --search gossip,handoff,anti-entropy,small --count 100000 \
+            --base "$((GITHUB_RUN_NUMBER * 1000000 + PART * 100000))" --time-budget 10m \
+            --keep-going --minimize --summary "$GITHUB_STEP_SUMMARY"
       - name: A page for each failure that was minimized
         if: ${{ failure() }}
         run: |

@@ -19,6 +19,7 @@
 mod deprecated;
 
 mod gauges;
+mod in_flight;
 mod must_stop;
 mod run;
 
@@ -574,6 +575,7 @@ fn start_background(
 
 /// The task that answers requests of peers.
 struct RpcServer {
+    server: rpc::Server,
     stop: tokio::sync::oneshot::Sender<()>,
     serving: task::JoinHandle<()>,
 }
@@ -587,15 +589,17 @@ impl RpcServer {
     ) -> Self {
         let server = rpc::Server::new(local, Arc::new(service), rpc_options(config));
         let (stop, stopped) = tokio::sync::oneshot::channel();
+        let running = server.clone();
         let serving = task::spawn(async move {
             // A dropped sender is an error, and stops the server too.
             let shutdown = stopped.map(|_| ());
-            server.serve(listener, shutdown).await;
+            running.serve(listener, shutdown).await;
         });
-        Self { stop, serving }
+        Self { server, stop, serving }
     }
 
     async fn stop(self) {
+        drop(self.server);
         // Both fail only if the task has ended already.
         let _ended = self.stop.send(());
         let _ended = self.serving.await;

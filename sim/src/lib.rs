@@ -11,6 +11,7 @@
 //! | [`machine`] | the numbers of nodes and clients |
 //! | [`plan`] | all that one run will do, as plain data; how seeds become plans |
 //! | `run` | the run itself: nodes, clients, faults, healing, evidence (simulated world only) |
+//! | `protocols` | gossip, hinted handoff or anti-entropy alone (simulated world only) |
 //! | [`events`] | the events that the node is known to note |
 //! | [`coverage`] | which events of nodes met in many runs, and which never did |
 //! | [`mutants`] | the bugs that are planted in the node, to measure what runs find |
@@ -48,9 +49,12 @@ mod observed;
 pub mod oracle;
 pub mod page;
 pub mod plan;
+#[cfg(madsim)]
+mod protocols;
 pub mod report;
 #[cfg(madsim)]
 pub mod run;
+mod searches;
 pub mod shrink;
 mod subject;
 pub mod sweep;

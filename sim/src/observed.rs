@@ -18,6 +18,7 @@ pub(crate) mod registers;
 use std::ops::{Deref, DerefMut};
 
 use crate::history::Evidence;
+use crate::machine::NodeNo;
 
 /// The evidence of one run.
 #[derive(Clone, Debug, Default)]
@@ -30,10 +31,19 @@ pub(crate) struct Observed {
     pub(crate) crowd: Vec<crowd::Request>,
     pub(crate) data: data::Data,
     pub(crate) engines: engines::Engines,
+    pub(crate) leftovers: Vec<Leftover>,
     pub(crate) protocol: protocol::Protocol,
     pub(crate) operator: operator::Operator,
     pub(crate) policies: policies::Policies,
     pub(crate) registers: registers::Registers,
+}
+
+/// The lowest value that a count of work in flight had at the end of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Leftover {
+    pub(crate) node: NodeNo,
+    pub(crate) what: &'static str,
+    pub(crate) count: usize,
 }
 
 impl From<Evidence> for Observed {

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use starling_harness::shrink;
 
+use crate::plan::any::AnyPlan;
 use crate::plan::{Plan, Scenario, scenario};
 use crate::subject::Store;
 
@@ -42,14 +43,15 @@ impl Kind {
 
     /// The places in `plan` that may go. Each is a JSON pointer, and can go alone.
     pub fn parts(self, plan: &Plan) -> Vec<String> {
-        self.common().parts(&Store::default(), &plan.clone().into())
+        self.common().parts(&Store::default(), &AnyPlan::Cluster(plan.clone().into()))
     }
 
     /// `plan` without `parts`, which are in the order of [`parts`](Self::parts). `None`: that is no
     /// plan, or the same one.
     pub fn without(self, plan: &Plan, parts: &[String]) -> Option<Plan> {
-        let smaller = self.common().without(&Store::default(), &plan.clone().into(), parts);
-        smaller.map(|smaller| smaller.plan)
+        let plan = AnyPlan::Cluster(plan.clone().into());
+        let smaller = self.common().without(&Store::default(), &plan, parts)?;
+        smaller.cluster().map(|smaller| smaller.plan.clone())
     }
 
     const fn common(self) -> shrink::Kind {

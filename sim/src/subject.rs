@@ -3,14 +3,15 @@
 use starling_harness::cli::WRONG_BUILD;
 use starling_harness::page::Story;
 use starling_harness::report::{Report, Verdict};
-use starling_harness::subject::{Catalog, Keeping, Subject};
+use starling_harness::subject::{Catalog, Keeping, Search, Subject};
 use starling_harness::sweep::{Checks, Figures};
 
 use crate::page::{self, Record};
+use crate::plan::any::AnyPlan;
 use crate::plan::{self, Action, FaultKind, PlanError, SMALLEST, Scenario};
+use crate::{events, mutants, oracle, searches, shrink, sweep};
 #[cfg(madsim)]
-use crate::run;
-use crate::{events, mutants, oracle, shrink, sweep};
+use crate::{protocols, run};
 
 /// Starling's nodes.
 #[derive(Default)]
@@ -42,7 +43,7 @@ pub(crate) struct StoreFlags {
 }
 
 impl Subject for Store {
-    type Plan = Scenario;
+    type Plan = AnyPlan;
     type Flags = StoreFlags;
 
     fn catalog(&self) -> Catalog {
@@ -61,7 +62,7 @@ impl Subject for Store {
             faults: FaultKind::NAMES.into_iter().chain(later).collect(),
             events: events.into_iter().map(str::to_owned).collect(),
             required: Vec::new(),
-            lists: vec!["changes"],
+            lists: vec!["changes", "episodes"],
             mutants: mutants::all().collect(),
             easy: mutants::easy().map(|mutant| mutant.name).collect(),
             // Few seeds find it, and its report is short.
@@ -70,30 +71,44 @@ impl Subject for Store {
         }
     }
 
-    fn draw(&self, seed: u64) -> Scenario {
+    fn draw(&self, seed: u64) -> AnyPlan {
         if !self.is_mixed() {
-            return Scenario::draw(seed);
+            return AnyPlan::Cluster(Scenario::draw(seed));
         }
         let mut plan = plan::draw(seed);
         // The harness asks nodes of today's version alone, and follows changes of the ring so.
         // Nor may n1 restart before it was asked where keys live.
         plan.changes.clear();
         plan.founding = None;
-        plan.into()
+        AnyPlan::Cluster(plan.into())
     }
 
-    fn read(&self, text: &str) -> Result<Scenario, PlanError> {
-        Scenario::from_json(text)
+    fn searches(&self) -> &[Search<AnyPlan>] {
+        if self.is_mixed() { &[] } else { searches::ALL }
     }
 
-    fn run(&self, plan: &Scenario, keeping: Keeping) -> (Report, Vec<String>) {
+    fn read(&self, text: &str) -> Result<AnyPlan, PlanError> {
+        AnyPlan::from_json(text)
+    }
+
+    fn run(&self, plan: &AnyPlan, keeping: Keeping) -> (Report, Vec<String>) {
+        #[cfg(madsim)]
+        if let AnyPlan::Protocol(plan) = plan {
+            return protocols::run(plan, keeping);
+        }
+        let plan = plan.cluster().expect(WRONG_BUILD);
         match refusal(plan, Workload::Store) {
             Some(refusal) => (refusal, Vec::new()),
             None => self.run_keeping(plan, keeping),
         }
     }
 
-    fn story(&self, plan: &Scenario) -> Story {
+    fn story(&self, plan: &AnyPlan) -> Story {
+        #[cfg(madsim)]
+        if let AnyPlan::Protocol(plan) = plan {
+            return protocols::story(plan);
+        }
+        let plan = plan.cluster().expect(WRONG_BUILD);
         let (report, record) = match refusal(plan, Workload::Store) {
             Some(refusal) => (refusal, None),
             None => self.record(plan),
@@ -102,7 +117,8 @@ impl Subject for Store {
         page::story(plan, report, &record)
     }
 
-    fn adjust(&self, plan: &mut Scenario, flags: &StoreFlags) {
+    fn adjust(&self, plan: &mut AnyPlan, flags: &StoreFlags) {
+        let AnyPlan::Cluster(plan) = plan else { return };
         if flags.dense {
             *plan = Scenario::draw_dense(plan.seed);
         }
@@ -114,20 +130,27 @@ impl Subject for Store {
         }
     }
 
-    fn details(&self, plan: &Scenario) -> Vec<String> {
-        shrink::details(plan)
+    fn details(&self, plan: &AnyPlan) -> Vec<String> {
+        match plan {
+            AnyPlan::Cluster(plan) => shrink::details(plan),
+            AnyPlan::Protocol(plan) => {
+                (0..plan.rare.len()).map(|at| format!("/rare/{at}")).collect()
+            }
+        }
     }
 
-    fn fit(&self, larger: &Scenario, smaller: Scenario) -> Option<Scenario> {
-        shrink::fit(larger, smaller)
+    fn fit(&self, larger: &AnyPlan, smaller: AnyPlan) -> Option<AnyPlan> {
+        let AnyPlan::Cluster(smaller) = smaller else { return Some(smaller) };
+        shrink::fit(larger.cluster()?, smaller).map(AnyPlan::Cluster)
     }
 
     /// Keeps only the requests for the key that `failure` names.
-    fn focus(&self, plan: &Scenario, failure: &Report) -> Option<Scenario> {
+    fn focus(&self, plan: &AnyPlan, failure: &Report) -> Option<AnyPlan> {
         let first = failure.explanation.lines().next()?;
-        let mut focused = plan.clone();
+        let mut focused = plan.cluster()?.clone();
         focused.operations.retain(|op| first.contains(&format!("] key {}: ", op.key)));
-        (!focused.operations.is_empty() && focused.check().is_ok()).then_some(focused)
+        (!focused.operations.is_empty() && focused.check().is_ok())
+            .then_some(AnyPlan::Cluster(focused))
     }
 
     fn headlines(&self) -> &'static [(&'static str, &'static str)] {
@@ -214,5 +237,5 @@ impl Store {
 
 #[cfg(not(madsim))]
 pub(crate) fn noting_pairs(seed: u64) -> Report {
-    Store::default().run(&Scenario::draw(seed), Keeping::Nothing).0
+    Store::default().run(&AnyPlan::Cluster(Scenario::draw(seed)), Keeping::Nothing).0
 }

@@ -207,7 +207,7 @@ fn one_seed_misses_the_floors_and_the_summary_begins_with_three_invariants() {
     let missed = lines(&["--floors"], "FAILED");
     assert!(missed.iter().any(|line| line.contains("had no case")), "{missed:?}");
     let all = lines(&[], "");
-    let page = all.iter().skip_while(|line| !line.starts_with("eventual")).take(3);
+    let page = all.iter().skip_while(|line| !line.starts_with("eventual")).step_by(2).take(3);
     let titles: Vec<_> = page
         .map(|line| line.trim_end_matches("checked in 1 of 1 runs, violated in 0").trim())
         .collect();
@@ -232,4 +232,46 @@ fn short_plan(seed: u64) -> starling_sim::plan::Plan {
         }
     }
     plan
+}
+
+#[cfg(madsim)]
+#[test]
+fn a_sweep_runs_each_protocol_alone_first_and_keeps_its_digest() {
+    let all = text(&sim(&["sweep", "--seeds", "3..5"]).output().unwrap());
+    let main = text(&sim(&["sweep", "--seeds", "3..5", "--search", "main"]).output().unwrap());
+    for name in ["anti-entropy", "handoff", "gossip"] {
+        assert!(
+            all.contains(&format!("  {:<19} passed 2 of 2 runs", format!("{name} alone"))),
+            "{all}"
+        );
+    }
+    let digest = main.lines().find(|line| line.starts_with("digest")).unwrap();
+    assert!(all.contains(digest) && !main.contains("alone"), "{all}{main}");
+    assert!(all.contains("runs       2: all ok"), "{all}");
+    let unknown = sim(&["sweep", "--search", "paxos"]).output().unwrap();
+    assert_eq!(unknown.status.code(), Some(64));
+    assert!(text(&unknown).contains("use main, anti-entropy"), "{}", text(&unknown));
+}
+
+#[cfg(madsim)]
+#[test]
+fn a_failure_of_any_search_is_saved_and_replays() {
+    for (command, mutant, search) in [
+        ("sweep --seeds 1..50", "failed-hint-stays-in-flight", "handoff-"),
+        ("explore --fail-fast", "watcher-counts-for-ever", "small-"),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let run = |line: &str| {
+            let words: Vec<&str> = line.split(' ').collect();
+            let output = sim(&words).current_dir(&folder).output().unwrap();
+            assert!(matches!(output.status.code(), Some(1 | 2)), "{}", text(&output));
+            text(&output)
+        };
+        let found = run(&format!("{command} -j1 --mutant {mutant} --failures out"));
+        let first = found.lines().find_map(|line| line.strip_prefix("FAILED  ")).unwrap();
+        let (name, digest) = (first.split(' ').next().unwrap(), first.rsplit(' ').next().unwrap());
+        assert!(name.starts_with(search) && found.contains("[bounds/at-rest]"), "{found}");
+        assert!(run(&format!("replay out/{name}.json")).contains("so this is the same run"));
+        assert!(run(&format!("replay {name} --mutant {mutant}")).contains(digest));
+    }
 }

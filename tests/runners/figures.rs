@@ -204,11 +204,11 @@ const MEASUREMENTS: &[Measurement] = &[
         )],
     },
     Measurement {
-        command: "sim-fast sweep --seeds 1..201 -v",
+        command: "sim-fast sweep --search main --seeds 1..201 -v",
         figures: &[plain("`cargo sim-fast sweep`: seeds per second", SEEDS)],
     },
     Measurement {
-        command: "sim sweep --seeds 1..201 -v",
+        command: "sim sweep --search main --seeds 1..201 -v",
         figures: &[plain("`cargo sim sweep`: seeds per second", SEEDS)],
     },
 ];

@@ -230,6 +230,7 @@ fn usual() -> Vec<Step> {
         )
         .in_sim(),
         step("sweep", "200 more seeds", "sim sweep --seeds 25..225 --floors", Check::Shows),
+        step("explore", "a part of the small clusters", "sim explore --shard 1/7", Check::Shows),
         step(
             "shipped",
             "the program and its clients as guests",

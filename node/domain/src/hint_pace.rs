@@ -12,6 +12,10 @@
 //!         └──────────────────────▶   after a failure also: a pause of 100 ms, 200 ms, … 5 s
 //! ```
 //!
+//! The best time is forgotten after 10 to 20 s, since an owner may get slower for good. A queue
+//! that never drains would then pass for the best time, and grow again and again. So the window
+//! also halves when no answer was quick for 5 s.
+//!
 //! The window also halves when this node's own clients wait longer than usual
 //! ([`client_latency`](super::client_latency)).
 //!
@@ -31,6 +35,7 @@
 use std::time::Duration;
 
 use super::client_latency::Shortest;
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
 /// The best answer time of an owner is that of the last one to two of these spans.
@@ -96,6 +101,8 @@ pub struct Pacer {
     /// halve it again.
     halved_at: u64,
     best: Shortest,
+    /// Since when answers are not quick, although the window has not halved.
+    queued_since: Option<Instant>,
     /// Smoothed answer time in seconds; `None`: no answer since the window was halved.
     smoothed: Option<f64>,
     /// Failures in a row, at most one for each window.
@@ -124,6 +131,7 @@ impl Pacer {
             full_before: 0,
             halved_at: 0,
             best: Shortest::new(BEST_SPAN),
+            queued_since: None,
             smoothed: None,
             failures: 0,
             resume_at: None,
@@ -206,7 +214,10 @@ impl Pacer {
         let noise = self.limits.noise.as_secs_f64();
         let is_slow = smoothed > (2.0 * best).max(best + noise);
         let is_quick = smoothed <= (1.5 * best).max(best + noise / 2.0);
-        if is_slow {
+        self.queued_since = if is_quick { None } else { self.queued_since.or(Some(now)) };
+        let has_standing_queue = self.queued_since.is_some_and(|at| now.since(at) >= BEST_SPAN / 2)
+            && !mutant("standing-queue-passes-for-quick");
+        if is_slow || has_standing_queue {
             self.halve(1.0);
         } else if clients_slow {
             self.halve(f64::from(self.limits.slow_clients_window).min(self.window));
@@ -250,6 +261,7 @@ impl Pacer {
         self.window = (self.window / 2.0).max(least);
         self.halved_at = self.next;
         self.smoothed = None;
+        self.queued_since = None;
     }
 }
 

@@ -10,7 +10,7 @@
 //! | Which nodes keep a key? | [`key`], [`ring`] |
 //! | Which of two writes replaces the other? | [`causality`], [`object`], [`mint`] |
 //! | When is a request answered? | [`quorum`], [`listing`] |
-//! | What happens if a node is down? | [`hint_pace`], [`membership`] |
+//! | What happens if a node is down? | [`handoff`], [`hint_pace`], [`membership`] |
 //! | How do replicas become equal again? | [`anti_entropy`] |
 //! | When is a deleted key removed for good? | [`tombstones`] |
 //! | Who may do what? | [`access`] |
@@ -36,10 +36,13 @@ pub mod context_token;
 pub mod event;
 #[doc(hidden)]
 pub mod formats;
+pub mod handoff;
 pub mod hash;
 pub mod hint_pace;
 pub mod histogram;
 pub mod key;
+#[doc(hidden)]
+pub mod knob;
 pub mod listing;
 pub mod membership;
 pub mod mint;

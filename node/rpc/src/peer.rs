@@ -192,6 +192,12 @@ impl Peer {
         lock(&self.shared.channel).pending.waiting()
     }
 
+    /// Number of calls that hold a slot, although they have ended or are past their deadlines.
+    #[doc(hidden)]
+    pub fn overdue_calls(&self) -> usize {
+        lock(&self.shared.channel).pending.overdue(time::now())
+    }
+
     /// Sends `request`. It is encoded and queued before this returns, so requests leave in the
     /// order of the calls; the future waits for the reply. Dropping the future does not cancel the
     /// request.

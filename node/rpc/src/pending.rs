@@ -62,6 +62,13 @@ impl Pending {
         self.waiting
     }
 
+    /// Number of calls that still count, although they have ended or are past their deadlines.
+    pub(super) fn overdue(&self, now: Instant) -> usize {
+        let is_open =
+            |slot: &&Slot| matches!(slot.state, State::Waiting { deadline, .. } if deadline > now);
+        self.len().max(self.waiting) - self.slots.iter().filter(is_open).count()
+    }
+
     /// Adds a call whose request starts at `position`, and returns its number.
     pub(super) fn insert(&mut self, deadline: Instant, position: u64) -> u64 {
         let at = self.free.pop().unwrap_or(self.slots.len());

@@ -56,6 +56,18 @@ impl App {
         Problem::overloaded(Duration::from_secs(1))
     }
 
+    pub(crate) fn work_in_flight(&self) -> [(&'static str, usize); 4] {
+        [
+            ("requests of clients", self.in_flight()),
+            ("waiting requests", self.waiting.load(Ordering::Relaxed)),
+            (
+                "reads of waiting requests",
+                WAITING_READS_MAX - self.waiting_reads.available_permits(),
+            ),
+            ("queues of contenders", self.contenders.keys()),
+        ]
+    }
+
     /// Number of requests for keys that are under way.
     pub fn in_flight(&self) -> usize {
         self.in_flight.load(Ordering::Relaxed)

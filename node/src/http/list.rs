@@ -24,6 +24,7 @@ use super::query::{self, Keys, PAGE_MAX, PageWanted, page_token};
 use super::{App, kv, prefer};
 use crate::domain::access::rights::Right;
 use crate::domain::key::Key;
+use crate::domain::knob;
 use crate::domain::listing::Listing;
 use crate::domain::listing::bucket::Cursor;
 use crate::domain::quorum::{Level, ReadAnswer};
@@ -76,7 +77,8 @@ pub(super) async fn answer(
         }
         Keys::All(from) => {
             let listed = async {
-                let (start, sizes) = ((&*bucket, &*filter, from), (limit, PAGE_BYTES));
+                let (start, sizes) =
+                    ((&*bucket, &*filter, from), (limit, knob::LISTING_BYTES.or(PAGE_BYTES)));
                 let (finding, level) = app.coordinator.finding(&bucket, head, parameters.level);
                 let mut page =
                     app.coordinator.list_prefix(finding, start, sizes, (level, counted)).await?;
@@ -105,7 +107,7 @@ async fn list_tag(
     let mut next = None;
     for _ in 0..ROUNDS {
         listing.entries = items.limit.saturating_sub(items.count).min(PAGE_MAX) as u32;
-        listing.bytes = PAGE_BYTES.saturating_sub(items.json.len()) as u32;
+        listing.bytes = knob::LISTING_BYTES.or(PAGE_BYTES).saturating_sub(items.json.len()) as u32;
         let (finding, level) = app.coordinator.finding(listing.prefix.bucket(), head, level);
         let mut merged = app.coordinator.list_tag(finding, &listing, (level, counted)).await?;
         let cut = app.coordinator.confirm_registers(head, &mut merged.entries).await?;
@@ -116,7 +118,10 @@ async fn list_tag(
         let goes_on = items.count > 0 || !mutant("listing-ends-at-deleted-keys");
         next = merged.through.filter(|_| goes_on);
         match &next {
-            Some(last) if items.count < items.limit && items.json.len() < PAGE_BYTES => {
+            Some(last)
+                if items.count < items.limit
+                    && items.json.len() < knob::LISTING_BYTES.or(PAGE_BYTES) =>
+            {
                 listing = listing.behind(last.clone());
             }
             Some(_) | None => break,

@@ -10,6 +10,8 @@
 //! durably and it has not grown since. A crash before that delivers it again, which changes nothing
 //! there.
 //!
+//! [`domain::handoff`](crate::domain::handoff) makes all these decisions.
+//!
 //! A hint that a home replica keeps for itself goes to its own copy.
 //!
 //! Some hints do not go to their owner:
@@ -27,12 +29,9 @@
 //! Source: DeCandia et al., "Dynamo" (2007), 4.6.
 
 mod delivery;
-mod route;
-mod session;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
@@ -41,7 +40,7 @@ use super::metrics::Metrics;
 use super::replica::Replica;
 use super::worker::{self, Tasks, Worker, listed};
 use crate::domain::event;
-use crate::domain::hint_pace::{Limits, Pacer};
+use crate::domain::handoff::Progress;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
@@ -49,7 +48,10 @@ use crate::domain::ring::{DatacenterId, RingNumber};
 use crate::rpc::Peer;
 use crate::runtime::time;
 use crate::storage::Ticket;
-use delivery::Delivery;
+use delivery::Task;
+
+#[doc(inline)]
+pub use crate::domain::handoff::{Options, State};
 
 /// Membership as hand-off needs it.
 pub trait Owners: Send + Sync + 'static {
@@ -114,47 +116,6 @@ pub enum Home {
     },
 }
 
-/// Limits of hand-off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Options {
-    /// Owners that get hints at the same time. The others wait for their turn.
-    pub owners_max: usize,
-    /// Bytes of objects in flight to all owners. One hint may always be in flight.
-    pub in_flight_bytes_max: usize,
-    /// A hint that did not grow for this long is old.
-    pub max_age: Duration,
-    /// Time for an owner's ack.
-    pub ack_timeout: Duration,
-    /// Time between two checks of all owners, if no change is known.
-    pub check_interval: Duration,
-    /// Time after which a member that is not in the ring counts as gone.
-    pub absent_for: Duration,
-    /// Limits for each owner.
-    pub pace: Limits,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            owners_max: 2,
-            in_flight_bytes_max: 1 << 20,
-            max_age: Duration::from_secs(3 * 3600),
-            ack_timeout: Duration::from_secs(5),
-            check_interval: Duration::from_secs(1),
-            absent_for: Duration::from_secs(5),
-            pace: Limits::default(),
-        }
-    }
-}
-
-impl Options {
-    /// Hints that last grew at this time or before are old. Both times are by the engine's
-    /// [clock of hints](crate::storage::Engine::hint_now_ms).
-    fn old_since_ms(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(u64::try_from(self.max_age.as_millis()).unwrap_or(u64::MAX))
-    }
-}
-
 /// The hints for one owner, for people.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OwnerStats {
@@ -174,37 +135,6 @@ pub struct OwnerStats {
     pub drain_s: Option<f64>,
     /// What becomes of them now.
     pub state: State,
-}
-
-/// What becomes of an owner's hints now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// Their owner is away.
-    Waiting,
-    /// Other owners get theirs first.
-    Queued,
-    /// They go to their owner.
-    Delivering,
-    /// They go to the home replicas that their keys have now.
-    Redirecting,
-    /// They are old, and go to the other home replicas.
-    Expiring,
-    /// The owner refused one or did not answer. Hand-off tries again soon.
-    Paused,
-}
-
-impl State {
-    /// Its name in JSON.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Waiting => "waiting",
-            Self::Queued => "queued",
-            Self::Delivering => "delivering",
-            Self::Redirecting => "redirecting",
-            Self::Expiring => "expiring",
-            Self::Paused => "paused",
-        }
-    }
 }
 
 /// Keeps `object` for `owner`, and counts it. The ticket resolves once it is durable here.
@@ -264,14 +194,6 @@ impl Shared {
     }
 }
 
-/// What the task last did for one owner.
-#[derive(Clone, Debug)]
-struct Progress {
-    state: State,
-    delivered: u64,
-    pacer: Pacer,
-}
-
 impl Handoff {
     /// Starts to deliver the hints that `replica` keeps.
     ///
@@ -287,7 +209,7 @@ impl Handoff {
         assert!(options.owners_max > 0, "without owners nothing is delivered");
         let shared = Arc::new(Shared { replica, progress: Mutex::default() });
         let tasks = Tasks::default();
-        tasks.spawn(Delivery::new(shared.clone(), owners, metrics, governor, options).run());
+        tasks.spawn(Task::new(shared.clone(), owners, metrics, governor, options).run());
         Self { shared, tasks }
     }
 

@@ -24,6 +24,7 @@ use super::cluster::View;
 use super::coordinator::Coordinator;
 use super::worker::{Progress, Status, Tasks, Worker, absent_members};
 use crate::domain::event;
+use crate::domain::knob;
 use crate::domain::quorum::Slots;
 use crate::domain::recovery::Duty;
 use crate::domain::register::tally::{is_recovered, majorities};
@@ -154,7 +155,7 @@ impl Recovery {
     /// Copies `replicas` from `node`. Returns those for which that has worked.
     async fn copy(&self, view: &View, node: NodeIndex, replicas: &[(u32, ReplicaId)]) -> Vec<Help> {
         let mut helps = Vec::new();
-        for batch in replicas.chunks(BATCH) {
+        for batch in replicas.chunks(knob::PARTITIONS.or(BATCH)) {
             let request = GetStanding { replicas: batch.to_vec() };
             let standings = || calls::call_member(view, node, 0, RESPOND_WITHIN, &request);
             let Ok(before) = standings().await else { break };

@@ -45,6 +45,7 @@ use crate::domain::catalog::Catalog;
 use crate::domain::causality::{Actor, CausalContext, Dot, NodeId};
 use crate::domain::event;
 use crate::domain::key::{Key, Token};
+use crate::domain::knob;
 use crate::domain::mint::Minter;
 use crate::domain::object::{Content, Object};
 use crate::domain::policy::{Policies, Policy};
@@ -289,7 +290,7 @@ impl Replica {
 
     async fn lock(&self, key: &Key) -> tokio::sync::MutexGuard<'_, u64> {
         // The low bits of the token: the high bits choose the partition, so neighbours differ here.
-        let at = key.token().0 as usize % KEY_LOCKS;
+        let at = key.token().0 as usize % knob::KEY_LOCKS.or(KEY_LOCKS);
         self.locks[at].lock().await
     }
 

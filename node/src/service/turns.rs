@@ -33,6 +33,11 @@ impl<T> Turns<T> {
         Place { turns: self, key, turn: queue.turn.clone() }
     }
 
+    /// The number of keys that have a queue.
+    pub(crate) fn keys(&self) -> usize {
+        self.queues().len()
+    }
+
     fn queues(&self) -> MutexGuard<'_, BTreeMap<Key, Queue<T>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

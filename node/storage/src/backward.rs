@@ -17,6 +17,7 @@ use super::Engine;
 use super::error::ReadError;
 use super::tree::version::View;
 use starling_domain::key::Key;
+use starling_domain::knob;
 use starling_domain::object::Object;
 
 /// Entries of a memtable that a window has at most.
@@ -43,7 +44,7 @@ impl Engine {
             let mut window = Vec::new();
             let mut low = begin.clone().map_or_else(|| from.clone(), Bound::Included);
             loop {
-                let step = self.scan(low, to.clone(), STEP_BYTES).await?;
+                let step = self.scan(low, to.clone(), knob::PAGE_BYTES.or(STEP_BYTES)).await?;
                 let Some((last, _)) = step.last() else { break };
                 low = Bound::Excluded(last.clone());
                 window.extend(step);
@@ -65,7 +66,7 @@ impl Engine {
     /// Where the last window before `to` begins; `None`: at `from`.
     fn window(&self, from: &Bound<Key>, to: &Bound<Key>) -> Result<Option<Key>, ReadError> {
         let range = (from.as_ref(), to.as_ref());
-        let memory = self.shared.tree.begin_of_last(range, MEMORY_WINDOW);
+        let memory = self.shared.tree.begin_of_last(range, knob::STEP_ENTRIES.or(MEMORY_WINDOW));
         let (memory, view) = memory.ok_or(ReadError::Closed)?;
         let begin = memory.into_iter().chain(beneath(&view, from, to)).max();
         Ok(begin.filter(|begin| match from {
@@ -79,7 +80,11 @@ impl Engine {
 fn beneath(view: &View, from: &Bound<Key>, to: &Bound<Key>) -> Vec<Key> {
     let mut begins = Vec::new();
     for sealed in &view.sealed {
-        begins.extend(sealed.memtable.begin_of_last((from.as_ref(), to.as_ref()), MEMORY_WINDOW));
+        begins.extend(
+            sealed
+                .memtable
+                .begin_of_last((from.as_ref(), to.as_ref()), knob::STEP_ENTRIES.or(MEMORY_WINDOW)),
+        );
     }
     let levels = view.version.levels.iter();
     // Tables of the first level overlap; in the others the last one before the end is enough.

@@ -48,6 +48,7 @@ use super::table::{Origin, Spec, TableError, TableId, TableWriter, table_number,
 use super::tree::version::{Sealed, View};
 use starling_domain::causality::NodeId;
 use starling_domain::event;
+use starling_domain::knob;
 use starling_runtime::{fs, task};
 
 /// The folder of snapshots in a data folder.
@@ -290,7 +291,7 @@ async fn write_table(
     loop {
         let mut page = Vec::with_capacity(STEP);
         let range = (from.as_ref(), std::ops::Bound::Unbounded);
-        sealed.memtable.page(range, STEP, u64::MAX, &mut page);
+        sealed.memtable.page(range, knob::STEP_ENTRIES.or(STEP), u64::MAX, &mut page);
         let Some((last, _)) = page.last() else { break };
         from = std::ops::Bound::Excluded(last.clone());
         for (key, object) in &page {
@@ -336,7 +337,11 @@ async fn write_log(
     for owner in engine.hint_owners() {
         let mut after = None;
         loop {
-            let page = engine.hints_of(&owner.owner, after.as_ref(), HINT_BATCH_BYTES);
+            let page = engine.hints_of(
+                &owner.owner,
+                after.as_ref(),
+                knob::PAGE_BYTES.or(HINT_BATCH_BYTES),
+            );
             let Some(last) = page.last() else { break };
             after = Some(last.key.clone());
             number += 1;

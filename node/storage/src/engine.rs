@@ -32,6 +32,7 @@ use super::verified::salvage::salvage;
 use super::watermarks::Watermarks;
 use super::{Options, compaction, reserve};
 use starling_domain::key::Key;
+use starling_domain::knob;
 use starling_domain::object::Object;
 use starling_domain::recovery::Evidence;
 use starling_runtime::fs::{self, FileLock};
@@ -380,7 +381,8 @@ impl Engine {
         loop {
             let (reading, known) = (self.shared.witness.begin_read(), page.entries.len());
             let range = (from.as_ref(), to.as_ref());
-            let memory = self.shared.tree.page(range, SCAN_STEP, page.left as u64);
+            let memory =
+                self.shared.tree.page(range, knob::STEP_ENTRIES.or(SCAN_STEP), page.left as u64);
             let MemoryPage { entries, view, more } = memory.ok_or(ReadError::Closed)?;
             // As far as the memtable was copied; what lies beneath is merged up to there.
             let last = entries.last().map(|(key, _)| key.clone()).filter(|_| more);

@@ -17,6 +17,7 @@ use super::verified::ranges::TokenRange;
 use super::verified::written_since::THIS_COPY;
 use super::{Engine, OpenError};
 use starling_domain::event;
+use starling_domain::knob;
 use starling_domain::recovery::{DirectoryState, Evidence};
 use starling_runtime::{fs, mutant};
 
@@ -140,7 +141,8 @@ impl Engine {
         for owner in members.into_iter().chain([THIS_COPY]) {
             let mut after = None;
             loop {
-                let mut page = self.hints_of(owner, after.as_ref(), PAGE_BYTES);
+                let mut page =
+                    self.hints_of(owner, after.as_ref(), knob::PAGE_BYTES.or(PAGE_BYTES));
                 let Some(last) = page.last() else { break };
                 after = Some(last.key.clone());
                 page.retain(|hint| hint.since_ms <= through_ms);

@@ -15,6 +15,7 @@ use std::sync::{MutexGuard, PoisonError};
 use super::small::Kind;
 use super::{Engine, OpenError, WriteError};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
+use starling_domain::knob;
 
 const FILE: &str = "registers";
 const TEMP: &str = "registers.tmp";
@@ -82,7 +83,7 @@ impl Engine {
         let (mut registers, mut unopposed) = (BTreeSet::new(), expected.clone());
         let mut from = Bound::Unbounded;
         loop {
-            let page = self.scan(from, Bound::Unbounded, PAGE_BYTES).await;
+            let page = self.scan(from, Bound::Unbounded, knob::PAGE_BYTES.or(PAGE_BYTES)).await;
             let page = page.map_err(io::Error::other);
             let page = page.map_err(OpenError::disk("read the buckets of", &self.folder))?;
             for (key, object) in page.iter().filter(|(_, object)| !object.context().is_empty()) {

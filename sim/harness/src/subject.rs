@@ -36,6 +36,12 @@ pub trait Subject: Sync {
         self.draw(seed)
     }
 
+    /// Its further ways to turn seeds into plans.
+    #[doc(hidden)]
+    fn searches(&self) -> &[Search<Self::Plan>] {
+        &[]
+    }
+
     /// Reads a plan file and checks that it can run.
     ///
     /// # Errors
@@ -128,6 +134,30 @@ pub trait Subject: Sync {
     /// A sentence for each check that checked too few of its cases. `None`: it has no floors.
     fn missed_floors(&self, _checks: &Checks) -> Option<Vec<String>> {
         None
+    }
+}
+
+/// A way to turn seeds into plans beside [`Subject::draw`], with runs of another size.
+#[doc(hidden)]
+pub struct Search<P> {
+    /// Its name for `--search`.
+    pub name: &'static str,
+    /// The [title](Subject::headlines) under which a sweep reports it.
+    pub headline: &'static str,
+    /// A sweep first runs up to so many of its seeds in this search.
+    pub in_sweep: u64,
+    /// `explore` runs so many, if the subject has no trial.
+    pub in_explore: u64,
+    /// The number of its seeds that `mutants` tries for each one of the main search.
+    pub per_main_seed: u64,
+    /// The plan of a seed.
+    pub draw: fn(u64) -> P,
+}
+
+impl<P> Search<P> {
+    /// The name of the run of `seed`, which commands take in place of a seed.
+    pub(crate) fn run_name(&self, seed: u64) -> String {
+        format!("{}-{seed}", self.name)
     }
 }
 

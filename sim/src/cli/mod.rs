@@ -41,7 +41,7 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
-    Common(Commands<StoreFlags>),
+    Common(Box<Commands<StoreFlags>>),
     /// Runs many seeds, and prints the pairs of events that never coincided on a node.
     Coverage(CoverageArguments),
     /// Crashes the storage engine at every point of short runs, and opens what is left.

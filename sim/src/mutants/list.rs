@@ -62,6 +62,7 @@ const STORAGE: &[Bug] = &[
     ("compaction-drops-removals-early", "a removed key returns from a deeper level"),
     ("replay-skips-removals", "a removed key returns after a restart"),
     ("read-past-damage-counts", "the stale copy under a damaged block counts as verified"),
+    ("scan-reads-one-page-of-a-memtable", "a scan takes a full page of a memtable for its last"),
 ];
 
 const REPLICATION: &[Bug] = &[
@@ -103,6 +104,7 @@ const REPLICATION: &[Bug] = &[
         "disconnect-drops-pending-copies",
         "a write stops being replicated when its client disconnects",
     ),
+    ("copy-is-acked-unstored", "a replica acks an object with many siblings without storing it"),
     ("no-read-repair", "reads repair nothing"),
     ("copy-overwrites", "a replica overwrites its object instead of merging"),
     ("merge-takes-another-lock", "a merge and a write of one key do not exclude each other"),
@@ -195,6 +197,9 @@ const HINTS: &[Bug] = &[
     ("one-ack-ends-a-hint", "a hint for several nodes is dropped once the first one has it"),
     ("restart-forgets-hints", "a restart drops all hints"),
     ("restart-brings-hints-back", "a restart brings delivered hints back"),
+    ("failed-hint-stays-in-flight", "the bytes of a hint that has failed still count as in flight"),
+    ("standing-queue-passes-for-quick", "over minutes, ever more hints queue at a slow owner"),
+    ("backlog-is-not-spread", "an owner that is back gets all its hints at once"),
 ];
 
 const ANTI_ENTROPY: &[Bug] = &[
@@ -233,6 +238,10 @@ const ANTI_ENTROPY: &[Bug] = &[
         "a datacenter that lost all disks does not wait for another one before it answers",
     ),
     ("copy-is-verified-before-its-sync", "a copy is verified before its repairs are durable"),
+    (
+        "cut-key-list-ends-its-leaf",
+        "an exchange skips the keys of a leaf that did not fit one message",
+    ),
 ];
 
 const TOMBSTONES: &[Bug] = &[
@@ -417,6 +426,7 @@ const LIVENESS: &[Bug] = &[
     ("unused-turn-is-not-passed-on", "waiters stay asleep if the first does not take the lock"),
     ("key-is-locked-until-its-sync", "the writes of a hot key share no sync"),
     ("long-queue-is-proposed-one-by-one", "the writes of a hot register share no proposal"),
+    ("watcher-counts-for-ever", "a watcher that has left is still counted"),
 ];
 
 const SECURITY: &[Bug] = &[

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::Violation;
 use super::story::seconds;
 use crate::history::Sample;
-use crate::observed::Observed;
+use crate::observed::{Leftover, Observed};
 use crate::oracle::{Check, Ledger};
 
 /// Each sample of a gauge is within its limit.
@@ -17,7 +17,20 @@ use crate::oracle::{Check, Ledger};
 /// Gauges are sampled once a second, so a shorter peak is missed.
 const BOUNDS: Check = Check::safety(12, "bounds");
 
+/// Within 30 s of the last request, each count of work in flight is zero at some moment.
+///
+/// So a leak shows long before it reaches a limit.
+const AT_REST: Check = Check::liveness(12, "at-rest");
+
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+    found.count_many(AT_REST, None, evidence.leftovers.len() as u64);
+    for Leftover { node, what, count } in evidence.leftovers.iter().filter(|one| one.count > 0) {
+        let explanation = format!("at rest, {node} still counts {count} {what}.");
+        found.report(
+            AT_REST,
+            Violation { point: 12, key: None, ops: Vec::new(), explanation, story: Vec::new() },
+        );
+    }
     found.count_many(BOUNDS, None, evidence.samples.len() as u64);
     let mut over: BTreeMap<_, Vec<&Sample>> = BTreeMap::new();
     for sample in evidence.samples.iter().filter(|s| s.value > s.bound) {

@@ -22,6 +22,7 @@ mod renewals;
 mod requests;
 mod restore;
 mod ring;
+pub(super) mod small;
 mod triggers;
 
 use starling_harness::plan as common;
@@ -114,6 +115,7 @@ const FEATURES: &[Feature] = features! {
      25 Setup     false cluster::slow_wan,
      40 Setup     true  cluster::founding,
     100 Incidents false incidents::clean_setup,
+    100 Setup     true  cluster::fit_knobs,
     100 Setup     true  requests::clients,
     100 Setup     true  requests::operations,
      10 Setup     true  requests::fresh_keys,

@@ -114,6 +114,12 @@ pub(crate) struct Registers {
     /// One more client exports and imports the keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bulk: Option<Bulk>,
+    /// The share of the writes that have a TTL; `None`: 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ttl_percent: Option<u8>,
+    /// When the clients begin and end; `None`: with the faults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) during_ms: Option<[u64; 2]>,
 }
 
 /// The client that exports and imports registers.

@@ -20,6 +20,7 @@ pub use crate::machine::{ClientNo, Machine, NodeNo};
 
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 pub(crate) mod access;
+pub(crate) mod any;
 mod batches;
 mod common;
 pub(crate) mod contract;
@@ -31,6 +32,7 @@ pub(crate) mod incidents;
 mod json;
 mod operation;
 pub(crate) mod outage;
+pub(crate) mod protocol;
 pub(crate) mod restore;
 mod ring;
 pub(crate) mod scenario;
@@ -41,6 +43,7 @@ use serde::{Deserialize, Serialize};
 use starling::domain::key::Key;
 
 pub(crate) use draw::scenario_for;
+pub(crate) use draw::small::SMALL_SEEDS;
 pub use draw::{SMALLEST, draw, draw_for};
 pub use fault::{At, Damage, Fault, FaultKind, Kept, Moment, Trigger};
 pub use operation::{Action, Context, Level, Operation};

@@ -55,6 +55,7 @@ mod probes;
 mod processes;
 mod recorder;
 mod registers;
+mod rest;
 mod ring;
 mod samples;
 mod steps;

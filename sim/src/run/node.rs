@@ -1,5 +1,6 @@
 //! Runs Starling's own node on a machine of the run.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -305,9 +306,13 @@ async fn answer(node: &Node, question: Question) {
             answer.send((owners.map(placed).collect(), voters.collect())).ok();
         }
         Question::HintsLeft(answer) => {
-            let held = node.storage().hint_owners();
-            let rows = held.iter().map(|row| (owner(node, &row.owner), row.count));
-            answer.send(rows.collect()).ok();
+            answer.send(hints_left(node)).ok();
+        }
+        Question::ClusterId(answer) => {
+            answer.send(node.app().gossip.cluster_id().map(|id| id.0)).ok();
+        }
+        Question::InFlight(answer) => {
+            answer.send(node.work_in_flight()).ok();
         }
         Question::Gauges(answer) => {
             film::add(node);
@@ -344,6 +349,27 @@ async fn plant(node: &Node, key: &Key, owner: Option<NodeNo>) {
     if let Ok(minted) = minted {
         minted.ticket.durable().await.ok();
     }
+}
+
+/// The number of hints for each owner. It reads the hints themselves, since the engine's counts
+/// are also what the node delivers by.
+fn hints_left(node: &Node) -> Vec<(NodeNo, u64)> {
+    let (engine, view) = (node.storage(), node.view());
+    let mut names: BTreeSet<String> =
+        engine.hint_owners().iter().map(|row| row.owner.to_string()).collect();
+    for member in view.ring().members() {
+        names.extend([member.name.clone(), format!("@{}", member.datacenter)]);
+    }
+    let mut rows = Vec::new();
+    for name in names {
+        let (mut count, mut page) = (0, engine.hints_of(&name, None, usize::MAX));
+        while let Some(last) = page.last() {
+            count += page.len() as u64;
+            page = engine.hints_of(&name, Some(&last.key), usize::MAX);
+        }
+        rows.extend((count > 0).then(|| (owner(node, &name), count)));
+    }
+    rows
 }
 
 /// The node that hints are for. Those for a whole datacenter are for the first node there.

@@ -80,14 +80,16 @@ impl Workload {
             let gone = change.remove.iter().chain(&change.lost);
             self.seen.removed.extend(gone.map(|node| (*node, at_ns)));
         }
-        let end_ns = start_ns + all.length.faults_ms * 1_000_000;
+        let during_ms = self.plan.during_ms.unwrap_or([0, u64::MAX]);
+        let [from_ns, end_ns] =
+            during_ms.map(|ms| start_ns + ms.min(all.length.faults_ms) * 1_000_000);
         for number in 1..=self.plan.clients {
             let (machine, client) = self.client(number);
-            self.running.push(start(machine, client.race(end_ns)));
+            self.running.push(start(machine, client.race(from_ns, end_ns)));
         }
         if self.plan.bulk.is_some() {
             let (machine, client) = self.client(self.plan.clients + 3);
-            self.transferring = Some(start(machine, client.transfer(end_ns)));
+            self.transferring = Some(start(machine, client.transfer(from_ns, end_ns)));
         }
     }
 

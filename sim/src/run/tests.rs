@@ -101,6 +101,8 @@ async fn answer_questions(
             | Question::Owners(_)
             | Question::View(_)
             | Question::HintsLeft(_)
+            | Question::ClusterId(_)
+            | Question::InFlight(_)
             | Question::Trees(_)
             | Question::Plant(..)
             | Question::LiftHintLimit

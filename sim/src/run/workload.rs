@@ -15,13 +15,14 @@ use super::recorder::Recorder;
 use super::ring::Changes;
 use super::{
     Driven, buckets, budget, client, core, crowd, extras, film, outsiders, policies, registers,
+    rest,
 };
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
-use crate::observed::Observed;
 use crate::observed::contract::Terms;
 use crate::observed::core::Core;
+use crate::observed::{Leftover, Observed};
 
 use crate::observed::operator::BucketProbe;
 use crate::plan::Scenario;
@@ -44,6 +45,7 @@ pub(super) struct Workload {
     core: Option<Core>,
     crowd: Vec<crate::observed::crowd::Request>,
     healed: Healed,
+    leftovers: Vec<Leftover>,
     rings: Vec<Ring>,
     buckets: Option<BucketProbe>,
     registers: Option<registers::Workload>,
@@ -76,6 +78,7 @@ impl Workload {
             core: None,
             crowd: Vec::new(),
             healed: Healed::default(),
+            leftovers: Vec::new(),
             buckets: None,
             registers: None,
             policies: None,
@@ -147,6 +150,7 @@ impl run::Workload for Workload {
         let Self { plan, cluster, recorder, abilities, changes, .. } = self;
         let mut stuck = std::mem::take(&mut self.unfinished);
         cluster.upgrade().await;
+        self.faults.clear_strangers().await;
         stuck.extend(self.late.take());
         let healing = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck);
         self.healed = match &mut self.core {
@@ -165,6 +169,9 @@ impl run::Workload for Workload {
         }
         if let Some(policies) = self.policies.as_mut().filter(|_| stuck.is_empty()) {
             policies.finish().await;
+        }
+        if stuck.is_empty() && abilities.tells_steps {
+            self.leftovers = rest::leftovers(cluster).await;
         }
         stuck
     }
@@ -185,6 +192,7 @@ impl run::Workload for Workload {
             terms,
             core,
             crowd,
+            leftovers,
             ..
         } = self;
         let evidence = Evidence {
@@ -204,6 +212,7 @@ impl run::Workload for Workload {
         evidence.terms = terms;
         evidence.core = core;
         evidence.crowd = crowd;
+        evidence.leftovers = leftovers;
         evidence.operator.buckets = buckets;
         evidence.registers = registers.map(registers::Workload::evidence).unwrap_or_default();
         evidence.policies = policies.map(policies::Workload::evidence).unwrap_or_default();

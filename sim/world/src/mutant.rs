@@ -20,6 +20,8 @@ enum Mode {
     Noting,
     /// These are on.
     On(&'static [&'static str]),
+    /// The same for code that runs without a world. Those that it comes to are noted.
+    OnWithoutWorld(&'static [&'static str]),
 }
 
 thread_local! {
@@ -31,7 +33,17 @@ thread_local! {
 /// Switches on the mutant `name` until the run ends. For the harness, before it starts a node.
 /// Commas separate several names, and one name may have commas too.
 pub fn switch_on(name: &'static str) {
-    MODE.set(Mode::On(name.split(',').chain([name]).collect::<Vec<_>>().leak()));
+    MODE.set(Mode::On(names_in(name)));
+}
+
+/// Like [`switch_on`], for all code on this thread, which has no world.
+#[doc(hidden)]
+pub fn switch_on_without_world(name: &'static str) {
+    MODE.set(Mode::OnWithoutWorld(names_in(name)));
+}
+
+fn names_in(list: &'static str) -> &'static [&'static str] {
+    list.split(',').chain([list]).collect::<Vec<_>>().leak()
 }
 
 /// Notes from now on which mutants the run comes to. For the harness.
@@ -53,7 +65,11 @@ pub fn mutant(name: &'static str) -> bool {
             NOTED.with_borrow_mut(|noted| noted.insert(name));
             return false;
         }
-        Mode::On(on) if !on.contains(&name) => return false,
+        Mode::On(on) | Mode::OnWithoutWorld(on) if !on.contains(&name) => return false,
+        Mode::OnWithoutWorld(_) => {
+            NOTED.with_borrow_mut(|noted| noted.insert(name));
+            return true;
+        }
         Mode::On(_) => {}
     }
     let reached = world::try_with(|w| {

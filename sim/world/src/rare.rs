@@ -15,11 +15,26 @@ thread_local! {
     /// Those that this run has switched on, each with its generator. Each run has a thread of its
     /// own, so this ends with the run.
     static ON: RefCell<BTreeMap<&'static str, Rng>> = const { RefCell::new(BTreeMap::new()) };
+    /// The same as knobs. A reseed does not change them.
+    static KNOBS: RefCell<Vec<Knob>> = const { RefCell::new(Vec::new()) };
+}
+
+struct Knob {
+    name: &'static str,
+    number: u32,
+    is_used: bool,
 }
 
 /// Switches on the path `name` until the run ends. For the harness, before it starts a node.
 pub fn switch_on(name: &'static str) {
-    let seed = world::with(|w| w.seed);
+    switch_on_without_world(name, world::with(|w| w.seed));
+}
+
+/// Like [`switch_on`], on a thread that has no world. Only knobs work there.
+#[doc(hidden)]
+pub fn switch_on_without_world(name: &'static str, seed: u64) {
+    let number = rng::stream(seed, name, &[]).random();
+    KNOBS.with_borrow_mut(|knobs| knobs.push(Knob { name, number, is_used: false }));
     ON.with_borrow_mut(|on| on.insert(name, rng::stream(seed, name, &[])));
 }
 
@@ -41,6 +56,19 @@ pub async fn pause(name: &'static str) {
         let most_us = 1 << (number % 16);
         time::sleep(Duration::from_micros(most_us)).await;
     }
+}
+
+/// A random number that is the same throughout a run, if the run has switched `name` on.
+#[doc(hidden)]
+pub fn knob(name: &'static str) -> Option<u32> {
+    let (number, was_used) = KNOBS.with_borrow_mut(|knobs| {
+        let knob = knobs.iter_mut().find(|knob| knob.name == name)?;
+        Some((knob.number, std::mem::replace(&mut knob.is_used, true)))
+    })?;
+    if !was_used {
+        crate::event::note(name, 0, 0);
+    }
+    Some(number)
 }
 
 /// A random number if the path is taken.

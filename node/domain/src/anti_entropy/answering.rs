@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::message::{HASHES_MAX, KEYS_MAX, KeysAnswer, OBJECTS_BYTES, Root, Verdict};
 use super::tree::{LEVEL_STEP, Tree};
 use crate::key::Key;
+use crate::knob;
 use crate::object::Object;
 
 /// A key that this replica holds.
@@ -84,7 +85,9 @@ pub fn keys(
                 answer.unlisted.push((key.clone(), object.clone()));
             }
         }
-        if bytes >= OBJECTS_BYTES || answer.unlisted.len() >= KEYS_MAX {
+        if bytes >= knob::EXCHANGE_BYTES.or(OBJECTS_BYTES)
+            || answer.unlisted.len() >= knob::EXCHANGE_KEYS.or(KEYS_MAX)
+        {
             answer.stopped_at = Some(key.clone());
             return answer;
         }

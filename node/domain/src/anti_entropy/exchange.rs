@@ -35,6 +35,7 @@ use super::message::{
 };
 use super::tree::{LEVEL_STEP, Tree};
 use crate::key::Key;
+use crate::knob;
 use crate::object::Object;
 use crate::object::renewal::mentions_renewals;
 use starling_runtime::mutant;
@@ -200,7 +201,7 @@ impl Exchange {
         match &mut self.stage {
             Stage::Nodes { level, differ, asked } => {
                 let to = (*level + LEVEL_STEP).min(self.depth);
-                let most = HASHES_MAX >> (to - *level);
+                let most = knob::EXCHANGE_HASHES.or(HASHES_MAX) >> (to - *level);
                 *asked = differ.drain(..most.min(differ.len())).collect();
                 let ask = Ask::Nodes {
                     partition: self.partition,
@@ -225,7 +226,8 @@ impl Exchange {
                 if self.spans.is_empty() {
                     return Step::Done;
                 }
-                let spans = self.spans.iter().take(SPANS_MAX).copied().collect();
+                let spans =
+                    self.spans.iter().take(knob::EXCHANGE_KEYS.or(SPANS_MAX)).copied().collect();
                 let after = self.after.clone();
                 let region = Region { level: self.depth, spans, after, through: None };
                 self.stage = Stage::Listing(region.clone());
@@ -373,7 +375,7 @@ impl Exchange {
         let node = reached.as_ref().map(|key| range.node_of(key.token(), region.level));
         let done = |span: &(u32, u32)| match node {
             None => region.spans.contains(span),
-            Some(node) => span.1 < node,
+            Some(node) => span.1 < node || span.1 == node && mutant("cut-key-list-ends-its-leaf"),
         };
         while self.spans.front().is_some_and(done) {
             self.spans.pop_front();
@@ -388,14 +390,15 @@ impl Exchange {
         }
         let mut put = Vec::new();
         let mut bytes = 0;
-        while bytes < OBJECTS_BYTES
+        while bytes < knob::EXCHANGE_BYTES.or(OBJECTS_BYTES)
             && let Some((key, object)) = self.put.pop_front()
         {
             bytes += key.size_bytes() + object.size_bytes();
             put.push((key, object));
         }
         self.summary.sent += put.len() as u64;
-        let get: Vec<Key> = self.get.iter().take(KEYS_MAX).cloned().collect();
+        let get: Vec<Key> =
+            self.get.iter().take(knob::EXCHANGE_KEYS.or(KEYS_MAX)).cloned().collect();
         let merged = put.iter().filter_map(|(key, _)| self.merged_there.take(key)).collect();
         self.stage = Stage::Objects { got: get.len(), merged };
         Some(Ask::Objects { partition: self.partition, put, get })

@@ -43,6 +43,9 @@ pub mod answering;
 pub mod exchange;
 pub mod message;
 pub mod partition_tree;
+#[doc(hidden)]
+pub mod partners;
+mod region;
 pub mod schedule;
 pub mod tree;
 pub mod verification;

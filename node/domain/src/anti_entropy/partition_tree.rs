@@ -31,6 +31,7 @@ use std::time::Duration;
 use super::tree::Tree;
 use super::{PartitionRange, mix, name_of};
 use crate::key::{Key, Token};
+use crate::knob;
 use crate::listing::census::{Census, Footprint};
 use starling_runtime::time::Instant;
 
@@ -160,7 +161,7 @@ impl PartitionTree {
         }
         if let Some(now) = recent_at {
             self.drop_old(now);
-            if self.recent.len() == RECENT_MAX {
+            if self.recent.len() == knob::SHORTCUTS.or(RECENT_MAX) {
                 self.recent.pop_front();
             }
             self.recent.push_back((now, name));
@@ -283,7 +284,7 @@ impl Building {
         if self.cursor.as_ref().is_some_and(|cursor| key <= cursor) {
             self.apply(section, key, old, new);
         } else if let Some(noted) = &mut self.noted {
-            if noted.len() < NOTED_MAX {
+            if noted.len() < knob::SHORTCUTS.or(NOTED_MAX) {
                 noted.insert(key.clone(), new);
             } else {
                 self.overflowed = true;

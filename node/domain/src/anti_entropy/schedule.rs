@@ -63,6 +63,7 @@ use std::time::Duration;
 
 use super::message::ROOTS_MAX;
 use super::partition_tree::RECENT;
+use crate::knob;
 use crate::ring::{NodeIndex, RingNumber};
 use starling_runtime::mutant;
 use starling_runtime::time::Instant;
@@ -397,7 +398,7 @@ impl Schedule {
         let mut partitions: Vec<u32> =
             alike.flat_map(|(.., due)| due).map(|(_, partition)| partition).collect();
         partitions.sort_unstable();
-        partitions.truncate(ROOTS_MAX);
+        partitions.truncate(knob::PARTITIONS.or(ROOTS_MAX));
         for key in partitions.iter().map(|partition| (*partition, with)) {
             if let Some(comparison) = self.comparisons.get_mut(&key) {
                 self.queues.remove(key, comparison);

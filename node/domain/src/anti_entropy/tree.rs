@@ -19,6 +19,7 @@
 //! [`PartitionTree`](super::partition_tree::PartitionTree) takes 1 KiB more, while there are
 //! writes.
 
+use crate::knob;
 use starling_runtime::mutant;
 
 /// Depth of the deepest tree.
@@ -39,7 +40,8 @@ const DEPTHS: [u8; 5] = [0, 4, 7, 11, LEVEL_MAX];
 
 /// Depth of the tree of `keys` keys.
 pub fn bits_for(keys: u64) -> u8 {
-    DEPTHS.into_iter().find(|bits| keys <= LEAF_KEYS << bits).unwrap_or(LEVEL_MAX)
+    let leaf_keys = knob::LEAF_KEYS.or(LEAF_KEYS as usize) as u64;
+    DEPTHS.into_iter().find(|bits| keys <= leaf_keys << bits).unwrap_or(LEVEL_MAX)
 }
 
 /// Hash tree of one partition.

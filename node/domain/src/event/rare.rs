@@ -24,4 +24,16 @@ super::events! {
     RareDeepLevels "compacts into more levels, as with much data";
     RareFewOpenTables "keeps few files of tables open";
     RareNeedlessPing "has a member pinged that is not silent";
+    RareSmallPages "reads its storage in small pages";
+    RareSmallSteps "walks its memtables and hints in small steps";
+    RareSmallPieces "reads and writes files in small pieces";
+    RareSmallTables "keeps few entries in tables that only save work";
+    RareFewLocks "has few locks for all keys";
+    RareSmallCollections "collects few tombstones in a round";
+    RareFewPartitions "names few partitions in a message";
+    RareSmallListings "ends the pages of listings early";
+    RareSmallLeaves "builds deep Merkle trees";
+    RareShortKeyLists "lists few keys in a message of an exchange";
+    RareSmallExchanges "sends few objects in a message of an exchange";
+    RareFewHashes "sends few hashes in a message of an exchange";
 }

@@ -128,6 +128,15 @@ fn window_stays_near_the_number_that_the_owner_handles_at_once() {
 }
 
 #[test]
+fn a_queue_at_the_owner_does_not_grow_over_minutes() {
+    let mut owner = Owner::new();
+    for _ in 0..300 {
+        owner.run(ms(1_000), |sent| 10 * u64::from(sent.max(4)), false);
+        assert!(owner.pacer.window() <= 12, "{}", owner.pacer.window());
+    }
+}
+
+#[test]
 fn window_recovers_if_the_owner_stays_slower() {
     let mut owner = Owner::new();
     owner.run(ms(3000), |_| 10, false);

@@ -12,6 +12,7 @@ use super::super::anti_entropy::PartitionRange;
 use super::super::codec::{DecodeError, Decoder, Encode};
 use super::super::key::{Key, Token};
 use super::super::object::Object;
+use crate::knob;
 use starling_runtime::mutant;
 
 /// The most buckets in the census of a partition. Each takes about 100 bytes.
@@ -101,7 +102,9 @@ impl Census {
         let at = match self.find(bucket) {
             Ok(at) => at,
             Err(_) if new.is_none() => return,
-            Err(_) if self.is_partial || self.rows.len() == BUCKETS_MAX => {
+            Err(_)
+                if self.is_partial || self.rows.len() == knob::CENSUS_BUCKETS.or(BUCKETS_MAX) =>
+            {
                 self.is_partial = true;
                 return;
             }

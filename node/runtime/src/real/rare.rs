@@ -14,3 +14,11 @@ pub const fn path(_name: &'static str) -> bool {
 /// production it never waits.
 #[inline(always)]
 pub async fn pause(_name: &'static str) {}
+
+/// A random number that is the same throughout a run, if the run has switched `name` on. In
+/// production there is none.
+#[doc(hidden)]
+#[inline(always)]
+pub const fn knob(_name: &'static str) -> Option<u32> {
+    None
+}

@@ -17,6 +17,7 @@ use crate::domain::anti_entropy::partition_tree::PartitionTree;
 use crate::domain::anti_entropy::schedule::Schedule;
 use crate::domain::event;
 use crate::domain::key::Key;
+use crate::domain::knob;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::rpc::message::{Exchanged, RequestHead};
@@ -105,7 +106,7 @@ impl Answering {
     /// Compares the asker's roots with the trees of this replica.
     fn compare(&self, roots: &[Root]) -> Vec<Verdict> {
         let partitions = self.replica.partitions();
-        let mut room = HASHES_MAX / 4;
+        let mut room = knob::EXCHANGE_HASHES.or(HASHES_MAX / 4);
         let mut compare = |asked: &Root| {
             if asked.waits
                 && lock(&self.schedule).gets_from_far(asked.partition)
@@ -148,7 +149,10 @@ impl Answering {
         for (key, object) in put {
             steps.add(key.size_bytes() + object.size_bytes()).await;
             let merged = self.replica.merge_exchanged(&key, object.clone()).await?;
-            if merged != object && bytes < OBJECTS_BYTES && !is_unverified(&key) {
+            if merged != object
+                && bytes < knob::EXCHANGE_BYTES.or(OBJECTS_BYTES)
+                && !is_unverified(&key)
+            {
                 bytes += key.size_bytes() + merged.size_bytes();
                 objects.push((key, merged));
             }
@@ -165,7 +169,9 @@ impl Answering {
         let mut looked_at = 0;
         let mut unverified = get.iter().any(is_unverified);
         for key in get {
-            if time::now() >= head.deadline || (bytes >= OBJECTS_BYTES && !objects.is_empty()) {
+            if time::now() >= head.deadline
+                || (bytes >= knob::EXCHANGE_BYTES.or(OBJECTS_BYTES) && !objects.is_empty())
+            {
                 break;
             }
             let copy = engine.local_copy(key).await?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::{Shared, session};
 use crate::domain::event;
+use crate::domain::knob;
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::runtime::time;
 
@@ -21,7 +22,7 @@ const BATCH: usize = 256;
 pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         time::sleep(PAUSE).await;
-        for partitions in shared.replica.incomplete().chunks(BATCH) {
+        for partitions in shared.replica.incomplete().chunks(knob::PARTITIONS.or(BATCH)) {
             complete(&shared, partitions).await;
         }
     }

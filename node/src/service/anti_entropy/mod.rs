@@ -50,6 +50,7 @@ use super::metrics::Metrics;
 use super::replica::Replica;
 use super::worker::{Progress, Status, Tasks, Worker, absent_members};
 use crate::domain::anti_entropy::exchange::Summary;
+use crate::domain::anti_entropy::partners::{Candidate, OwnCopy};
 use crate::domain::anti_entropy::schedule::{Place, Schedule};
 use crate::domain::ring::{Home, NodeIndex, PartitionId, RingNumber};
 use crate::domain::throttle::Turn;
@@ -159,13 +160,7 @@ impl Shared {
         live.filter_map(|node| Some((node, view.peer(node)?.clone()))).collect()
     }
 
-    /// The partitions that this node holds, each with the nodes that it is compared with: all home
-    /// replicas in this datacenter, and one of each other datacenter.
-    ///
-    /// The first home replica of a datacenter that is not down is compared with others for all of
-    /// it, so that what differs crosses a wide link once. An unverified copy is compared with other
-    /// datacenters too, since all disks of this one may be lost. While N changes, each replica is
-    /// compared with all that counted before.
+    /// The partitions that this node holds, each with the nodes that it is compared with.
     fn partitions(&self) -> Vec<(u32, Vec<(NodeIndex, Place)>)> {
         let view = self.cluster.view();
         let ring = view.ring();
@@ -174,35 +169,21 @@ impl Shared {
         let unverified = scheduler::unverified(&self.replica);
         let others = |partition: u32| {
             let held = partitions.holding(partition).replica;
-            let homes = view.homes(PartitionId(partition));
-            let datacenter_of = |home: &Home| ring.datacenter_of(home.replica);
-            let is_first = |home: &Home| {
-                let inside = homes.iter().filter(|at| datacenter_of(at) == datacenter_of(home));
-                let first = inside.clone().find(|at| !view.is_down(at.node));
-                first.or_else(|| inside.clone().next()) == Some(home)
+            let candidate = |home: &Home| Candidate {
+                node: home.node,
+                datacenter: ring.datacenter_of(home.replica),
+                is_own: home.replica == held,
+                is_down: view.is_down(home.node),
+                is_new: record.is_new(home.replica),
             };
-            let is_own = |home: &&Home| home.replica == held;
-            let speaks_for_all =
-                unverified.contains(&partition) || homes.iter().find(is_own).is_some_and(is_first);
-            let place = |home: &Home| {
-                let is_near = datacenter_of(home) == ring.datacenter_of(held);
-                match is_near {
-                    true if view.has_far_replicas() && is_first(home) => Place::First,
-                    true => Place::Near,
-                    false if record.is_new(home.replica) => Place::Receiver,
-                    false => Place::Far,
-                }
+            let homes: Vec<_> = view.homes(PartitionId(partition)).iter().map(candidate).collect();
+            let own = OwnCopy {
+                datacenter: ring.datacenter_of(held),
+                is_unverified: unverified.contains(&partition),
+                is_resizing: record.resize.is_some(),
+                has_far: view.has_far_replicas(),
             };
-            let is_compared = |(home, place): &(&Home, Place)| {
-                let is_needed = match place {
-                    Place::Near | Place::First => true,
-                    Place::Far if record.resize.is_some() => true,
-                    Place::Far | Place::Receiver => speaks_for_all && is_first(home),
-                };
-                is_needed && !is_own(home)
-            };
-            let others = homes.iter().map(|home| (home, place(home))).filter(is_compared);
-            (partition, others.map(|(home, place)| (home.node, place)).collect())
+            (partition, own.partners(&homes))
         };
         self.homes().into_iter().map(others).collect()
     }

@@ -4,9 +4,10 @@ use std::ops::Bound;
 
 use crate::domain::anti_entropy::answering::LocalEntry;
 use crate::domain::anti_entropy::message::{KEYS_MAX, OBJECTS_BYTES, Region};
-use crate::domain::key::{Key, Token};
+use crate::domain::key::Token;
+use crate::domain::knob;
 use crate::runtime::{task, time};
-use crate::service::replica::partitions::{Partitions, up_to};
+use crate::service::replica::partitions::Partitions;
 use crate::storage::{Engine, ReadError, TokenRange};
 
 /// Bytes that one scan reads.
@@ -52,18 +53,16 @@ pub(super) async fn held(
     let mut bytes = 0;
     let mut has_more = false;
     let mut steps = Steps::default();
-    'spans: for (first, last) in &region.spans {
-        let (first, last) = range.tokens_of(region.level, *first, *last);
-        let Some((mut from, to)) = bounds(region, Key::lowest(first), up_to(last)) else {
-            continue;
-        };
+    'spans: for (mut from, to) in region.key_ranges(&range) {
         loop {
-            let page = engine.scan(from, to.clone(), PAGE_BYTES).await?;
+            let page = engine.scan(from, to.clone(), knob::PAGE_BYTES.or(PAGE_BYTES)).await?;
             steps.add(PAGE_BYTES).await;
             let Some((end, _)) = page.last() else { break };
             from = Bound::Excluded(end.clone());
             for (key, object) in page {
-                if held.len() == KEYS_MAX || bytes >= OBJECTS_BYTES {
+                if held.len() == knob::EXCHANGE_KEYS.or(KEYS_MAX)
+                    || bytes >= knob::EXCHANGE_BYTES.or(OBJECTS_BYTES)
+                {
                     has_more = true;
                     break 'spans;
                 }
@@ -92,23 +91,4 @@ pub(super) fn unverified_in(engine: &Engine, (first, last): (Token, Token)) -> V
 /// True if one of the ranges contains `token`.
 pub(super) fn is_unverified(unverified_ranges: &[TokenRange], token: Token) -> bool {
     unverified_ranges.iter().any(|range| range.contains(token))
-}
-
-/// The part of the span from `first` to `end` that lies in the region; `None`: no part does.
-fn bounds(region: &Region, first: Key, end: Bound<Key>) -> Option<(Bound<Key>, Bound<Key>)> {
-    let is_before_end = |key: &Key| match &end {
-        Bound::Excluded(end) => key < end,
-        Bound::Included(end) => key <= end,
-        Bound::Unbounded => true,
-    };
-    let from = match &region.after {
-        Some(after) if !is_before_end(after) => return None,
-        Some(after) if *after >= first => Bound::Excluded(after.clone()),
-        Some(_) | None => Bound::Included(first.clone()),
-    };
-    match &region.through {
-        Some(through) if *through < first || region.after.as_ref() >= Some(through) => None,
-        Some(through) if is_before_end(through) => Some((from, Bound::Included(through.clone()))),
-        Some(_) | None => Some((from, end)),
-    }
 }

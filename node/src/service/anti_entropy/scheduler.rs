@@ -12,7 +12,9 @@ use futures_util::stream::FuturesUnordered;
 
 use super::{Shared, lock, session};
 use crate::domain::anti_entropy::partition_tree::{PartitionTree, Progress};
+use crate::domain::anti_entropy::schedule::Place;
 use crate::domain::event;
+use crate::domain::knob;
 use crate::domain::ring::NodeIndex;
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{mutant, task};
@@ -54,6 +56,8 @@ pub(super) struct Scheduler {
     known: (Option<u64>, Vec<u32>),
     /// The version of the holdings from which those partitions come.
     holdings_version: u64,
+    /// The partners that it was told last.
+    pairs: Vec<(u32, Vec<(NodeIndex, Place)>)>,
     /// When it was told.
     pairs_at: Instant,
 }
@@ -73,6 +77,7 @@ impl Scheduler {
             damages,
             known: (None, Vec::new()),
             holdings_version: 0,
+            pairs: Vec::new(),
             pairs_at: time::now(),
         }
     }
@@ -147,7 +152,10 @@ impl Scheduler {
             let ring = view.ring();
             let partitions = shared.partitions();
             let mut schedule = shared.schedule();
-            schedule.set_partitions(now, me, partitions);
+            if partitions != self.pairs {
+                self.pairs.clone_from(&partitions);
+                schedule.set_partitions(now, me, partitions);
+            }
             schedule.fill(now, ring.record().is_filling().then(|| ring.number()));
         }
     }
@@ -338,7 +346,8 @@ async fn build_tree(shared: Arc<Shared>, partition: u32) {
     loop {
         let turn = shared.governor.turn().await;
         let note = |key: &_, object: &_| shared.replica.note_stamp(key, object);
-        match partitions.build_page(engine, partition, PAGE_BYTES, note).await {
+        match partitions.build_page(engine, partition, knob::PAGE_BYTES.or(PAGE_BYTES), note).await
+        {
             Ok((Progress::Reading, bytes)) => shared.spent(turn, bytes, false),
             Ok((Progress::Ready, bytes)) => {
                 if !mutant("small-tree-costs-a-whole-turn") {

@@ -21,6 +21,7 @@ use super::{Coordinator, Registers, ScanError};
 use crate::domain::access::rights::{Right, Rights};
 use crate::domain::formats::FormatLevel;
 use crate::domain::key::{Key, Token};
+use crate::domain::knob;
 use crate::domain::listing::bucket::{BucketListing, Cursor};
 use crate::domain::listing::census::{Usage, visible_bytes};
 use crate::domain::quorum::{Level, ReadAnswer};
@@ -234,7 +235,8 @@ impl Count<'_> {
     async fn scan(&self, first: Token, last: Token) -> Result<(), ScanError> {
         let mut next = Some(Cursor::before(first));
         while let Some(from) = next {
-            let (bytes, level) = (PAGE_BYTES as usize, (self.level, Registers::Found));
+            let (bytes, level) =
+                (knob::LISTING_BYTES.or(PAGE_BYTES as usize), (self.level, Registers::Found));
             let page = self.coordinator.scan(self.head, from, last, bytes, level).await?.page;
             for (key, bytes) in self.visible(&page.entries, self.head)? {
                 if !self.is_linearizable(key.bucket()) {

@@ -330,6 +330,15 @@ impl Coordinator {
         );
     }
 
+    pub(crate) fn work_in_flight(&self) -> [(&'static str, usize); 4] {
+        [
+            ("background tasks", BACKGROUND_MAX - self.background.available_permits()),
+            ("census calls", census::CENSUS_CALLS_MAX - self.census_calls.available_permits()),
+            ("queues of proposals", self.proposing.queued_keys()),
+            ("queues of imports", self.restoring.keys()),
+        ]
+    }
+
     /// Permits one piece of work to go on after its client was answered. `None`: there is too much.
     fn background_permit(&self) -> Option<OwnedSemaphorePermit> {
         let permit = self.background.clone().try_acquire_owned().ok();

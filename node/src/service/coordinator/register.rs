@@ -58,6 +58,13 @@ pub(super) struct Proposing {
 }
 
 impl Proposing {
+    /// The number of registers that have a queue of commands.
+    pub(super) fn queued_keys(&self) -> usize {
+        self.queues.lock().map_or(0, |queues| queues.len())
+    }
+}
+
+impl Proposing {
     /// Notes that the majorities have `floor` now. Returns since when they are known to have it.
     pub(super) fn in_force_since(&self, floor: u64) -> Instant {
         let mut raised = lock(&self.raised);

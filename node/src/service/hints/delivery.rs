@@ -1,8 +1,5 @@
-//! The task that delivers hints: chooses owners, sends as much as their pacers allow, and removes
-//! what was acked.
+//! The task that delivers hints. It does the I/O that the [`Machine`] asks for.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,15 +8,14 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use rand::RngCore;
 
-use super::route::{Route, others_live};
-use super::session::{Next, Session, next_hint};
-use super::{Home, Options, Owners, Progress, Shared};
+use super::{Home, Options, Owners, Shared};
 use crate::domain::event;
-use crate::domain::hint_pace::Sent;
+use crate::domain::handoff::{Backlog, Delivery, Hint, Holder, Machine, Removal, Route};
 use crate::domain::key::Key;
+use crate::domain::knob;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
-use crate::domain::ring::RingNumber;
+use crate::domain::ring::{DatacenterId, RingNumber};
 use crate::rpc::CallError;
 use crate::rpc::message::{DeliverHint, RequestHead, StoreFar};
 use crate::runtime::time::{self, Instant};
@@ -27,39 +23,26 @@ use crate::runtime::{mutant, rare, rng};
 use crate::service::governor::Governor;
 use crate::service::metrics::Metrics;
 use crate::service::replica::Replica;
-use crate::storage::{Hint, HintStats, WriteError};
+use crate::storage::{Engine, HintStats, WriteError};
 
-/// Shortest time between two checks of all owners: changes of membership come in groups.
-const CHECK_PAUSE: Duration = Duration::from_millis(50);
+/// Bytes of hints that are read from the engine at once.
+const PAGE_BYTES: usize = 64 << 10;
 
 /// State of the task.
-pub(super) struct Delivery {
+pub(super) struct Task {
     shared: Arc<Shared>,
     owners: Arc<dyn Owners>,
     metrics: Arc<Metrics>,
     governor: Arc<Governor>,
     options: Options,
-    sessions: BTreeMap<Arc<str>, Session>,
-    /// The owner that had the last turn.
-    last_turn: Option<Arc<str>>,
+    started_at: Instant,
     in_flight: FuturesUnordered<BoxFuture<'static, Answered>>,
-    in_flight_bytes: usize,
     request_ids: rng::Rng,
-    checked_at: Instant,
-    /// Membership may have changed since the last check.
-    has_changed: bool,
-    /// A search for hints to send stopped half-way, so that other tasks get their turn.
-    is_searching: bool,
 }
 
 /// A hint that was sent, and how that ended.
 struct Answered {
-    owner: Arc<str>,
-    key: Key,
-    digest: u64,
-    bytes: usize,
-    sent: Sent,
-    route: Route,
+    delivery: Delivery,
     result: Result<(), DeliveryError>,
 }
 
@@ -80,11 +63,9 @@ enum DeliveryError {
     Unreachable,
     #[error("not all replicas of the datacenter have it, and there is no hint for the others")]
     Incomplete,
-    #[error("the replication factor began to change, so the owner may drop its copy")]
-    Resized,
 }
 
-impl Delivery {
+impl Task {
     pub(super) fn new(
         shared: Arc<Shared>,
         owners: Arc<dyn Owners>,
@@ -98,271 +79,66 @@ impl Delivery {
             metrics,
             governor,
             options,
-            sessions: BTreeMap::new(),
-            last_turn: None,
+            started_at: time::now(),
             in_flight: FuturesUnordered::new(),
-            in_flight_bytes: 0,
             request_ids: rng::fork("handoff-request-id"),
-            checked_at: time::now(),
-            has_changed: true,
-            is_searching: false,
         }
     }
 
     /// Delivers hints until the task is aborted.
     pub(super) async fn run(mut self) {
+        let mut machine = Machine::new(self.options, self.started_at);
         let owners = self.owners.clone();
         let mut changed = owners.changed();
         loop {
-            let now = time::now();
-            if now >= self.next_check() {
-                self.check(now);
+            let wake_at = machine.tick(&mut self, time::now());
+            if let Some(progress) = machine.take_progress() {
+                *self.shared.progress() = progress;
             }
-            self.send_all(now);
-            let wake_at = self.wake_at(now);
             tokio::select! {
                 biased;
                 Some(answered) = self.in_flight.next() => {
-                    self.answered(answered);
+                    self.answered(&mut machine, answered);
                     // Many acks come at once. One look at the owners is enough for all of them.
                     while let Some(Some(answered)) = self.in_flight.next().now_or_never() {
-                        self.answered(answered);
+                        self.answered(&mut machine, answered);
                     }
                 }
                 () = &mut changed => {
                     changed = owners.changed();
-                    self.has_changed = true;
+                    machine.note_change();
                 }
                 () = time::sleep_until(wake_at) => {}
             }
         }
     }
 
-    fn replica(&self) -> &Arc<Replica> {
-        &self.shared.replica
+    fn engine(&self) -> &Engine {
+        self.shared.replica.engine()
     }
 
-    fn next_check(&self) -> Instant {
-        let wait = if self.has_changed { CHECK_PAUSE } else { self.options.check_interval };
-        self.checked_at + if mutant("hints-wait-five-times-as-long") { wait * 5 } else { wait }
-    }
-
-    /// Time of the next work that no event announces.
-    fn wake_at(&self, now: Instant) -> Instant {
-        if self.is_searching {
-            return now;
-        }
-        let paused = self.sessions.values().filter_map(|session| session.pacer.paused_until(now));
-        let active = self.sessions.values().filter(|session| session.active);
-        let paced = active.clone().filter_map(|session| session.pacer.paced_until(now));
-        let wide_free_at = self.governor.wide_free_at(now);
-        let is_held_back = wide_free_at > now && active.clone().any(|s| s.datacenter.is_some());
-        let budgeted = is_held_back.then_some(wide_free_at);
-        paused.chain(paced).chain(budgeted).chain([self.next_check()]).min().unwrap_or(now)
-    }
-
-    /// Finds the owners that have hints, and chooses where the hints of each go.
-    fn check(&mut self, now: Instant) {
-        self.checked_at = now;
-        self.has_changed = false;
-        let engine = self.replica().engine();
-        let kept = engine.hint_owners();
-        let now_ms = engine.hint_now_ms();
-        for stats in &kept {
-            if !self.sessions.contains_key(&stats.owner) {
-                self.sessions.insert(stats.owner.clone(), Session::new(&self.options));
+    /// Tells the machine how a delivery has ended, and counts a hint that it removes.
+    fn answered(&mut self, machine: &mut Machine, Answered { delivery, result }: Answered) {
+        let is_removed = machine.answered(self, &delivery, result.is_ok(), time::now());
+        let Delivery { owner, key, route, .. } = delivery;
+        if is_removed {
+            self.count(&owner, &key, route);
+        } else if let Err(error) = result {
+            if let DeliveryError::Moved { from, ring } = &error {
+                self.owners.moved(&key, Some(from), *ring);
+            } else if let DeliveryError::Here(Refusal::NotHolder { ring }) = &error {
+                event::HintHomeLeft { key: key.token() }.note();
+                self.owners.moved(&key, None, *ring);
             }
-        }
-        let has_hints: BTreeSet<&Arc<str>> = kept.iter().map(|stats| &stats.owner).collect();
-        self.sessions
-            .retain(|owner, session| has_hints.contains(owner) || !session.in_flight.is_empty());
-        for (owner, session) in &mut self.sessions {
-            let stats = kept.iter().find(|stats| stats.owner == *owner);
-            let age =
-                |stats: &HintStats| Duration::from_millis(now_ms.saturating_sub(stats.oldest_ms));
-            let kept = stats.map_or((0, Duration::ZERO), |stats| (stats.count, age(stats)));
-            session.datacenter = self.owners.datacenter(owner);
-            session.choose_route(owner, kept, (&*self.owners, &self.options), now);
-        }
-        self.publish(now);
-    }
-
-    fn publish(&self, now: Instant) {
-        let progress = self.sessions.iter().map(|(owner, session)| {
-            let state = session.state(now);
-            let pacer = session.pacer.clone();
-            (owner.clone(), Progress { state, delivered: session.delivered, pacer })
-        });
-        *self.shared.progress() = progress.collect();
-    }
-
-    /// Gives turns to owners, and sends what may be sent.
-    fn send_all(&mut self, now: Instant) {
-        self.is_searching = false;
-        let mut turns = 0;
-        for session in self.sessions.values_mut() {
-            if session.active && !session.is_ready(now) {
-                session.pause();
-            }
-            turns += usize::from(session.active);
-        }
-        let active =
-            |(owner, session): (&Arc<str>, &Session)| session.active.then(|| owner.clone());
-        for owner in self.sessions.iter().filter_map(active).collect::<Vec<_>>() {
-            turns -= usize::from(!self.send_to(&owner, now));
-        }
-        for owner in self.owners_in_turn() {
-            if turns >= self.options.owners_max {
-                break;
-            }
-            let Some(session) = self.sessions.get_mut(&owner) else { continue };
-            if session.active || !session.is_ready(now) {
-                continue;
-            }
-            session.active = true;
-            self.last_turn = Some(owner.clone());
-            turns += usize::from(self.send_to(&owner, now));
+            tracing::debug!(%owner, %key, %error, "a hint was not delivered, and is kept");
         }
     }
 
-    /// All owners in order of their names, from the one behind the last turn and around.
-    fn owners_in_turn(&self) -> Vec<Arc<str>> {
-        let from = self.last_turn.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        let behind = self.sessions.range::<Arc<str>, _>((from, Bound::Unbounded));
-        let behind = behind.map(|(owner, _)| owner);
-        behind.chain(self.sessions.keys()).take(self.sessions.len()).cloned().collect()
-    }
-
-    /// Sends as many hints as may be sent to an owner whose turn it is. Returns false when none is
-    /// left to send or in flight: then the owner's turn has ended.
-    fn send_to(&mut self, owner: &Arc<str>, now: Instant) -> bool {
-        loop {
-            let Some(session) = self.sessions.get_mut(owner) else { return false };
-            let is_held_back =
-                session.datacenter.is_some() && self.governor.wide_free_at(now) > now;
-            if is_held_back
-                || !session.pacer.may_send(now)
-                || !has_room(&self.options, self.in_flight_bytes)
-            {
-                return true;
-            }
-            let replica = &self.shared.replica;
-            let only_old = session.route == Route::Others;
-            let old_since_ms = self.options.old_since_ms(replica.engine().hint_now_ms());
-            let is_wanted = |hint: &Hint| {
-                let is_old = hint.since_ms <= old_since_ms;
-                !only_old || is_old && others_live(&*self.owners, owner, &hint.key)
-            };
-            match next_hint(replica, owner, session, is_wanted) {
-                Next::Hint(hint) => {
-                    let sent = session.pacer.sent(now);
-                    session.in_flight.insert(hint.key.clone());
-                    self.send(owner, hint, sent, now);
-                }
-                Next::Unknown => {
-                    self.is_searching = true;
-                    return true;
-                }
-                Next::End => {
-                    if session.in_flight.is_empty() {
-                        session.end_turn(owner, &self.options, now);
-                    }
-                    return session.active;
-                }
-            }
-        }
-    }
-
-    /// Sends one hint.
-    fn send(&mut self, owner: &Arc<str>, hint: Hint, sent: Sent, now: Instant) {
-        let mut homes = self.owners.homes(&hint.key);
-        let route = self.sessions.get(owner).map_or(Route::Homes, |session| session.route);
-        let is_own =
-            self.owners.is_own(owner) && homes.iter().any(|home| matches!(home, Home::Here));
-        let route = match route {
-            _ if self.owners.is_provisional(owner, &hint.key) => Route::Homes,
-            _ if is_own => Route::Owner,
-            Route::Owner if homes.iter().any(|home| home.is(owner)) => Route::Owner,
-            Route::Others => Route::Others,
-            Route::Owner | Route::Homes | Route::Waiting => Route::Homes,
-        };
-        homes.retain(|home| match route {
-            Route::Owner if is_own => matches!(home, Home::Here),
-            Route::Owner => home.is(owner),
-            Route::Others => !home.is(owner),
-            Route::Homes | Route::Waiting => true,
-        });
-        let head = RequestHead {
-            request_id: self.request_ids.next_u64(),
-            deadline: now + self.options.ack_timeout,
-        };
-        let Hint { key, object, .. } = hint;
-        let request = DeliverHint { key: key.clone(), object: object.clone() };
-        let digest = object.digest();
-        let bytes = key.size_bytes() + object.size_bytes();
-        // Two old hints must not end each other: both would be dropped.
-        let sloppy = route != Route::Others || mutant("old-hint-ends-as-a-hint");
-        let calls: Vec<_> =
-            homes.iter().filter_map(|home| home.call(head, &request, sloppy)).collect();
-        let here = homes.iter().any(|home| matches!(home, Home::Here));
-        let here = here.then(|| (self.replica().clone(), object));
-        super::note_key(&key);
-        event::HintSent { key: key.token(), owner: event::Member::named(owner) }.note();
-        let owner = owner.clone();
-        self.governor.hint_sent(bytes);
-        if let Some(datacenter) = self.sessions.get(&owner).and_then(|session| session.datacenter) {
-            self.governor.wide_spent(bytes);
-            self.metrics.far.to(datacenter).hinted_bytes.add(bytes as u64);
-        }
-        self.in_flight_bytes += bytes;
-        self.in_flight.push(Box::pin(async move {
-            let result = deliver(calls, here, &key, head.deadline).await;
-            rare::pause(event::RareLateHintEnd::NAME).await;
-            Answered { owner, key, digest, bytes, sent, route, result }
-        }));
-    }
-
-    /// Removes the hint if it has arrived, and tells the owner's pacer how it went.
-    fn answered(&mut self, answered: Answered) {
-        let Answered { owner, key, digest, bytes, sent, route, mut result } = answered;
-        if route == Route::Owner && self.owners.is_provisional(&owner, &key) {
-            result = result.and(Err(DeliveryError::Resized));
-        }
-        let now = time::now();
-        self.in_flight_bytes -= bytes;
-        let clients_wait = self.governor.clients_wait();
-        let Some(session) = self.sessions.get_mut(&owner) else { return };
-        session.in_flight.remove(&key);
-        let engine = self.shared.replica.engine();
-        let remove = |()| engine.remove_hint(&owner, &key, digest).map_err(failed_here);
-        let is_dropped = result.is_err() && mutant("undelivered-hint-is-dropped");
-        let result = if is_dropped { Ok(()) } else { result };
-        match result.and_then(remove) {
-            Ok(removed) => {
-                session.pacer.delivered(now, sent, clients_wait);
-                if !removed {
-                    // It grew meanwhile, so its digest changed. It stays, and is sent again.
-                    return;
-                }
-            }
-            Err(error) => {
-                if let DeliveryError::Moved { from, ring } = &error {
-                    self.owners.moved(&key, Some(from), *ring);
-                } else if let DeliveryError::Here(Refusal::NotHolder { ring }) = &error {
-                    event::HintHomeLeft { key: key.token() }.note();
-                    self.owners.moved(&key, None, *ring);
-                }
-                session.pacer.failed(now, sent);
-                tracing::debug!(%owner, %key, %error, "a hint was not delivered, and is kept");
-                return;
-            }
-        }
-        session.delivered += 1;
-        super::note_key(&key);
-        let (key, owner) = (key.token(), event::Member::named(&owner));
+    fn count(&self, owner: &str, key: &Key, route: Route) {
+        super::note_key(key);
+        let (key, owner) = (key.token(), event::Member::named(owner));
         match route {
             Route::Others => {
-                session.expired += 1;
                 self.metrics.hints_expired.increment();
                 event::HintExpired { key, owner }.note();
             }
@@ -379,9 +155,122 @@ impl Delivery {
     }
 }
 
-/// True if one more hint may be sent.
-fn has_room(options: &Options, in_flight_bytes: usize) -> bool {
-    in_flight_bytes == 0 || in_flight_bytes < options.in_flight_bytes_max
+impl Holder for Task {
+    type Home = Home;
+
+    fn backlogs(&self) -> Vec<Backlog> {
+        let kept = self.engine().hint_owners();
+        let now_ms = self.engine().hint_now_ms();
+        let backlog = |stats: HintStats| Backlog {
+            owner: stats.owner,
+            count: stats.count,
+            age: Duration::from_millis(now_ms.saturating_sub(stats.oldest_ms)),
+        };
+        kept.into_iter().map(backlog).collect()
+    }
+
+    fn page(&self, owner: &str, after: Option<&Key>) -> Vec<Key> {
+        let page = self.engine().hints_of(owner, after, knob::PAGE_BYTES.or(PAGE_BYTES));
+        page.into_iter().map(|hint| hint.key).collect()
+    }
+
+    fn hint(&self, owner: &str, key: &Key) -> Option<Hint> {
+        let stored = self.engine().hint(owner, key)?;
+        let age_ms = self.engine().hint_now_ms().saturating_sub(stored.since_ms);
+        Some(Hint { object: stored.object, age: Duration::from_millis(age_ms) })
+    }
+
+    fn remove(&mut self, owner: &str, key: &Key, digest: u64) -> Removal {
+        match self.engine().remove_hint(owner, key, digest) {
+            Ok(true) => Removal::Removed,
+            Ok(false) => Removal::Grown,
+            Err(error) => {
+                tracing::debug!(%owner, %key, %error, "a delivered hint cannot be removed now");
+                Removal::Failed
+            }
+        }
+    }
+
+    fn is_member(&self, owner: &str) -> bool {
+        self.owners.is_member(owner)
+    }
+
+    fn is_own(&self, owner: &str) -> bool {
+        self.owners.is_own(owner)
+    }
+
+    fn is_live(&self, owner: &str) -> bool {
+        self.owners.live_peer(owner).is_some()
+    }
+
+    fn datacenter(&self, owner: &str) -> Option<DatacenterId> {
+        self.owners.datacenter(owner)
+    }
+
+    fn homes(&self, key: &Key) -> Vec<Home> {
+        self.owners.homes(key)
+    }
+
+    fn name_of<'a>(&'a self, home: &'a Home) -> Option<&'a str> {
+        match home {
+            Home::Here => None,
+            Home::Peer { name, .. } | Home::Far { name, .. } => Some(name),
+        }
+    }
+
+    fn reaches(&self, home: &Home) -> bool {
+        match home {
+            Home::Here => true,
+            Home::Peer { name, .. } => self.is_live(name),
+            Home::Far { peer, .. } => peer.is_some(),
+        }
+    }
+
+    fn is_resizing(&self) -> bool {
+        self.owners.is_resizing()
+    }
+
+    fn is_provisional(&self, owner: &str, key: &Key) -> bool {
+        self.owners.is_provisional(owner, key)
+    }
+
+    fn wide_free_at(&mut self, now: Instant) -> Instant {
+        self.governor.wide_free_at(now)
+    }
+
+    fn clients_wait(&self) -> bool {
+        self.governor.clients_wait()
+    }
+
+    fn send(&mut self, delivery: Delivery, object: Arc<Object>, homes: Vec<Home>) {
+        let Delivery { ref owner, ref key, bytes, is_sloppy, deadline, .. } = delivery;
+        let head = RequestHead { request_id: self.request_ids.next_u64(), deadline };
+        let request = DeliverHint { key: key.clone(), object: object.clone() };
+        let calls: Vec<_> =
+            homes.iter().filter_map(|home| home.call(head, &request, is_sloppy)).collect();
+        let here = homes.iter().any(|home| matches!(home, Home::Here));
+        let here = here.then(|| (self.shared.replica.clone(), object));
+        super::note_key(key);
+        event::HintSent { key: key.token(), owner: event::Member::named(owner) }.note();
+        self.governor.hint_sent(bytes);
+        if let Some(datacenter) = delivery.datacenter {
+            self.governor.wide_spent(bytes);
+            self.metrics.far.to(datacenter).hinted_bytes.add(bytes as u64);
+        }
+        self.in_flight.push(Box::pin(async move {
+            let result = deliver(calls, here, &delivery.key, deadline).await;
+            rare::pause(event::RareLateHintEnd::NAME).await;
+            Answered { delivery, result }
+        }));
+    }
+
+    fn note_expired(&mut self, owner: &str, expired: u64) {
+        tracing::warn!(
+            %owner, expired, max_age_s = self.options.max_age.as_secs(),
+            "old hints were removed: all other home replicas hold these writes, and bring them \
+             to their owner when it is back"
+        );
+    }
 }
 
 /// One call that a hint waits for.

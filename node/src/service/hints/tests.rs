@@ -5,12 +5,14 @@ mod old;
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
 use super::*;
 use crate::domain::causality::{Actor, CausalContext, Dot, NodeId};
+use crate::domain::hint_pace::Limits;
 use crate::domain::object::{Content, Sibling};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::RingNumber;

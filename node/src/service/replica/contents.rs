@@ -5,6 +5,7 @@ use std::ops::Bound;
 use super::Replica;
 use super::partitions::up_to;
 use crate::domain::key::{Key, Token};
+use crate::domain::knob;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{self, PartitionId};
@@ -23,7 +24,11 @@ impl Replica {
         for kept in self.engine.hint_owners().iter().filter(|_| !mutant("creation-ignores-hints")) {
             let mut after = None;
             loop {
-                let page = self.engine.hints_of(&kept.owner, after.as_ref(), PAGE_BYTES);
+                let page = self.engine.hints_of(
+                    &kept.owner,
+                    after.as_ref(),
+                    knob::PAGE_BYTES.or(PAGE_BYTES),
+                );
                 if page.iter().any(|hint| counts(&hint.key, &hint.object)) {
                     return Ok(true);
                 }
@@ -36,7 +41,8 @@ impl Replica {
         for (first, last) in self.ranges_with(bucket) {
             let mut from = Bound::Included(Key::lowest(first));
             loop {
-                let page = self.engine.scan(from, up_to(last), PAGE_BYTES).await?;
+                let page =
+                    self.engine.scan(from, up_to(last), knob::PAGE_BYTES.or(PAGE_BYTES)).await?;
                 if page.iter().any(|(key, object)| counts(key, object)) {
                     return Ok(true);
                 }

@@ -7,6 +7,7 @@ use super::Replica;
 use super::partitions::up_to;
 use crate::domain::anti_entropy::partition_tree::PartitionTree;
 use crate::domain::key::{Key, Token};
+use crate::domain::knob;
 use crate::domain::listing::bucket::{ALL_BUCKETS, BucketListing, BucketPage};
 use crate::domain::listing::census::Usage;
 use crate::domain::listing::{Listing, Page};
@@ -33,7 +34,7 @@ impl Replica {
         let mut left = listing.bytes.max(1) as usize;
         while page.entries.len() < entries_max && left > 0 {
             // Small steps: what is read past the limit is thrown away.
-            let step = left.min(LIST_STEP_BYTES);
+            let step = left.min(knob::PAGE_BYTES.or(LIST_STEP_BYTES));
             let entries = match listing.reverse {
                 false => self.engine.scan(low.clone(), high.clone(), step).await?,
                 true => self.engine.scan_back(low.clone(), high.clone(), step).await?,
@@ -105,7 +106,7 @@ impl Replica {
             };
             let to = up_to(last.min(listing.last));
             loop {
-                let step = left.min(LIST_STEP_BYTES);
+                let step = left.min(knob::PAGE_BYTES.or(LIST_STEP_BYTES));
                 let read = self.engine.scan(from, to.clone(), step).await?;
                 let Some((last, _)) = read.last() else { break };
                 from = Bound::Excluded(last.clone());

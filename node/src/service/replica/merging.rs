@@ -23,7 +23,9 @@ impl Replica {
     /// # Errors
     /// [`Refusal`]; nothing changed.
     pub async fn store(&self, key: &Key, object: Arc<Object>) -> Result<Ticket, Refusal> {
-        if self.was_just_collected(key, &object) {
+        if self.was_just_collected(key, &object)
+            || object.siblings().len() > 2 && mutant("copy-is-acked-unstored")
+        {
             return Ok(self.engine.barrier());
         }
         self.partitions.writable(key.token()).await;

@@ -52,6 +52,10 @@ impl Watches {
         Watcher { watches: self, key, changed }
     }
 
+    pub(crate) fn work_in_flight(&self) -> [(&'static str, usize); 2] {
+        [("watchers", self.count.load(Ordering::SeqCst)), ("watched keys", self.lock().len())]
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Arc<Notify>>> {
         // A panic anywhere ends the process.
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
@@ -103,7 +107,9 @@ impl Drop for Watcher<'_> {
             keys.remove(self.key);
         }
         drop(keys);
-        self.watches.count.fetch_sub(1, Ordering::SeqCst);
+        if !mutant("watcher-counts-for-ever") {
+            self.watches.count.fetch_sub(1, Ordering::SeqCst);
+        }
     }
 }
 

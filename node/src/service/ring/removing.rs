@@ -11,6 +11,7 @@ use super::transfer::{BATCH, Mover};
 use super::{cannot_write, range_of, wanted};
 use crate::domain::event;
 use crate::domain::key::Key;
+use crate::domain::knob;
 use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::Role;
@@ -115,7 +116,9 @@ impl Mover {
             }
             loop {
                 let turn = self.governor.turn().await;
-                let bytes = replica.remove_page((range.first, range.last), REMOVE_BYTES).await?;
+                let bytes = replica
+                    .remove_page((range.first, range.last), knob::PAGE_BYTES.or(REMOVE_BYTES))
+                    .await?;
                 if bytes == 0 {
                     break;
                 }
@@ -144,7 +147,8 @@ impl Mover {
         let range = range_of(self.keeper.view().ring(), partition);
         let mut from = Bound::Included(Key::lowest(range.first));
         loop {
-            let page = engine.scan(from, up_to(range.last), REMOVE_BYTES).await?;
+            let page =
+                engine.scan(from, up_to(range.last), knob::PAGE_BYTES.or(REMOVE_BYTES)).await?;
             let Some((last, _)) = page.last() else { return Ok(()) };
             from = Bound::Excluded(last.clone());
             let kept = self.keeper.anti_entropy.hand_off(partition, page, deadline).await;

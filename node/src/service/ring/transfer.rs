@@ -23,6 +23,7 @@ use rand::RngCore;
 use super::fencing::Fencing;
 use super::{ANSWER_WITHIN, RingKeeper, range_of};
 use crate::domain::event;
+use crate::domain::knob;
 use crate::domain::ring::handover::{Outcome, Role, Verdict};
 use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::CallError;
@@ -169,7 +170,7 @@ impl Mover {
                 self.keeper.received_bytes.store(0, Ordering::Relaxed);
             }
             for (from, partitions) in sources {
-                for batch in partitions.chunks(BATCH) {
+                for batch in partitions.chunks(knob::PARTITIONS.or(BATCH)) {
                     self.take_over(from, batch, &mut not_holders).await;
                 }
             }
@@ -296,7 +297,7 @@ impl Mover {
     /// meanwhile, their writes wait until the last ones are copied.
     async fn take_over(&self, from: NodeIndex, partitions: &[u32], not_holders: &mut NotHolders) {
         let busy = self.attempt(from, partitions, Pause::None, not_holders).await;
-        for partitions in busy.chunks(BUSY_BATCH) {
+        for partitions in busy.chunks(knob::PARTITIONS.or(BUSY_BATCH)) {
             let busy = self.attempt(from, partitions, Pause::Asked, not_holders).await;
             if !busy.is_empty() {
                 self.attempt(from, &busy, Pause::On, not_holders).await;

@@ -11,6 +11,7 @@ use super::answering::Answering;
 use super::{Options, TombstoneCollection, lock};
 use crate::domain::event;
 use crate::domain::key::Key;
+use crate::domain::knob;
 use crate::domain::ring::{NodeIndex, RingNumber};
 use crate::domain::tombstones::message::{Answer, KEYS_MAX, Question, Survey};
 use crate::domain::tombstones::{Candidate, Proof, Round, TICK, entries_for};
@@ -178,12 +179,15 @@ impl Driver {
             .map(|candidate| &candidate.key)
             .collect();
         let now_ms = time::wall_clock_ms();
-        let due =
-            partitions.candidates().due(now_ms, self.last.as_ref(), KEYS_MAX + under_way.len());
+        let due = partitions.candidates().due(
+            now_ms,
+            self.last.as_ref(),
+            knob::COLLECTION_KEYS.or(KEYS_MAX) + under_way.len(),
+        );
         let mut candidates = Vec::new();
         let mut last = None;
         for (partition, key) in due {
-            if candidates.len() == KEYS_MAX {
+            if candidates.len() == knob::COLLECTION_KEYS.or(KEYS_MAX) {
                 break;
             }
             last = Some((partition, key.clone()));

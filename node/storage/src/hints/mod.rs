@@ -31,6 +31,7 @@ use super::tree::Tree;
 use super::verified::written_since::THIS_COPY;
 use starling_domain::event;
 use starling_domain::key::{Key, murmur3};
+use starling_domain::knob;
 use starling_domain::object::Object;
 
 /// Hints that are copied or removed at most while the lock is held once.
@@ -199,14 +200,14 @@ impl HintStore {
         loop {
             let step = self.commits.with(|pending| {
                 let mut hints = self.lock();
-                let some = hints.walk(None, HINT_STEP);
+                let some = hints.walk(None, knob::STEP_ENTRIES.or(HINT_STEP));
                 for ((owner, key), _batch) in &some {
                     let digest = hints.get(owner, key).map_or(0, |hint| hint.object.digest());
                     *removed += u64::from(remove(&mut hints, pending, owner, key, digest)?);
                 }
                 Ok::<_, WriteError>(some.len())
             })?;
-            if step < HINT_STEP {
+            if step < knob::STEP_ENTRIES.or(HINT_STEP) {
                 return Ok(());
             }
         }
@@ -215,7 +216,7 @@ impl HintStore {
     /// Hints of `owner` behind `after`, until they weigh `limit_bytes`; one at least, if there is
     /// one.
     pub(super) fn page(&self, owner: &str, after: Option<&Key>, limit_bytes: usize) -> Vec<Hint> {
-        self.lock().page(owner, after, limit_bytes as u64, HINT_STEP)
+        self.lock().page(owner, after, limit_bytes as u64, knob::STEP_ENTRIES.or(HINT_STEP))
     }
 
     pub(super) fn get(&self, owner: &str, key: &Key) -> Option<Hint> {
@@ -259,10 +260,10 @@ impl HintStore {
     /// holds one of them, and where to go on (`None`: these were the last). Batches only rise, so
     /// the lowest of all such answers is never too high.
     pub(super) fn batches(&self, after: Option<&Position>) -> ((u64, u64), Option<Position>) {
-        let some = self.lock().walk(after, HINT_STEP);
+        let some = self.lock().walk(after, knob::STEP_ENTRIES.or(HINT_STEP));
         let oldest = some.iter().map(|(_, batch)| *batch).min().unwrap_or(u64::MAX);
         let newest = some.iter().map(|(_, batch)| *batch).max().unwrap_or(0);
-        let more = some.len() == HINT_STEP;
+        let more = some.len() == knob::STEP_ENTRIES.or(HINT_STEP);
         ((oldest, newest), some.into_iter().next_back().map(|(last, _)| last).filter(|_| more))
     }
 
@@ -278,12 +279,12 @@ impl HintStore {
     ) -> Result<Option<Position>, WriteError> {
         self.commits.with(|pending| {
             let mut hints = self.lock();
-            let some = hints.walk(after, HINT_STEP);
-            let more = some.len() == HINT_STEP;
+            let some = hints.walk(after, knob::STEP_ENTRIES.or(HINT_STEP));
+            let more = some.len() == knob::STEP_ENTRIES.or(HINT_STEP);
             let mut last = None;
             let mut bytes = 0;
             for (position, batch) in some {
-                if bytes > CARRY_STEP_BYTES {
+                if bytes > knob::PAGE_BYTES.or(CARRY_STEP_BYTES) {
                     break;
                 }
                 let (owner, key) = &position;
@@ -307,7 +308,7 @@ impl HintStore {
                 }
                 last = Some(position);
             }
-            Ok(last.filter(|_| more || bytes > CARRY_STEP_BYTES))
+            Ok(last.filter(|_| more || bytes > knob::PAGE_BYTES.or(CARRY_STEP_BYTES)))
         })
     }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::format::BATCH_HEADER_BYTES;
 use crate::error::OpenError;
+use starling_domain::knob;
 use starling_runtime::fs::{File, OpenMode};
 
 /// Large enough that the disk access costs little, small enough for any memory.
@@ -40,7 +41,9 @@ impl Window {
     pub(super) async fn bytes(&mut self, offset: u64, n: usize) -> Result<Bytes, OpenError> {
         let n = self.len.saturating_sub(offset).min(n as u64) as usize;
         if !self.holds(offset, n) {
-            let want = self.len.saturating_sub(offset).min(n.max(PIECE_BYTES) as u64) as usize;
+            let want =
+                self.len.saturating_sub(offset).min(n.max(knob::FILE_PIECE.or(PIECE_BYTES)) as u64)
+                    as usize;
             let read = self.file.read_at(offset, want).await;
             self.piece = read.map_err(OpenError::disk("read", &self.path))?;
             self.start = offset;
@@ -58,7 +61,7 @@ impl Window {
         if at_hand >= BATCH_HEADER_BYTES {
             return self.bytes(offset, at_hand).await;
         }
-        self.bytes(offset, PIECE_BYTES).await
+        self.bytes(offset, knob::FILE_PIECE.or(PIECE_BYTES)).await
     }
 
     fn holds(&self, offset: u64, n: usize) -> bool {

@@ -10,6 +10,7 @@ use super::TableError;
 use super::block::{Block, Flaw, Walk};
 use super::reader::Table;
 use starling_domain::key::Key;
+use starling_domain::knob;
 
 /// Largest piece that is read ahead, unless one block is larger.
 const PIECE_BYTES_MAX: u64 = 256 << 10;
@@ -64,7 +65,7 @@ impl Cursor {
             next,
             piece: Bytes::new(),
             piece_at: 0,
-            piece_bytes: PIECE_BYTES_MIN,
+            piece_bytes: knob::FILE_PIECE.or(PIECE_BYTES_MIN as usize) as u64,
         }
     }
 

@@ -16,6 +16,7 @@ use super::index::Index;
 use super::{Properties, Spec, TableError};
 use starling_domain::event;
 use starling_domain::key::Key;
+use starling_domain::knob;
 use starling_domain::object::Object;
 use starling_runtime::fs::{File, OpenMode};
 
@@ -200,7 +201,7 @@ impl TableWriter {
     }
 
     async fn write_if_large(&mut self) -> Result<(), TableError> {
-        if self.piece.len() < PIECE_BYTES {
+        if self.piece.len() < knob::FILE_PIECE.or(PIECE_BYTES) {
             return Ok(());
         }
         let sync = self.written + self.piece.len() as u64 >= self.synced + SYNC_BYTES;

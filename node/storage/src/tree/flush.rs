@@ -35,6 +35,7 @@ use crate::table::{Origin, Properties, Spec, TableError, TableWriter};
 use crate::verified::RangeChange;
 use starling_domain::event;
 use starling_domain::key::Key;
+use starling_domain::knob;
 use starling_runtime::{mutant, rare, task, time};
 
 /// Entries that are written before other tasks get a turn.
@@ -171,7 +172,7 @@ async fn flush<D: Device>(store: &Store<D>, sealed: &Arc<Sealed>) -> Result<(), 
 /// up its thread for milliseconds.
 async fn free<D: Device>(store: &Store<D>, sealed: Arc<Sealed>) {
     let Some(Sealed { mut memtable, .. }) = Arc::into_inner(sealed) else { return };
-    while memtable.drop_first(STEP) {
+    while memtable.drop_first(knob::STEP_ENTRIES.or(STEP)) {
         task::yield_now().await;
     }
     store.shared.tree.use_again(memtable.into_chunks());
@@ -220,7 +221,12 @@ async fn write<D: Device>(
     loop {
         let began = time::now();
         let mut page = Vec::with_capacity(STEP);
-        sealed.memtable.page((from.as_ref(), slice.to.as_ref()), STEP, u64::MAX, &mut page);
+        sealed.memtable.page(
+            (from.as_ref(), slice.to.as_ref()),
+            knob::STEP_ENTRIES.or(STEP),
+            u64::MAX,
+            &mut page,
+        );
         let Some((last, _)) = page.last() else { break };
         from = Bound::Excluded(last.clone());
         for (key, object) in &page {

@@ -15,6 +15,7 @@ use crate::tree::memtable::Memtable;
 use crate::tree::version::{Live, Sealed, View, damage, flushes};
 use crate::verified::salvage::Damage;
 use starling_domain::key::Key;
+use starling_domain::knob;
 use starling_runtime::mutant;
 
 /// Entries of a memtable that are copied at a time.
@@ -63,8 +64,15 @@ impl Source {
 fn refill(memtable: &Memtable, from: &mut Option<Bound<Key>>, copied: &mut VecDeque<(Key, Bytes)>) {
     let Some(start) = from.take() else { return };
     let mut page = Vec::with_capacity(MEMORY_STEP);
-    memtable.page((start.as_ref(), Bound::Unbounded), MEMORY_STEP, u64::MAX, &mut page);
-    if page.len() == MEMORY_STEP {
+    memtable.page(
+        (start.as_ref(), Bound::Unbounded),
+        knob::STEP_ENTRIES.or(MEMORY_STEP),
+        u64::MAX,
+        &mut page,
+    );
+    if page.len() == knob::STEP_ENTRIES.or(MEMORY_STEP)
+        && !starling_runtime::mutant("scan-reads-one-page-of-a-memtable")
+    {
         *from = page.last().map(|(key, _)| Bound::Excluded(key.clone()));
     }
     copied.extend(page);

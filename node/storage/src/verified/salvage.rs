@@ -31,6 +31,7 @@ use crate::tree::merge::Merge;
 use crate::tree::version::{Version, View};
 use starling_domain::event;
 use starling_domain::key::{Key, Token};
+use starling_domain::knob;
 use starling_domain::object::Object;
 use starling_runtime::task;
 
@@ -117,7 +118,10 @@ async fn salvage_from(
     let mut from = start.clone();
     loop {
         let range = (from.as_ref(), to.as_ref());
-        let page = shared.tree.page(range, STEP, STEP_BYTES).ok_or(WriteError::Closed)?;
+        let page = shared
+            .tree
+            .page(range, knob::STEP_ENTRIES.or(STEP), STEP_BYTES)
+            .ok_or(WriteError::Closed)?;
         for (key, encoded) in &page.entries {
             keep(key, encoded)?;
         }
@@ -134,7 +138,7 @@ async fn salvage_from(
     while let Ok(Some((key, encoded))) = merge.next().await {
         keep(&key, &encoded)?;
         count += 1;
-        if count.is_multiple_of(STEP) {
+        if count.is_multiple_of(knob::STEP_ENTRIES.or(STEP)) {
             task::yield_now().await;
         }
     }

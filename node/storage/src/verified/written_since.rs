@@ -20,6 +20,7 @@ use super::ranges::TokenRange;
 use crate::Engine;
 use starling_domain::event;
 use starling_domain::key::{Key, Token};
+use starling_domain::knob;
 use starling_domain::object::Object;
 use starling_runtime::{mutant, task};
 
@@ -49,7 +50,8 @@ impl Engine {
     pub async fn drop_written_since_or(&self, is_removed: impl Fn(Token) -> bool) -> bool {
         let mut after: Option<Key> = None;
         loop {
-            let page = self.shared.hints.page(THIS_COPY, after.as_ref(), PAGE_BYTES);
+            let page =
+                self.shared.hints.page(THIS_COPY, after.as_ref(), knob::PAGE_BYTES.or(PAGE_BYTES));
             let Some(last) = page.last() else { return true };
             after = Some(last.key.clone());
             let unverified: Vec<TokenRange> = self.unverified_ranges();

@@ -199,6 +199,9 @@ pub(super) struct SweepArguments<F: clap::Args> {
     /// Lets so many seeds share one start of the nodes; default: 8 in starling-test, else 1.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=256))]
     pub(super) branches: Option<u64>,
+    /// Runs only these comma-separated searches, if the system has more than `main`.
+    #[arg(long, value_delimiter = ',')]
+    pub(super) search: Vec<String>,
     /// Runs the plans in seeds/ first.
     #[arg(long)]
     pub(super) corpus: bool,
@@ -307,6 +310,9 @@ pub(super) struct MutantArguments {
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     pub(super) base: u64,
+    /// Runs only these comma-separated searches, if the system has more than `main`.
+    #[arg(long, value_delimiter = ',')]
+    pub(super) search: Vec<String>,
     /// Tries the plans in seeds/ first.
     #[arg(long)]
     pub(super) corpus: bool,

@@ -7,7 +7,7 @@ use super::{Cli, CommandError, guards, known};
 use crate::output;
 use crate::plan::Plan;
 use crate::report::{Report, Verdict};
-use crate::subject::{Keeping, Subject};
+use crate::subject::{Keeping, Search, Subject};
 
 /// One run of a sweep.
 pub(super) enum Case<'a, P> {
@@ -19,11 +19,27 @@ pub(super) enum Case<'a, P> {
         /// True if the seed has another plan in this sweep.
         is_extra: bool,
     },
+    Other(OtherSeed<'a, P>),
     File(PathBuf, P),
     /// A plan with the mutant that it guards. It must fail.
     Mutated(PathBuf, P),
     /// A known failure. It has run already, since it may kill its process.
     Known(PathBuf, Box<Report>),
+}
+
+/// A seed of another search than the main one.
+pub(super) struct OtherSeed<'a, P> {
+    pub(super) search: &'a Search<P>,
+    pub(super) seed: u64,
+    pub(super) mutant: Option<&'a str>,
+    /// True if the sweep has main seeds too. Its counts and its digest are then theirs.
+    pub(super) is_extra: bool,
+}
+
+impl<P: Plan> OtherSeed<'_, P> {
+    pub(super) fn plan(&self) -> P {
+        (self.search.draw)(self.seed).with(|header| header.mutant = self.mutant.map(str::to_owned))
+    }
 }
 
 impl<P: Plan> Case<'_, P> {
@@ -34,6 +50,7 @@ impl<P: Plan> Case<'_, P> {
             Case::Mild { plan, is_extra } => {
                 vec![format!("{}{}", plan.header().seed, if *is_extra { "-mild" } else { "" })]
             }
+            Case::Other(other) => vec![other.search.run_name(other.seed)],
             Case::File(path, _) | Case::Known(path, _) => vec![path.display().to_string()],
             Case::Mutated(path, plan) => {
                 let mutant = plan.header().mutant.unwrap_or_default();
@@ -107,6 +124,7 @@ impl<S: Subject> Cli<'_, S> {
         match &group[0] {
             Case::Seed(seed, draw) => plain(&draw(*seed)),
             Case::Mild { plan, .. } => plain(plan),
+            Case::Other(other) => plain(&other.plan()),
             Case::Known(_, report) => Report::clone(report),
             Case::File(_, plan) => guards::check_plain(plan, plain(plan)),
             Case::Mutated(_, plan) => guards::check_mutated(plan, plain(plan)),

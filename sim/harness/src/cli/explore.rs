@@ -37,10 +37,8 @@ struct Search<'a, S: Subject> {
 
 impl<S: Subject> Cli<'_, S> {
     pub(super) fn explore(&self, arguments: &ExploreArguments) -> Result<u8, CommandError> {
-        let subject = self.subject.exploring().ok_or_else(|| {
-            CommandError::Flag("this system has no trial to explore: use `sweep`".to_owned())
-        })?;
         arguments.mutant.as_deref().map(|names| self.check_mutants(names)).transpose()?;
+        let Some(subject) = self.subject.exploring() else { return self.explore_seeds(arguments) };
         let trial = subject.trial(arguments.seed).map_err(CommandError::Flag)?;
         let trial = trial.with(|header| header.mutant.clone_from(&arguments.mutant));
         output::line(&format!("explore    {}", subject.about(&trial)));

@@ -21,6 +21,7 @@ mod rate;
 mod replay;
 mod report;
 mod screen;
+mod searches;
 mod sweep;
 mod twins;
 #[cfg(madsim)]
@@ -213,7 +214,7 @@ impl<S: Subject> Cli<'_, S> {
     fn plan_of(&self, what: &str) -> Result<S::Plan, CommandError> {
         match what.parse() {
             Ok(seed) => Ok(self.subject.draw(seed)),
-            Err(_) => self.read_plan(Path::new(what)),
+            Err(_) => self.plan_of_run(what).map_or_else(|| self.read_plan(Path::new(what)), Ok),
         }
     }
 

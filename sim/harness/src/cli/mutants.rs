@@ -32,6 +32,12 @@ const CONTROLS: u64 = 32;
 /// A plan that is tried with each mutant.
 enum Source<P> {
     Seed(u64),
+    /// A seed of another search than the main one.
+    Other {
+        name: String,
+        seed: u64,
+        draw: fn(u64) -> P,
+    },
     File(PathBuf, P),
 }
 
@@ -39,6 +45,7 @@ impl<P> Source<P> {
     fn name(&self) -> String {
         match self {
             Source::Seed(seed) => format!("seed {seed}"),
+            Source::Other { name, .. } => name.clone(),
             Source::File(path, _) => path.display().to_string(),
         }
     }
@@ -118,8 +125,23 @@ impl<S: Subject> Cli<'_, S> {
             let plans = self.plans_in(&self.program.corpus())?.passing.into_iter();
             sources.extend(plans.map(|(path, plan)| Source::File(path, plan)));
         }
-        let base = arguments.base;
-        sources.extend((base..base.saturating_add(arguments.seeds)).map(Source::Seed));
+        let (base, mut selection) = (arguments.base, self.select(&arguments.search)?);
+        if arguments.quick && arguments.search.is_empty() {
+            selection.others.clear();
+        }
+        for turn in 0..arguments.seeds.min(u64::MAX - base) {
+            for search in &selection.others {
+                let count = if selection.has_main { search.per_main_seed } else { 1 };
+                for seed in (turn * count..(turn + 1) * count).map(|at| base.wrapping_add(at)) {
+                    sources.push(Source::Other {
+                        name: search.run_name(seed),
+                        seed,
+                        draw: search.draw,
+                    });
+                }
+            }
+            sources.extend(selection.has_main.then_some(Source::Seed(base + turn)));
+        }
         Ok(sources)
     }
 
@@ -276,6 +298,9 @@ impl<S: Subject> Search<'_, S> {
         let run = Run::new(case.place, report);
         let run = match source {
             Source::Seed(_) => run,
+            Source::Other { name, .. } => {
+                Run { found_by: run.found_by.map(|check| format!("{check}, {name}")), ..run }
+            }
             Source::File(..) => run.of_kept_plan(),
         };
         let mut hunts = self.hunts.borrow_mut();
@@ -297,6 +322,7 @@ impl<S: Subject> Search<'_, S> {
     fn plan(&self, place: usize, mutant: Option<&str>) -> S::Plan {
         let plan = match &self.sources[place] {
             Source::Seed(seed) => self.cli.subject.draw(*seed),
+            Source::Other { seed, draw, .. } => draw(*seed),
             Source::File(_, plan) => plan.clone(),
         };
         plan.with(|header| header.mutant = mutant.map(str::to_owned))

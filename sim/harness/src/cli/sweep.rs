@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::arguments::{OutputArguments, Shard, SweepArguments};
-use super::case::{self, Case};
+use super::case::{self, Case, OtherSeed};
 use super::minimize::Effort;
 use super::{Cli, CommandError, guards, known, make_folder_of, save_failure, screen};
 use crate::output::{self, Status};
@@ -25,10 +25,14 @@ const UNREPEATABLE: &str = "this failure does not repeat";
 const FLOOR_SEEDS_MAX: usize = 1_000;
 
 /// What runs must show together, if none of them fails.
-struct Demands<'a> {
+pub(super) struct Demands<'a> {
     /// Says what they lack. It also gets the counts of the mild plans.
     missed: &'a dyn Fn(&Summary, &Checks) -> Vec<String>,
     has_floors: bool,
+}
+
+impl Demands<'_> {
+    pub(super) const NONE: Self = Self { missed: &|_, _| Vec::new(), has_floors: false };
 }
 
 impl<S: Subject> Cli<'_, S> {
@@ -38,6 +42,10 @@ impl<S: Subject> Cli<'_, S> {
             return Err(CommandError::NoFloors);
         }
         arguments.mutant.as_deref().map(|names| self.check_mutants(names)).transpose()?;
+        let selection = self.select(&arguments.search)?;
+        if arguments.floors && !selection.has_main {
+            return Err(CommandError::NoFloors);
+        }
         let branching = self.subject.branching();
         let branches =
             arguments.branches.or(branching.map(Branching::seeds_per_start)).unwrap_or(1);
@@ -79,8 +87,12 @@ impl<S: Subject> Cli<'_, S> {
         self.subject.before_runs(&|| draw(seeds.start), self.run_limit);
         let files = plans.map(|plans| self.cases_of(plans, options.jobs)).transpose()?;
         let files = files.unwrap_or_default();
-        let all = files.len() as u64 + (seeds.end - seeds.start);
-        let cases = files.into_iter().chain(seeds.map(|seed| Case::Seed(seed, &draw)));
+        let (other_count, others) =
+            selection.other_cases(seeds.clone(), arguments.mutant.as_deref());
+        let seeds = if selection.has_main { seeds } else { 0..0 };
+        let all = (files.len() as u64 + (seeds.end - seeds.start)).saturating_add(other_count);
+        let cases =
+            files.into_iter().chain(others).chain(seeds.map(|seed| Case::Seed(seed, &draw)));
         // Neighbours stay together only if that leaves work for each shard and each job.
         let per_shard = arguments.branches.unwrap_or((all / of / 4).clamp(1, branches));
         let per_job = all.div_ceil(of).div_ceil(options.jobs as u64).clamp(1, branches);
@@ -137,13 +149,12 @@ impl<S: Subject> Cli<'_, S> {
         };
         let total = cases.len() as u64;
         let groups = cases.into_iter().map(|case| vec![case]);
-        let demands = Demands { missed: &|_, _| Vec::new(), has_floors: false };
-        Ok(self.go(groups, total, options, outputs, &demands)?.exit_code())
+        Ok(self.go(groups, total, options, outputs, &Demands::NONE)?.exit_code())
     }
 
     /// Runs `groups`, writes the plans of those that fail, and prints the summary. Its last line is
     /// the verdict.
-    fn go<'c>(
+    pub(super) fn go<'c>(
         &self,
         groups: impl IntoIterator<Item = Vec<Case<'c, S::Plan>>>,
         total: u64,
@@ -175,6 +186,13 @@ impl<S: Subject> Cli<'_, S> {
                     return false;
                 }
             }
+            if let Case::Other(OtherSeed { search, is_extra, .. }) = case {
+                summary.add_to_search(search.headline, search.name, report);
+                if *is_extra && report.verdict == Verdict::Ok {
+                    return false;
+                }
+                summary.other_runs += 1;
+            }
             let is_seed = matches!(case, Case::Seed(..));
             seeds += usize::from(is_seed);
             let alike = known.runs_like(report).filter(|_| is_seed);
@@ -193,6 +211,14 @@ impl<S: Subject> Cli<'_, S> {
             if !is_known {
                 status.borrow_mut().clear();
                 print_failure(&case.name(), report, outputs.verbose);
+                if let Case::Other(other) = case {
+                    other
+                        .plan()
+                        .header()
+                        .about
+                        .lines()
+                        .for_each(|line| output::line(&format!("  case: {line}")));
+                }
                 if let Ok(Finding { again, plan, .. }) = &saved {
                     output::line(&format!("  again: {again}    (its plan: {})\n", plan.display()));
                 }
@@ -335,7 +361,7 @@ impl<S: Subject> Cli<'_, S> {
             // The run stays in its group, whichever invariants the small plan violates.
             finding.report.explanation = small.report.explanation;
             finding.report.evidence = small.report.evidence;
-            finding.needs = Some(Finding::kinds_in(&small.plan));
+            finding.needs = Some(Finding::kinds_in(&small.plan)).filter(|kinds| !kinds.is_empty());
             finding.plan = small.file;
         }
         Ok(())
@@ -352,7 +378,10 @@ impl<S: Subject> Cli<'_, S> {
         let mut save = |plan: S::Plan| {
             let file = folder.join(format!("{}.json", case.name()));
             let is_extra = matches!(case, Case::Mild { is_extra: true, .. });
-            if is_extra || plan != self.subject.draw(plan.drawn_by()) {
+            let own = self
+                .plan_of_run(&case.name())
+                .unwrap_or_else(|| self.subject.draw(plan.drawn_by()));
+            if is_extra || plan != own {
                 words = vec![file.display().to_string()];
             }
             let plan = recorded(plan, report);
@@ -361,6 +390,7 @@ impl<S: Subject> Cli<'_, S> {
         let file = match case {
             Case::File(path, _) | Case::Mutated(path, _) | Case::Known(path, _) => path.clone(),
             Case::Seed(seed, draw) => save(draw(*seed))?,
+            Case::Other(other) => save(other.plan())?,
             Case::Mild { plan, .. } => save(plan.clone())?,
         };
         let words: Vec<&str> =

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::is_default;
+use crate::dice::Die;
 use crate::machine::NodeNo;
 
 /// The step at which a fault begins.
@@ -25,6 +26,16 @@ pub struct Aim {
 }
 
 impl Aim {
+    /// One of the next messages, responses or changes to the disk of `node`.
+    pub fn at_any_step(node: NodeNo, die: &mut Die) -> Self {
+        let (step, most) = die.weighted(&[
+            (4, (Step::Message, 40)),
+            (4, (Step::Change, 60)),
+            (1, (Step::Response, 4)),
+        ]);
+        Self { node, step, pick: None, count: die.magnitude(1, most), unsynced: false, from: None }
+    }
+
     /// Says what is impossible with it, as the aim of the fault `id` among so many `nodes`.
     ///
     /// # Errors

@@ -47,6 +47,10 @@ pub struct Summary {
     invariants: Vec<String>,
     /// Titles and checks, each with the number of runs that violated its invariant.
     headlines: Vec<(&'static str, &'static str, u64)>,
+    /// The runs of other searches than the main one, by headline and name.
+    searches: BTreeMap<(&'static str, &'static str), SearchRuns>,
+    /// So many of `runs` are of those searches.
+    pub(crate) other_runs: usize,
     checks: Checks,
     overlaps: Overlaps,
     requests: BTreeMap<String, Outcomes>,
@@ -61,6 +65,13 @@ struct Counter {
     runs: u64,
     /// The name of the first run that has it; empty: none.
     first: String,
+}
+
+#[derive(Clone, Debug, Default)]
+struct SearchRuns {
+    all: u64,
+    failed: u64,
+    simulated_ms: u64,
 }
 
 impl Summary {
@@ -146,6 +157,19 @@ impl Summary {
     pub fn add(&mut self, name: &str, report: &Report) {
         *self.verdicts.entry(report.verdict).or_default() += 1;
         self.add_counts(name, report);
+    }
+
+    /// Counts a run of the search `name`, for the line below its `headline`.
+    pub(crate) fn add_to_search(
+        &mut self,
+        headline: &'static str,
+        name: &'static str,
+        report: &Report,
+    ) {
+        let runs = self.searches.entry((headline, name)).or_default();
+        runs.all += 1;
+        runs.failed += u64::from(report.verdict != Verdict::Ok);
+        runs.simulated_ms += report.simulated_ms;
     }
 
     /// Adds a run with a known failure.
@@ -267,6 +291,15 @@ impl Summary {
     }
 
     fn render_invariants(&self, page: &mut String) {
+        // Other searches need not have the main check of any invariant.
+        if self.other_runs > 0 && self.other_runs == self.runs.len() {
+            let checked: u64 = self.checks.0.values().map(|cases| cases.checked).sum();
+            let exempt: u64 = self.checks.0.values().map(|cases| cases.exempt()).sum();
+            return put(
+                page,
+                &format!("cases      {checked} checked, {exempt} exempt; -v lists the checks"),
+            );
+        }
         if self.invariants.len() <= TABLE_ROWS_MAX {
             self.checks.brief(&self.invariants).iter().for_each(|line| put(page, line));
             return;
@@ -307,10 +340,24 @@ impl Summary {
         let mut page = String::new();
         for (title, check, violated) in &self.headlines {
             let (checked, runs) = (self.checks.runs_of(check), self.runs.len());
-            put(
-                &mut page,
-                &format!("{title:<21} checked in {checked} of {runs} runs, violated in {violated}"),
-            );
+            let mut searches = self.searches.iter().filter(|((own, _), _)| own == title).peekable();
+            if runs > self.other_runs || self.searches.is_empty() {
+                let counts = format!("checked in {checked} of {runs} runs, violated in {violated}");
+                put(&mut page, &format!("{title:<21} {counts}"));
+            } else if searches.peek().is_some() {
+                put(&mut page, title);
+            }
+            for ((_, name), runs) in searches {
+                let (name, hours) = (format!("  {name} alone"), runs.simulated_ms as f64 / 3.6e6);
+                let SearchRuns { all, failed, .. } = runs;
+                put(
+                    &mut page,
+                    &format!(
+                        "{name:<21} passed {} of {all} runs, {hours:.1} hours simulated",
+                        all - failed
+                    ),
+                );
+            }
         }
         page
     }

@@ -54,6 +54,7 @@ mod recovery;
 mod registers;
 mod repairs;
 mod ring;
+mod stored;
 mod tombstones;
 mod writes;
 
@@ -156,6 +157,7 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
     copies::check(evidence, &processes, found);
     writes::check(evidence, story, found);
     fallbacks::check(evidence, story, found);
+    stored::check(evidence, story, found);
     objects::check(evidence, found);
     hints::check(evidence, found);
     ring::check(evidence, found);

@@ -90,3 +90,19 @@ fn a_node_relies_only_on_what_is_durable() {
         assert_eq!(verdict(&run(&[step]), "durable-before-trusted"), expected, "{step:?}");
     }
 }
+
+#[test]
+fn each_ack_needs_a_write_to_an_engine_during_its_request() {
+    let mut run = Observed::from(parse("a: put 1 => acked 2/2 \n z: final => 1"));
+    let end_ns = run.history.ops[0].end_ns;
+    let written = Step::Written { entry: Entry { token: 0, ..entry(1) }, batch: 1 };
+    run.engines.insert(NodeNo(1), vec![(end_ns, written); 2]);
+    for (second, expected) in [
+        ((end_ns, written), "ok"),
+        ((end_ns + 1, written), "violation"),
+        ((end_ns, write(1)), "violation"),
+    ] {
+        run.engines.insert(NodeNo(2), vec![second]);
+        assert_eq!(verdict(&run, "acks-reach-storage"), expected);
+    }
+}

@@ -1,5 +1,6 @@
 //! Draws the machines and their settings.
 
+use starling::domain::knob;
 use starling_harness::plan::draw::{links, signed};
 
 use super::{FAULTS_MS, requests};
@@ -38,7 +39,7 @@ pub(super) fn empty(seed: u64, has_clean_links: bool) -> Scenario {
 }
 
 /// So many storage nodes in each datacenter.
-fn owners(rng: &mut Die, counts: &[u32]) -> Vec<NodePlan> {
+pub(super) fn owners(rng: &mut Die, counts: &[u32]) -> Vec<NodePlan> {
     let (zones, is_drifting, mut nodes) = (rng.within(1, 3) as u32, rng.chance(50), Vec::new());
     for (datacenter, count) in (1..).zip(counts) {
         for at in 0..*count {
@@ -182,6 +183,13 @@ pub(super) fn no_hints(plan: &mut Scenario, rng: &mut Die) {
 
 pub(super) fn rare_paths(plan: &mut Scenario, rng: &mut Die) {
     plan.rare = events::RARE.iter().filter(|_| rng.chance(40)).map(|&name| name.into()).collect();
+}
+
+/// Small messages take more round trips than the documented times allow on slow or lossy links.
+pub(super) fn fit_knobs(plan: &mut Scenario, _: &mut Die) {
+    if plan.delays().slowest_ms() > 3 || plan.links.within_zone.loss_ppm > 0 {
+        plan.rare.retain(|name| knob::OF_MESSAGES.iter().all(|knob| knob.name != name));
+    }
 }
 
 pub(super) fn founding(plan: &mut Scenario, rng: &mut Die) {

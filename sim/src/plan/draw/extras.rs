@@ -22,6 +22,8 @@ pub(super) fn registers(plan: &mut Scenario, rng: &mut Die) {
         keys: rng.pick(&[1, 2, 4, 4, 8, 12]),
         every_ms: rng.within(150, 450),
         bulk: rng.pick(&[None, None, None, Some(Bulk::Past), Some(Bulk::Ahead)]),
+        ttl_percent: None,
+        during_ms: None,
     });
 }
 

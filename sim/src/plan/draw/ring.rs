@@ -24,7 +24,7 @@ fn add(plan: &mut Scenario, change: RingChange) {
 }
 
 /// Adds a spare in the datacenter of `node`. Now and then it brings a new zone.
-fn spare_beside(plan: &mut Scenario, rng: &mut Die, node: NodeNo) -> NodeNo {
+pub(super) fn spare_beside(plan: &mut Scenario, rng: &mut Die, node: NodeNo) -> NodeNo {
     let zones = plan.zones() + u32::from(rng.chance(20));
     let (zone, datacenter) =
         (rng.within(1, zones.into()) as u32, plan.nodes[node.index()].datacenter);
@@ -32,7 +32,7 @@ fn spare_beside(plan: &mut Scenario, rng: &mut Die, node: NodeNo) -> NodeNo {
 }
 
 /// Adds `change`, with new nodes where too few of `owners` would be left, and sometimes more.
-fn add_with_successors(
+pub(super) fn add_with_successors(
     plan: &mut Scenario,
     rng: &mut Die,
     mut change: RingChange,
@@ -73,7 +73,7 @@ pub(super) fn joins_and_leaves(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// The checks of a changing N need every read to meet every write.
-fn make_quorums_meet(plan: &mut Scenario) {
+pub(super) fn make_quorums_meet(plan: &mut Scenario) {
     let (is_single, settings) = (plan.datacenters() == 1, &mut plan.settings);
     settings.read_quorum = if is_single { settings.read_quorum } else { Level::Quorum };
     settings.write_quorum = match settings.read_quorum {

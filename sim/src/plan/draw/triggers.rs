@@ -11,7 +11,7 @@ use crate::plan::contract::REPLACING;
 use crate::plan::{At, Directory, Fault, FaultKind, Moment, Plan, Scenario, Trigger};
 
 /// The kinds of second strikes.
-const STRIKES: [&str; 8] = [
+pub(super) const STRIKES: [&str; 8] = [
     "crash",
     "crash",
     "power_loss",

@@ -16,6 +16,7 @@ use crate::plan::{Kept, RingChange};
 use crate::run::cluster::Death;
 use crate::run::exits::Process;
 use crate::run::lock;
+use crate::run::nodes::Question;
 
 /// Parts of the sentences with which a node may refuse its folder. Each names a file.
 const TYPED: [&str; 3] = [" is damaged at byte ", "is missing", "has format version"];
@@ -44,6 +45,28 @@ impl Faults {
                 faults.empty_disk(node);
             }
         });
+    }
+
+    /// Empties the disk of each removed node that has another cluster id than the storage nodes.
+    /// Those make a new id if none of them has kept its directory.
+    pub(in crate::run) async fn clear_strangers(&self) {
+        let (cluster, changes) = (&self.cluster, &self.plan.changes);
+        let removed: Vec<NodeNo> = changes.iter().flat_map(|one| &one.remove).copied().collect();
+        let may_differ = may_have_new_id(&self.plan.owners(), &removed, &self.replaced_since(0));
+        if !may_differ || !cluster.all_ready().await.is_empty() {
+            return;
+        }
+        let id_of = async |node: NodeNo| {
+            let (answer, answered) = oneshot::channel();
+            cluster.ask(node, Question::ClusterId(answer), answered).await.ok().flatten()
+        };
+        let owners = self.plan.owners_after(changes.len());
+        let Some(new) = id_of(owners[0]).await else { return };
+        for node in removed.into_iter().filter(|node| !owners.contains(node)) {
+            if id_of(node).await.is_some_and(|old| old != new) {
+                self.empty_disk(node);
+            }
+        }
     }
 
     fn at_each_end(&self, node: NodeNo, act: impl Fn(&Self) + Send + 'static) {
@@ -105,9 +128,23 @@ fn has_lost_voters(changes: &[RingChange], eras: u64) -> bool {
     eras > 0 || changes.iter().any(|change| !change.lost.is_empty())
 }
 
+/// True if only `removed` ones among the `founders` have kept their directories.
+fn may_have_new_id(founders: &[NodeNo], removed: &[NodeNo], replaced: &[NodeNo]) -> bool {
+    !removed.is_empty()
+        && founders.iter().all(|one| removed.contains(one) || replaced.contains(one))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_founder_that_stays_with_its_directory_keeps_the_id() {
+        let all = [1, 2, 3].map(NodeNo);
+        assert!(may_have_new_id(&all, &all[2..], &all[..2]));
+        assert!(!may_have_new_id(&all, &all[2..], &all[..1]));
+        assert!(!may_have_new_id(&all, &[], &all));
+    }
 
     #[test]
     fn a_removed_node_may_stop_only_after_voters_were_lost() {

@@ -65,12 +65,12 @@ impl Client {
         }
     }
 
-    /// Sends requests until `end_ns`.
-    pub(super) async fn race(mut self, end_ns: u64) {
+    /// Sends requests from `from_ns` until `end_ns`.
+    pub(super) async fn race(mut self, from_ns: u64, end_ns: u64) {
         let every_ns = self.plan.every_ms * 1_000_000;
         loop {
             let now_ns = starling_world::now();
-            let tick = now_ns / every_ns + 1;
+            let tick = now_ns.max(from_ns) / every_ns + 1;
             let late_ns = self.die.pick(&[0, 1_000_000, 10_000_000]);
             let at_ns = tick * every_ns + self.die.within(0, late_ns);
             time::sleep(Duration::from_nanos(at_ns.min(end_ns).saturating_sub(now_ns))).await;
@@ -92,7 +92,10 @@ impl Client {
         let known = self.known.get(&key).copied();
         let unchanged = known.map_or(If::Absent, |known| If::Is(known.etag));
         let any_way = if self.die.chance(10) { Way::Batch } else { Way::Plain };
-        let ttl_s = self.die.chance(10).then(|| self.die.within(1, 2));
+        let ttl_s = self
+            .die
+            .chance(self.plan.ttl_percent.map_or(10, u64::from))
+            .then(|| self.die.within(1, 2));
         let (asked, ttl_s, way) = match (self.die.index(100), known) {
             (..6, _) => return self.list(key).await,
             (6..14, Some(known)) => (Asked::Read, None, Way::Unless(known, self.die.chance(50))),

@@ -16,6 +16,7 @@ use crate::domain::anti_entropy::verification::{self, PeerCopy, Reconciled};
 use crate::domain::causality::Actor;
 use crate::domain::event;
 use crate::domain::key::Key;
+use crate::domain::knob;
 use crate::domain::object::Object;
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::domain::tombstones::watermark::Watermark;
@@ -187,7 +188,7 @@ impl Session {
         while !to_send.is_empty() {
             let mut put = Vec::new();
             let mut bytes = 0;
-            while bytes < OBJECTS_BYTES
+            while bytes < knob::EXCHANGE_BYTES.or(OBJECTS_BYTES)
                 && let Some((key, object)) = to_send.pop()
             {
                 bytes += key.size_bytes() + object.size_bytes();
@@ -211,7 +212,7 @@ impl Session {
         let mut copies = Vec::with_capacity(keys.len());
         while copies.len() < keys.len() {
             let left = &keys[copies.len()..];
-            let get = left[..left.len().min(KEYS_MAX)].to_vec();
+            let get = left[..left.len().min(knob::EXCHANGE_KEYS.or(KEYS_MAX))].to_vec();
             let ask = Ask::Objects { partition, put: Vec::new(), get };
             let Answer::Objects { objects, looked_at, unverified } =
                 self.ask_node(holder, ask).await?

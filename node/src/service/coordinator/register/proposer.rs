@@ -15,6 +15,7 @@ use super::round::{Lost, Won};
 use super::{Coordinator, lock};
 use crate::domain::event;
 use crate::domain::key::Key;
+use crate::domain::knob;
 use crate::domain::object::Object;
 use crate::domain::register::command::{self, Attempt, Command, Fate, Outcome};
 use crate::domain::register::{Ballot, Proposal};
@@ -192,7 +193,7 @@ impl Coordinator {
         let Won { fence, .. } = self.round(head, key, Some(&offer)).await?;
         let mut leads = lock(&self.proposing.leads);
         leads.insert(offer.register().accepted, fence);
-        if leads.len() > LEADS_MAX {
+        if leads.len() > knob::SHORTCUTS.or(LEADS_MAX) {
             leads.pop_first();
         }
         drop(leads);

@@ -23,12 +23,13 @@ use crate::plan::extras::Bulk;
 const AHEAD_US: u64 = 3_600_000_000;
 
 impl Client {
-    /// Sends requests until `end_ns`, at the ticks of the other clients.
-    pub(in super::super) async fn transfer(mut self, end_ns: u64) -> Vec<Floor> {
+    /// Sends requests from `from_ns` until `end_ns`, at the ticks of the other clients.
+    pub(in super::super) async fn transfer(mut self, from_ns: u64, end_ns: u64) -> Vec<Floor> {
         let (every_ns, mut floors) = (self.plan.every_ms * 1_000_000, Vec::new());
         loop {
             let now_ns = starling_world::now();
-            let at_ns = (now_ns / every_ns + 1) * every_ns + self.die.within(0, 2_000_000);
+            let at_ns =
+                (now_ns.max(from_ns) / every_ns + 1) * every_ns + self.die.within(0, 2_000_000);
             time::sleep(Duration::from_nanos(at_ns.min(end_ns).saturating_sub(now_ns))).await;
             if at_ns >= end_ns {
                 return floors;

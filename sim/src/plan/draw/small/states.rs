@@ -1,0 +1,141 @@
+//! The states of a small cluster.
+
+use starling_harness::plan::draw::signed;
+
+use super::super::SMALLEST;
+use super::{Case, Row, commands};
+use crate::machine::NodeNo;
+use crate::plan::{At, FaultKind};
+
+pub(super) const STATES: &[Row] = &[
+    ("all is well", |_| {}),
+    ("a node is down", down),
+    ("a node is paused", |case| case.fault_of_kind("pause")),
+    ("a node is suspended", suspended),
+    ("a node is cut off", |case| {
+        case.fault(FaultKind::Isolate { node: case.node, clients: false })
+    }),
+    ("a link is cut", cut_link),
+    ("the cluster is split", |case| case.fault_of_kind("partition")),
+    ("a node is mute or deaf", one_way),
+    ("a node is behind slow links", slow_links),
+    ("most nodes are away", most_away),
+    ("all nodes restart", |case| {
+        case.fault(FaultKind::PowerLoss { nodes: case.plan.node_numbers() })
+    }),
+    ("hints have no room", no_room_for_hints),
+    ("hints grow old", old_hints),
+    ("nodes are overloaded", overloaded),
+    ("a ring is open", |case| during(case, commands::move_replicas)),
+    ("N changes", |case| during(case, commands::resize)),
+    ("a node is removed", |case| during(case, commands::remove)),
+    ("a disk is full", |case| case.fault(FaultKind::DiskFull { node: case.node, room_bytes: 0 })),
+    ("a disk is slow or fails", bad_disk),
+    ("a disk is damaged", damaged),
+    ("a disk is old", old_disk),
+    ("a disk is empty", |case| case.fault_of_kind("wiped_disk")),
+    ("most disks are empty", most_empty),
+    ("a clock is wrong", |case| wrong_clocks(case, vec![case.node])),
+    ("most clocks are wrong", |case| wrong_clocks(case, case.others())),
+];
+
+fn down(case: &mut Case) {
+    let node = case.node;
+    let what =
+        case.die.pick(&[FaultKind::Crash { node }, FaultKind::PowerLoss { nodes: vec![node] }]);
+    case.fault(what);
+}
+
+fn suspended(case: &mut Case) {
+    case.plan.add_suspend(case.from_ms, case.until_ms - case.from_ms, case.node);
+}
+
+fn cut_link(case: &mut Case) {
+    let to = case.die.sample(&case.others(), 1);
+    case.fault(FaultKind::OneWay { from: vec![case.node], to });
+}
+
+fn one_way(case: &mut Case) {
+    let (one, others) = (vec![case.node], case.others());
+    let (from, to) = if case.die.chance(50) { (one, others) } else { (others, one) };
+    case.fault(FaultKind::OneWay { from, to });
+}
+
+fn slow_links(case: &mut Case) {
+    let extra_ms = case.die.magnitude(60, 1_500);
+    for from in case.others() {
+        case.fault(FaultKind::SlowLink { from, to: case.node, extra_ms });
+    }
+}
+
+fn most_away(case: &mut Case) {
+    let nodes = case.most_owners();
+    let what = case.die.pick(&[
+        FaultKind::Partition { side: nodes.clone() },
+        FaultKind::PauseMany { nodes: nodes.clone() },
+        FaultKind::PowerLoss { nodes },
+    ]);
+    case.fault(what);
+}
+
+fn no_room_for_hints(case: &mut Case) {
+    case.plan.settings.hint_bytes_max = Some(case.die.pick(&[1, 1, 1_000]));
+    case.plan.settings.anti_entropy_ms = case.die.pick(&[Some(10_000), None]);
+    down(case);
+}
+
+fn old_hints(case: &mut Case) {
+    case.plan.settings.hint_age_s = Some(2);
+    down(case);
+}
+
+fn overloaded(case: &mut Case) {
+    case.plan.settings.peer_requests_max = Some(case.die.within(1, 2) as u32);
+    case.fault_of_kind("slow_disk");
+}
+
+/// Gives `command` as the state begins. Often a slow disk draws it out.
+fn during(case: &mut Case, command: fn(&mut Case)) {
+    let later_ms = std::mem::replace(&mut case.command_ms, case.from_ms);
+    command(case);
+    case.command_ms = later_ms;
+    if case.die.chance(50) {
+        case.fault_of_kind("slow_disk");
+    }
+}
+
+fn bad_disk(case: &mut Case) {
+    let kind = case.die.pick(&["slow_disk", "slow_disk", "failing_fsync", "failing_writes"]);
+    case.fault_of_kind(kind);
+}
+
+fn damaged(case: &mut Case) {
+    case.plan.settings.engine = Some(SMALLEST);
+    case.node = case.one_of(&case.plan.owners());
+    let kind = case.die.pick(&["damaged_table", "damaged_table", "damaged_file"]);
+    case.fault_of_kind(kind);
+}
+
+fn old_disk(case: &mut Case) {
+    let node = case.one_of(&case.plan.owners());
+    let what = case.die.weighted(&[
+        (4, FaultKind::RolledBackDisk { node, restarted: false }),
+        (1, FaultKind::RolledBackDisk { node, restarted: true }),
+        (1, FaultKind::RestoredSnapshot { node }),
+    ]);
+    case.fault(what);
+}
+
+fn most_empty(case: &mut Case) {
+    for node in case.most_owners() {
+        let for_ms = case.until_ms - case.from_ms + case.die.magnitude(1, 500);
+        case.plan.add_fault(At::Ms(case.from_ms), for_ms, FaultKind::WipedDisk { node });
+    }
+}
+
+fn wrong_clocks(case: &mut Case, nodes: Vec<NodeNo>) {
+    let ms = signed(&mut case.die, 10_000, 100_000_000);
+    for node in nodes {
+        case.fault(FaultKind::ClockStep { node, ms });
+    }
+}

@@ -1,0 +1,153 @@
+//! The clock of a run of one protocol, its trace, and the results of its checks.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use starling::domain::hash::WordHash;
+use starling::runtime::time::Instant;
+use starling_harness::report::{Report, Verdict};
+
+use crate::oracle::{self, Check};
+
+/// No protocol takes a million steps within a second.
+const NO_SPIN: Check = Check::safety(12, "no-spin");
+const STEPS_PER_SECOND_MAX: u64 = 1_000_000;
+
+/// The lines of the trace that a failure shows.
+const SHOWN_MAX: usize = 16;
+
+/// What a line or a check is about. A failure shows the lines of its topic, and the general ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Topic {
+    General,
+    /// What the first member believes of the second.
+    Belief(usize, usize),
+    /// The hints for a member.
+    Owner(usize),
+    Partition(u32),
+}
+
+pub(super) struct Line {
+    pub(super) at: Instant,
+    topic: Topic,
+    pub(super) text: String,
+}
+
+#[derive(Default)]
+pub(super) struct Journal {
+    now: Instant,
+    /// The steps since `counted_from`.
+    steps: u64,
+    counted_from: Instant,
+    digest: WordHash,
+    /// The first one describes the cluster.
+    lines: Vec<Line>,
+    episodes: BTreeMap<String, u64>,
+    cases: BTreeMap<Check, u64>,
+    /// The first check that failed.
+    failure: Option<(Check, Line)>,
+}
+
+impl Journal {
+    pub(super) const fn now(&self) -> Instant {
+        self.now
+    }
+
+    /// Counts a step, which happens `at` this time or is overdue.
+    pub(super) fn advance(&mut self, at: Instant) {
+        self.now = self.now.max(at);
+        self.digest = self.digest.with(self.now.as_nanos());
+        if self.now.since(self.counted_from) > Duration::from_secs(1) {
+            (self.steps, self.counted_from) = (0, self.now);
+        }
+        self.steps += 1;
+        if self.steps > STEPS_PER_SECOND_MAX {
+            self.check(NO_SPIN, Topic::General, false, || "a second takes a million steps".into());
+        }
+    }
+
+    pub(super) fn begin(&mut self, number: u64, kind: &str) {
+        *self.episodes.entry(kind.to_owned()).or_default() += 1;
+        self.say(format!("episode {number}: {kind}"));
+    }
+
+    /// Adds a general line to the trace.
+    pub(super) fn say(&mut self, text: String) {
+        self.note(Topic::General, text);
+    }
+
+    pub(super) fn note(&mut self, topic: Topic, text: String) {
+        if !self.has_failed() {
+            self.digest = self.digest.with_bytes(text.as_bytes());
+            self.lines.push(Line { at: self.now, topic, text });
+        }
+    }
+
+    /// Counts a case of `check`. Unless it `holds`, the run fails and says `why`.
+    pub(super) fn check(
+        &mut self,
+        check: Check,
+        topic: Topic,
+        holds: bool,
+        why: impl FnOnce() -> String,
+    ) {
+        if self.has_failed() {
+            return;
+        }
+        *self.cases.entry(check).or_default() += 1;
+        if !holds {
+            self.failure = Some((check, Line { at: self.now, topic, text: why() }));
+        }
+    }
+
+    pub(super) const fn has_failed(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    /// The whole trace.
+    pub(super) fn lines(&self) -> Vec<String> {
+        self.lines.iter().map(Line::to_string).collect()
+    }
+
+    /// The first line, and the last ones that concern the failure.
+    pub(super) fn last_lines(&self) -> Vec<&Line> {
+        let topic = self.failure.as_ref().map_or(Topic::General, |(_, line)| line.topic);
+        let concerns = |line: &&Line| line.topic == Topic::General || line.topic == topic;
+        let mut lines: Vec<&Line> = self.lines.iter().filter(concerns).collect();
+        if lines.len() > SHOWN_MAX {
+            lines.drain(1..=lines.len() - SHOWN_MAX);
+        }
+        lines
+    }
+
+    pub(super) fn report(&self) -> Report {
+        let mut report = Report::broken(Verdict::Ok, String::new());
+        report.digest = format!("{:016x}", self.digest.finish());
+        report.simulated_ms = self.now.as_nanos() / 1_000_000;
+        report.faults.clone_from(&self.episodes);
+        for (check, cases) in &self.cases {
+            report.count(&check.label(), None, *cases);
+        }
+        if let Some((check, failure)) = &self.failure {
+            report.verdict = if check.is_liveness { Verdict::Liveness } else { Verdict::Safety };
+            report.violated.insert(check.point, oracle::name(check.point).to_owned());
+            let at = seconds(failure.at);
+            report.explanation = format!("[{}] at {at:.3}s, {}.", check.label(), failure.text);
+            for line in self.last_lines() {
+                report.explanation += &format!("\n    {line}");
+            }
+        }
+        report
+    }
+}
+
+impl fmt::Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:>10.3}s  {}", seconds(self.at), self.text)
+    }
+}
+
+fn seconds(at: Instant) -> f64 {
+    at.as_nanos() as f64 / 1e9
+}

@@ -1,0 +1,69 @@
+//! Each protocol passes alone, and fails with each of some mutants.
+
+use starling_harness::plan::Plan as _;
+use starling_harness::report::Verdict;
+
+use super::*;
+use crate::plan::any::AnyPlan;
+
+const ALL: [Protocol; 3] = [Protocol::Gossip, Protocol::Handoff, Protocol::AntiEntropy];
+
+#[test]
+fn a_plan_passes_and_replays_from_its_file() {
+    for protocol in ALL {
+        let plan = ProtocolPlan::draw(protocol, 1);
+        let (report, trace) = run(&plan, Keeping::Trace);
+        assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
+        assert!(trace.iter().any(|line| line.contains("episode 1: ")), "{trace:?}");
+        let saved = format!("\u{feff}{}", plan.to_json().replace('\n', "\r\n"));
+        assert_eq!(AnyPlan::from_json(&saved).unwrap(), AnyPlan::Protocol(plan.clone()));
+        assert_eq!(run(&plan, Keeping::Nothing).0, report);
+        assert_ne!(run(&plan.reseeded(2), Keeping::Nothing).0.digest, report.digest);
+    }
+}
+
+#[test]
+fn mutants_fail_in_their_checks_with_a_short_trace() {
+    for (protocol, mutant, check) in [
+        (Protocol::Gossip, "silence-limit-is-tripled", "[failure-detection]"),
+        (Protocol::Gossip, "one-report-means-down", "/false-positive]"),
+        (Protocol::Gossip, "down-members-stay-down", "/up-after-healing]"),
+        (Protocol::Gossip, "goodbye-is-ignored", "/goodbye-heard]"),
+        (Protocol::Gossip, "cluster-id-is-ignored", "/clusters-apart]"),
+        (Protocol::Handoff, "old-hint-ends-as-a-hint", "/deliver-before-drop]"),
+        (Protocol::Handoff, "hints-wait-five-times-as-long", "/hint-time]"),
+        (Protocol::Handoff, "backlog-is-not-spread", "/hint-pace]"),
+        (Protocol::Handoff, "failed-hint-stays-in-flight", "/at-rest]"),
+        (Protocol::AntiEntropy, "cut-key-list-ends-its-leaf", "/exchange-complete]"),
+        (Protocol::AntiEntropy, "tree-keeps-old-hashes", "/hash-trees]"),
+        (Protocol::AntiEntropy, "absence-proves-a-delete", "[convergence]"),
+        (Protocol::AntiEntropy, "one-exchange-verifies-a-copy", "/compare-before-verify]"),
+        (Protocol::AntiEntropy, "repair-period-is-tripled", "/repair-time]"),
+    ] {
+        let explain = |seed| {
+            let mut plan = ProtocolPlan::draw(protocol, seed);
+            plan.mutant = Some(mutant.to_owned());
+            run(&plan, Keeping::Nothing).0.explanation
+        };
+        let found = (1..100).map(explain).find(|text| text.contains(check));
+        let lines = found.unwrap_or_else(|| panic!("{check} misses {mutant}")).lines().count();
+        assert!((3..=17).contains(&lines), "{mutant}: {lines} lines");
+    }
+}
+
+#[test]
+fn an_impossible_plan_is_refused_by_name() {
+    for (fields, expected) in [
+        (r#""protocol":"paxos","members":3"#, "unknown variant `paxos`"),
+        (r#""protocol":"gossip","members":1"#, "use 2 to 50"),
+        (r#""protocol":"gossip","members":51"#, "use 2 to 50"),
+        (r#""protocol":"gossip","members":3,"rare":["x"]"#, "no knob \"x\""),
+        (r#""protocol":"gossip","members":3,"mutant":"x""#, "no mutant \"x\""),
+        (r#""protocol":"gossip","members":3,"faults":[]"#, "unknown field `faults`"),
+        (r#""protocol":"gossip","members":3,"#, "trailing comma"),
+    ] {
+        let text = format!(r#"{{"version":1,"seed":1,"episodes":[1],{fields}}}"#);
+        let error = AnyPlan::from_json(&text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{fields}: {error}");
+    }
+}

@@ -1,0 +1,34 @@
+//! The searches that run beside the main one, whose seeds are large clusters.
+
+use starling_harness::subject::Search;
+
+use crate::plan::any::AnyPlan;
+use crate::plan::protocol::{Protocol, ProtocolPlan};
+use crate::plan::{SMALL_SEEDS, Scenario};
+use crate::sweep::floors::HEADLINES;
+
+pub(crate) const ALL: &[Search<AnyPlan>] = &[
+    protocol(Protocol::AntiEntropy, HEADLINES[0].0, |seed| alone(Protocol::AntiEntropy, seed)),
+    protocol(Protocol::Handoff, HEADLINES[1].0, |seed| alone(Protocol::Handoff, seed)),
+    protocol(Protocol::Gossip, HEADLINES[2].0, |seed| alone(Protocol::Gossip, seed)),
+    Search {
+        name: "small",
+        headline: "",
+        in_sweep: 0,
+        in_explore: SMALL_SEEDS,
+        per_main_seed: 6,
+        draw: |seed| AnyPlan::Cluster(Scenario::draw_small(seed)),
+    },
+];
+
+const fn protocol(
+    protocol: Protocol,
+    headline: &'static str,
+    draw: fn(u64) -> AnyPlan,
+) -> Search<AnyPlan> {
+    Search { name: protocol.name(), headline, in_sweep: 100, in_explore: 0, per_main_seed: 1, draw }
+}
+
+fn alone(protocol: Protocol, seed: u64) -> AnyPlan {
+    AnyPlan::Protocol(ProtocolPlan::draw(protocol, seed))
+}
