@@ -44,6 +44,8 @@ pub const SHORTCUTS: Knob = Knob::new(event::RareSmallTables::NAME, 1, 3);
 pub const KEY_LOCKS: Knob = Knob::new(event::RareFewLocks::NAME, 1, 4);
 /// The keys in one round of tombstone collection.
 pub const COLLECTION_KEYS: Knob = Knob::new(event::RareSmallCollections::NAME, 3, 8);
+/// The deleted and expiring keys that a node remembers. It finds the others by scans.
+pub const CANDIDATES: Knob = Knob::new(event::RareFewCandidates::NAME, 4, 12);
 /// The partitions in one message.
 pub const PARTITIONS: Knob = Knob::new(event::RareFewPartitions::NAME, 2, 7);
 /// The bytes in a page of a listing.

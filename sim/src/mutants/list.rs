@@ -262,6 +262,7 @@ const TOMBSTONES: &[Bug] = &[
         "the collection removes a value that was written meanwhile",
     ),
     ("old-reads-repair", "a read repairs though its process was paused since"),
+    ("long-ttls-hold-up-the-collection", "keys that expire later leave no room for deleted ones"),
     ("tombstones-are-never-collected", "tombstones are never collected"),
 ];
 

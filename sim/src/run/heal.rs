@@ -133,7 +133,8 @@ async fn mend(
     // In every other plan, deleted keys must be collected before the final reads. In the others,
     // the final reads still see the tombstones.
     if heals && plan.seed % 2 == 1 {
-        all_collected(cluster, recorder, budget::collect_ms(plan)).await?;
+        all_collected(cluster, recorder, budget::collect_all_ms(plan, recorder.keys().len()))
+            .await?;
     }
     let keys = recorder.keys();
     let (reads, copies) = if heals {

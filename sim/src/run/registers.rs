@@ -118,7 +118,8 @@ impl Workload {
         let goes_on = collects && unhealed.is_none();
         self.seen.unhealed = Some(unhealed);
         if goes_on {
-            let within_ms = budget::converge_ms(&all) + budget::collect_ms(&all);
+            let within_ms =
+                budget::converge_ms(&all) + budget::collect_all_ms(&all, self.keys().len());
             self.seen.uncollected = Some(self.left(Duration::from_millis(within_ms)).await?);
             if self.plan.bulk.is_some() {
                 let (machine, client) = self.client(self.plan.clients + 4);

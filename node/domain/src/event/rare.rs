@@ -36,4 +36,5 @@ super::events! {
     RareShortKeyLists "lists few keys in a message of an exchange";
     RareSmallExchanges "sends few objects in a message of an exchange";
     RareFewHashes "sends few hashes in a message of an exchange";
+    RareFewCandidates "remembers few keys for the collection of tombstones";
 }

@@ -3,15 +3,18 @@
 //!
 //! Writes report them, and so do the scans that build trees. So no search is needed, and a
 //! partition without such keys costs nothing. At most [`KEYS_MAX`] keys are remembered. For the
-//! rest, only their partitions are, and those are scanned again once their remembered keys are
-//! done.
+//! rest, only their partitions are, and those are scanned again once one of those keys is due
+//! and no remembered one is. Keys that expire later leave a quarter of the room to those that are
+//! due, so that many long TTLs hold up no collection.
 //!
 //! This list only tells where to look. Whether a key is collectable is checked in the data.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::key::Key;
+use crate::knob;
 use crate::object::Object;
+use starling_runtime::mutant;
 
 /// Most keys that are remembered. Each takes about 100 bytes and its name.
 pub const KEYS_MAX: usize = 32_768;
@@ -21,8 +24,12 @@ pub const KEYS_MAX: usize = 32_768;
 pub struct Candidates {
     /// For each partition and key: time from which on it is collectable, in Unix milliseconds.
     collectable_at_ms: BTreeMap<(u32, Key), u64>,
-    /// Partitions with keys that did not fit.
-    more: BTreeSet<u32>,
+    /// Partitions with keys that did not fit, and when the first of those is collectable.
+    more: BTreeMap<u32, u64>,
+    /// The time of the last search; `None`: there was none, and all keys count as due.
+    now_ms: Option<u64>,
+    /// The partition that was scanned again last. They take turns.
+    scanned: Option<u32>,
 }
 
 impl Candidates {
@@ -30,13 +37,41 @@ impl Candidates {
     pub fn note(&mut self, partition: u32, key: &Key, object: &Object) {
         let Some(at) = object.collectable_at_ms() else { return self.remove(partition, key) };
         let place = (partition, key.clone());
-        if self.collectable_at_ms.len() < KEYS_MAX {
+        if self.collectable_at_ms.len() < room(self.is_due(at)) {
             self.collectable_at_ms.insert(place, at);
         } else if let Some(known) = self.collectable_at_ms.get_mut(&place) {
             *known = at;
         } else {
-            self.more.insert(partition);
+            self.note_more(partition, at);
         }
+    }
+
+    /// Sets the time by which keys are due. Those that are not give up the room of those that are.
+    #[doc(hidden)]
+    pub fn set_time(&mut self, now_ms: u64) {
+        if mutant("long-ttls-hold-up-the-collection") {
+            return;
+        }
+        self.now_ms = Some(now_ms);
+        if self.len() <= room(false) {
+            return;
+        }
+        let later = self.collectable_at_ms.iter().filter(|(_, at)| **at > now_ms);
+        let surplus: Vec<_> =
+            later.skip(room(false)).map(|(place, at)| (place.clone(), *at)).collect();
+        for (place, at) in surplus {
+            self.collectable_at_ms.remove(&place);
+            self.note_more(place.0, at);
+        }
+    }
+
+    fn is_due(&self, at_ms: u64) -> bool {
+        self.now_ms.is_none_or(|now_ms| at_ms <= now_ms)
+    }
+
+    fn note_more(&mut self, partition: u32, at_ms: u64) {
+        let first_ms = self.more.entry(partition).or_insert(at_ms);
+        *first_ms = at_ms.min(*first_ms);
     }
 
     /// Removes a key that is no longer collectable, or was collected.
@@ -70,18 +105,27 @@ impl Candidates {
         collectable.take(count).map(|(place, _)| place.clone()).collect()
     }
 
-    /// Takes a partition that has to be scanned again: some of its keys did not fit, and all others
-    /// are done.
+    /// Takes a partition that has to be scanned again: a key that did not fit is due, and no
+    /// other one is.
     pub fn take_more(&mut self) -> Option<u32> {
         let is_done = |partition: &u32| {
             let key = Key::lowest(crate::key::Token(0));
-            let next = self.collectable_at_ms.range((*partition, key)..).next();
-            next.is_none_or(|((next, _), _)| next != partition)
+            let behind = self.collectable_at_ms.range((*partition, key)..);
+            behind.take_while(|((own, _), _)| own == partition).all(|(_, at)| !self.is_due(*at))
         };
-        let partition = self.more.iter().copied().find(|partition| is_done(partition))?;
+        let mut due =
+            self.more.iter().filter(|(partition, at)| self.is_due(**at) && is_done(partition));
+        let partition = *due.clone().find(|(own, _)| Some(**own) > self.scanned).or(due.next())?.0;
+        self.scanned = Some(partition);
         self.more.remove(&partition);
         Some(partition)
     }
+}
+
+/// The number of keys up to which one more is remembered.
+fn room(is_due: bool) -> usize {
+    let all = knob::CANDIDATES.or(KEYS_MAX);
+    if is_due { all } else { all * 3 / 4 }
 }
 
 #[cfg(test)]
@@ -137,6 +181,26 @@ mod tests {
         candidates.note(1, &key(1), &object(&[(true, None)]));
         candidates.remove(2, &key(3));
         assert_eq!(candidates.due(50, None, 9), [(2, key(2))]);
+    }
+
+    #[test]
+    fn keys_that_expire_later_hold_up_no_deleted_one() {
+        let mut candidates = Candidates::default();
+        let (expiring, deleted) = (object(&[(true, Some(900))]), object(&[(false, None)]));
+        let scan = |candidates: &mut Candidates| {
+            (0..KEYS_MAX).for_each(|n| candidates.note(1, &key(n), &expiring));
+            candidates.note(1, &key(KEYS_MAX), &deleted);
+        };
+        scan(&mut candidates);
+        candidates.set_time(100);
+        assert_eq!(candidates.take_more(), Some(1));
+        scan(&mut candidates);
+        assert_eq!(candidates.due(100, None, 9), [(1, key(KEYS_MAX))]);
+
+        (0..=KEYS_MAX).for_each(|n| candidates.remove(1, &key(n)));
+        assert_eq!(candidates.take_more(), None, "a scan would find nothing that is due");
+        candidates.set_time(900);
+        assert_eq!(candidates.take_more(), Some(1));
     }
 
     #[test]

@@ -126,6 +126,7 @@ impl Driver {
         let cluster = self.answering.cluster.clone();
         let view = cluster.view();
         let partitions = self.answering.replica.partitions().clone();
+        partitions.candidates().set_time(time::wall_clock_ms());
         // The candidates must not be locked when a partition is: a write locks them the other way.
         let more = partitions.candidates().take_more();
         if let Some(partition) = more {
