@@ -263,7 +263,11 @@ impl Machine {
         out: &mut Effects,
     ) -> bool {
         let is_higher = version > self.own.version;
-        if is_higher {
+        // Two processes with slow clocks may each have gone one above the same incarnation. Members
+        // that have the other one's record would never ask for this one's.
+        let is_shared = version.incarnation == self.own.version.incarnation
+            && record.is_some_and(|record| record.info.process != self.own.info.process);
+        if is_higher || is_shared {
             self.raise_incarnation_above(version.incarnation);
             self.counters.raises += 1;
         }

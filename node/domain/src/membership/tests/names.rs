@@ -243,3 +243,11 @@ fn a_second_process_never_gets_the_name_of_a_live_member() {
     };
     assert!(!net.events.iter().any(took_it));
 }
+
+#[test]
+fn members_get_the_record_of_a_process_with_the_incarnation_of_its_predecessor() {
+    let mut net = Net::settled(3, 1);
+    net.nodes[2].machine.own.info = MemberInfo { generation: 2, ..info(2, 2, 50) };
+    net.run_ms(5_000);
+    assert_eq!(processes(&net, &[0, 1], 2), [50, 50]);
+}
