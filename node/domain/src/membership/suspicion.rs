@@ -175,13 +175,14 @@ impl Machine {
         }
         let suspected_here = entry.probe == Probe::Failed;
         let mut reporters = self.reporters(entry, now);
-        if suspected_here && reporters.is_empty() {
-            reporters.extend(self.stranger_to(entry, now));
-        }
         let is_near = |reporter: &u64| {
             let reporter = self.members.get(*reporter);
             reporter.is_some_and(|reporter| reporter.is_near(entry))
         };
+        let lacks_reporter = reporters.is_empty() || entry.is_far && !reporters.iter().any(is_near);
+        if suspected_here && lacks_reporter {
+            reporters.extend(self.stranger_to(entry, now));
+        }
         let suspected_near = suspected_here && !entry.is_far || reporters.iter().any(is_near);
         let suspecting = reporters.len() + usize::from(suspected_here);
         let is_silent = now.since(entry.arrivals.last) >= self.options.interval * SILENCE_MIN
