@@ -19,7 +19,8 @@
 //!   does not slow detection down for the next half minute, and a slower pace is still learned.
 //!
 //! News of members in other datacenters come more rarely. For them, each interval counts as
-//! `gossip.wide_factor` intervals.
+//! `gossip.wide_factor` intervals. Their few gaps say little, so they never get more time than with
+//! no gaps at all.
 
 use std::time::Duration;
 
@@ -160,7 +161,13 @@ impl Detector {
         match self.rule {
             Rule::Phi { .. } => {
                 let (mean, deviation) = arrivals.mean_and_deviation(self.interval_us);
-                Duration::from_micros((mean + self.deviations * deviation) as u64)
+                let mut limit = mean + self.deviations * deviation;
+                if arrivals.factor > 1 {
+                    let interval = f64::from(self.interval_us) * f64::from(arrivals.factor);
+                    limit =
+                        limit.min(interval + self.deviations * (DEVIATION_MIN_EARLY * interval));
+                }
+                Duration::from_micros(limit as u64)
             }
             Rule::Count { missed } => self.interval * missed.max(1) * arrivals.factor,
         }
@@ -252,6 +259,20 @@ mod tests {
             let edge = at(now) + phi.silence_limit(&arrivals);
             assert!((phi.phi(&arrivals, edge) - 8.0).abs() < 0.01, "{gaps:?}");
         }
+    }
+
+    #[test]
+    fn outages_do_not_raise_the_limit_of_a_remote_member_above_its_first() {
+        let detector = Detector::new(Rule::Phi { threshold: 8.0 }, Duration::from_secs(1));
+        let mut arrivals = Arrivals { factor: 5, ..Arrivals::new(at(0)) };
+        arrivals.add(at(0), &detector);
+        let first = detector.silence_limit(&arrivals);
+        for ms in [90_000, 91_000, 200_000] {
+            arrivals.add(at(ms), &detector);
+            assert_eq!(detector.silence_limit(&arrivals), first);
+        }
+        (1..40).for_each(|turn| arrivals.add(at(200_000 + 5_000 * turn), &detector));
+        assert!(detector.silence_limit(&arrivals) < first * 2 / 3);
     }
 
     #[test]
