@@ -57,8 +57,8 @@ impl ProtocolPlan {
         let ((least, most), episodes) = die.weighted(&[
             (85, ((2, 6), 8)),
             (2, ((3, 4), 100)),
-            (10, ((7, 15), 3)),
-            (3, ((16, MEMBERS_MAX as u64), 1)),
+            (10, ((7, 20), 3)),
+            (3, ((36, MEMBERS_MAX as u64), 1)),
         ]);
         let knobs = if protocol == Protocol::AntiEntropy { knob::OF_EXCHANGES } else { &[] };
         Self {

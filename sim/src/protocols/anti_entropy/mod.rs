@@ -61,7 +61,7 @@ pub(super) fn run(plan: &ProtocolPlan) -> Journal {
 /// Writes miss replicas, while nodes restart and messages are lost. Then some nodes stay down.
 fn storm(cluster: &mut Cluster, die: &mut Die) {
     let longest_ms = die.pick(&[5, 3_000, cluster.period.as_millis() as u64]);
-    cluster.loss_percent = die.pick(&[0, 0, 3, 30]);
+    cluster.loss_percent = die.pick(&[0, 0, 3, 30, 100]);
     for _ in 0..die.magnitude(1, 16) {
         let (node, now) = (die.index(cluster.nodes.len()), cluster.journal.now());
         match die.index(8) {
@@ -75,9 +75,10 @@ fn storm(cluster: &mut Cluster, die: &mut Die) {
         }
         cluster.run_for(Duration::from_millis(die.magnitude(1, longest_ms)));
     }
-    if std::mem::take(&mut cluster.loss_percent) > 0 {
-        cluster.run_for(ASK_TIMEOUT);
+    if cluster.loss_percent == 100 {
+        cluster.run_for(Duration::from_secs(die.within(0, 200)));
     }
+    mend_links(cluster);
     expect_equal(cluster);
     heal(cluster);
 }
@@ -90,6 +91,10 @@ fn lost_data(cluster: &mut Cluster, die: &mut Die) {
     victims.retain(|other| *other == node || is_whole && cluster.are_near(node, *other));
     let everywhere = cluster.written.clone();
     write_some(cluster, &victims, die);
+    cluster.loss_percent = die.pick(&[0, 10]);
+    if die.chance(20) {
+        (0..cluster.nodes.len()).for_each(|node| cluster.set_up(node, false));
+    }
     for _ in 0..die.within(1, 3) {
         let is_restart = die.chance(50);
         for &victim in &victims {
@@ -109,6 +114,8 @@ fn lost_data(cluster: &mut Cluster, die: &mut Die) {
             cluster.run_for(Duration::from_micros(die.magnitude(100, 1_000_000)));
         }
     }
+    (0..cluster.nodes.len()).for_each(|node| cluster.set_up(node, true));
+    mend_links(cluster);
     expect_verified(cluster);
     heal(cluster);
 }
@@ -200,6 +207,14 @@ fn rest(cluster: &mut Cluster, die: &mut Die) {
                 format!("{both} compare partition {partition} {times} times in {periods} periods")
             });
         }
+    }
+}
+
+/// Ends the loss of messages, and waits until those that were lost have timed out.
+fn mend_links(cluster: &mut Cluster) {
+    if std::mem::take(&mut cluster.loss_percent) > 0 {
+        cluster.journal.say("no more messages are lost".to_owned());
+        cluster.run_for(ASK_TIMEOUT);
     }
 }
 

@@ -24,7 +24,8 @@ use crate::oracle::Check;
 /// After an exchange that skips nothing, each verified side has all that the other had before.
 const EXCHANGE_COMPLETE: Check = Check::safety(3, "exchange-complete");
 
-/// Each message can be read and fits its question, and an exchange needs few for each key.
+/// Each message can be read and fits its question, and an exchange needs few for each key. It
+/// sends only objects that differ.
 const EXCHANGE_MESSAGES: Check = Check::safety(3, "exchange-messages");
 
 pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -259,6 +260,12 @@ impl Cluster {
             return self.end(session, partition, Outcome::Partial);
         }
         if let Some([mine, theirs]) = start.data.as_ref().filter(|_| start.epoch == self.epoch) {
+            let changed = mine.lacks(&self.replica(session.node, partition).data).count()
+                + theirs.lacks(&self.replica(session.with, partition).data).count();
+            let moved = (summary.sent + summary.received) as usize;
+            self.journal.check(EXCHANGE_MESSAGES, topic, moved <= 3 * changed, || {
+                format!("{own} and {other} move {moved} objects, and only {changed} differ")
+            });
             for (node, before) in [(session.node, theirs), (session.with, mine)] {
                 let lacking = self.replica(node, partition).data.lacks(before).count();
                 self.journal.check(EXCHANGE_COMPLETE, topic, lacking == 0, || {

@@ -43,12 +43,17 @@ const EPISODES: &[Episode<Net>] = &[
     (3, ("missed_death", missed_death)),
     (1, ("goodbye", goodbye)),
     (2, ("bad_links", bad_links)),
+    (1, ("packet_loss", packet_loss)),
     (2, ("pauses", pauses)),
     (2, ("restart", identity::restart)),
     (1, ("news", identity::news)),
     (2, ("twin", identity::twin)),
     (1, ("stranger", identity::stranger)),
 ];
+
+/// Those that fill the lists of probes and suspicions. A large cluster has time for few episodes.
+const LARGE_EPISODES: &[Episode<Net>] = &[(1, ("storm", storm)), (3, ("outage", outage))];
+const LARGE: usize = 32;
 
 pub(super) fn run(plan: &ProtocolPlan) -> Journal {
     let mut net = Net::new(plan);
@@ -58,7 +63,7 @@ pub(super) fn run(plan: &ProtocolPlan) -> Journal {
         net.run_for(net.options.interval * die.within(0, 2) as u32 / plan.members as u32);
     }
     heal(&mut net);
-    super::play(plan, &mut net, EPISODES);
+    super::play(plan, &mut net, if plan.members < LARGE { EPISODES } else { LARGE_EPISODES });
     net.journal
 }
 
@@ -156,6 +161,7 @@ fn outage(net: &mut Net, die: &mut Die) {
     let members = net.members();
     let node = die.pick(&members);
     let out = match die.index(4) {
+        _ if members.len() >= LARGE && die.chance(70) => die.subset(&members),
         0 => members.iter().copied().filter(|at| net.are_near(*at, node)).collect(),
         1 => die.subset(&members),
         _ => vec![node],
@@ -224,6 +230,16 @@ fn bad_links(net: &mut Net, die: &mut Die) {
     }
     net.demand(FALSE_POSITIVE, reached_are_up);
     net.run_intervals(die.within(10, 40));
+    heal(net);
+}
+
+/// All links lose a few datagrams, and repeat others.
+fn packet_loss(net: &mut Net, die: &mut Die) {
+    net.links.loss_percent = die.within(1, 5);
+    net.links.duplicate_percent = die.within(0, 20);
+    net.journal.say(format!("links lose {} %", net.links.loss_percent));
+    net.demand(FALSE_POSITIVE, |_, _, _| &[Up, Suspect, Unreachable]);
+    net.run_intervals(die.within(20, 100));
     heal(net);
 }
 

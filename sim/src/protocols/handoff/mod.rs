@@ -3,6 +3,7 @@
 mod cluster;
 mod driver;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use starling::domain::handoff::Holder as _;
@@ -26,6 +27,9 @@ const DRAINED: Check = Check::liveness(9, "hints-drained");
 /// are in flight while the owner or the clients are slow, and retries get rarer.
 const PACE: Check = Check::safety(9, "hint-pace");
 
+/// Owners take turns: few get hints at once, and none waits for ever while others get new ones.
+const TURNS: Check = Check::liveness(9, "hint-turns");
+
 /// Without hints, nothing counts as in flight.
 const AT_REST: Check = Check::safety(12, "at-rest");
 
@@ -35,8 +39,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The time from one hint to the next at the slowest pace.
 const GAP_MAX: Duration = Duration::from_millis(5);
 
-const EPISODES: &[Episode<Driver>] =
-    &[(5, ("storm", storm)), (2, ("backlog", backlog)), (1, ("failing_owner", failing_owner))];
+const EPISODES: &[Episode<Driver>] = &[
+    (5, ("storm", storm)),
+    (2, ("backlog", backlog)),
+    (1, ("failing_owner", failing_owner)),
+    (2, ("busy_owners", busy_owners)),
+];
 
 pub(super) fn run(plan: &ProtocolPlan) -> Journal {
     let mut driver = Driver::new(Cluster::new(plan));
@@ -104,6 +112,10 @@ fn backlog(driver: &mut Driver, die: &mut Die) {
     driver.cluster.members[owner].work = work;
     driver.cluster.clients_wait = die.chance(15);
     let is_slowed = driver.cluster.clients_wait || !work.is_zero();
+    if die.chance(30) {
+        driver.set_state(owner, State::Refusing, die);
+        driver.run_until(LOOK, |cluster| cluster.members[owner].sent > 0);
+    }
     expect_first_hint(driver, owner, LOOK, die);
 
     // The window grows by one in each round trip.
@@ -144,6 +156,34 @@ fn failing_owner(driver: &mut Driver, die: &mut Die) {
     });
     let under_way = if state == State::Hung { ACK_TIMEOUT } else { member.round_trip };
     expect_first_hint(driver, owner, under_way + PAUSE_MAX + LOOK, die);
+    heal(driver, die);
+}
+
+/// Owners get new hints all the time.
+fn busy_owners(driver: &mut Driver, die: &mut Die) {
+    let cluster = &mut driver.cluster;
+    let mut hints = BTreeMap::new();
+    for key in (0..8).map(key) {
+        hints.extend(cluster.homes(&key).into_iter().map(|owner| (owner, key.clone())));
+    }
+    let turn = |owner: &usize| cluster.members[*owner].round_trip + wan_time(cluster) + GAP_MAX;
+    let (began, bound) =
+        (cluster.journal.now(), LOOK + 2 * hints.keys().map(turn).sum::<Duration>());
+    cluster.members.iter_mut().for_each(|member| member.sent = 0);
+    while let Some(&waiting) = hints.keys().find(|owner| driver.cluster.members[**owner].sent == 0)
+    {
+        let Cluster { journal, members, options, .. } = &mut driver.cluster;
+        let served = members.iter().filter(|member| !member.in_flight.is_empty()).count();
+        let is_fair = served <= options.owners_max && journal.now().since(began) <= bound;
+        journal.check(TURNS, Topic::General, is_fair, || {
+            format!("{served} owners get hints, and {} still waits", members[waiting].name)
+        });
+        if journal.has_failed() {
+            return;
+        }
+        hints.iter().for_each(|(owner, key)| driver.cluster.store(*owner, key.clone()));
+        driver.run_for(2 * GAP_MAX);
+    }
     heal(driver, die);
 }
 
