@@ -221,7 +221,7 @@ fn events_of_the_node_are_typed() {
 
 #[test]
 fn domain_does_no_io() {
-    let allowed = ["event;", "mutant;", "time::Instant;"];
+    let allowed = ["event;", "mutant;", "rare::knob;", "time::Instant;"];
     let mut problems = Vec::new();
     for (path, text) in sources(&root().join("node/domain/src")) {
         for (at, line) in code(&text) {
@@ -231,7 +231,7 @@ fn domain_does_no_io() {
             }
         }
     }
-    assert_none("the domain uses only the facade's Instant, events and mutants", &problems);
+    assert_none("the domain uses only the facade's Instant, events, mutants and knobs", &problems);
 }
 
 #[test]

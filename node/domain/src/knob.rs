@@ -4,7 +4,7 @@
 //! run. `knob::PAGE_BYTES.or(PAGE_BYTES)` is small throughout a run whose plan names that knob. In
 //! production it is `PAGE_BYTES`, and costs nothing.
 
-use starling_runtime::rare;
+use starling_runtime::rare::knob;
 
 use crate::event;
 
@@ -25,7 +25,7 @@ impl Knob {
     /// This run's small value, or else the `usual` one.
     #[inline(always)]
     pub fn or(self, usual: usize) -> usize {
-        match rare::knob(self.name) {
+        match knob(self.name) {
             Some(number) => usual.min(self.least + number as usize % (self.most - self.least + 1)),
             None => usual,
         }

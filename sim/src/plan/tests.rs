@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use starling_harness::plan::Plan as _;
+
+use super::any::AnyPlan;
 use super::*;
 
 #[test]
@@ -219,9 +222,9 @@ fn kept_plans_say_why_and_are_written_as_this_build_writes_them() {
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap();
-        let plan = Scenario::from_json(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-        assert!(!plan.about.is_empty(), "{} does not say why it is kept", path.display());
-        assert_eq!(plan.expect, None, "{} is kept to be found ok", path.display());
+        let plan = AnyPlan::from_json(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+        assert!(!plan.header().about.is_empty(), "{} does not say why it is kept", path.display());
+        assert_eq!(plan.header().expect, None, "{} is kept to be found ok", path.display());
         assert!(plan.to_json() == text, "write it anew: cargo sim plan {}", path.display());
         kept += 1;
     }
@@ -233,7 +236,7 @@ fn each_regression_plan_says_what_it_guards() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../seeds");
     let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     for file in files.filter(|file| file.extension().is_some_and(|end| end == "json")) {
-        let plan = super::Scenario::from_json(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        let plan = AnyPlan::from_json(&std::fs::read_to_string(&file).unwrap()).unwrap().header();
         assert!(!plan.guards.is_empty(), "{} has no `guards`", file.display());
         assert!(!plan.about.is_empty(), "{} has no `about`", file.display());
     }

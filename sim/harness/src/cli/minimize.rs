@@ -105,6 +105,9 @@ impl<S: Subject> Cli<'_, S> {
     pub(super) fn file_of(&self, what: &str) -> PathBuf {
         match what.parse::<u64>() {
             Ok(seed) => self.program.failures().join(format!("{seed}.json")),
+            Err(_) if self.plan_of_run(what).is_some() => {
+                self.program.failures().join(format!("{what}.json"))
+            }
             Err(_) => PathBuf::from(what),
         }
     }
