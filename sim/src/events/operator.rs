@@ -31,6 +31,7 @@ starling_events::events! {
 
     [Step]
     AccessProbe { token: usize, purpose: usize } "probes the access rules";
+    CollectionExtended { left: usize } "waits another round for {left} copies of deleted keys";
     CollectionProbed { left: Option<u32>, bound_ms: u64 } "looks for tombstones that are left";
     ConvergenceProbed { in_time: bool, bound_ms: u64 } "compares all replicas";
     CopyEnded { node: NodeNo } "the second process of n{node} has ended";

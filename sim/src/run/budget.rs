@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 pub(super) use starling_harness::run::READY_MS;
 
-use crate::events::node::RareFewCandidates;
 use crate::history::{Hints, HintsLeft, Membership, Rules, View};
 use crate::plan::{ClientPlan, FaultKind, Link, Links, Plan, Settings};
 
@@ -181,12 +180,6 @@ pub(super) fn observer(plan: &Plan) -> ClientPlan {
 /// left. A tombstone must be found, wait for the round before, and then for its own quiet time.
 pub(super) fn collect_ms(plan: &Plan) -> u64 {
     (request_max_ms(plan) + QUIET_MS) * 5 / 2 + 10_000
-}
-
-/// The same for so many `keys`. A node that remembers few may collect them one by one.
-pub(super) fn collect_all_ms(plan: &Plan, keys: usize) -> u64 {
-    let remembers_few = plan.rare.iter().any(|name| name == RareFewCandidates::NAME);
-    collect_ms(plan) * if remembers_few { 2 + keys as u64 / 2 } else { 1 }
 }
 
 /// When a client gives up. It sends its patience as the deadline. The rest is the time in which the

@@ -20,6 +20,7 @@ use crate::plan::{Plan, Scenario};
 use super::budget;
 use super::client::Session;
 use super::cluster::Cluster;
+use super::collection::Deadline;
 use super::nodes::Abilities;
 use super::recorder::Recorder;
 use super::ring::Changes;
@@ -133,8 +134,7 @@ async fn mend(
     // In every other plan, deleted keys must be collected before the final reads. In the others,
     // the final reads still see the tombstones.
     if heals && plan.seed % 2 == 1 {
-        all_collected(cluster, recorder, budget::collect_all_ms(plan, recorder.keys().len()))
-            .await?;
+        all_collected(cluster, recorder, Deadline::new(plan, 0)).await?;
     }
     let keys = recorder.keys();
     let (reads, copies) = if heals {
@@ -254,11 +254,10 @@ async fn converged(
 async fn all_collected(
     cluster: &Cluster,
     recorder: &Recorder,
-    within_ms: u64,
+    mut deadline: Deadline,
 ) -> Result<(), String> {
     let keys = recorder.keys();
     let all: Vec<KeyIndex> = (0..keys.len() as u32).map(KeyIndex).collect();
-    let deadline = time::now() + Duration::from_millis(within_ms);
     loop {
         let copies = copies(cluster, &keys, &all).await?;
         let is_collectable = |copy: &ReplicaCopy| {
@@ -267,10 +266,11 @@ async fn all_collected(
             object.and_then(|object| object.collectable_at_ms()) == Some(0)
         };
         let left = copies.iter().find(|(_, copies)| copies.iter().any(is_collectable));
-        if left.is_none() || time::now() >= deadline {
+        let count = copies.values().flatten().filter(|copy| is_collectable(copy)).count();
+        if left.is_none() || deadline.has_passed(count) {
+            let bound_ms = deadline.within_ms;
             trace::add(
-                events::CollectionProbed { left: left.map(|(key, _)| key.0), bound_ms: within_ms }
-                    .pack(),
+                events::CollectionProbed { left: left.map(|(key, _)| key.0), bound_ms }.pack(),
             );
             return Ok(());
         }

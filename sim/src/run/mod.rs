@@ -29,6 +29,7 @@ mod budget;
 mod claims;
 mod client;
 pub(crate) mod cluster;
+mod collection;
 mod core;
 mod credentials;
 mod crowd;

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use self::client::Client;
 use super::cluster::{Cluster, add_machine};
+use super::collection::Deadline;
 use super::{budget, lock};
 use crate::events;
 use crate::machine::ClientNo;
@@ -118,9 +119,8 @@ impl Workload {
         let goes_on = collects && unhealed.is_none();
         self.seen.unhealed = Some(unhealed);
         if goes_on {
-            let within_ms =
-                budget::converge_ms(&all) + budget::collect_all_ms(&all, self.keys().len());
-            self.seen.uncollected = Some(self.left(Duration::from_millis(within_ms)).await?);
+            let deadline = Deadline::new(&all, budget::converge_ms(&all));
+            self.seen.uncollected = Some(self.left(deadline).await?);
             if self.plan.bulk.is_some() {
                 let (machine, client) = self.client(self.plan.clients + 4);
                 self.seen
@@ -133,17 +133,18 @@ impl Workload {
         Ok(())
     }
 
-    /// A key of which some node still has state after `within`.
-    async fn left(&self, within: Duration) -> Result<Option<String>, String> {
-        let (keys, deadline) = (self.keys(), time::now() + within);
+    /// A key of which some node still has state at the `deadline`.
+    async fn left(&self, mut deadline: Deadline) -> Result<Option<String>, String> {
+        let keys = self.keys();
         loop {
-            let mut left = None;
+            let (mut left, mut count) = (None, 0);
             for node in self.cluster.plan.node_numbers() {
                 let copies = self.cluster.copies(node, keys.clone()).await?;
+                count += copies.iter().flatten().count();
                 let held = copies.iter().position(Option::is_some);
                 left = left.or(held.map(|at| format!("{} at {node}", keys[at])));
             }
-            if left.is_none() || time::now() >= deadline {
+            if left.is_none() || deadline.has_passed(count) {
                 trace::add(events::RegistersCollected { in_time: left.is_none() }.pack());
                 return Ok(left);
             }
