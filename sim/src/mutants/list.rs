@@ -295,6 +295,7 @@ const MEMBERSHIP: &[Bug] = &[
     ("own-pause-is-not-noticed", "after a pause, a node blames the others for the silence"),
     ("goodbye-is-ignored", "a member that stops is taken for live"),
     ("forgotten-proxy-is-not-reported", "a node that missed a proxy's death gets no second report"),
+    ("remote-suspect-waits-for-chance", "a node does not ask the datacenter of a suspect"),
     ("forgotten-proxy-stays-out", "a proxy that was forgotten is never a member again"),
     ("generations-are-not-saved", "a restart forgets how new the folders of others are"),
     ("unheard-members-are-not-saved", "a restart forgets the spare nodes that are down"),

@@ -16,8 +16,10 @@
 //! are up again as soon as one of them is heard. If some have died meanwhile, the usual probes find
 //! out.
 
+use std::collections::BTreeSet;
+
 use super::Machine;
-use super::members::Entry;
+use super::members::{Entry, Slot};
 use super::probing::Probe;
 use super::types::{Effects, Health};
 use starling_runtime::mutant;
@@ -51,6 +53,23 @@ impl Machine {
     pub(super) fn is_far_round(&self) -> bool {
         let turn = self.own.version.beat.heartbeat().wrapping_add(self.own_hash);
         turn.is_multiple_of(FAR_ROUNDS) || !self.is_member()
+    }
+
+    /// The live members of other datacenters that have a suspect. Only their reports can settle it.
+    /// One that has forgotten the suspect reports it only after a summary that lists it.
+    pub(super) fn witnesses(&self) -> Vec<Slot> {
+        let suspects = self.suspects.iter().filter_map(|hash| self.members.get(*hash));
+        let datacenters: BTreeSet<&str> = suspects
+            .filter(|entry| entry.is_far && entry.health == Health::Suspect)
+            .map(|entry| &*entry.record.info.datacenter)
+            .collect();
+        if datacenters.is_empty() || mutant("remote-suspect-waits-for-chance") {
+            return Vec::new();
+        }
+        let is_witness = |entry: &Entry| {
+            entry.health == Health::Up && datacenters.contains(&*entry.record.info.datacenter)
+        };
+        self.members.slots().filter(|(_, entry)| is_witness(entry)).map(|(slot, _)| slot).collect()
     }
 
     /// True if all members in the datacenter of `entry` have been silent for unusually long.

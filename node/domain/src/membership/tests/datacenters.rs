@@ -1,7 +1,7 @@
 //! Slow links between datacenters make no member down, and a dead link makes it unreachable.
 
 use super::net::{Net, address, info};
-use crate::membership::Health;
+use crate::membership::{Health, MemberInfo};
 
 /// Starts `near` nodes in datacenter "here" and then `far` nodes in "there", with slow links
 /// between them that lose one datagram of fifty. Returns when all know each other.
@@ -146,4 +146,24 @@ fn paused_member_is_up_again_even_where_only_others_hear_it() {
     assert_eq!(net.health(1, 2), Health::Up);
     net.run_ms(4_000);
     assert_eq!(net.health(0, 2), Health::Up);
+}
+
+/// Only two of eleven remote members can report the proxy, and they have forgotten it.
+#[test]
+fn member_that_missed_the_end_of_a_remote_proxy_asks_its_datacenter() {
+    for seed in 1..=8 {
+        let mut net = two_datacenters(2, 9, seed);
+        let third = |slot| MemberInfo { datacenter: "third".into(), ..info(slot, slot, 1) };
+        net.start(third(11));
+        let proxy = net.start(MemberInfo { vnodes: 0, ..third(12) });
+        net.start(third(13));
+        net.run_ms(60_000);
+        set_cut(&mut net, 1, true);
+        net.crash(proxy);
+        net.run_ms(150_000);
+        assert_eq!([0, 11].map(|at| net.health(at, proxy)), [Health::Unreachable, Health::Unknown]);
+        set_cut(&mut net, 1, false);
+        net.run_ms(25_000);
+        assert_eq!(net.health(0, proxy), Health::Down, "seed {seed}");
+    }
 }
