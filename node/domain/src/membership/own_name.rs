@@ -266,7 +266,8 @@ impl Machine {
         // Two processes with slow clocks may each have gone one above the same incarnation. Members
         // that have the other one's record would never ask for this one's.
         let is_shared = version.incarnation == self.own.version.incarnation
-            && record.is_some_and(|record| record.info.process != self.own.info.process);
+            && record.is_some_and(|record| record.info.process != self.own.info.process)
+            && !mutant("processes-share-an-incarnation");
         if is_higher || is_shared {
             self.raise_incarnation_above(version.incarnation);
             self.counters.raises += 1;

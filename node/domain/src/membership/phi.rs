@@ -162,7 +162,7 @@ impl Detector {
             Rule::Phi { .. } => {
                 let (mean, deviation) = arrivals.mean_and_deviation(self.interval_us);
                 let mut limit = mean + self.deviations * deviation;
-                if arrivals.factor > 1 {
+                if arrivals.factor > 1 && !mutant("outages-delay-remote-detection") {
                     let interval = f64::from(self.interval_us) * f64::from(arrivals.factor);
                     limit =
                         limit.min(interval + self.deviations * (DEVIATION_MIN_EARLY * interval));

@@ -179,7 +179,10 @@ impl Machine {
             let reporter = self.members.get(*reporter);
             reporter.is_some_and(|reporter| reporter.is_near(entry))
         };
-        let lacks_reporter = reporters.is_empty() || entry.is_far && !reporters.iter().any(is_near);
+        let lacks_reporter = reporters.is_empty()
+            || entry.is_far
+                && !reporters.iter().any(is_near)
+                && !mutant("remote-reports-hide-a-witness");
         if suspected_here && lacks_reporter {
             reporters.extend(self.stranger_to(entry, now));
         }
