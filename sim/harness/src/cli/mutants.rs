@@ -241,7 +241,7 @@ impl<S: Subject> Search<'_, S> {
             self.cli.run(&self.plan(case.place, Some(mutant)), Keeping::Nothing).0
         };
 
-        let at = Cell::new((0, 0));
+        let at = Cell::new(all.first().map_or((0, 0), |case| (case.hunt, case.place)));
         let ended = |case: &Case, report: &Report| {
             at.set((case.hunt, case.place));
             match Run::new(case.place, report) {
