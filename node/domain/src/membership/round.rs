@@ -119,7 +119,8 @@ impl Machine {
 
     /// Chooses who gets a summary: `fanout` members of the own datacenter that may be alive, in
     /// some rounds one of another datacenter, sometimes one that is down or stopped, and sometimes
-    /// a seed. A member that is alone in its datacenter chooses from all.
+    /// a seed. A member that is alone in its datacenter chooses from all. While a remote member
+    /// is suspect, those rounds also have one of its datacenter.
     fn partners(&self, rng: &mut impl Rng) -> Vec<SocketAddr> {
         let mut gone: Vec<Slot> = Vec::new();
         let mut alive: Vec<Slot> = Vec::new();

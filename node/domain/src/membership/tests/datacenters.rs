@@ -167,3 +167,28 @@ fn member_that_missed_the_end_of_a_remote_proxy_asks_its_datacenter() {
         assert_eq!(net.health(0, proxy), Health::Down, "seed {seed}");
     }
 }
+
+#[test]
+fn missed_ends_in_two_datacenters_are_both_settled() {
+    for seed in 1..=8 {
+        let mut net = two_datacenters(2, 9, seed);
+        let member =
+            |slot, name: &str| MemberInfo { datacenter: name.into(), ..info(slot, slot, 1) };
+        net.start(member(11, "third"));
+        let crashed = net.start(MemberInfo { vnodes: 0, ..member(12, "third") });
+        let stopped = net.start(MemberInfo { vnodes: 0, ..member(13, "there") });
+        net.run_ms(60_000);
+        set_cut(&mut net, 1, true);
+        net.call(stopped, |machine, _, out| machine.goodbye(out));
+        net.crash(stopped);
+        net.crash(crashed);
+        net.run_ms(150_000);
+        set_cut(&mut net, 1, false);
+        net.run_ms(45_000);
+        assert_eq!(
+            [crashed, stopped].map(|of| net.health(0, of)),
+            [Health::Down; 2],
+            "seed {seed}"
+        );
+    }
+}
