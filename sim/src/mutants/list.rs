@@ -183,6 +183,10 @@ const HINTS: &[Bug] = &[
         "a hint for its own holder stays while any replica is down",
     ),
     ("leaving-node-drops-hints", "without a fallback, a node that keeps no hints passes none on"),
+    (
+        "leaving-node-asks-no-other-datacenter",
+        "the last live node of a datacenter drops hints while it leaves",
+    ),
     ("hint-is-acked-before-its-sync", "a hint is acked before it is synced"),
     (
         "delivered-hint-is-acked-before-its-sync",

@@ -284,15 +284,20 @@ impl Copies {
             view = cluster.view();
         }
         if !view.is_owner() {
-            // Only nodes that hold data keep hints, so a home replica must. That is no further ack.
-            let homes = view.homes_here(key);
+            // Only nodes that hold data keep hints, so a home replica must, or else a node of
+            // another datacenter. That is no further ack.
+            let mut keepers: Vec<NodeIndex> =
+                view.homes_here(key).iter().map(|home| home.node).collect();
+            if !mutant("leaving-node-asks-no-other-datacenter") {
+                keepers.extend(view.owners().into_iter().filter(|node| view.is_far(*node)));
+            }
             let keeps = |node: &NodeIndex| {
                 *node != holder
                     && view.is_live(*node)
                     && view.ring().member(*node).vnodes > 0
                     && !mutant("leaving-node-drops-hints")
             };
-            if let Some(home) = homes.iter().map(|home| home.node).find(keeps)
+            if let Some(home) = keepers.into_iter().find(keeps)
                 && let Err(error) = self.send_hint(home, &hint).await
             {
                 tracing::debug!(request_id, %key, node = home.0, %error, "hint was not stored");
