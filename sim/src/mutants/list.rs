@@ -281,6 +281,8 @@ const MEMBERSHIP: &[Bug] = &[
     ("restart-is-not-passed-on", "only a member itself can tell of its restart"),
     ("heartbeats-are-not-passed-on", "only a member itself can tell its heartbeat"),
     ("only-seeds-mend-a-split", "members that are down get no gossip"),
+    ("moved-seed-is-asked-by-chance", "a node with outdated addresses seldom asks its seeds"),
+    ("wait-for-dns-slows-probes", "a slow lookup at the start counts as a pause of the machine"),
     ("remembered-member-stays-suspect", "a dead member that only one node remembers is never down"),
     (
         "unheard-remote-member-stays-unknown",

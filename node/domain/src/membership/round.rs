@@ -40,6 +40,8 @@ const FRAME_BYTES: usize = 40;
 const LEARNING_INTERVALS: u32 = 4;
 /// Seeds that a node asks at once while it joins.
 const SEEDS_ASKED: usize = 16;
+/// So many members of a cluster ask the seeds that are no members, in each round.
+const SEEKERS: usize = 16;
 /// Records asked for in one message at most.
 const WANTED_MAX: usize = 80;
 
@@ -162,10 +164,29 @@ impl Machine {
             // Most of them may be dead. A node that joins must not miss those that have a ring.
             let asked = if self.is_member() { self.options.fanout } else { SEEDS_ASKED };
             partners.extend(sample(&mut seeds, asked, rng));
-        } else if rng.random_range(0..=self.members.len()) < seeds.len() {
+            return partners;
+        }
+        if rng.random_range(0..=self.members.len()) < seeds.len() {
             partners.extend(sample(&mut seeds, 1, rng));
         }
+        partners.extend(self.unknown_seeds(seeds, rng));
         partners
+    }
+
+    /// Some of the `seeds` at which no member is known, while a member is silent. It may have moved
+    /// there, and its last address would never tell.
+    fn unknown_seeds(&self, mut seeds: Vec<SocketAddr>, rng: &mut impl Rng) -> Vec<SocketAddr> {
+        let up = self.members.values().filter(|entry| entry.health == Health::Up).count();
+        if up == self.members.len()
+            || up > SEEKERS && rng.random_range(0..up) >= SEEKERS
+            || mutant("moved-seed-is-asked-by-chance")
+        {
+            return Vec::new();
+        }
+        let known: BTreeSet<SocketAddr> =
+            self.members.values().map(|entry| entry.record.info.gossip).collect();
+        seeds.retain(|seed| !known.contains(seed));
+        sample(&mut seeds, self.options.fanout, rng)
     }
 
     /// Gossip addresses of the members in `slots`.
