@@ -344,7 +344,7 @@ impl Machine {
     #[doc(hidden)]
     pub fn awaits_rings(&self, names: &[&str], now: Instant) -> bool {
         let is_unknown = |name: &&str| self.members.get(hash_of(name)).is_none();
-        let asked_at = self.belonging.adopted_at.unwrap_or(self.created);
+        let asked_at = self.belonging.adopted_at.or(self.own_name.listening_since()).unwrap_or(now);
         now < self.recovering_until.max(asked_at + RINGS_WITHIN)
             && (names.iter().any(is_unknown)
                 || self.members.values().any(|entry| entry.ring.is_none()))
@@ -521,7 +521,10 @@ impl Machine {
             return;
         }
         self.counters.pauses += 1;
-        self.recent_pauses = (self.recent_pauses + 1).min(RECENT_PAUSES_MAX);
+        // The first round waits for DNS. That does not show a slow machine.
+        if self.rounds > 0 || mutant("wait-for-dns-slows-probes") {
+            self.recent_pauses = (self.recent_pauses + 1).min(RECENT_PAUSES_MAX);
+        }
         self.round_due = now;
         self.recovering_until = now + self.options.interval * (1 + self.recent_pauses);
         for entry in self.members.values_mut() {
