@@ -231,7 +231,7 @@ async fn first_ring(
 }
 
 /// Gets a ring later than `known` from a member that has the newest one, and waits for one that is
-/// still starting. `None`: no process was heard that has such a ring.
+/// still starting. `None`: no process is heard that has such a ring.
 async fn newer_ring(
     gossip: &Gossip,
     peers: &Peers,

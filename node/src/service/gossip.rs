@@ -198,12 +198,10 @@ impl Gossip {
         self.inner.lock().machine.newest_ring()
     }
 
-    /// The newest ring that a member or a starting process was heard to have, and the members that
-    /// have it.
+    /// The newest ring that this node can still get, and the members that have it.
     pub(crate) fn ring_sources(&self) -> (RingNumber, Vec<Arc<str>>) {
         let machine = &self.inner.lock().machine;
-        let of_members = machine.newest_ring().map(|(number, _)| number).unwrap_or_default();
-        let newest = of_members.max(machine.recent_ring(time::now()));
+        let newest = machine.reachable_ring(time::now());
         (newest, machine.having_ring(newest))
     }
 

@@ -327,6 +327,16 @@ impl Machine {
         having.map(|entry| entry.record.info.name.clone()).collect()
     }
 
+    /// The newest ring that this node can still get: from a member that is not down, or from a
+    /// process that was heard lately.
+    #[doc(hidden)]
+    pub fn reachable_ring(&self, now: Instant) -> RingNumber {
+        let may_respond =
+            |entry: &&Entry| entry.health != Health::Down || mutant("start-waits-for-a-dead-node");
+        let rings = self.members.values().filter(may_respond).filter_map(|entry| entry.ring);
+        rings.map(RingNumber::of_word).fold(self.recent_ring(now), RingNumber::max)
+    }
+
     /// The newest ring of any process that was heard lately. One that is starting counts too.
     #[doc(hidden)]
     pub fn recent_ring(&self, now: Instant) -> RingNumber {

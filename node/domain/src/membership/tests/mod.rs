@@ -10,4 +10,5 @@ mod members;
 mod names;
 mod net;
 mod scale;
+mod starts;
 mod suspicion;
