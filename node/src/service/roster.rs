@@ -26,6 +26,7 @@ use crate::domain::causality::NodeId;
 use crate::domain::event;
 use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{Health, MemberInfo};
+use crate::domain::ring::RingNumber;
 use crate::rpc::identity::{LocalInfo, Sighting};
 use crate::runtime::fs::{self, File, OpenMode};
 use crate::runtime::{mutant, time};
@@ -39,6 +40,10 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 
 /// The same if only generations have risen. Well below the quiet time of a tombstone.
 const SAVE_GENERATIONS_EVERY: Duration = Duration::from_secs(3);
+
+/// The same for each member while replicas move. A disk image from before a hand-over would serve
+/// the replica again, if all nodes lost the generation that followed.
+const SAVE_HAND_OVERS_EVERY: Duration = Duration::from_millis(20);
 
 /// The most data folders whose generations are saved.
 const SEEN_MAX: usize = 2048;
@@ -152,20 +157,37 @@ pub(crate) async fn follow_and_tell(
         let unknown: Vec<&str> =
             owners.into_iter().filter(|name| !members.contains_key(name)).collect();
         let members: Vec<MemberInfo> = members.into_values().cloned().collect();
-        let is_due = seen != saved_seen && time::now().since(saved_at) >= SAVE_GENERATIONS_EVERY;
+        let mut every = SAVE_GENERATIONS_EVERY;
+        if !view.ring().record().is_closed() && !mutant("hand-over-is-remembered-late") {
+            every = every.min(SAVE_HAND_OVERS_EVERY * members.len().max(1) as u32);
+        }
+        let is_due = seen != saved_seen && time::now().since(saved_at) >= every;
         if is_due || members.iter().map(place).ne(saved.iter().map(place)) {
             match save_all(&folder, &members, &seen).await {
                 Ok(()) => (saved, saved_seen, saved_at) = (members, seen.clone(), time::now()),
                 Err(error) => {
                     tracing::warn!(%error, "cannot save the addresses of members: trying again");
+                    every = SAVE_EVERY;
                 }
             }
         }
         // A node can be ready while it knows only its seeds. If it crashed before it had saved the
         // other owners, it would depend on those seeds at its next start.
-        if time::timeout(SAVE_EVERY, gossip.heard_any_owner(&unknown)).await.is_ok() {
-            event::OwnerSavedEarly { unknown: unknown.len() }.note();
+        tokio::select! {
+            biased;
+            () = gossip.heard_any_owner(&unknown) => {
+                event::OwnerSavedEarly { unknown: unknown.len() }.note();
+            }
+            () = ring_after(&cluster, view.ring().number()) => {}
+            () = time::sleep(SAVE_EVERY.min(every)) => {}
         }
+    }
+}
+
+/// Waits until the node has another ring than `known`.
+async fn ring_after(cluster: &Cluster, known: RingNumber) {
+    while cluster.view().ring().number() == known {
+        cluster.changed().await;
     }
 }
 
