@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Evidence, KeyIndex};
+use super::{Disturbance, Effect, Evidence, KeyIndex};
 use crate::machine::NodeNo;
 
 /// What a run saw of its rings. Empty if the ring did not change.
@@ -124,6 +124,25 @@ impl Evidence {
     /// True if datacenters get or lose data.
     pub fn data_moves_far(&self) -> bool {
         self.rules.n_changes && self.datacenters.windows(2).any(|pair| pair[0] != pair[1])
+    }
+
+    /// The times at whose ends `node` got a directory from their starts. That of time 0 is empty.
+    pub(crate) fn replacements(&self, node: NodeNo) -> impl Iterator<Item = &Disturbance> {
+        let faults = [Effect::RolledBack.on(node), Effect::SilentLoss.on(node)];
+        self.disturbances.iter().filter(move |d| faults.contains(&d.fault))
+    }
+
+    /// True if what `node` stored at `stored_ns` is not in the directory that it has at `at_ns`.
+    pub(crate) fn has_forgotten(&self, node: NodeNo, stored_ns: u64, at_ns: u64) -> bool {
+        let mut earlier = self.replacements(node).filter(|d| d.end_ns <= at_ns);
+        earlier.any(|d| (d.start_ns..d.end_ns).contains(&stored_ns))
+    }
+
+    /// The number of the ring in the directory that `node` has at `at_ns`, or else of the first.
+    pub(crate) fn ring_of(&self, node: NodeNo, at_ns: u64) -> u64 {
+        let own = self.rings.taken.iter().filter(|ring| ring.node == node && ring.at_ns <= at_ns);
+        let mut kept = own.filter(|ring| !self.has_forgotten(node, ring.at_ns, at_ns));
+        kept.next_back().map_or(1, |ring| ring.number)
     }
 
     /// The rings that a request may have met: the last closed one that the `asked` node had when it

@@ -23,6 +23,8 @@ pub(crate) struct Network {
 pub(crate) struct Layout {
     pub(crate) nodes: Vec<NodePlan>,
     pub(crate) links: Links,
+    /// The nodes whose addresses are in the files of the founders.
+    pub(crate) seeds: Vec<NodeNo>,
     /// The default R.
     pub(crate) read_level: Level,
     /// The default W.

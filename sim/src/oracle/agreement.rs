@@ -10,12 +10,13 @@
 //!
 //! Exemption `removed-node`: The node held the replica between its removal and learning of it.
 //!
-//! Exemption `older-image`: The node runs on a disk image from before it gave the replica away. It
+//! Exemption `older-image`: The node runs on a disk image from before the replica moved. It
 //! serves that until it meets an intact node.
 //!
 //! Exemption `ring-unheard`: A node on a replaced directory acts on an old ring, and must let go
 //! later. Each node with a newer ring was cut off or paused in the 3 s before, or down in the 200
-//! ms before.
+//! ms before, or is no seed and was not heard yet. A request under the old ring can count that
+//! node, so its quorum need not overlap one under a newer ring.
 //!
 //! Exemption `replica-retired`: N changes, and no node holds that replica again.
 
@@ -25,7 +26,7 @@ use super::Violation;
 use super::disaster::{DISASTER, has_lost_voters};
 use super::old_ring::is_unaware;
 use super::steps::first_of;
-use crate::history::{Cleared, Effect, Health, Held, Listed, Membership, RingTaken, Rings, View};
+use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
@@ -88,22 +89,20 @@ fn is_removed(rings: &Rings, held: &Held) -> bool {
     })
 }
 
-/// True if the node last gave this replica away after an image of its disk was taken, and now runs
-/// on that image. It serves what the image holds until it learns better.
+/// True if the node runs on a disk image from before this replica moved, and does not hold it to
+/// the end. It serves what the image holds until it learns better.
 fn is_from_image(evidence: &Observed, held: &Held) -> bool {
-    let faults = [Effect::SilentLoss.on(held.node), Effect::RolledBack.on(held.node)];
-    let place = |held: &Held| (held.node, held.partition, held.replica);
-    let given_ns = || {
-        let same =
-            evidence.rings.held.iter().filter(|old| old.is_given && place(old) == place(held));
-        same.filter_map(|old| old.to_ns).filter(|to_ns| *to_ns < held.from_ns).max()
-    };
+    let all = evidence.rings.held.iter();
+    let same =
+        all.filter(|other| (other.partition, other.replica) == (held.partition, held.replica));
+    let moves_ns = same.filter_map(|other| match other.node == held.node {
+        true => other.to_ns.filter(|_| other.is_given),
+        false => Some(other.from_ns),
+    });
     // An emptied disk is a rollback to time 0, and holds nothing.
     let mut images =
-        evidence.disturbances.iter().filter(|d| faults.contains(&d.fault) && d.start_ns > 0);
-    held.is_given
-        && images
-            .any(|d| d.end_ns <= held.from_ns && given_ns().is_some_and(|ns| d.overlaps(ns, ns)))
+        evidence.replacements(held.node).filter(|d| d.start_ns > 0 && d.end_ns <= held.from_ns);
+    held.to_ns.is_some() && images.any(|image| moves_ns.clone().any(|ns| image.overlaps(ns, ns)))
 }
 
 /// True if the node took this replica while it could not know of the present ring, and has let go.
@@ -165,6 +164,10 @@ fn cleared_early(evidence: &Observed, found: &mut Ledger) {
             (is_from_old_ring(evidence, own), "ring-unheard"),
             (next.is_none() && rules.n_changes, "replica-retired"),
         ]);
+        // On another directory it removes other data, such as a copy that it had begun to receive.
+        if why.is_none() && own.to_ns.is_some_and(|ns| evidence.has_forgotten(*node, ns, *at_ns)) {
+            continue;
+        }
         if !found.count(HELD_ELSEWHERE, why) {
             continue;
         }

@@ -1,7 +1,9 @@
 //! When a node cannot know that the ring has changed: it is on a replaced directory, and hears no
 //! node that has a newer ring. It then acts on the ring that it knows, or on the first one.
 
-use crate::history::{Disturbance, Effect, Held};
+use std::ops::RangeInclusive;
+
+use crate::history::{Disturbance, Effect, Held, Operation};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 
@@ -10,11 +12,11 @@ const FIRST_RING: u64 = 1;
 
 /// A link that works again, or a node that resumes, is heard within this time.
 const GOSSIP_NS: u64 = 3_000_000_000;
-/// A node that starts tells its ring at once, so within this time.
+/// A seed that starts tells its ring at once, so within this time.
 const START_NS: u64 = 200_000_000;
 
-/// True if the node took this replica on a replaced directory and by an outdated ring, and a fault
-/// was between it and each node with a newer one.
+/// True if the node took this replica on a replaced directory and by an outdated ring, and could
+/// hear no node with a newer one.
 pub(super) fn is_unaware(evidence: &Observed, held: &Held) -> bool {
     let Held { node, from_ns, to_ns, .. } = *held;
     // A replica of the first ring counts from the start of the process, which first listens.
@@ -25,8 +27,36 @@ pub(super) fn is_unaware(evidence: &Observed, held: &Held) -> bool {
     // When it took its ring, if it had none in the directory.
     let taken = evidence.rings.taken.iter().filter(|taken| taken.node == node);
     let chosen_ns = taken.map(|taken| taken.at_ns).rfind(|ns| (replaced_ns..=at_ns).contains(ns));
-    let chosen_ns = chosen_ns.unwrap_or(at_ns);
-    let own = ring_of(evidence, node, at_ns);
+    are_newer_rings_hidden(evidence, node, chosen_ns.unwrap_or(at_ns)..=at_ns, START_NS)
+}
+
+/// True if `op` was made under an older ring than `other`, in which a node in that state has a
+/// replica of their key. Their quorums need not overlap then.
+pub(super) fn has_unaware_replica(evidence: &Observed, op: &Operation, other: &Operation) -> bool {
+    let at_ns = op.start_ns;
+    let ring = evidence.ring_of(op.node, at_ns);
+    let is_unaware = |node: NodeNo| {
+        // A removal counts as an empty disk, but that node has heard of the newer ring.
+        let is_removal =
+            |ns| evidence.rings.removed.iter().any(|one| (one.node, one.heard_ns) == (node, ns));
+        replaced_ns(evidence, node, op.end_ns).is_some_and(|ns| !is_removal(ns))
+            // A node that serves has to fetch the ring, which a starting one does not give out yet.
+            && are_newer_rings_hidden(evidence, node, at_ns..=at_ns, GOSSIP_NS)
+    };
+    ring < evidence.ring_of(other.node, other.end_ns)
+        && evidence.holders(op.key, op.node, 0, at_ns).into_iter().flatten().any(is_unaware)
+}
+
+/// True if there was a newer ring than that of `node`, and it could hear none of the nodes that had
+/// one in this time. One that starts is heard within `start_ns`.
+fn are_newer_rings_hidden(
+    evidence: &Observed,
+    node: NodeNo,
+    span: RangeInclusive<u64>,
+    start_ns: u64,
+) -> bool {
+    let (from_ns, at_ns) = span.into_inner();
+    let own = evidence.ring_of(node, at_ns);
     let is_hidden = |other: NodeNo| {
         let ends = (Machine::Node(other), Machine::Node(node));
         let hides = |d: &Disturbance| {
@@ -36,27 +66,27 @@ pub(super) fn is_unaware(evidence: &Observed, held: &Held) -> bool {
                     .broken_link()
                     .is_some_and(|link| link == ends || link == (ends.1, ends.0))
         };
-        evidence.disturbances.iter().filter(|d| hides(d)).any(|d| {
+        let has_fault = evidence.disturbances.iter().filter(|d| hides(d)).any(|d| {
             let is_down = matches!(d.fault.what, Effect::Down | Effect::PowerLoss);
-            d.overlaps(chosen_ns.saturating_sub(if is_down { START_NS } else { GOSSIP_NS }), at_ns)
-        })
+            d.overlaps(from_ns.saturating_sub(if is_down { start_ns } else { GOSSIP_NS }), at_ns)
+        });
+        has_fault || !can_ask(evidence, node, other, from_ns)
     };
     let mut earlier = evidence.rings.taken.iter().filter(|taken| taken.at_ns <= at_ns);
     let others = NodeNo::first(evidence.datacenters.len());
     earlier.any(|taken| taken.number > own)
-        && others.filter(|other| ring_of(evidence, *other, at_ns) > own).all(is_hidden)
+        && others.filter(|other| evidence.ring_of(*other, at_ns) > own).all(is_hidden)
+}
+
+/// True if `other` is a seed of `node`, or `node` has heard of it on its present directory.
+fn can_ask(evidence: &Observed, node: NodeNo, other: NodeNo, at_ns: u64) -> bool {
+    let since = replaced_ns(evidence, node, at_ns).unwrap_or(0)..at_ns.saturating_sub(START_NS);
+    let mut beliefs = evidence.membership.iter().flat_map(|all| &all.beliefs);
+    evidence.network.layout.as_ref().is_none_or(|layout| layout.seeds.contains(&other))
+        || beliefs.any(|b| (b.observer, b.subject) == (node, other) && since.contains(&b.at_ns))
 }
 
 /// When `node` last got another directory, up to `at_ns`.
 fn replaced_ns(evidence: &Observed, node: NodeNo, at_ns: u64) -> Option<u64> {
-    let faults = [Effect::RolledBack.on(node), Effect::SilentLoss.on(node)];
-    let replaced = evidence.disturbances.iter().filter(|d| faults.contains(&d.fault));
-    replaced.map(|d| d.end_ns).filter(|end_ns| *end_ns <= at_ns).max()
-}
-
-/// The newest ring that `node` has taken on the directory that it has at `at_ns`.
-fn ring_of(evidence: &Observed, node: NodeNo, at_ns: u64) -> u64 {
-    let since = replaced_ns(evidence, node, at_ns).unwrap_or(0)..=at_ns;
-    let own = evidence.rings.taken.iter().filter(|t| t.node == node && since.contains(&t.at_ns));
-    own.map(|taken| taken.number).fold(FIRST_RING, u64::max)
+    evidence.replacements(node).map(|d| d.end_ns).filter(|end_ns| *end_ns <= at_ns).max()
 }

@@ -164,6 +164,7 @@ fn rings_met<'a>(evidence: &'a Observed, op: &Operation) -> &'a [Ring] {
         evidence.rings.taken.iter().filter(is_such).map(|taken| taken.number).max().unwrap_or(0)
     };
     let from = newest(&|taken| taken.node == op.node && taken.at_ns + RING_LAG_NS <= op.start_ns);
+    let from = from.min(evidence.ring_of(op.node, op.start_ns));
     let to = newest(&|taken| taken.at_ns <= op.end_ns);
     let seen = &evidence.rings.seen;
     let first = seen.iter().rposition(|ring| ring.is_closed && ring.number <= from).unwrap_or(0);

@@ -15,6 +15,7 @@ mod model;
 mod mutants;
 mod notation;
 mod object;
+mod old_rings;
 mod operator;
 mod protocol;
 mod pruned;

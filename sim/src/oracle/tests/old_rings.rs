@@ -1,0 +1,92 @@
+//! Both sides of what a node on a replaced directory may not know.
+
+use super::availability;
+use super::data::verdict;
+use super::notation::{MS, during, node};
+use crate::history::{Cleared, Effect, Held, Hints, Ring, RingTaken};
+use crate::machine::NodeNo;
+use crate::observed::Observed;
+
+/// At 50 ms, the nodes `informed` take a ring in which n4 and n5 replace n1 and n3. The seeds are
+/// n1 and n2.
+fn changed(requests: &str, informed: &[u32]) -> Observed {
+    let mut run = availability::run(requests).0;
+    let ring = |number, homes: [u32; 3]| Ring {
+        number,
+        is_closed: true,
+        owners: homes.map(NodeNo).to_vec(),
+        holders: vec![homes.map(|at| vec![NodeNo(at)]).to_vec(); 2],
+    };
+    run.rings.seen = vec![ring(1, [1, 2, 3]), ring(2, [4, 2, 5])];
+    let taken = |at: &u32| RingTaken { node: NodeNo(*at), number: 2, digest: 0, at_ns: 50 * MS };
+    run.rings.taken = informed.iter().map(taken).collect();
+    run
+}
+
+fn held(at: u32, from_ms: u64, to_ms: Option<u64>) -> Held {
+    let (node, from_ns, to_ns) = (NodeNo(at), from_ms * MS, to_ms.map(|ms| ms * MS));
+    Held { partition: 0, replica: 0, node, from_ns, to_ns, is_given: false }
+}
+
+#[test]
+fn an_image_may_hold_what_another_node_took_later_but_not_to_the_end() {
+    for (image_ms, to_ms, expected) in
+        [(100, Some(400), "older-image"), (102, Some(400), "violation"), (100, None, "violation")]
+    {
+        let mut run = changed("", &[]);
+        run.rings.held = vec![held(4, 101, None), held(1, 300, to_ms)];
+        run.disturbances = vec![during(image_ms, 200, Effect::SilentLoss.on(node(1)))];
+        assert_eq!(verdict(&run, "one-holder"), expected);
+    }
+}
+
+#[test]
+fn an_empty_node_must_hear_the_ring_of_a_seed() {
+    for (informed, expected) in [(2, "violation"), (4, "ring-unheard")] {
+        let mut run = changed("", &[informed]);
+        run.rings.held = vec![held(4, 101, None), held(1, 300, Some(400))];
+        run.disturbances = vec![during(0, 200, Effect::RolledBack.on(node(1)))];
+        assert_eq!(verdict(&run, "one-holder"), expected);
+    }
+}
+
+#[test]
+fn a_hand_over_binds_only_the_directory_that_began_it() {
+    for (wiped_ms, expected) in [(40, "violation"), (200, "no case"), (301, "violation")] {
+        let mut run = changed("", &[]);
+        run.rings.held = vec![Held { is_given: true, ..held(1, 60, Some(100)) }];
+        run.rings.cleared = vec![Cleared { partition: 0, node: NodeNo(1), at_ns: 300 * MS }];
+        run.disturbances = vec![during(0, wiped_ms, Effect::RolledBack.on(node(1)))];
+        assert_eq!(verdict(&run, "hand-over-before-delete"), expected);
+    }
+}
+
+#[test]
+fn quorums_of_two_rings_may_miss_each_other_only_while_the_newer_one_is_hidden() {
+    for (writer, reader) in [(2, 1), (1, 2)] {
+        for (wiped, cut_until_ms, expected) in
+            [(3, 9_000, "ring-unheard"), (3, 5_000, "violation"), (6, 9_000, "violation")]
+        {
+            let requests = format!(
+                "a: put 1 n{writer} @9000-9005 => acked \n b: get n{reader} @9010-9015 => none"
+            );
+            let mut run = changed(&requests, &[2, 3]);
+            run.disturbances = vec![
+                during(0, 200, Effect::RolledBack.on(node(wiped))),
+                during(100, cut_until_ms, Effect::LinkCut.on_link(node(2), node(wiped))),
+            ];
+            assert_eq!(verdict(&run, "stale-read"), expected, "n{wiped} until {cut_until_ms}");
+        }
+    }
+}
+
+#[test]
+fn a_node_asks_the_replicas_of_the_ring_in_its_directory() {
+    for (image_ms, expected) in [(50, "ok"), (51, "violation")] {
+        let mut run = changed("a: get n3 @9000-9005 => none", &[2, 3]);
+        run.hints = Some(Hints::default());
+        run.disturbances = vec![during(image_ms, 200, Effect::SilentLoss.on(node(3)))];
+        run.disturbances.extend([2, 4, 5].map(|at| during(100, 20_000, Effect::Down.on(node(at)))));
+        assert_eq!(verdict(&run, "not-found"), expected);
+    }
+}
