@@ -60,6 +60,10 @@ pub(crate) enum Incident {
     Starting(NodeNo),
     /// The node had moved or got another directory, and a fault hit its lookups.
     AwaitsDns(NodeNo),
+    /// The first node refused the new address of the second, whose old process it did not miss yet.
+    AddressRefused(NodeNo, NodeNo),
+    /// After a move, neither node had the other's address, and no seed could tell them.
+    NoAddress(NodeNo, NodeNo),
 }
 
 /// Intervals in the order of their starts.

@@ -17,6 +17,9 @@
 //! Exemption `node-fault`: A node was restarted during this phase, by an operator or after it
 //! stopped by itself.
 //!
+//! Exemption `no-address`: Two nodes advertise IP addresses, and have lost each other in a move.
+//! Neither has heard the other since, and they have had no undisturbed seed for 10 s.
+//!
 //! Exemption `no-anti-entropy`: The plan switches anti-entropy off. This applies only to
 //! `repair-time`.
 
@@ -166,7 +169,12 @@ fn exemption(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> Optio
             evidence.disturbances.iter().any(|d| losses.contains(&d.fault))
                 || is_founder && !earlier.any(|note| (note.node, note.what) == (*node, votes))
         });
+    let are_apart = wait.nodes.iter().any(|one| {
+        let mut pairs = core.nodes.iter().map(|other| Incident::NoAddress(*one, *other));
+        pairs.any(|pair| evidence.network.has(pair, from_ns, to_ns))
+    });
     wait.obstacle.or(first_of([
+        (are_apart, "no-address"),
         (is_restarted || has_run, "node-fault"),
         (lacks_votes, "unverified"),
         (is_limited || has_expired, "limit-reached"),

@@ -1,5 +1,6 @@
 //! Fills in [`Observed`] from the plan and the trace of a run that has ended.
 
+mod addresses;
 mod data;
 mod engines;
 mod inspections;
@@ -24,6 +25,7 @@ pub(super) fn kinds() -> Vec<&'static str> {
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     network::read(plan, trace, observed);
     lookups::read(plan, trace, observed);
+    addresses::read(plan, trace, observed);
     data::read(plan, trace, observed);
     engines::read(plan, trace, observed);
     protocol::read(plan, trace, observed);

@@ -91,6 +91,17 @@ fn a_hint_is_quarantined_only_by_a_later_process_on_an_older_image() {
 }
 
 #[test]
+fn a_core_must_serve_once_its_nodes_have_their_addresses() {
+    for (other, to_ms, expected) in
+        [(2, 9_000, "no-address"), (2, 8_999, "violation"), (3, 9_000, "violation")]
+    {
+        let mut run = waiting(Awaited::Response, 9_501);
+        run.network.add(Incident::NoAddress(NodeNo(1), NodeNo(other)), 0, to_ms * MS);
+        assert_eq!(verdict(&run, "core-serves"), expected);
+    }
+}
+
+#[test]
 fn a_register_needs_replicas_that_have_got_their_first_votes() {
     for (at_ms, expected) in [(8_999, "violation"), (9_000, "unverified")] {
         let mut run = waiting(Awaited::Vote, 9_501);

@@ -7,6 +7,7 @@ use crate::history::{
 };
 use crate::machine::NodeNo;
 use crate::observed::Observed;
+use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted, Probe};
 use crate::oracle::judge_observed;
 
@@ -356,24 +357,38 @@ fn a_removed_node_is_no_successor_of_a_retired_replica() {
     }
 }
 
+/// n1 stops from 1 s to 1.5 s. The others have seen it as up since 100 ms, and note no goodbye.
+fn unheard_stop(isolated_until_ms: u64) -> Observed {
+    let mut observed = faulty(stepping(&[Did::Start]), Effect::Isolated, 1, isolated_until_ms);
+    observed
+        .disturbances
+        .extend([1_000, 1_500].map(|ms| during(ms, 3_000, Effect::Down.on(node(1)))));
+    let membership = observed.membership.as_mut().unwrap();
+    for node in NodeNo::first(3) {
+        let end = (node.0 == 1).then_some((1_500 * MS, Ending::Exit));
+        membership.processes.push(Process { node, start_ns: 0, end });
+        membership.beliefs.push(Belief {
+            observer: node,
+            subject: NodeNo(1),
+            at_ns: 100 * MS,
+            state: Health::Up,
+        });
+    }
+    observed
+}
+
 #[test]
 fn a_goodbye_leaves_when_the_stop_begins() {
-    for (isolated_until_ms, expected) in [(1_100, "node-fault"), (900, FAILS)] {
-        let mut observed = faulty(stepping(&[Did::Start]), Effect::Isolated, 1, isolated_until_ms);
-        observed
-            .disturbances
-            .extend([1_000, 1_500].map(|ms| during(ms, 3_000, Effect::Down.on(node(1)))));
-        let membership = observed.membership.as_mut().unwrap();
-        for node in NodeNo::first(3) {
-            let end = (node.0 == 1).then_some((1_500 * MS, Ending::Exit));
-            membership.processes.push(Process { node, start_ns: 0, end });
-            membership.beliefs.push(Belief {
-                observer: node,
-                subject: NodeNo(1),
-                at_ns: 0,
-                state: Health::Up,
-            });
-        }
+    assert_eq!(verdict("goodbye-heard", &unheard_stop(1_100)), "node-fault");
+    assert_eq!(verdict("goodbye-heard", &unheard_stop(900)), FAILS);
+}
+
+#[test]
+fn a_goodbye_needs_observers_that_have_accepted_the_new_address() {
+    for (refused_ms, expected) in [(99, FAILS), (101, "too-few-observers")] {
+        let mut observed = unheard_stop(900);
+        let refusal = Incident::AddressRefused(NodeNo(2), NodeNo(1));
+        observed.network.add(refusal, refused_ms * MS, refused_ms * MS);
         assert_eq!(verdict("goodbye-heard", &observed), expected);
     }
 }

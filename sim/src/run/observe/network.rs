@@ -72,7 +72,9 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
             node::NewAddressRefused { member } => {
                 if let Some(&member) = words.nodes.get(&member.0)
                     && moved.contains(&member.into())
+                    && let Machine::Node(node) = at
                 {
+                    network.add(Incident::AddressRefused(node, member), at_ns, at_ns);
                     let fault = Effect::LinkBad.on_link(member, at);
                     lost_gossip.push(Disturbance { fault, start_ns: at_ns, end_ns: at_ns });
                 }
