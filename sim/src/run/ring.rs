@@ -3,6 +3,7 @@
 pub(super) mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -43,6 +44,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The time for which a node is down before it joins again.
 const RESTART: Duration = Duration::from_secs(1);
 
+/// The time that an operator gives nodes to join by themselves.
+const JOINS_WITHIN: Duration = Duration::from_secs(20);
+
 /// The changes of the ring in a run.
 pub(super) struct Changes {
     seen: Arc<Mutex<BTreeMap<u64, Ring>>>,
@@ -71,10 +75,12 @@ impl Made {
     /// the ring any more. Later changes were planned for a ring that is gone.
     async fn is_undone(self, cluster: &Cluster, faults: &Faults) -> bool {
         let replaced = BTreeSet::from_iter(faults.replaced_since(self.began_ns));
-        let voters = cluster.plan.owners_after(self.count.saturating_sub(1));
-        if self.count == 0
-            || 2 * voters.iter().filter(|n| replaced.contains(n)).count() <= voters.len()
-        {
+        // Nodes that join vote once a ring has closed, so the voters may be those of any before.
+        let has_lost_voters = |made: usize| {
+            let voters = cluster.plan.owners_after(made);
+            2 * voters.iter().filter(|n| replaced.contains(n)).count() > voters.len()
+        };
+        if !(0..self.count).any(has_lost_voters) {
             return false;
         }
         for node in cluster.plan.node_numbers() {
@@ -130,9 +136,11 @@ impl Changes {
                     }
                     make((&cluster, &world), change, last.ring, &told).await
                 };
+                let repeating = restart_after_restores(&cluster, &world, &change.join, last.ring);
                 let ring = tokio::select! {
                     biased;
                     ring = making => ring,
+                    never = repeating, if autojoin => match never {},
                     () = last.undone(&cluster, &world) => {
                         let operators = (0..change.asked.len()).map(|at| cluster.ring_operator(at));
                         operators.for_each(machine::kill_process);
@@ -285,6 +293,24 @@ impl Changes {
     /// The rings that were seen, in the order of their numbers.
     pub(super) fn take(&self) -> Vec<Ring> {
         std::mem::take(&mut *lock(&self.seen)).into_values().collect()
+    }
+}
+
+/// Restarts `nodes` whenever they have not joined by themselves some time after a restore. That may
+/// have put their processes into an old ring, and a process joins only once.
+async fn restart_after_restores(
+    cluster: &Arc<Cluster>,
+    faults: &Faults,
+    nodes: &[NodeNo],
+    left: u64,
+) -> Infallible {
+    let mut since_ns = 0;
+    loop {
+        time::sleep(JOINS_WITHIN).await;
+        if !faults.replaced_since(since_ns).is_empty() {
+            since_ns = starling_world::now();
+            restart_when_out(cluster, nodes, left).await;
+        }
     }
 }
 
