@@ -53,6 +53,7 @@ starling_events::events! {
     RegistersCollected { in_time: bool } "looks for deleted registers that are left";
     RestoreChecked "has checked a restored directory";
     RingChanged { ring: u64, joined: usize } "has changed the ring";
+    SkippedContactWithoutId { node: NodeNo } "keeps n{node} from the other cluster: it has no id";
     SkippedFinalRingCheck { ring: u64 } "does not check the final ring";
     SkippedGivenUpCopy { node: NodeNo } "expects no restored key from a copy that n{node} gave up";
     SkippedGivenUpNode { node: NodeNo } "asks n{node} again later, since it was given up";

@@ -1,7 +1,8 @@
 //! Checks that two clusters never mix.
 //!
 //! An empty node whose seeds lead to the other cluster is restarted before they can. A sweep counts
-//! that as the skipped step `misled_start`.
+//! that as the skipped step `misled_start`. Two nodes without ids are kept apart, which counts as
+//! `contact_without_id`.
 
 use super::story::seconds;
 use super::{Check, Ledger, Violation};

@@ -5,7 +5,7 @@
 use starling_world::process::{MachineId, ProcessId};
 use starling_world::{machine, trace};
 
-use crate::events::{node, world};
+use crate::events::{match_event, node, world};
 
 /// The 5 s for which a start waits for its own name, by the fastest clock.
 const NAME_AWAITED_NS: u64 = 4_500_000_000;
@@ -20,6 +20,26 @@ impl Process {
     /// The process that runs on `machine`, or else the one that ran last.
     pub(super) fn latest(machine: MachineId) -> Self {
         Self(ProcessId { machine, epoch: machine::epoch(machine) })
+    }
+
+    /// The processes that ran on its machine before it.
+    pub(super) fn earlier(self) -> impl Iterator<Item = Self> {
+        (0..self.0.epoch).map(move |epoch| Self(ProcessId { epoch, ..self.0 }))
+    }
+
+    /// The cluster id that it took last.
+    pub(super) fn cluster_id(self) -> Option<u64> {
+        let last = trace::events_of(self.0, node::ClusterIdTaken::NAME).pop()?;
+        match_event!(last.packed(), {
+            node::ClusterIdTaken { id } => Some(id.0),
+            _ => None,
+        })
+    }
+
+    /// True if it got its ring before its cluster id, as one does that begins a cluster.
+    pub(super) fn has_founded(self) -> bool {
+        let first_ns = |kind| trace::events_of(self.0, kind).first().map_or(u64::MAX, |e| e.at_ns);
+        first_ns(node::RingAdopted::NAME) < first_ns(node::ClusterIdTaken::NAME)
     }
 
     /// True if it has learned that the cluster gave its node up.

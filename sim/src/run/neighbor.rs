@@ -2,6 +2,7 @@
 //! the address that its namesake has left. No client writes to it.
 
 mod misled;
+mod without_id;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -14,6 +15,7 @@ use starling_world::net::names;
 use starling_world::process::MachineId;
 use starling_world::{disk, machine, time, trace};
 
+use self::without_id::Screen;
 use super::cluster::{Cluster, RPC_PORT, address};
 use super::{encryption, node, registers};
 use crate::events;
@@ -39,15 +41,15 @@ pub(super) async fn run(
 ) {
     let founders = [NodeNo(if node == NodeNo(1) { 2 } else { 1 }), node];
     let id = Arc::new(OnceLock::new());
-    let start = |machine: MachineId, name: NodeNo| {
+    let start = |machine: MachineId, name: NodeNo, screen: Option<Arc<Screen>>| {
         let own = config(&cluster.plan, name, founders, [machine, seed].map(machine::ip));
         machine::mute(machine);
         names::expose(machine);
         let id = Arc::clone(&id);
-        machine::start(machine, move || serve(own, id));
+        machine::start(machine, move || serve(own, id, screen));
     };
-    start(seed, founders[0]);
-    start(namesake, node);
+    start(seed, founders[0], None);
+    start(namesake, node, None);
     time::sleep(AGE).await;
     let mut has_moved = false;
     while starling_world::now() < end_ns {
@@ -61,10 +63,15 @@ pub(super) async fn run(
             names::move_to(namesake, address(node));
             trace::add(events::NeighborArrived { node }.pack());
             misled::watch(&cluster, node, Arc::clone(&id));
-            start(namesake, node);
-            if wiped {
-                time::sleep(SEED_AWAY).await;
-                start(seed, founders[0]);
+            let nodes = cluster.plan.node_numbers().into_iter().map(|at| cluster.node_machine(at));
+            let screen = wiped.then(|| Screen::put_up(nodes.collect(), namesake));
+            start(namesake, node, screen.clone());
+            if let Some(screen) = screen {
+                for _ in 0..SEED_AWAY.as_millis() / LOOK_EVERY.as_millis() {
+                    time::sleep(LOOK_EVERY).await;
+                    screen.count();
+                }
+                start(seed, founders[0], None);
             }
         }
         time::sleep(LOOK_EVERY).await;
@@ -100,7 +107,7 @@ fn config(
 }
 
 /// Runs one of its nodes until that shows a contact with the other cluster. Sets `id`.
-async fn serve(config: Config, id: Arc<OnceLock<u64>>) {
+async fn serve(config: Config, id: Arc<OnceLock<u64>>, mut screen: Option<Arc<Screen>>) {
     if !config.secret_file.as_os_str().is_empty() {
         encryption::write_secret().await.expect("its disk has no faults");
     }
@@ -110,6 +117,9 @@ async fn serve(config: Config, id: Arc<OnceLock<u64>>) {
     while time::timeout(LOOK_EVERY, node.must_stop()).await.is_err() {
         if let Some(own) = node.app().gossip.cluster_id() {
             id.get_or_init(|| own.0);
+            if let Some(screen) = screen.take() {
+                screen.lift();
+            }
         }
         let known = node.app().gossip.members();
         let members = known.iter().filter(|member| *member.info.zone != *ZONE).count();

@@ -129,6 +129,9 @@ impl run::Workload for Workload {
         self.policies = policies::Workload::begin(&self.cluster, start_ns);
         let Self { plan, cluster, recorder, abilities, faults, .. } = self;
         extras::start(cluster, start_ns);
+        if plan.may_lose_voters() {
+            faults.await_new_id();
+        }
         self.clients = Some(client::start_all(plan, cluster, recorder, start_ns));
         self.changes = abilities.changes_ring.then(|| Changes::start(cluster, faults, start_ns));
     }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use starling_world::{disk, task, trace};
+use starling_world::{disk, machine, task, trace};
 use tokio::sync::oneshot;
 
 use super::Faults;
@@ -69,16 +69,41 @@ impl Faults {
         }
     }
 
+    /// Empties the disk of each node that can no longer follow the founders to a new cluster id.
+    pub(in crate::run) fn await_new_id(&self) {
+        for node in self.plan.node_numbers() {
+            self.at_each(node, events::node::ClusterIdTaken::NAME, Self::clear_left_behind);
+        }
+    }
+
+    fn clear_left_behind(&self) {
+        let (founders, replaced) = (self.plan.owners(), self.replaced_since(0));
+        if !founders.iter().all(|founder| replaced.contains(founder)) {
+            return;
+        }
+        let latest = |node: NodeNo| Process::latest(self.cluster.node_machine(node));
+        let shown: Vec<Founder> = founders.iter().map(|node| Founder::of(latest(*node))).collect();
+        for node in self.plan.node_numbers().into_iter().filter(|node| !founders.contains(node)) {
+            if machine::is_running(self.cluster.node_machine(node))
+                && latest(node).cluster_id().is_some_and(|own| is_left_behind(own, &shown))
+            {
+                self.empty_disk(node);
+            }
+        }
+    }
+
     fn at_each_end(&self, node: NodeNo, act: impl Fn(&Self) + Send + 'static) {
+        self.at_each(node, events::world::NodeEnded::NAME, act);
+    }
+
+    fn at_each(&self, node: NodeNo, event: &'static str, act: impl Fn(&Self) + Send + 'static) {
         let faults = self.clone();
         task::spawn(async move {
             loop {
                 let (tell, ended) = oneshot::channel();
                 let machine = faults.cluster.node_machine(node);
                 // An error says that the run is over.
-                trace::on(machine, events::world::NodeEnded::NAME, 1, move || {
-                    tell.send(()).unwrap_or_default()
-                });
+                trace::on(machine, event, 1, move || tell.send(()).unwrap_or_default());
                 if ended.await.is_err() {
                     return;
                 }
@@ -134,9 +159,45 @@ fn may_have_new_id(founders: &[NodeNo], removed: &[NodeNo], replaced: &[NodeNo])
         && founders.iter().all(|one| removed.contains(one) || replaced.contains(one))
 }
 
+/// What the processes of a founder show.
+struct Founder {
+    /// Their cluster ids, in order.
+    ids: Vec<u64>,
+    /// The last one with an id is not the one that began on the new directory.
+    has_restarted: bool,
+}
+
+impl Founder {
+    fn of(latest: Process) -> Self {
+        let mut founder = Self { ids: Vec::new(), has_restarted: false };
+        for process in latest.earlier().chain([latest]) {
+            if let Some(id) = process.cluster_id() {
+                founder.ids.push(id);
+                founder.has_restarted = !process.has_founded();
+            }
+        }
+        founder
+    }
+}
+
+/// True if all `founders` have given the id `own` up, and one has restarted.
+fn is_left_behind(own: u64, founders: &[Founder]) -> bool {
+    founders.iter().all(|one| one.ids.contains(&own) && one.ids.last() != Some(&own))
+        && founders.iter().any(|one| one.has_restarted)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_must_follow_the_founders_until_one_restarts() {
+        let founder = |ids: &[u64], has_restarted| Founder { ids: ids.to_vec(), has_restarted };
+        assert!(!is_left_behind(1, &[founder(&[1, 2], false), founder(&[1, 2], false)]));
+        assert!(is_left_behind(1, &[founder(&[1, 2], true), founder(&[1, 2], false)]));
+        assert!(!is_left_behind(1, &[founder(&[1, 2], true), founder(&[1], false)]));
+        assert!(!is_left_behind(3, &[founder(&[1, 2], true)]));
+    }
 
     #[test]
     fn a_founder_that_stays_with_its_directory_keeps_the_id() {
