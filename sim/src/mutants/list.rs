@@ -283,6 +283,8 @@ const MEMBERSHIP: &[Bug] = &[
     ("only-seeds-mend-a-split", "members that are down get no gossip"),
     ("moved-seed-is-asked-by-chance", "a node with outdated addresses seldom asks its seeds"),
     ("wait-for-dns-slows-probes", "a slow lookup at the start counts as a pause of the machine"),
+    ("last-member-waits-for-chance", "the last node of a datacenter seldom gets a second report"),
+    ("each-pause-slows-probes", "after many pauses, a node finds dead members late"),
     ("remembered-member-stays-suspect", "a dead member that only one node remembers is never down"),
     (
         "unheard-remote-member-stays-unknown",

@@ -72,6 +72,21 @@ impl Machine {
         self.members.slots().filter(|(_, entry)| is_witness(entry)).map(|(slot, _)| slot).collect()
     }
 
+    /// The live members of other datacenters, if the own one has a suspect and no live member that
+    /// could give the second report.
+    pub(super) fn remote_reporters(&self) -> Vec<Slot> {
+        let has_near =
+            |health| self.members.values().any(|entry| !entry.is_far && entry.health == health);
+        if has_near(Health::Up)
+            || !has_near(Health::Suspect)
+            || mutant("last-member-waits-for-chance")
+        {
+            return Vec::new();
+        }
+        let live = self.members.slots().filter(|(_, entry)| entry.health == Health::Up);
+        live.map(|(slot, _)| slot).collect()
+    }
+
     /// True if all members in the datacenter of `entry` have been silent for unusually long.
     pub(super) fn is_away(&self, entry: &Entry, now: Instant) -> bool {
         let is_silent = |other: &Entry| {

@@ -159,6 +159,7 @@ impl Machine {
         if self.is_far_round() {
             chosen.extend(sample(&mut self.witnesses(), 1, rng));
         }
+        chosen.extend(sample(&mut self.remote_reporters(), 1, rng));
         let mut partners: Vec<SocketAddr> = self.addresses(chosen).collect();
         if alive.is_empty() {
             // Most of them may be dead. A node that joins must not miss those that have a ring.

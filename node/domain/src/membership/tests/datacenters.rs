@@ -192,3 +192,17 @@ fn missed_ends_in_two_datacenters_are_both_settled() {
         );
     }
 }
+
+#[test]
+fn last_member_of_a_datacenter_gets_the_second_report_within_a_few_rounds() {
+    for seed in 0..20 {
+        let mut net = two_datacenters(2, 6, seed);
+        (3..8).for_each(|slot| net.crash(slot));
+        net.run_ms(45_000);
+        for dead in 3..8 {
+            let downs = net.downs(dead);
+            let (own_ms, _) = downs.iter().find(|(_, slot)| *slot == 2).unwrap();
+            assert!(own_ms - downs[0].0 < 3_000, "seed {seed}: {downs:?}");
+        }
+    }
+}
