@@ -129,8 +129,9 @@ const RECENT_RING_INTERVALS: u32 = 3;
 /// Time after a start in which all members that can be reached have responded, on any continent.
 const RINGS_WITHIN: Duration = Duration::from_secs(1);
 
-/// Number of own pauses that are remembered at most.
-const RECENT_PAUSES_MAX: u32 = 8;
+/// Number of own pauses that are remembered at most. With more, a probe would end too late to
+/// mark a dead member down within 15 intervals.
+const RECENT_PAUSES_MAX: u32 = 3;
 
 /// One member's knowledge of all others, and the protocol that keeps it current.
 pub struct Machine {
@@ -533,7 +534,8 @@ impl Machine {
         self.counters.pauses += 1;
         // The first round waits for DNS. That does not show a slow machine.
         if self.rounds > 0 || mutant("wait-for-dns-slows-probes") {
-            self.recent_pauses = (self.recent_pauses + 1).min(RECENT_PAUSES_MAX);
+            let most = if mutant("each-pause-slows-probes") { u32::MAX } else { RECENT_PAUSES_MAX };
+            self.recent_pauses = (self.recent_pauses + 1).min(most);
         }
         self.round_due = now;
         self.recovering_until = now + self.options.interval * (1 + self.recent_pauses);

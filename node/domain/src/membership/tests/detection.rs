@@ -191,3 +191,16 @@ fn a_storage_node_that_only_the_ring_knows_is_found_down() {
     net.run_ms(5_000);
     assert_eq!([net.health(0, 2), net.health(1, 2)], [Health::Up; 2]);
 }
+
+#[test]
+fn many_own_pauses_mark_no_member_down_and_leave_detection_within_its_bound() {
+    let mut net = Net::settled(3, 1);
+    for _ in 0..12 {
+        net.pause(0, 2_500);
+        net.run_ms(3_000);
+    }
+    assert_eq!(net.all_downs(), 0);
+    net.crash(2);
+    net.run_ms(15_000);
+    assert_eq!(net.downs(2).len(), 2);
+}
