@@ -466,6 +466,10 @@ impl Machine {
             wanted.remove(&hash_of(&record.info.name));
             self.receive_record(record, &sender.header, now, out);
         }
+        if sender.is_unknown && sender.header.sender != self.own_hash {
+            // With the record, the header counts too. It may name a newer ring.
+            self.receive_header(&sender.header, now, out);
+        }
         if !wanted.is_empty() || !news.wanted.is_empty() {
             let wanted = wanted.into_iter().collect();
             let reply = Reply { wanted, records: news.wanted, ..Reply::default() };

@@ -1,7 +1,7 @@
 //! A process starts with outdated addresses, after a slow lookup, or without a ring.
 
 use super::net::{Net, WALL_MS, address, info};
-use crate::membership::{Health, MemberInfo};
+use crate::membership::{Event, Health, MemberInfo};
 use crate::ring::RingNumber;
 
 #[test]
@@ -42,6 +42,18 @@ fn only_a_pause_after_the_first_round_slows_probes() {
         assert_eq!(machine.recent_pauses, pauses);
         assert!(machine.awaits_rings(&["node-0001"], net.now()));
     }
+}
+
+#[test]
+fn the_first_record_of_a_member_brings_its_ring() {
+    let mut net = Net::settled(1, 1);
+    net.call(0, |machine, now, _| machine.set_ring(RingNumber::FIRST, now));
+    let new = net.start(info(1, 1, 1));
+    net.run_ms(2_000);
+    let first =
+        |wanted: Event| net.events.iter().find(|e| (e.1, &e.2) == (new, &wanted)).unwrap().0;
+    let name = info(0, 0, 0).name;
+    assert_eq!(first(Event::NewerRing(name.clone())), first(Event::Learned(name)));
 }
 
 #[test]
