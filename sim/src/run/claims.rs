@@ -74,6 +74,22 @@ impl Claims {
         }
     }
 
+    /// Lets each removal begin no later than the first ring without its node. One that was restored
+    /// may note its removal after it has had that ring.
+    pub(super) fn date_removals(&mut self, evidence: &Evidence) {
+        for Removed { node, from_ns, heard_ns } in &mut self.removed {
+            for ring in evidence.rings.seen.iter().rev() {
+                let first = self.rings.iter().find(|taken| taken.number == ring.number);
+                let Some(first) = first.filter(|taken| taken.at_ns <= *heard_ns) else { continue };
+                let holders = ring.holders.iter().flatten().flatten();
+                if ring.owners.iter().chain(holders).any(|other| other == node) {
+                    break;
+                }
+                *from_ns = first.at_ns.min(*from_ns);
+            }
+        }
+    }
+
     fn take(&mut self, words: &Words, node: NodeNo, event: &Event) {
         let at_ns = event.at_ns;
         let keys = |token: Token| words.sharing.get(&token.0).into_iter().flatten().copied();
@@ -225,14 +241,28 @@ mod tests {
     use super::*;
     use crate::history::{Disturbance, Ring};
 
-    #[test]
-    fn a_removal_needs_no_note_only_if_the_directory_was_replaced_meanwhile() {
-        let ring = |number, nodes| Ring {
+    fn ring(number: u64, nodes: usize) -> Ring {
+        Ring {
             number,
             is_closed: true,
             owners: NodeNo::first(nodes).collect(),
             holders: Vec::new(),
-        };
+        }
+    }
+
+    #[test]
+    fn a_removal_begins_with_the_first_ring_that_no_longer_has_the_node() {
+        let mut evidence = Evidence::default();
+        evidence.rings.seen = vec![ring(1, 1), ring(2, 2), ring(3, 1), ring(4, 1), ring(5, 2)];
+        let taken = |number| RingTaken { node: NodeNo(1), number, digest: 0, at_ns: 10 * number };
+        let mut claims = Claims { rings: (1..=5).map(taken).collect(), ..Claims::default() };
+        claims.removed.push(Removed { node: NodeNo(2), from_ns: 45, heard_ns: 45 });
+        claims.date_removals(&evidence);
+        assert_eq!(claims.removed[0].from_ns, 30);
+    }
+
+    #[test]
+    fn a_removal_needs_no_note_only_if_the_directory_was_replaced_meanwhile() {
         let taken = |node, at_ns| RingTaken { node: NodeNo(node), number: 2, digest: 0, at_ns };
         for (end_ns, removals) in [(9, 0), (10, 1), (20, 1), (21, 0)] {
             let fault = Effect::RolledBack.on(NodeNo(2));

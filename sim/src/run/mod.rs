@@ -291,6 +291,7 @@ fn take_claims(plan: &Plan, driven: &mut Driven, trace: &Trace) {
         let removed = plan.changes.iter().flat_map(|change| &change.remove);
         removed.for_each(|node| claims.add_unnoted_removal(*node, evidence));
     }
+    claims.date_removals(evidence);
     let most_siblings = samples::most_siblings(plan, &evidence.history, &claims.found);
     evidence.samples.extend(most_siblings);
     if *tells_steps {
