@@ -132,6 +132,12 @@ impl Evidence {
         self.disturbances.iter().filter(move |d| faults.contains(&d.fault))
     }
 
+    /// True if `node` heard of its removal at this time. That counts as an empty directory, but it
+    /// keeps what it knows of the cluster.
+    pub(crate) fn is_removal(&self, node: NodeNo, at_ns: u64) -> bool {
+        self.rings.removed.iter().any(|one| (one.node, one.heard_ns) == (node, at_ns))
+    }
+
     /// True if what `node` stored at `stored_ns` is not in the directory that it has at `at_ns`.
     pub(crate) fn has_forgotten(&self, node: NodeNo, stored_ns: u64, at_ns: u64) -> bool {
         let mut earlier = self.replacements(node).filter(|d| d.end_ns <= at_ns);

@@ -62,7 +62,7 @@ pub(crate) enum Incident {
     AwaitsDns(NodeNo),
     /// The first node refused the new address of the second, whose old process it did not miss yet.
     AddressRefused(NodeNo, NodeNo),
-    /// After a move, neither node had the other's address, and no seed could tell them.
+    /// Neither node had the other's address, and no third one could tell them.
     NoAddress(NodeNo, NodeNo),
 }
 

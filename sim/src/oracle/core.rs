@@ -17,8 +17,10 @@
 //! Exemption `node-fault`: A node was restarted during this phase, by an operator or after it
 //! stopped by itself.
 //!
-//! Exemption `no-address`: Two nodes advertise IP addresses, and have lost each other in a move.
-//! Neither has heard the other since, and they have had no undisturbed seed for 10 s.
+//! Exemption `removed-node`: The node that kept this very hint was removed from the ring.
+//!
+//! Exemption `no-address`: Two nodes have lost each other's addresses, by moves or with their
+//! directories. No node that could tell them, such as a seed, has been undisturbed for 10 s.
 //!
 //! Exemption `no-anti-entropy`: The plan switches anti-entropy off. This applies only to
 //! `repair-time`.

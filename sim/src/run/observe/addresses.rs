@@ -1,8 +1,9 @@
 //! Finds the times in which two nodes could not find each other.
 //!
-//! Nodes that advertise IP addresses have no names to look up. If neither has the other's present
-//! address, they need a seed. Their link counts as bad until one hears the other, or until both
-//! have had an undisturbed seed for [`FOUND_NS`].
+//! A node loses the addresses of its peers with its directory, and that of one which moves and has
+//! no name to look up. If neither of two nodes has the other's, a third one must tell them, such as
+//! a seed. If all such helpers have faults, the link of the two counts as bad. That ends when one
+//! hears the other, or when they have had an undisturbed helper for [`FOUND_NS`].
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,7 +17,7 @@ use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::plan::Scenario;
 
-/// The time in which a seed brings two nodes together: lookups, and the claims to their names.
+/// The time in which a helper brings two nodes together: lookups, and the claims to their names.
 const FOUND_NS: u64 = 10_000_000_000;
 /// The time in which a node that serves saves an address.
 const SAVED_NS: u64 = 1_500_000_000;
@@ -24,6 +25,7 @@ const SAVED_NS: u64 = 1_500_000_000;
 /// What changes the addresses that a node has, or its own.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Change {
+    /// It advertises another IP address.
     Moved,
     /// It got another directory.
     Replaced,
@@ -37,31 +39,55 @@ enum Change {
 type Entry = (u64, NodeNo, Change);
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
-    let has_no_names = plan.extras.names.is_some_and(|names| names.advertise_address);
-    let Some(founding) = plan.founding.as_ref().filter(|_| has_no_names) else { return };
     let (story, faults) = story_and_faults(plan, trace, observed);
-    let (movers, end_ns) = (plan.movers(), trace.events().last().map_or(0, |event| event.at_ns));
-    // All founders are seeds of a spare.
-    let mut nodes = plan.node_numbers();
-    nodes.retain(|node| !founding.seeds.contains(node) && !plan.nodes[node.index()].spare);
-    for (at, &one) in nodes.iter().enumerate() {
-        for &other in &nodes[..at] {
-            if !movers.contains(&one) && !movers.contains(&other) {
-                continue;
-            }
-            let is_proxy = |node: NodeNo| plan.nodes[node.index()].proxy;
-            for span in apart(&story, [one, other], is_proxy, end_ns) {
-                let through = |seed: &NodeNo| found_ns(&faults, [one, other, *seed], span.start);
-                let end_ns = founding.seeds.iter().map(through).fold(span.end, u64::min);
-                for (from, to) in [(one, other), (other, one)] {
-                    let (fault, start_ns) = (Effect::LinkBad.on_link(from, to), span.start);
-                    observed.evidence.disturbances.push(Disturbance { fault, start_ns, end_ns });
-                    observed.network.add(Incident::NoAddress(from, to), start_ns, end_ns);
+    let run_end_ns = trace.events().last().map_or(0, |event| event.at_ns);
+    let all = pairs_apart(plan, &story, run_end_ns);
+    for (&[one, other], spans) in &all {
+        for span in spans {
+            let is_in_touch = |pair: [NodeNo; 2]| {
+                let mut gaps = all.get(&pair).into_iter().flatten();
+                pair[0] != pair[1] && gaps.all(|gap| gap.end <= span.start || span.end <= gap.start)
+            };
+            let mut end_ns = span.end;
+            for helper in plan.node_numbers() {
+                if is_in_touch([one, helper]) && is_in_touch([other, helper]) {
+                    end_ns = end_ns.min(excused_ns(&faults, [one, other], helper, span));
                 }
+            }
+            if span.start < end_ns {
+                let (fault, start_ns) = (Effect::LinkBad.on_link(one, other), span.start);
+                observed.evidence.disturbances.push(Disturbance { fault, start_ns, end_ns });
+                observed.network.add(Incident::NoAddress(one, other), start_ns, end_ns);
             }
         }
     }
     observed.evidence.disturbances.sort_by_key(|d| (d.start_ns, d.end_ns));
+}
+
+/// The times in which two nodes were [`apart`], with each pair in both orders.
+fn pairs_apart(
+    plan: &Scenario,
+    story: &[Entry],
+    end_ns: u64,
+) -> BTreeMap<[NodeNo; 2], Vec<Range<u64>>> {
+    let is_seed_of = |node: NodeNo, seed: NodeNo| match &plan.founding {
+        _ if plan.nodes[node.index()].spare => plan.owners().contains(&seed),
+        Some(founding) => founding.seeds.contains(&seed),
+        None => !plan.nodes[seed.index()].spare,
+    };
+    let is_proxy = |node: NodeNo| plan.nodes[node.index()].proxy;
+    let mut all = BTreeMap::new();
+    let losses = story.iter().filter(|(.., what)| matches!(what, Change::Moved | Change::Replaced));
+    for &(_, one, _) in losses {
+        for other in plan.node_numbers() {
+            if one != other && !is_seed_of(one, other) && !is_seed_of(other, one) {
+                let spans = apart(story, [one, other], is_proxy, end_ns);
+                all.insert([other, one], spans.clone());
+                all.insert([one, other], spans);
+            }
+        }
+    }
+    all
 }
 
 /// All changes and faults, in order. A fault that hits a lookup isolates its node from the seeds.
@@ -71,8 +97,10 @@ fn story_and_faults(
     observed: &Observed,
 ) -> (Vec<Entry>, Vec<Disturbance>) {
     let words = Words::new(plan, &[]);
+    let has_no_names = plan.extras.names.is_some_and(|names| names.advertise_address);
     let (mut story, mut faults) = (Vec::new(), observed.disturbances.clone());
-    for event in trace.events() {
+    let is_of_node = |number: u32| (1..=plan.nodes.len()).contains(&(number as usize));
+    for event in trace.events().filter(|event| is_of_node(event.process.machine.number())) {
         let (at_ns, node) = (event.at_ns, NodeNo(event.process.machine.number()));
         let isolated = |ms: u64| Disturbance {
             fault: Effect::Isolated.on(node),
@@ -80,7 +108,7 @@ fn story_and_faults(
             end_ns: at_ns + ms * 1_000_000,
         };
         match_event!(event.packed(), {
-            world::AddressChanged => story.push((at_ns, node, Change::Moved)),
+            world::AddressChanged if has_no_names => story.push((at_ns, node, Change::Moved)),
             node::MemberUp { member } => {
                 story.extend(words.nodes.get(&member.0).map(|up| (at_ns, node, Change::Heard(*up))));
             },
@@ -94,7 +122,8 @@ fn story_and_faults(
         });
     }
     for node in plan.node_numbers() {
-        story.extend(observed.replacements(node).map(|d| (d.end_ns, node, Change::Replaced)));
+        let replaced = observed.replacements(node).filter(|d| !observed.is_removal(node, d.end_ns));
+        story.extend(replaced.map(|d| (d.end_ns, node, Change::Replaced)));
     }
     story.sort_by_key(|(at_ns, ..)| *at_ns);
     faults.sort_by_key(|d| d.start_ns);
@@ -149,14 +178,24 @@ fn apart(
     spans
 }
 
-/// When these `nodes` and their links have first been undisturbed for [`FOUND_NS`].
-fn found_ns(faults: &[Disturbance], nodes: [NodeNo; 3], mut calm_ns: u64) -> u64 {
-    let nodes = nodes.map(Machine::Node);
-    for Disturbance { fault, start_ns, end_ns } in faults {
-        let is_theirs = nodes.iter().any(|node| fault.hits(*node))
-            || fault.broken_link().is_some_and(|(a, b)| nodes.contains(&a) && nodes.contains(&b));
-        if is_theirs && *start_ns < calm_ns + FOUND_NS {
-            calm_ns = calm_ns.max(*end_ns);
+/// Until when faults may have kept `helper` from bringing the `pair` together in `span`.
+fn excused_ns(faults: &[Disturbance], pair: [NodeNo; 2], helper: NodeNo, span: &Range<u64>) -> u64 {
+    let (pair, helper) = (pair.map(Machine::Node), Machine::Node(helper));
+    let hides_helper = |d: &Disturbance| {
+        let cuts = |node: &Machine| {
+            d.fault.isolated() == Some(*node)
+                || d.fault.broken_link().is_some() && d.fault.hits_link(*node, helper)
+        };
+        d.fault.hits(helper) || pair.iter().any(cuts)
+    };
+    if !faults.iter().any(|d| hides_helper(d) && d.overlaps(span.start, span.end)) {
+        return span.start;
+    }
+    let mut calm_ns = span.start;
+    for d in faults {
+        let is_theirs = hides_helper(d) || pair.iter().any(|node| d.fault.hits(*node));
+        if is_theirs && d.start_ns < calm_ns + FOUND_NS {
+            calm_ns = calm_ns.max(d.end_ns);
         }
     }
     calm_ns + FOUND_NS
@@ -186,11 +225,14 @@ mod tests {
     }
 
     #[test]
-    fn an_undisturbed_seed_must_bring_them_together() {
-        for (down, from_s, found_s) in [(3, 9, 40), (3, 10, 10), (4, 9, 10)] {
+    fn an_undisturbed_helper_must_bring_them_together() {
+        for (down, from_s, found_s) in [(3, 9, 40), (3, 10, 10), (4, 9, 0), (1, 9, 0)] {
             let fault = Effect::Down.on(NodeNo(down));
             let faults = [Disturbance { fault, start_ns: from_s * S, end_ns: 30 * S }];
-            assert_eq!(found_ns(&faults, [1, 2, 3].map(NodeNo), 0), found_s * S);
+            assert_eq!(
+                excused_ns(&faults, [1, 2].map(NodeNo), NodeNo(3), &(0..99 * S)),
+                found_s * S
+            );
         }
     }
 }
