@@ -3,26 +3,36 @@
 //! **Violation:** a response whose token cannot cover a write that the token in the request surely
 //! covers ([`super::knowledge`]). It does not matter how many replicas the read asked.
 //!
-//! A write is exempt if faults have [undone](super::undone) all its acks.
+//! A write is exempt if faults have [undone](super::undone) all its acks, or if a replaced
+//! directory has [hidden a ring](super::old_ring).
 //!
 //! Exemption `never-acked`: The context covers a write without an ack, and a node has crashed or
 //! lost data since. A read can show a write before its sync.
 
 use super::knowledge::KeyView;
+use super::old_ring::have_other_rings;
 use super::story::Story;
+use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
 /// A read with `after` shows that state or a newer one.
 const READ_AFTER: Check = Check::safety(6, "read-after");
 
-pub(super) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
+pub(super) fn check(
+    evidence: &Observed,
+    view: &KeyView<'_>,
+    story: &Story<'_>,
+    found: &mut Ledger,
+) {
     for reading in &view.readings {
         let Some(from) = reading.op.context_from else { continue };
         let sent = view.token(from);
         let Some(newest) = sent.must.last() else { continue };
         let exemption = |at: usize| {
             let (write, end_ns) = (&view.attempts[at], reading.op.end_ns);
-            if write.op.is_acked() {
+            if have_other_rings(evidence, reading.op, write.op) {
+                Some("ring-unheard")
+            } else if write.op.is_acked() {
                 write.acks.undone(end_ns)
             } else {
                 view.copies.is_threatened(write.op, end_ns).then_some("never-acked")

@@ -146,18 +146,17 @@ fn cleared_early(evidence: &Observed, found: &mut Ledger) {
         let held = rings.held.iter().filter(of_partition);
         let own = held.clone().rfind(|held| held.node == *node && held.from_ns <= *at_ns);
         let Some(own) = own.filter(|own| own.is_given) else { continue };
-        // A node that restarts after its removal takes nothing over.
-        // One that runs on an older image can, right after the replica was given.
+        // Whichever node takes the replica between the hand-over and the removal has the data.
         let follows = |next: &Held| (own.to_ns.unwrap_or(*at_ns)..=*at_ns).contains(&next.from_ns);
-        let next = held
-            .filter(|next| !is_removed(rings, &Held { to_ns: Some(next.from_ns), ..**next }))
-            .filter(|next| {
-                follows(next)
-                    || !(is_from_image(evidence, next) || is_from_old_ring(evidence, next))
-            })
-            .find(|next| {
-                next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
-            });
+        let is_outdated = |next: &Held| {
+            is_removed(rings, &Held { to_ns: Some(next.from_ns), ..*next })
+                || is_from_image(evidence, next)
+                || is_from_old_ring(evidence, next)
+        };
+        let mut others = held.filter(|next| {
+            next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
+        });
+        let next = others.find(|next| follows(next) || !is_outdated(next));
         let why = first_of([
             (is_removed(rings, own), "removed-node"),
             (is_from_image(evidence, own), "older-image"),

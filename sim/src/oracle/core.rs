@@ -131,6 +131,17 @@ fn exemption(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> Optio
             .iter()
             .any(|note| note.what == Noted::HintExpired(write.token) && note.at_ns <= due_ns)
     });
+    let is_dropped = missed.is_some_and(|(write, notes)| {
+        let is_hint = |note: &&Note| {
+            matches!(note.what, Noted::HintStored { token, owner }
+                if token == write.token && owner.is_none_or(|owner| owner == write.owner))
+        };
+        notes.iter().filter(is_hint).any(|note| {
+            let mut removals = evidence.rings.removed.iter();
+            removals
+                .any(|one| one.node == note.node && (note.at_ns..=to_ns).contains(&one.heard_ns))
+        })
+    });
     let since_ns = from_ns.saturating_sub(evidence.rules.recovery_ns);
     let is_restarted = wait.nodes.iter().any(|node| {
         let mut faults = evidence.disturbances.iter().filter(|d| d.fault.silences((*node).into()));
@@ -177,6 +188,7 @@ fn exemption(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> Optio
     });
     wait.obstacle.or(first_of([
         (are_apart, "no-address"),
+        (is_dropped, "removed-node"),
         (is_restarted || has_run, "node-fault"),
         (lacks_votes, "unverified"),
         (is_limited || has_expired, "limit-reached"),

@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 use super::bits::Bits;
 use super::disaster::{DISASTER, has_lost_copies};
 use super::knowledge::{KeyView, effective_until};
-use super::old_ring::has_unaware_replica;
+use super::old_ring::have_other_rings;
 use super::undone::{Acks, Loss};
 use crate::history::{Effect, Fault, Operation};
 use crate::machine::{Machine, NodeNo};
@@ -120,20 +120,12 @@ impl<'a> Replies<'a> {
         }
         let overlap = Some(self.overlap(write, acks)).filter(|overlap| *overlap > 0)?;
         let exemption = self.exemption.or_else(|| match overlap.saturating_sub(acks.hinted) {
-            _ if self.have_another_ring(write) => Some("ring-unheard"),
+            _ if have_other_rings(self.evidence, self.op, write) => Some("ring-unheard"),
             _ if self.meet_an_intact_copy(acks) => None,
             0 => Some("fallback"),
             homes => self.lost(view, write, acks, homes.into()),
         });
         Some(Promise { exemption })
-    }
-
-    /// True if they or `write` may have counted a node that could not know of the other's ring.
-    fn have_another_ring(self, write: &Operation) -> bool {
-        let Self { evidence, op, .. } = self;
-        !evidence.rings.seen.is_empty()
-            && (has_unaware_replica(evidence, op, write)
-                || has_unaware_replica(evidence, write, op))
     }
 
     /// True if so many intact home replicas had the write before the read began, that one of them

@@ -191,7 +191,7 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
         patch::check(evidence, &view, &story, &mut found);
         expiry::check_watches(evidence, &view, &ops, &story, &mut found);
         waiting::check(evidence, &view, &ops, &story, &mut found);
-        after::check(&view, &story, &mut found);
+        after::check(evidence, &view, &story, &mut found);
         acks::check(&view, &story, &mut found);
         copies::check(evidence, &view, &story, &mut found);
         counted.false_siblings += pruned::excused(evidence, view, &story);

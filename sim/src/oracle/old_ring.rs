@@ -30,16 +30,20 @@ pub(super) fn is_unaware(evidence: &Observed, held: &Held) -> bool {
     are_newer_rings_hidden(evidence, node, chosen_ns.unwrap_or(at_ns)..=at_ns, START_NS)
 }
 
+/// True if `read` or `write` may have counted a node that could not know of the other's ring.
+pub(super) fn have_other_rings(evidence: &Observed, read: &Operation, write: &Operation) -> bool {
+    !evidence.rings.seen.is_empty()
+        && (has_unaware_replica(evidence, read, write)
+            || has_unaware_replica(evidence, write, read))
+}
+
 /// True if `op` was made under an older ring than `other`, in which a node in that state has a
 /// replica of their key. Their quorums need not overlap then.
-pub(super) fn has_unaware_replica(evidence: &Observed, op: &Operation, other: &Operation) -> bool {
+fn has_unaware_replica(evidence: &Observed, op: &Operation, other: &Operation) -> bool {
     let at_ns = op.start_ns;
     let ring = evidence.ring_of(op.node, at_ns);
     let is_unaware = |node: NodeNo| {
-        // A removal counts as an empty disk, but that node has heard of the newer ring.
-        let is_removal =
-            |ns| evidence.rings.removed.iter().any(|one| (one.node, one.heard_ns) == (node, ns));
-        replaced_ns(evidence, node, op.end_ns).is_some_and(|ns| !is_removal(ns))
+        replaced_ns(evidence, node, op.end_ns).is_some_and(|ns| !evidence.is_removal(node, ns))
             // A node that serves has to fetch the ring, which a starting one does not give out yet.
             && are_newer_rings_hidden(evidence, node, at_ns..=at_ns, GOSSIP_NS)
     };

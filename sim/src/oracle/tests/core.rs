@@ -3,7 +3,7 @@
 use super::data::verdict;
 use super::notation::{MS, during, node};
 use super::{availability, membership};
-use crate::history::{Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex};
+use crate::history::{Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex, Removed};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::core::{Awaited, Core, Missed, Wait};
@@ -87,6 +87,23 @@ fn a_hint_is_quarantined_only_by_a_later_process_on_an_older_image() {
         run.hints = Some(Hints { steps: vec![stored], left: Some(vec![]), ..Hints::default() });
         run.protocol.notes = notes;
         assert_eq!(verdict(&run, "hint-kept"), expected);
+    }
+}
+
+#[test]
+fn a_hint_is_lost_only_with_the_removal_of_its_holder() {
+    for (removed, heard_ms, expected) in
+        [(1, 9_100, "removed-node"), (2, 9_100, "violation"), (1, 8_000, "violation")]
+    {
+        let mut run = waiting(Awaited::Handoff(0), 9_501);
+        let hint = Noted::HintStored { token: 7, owner: Some(NodeNo(3)) };
+        run.protocol.notes.push(note(8_001, 1, hint));
+        run.rings.removed.push(Removed {
+            node: NodeNo(removed),
+            from_ns: 0,
+            heard_ns: heard_ms * MS,
+        });
+        assert_eq!(verdict(&run, "hint-arrives"), expected);
     }
 }
 

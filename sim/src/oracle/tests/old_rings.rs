@@ -3,7 +3,7 @@
 use super::availability;
 use super::data::verdict;
 use super::notation::{MS, during, node};
-use crate::history::{Cleared, Effect, Held, Hints, Ring, RingTaken};
+use crate::history::{Cleared, Effect, Held, Hints, Removed, Ring, RingTaken};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 
@@ -62,20 +62,38 @@ fn a_hand_over_binds_only_the_directory_that_began_it() {
 }
 
 #[test]
+fn a_node_may_take_a_replica_until_it_hears_of_its_removal() {
+    for (taken_ms, expected) in [(101, "ok"), (301, "violation")] {
+        let mut run = changed("", &[]);
+        let given = Held { is_given: true, ..held(1, 60, Some(100)) };
+        run.rings.held = vec![given, held(3, taken_ms, Some(400))];
+        run.rings.cleared = vec![Cleared { partition: 0, node: NodeNo(1), at_ns: 300 * MS }];
+        run.rings.removed = vec![Removed { node: NodeNo(3), from_ns: 50 * MS, heard_ns: 400 * MS }];
+        assert_eq!(verdict(&run, "hand-over-before-delete"), expected);
+    }
+}
+
+#[test]
 fn quorums_of_two_rings_may_miss_each_other_only_while_the_newer_one_is_hidden() {
     for (writer, reader) in [(2, 1), (1, 2)] {
         for (wiped, cut_until_ms, expected) in
             [(3, 9_000, "ring-unheard"), (3, 5_000, "violation"), (6, 9_000, "violation")]
         {
             let requests = format!(
-                "a: put 1 n{writer} @9000-9005 => acked \n b: get n{reader} @9010-9015 => none"
+                "a: put 1 n{writer} @9000-9005 => acked \n b: get from a n{reader} @9010-9015 => none"
             );
             let mut run = changed(&requests, &[2, 3]);
             run.disturbances = vec![
                 during(0, 200, Effect::RolledBack.on(node(wiped))),
                 during(100, cut_until_ms, Effect::LinkCut.on_link(node(2), node(wiped))),
             ];
-            assert_eq!(verdict(&run, "stale-read"), expected, "n{wiped} until {cut_until_ms}");
+            for check in ["stale-read", "read-after"] {
+                assert_eq!(
+                    verdict(&run, check),
+                    expected,
+                    "{check}: n{wiped} until {cut_until_ms}"
+                );
+            }
         }
     }
 }
