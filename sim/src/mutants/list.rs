@@ -187,6 +187,8 @@ const HINTS: &[Bug] = &[
         "leaving-node-asks-no-other-datacenter",
         "the last live node of a datacenter drops hints while it leaves",
     ),
+    ("moved-replica-pauses-hints", "delivery backs off for each partition whose replica has moved"),
+    ("datacenter-keeps-a-hint-for-itself", "a remote proxy's hint waits until all replicas are up"),
     ("hint-is-acked-before-its-sync", "a hint is acked before it is synced"),
     (
         "delivered-hint-is-acked-before-its-sync",

@@ -119,4 +119,6 @@ pub struct Delivery {
     pub deadline: Instant,
     pub(super) digest: u64,
     pub(super) sent: Sent,
+    /// The times that it was sent again, since a replica had moved.
+    pub(super) redirects: u8,
 }

@@ -17,6 +17,9 @@ use crate::key::Key;
 /// Shortest time between two checks of all owners: changes of membership come in groups.
 const CHECK_PAUSE: Duration = Duration::from_millis(50);
 
+/// How often one delivery follows a replica that has moved. Several may have, each more than once.
+const REDIRECTS_MAX: u8 = 8;
+
 /// The delivery of all hints of one node.
 pub struct Machine {
     options: Options,
@@ -72,6 +75,21 @@ impl Machine {
     /// Notes that the ring or the health of a member may have changed.
     pub fn note_change(&mut self) {
         self.has_changed = true;
+    }
+
+    /// Sends a hint again at once, after a recipient has said that its replica has moved. A holder
+    /// learns that for one partition at a time, so it must not pause for each. Returns the delivery
+    /// if it has failed instead.
+    pub fn redirect(holder: &mut impl Holder, delivery: Delivery) -> Option<Delivery> {
+        let may_follow = delivery.redirects < REDIRECTS_MAX
+            && delivery.route != Route::Others
+            && !mutant("moved-replica-pauses-hints");
+        let hint = holder.hint(&delivery.owner, &delivery.key).filter(|_| may_follow);
+        let Some(hint) = hint else { return Some(delivery) };
+        let (route, homes) = recipients(holder, &delivery.owner, &delivery.key, delivery.route);
+        let (digest, redirects) = (hint.object.digest(), delivery.redirects + 1);
+        holder.send(Delivery { route, digest, redirects, ..delivery }, hint.object, homes);
+        None
     }
 
     /// Ends a delivery. `is_acked`: all its recipients have it durably. Returns true if the hint
@@ -258,6 +276,7 @@ impl Machine {
             deadline: now + self.options.ack_timeout,
             digest: hint.object.digest(),
             sent: session.pacer.sent(now),
+            redirects: 0,
         };
         self.in_flight_bytes += delivery.bytes;
         holder.send(delivery, hint.object, homes);

@@ -118,20 +118,31 @@ impl Task {
     }
 
     /// Tells the machine how a delivery has ended, and counts a hint that it removes.
-    fn answered(&mut self, machine: &mut Machine, Answered { delivery, result }: Answered) {
+    fn answered(&mut self, machine: &mut Machine, Answered { mut delivery, result }: Answered) {
+        if result.as_ref().is_err_and(|error| self.note_move(&delivery.key, error)) {
+            let Some(failed) = Machine::redirect(self, delivery) else { return };
+            delivery = failed;
+        }
         let is_removed = machine.answered(self, &delivery, result.is_ok(), time::now());
         let Delivery { owner, key, route, .. } = delivery;
         if is_removed {
             self.count(&owner, &key, route);
         } else if let Err(error) = result {
-            if let DeliveryError::Moved { from, ring } = &error {
-                self.owners.moved(&key, Some(from), *ring);
-            } else if let DeliveryError::Here(Refusal::NotHolder { ring }) = &error {
-                event::HintHomeLeft { key: key.token() }.note();
-                self.owners.moved(&key, None, *ring);
-            }
             tracing::debug!(%owner, %key, %error, "a hint was not delivered, and is kept");
         }
+    }
+
+    /// True if `error` says that a replica of `key` has moved. Another node is asked next.
+    fn note_move(&self, key: &Key, error: &DeliveryError) -> bool {
+        if let DeliveryError::Moved { from, ring } = error {
+            self.owners.moved(key, Some(from), *ring);
+        } else if let DeliveryError::Here(Refusal::NotHolder { ring }) = error {
+            event::HintHomeLeft { key: key.token() }.note();
+            self.owners.moved(key, None, *ring);
+        } else {
+            return false;
+        }
+        true
     }
 
     fn count(&self, owner: &str, key: &Key, route: Route) {

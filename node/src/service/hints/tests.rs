@@ -75,6 +75,8 @@ fn rpc_options() -> rpc::Options {
 enum Conduct {
     Ack,
     Refuse,
+    /// Says that it does not hold the key.
+    Moved,
     /// Never acks.
     Hang,
     /// Acks when the test opens [`Member::gate`].
@@ -142,6 +144,7 @@ impl Member {
             Conduct::AckWhenAllowed => self.gate.notified().await,
             Conduct::AckSlowly => time::sleep(Duration::from_millis(3)).await,
             Conduct::Hang => std::future::pending().await,
+            Conduct::Moved => return Err(Refusal::NotHolder { ring: RingNumber::FIRST }),
             Conduct::Refuse => {
                 self.at_once.fetch_sub(1, Ordering::SeqCst);
                 return Err(Refusal::Overloaded { retry_after_ms: 1 });
@@ -193,6 +196,8 @@ struct RingState {
     members: BTreeSet<String>,
     live: BTreeMap<String, Peer>,
     homes: Vec<Home>,
+    /// Replaces all homes when one says that its replica has moved.
+    next_holder: Option<Home>,
     provisional: Option<&'static str>,
 }
 
@@ -224,7 +229,12 @@ impl Owners for Ring {
         None
     }
 
-    fn moved(&self, _: &Key, _: Option<&str>, _: RingNumber) {}
+    fn moved(&self, _: &Key, _: Option<&str>, _: RingNumber) {
+        let mut state = lock(&self.state);
+        if let Some(next) = state.next_holder.take() {
+            state.homes = vec![next];
+        }
+    }
 
     fn changed(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.changed.notified())

@@ -33,3 +33,26 @@ fn hint_that_never_arrives_holds_up_no_other() {
         handoff.stop().await;
     });
 }
+
+#[test]
+fn hint_follows_a_moved_replica_without_a_pause_but_not_for_ever() {
+    run(async {
+        let mut stage = Stage::new().await;
+        let (last, next) = (Member::new("n2"), Member::new("n3"));
+        let _running = (stage.join(&last).await, stage.join(&next).await);
+        stage.ring.change(|ring| ring.next_holder = ring.homes.pop());
+        last.set(Conduct::Moved);
+        stage.keep("n2", 1, object(1, "follows"));
+        let hour = Duration::from_secs(3_600);
+        let pace = Limits { pause_min: hour, pause_max: hour, ..Limits::default() };
+        let handoff = stage.start(Options { pace, ..quick() });
+        stage.comes_up("n2");
+        until("it arrives", || next.count() == 1 && stage.kept() == 0).await;
+
+        next.set(Conduct::Moved);
+        stage.keep("n2", 2, object(1, "waits"));
+        until("it pauses", || handoff.stats().iter().any(|one| one.state == State::Paused)).await;
+        assert_eq!(stage.kept(), 1);
+        handoff.stop().await;
+    });
+}
