@@ -301,10 +301,22 @@ impl Copies {
             }
             return;
         }
-        let hint = KeepHint { owner, key, object };
+        let mut owners = vec![owner];
+        if datacenter == view.read_in() && !mutant("datacenter-keeps-a-hint-for-itself") {
+            // There, a hint for the whole datacenter would wait until all its replicas are up.
+            owners = view.homes_here(&key).iter().map(|home| view.name(home.node).into()).collect();
+        }
+        for owner in owners {
+            self.pass_on(&view, &KeepHint { owner, key: key.clone(), object: object.clone() })
+                .await;
+        }
+    }
+
+    /// Gives `hint` to the first storage node that takes it, where this node reads.
+    async fn pass_on(&self, view: &View, hint: &KeepHint) {
         for node in view.nodes_of(&self.key, view.read_in()) {
             if let Some(peer) = view.peer(node).filter(|_| view.is_live(node))
-                && calls::call(peer, self.head, &hint).await.is_ok()
+                && calls::call(peer, self.head, hint).await.is_ok()
             {
                 return;
             }
