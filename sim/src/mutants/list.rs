@@ -353,6 +353,7 @@ const RINGS: &[Bug] = &[
     ),
     ("start-waits-for-a-dead-node", "an empty node waits for a ring that only a dead one has"),
     ("hand-over-is-remembered-late", "after a power loss, an image from before a hand-over serves"),
+    ("removal-ignores-damage", "keys that damage hides during the removal of a replica stay"),
     ("older-image-closes-the-ring", "an older disk image serves moving replicas without asking"),
     ("older-image-resumes-a-hand-over", "a disk image from during a hand-over serves the replica"),
     ("hand-over-keeps-the-generation", "a disk image from before a hand-over is not recognized"),

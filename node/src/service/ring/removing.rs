@@ -15,6 +15,7 @@ use crate::domain::knob;
 use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::Role;
+use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
 use crate::service::replica::partitions::up_to;
 
@@ -104,7 +105,7 @@ impl Mover {
         if !engine.drop_written_since().await {
             return Ok(());
         }
-        let deadline = time::now() + HAND_OFF_WITHIN;
+        let (deadline, damages) = (time::now() + HAND_OFF_WITHIN, engine.damages());
         for partition in partitions {
             event::PartitionRemoval { partition: *partition }.note();
             let range = range_of(view.ring(), *partition);
@@ -130,6 +131,10 @@ impl Mover {
         let trust = engine.promise(event::Promise::REMOVED);
         engine.synced().await?;
         trust();
+        // Damage may have hidden keys from the scans, or brought some back. So look again.
+        if engine.damages() != damages && !mutant("removal-ignores-damage") {
+            return Ok(());
+        }
         let cleared = self.keeper.change(partitions, |partition, holding| {
             // The ring at this moment: a newer one may want the partition back here.
             let view = self.keeper.view();
