@@ -565,6 +565,8 @@ impl Machine {
         let name = record.info.name.clone();
         let beat = record.version.beat;
         self.admission.note_process(record.info.gossip, record.info.process);
+        let beats = beat.heartbeat().saturating_sub(entry.record.version.beat.heartbeat());
+        entry.late_beats = entry.late_beats.saturating_add(beats.max(1));
         entry.record = record;
         entry.note_datacenter(&self.own.info, self.options.wide_factor);
         if restarted {
@@ -573,7 +575,9 @@ impl Machine {
         } else if changed {
             out.events.push(Event::Changed(name));
         }
-        if beat.stopped() || header.is_from(hash) || !was_remembered {
+        // A process also raises its incarnation while it runs, and that can come as late.
+        let is_late = !restarted && self.is_late(hash, now);
+        if beat.stopped() || header.is_from(hash) || !was_remembered && !is_late {
             self.note_alive(hash, beat, now, out);
         }
     }

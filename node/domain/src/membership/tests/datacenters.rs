@@ -206,3 +206,20 @@ fn last_member_of_a_datacenter_gets_the_second_report_within_a_few_rounds() {
         }
     }
 }
+
+#[test]
+fn last_record_of_a_dead_member_is_no_sign_of_life_when_it_comes_back_late() {
+    let mut net = two_datacenters(3, 2, 1);
+    net.cuts.extend([(0, 1), (0, 2), (3, 1), (3, 2), (4, 1), (4, 2)]);
+    net.call(0, |machine, _, out| {
+        machine.raise_generation(2);
+        machine.announce(out);
+    });
+    net.crash(0);
+    net.run_ms(8_000);
+    assert_eq!(net.health(1, 0), Health::Down);
+    net.cuts.clear();
+    net.run_ms(20_000);
+    assert_eq!(net.nodes[1].machine.info("node-0000").unwrap().generation, 2);
+    assert_eq!(net.downs(0).iter().filter(|(_, slot)| *slot == 1).count(), 1);
+}
