@@ -40,6 +40,8 @@ const FRAME_BYTES: usize = 40;
 const LEARNING_INTERVALS: u32 = 4;
 /// Seeds that a node asks at once while it joins.
 const SEEDS_ASKED: usize = 16;
+/// One of the members that are down or stopped gets a summary at least once in so many rounds.
+const GONE_ROUNDS_MAX: usize = 8;
 /// So many members of a cluster ask the seeds that are no members, in each round.
 const SEEKERS: usize = 16;
 /// Records asked for in one message at most.
@@ -140,10 +142,11 @@ impl Machine {
             alive = std::mem::take(&mut far);
         }
         let mut chosen = sample(&mut alive, self.options.fanout, rng);
-        // The chance grows with the share of members that are gone, as in Cassandra's gossiper.
-        let chances = gone.len().max(alive.len().div_ceil(8));
+        // The rate grows with the share of members that are gone, as in Cassandra's gossiper. It is
+        // not left to chance, since this may be the only member that reaches one which is back.
+        let every = ((alive.len() + 1) / gone.len().max(1)).clamp(1, GONE_ROUNDS_MAX);
         if !gone.is_empty()
-            && rng.random_range(0..=alive.len()) < chances
+            && self.rounds.wrapping_add(self.own_hash).is_multiple_of(every as u64)
             && !mutant("only-seeds-mend-a-split")
         {
             chosen.extend(sample(&mut gone, 1, rng));

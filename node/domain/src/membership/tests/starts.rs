@@ -67,3 +67,17 @@ fn a_ring_is_awaited_until_the_member_that_has_it_is_down() {
     net.run_ms(5_000);
     assert_eq!(net.nodes[1].machine.reachable_ring(net.now()), RingNumber::default());
 }
+
+#[test]
+fn the_only_member_that_reaches_a_restarted_one_finds_it_within_a_few_rounds() {
+    for seed in 0..30 {
+        let mut net = Net::settled(5, seed);
+        net.crash(0);
+        net.run_ms(10_000);
+        (1..5).for_each(|slot| net.nodes[slot].machine.set_seeds(Vec::new()));
+        let back = net.start(MemberInfo { generation: 2, ..info(0, 0, 9) });
+        net.cuts.extend((1..4).map(|slot| (back, slot)));
+        net.run_ms(4_500);
+        assert_eq!(net.health(4, 0), Health::Up, "seed {seed}");
+    }
+}
