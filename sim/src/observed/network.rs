@@ -60,8 +60,8 @@ pub(crate) enum Incident {
     Starting(NodeNo),
     /// The node had moved or got another directory, and a fault hit its lookups.
     AwaitsDns(NodeNo),
-    /// The first node refused the new address of the second, whose old process it did not miss yet.
-    AddressRefused(NodeNo, NodeNo),
+    /// The node got another address.
+    Moved(NodeNo),
     /// Neither node had the other's address, and no third one could tell them.
     NoAddress(NodeNo, NodeNo),
 }

@@ -33,7 +33,7 @@
 //!
 //! Exemption `node-fault`: Within the bound, the node was down, paused or isolated, or had a disk
 //! fault. `stopped` is also exempt around a real stop, or while a fault may have delayed an old
-//! goodbye. The goodbye of a killed process counts only if a node noted it before the kill.
+//! goodbye. The goodbye of a killed process counts only if it was asked to stop before.
 //!
 //! Exemption `link-fault`: The node's links to two others were bad, which makes two reporters.
 //! `unreachable` needs only one.
@@ -252,14 +252,11 @@ impl Watch<'_> {
         }
     }
 
-    /// True if a node noted the goodbye of `process` before it was killed at `end_ns`.
-    fn was_heard_leaving(&self, process: &Process, end_ns: u64) -> bool {
-        let leaving = process.start_ns.max(end_ns.saturating_sub(LEAVING_NS))..end_ns;
-        self.membership.beliefs.iter().any(|belief| {
-            belief.subject == process.node
-                && belief.state == Health::Stopped
-                && leaving.contains(&belief.at_ns)
-        })
+    /// True if `process` was asked to stop before it was killed at `end_ns`.
+    fn was_leaving(&self, process: &Process, end_ns: u64) -> bool {
+        let mut stops =
+            self.disturbances.iter().filter(|d| d.fault == Effect::Down.on(process.node));
+        stops.any(|d| (process.start_ns + 1..end_ns).contains(&d.start_ns))
     }
 
     /// The exemption of `belief` from rule 2, or else the nodes whose links with its subject were
@@ -278,7 +275,7 @@ impl Watch<'_> {
                 Span { from_ns: before.from_ns.saturating_sub(self.membership.late_ns), ..before };
             let may_be_late = self.during(late).any(|d| !is_mild(d.fault));
             process.end.is_some_and(|(end_ns, how)| {
-                (how == Ending::Exit || end_ns < at_ns && self.was_heard_leaving(process, end_ns))
+                (how == Ending::Exit || end_ns < at_ns && self.was_leaving(process, end_ns))
                     && end_ns <= said_by_ns
                     && (may_be_late || end_ns >= late.from_ns)
             })

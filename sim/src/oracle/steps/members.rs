@@ -12,8 +12,8 @@
 //! **Excuses** for 2 a process that was started, ended or paused once more at that time, and for 3
 //! other faults of that node, and fewer than two others that knew it and had no fault then.
 //!
-//! Exemption `too-few-observers`: Fewer than two undisturbed nodes knew the stopped process. A
-//! goodbye is one datagram.
+//! Exemption `too-few-observers`: Fewer than two undisturbed nodes knew the stopped one. A goodbye
+//! is one datagram, to the last known address. So a node that has moved counts as disturbed.
 //!
 //! Exemption `awaits-dns`: The paused process was still starting, and waited for DNS after a move
 //! or on another directory. Gossip, which notices pauses, begins after that.
@@ -97,7 +97,8 @@ fn goodbye(
         // The harness and the operator may both note that the node is down.
         let mut others =
             faults(evidence, down.start_ns, until_ns).filter(|d| d.fault != down.fault);
-        !others.any(|d| d.fault.what != Effect::LinkRough && concerns(d.fault, node))
+        !evidence.network.has(Incident::Moved(node), 0, until_ns)
+            && !others.any(|d| d.fault.what != Effect::LinkRough && concerns(d.fault, node))
     };
     let knew = |other: &&Process| {
         let mut beliefs = membership.beliefs.iter().filter(|belief| {
@@ -105,16 +106,12 @@ fn goodbye(
                 && belief.subject == node
                 && (other.start_ns..down.start_ns).contains(&belief.at_ns)
         });
-        let refusal = Incident::AddressRefused(other.node, node);
-        let is_of_this_process = |since_ns: u64| !evidence.network.has(refusal, since_ns, until_ns);
         other.node != node
             && evidence.are_near(other.node, node)
             && other.end.is_none_or(|(end_ns, _)| end_ns > until_ns)
             && is_calm(other.node)
             && !evidence.link_disturbed(node, other.node, down.start_ns, until_ns)
-            && beliefs.next_back().is_some_and(|belief| {
-                belief.state == Health::Up && is_of_this_process(belief.at_ns)
-            })
+            && beliefs.next_back().is_some_and(|belief| belief.state == Health::Up)
     };
     let is_known = membership.processes.iter().filter(knew).count() >= 2;
     let was_heard = membership.beliefs.iter().any(|belief| {

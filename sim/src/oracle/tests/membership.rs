@@ -169,18 +169,17 @@ fn running_nodes_are_not_taken_for_down() {
 #[test]
 fn a_process_that_is_killed_as_it_stops_has_said_goodbye() {
     let paused = during(40, 2_990, Effect::Paused.on(node(1)));
-    let stopping = during(44, 100, Effect::Down.on(node(3)));
-    let late = |heard: &str, faults: &[Disturbance]| {
-        let notes = format!("{heard} 2>3:up@200 1>3:stopped@3000 1>3:up@3500");
-        let notes = notes + " 3>1:up@4000 3>2:up@4000 3>4:up@4000";
+    let late = |asked_ms, faults: &[Disturbance]| {
+        let notes = "2>3:up@200 1>3:stopped@3000 1>3:up@3500 3>1:up@4000 3>2:up@4000 3>4:up@4000";
+        let stopping = during(asked_ms, 100, Effect::Down.on(node(3)));
         under(
-            cluster(4, &[(3, 0, Some(50)), (3, 100, None)], &notes),
+            cluster(4, &[(3, 0, Some(50)), (3, 100, None)], notes),
             &[faults, &[stopping]].concat(),
         )
     };
-    assert_eq!(late("2>3:stopped@45", &[paused]), NONE);
-    assert_eq!(late("2>3:stopped@45", &[]), [8], "nothing held the goodbye up");
-    assert_eq!(late("2>3:down@45", &[paused]), [8], "no node heard a goodbye");
+    assert_eq!(late(44, &[paused]), NONE);
+    assert_eq!(late(44, &[]), [8], "nothing held the goodbye up");
+    assert_eq!(late(50, &[paused]), [8], "it was not asked to stop");
 }
 
 #[test]

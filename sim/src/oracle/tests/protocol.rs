@@ -384,11 +384,12 @@ fn a_goodbye_leaves_when_the_stop_begins() {
 }
 
 #[test]
-fn a_goodbye_needs_observers_that_have_accepted_the_new_address() {
-    for (refused_ms, expected) in [(99, FAILS), (101, "too-few-observers")] {
+fn a_goodbye_is_due_only_between_nodes_that_have_not_moved() {
+    for (moved, at_ms, expected) in
+        [(1, 500, "node-fault"), (2, 500, "too-few-observers"), (2, 3_000, FAILS)]
+    {
         let mut observed = unheard_stop(900);
-        let refusal = Incident::AddressRefused(NodeNo(2), NodeNo(1));
-        observed.network.add(refusal, refused_ms * MS, refused_ms * MS);
+        observed.network.add(Incident::Moved(NodeNo(moved)), at_ms * MS, at_ms * MS);
         assert_eq!(verdict("goodbye-heard", &observed), expected);
     }
 }

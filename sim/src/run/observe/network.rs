@@ -33,7 +33,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
     let mut starting = BTreeMap::new();
-    let (mut moved, mut lost_gossip) = (Vec::new(), Vec::new());
+    let mut lost_gossip = Vec::new();
     for event in trace.events() {
         let Some(at) = machine(plan, event.process.machine.number()) else { continue };
         let at_ns = event.at_ns;
@@ -67,14 +67,15 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
             world::MiddleboxStalled { peer } => {
                 add_break(network, plan, at, peer, at_ns, NOTICED_NS);
             },
-            world::AddressChanged => moved.push(at),
+            world::AddressChanged => {
+                let Machine::Node(node) = at else { continue };
+                network.add(Incident::Moved(node), at_ns, at_ns);
+            },
             // Until it misses the old process, it ignores the gossip of the new one.
             node::NewAddressRefused { member } => {
                 if let Some(&member) = words.nodes.get(&member.0)
-                    && moved.contains(&member.into())
-                    && let Machine::Node(node) = at
+                    && network.has(Incident::Moved(member), 0, at_ns)
                 {
-                    network.add(Incident::AddressRefused(node, member), at_ns, at_ns);
                     let fault = Effect::LinkBad.on_link(member, at);
                     lost_gossip.push(Disturbance { fault, start_ns: at_ns, end_ns: at_ns });
                 }
