@@ -13,7 +13,8 @@
 //! other faults of that node, and fewer than two others that knew it and had no fault then.
 //!
 //! Exemption `too-few-observers`: Fewer than two undisturbed nodes knew the stopped one. A goodbye
-//! is one datagram, to the last known address. So a node that has moved counts as disturbed.
+//! is one datagram, to the last known address. So after a move, they know each other once the
+//! detection bound has passed and they have marked the moved node up again.
 //!
 //! Exemption `awaits-dns`: The paused process was still starting, and waited for DNS after a move
 //! or on another directory. Gossip, which notices pauses, begins after that.
@@ -97,8 +98,17 @@ fn goodbye(
         // The harness and the operator may both note that the node is down.
         let mut others =
             faults(evidence, down.start_ns, until_ns).filter(|d| d.fault != down.fault);
-        !evidence.network.has(Incident::Moved(node), 0, until_ns)
-            && !others.any(|d| d.fault.what != Effect::LinkRough && concerns(d.fault, node))
+        !others.any(|d| d.fault.what != Effect::LinkRough && concerns(d.fault, node))
+    };
+    let has_address = |observer: NodeNo, subject: NodeNo| {
+        let moves = evidence.network.overlapping(Incident::Moved(subject), 0, until_ns);
+        let Some((moved_ns, _)) = moves.last() else { return true };
+        let last = membership.beliefs.iter().rfind(|belief| {
+            (belief.observer, belief.subject) == (observer, subject) && belief.at_ns < down.start_ns
+        });
+        // Sooner, a late heartbeat from the old address may be what it has heard.
+        moved_ns + membership.down_within_ns <= down.start_ns
+            && last.is_some_and(|belief| belief.state == Health::Up && belief.at_ns > moved_ns)
     };
     let knew = |other: &&Process| {
         let mut beliefs = membership.beliefs.iter().filter(|belief| {
@@ -110,6 +120,8 @@ fn goodbye(
             && evidence.are_near(other.node, node)
             && other.end.is_none_or(|(end_ns, _)| end_ns > until_ns)
             && is_calm(other.node)
+            && has_address(node, other.node)
+            && has_address(other.node, node)
             && !evidence.link_disturbed(node, other.node, down.start_ns, until_ns)
             && beliefs.next_back().is_some_and(|belief| belief.state == Health::Up)
     };

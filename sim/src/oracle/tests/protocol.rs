@@ -384,11 +384,15 @@ fn a_goodbye_leaves_when_the_stop_begins() {
 }
 
 #[test]
-fn a_goodbye_is_due_only_between_nodes_that_have_not_moved() {
-    for (moved, at_ms, expected) in
-        [(1, 500, "node-fault"), (2, 500, "too-few-observers"), (2, 3_000, FAILS)]
-    {
+fn a_goodbye_is_due_once_a_new_address_is_known() {
+    for (moved, at_ms, expected) in [
+        (1, 50, FAILS),
+        (1, 51, "too-few-observers"),
+        (2, 50, "too-few-observers"),
+        (2, 3_000, FAILS),
+    ] {
         let mut observed = unheard_stop(900);
+        observed.membership.as_mut().unwrap().down_within_ns = 950 * MS;
         observed.network.add(Incident::Moved(NodeNo(moved)), at_ms * MS, at_ms * MS);
         assert_eq!(verdict("goodbye-heard", &observed), expected);
     }
