@@ -11,12 +11,12 @@
 //! Exemption `removed-node`: The node held the replica between its removal and learning of it.
 //!
 //! Exemption `older-image`: The node runs on a disk image from before the replica moved. It
-//! serves that until it meets an intact node.
+//! serves that until it meets an intact node, so for at most 15 s without faults.
 //!
 //! Exemption `ring-unheard`: A node on a replaced directory acts on an old ring, and must let go
 //! later. Each node with a newer ring was cut off or paused in the 3 s before, or down in the 200
 //! ms before, or is no seed and was not heard yet. A request under the old ring can count that
-//! node, so its quorum need not overlap one under a newer ring.
+//! node, so its quorum need not overlap one under a newer ring. Both end after 15 s without faults.
 //!
 //! Exemption `replica-retired`: N changes, and no node holds that replica again.
 
@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 use super::disaster::{DISASTER, has_lost_voters};
-use super::old_ring::is_unaware;
+use super::old_ring::{had_time_to_learn, is_unaware};
 use super::steps::first_of;
 use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::observed::Observed;
@@ -89,8 +89,8 @@ fn is_removed(rings: &Rings, held: &Held) -> bool {
     })
 }
 
-/// True if the node runs on a disk image from before this replica moved, and does not hold it to
-/// the end. It serves what the image holds until it learns better.
+/// True if the node runs on a disk image from before this replica moved, and lets go in
+/// time. It serves what the image holds until it learns better.
 fn is_from_image(evidence: &Observed, held: &Held) -> bool {
     let all = evidence.rings.held.iter();
     let same =
@@ -102,12 +102,25 @@ fn is_from_image(evidence: &Observed, held: &Held) -> bool {
     // An emptied disk is a rollback to time 0, and holds nothing.
     let mut images =
         evidence.replacements(held.node).filter(|d| d.start_ns > 0 && d.end_ns <= held.from_ns);
-    held.to_ns.is_some() && images.any(|image| moves_ns.clone().any(|ns| image.overlaps(ns, ns)))
+    images.any(|image| moves_ns.clone().any(|ns| image.overlaps(ns, ns))) && lets_go(evidence, held)
 }
 
 /// True if the node took this replica while it could not know of the present ring, and has let go.
 fn is_from_old_ring(evidence: &Observed, held: &Held) -> bool {
-    held.to_ns.is_some() && is_unaware(evidence, held)
+    is_unaware(evidence, held) && lets_go(evidence, held)
+}
+
+/// True if `held` ends, and does so before its node had the time to learn of another holder.
+fn lets_go(evidence: &Observed, held: &Held) -> bool {
+    let Some(to_ns) = held.to_ns else { return false };
+    let mut others = evidence.rings.held.iter().filter(|other| {
+        (other.partition, other.replica) == (held.partition, held.replica)
+            && other.node != held.node
+    });
+    !others.any(|other| {
+        let until_ns = other.to_ns.unwrap_or(to_ns).min(to_ns);
+        had_time_to_learn(evidence, other.from_ns.max(held.from_ns), until_ns)
+    })
 }
 
 /// Two nodes that held the same replica at the same time. A removed node does until it hears of it.

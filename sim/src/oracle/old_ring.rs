@@ -14,6 +14,18 @@ const FIRST_RING: u64 = 1;
 const GOSSIP_NS: u64 = 3_000_000_000;
 /// A seed that starts tells its ring at once, so within this time.
 const START_NS: u64 = 200_000_000;
+/// Without faults, a node finds the others, takes their ring and hands its data off in this time.
+const LEARNED_NS: u64 = 15_000_000_000;
+
+/// True if no fault hit any node or link for [`LEARNED_NS`] in a row, between these times.
+pub(super) fn had_time_to_learn(evidence: &Observed, from_ns: u64, to_ns: u64) -> bool {
+    let ends = evidence.disturbances.iter().map(|d| d.end_ns).filter(|ns| *ns > from_ns);
+    ends.chain([from_ns]).any(|calm_ns| {
+        let until_ns = calm_ns.saturating_add(LEARNED_NS);
+        until_ns <= to_ns
+            && evidence.disturbances.iter().all(|d| d.end_ns <= calm_ns || d.start_ns >= until_ns)
+    })
+}
 
 /// True if the node took this replica on a replaced directory and by an outdated ring, and could
 /// hear no node with a newer one.
@@ -34,7 +46,8 @@ pub(super) fn is_unaware(evidence: &Observed, held: &Held) -> bool {
 pub(super) fn have_other_rings(evidence: &Observed, read: &Operation, write: &Operation) -> bool {
     !evidence.rings.seen.is_empty()
         && (has_unaware_replica(evidence, read, write)
-            || has_unaware_replica(evidence, write, read))
+            || has_unaware_replica(evidence, write, read)
+                && !had_time_to_learn(evidence, write.end_ns, read.start_ns))
 }
 
 /// True if `op` was made under an older ring than `other`, in which a node in that state has a

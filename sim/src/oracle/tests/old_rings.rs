@@ -108,3 +108,32 @@ fn a_node_asks_the_replicas_of_the_ring_in_its_directory() {
         assert_eq!(verdict(&run, "not-found"), expected);
     }
 }
+
+#[test]
+fn a_replaced_directory_gives_a_moved_replica_up_after_15_s_without_faults() {
+    for (image_ms, exemption) in [(100, "older-image"), (0, "ring-unheard")] {
+        for (to_ms, expected) in [(16_999, exemption), (17_000, "violation")] {
+            let mut run = changed("", &[4]);
+            run.rings.held = vec![held(4, 101, None), held(1, 300, Some(to_ms))];
+            run.disturbances = vec![
+                during(image_ms, 200, Effect::SilentLoss.on(node(1))),
+                during(1_000, 2_000, Effect::Isolated.on(node(1))),
+            ];
+            assert_eq!(verdict(&run, "one-holder"), expected);
+        }
+    }
+}
+
+#[test]
+fn a_write_under_a_hidden_ring_is_read_after_15_s_without_faults() {
+    for (read_ms, expected) in [(24_999, "ring-unheard"), (25_000, "violation")] {
+        let requests =
+            format!("a: put 1 n1 @9000-9005 => acked \n b: get from a n2 @{read_ms}-25005 => none");
+        let mut run = changed(&requests, &[2, 3]);
+        run.disturbances = vec![
+            during(0, 200, Effect::RolledBack.on(node(3))),
+            during(100, 10_000, Effect::LinkCut.on_link(node(2), node(3))),
+        ];
+        assert_eq!(verdict(&run, "stale-read"), expected);
+    }
+}
