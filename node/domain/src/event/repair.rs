@@ -25,6 +25,7 @@ events! {
     [Step]
     CopiesCompleted { partitions: usize }
         "has compared {partitions} rebuilt partitions with all their replicas";
+    CandidatesFull { partition: u32 } "cannot remember all deleted keys of partition {partition}";
     CollectionRepeated { _, home: NodeIndex } "tells a replica again to collect tombstones";
     CollectorChanged { partition: u32 } "now drives the collection in partition {partition}";
     ExchangeShallow { partition: u32, with: Member }

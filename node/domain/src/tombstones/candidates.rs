@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::event;
 use crate::key::Key;
 use crate::knob;
 use crate::object::Object;
@@ -70,6 +71,9 @@ impl Candidates {
     }
 
     fn note_more(&mut self, partition: u32, at_ms: u64) {
+        if !self.more.contains_key(&partition) {
+            event::CandidatesFull { partition }.note();
+        }
         let first_ms = self.more.entry(partition).or_insert(at_ms);
         *first_ms = at_ms.min(*first_ms);
     }
