@@ -55,36 +55,33 @@ impl Machine {
         turn.is_multiple_of(FAR_ROUNDS) || !self.is_member()
     }
 
-    /// The live members of other datacenters that have a suspect. Only their reports can settle it.
-    /// One that has forgotten the suspect reports it only after a summary that lists it.
+    /// The live members of other datacenters whose report could settle a suspect in this round.
+    ///
+    /// Only members of its own datacenter report a remote suspect. One that has forgotten it does
+    /// so only after a summary that lists it. Any may report a near suspect, if no near member can.
     pub(super) fn witnesses(&self) -> Vec<Slot> {
+        let mut datacenters: BTreeSet<&str> = BTreeSet::new();
+        let mut needs_any = false;
         let suspects = self.suspects.iter().filter_map(|hash| self.members.get(*hash));
-        let datacenters: BTreeSet<&str> = suspects
-            .filter(|entry| entry.is_far && entry.health == Health::Suspect)
-            .map(|entry| &*entry.record.info.datacenter)
-            .collect();
-        if datacenters.is_empty() || mutant("remote-suspect-waits-for-chance") {
+        for entry in suspects.filter(|entry| entry.health == Health::Suspect) {
+            if !entry.is_far {
+                needs_any = !mutant("last-member-waits-for-chance");
+            } else if self.is_far_round() && !mutant("remote-suspect-waits-for-chance") {
+                datacenters.insert(&entry.record.info.datacenter);
+            }
+        }
+        if datacenters.is_empty() && !needs_any {
             return Vec::new();
         }
-        let is_witness = |entry: &Entry| {
-            entry.health == Health::Up && datacenters.contains(&*entry.record.info.datacenter)
-        };
-        self.members.slots().filter(|(_, entry)| is_witness(entry)).map(|(slot, _)| slot).collect()
-    }
-
-    /// The live members of other datacenters, if the own one has a suspect and no live member that
-    /// could give the second report.
-    pub(super) fn remote_reporters(&self) -> Vec<Slot> {
-        let has_near =
-            |health| self.members.values().any(|entry| !entry.is_far && entry.health == health);
-        if has_near(Health::Up)
-            || !has_near(Health::Suspect)
-            || mutant("last-member-waits-for-chance")
-        {
-            return Vec::new();
+        let (mut theirs, mut all) = (Vec::new(), Vec::new());
+        for (slot, entry) in self.members.slots().filter(|(_, entry)| entry.health == Health::Up) {
+            needs_any &= entry.is_far;
+            all.push(slot);
+            if datacenters.contains(&*entry.record.info.datacenter) {
+                theirs.push(slot);
+            }
         }
-        let live = self.members.slots().filter(|(_, entry)| entry.health == Health::Up);
-        live.map(|(slot, _)| slot).collect()
+        if theirs.is_empty() && needs_any { all } else { theirs }
     }
 
     /// True if all members in the datacenter of `entry` have been silent for unusually long.

@@ -43,7 +43,7 @@ const SEEDS_ASKED: usize = 16;
 /// One of the members that are down or stopped gets a summary at least once in so many rounds.
 const GONE_ROUNDS_MAX: usize = 8;
 /// So many members of a cluster ask the seeds that are no members, in each round.
-const SEEKERS: usize = 16;
+const SEED_CALLERS_MAX: usize = 16;
 /// Records asked for in one message at most.
 const WANTED_MAX: usize = 80;
 
@@ -123,8 +123,8 @@ impl Machine {
 
     /// Chooses who gets a summary: `fanout` members of the own datacenter that may be alive, in
     /// some rounds one of another datacenter, sometimes one that is down or stopped, and sometimes
-    /// a seed. A member that is alone in its datacenter chooses from all. While a remote member
-    /// is suspect, those rounds also have one of its datacenter.
+    /// a seed. A member that is alone in its datacenter chooses from all. While a member is
+    /// suspect, one of the [`witnesses`](Self::witnesses) is added.
     fn partners(&self, rng: &mut impl Rng) -> Vec<SocketAddr> {
         let mut gone: Vec<Slot> = Vec::new();
         let mut alive: Vec<Slot> = Vec::new();
@@ -159,10 +159,7 @@ impl Machine {
                 chosen.extend(sample(&mut far, 1, rng));
             }
         }
-        if self.is_far_round() {
-            chosen.extend(sample(&mut self.witnesses(), 1, rng));
-        }
-        chosen.extend(sample(&mut self.remote_reporters(), 1, rng));
+        chosen.extend(sample(&mut self.witnesses(), 1, rng));
         let mut partners: Vec<SocketAddr> = self.addresses(chosen).collect();
         if alive.is_empty() {
             // Most of them may be dead. A node that joins must not miss those that have a ring.
@@ -182,7 +179,7 @@ impl Machine {
     fn unknown_seeds(&self, mut seeds: Vec<SocketAddr>, rng: &mut impl Rng) -> Vec<SocketAddr> {
         let up = self.members.values().filter(|entry| entry.health == Health::Up).count();
         if up == self.members.len()
-            || up > SEEKERS && rng.random_range(0..up) >= SEEKERS
+            || up > SEED_CALLERS_MAX && rng.random_range(0..up) >= SEED_CALLERS_MAX
             || mutant("moved-seed-is-asked-by-chance")
         {
             return Vec::new();
