@@ -75,12 +75,7 @@ impl Made {
     /// the ring any more. Later changes were planned for a ring that is gone.
     async fn is_undone(self, cluster: &Cluster, faults: &Faults) -> bool {
         let replaced = BTreeSet::from_iter(faults.replaced_since(self.began_ns));
-        // Nodes that join vote once a ring has closed, so the voters may be those of any before.
-        let has_lost_voters = |made: usize| {
-            let voters = cluster.plan.owners_after(made);
-            2 * voters.iter().filter(|n| replaced.contains(n)).count() > voters.len()
-        };
-        if !(0..self.count).any(has_lost_voters) {
+        if !self.has_lost_voters(&cluster.plan, &replaced) {
             return false;
         }
         for node in cluster.plan.node_numbers() {
@@ -93,6 +88,15 @@ impl Made {
             }
         }
         true
+    }
+
+    /// True if most of those that may have voted on the change are among the `replaced` nodes.
+    fn has_lost_voters(self, plan: &Plan, replaced: &BTreeSet<NodeNo>) -> bool {
+        // Nodes that join vote once a ring has closed, so the voters may be those of any before.
+        (0..self.count).any(|made| {
+            let voters = plan.owners_after(made);
+            2 * voters.iter().filter(|node| replaced.contains(node)).count() > voters.len()
+        })
     }
 
     /// Returns when the change [is undone](Self::is_undone).
@@ -650,5 +654,24 @@ impl Cluster {
     ) -> Result<Option<Ring>, String> {
         let (answer, answered) = oneshot::channel();
         self.ask(node, Question::Ring { known, keys, answer }, answered).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_may_be_lost_only_with_most_voters_of_an_earlier_ring() {
+        let mut plan = Plan::from_json(include_str!("canonical.json")).unwrap();
+        plan.nodes = vec![plan.nodes[0].clone(); 3];
+        let join = |node| RingChange { join: vec![NodeNo(node)], ..RingChange::default() };
+        plan.changes = vec![join(4), join(5)];
+        let may_be_lost = |replaced: &[u32]| {
+            let replaced = replaced.iter().copied().map(NodeNo).collect();
+            Made { count: 2, ..Made::default() }.has_lost_voters(&plan, &replaced)
+        };
+        assert!(may_be_lost(&[1, 2]));
+        assert!(!may_be_lost(&[1, 4, 5]));
     }
 }
