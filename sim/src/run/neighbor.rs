@@ -15,7 +15,7 @@ use starling_world::net::names;
 use starling_world::process::MachineId;
 use starling_world::{disk, machine, time, trace};
 
-use self::without_id::Screen;
+use self::without_id::Firewall;
 use super::cluster::{Cluster, RPC_PORT, address};
 use super::{encryption, node, registers};
 use crate::events;
@@ -41,12 +41,12 @@ pub(super) async fn run(
 ) {
     let founders = [NodeNo(if node == NodeNo(1) { 2 } else { 1 }), node];
     let id = Arc::new(OnceLock::new());
-    let start = |machine: MachineId, name: NodeNo, screen: Option<Arc<Screen>>| {
+    let start = |machine: MachineId, name: NodeNo, firewall: Option<Arc<Firewall>>| {
         let own = config(&cluster.plan, name, founders, [machine, seed].map(machine::ip));
         machine::mute(machine);
         names::expose(machine);
         let id = Arc::clone(&id);
-        machine::start(machine, move || serve(own, id, screen));
+        machine::start(machine, move || serve(own, id, firewall));
     };
     start(seed, founders[0], None);
     start(namesake, node, None);
@@ -64,12 +64,12 @@ pub(super) async fn run(
             trace::add(events::NeighborArrived { node }.pack());
             misled::watch(&cluster, node, Arc::clone(&id));
             let nodes = cluster.plan.node_numbers().into_iter().map(|at| cluster.node_machine(at));
-            let screen = wiped.then(|| Screen::put_up(nodes.collect(), namesake));
-            start(namesake, node, screen.clone());
-            if let Some(screen) = screen {
+            let firewall = wiped.then(|| Firewall::install(nodes.collect(), namesake));
+            start(namesake, node, firewall.clone());
+            if let Some(firewall) = firewall {
                 for _ in 0..SEED_AWAY.as_millis() / LOOK_EVERY.as_millis() {
                     time::sleep(LOOK_EVERY).await;
-                    screen.count();
+                    firewall.count();
                 }
                 start(seed, founders[0], None);
             }
@@ -107,7 +107,7 @@ fn config(
 }
 
 /// Runs one of its nodes until that shows a contact with the other cluster. Sets `id`.
-async fn serve(config: Config, id: Arc<OnceLock<u64>>, mut screen: Option<Arc<Screen>>) {
+async fn serve(config: Config, id: Arc<OnceLock<u64>>, mut firewall: Option<Arc<Firewall>>) {
     if !config.secret_file.as_os_str().is_empty() {
         encryption::write_secret().await.expect("its disk has no faults");
     }
@@ -117,8 +117,8 @@ async fn serve(config: Config, id: Arc<OnceLock<u64>>, mut screen: Option<Arc<Sc
     while time::timeout(LOOK_EVERY, node.must_stop()).await.is_err() {
         if let Some(own) = node.app().gossip.cluster_id() {
             id.get_or_init(|| own.0);
-            if let Some(screen) = screen.take() {
-                screen.lift();
+            if let Some(firewall) = firewall.take() {
+                firewall.lift();
             }
         }
         let known = node.app().gossip.members();

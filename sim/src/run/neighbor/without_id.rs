@@ -14,21 +14,21 @@ use crate::machine::NodeNo;
 use crate::run::exits::Process;
 
 /// The links from the nodes of the plan to the `empty` node.
-pub(super) struct Screen {
+pub(super) struct Firewall {
     nodes: Vec<MachineId>,
     empty: MachineId,
     is_lifted: AtomicBool,
 }
 
-impl Screen {
-    pub(super) fn put_up(nodes: Vec<MachineId>, empty: MachineId) -> Arc<Self> {
-        let screen = Arc::new(Self { nodes, empty, is_lifted: AtomicBool::new(false) });
-        for &from in &screen.nodes {
+impl Firewall {
+    pub(super) fn install(nodes: Vec<MachineId>, empty: MachineId) -> Arc<Self> {
+        let firewall = Arc::new(Self { nodes, empty, is_lifted: AtomicBool::new(false) });
+        for &from in &firewall.nodes {
             link::block(from, empty, Process::latest(from).cluster_id().is_none());
-            Arc::clone(&screen).at_each(from, world::ProcessStart::NAME, true);
-            Arc::clone(&screen).at_each(from, node::ClusterIdTaken::NAME, false);
+            Arc::clone(&firewall).at_each(from, world::ProcessStart::NAME, true);
+            Arc::clone(&firewall).at_each(from, node::ClusterIdTaken::NAME, false);
         }
-        screen
+        firewall
     }
 
     /// Counts each running node that is kept away now.
@@ -71,7 +71,7 @@ mod tests {
         let config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
         starling_world::run(config, async {
             let [own, empty] = [1, 2].map(|at| machine::add(&format!("n{at}"), [10, 0, 0, at]));
-            let screen = Screen::put_up(vec![own], empty);
+            let firewall = Firewall::install(vec![own], empty);
             let is_blocked_after = async |event: &'static str| {
                 machine::start(own, move || async move { trace::emit(event, 0, 0) });
                 time::sleep(Duration::from_millis(1)).await;
@@ -79,7 +79,7 @@ mod tests {
             };
             assert!(!is_blocked_after(node::ClusterIdTaken::NAME).await);
             assert!(is_blocked_after("idle").await);
-            screen.lift();
+            firewall.lift();
             assert!(!is_blocked_after("idle").await);
         });
     }

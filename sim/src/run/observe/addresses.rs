@@ -2,8 +2,8 @@
 //!
 //! A node loses the addresses of its peers with its directory, and that of one which moves and has
 //! no name to look up. If neither of two nodes has the other's, a third one must tell them, such as
-//! a seed. If all such helpers have faults, the link of the two counts as bad. That ends when one
-//! hears the other, or when they have had an undisturbed helper for [`FOUND_NS`].
+//! a seed. If all such nodes have faults, the link of the two counts as bad. That ends when one
+//! hears the other, or when they have had an undisturbed common peer for [`FOUND_NS`].
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,7 +17,7 @@ use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::plan::Scenario;
 
-/// The time in which a helper brings two nodes together: lookups, and the claims to their names.
+/// The time in which a third node brings two together: lookups, and the claims to their names.
 const FOUND_NS: u64 = 10_000_000_000;
 /// The time in which a node that serves saves an address.
 const SAVED_NS: u64 = 1_500_000_000;
@@ -49,9 +49,9 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                 pair[0] != pair[1] && gaps.all(|gap| gap.end <= span.start || span.end <= gap.start)
             };
             let mut end_ns = span.end;
-            for helper in plan.node_numbers() {
-                if is_in_touch([one, helper]) && is_in_touch([other, helper]) {
-                    end_ns = end_ns.min(excused_ns(&faults, [one, other], helper, span));
+            for third in plan.node_numbers() {
+                if is_in_touch([one, third]) && is_in_touch([other, third]) {
+                    end_ns = end_ns.min(excused_ns(&faults, [one, other], third, span));
                 }
             }
             if span.start < end_ns {
@@ -178,22 +178,22 @@ fn apart(
     spans
 }
 
-/// Until when faults may have kept `helper` from bringing the `pair` together in `span`.
-fn excused_ns(faults: &[Disturbance], pair: [NodeNo; 2], helper: NodeNo, span: &Range<u64>) -> u64 {
-    let (pair, helper) = (pair.map(Machine::Node), Machine::Node(helper));
-    let hides_helper = |d: &Disturbance| {
+/// Until when faults may have kept `third` from bringing the `pair` together in `span`.
+fn excused_ns(faults: &[Disturbance], pair: [NodeNo; 2], third: NodeNo, span: &Range<u64>) -> u64 {
+    let (pair, third) = (pair.map(Machine::Node), Machine::Node(third));
+    let hides_third = |d: &Disturbance| {
         let cuts = |node: &Machine| {
             d.fault.isolated() == Some(*node)
-                || d.fault.broken_link().is_some() && d.fault.hits_link(*node, helper)
+                || d.fault.broken_link().is_some() && d.fault.hits_link(*node, third)
         };
-        d.fault.hits(helper) || pair.iter().any(cuts)
+        d.fault.hits(third) || pair.iter().any(cuts)
     };
-    if !faults.iter().any(|d| hides_helper(d) && d.overlaps(span.start, span.end)) {
+    if !faults.iter().any(|d| hides_third(d) && d.overlaps(span.start, span.end)) {
         return span.start;
     }
     let mut calm_ns = span.start;
     for d in faults {
-        let is_theirs = hides_helper(d) || pair.iter().any(|node| d.fault.hits(*node));
+        let is_theirs = hides_third(d) || pair.iter().any(|node| d.fault.hits(*node));
         if is_theirs && d.start_ns < calm_ns + FOUND_NS {
             calm_ns = calm_ns.max(d.end_ns);
         }
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_undisturbed_helper_must_bring_them_together() {
+    fn an_undisturbed_peer_must_bring_them_together() {
         for (down, from_s, found_s) in [(3, 9, 40), (3, 10, 10), (4, 9, 0), (1, 9, 0)] {
             let fault = Effect::Down.on(NodeNo(down));
             let faults = [Disturbance { fault, start_ns: from_s * S, end_ns: 30 * S }];
