@@ -335,6 +335,7 @@ async fn deliver(
         let batch = ticket.batch();
         let durable = time::timeout_at(deadline, ticket.durable()).await;
         durable.map_err(|_late| DeliveryError::Late)?.map_err(failed_here)?;
+        replica.partitions().check_lasting(key.token())?;
         super::note_key(key);
         event::DeliveryKept { key: key.token(), batch }.note();
     }
