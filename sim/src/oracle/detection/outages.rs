@@ -197,7 +197,7 @@ impl Watch<'_> {
     }
 
     /// True if heartbeats of `node` may lately have reached its own datacenter through another one.
-    /// Detectors have learned that slower pace.
+    /// Detectors have learned that slower pace, or get the last ones only when the cut ends.
     fn came_over_the_wan(&self, evidence: &Observed, core: &Core, node: NodeNo) -> bool {
         let from_ns =
             core.from_ns.saturating_sub(REMEMBERED_INTERVALS * self.membership.interval_ns);
@@ -217,7 +217,7 @@ impl Watch<'_> {
             };
             near.iter().any(|to| {
                 cut.fault == Effect::LinkCut.on_link(node, *to)
-                    && far.iter().any(|via| is_open(node, *via) && is_open(*via, *to))
+                    && far.iter().any(|via| is_open(node, *via))
             })
         })
     }

@@ -132,10 +132,11 @@ fn heartbeats_that_came_over_the_wan_have_the_widest_bound() {
     for (cut_from, to_ms, expected) in
         [(&[1][..], 1_800, "ok"), (&[1], 1_799, "violation"), (&[1, 4], 1_800, "violation")]
     {
-        let cuts: Vec<_> = cut_from
+        let mut cuts: Vec<_> = cut_from
             .iter()
             .map(|to| during(1, to_ms, Effect::LinkCut.on_link(node(3), node(*to))))
             .collect();
+        cuts.push(during(1, to_ms, Effect::LinkCut.on_link(node(4), node(1))));
         let mut run = phase("1>3:down@6000 2>3:down@6000", &cuts);
         run.datacenters[3] = 2;
         run.membership.as_mut().unwrap().processes.push(crate::history::Process {
