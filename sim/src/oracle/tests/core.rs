@@ -174,7 +174,11 @@ fn an_incident_is_a_case_of_gossip_only_if_it_outlasts_the_bound() {
 fn earlier_faults_choose_the_bound_and_exempt_nothing() {
     let paused = |to_ms| during(1, to_ms, Effect::Paused.on(node(1)));
     let lossy = |to_ms| during(1, to_ms, Effect::LinkBad.on_link(node(3), node(1)));
+    let cut = |from, to, to_ms| during(1, to_ms, Effect::LinkCut.on_link(node(from), node(to)));
     for (faults, due_ms) in [
+        (vec![cut(1, 2, 3_799), cut(2, 1, 3_799)], 5_810),
+        (vec![cut(1, 2, 3_800), cut(2, 1, 3_800)], 6_510),
+        (vec![cut(1, 2, 3_800)], 5_810),
         (vec![], 5_810),
         (vec![paused(3_799)], 5_810),
         (vec![paused(3_800)], 6_510),
