@@ -381,7 +381,7 @@ fn unheard_stop(isolated_until_ms: u64) -> Observed {
 fn a_process_that_fails_owes_no_goodbye() {
     let mut observed = unheard_stop(900);
     observed.disturbances.retain(|d| d.start_ns != 1_000 * MS);
-    assert_eq!(verdict("goodbye-heard", &observed), "no case");
+    assert_eq!(super::data::verdict(&observed, "goodbye-heard"), "no case");
 }
 
 #[test]
