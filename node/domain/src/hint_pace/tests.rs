@@ -188,11 +188,11 @@ fn only_the_first_failure_after_a_long_break_is_retried_soon() {
     let mut pacer = Pacer::new(Limits::default());
     let mut now = at(0);
     for (break_ms, pause_ms) in [(0, 100), (0, 200), (4_999, 400), (5_000, 100), (0, 1_600)] {
-        now += ms(break_ms);
+        now = now + ms(break_ms);
         let sent = pacer.sent(now);
         pacer.failed(now, sent);
         assert_eq!(pacer.paused_until(now), Some(now + ms(pause_ms)));
-        now += ms(pause_ms);
+        now = now + ms(pause_ms);
     }
 }
 
