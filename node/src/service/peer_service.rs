@@ -12,6 +12,7 @@ use super::gossip::Gossip;
 use super::hints;
 use super::metrics::Metrics;
 use super::overview::Observer;
+use super::replica::partitions::Access;
 use super::replica::requests::{AnsweredHere, in_time};
 use super::replica::{Intent, Replica, pair_bytes};
 use super::ring::RingKeeper;
@@ -213,7 +214,8 @@ impl Handler for PeerService {
                     if !mutant("delivered-hint-is-acked-before-its-sync") {
                         in_time(head, ticket.durable()).await?;
                     }
-                    replica.partitions().check_lasting(token)?;
+                    // The hint may be removed only if the write went wherever the replica went.
+                    replica.partitions().check_access(token, Access::Held)?;
                     hints::note_key(&request.key);
                     event::DeliveryKept { key: token, batch }.note();
                     Ok(())

@@ -10,14 +10,11 @@
 //! **Violation:** the later write has the lower timestamp.
 //!
 //! Exemption `replicas-unread`: The write may not have read the future timestamp. It asked for no
-//! majority, or took 300 ms or half its timeout, or another replica had a fault lately. If the
-//! key has fallbacks, a fault of the coordinator or its links counts too: it may hear one of those
-//! before any replica has announced the timestamp.
+//! majority, or took 300 ms or half its timeout, or another replica had a fault lately.
 
 use super::knowledge::{Attempt, KeyView};
 use super::majority_time::REMEMBERED_NS;
 use super::story::{Story, seconds};
-use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
@@ -78,14 +75,10 @@ fn check_future(evidence: &Observed, view: &KeyView<'_>, story: &Story<'_>, foun
         };
         let earlier = view.attempts.iter().filter(has_majority).filter(is_there);
         let Some(earlier) = earlier.max_by_key(|write| write.stamp_min_ns) else { continue };
-        let info = &evidence.history.keys[view.key.0 as usize];
-        let has_announced = |home: NodeNo| {
-            view.time.is_sound(home, op)
-                && (info.fallbacks.is_empty() || view.time.hears(node, home, op))
-        };
+        let mut homes = evidence.history.keys[view.key.0 as usize].homes.iter();
         let is_read = op.asked.need > op.asked.n / 2
             && op.end_ns - op.start_ns < READ_NS.min(op.asked.timeout_ns / 2)
-            && info.homes.iter().all(|home| *home == node || has_announced(*home));
+            && homes.all(|home| *home == node || view.time.is_sound(*home, op));
         found.count(FUTURE_TIMESTAMP, (!is_read).then_some("replicas-unread"));
         if is_read && !view.may_outrank(later, earlier, op.end_ns) {
             let explanation = format!(

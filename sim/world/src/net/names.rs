@@ -91,8 +91,7 @@ pub fn begin_lookup() -> Resolver {
         let here = w.current().machine;
         if resolver.is_down {
             w.emit_of_machine(here, events::LookupFailed.pack());
-        }
-        if !resolver.delay.is_zero() {
+        } else if !resolver.delay.is_zero() {
             let ms = resolver.delay.as_millis() as u64;
             w.emit_of_machine(here, events::LookupDelayed { ms }.pack());
         }
