@@ -25,6 +25,12 @@ pub(super) struct Addresses {
     lookup: Option<oneshot::Receiver<io::Result<Vec<SocketAddr>>>>,
 }
 
+/// The address of the peer that needs no lookup.
+pub(super) fn told(peer: &Shared) -> Option<SocketAddr> {
+    let from_gossip = || peer.local.directory.as_ref()?.address(&peer.name);
+    peer.addr().parse().ok().or_else(from_gossip)
+}
+
 impl Addresses {
     /// The addresses for the next attempt, the likeliest first.
     pub(super) async fn next(&mut self, peer: &Shared) -> Result<Vec<SocketAddr>, LinkError> {
@@ -38,8 +44,7 @@ impl Addresses {
             // An earlier error is of no use any more.
             let _ended = self.end_lookup().now_or_never();
             self.begin_lookup();
-            let directory = peer.local.directory.as_ref();
-            let told = directory.and_then(|members| members.address(&peer.name));
+            let told = told(peer);
             let others = self.found.iter().copied().filter(|address| Some(*address) != told);
             let all: Vec<SocketAddr> = told.into_iter().chain(others).collect();
             if !all.is_empty() {

@@ -25,7 +25,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use rand::Rng;
 
-use super::addresses::Addresses;
+use super::addresses::{Addresses, told};
 use super::clock::local_time;
 use super::frame::{FrameError, FrameReader, Kind};
 use super::identity::PeerInfo;
@@ -188,14 +188,44 @@ async fn connect(
     addresses: &mut Addresses,
     tls: Option<&Tls>,
 ) -> Result<(Stream, FrameReader, PeerInfo), LinkError> {
-    let mut first = None;
-    for addr in addresses.next(shared).await? {
-        match connect_to(shared, addr, tls).await {
-            Ok(connected) => return Ok(connected),
-            Err(error) => first = first.or(Some(error)),
+    'anew: loop {
+        let all = addresses.next(shared).await?;
+        let (known, mut first) = (told(shared), None);
+        for addr in all {
+            match unless_moved(shared, [known, Some(addr)], connect_to(shared, addr, tls)).await {
+                Some(Ok(connected)) => return Ok(connected),
+                Some(Err(error)) => first = first.or(Some(error)),
+                None => continue 'anew,
+            }
         }
+        return Err(first.unwrap_or(LinkError::NoAddress));
     }
-    Err(first.unwrap_or(LinkError::NoAddress))
+}
+
+/// Runs `attempt`, unless the peer turns up at another address than the `known` ones. An address
+/// that drops packets would hold the right one up until the timeout.
+async fn unless_moved<T>(
+    shared: &Shared,
+    known: [Option<SocketAddr>; 2],
+    attempt: impl Future<Output = T>,
+) -> Option<T> {
+    let mut attempt = std::pin::pin!(attempt);
+    let mut was_woken = false;
+    let result = loop {
+        tokio::select! {
+            biased;
+            result = &mut attempt => break Some(result),
+            () = shared.connect_now.notified() => was_woken = true,
+        }
+        if !known.contains(&told(shared)) && !mutant("new-address-waits-for-the-old-one") {
+            break None;
+        }
+    };
+    if was_woken {
+        // It also ends the pause after a failure.
+        shared.connect_now.notify_one();
+    }
+    result
 }
 
 /// Connects and shakes hands.

@@ -267,6 +267,16 @@ impl Owners for Cluster {
         self.view().ring.record().resize.is_some()
     }
 
+    fn replica_to_confirm(&self, home: &str, key: &Key) -> Option<ReplicaId> {
+        let view = self.view();
+        let record = view.ring.record();
+        if record.is_closed() || record.resized == 0 {
+            return None;
+        }
+        let homes = view.homes(view.partition_of(key));
+        homes.iter().find(|one| view.name(one.node) == home).map(|one| one.replica)
+    }
+
     fn is_provisional(&self, owner: &str, key: &Key) -> bool {
         let view = self.view();
         let is_provisional = |home: &Home| {

@@ -555,6 +555,10 @@ impl Inner {
     fn publish(&self, view: &View) {
         let Some((cluster, peers)) = self.subscribers.get() else { return };
         if view.health == Health::Unknown {
+            // Another member has told of it, so its peer need not rely on DNS.
+            if let Some(peer) = peers.get(&view.info.name).filter(|_| view.incarnation > 0) {
+                peer.connect_now();
+            }
             return;
         }
         if let Some(peer) = peers.get(&view.info.name).filter(|_| !view.info.is_placeholder()) {

@@ -44,7 +44,7 @@ use crate::domain::handoff::Progress;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
-use crate::domain::ring::{DatacenterId, RingNumber};
+use crate::domain::ring::{DatacenterId, ReplicaId, RingNumber};
 use crate::rpc::Peer;
 use crate::runtime::time;
 use crate::storage::Ticket;
@@ -79,6 +79,13 @@ pub trait Owners: Send + Sync + 'static {
     #[doc(hidden)]
     fn is_provisional(&self, _owner: &str, _key: &Key) -> bool {
         false
+    }
+
+    /// The replica of the key that the member `home` must show that it holds. With an older ring,
+    /// it may hold another one, and not know that a lower N has retired that.
+    #[doc(hidden)]
+    fn replica_to_confirm(&self, _home: &str, _key: &Key) -> Option<ReplicaId> {
+        None
     }
 
     /// Notes that the member `from`, or this node, does not hold the key, and that it has the ring

@@ -12,7 +12,6 @@ use super::gossip::Gossip;
 use super::hints;
 use super::metrics::Metrics;
 use super::overview::Observer;
-use super::replica::partitions::Access;
 use super::replica::requests::{AnsweredHere, in_time};
 use super::replica::{Intent, Replica, pair_bytes};
 use super::ring::RingKeeper;
@@ -214,8 +213,7 @@ impl Handler for PeerService {
                     if !mutant("delivered-hint-is-acked-before-its-sync") {
                         in_time(head, ticket.durable()).await?;
                     }
-                    // The hint may be removed only if the write went wherever the replica went.
-                    replica.partitions().check_access(token, Access::Held)?;
+                    replica.partitions().check_lasting(token)?;
                     hints::note_key(&request.key);
                     event::DeliveryKept { key: token, batch }.note();
                     Ok(())

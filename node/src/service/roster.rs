@@ -1,5 +1,5 @@
 //! The members that hold data or may get some, in the file `members.json` of the data folder. In a
-//! very small cluster it has proxies too.
+//! very small cluster it has proxies too. It always has this node, so that a restart needs no DNS.
 //!
 //! It holds their last addresses, so nodes can restart in any order and while others are down. The
 //! file is replaced as a whole: written under another name, synced, renamed. This is repeated when
@@ -153,7 +153,9 @@ pub(crate) async fn follow_and_tell(
         seen.values().copied().for_each(&tell);
         let owners: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
         let known = heard.iter().filter(|view| view.health != Health::Unknown);
-        let members = members_to_save(&owners, known.map(|view| &view.info).collect(), &saved);
+        let mut members = members_to_save(&owners, known.map(|view| &view.info).collect(), &saved);
+        let own = heard.iter().find(|view| view.is_self && !mutant("proxy-forgets-its-address"));
+        members.extend(own.map(|view| (&*view.info.name, &view.info)));
         let unknown: Vec<&str> =
             owners.into_iter().filter(|name| !members.contains_key(name)).collect();
         let members: Vec<MemberInfo> = members.into_values().cloned().collect();

@@ -161,7 +161,10 @@ impl Evidence {
     ) -> impl Iterator<Item = &Ring> {
         let taken = |ring: &Ring, by: Option<NodeNo>, until_ns: u64| {
             let is_it = |taken: &&RingTaken| {
-                taken.number == ring.number && by.is_none_or(|by| by == taken.node)
+                taken.number == ring.number
+                    && by.is_none_or(|by| {
+                        by == taken.node && !self.has_forgotten(by, taken.at_ns, until_ns)
+                    })
             };
             self.rings.taken.iter().filter(is_it).any(|taken| taken.at_ns <= until_ns)
         };

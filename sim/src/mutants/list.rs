@@ -318,6 +318,11 @@ const MEMBERSHIP: &[Bug] = &[
 const RINGS: &[Bug] = &[
     ("restored-voters-never-close-the-ring", "a change stays open if most voters lose their disks"),
     ("hint-ends-at-a-provisional-copy", "a hint goes only to a copy that a change of N may drop"),
+    ("hint-ends-at-a-retired-replica", "a copy that a lower N has given up acks a hint"),
+    ("older-ring-acks-a-hint", "a copy acks a hint before it hears that a lower N gave it up"),
+    ("missed-vote-is-no-evidence", "a lone founder on an empty disk keeps replicas that move"),
+    ("new-address-waits-for-the-old-one", "an attempt to connect goes on at an outdated address"),
+    ("proxy-forgets-its-address", "a proxy needs DNS to restart"),
     ("status-ignores-backlogs", "the status is well although writes do not reach a node"),
     ("may-stop-ignores-backlogs", "`may-stop` counts a replica that writes do not reach"),
     ("may-stop-ignores-down-nodes", "`may-stop` counts the replicas of nodes that are down"),

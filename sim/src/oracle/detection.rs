@@ -36,7 +36,7 @@
 //! goodbye. The goodbye of a killed process counts only if it was asked to stop before.
 //!
 //! Exemption `link-fault`: The node's links to two others were bad, which makes two reporters.
-//! `unreachable` needs only one.
+//! `unreachable` needs only one, and so does a node that knows of no third member.
 //!
 //! Exemption `run-ended`: The run ended less than a bound after the last fault.
 
@@ -80,8 +80,12 @@ const CASE_NS: usize = 1_000_000_000;
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
-    let watch =
-        Watch { membership, disturbances: &evidence.disturbances, core: evidence.core.as_ref() };
+    let watch = Watch {
+        evidence,
+        membership,
+        disturbances: &evidence.disturbances,
+        core: evidence.core.as_ref(),
+    };
     evidence.core.iter().for_each(|core| watch.judge_outages(evidence, core, found));
     watch.judge_incidents(evidence, found);
     for node in watch.nodes().into_iter().filter(|_| evidence.terms.named.is_none()) {
@@ -100,6 +104,7 @@ const fn is_gone(state: Health) -> bool {
 }
 
 struct Watch<'a> {
+    evidence: &'a Observed,
     membership: &'a Membership,
     disturbances: &'a [Disturbance],
     core: Option<&'a Core>,
@@ -301,8 +306,29 @@ impl Watch<'_> {
             // No report from outside reaches the core.
             hidden.clear();
         }
-        let needed = if self.membership.members > 2 && !is_unreachable { 2 } else { 1 };
+        let needed = if self.knows_a_third(belief) && !is_unreachable { 2 } else { 1 };
         if hidden.len() >= needed { Err("link-fault") } else { Ok(hidden) }
+    }
+
+    /// True if the observer of `belief` must know of three members. On a replaced directory, it
+    /// knows only the founders and those that it has heard of.
+    fn knows_a_third(&self, belief: &Belief) -> bool {
+        let Belief { observer, subject, at_ns, .. } = *belief;
+        let is_third = |node: NodeNo| node != observer && node != subject;
+        let has_founder = self.evidence.network.layout.as_ref().is_some_and(|layout| {
+            let mut nodes = NodeNo::first(layout.nodes.len()).zip(&layout.nodes);
+            nodes.any(|(node, plan)| is_third(node) && !plan.proxy && !plan.spare)
+        });
+        let is_known = |earlier: &Belief| {
+            earlier.observer == observer
+                && is_third(earlier.subject)
+                && earlier.at_ns <= at_ns
+                && !self.evidence.has_forgotten(observer, earlier.at_ns, at_ns)
+        };
+        self.membership.members > 2
+            && (has_founder
+                || self.evidence.replacements(observer).all(|d| d.end_ns > at_ns)
+                || self.membership.beliefs.iter().any(is_known))
     }
 
     /// Applies rule 2.

@@ -14,7 +14,8 @@
 //! replaced directory counts until all its partitions vote. With ring changes any node counts,
 //! recovered or not.
 //!
-//! Exemption `silent-loss`: One of the key's replicas has lost data and cannot know.
+//! Exemption `silent-loss`: One of the key's replicas has lost data and cannot know. That includes
+//! a disk image that serves while faults hide each node that saw a later process of it.
 //!
 //! Exemption `too-many-orders`: The search for an order reached its bound. This is a limit of the
 //! oracle.
@@ -23,6 +24,7 @@ use std::collections::BTreeSet;
 
 use starling_harness::{Call, Check as _, Model, Outcome, linearizable};
 
+use super::old_image::is_unrecognized;
 use super::register_expiry::Lifetimes;
 use super::story::seconds;
 use super::{Check, Ledger, Violation};
@@ -204,7 +206,9 @@ pub(super) fn losses(evidence: &Observed, key: usize) -> Vec<Loss> {
             // Damage may stay unnoticed, and a replica may move to another node before it recovers.
             let may_end = what == Effect::RolledBack && !registers.homes.is_empty();
             let until_ns = may_end.then(|| recovered_ns(evidence, node, at_ns)).flatten();
-            let (until_ns, is_silent) = (until_ns.unwrap_or(u64::MAX), what == Effect::SilentLoss);
+            let until_ns = until_ns.unwrap_or(u64::MAX);
+            let is_silent = what == Effect::SilentLoss
+                || what == Effect::RolledBack && is_unrecognized(evidence, node, d);
             matches!(what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss)
                 .then_some(Loss { at_ns, until_ns, node, is_silent })
         });

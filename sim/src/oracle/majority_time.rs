@@ -146,6 +146,11 @@ impl<'a> MajorityTime<'a> {
             && !self.faults.during(op).is_damaged(node)
     }
 
+    /// True if no fault has lately kept `node` from hearing `peer`.
+    pub(super) fn hears(&self, node: NodeNo, peer: NodeNo, op: &Operation) -> bool {
+        self.link_error_ns(node, peer, op.start_ns, op.end_ns).is_some()
+    }
+
     /// All clocks between these times; `None`: the evidence lacks them.
     pub(super) fn known(&self, from_ns: u64, to_ns: u64) -> Option<Known> {
         self.known_of(NodeNo::first(self.evidence.data.clocks.len()), from_ns, to_ns)

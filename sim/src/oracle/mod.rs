@@ -59,6 +59,7 @@ mod may_stop;
 mod meeting;
 mod neighbor;
 mod not_found;
+mod old_image;
 mod old_ring;
 mod patch;
 mod phantom;

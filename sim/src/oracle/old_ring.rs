@@ -75,15 +75,7 @@ fn are_newer_rings_hidden(
     let (from_ns, at_ns) = span.into_inner();
     let own = evidence.ring_of(node, at_ns);
     let is_hidden = |other: NodeNo| {
-        let ends = (Machine::Node(other), Machine::Node(node));
-        let hides = |d: &Disturbance| {
-            d.fault.silences(ends.0)
-                || d.fault.isolated() == Some(ends.1)
-                || d.fault
-                    .broken_link()
-                    .is_some_and(|link| link == ends || link == (ends.1, ends.0))
-        };
-        let has_fault = evidence.disturbances.iter().filter(|d| hides(d)).any(|d| {
+        let has_fault = evidence.disturbances.iter().filter(|d| hides(d, other, node)).any(|d| {
             let is_down = matches!(d.fault.what, Effect::Down | Effect::PowerLoss);
             d.overlaps(from_ns.saturating_sub(if is_down { start_ns } else { GOSSIP_NS }), at_ns)
         });
@@ -93,6 +85,14 @@ fn are_newer_rings_hidden(
     let others = NodeNo::first(evidence.datacenters.len());
     earlier.any(|taken| taken.number > own)
         && others.filter(|other| evidence.ring_of(*other, at_ns) > own).all(is_hidden)
+}
+
+/// True if `d` keeps `node` from hearing `other`.
+pub(super) fn hides(d: &Disturbance, other: NodeNo, node: NodeNo) -> bool {
+    let ends = (Machine::Node(other), Machine::Node(node));
+    d.fault.silences(ends.0)
+        || d.fault.isolated() == Some(ends.1)
+        || d.fault.broken_link().is_some_and(|link| link == ends || link == (ends.1, ends.0))
 }
 
 /// True if `other` is a seed of `node`, or `node` has heard of it on its present directory.

@@ -10,11 +10,14 @@
 //! **Violation:** the later write has the lower timestamp.
 //!
 //! Exemption `replicas-unread`: The write may not have read the future timestamp. It asked for no
-//! majority, or took 300 ms or half its timeout, or another replica had a fault lately.
+//! majority, or took 300 ms or half its timeout, or another replica had a fault lately. If the
+//! key has fallbacks, a fault of the coordinator or its links counts too: it may hear one of those
+//! before any replica has announced the timestamp.
 
 use super::knowledge::{Attempt, KeyView};
 use super::majority_time::REMEMBERED_NS;
 use super::story::{Story, seconds};
+use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::oracle::{Check, Ledger};
 
@@ -75,10 +78,14 @@ fn check_future(evidence: &Observed, view: &KeyView<'_>, story: &Story<'_>, foun
         };
         let earlier = view.attempts.iter().filter(has_majority).filter(is_there);
         let Some(earlier) = earlier.max_by_key(|write| write.stamp_min_ns) else { continue };
-        let mut homes = evidence.history.keys[view.key.0 as usize].homes.iter();
+        let info = &evidence.history.keys[view.key.0 as usize];
+        let has_announced = |home: NodeNo| {
+            view.time.is_sound(home, op)
+                && (info.fallbacks.is_empty() || view.time.hears(node, home, op))
+        };
         let is_read = op.asked.need > op.asked.n / 2
             && op.end_ns - op.start_ns < READ_NS.min(op.asked.timeout_ns / 2)
-            && homes.all(|home| *home == node || view.time.is_sound(*home, op));
+            && info.homes.iter().all(|home| *home == node || has_announced(*home));
         found.count(FUTURE_TIMESTAMP, (!is_read).then_some("replicas-unread"));
         if is_read && !view.may_outrank(later, earlier, op.end_ns) {
             let explanation = format!(

@@ -196,7 +196,11 @@ impl<'a> Copies<'a> {
         if losses.is_empty() && unsynced.is_empty() {
             return losses;
         }
-        let from_ns = op.start_ns.saturating_sub(evidence.rules.recovery_ns);
+        let mut from_ns = op.start_ns.saturating_sub(evidence.rules.recovery_ns);
+        // A replaced directory may have brought an older ring back since.
+        if evidence.ring_of(op.node, op.start_ns) < evidence.ring_of(op.node, from_ns) {
+            from_ns = op.start_ns;
+        }
         let holders = evidence.holders(op.key, op.node, from_ns, u64::MAX);
         let has_moved = evidence.rules.n_changes || holders.iter().any(|nodes| nodes.len() > 1);
         let homes: BTreeSet<NodeNo> = holders.into_iter().flatten().collect();
@@ -240,7 +244,11 @@ impl<'a> Copies<'a> {
             rings.seen.iter().filter(lacks_it).map(|ring| ring.number).collect();
         let knew = |other: NodeNo| {
             let last = rings.taken.iter().rfind(|t| t.node == other && t.at_ns < op.start_ns);
-            last.is_some_and(|t| t.at_ns >= removal.from_ns && without.contains(&t.number))
+            last.is_some_and(|t| {
+                t.at_ns >= removal.from_ns
+                    && without.contains(&t.number)
+                    && !self.evidence.has_forgotten(other, t.at_ns, op.start_ns)
+            })
         };
         matches!(op.outcome, Outcome::Acked { received: 2.., .. })
             && kept.iter().all(|kept| kept.node == node || knew(kept.node))

@@ -184,6 +184,19 @@ fn pauses_double_up_to_a_limit_until_a_delivery() {
 }
 
 #[test]
+fn only_the_first_failure_after_a_long_break_is_retried_soon() {
+    let mut pacer = Pacer::new(Limits::default());
+    let mut now = at(0);
+    for (break_ms, pause_ms) in [(0, 100), (0, 200), (4_999, 400), (5_000, 100), (0, 1_600)] {
+        now = now + ms(break_ms);
+        let sent = pacer.sent(now);
+        pacer.failed(now, sent);
+        assert_eq!(pacer.paused_until(now), Some(now + ms(pause_ms)));
+        now = now + ms(pause_ms);
+    }
+}
+
+#[test]
 fn late_answer_from_before_a_failure_does_not_end_the_pause() {
     let mut owner = Owner::new();
     owner.run(ms(100), |_| 10, false);

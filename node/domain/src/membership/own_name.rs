@@ -10,9 +10,9 @@
 //! - This data folder in the same generation or a newer one: the folder is a copy or an older
 //!   state, and the process is [`JoinState::Outdated`].
 //! - Any other process: it asks that one, and watches its heartbeat for four intervals. If the
-//!   heartbeat rises three times, the process is [`JoinState::NameTaken`] and goes on watching.
-//!   Else, three intervals after the last rise, the other one is gone, and this one becomes the
-//!   member, with a higher incarnation.
+//!   heartbeat rises three times, over two intervals or more, the process is
+//!   [`JoinState::NameTaken`] and goes on watching. Else, three intervals after the last rise, the
+//!   other one is gone, and this one becomes the member, with a higher incarnation.
 //!
 //! **Others keep a live member.** While they hear it, they refuse a process of its name at another
 //! address, whatever its incarnation, and tell it about the member.
@@ -173,7 +173,9 @@ impl Machine {
         if let Some(rival) = &mut self.own_name.rival
             && (was_taken || !is_former_process(&self.own, &rival.record))
         {
-            if rival.rises >= RISES_MIN {
+            // Members know different last heartbeats of a dead process, and soon tell them all.
+            let has_lasted = rival.risen_at >= Some(rival.since + interval * (RISES_MIN - 1));
+            if rival.rises >= RISES_MIN && has_lasted {
                 // Count anew, so that this process notices when the rival is gone.
                 rival.rises = 0;
                 rival.since = now;

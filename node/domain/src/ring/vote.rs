@@ -113,6 +113,16 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
+    /// True if each majority needs the vote of `me`, which has accepted no ring after `present`. If
+    /// there is one, an earlier directory of this node has voted for it.
+    #[doc(hidden)]
+    pub fn rules_out_successor(&self, present: &RingRecord, me: Option<NodeIndex>) -> bool {
+        let others = present.voters.iter().filter(|voter| Some(voter.node) != me).count();
+        self.accepted.is_none()
+            && 2 * others <= present.voters.len()
+            && !mutant("missed-vote-is-no-evidence")
+    }
+
     /// Answers `question`. The caller must sync this state before it sends the answer. `present` is
     /// the ring that this node has, `me` the node and its folder.
     pub fn answer(
@@ -514,6 +524,20 @@ mod tests {
     }
 
     /// Found by simulation seed 2212300196, and by a restore of a real cluster.
+    #[test]
+    fn no_ring_is_decided_without_one_of_two_voters() {
+        let mut present = ring(1);
+        let voter = |at| Voter { node: NodeIndex(at), folder: None };
+        for (voters, me, blocks) in [(1, 0, true), (2, 0, true), (2, 2, false), (3, 0, false)] {
+            present.voters = (0..voters).map(voter).collect();
+            let me = Some(NodeIndex(me));
+            assert_eq!(Acceptor::default().rules_out_successor(&present, me), blocks);
+            let accepted = Some((Ballot::default(), ring(2)));
+            let voted = Acceptor { accepted, ..Acceptor::default() };
+            assert!(!voted.rules_out_successor(&present, me));
+        }
+    }
+
     #[test]
     fn voters_without_memory_vote_only_if_a_change_begins_anew() {
         let mut present = ring(1);

@@ -61,6 +61,19 @@ fn new_address_is_tried_at_once() {
 }
 
 #[test]
+fn new_address_ends_an_attempt_at_a_silent_one() {
+    run(async {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let patient = Options { handshake_timeout: Duration::from_secs(3600), ..quick() };
+        let (_peers, peer) = caller(&silent.local_addr().unwrap().to_string(), patient);
+        let _unanswered = silent.accept().await.unwrap();
+        let n2 = server(quick(), absent).await;
+        peer.set_address(&n2.addr);
+        assert!(peer.wait_usable(long().deadline).await);
+    });
+}
+
+#[test]
 fn peer_is_expected_to_answer_while_it_connects_unless_it_failed_before() {
     run(async {
         let hour = Duration::from_secs(3600);

@@ -115,6 +115,19 @@ fn partition_that_comes_after_a_restart_gets_a_tree() {
 }
 
 #[test]
+fn only_a_replica_of_the_ring_ends_a_hint() {
+    run(async {
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, replica) = open(dir.path()).await;
+        let (partitions, token) = (replica.partitions(), crate::domain::key::Token(0));
+        assert_eq!(partitions.check_lasting(token), Ok(()));
+        partitions.change_holding(0, |holding, _| holding.replica = ReplicaId(1));
+        assert_eq!(partitions.check_lasting(token), Err(partitions.not_holder()));
+        engine.close().await.unwrap();
+    });
+}
+
+#[test]
 fn new_folder_is_unverified_until_it_is_marked() {
     run(async {
         let dir = tempfile::tempdir().unwrap();

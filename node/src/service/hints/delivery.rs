@@ -15,9 +15,9 @@ use crate::domain::key::Key;
 use crate::domain::knob;
 use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
-use crate::domain::ring::{DatacenterId, RingNumber};
-use crate::rpc::CallError;
-use crate::rpc::message::{DeliverHint, RequestHead, StoreFar};
+use crate::domain::ring::{DatacenterId, ReplicaId, RingNumber};
+use crate::rpc::message::{DeliverHint, Replicate, RequestHead, StoreFar};
+use crate::rpc::{CallError, Peer};
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{mutant, rare, rng};
 use crate::service::governor::Governor;
@@ -257,8 +257,10 @@ impl Holder for Task {
         let Delivery { ref owner, ref key, bytes, is_sloppy, deadline, .. } = delivery;
         let head = RequestHead { request_id: self.request_ids.next_u64(), deadline };
         let request = DeliverHint { key: key.clone(), object: object.clone() };
-        let calls: Vec<_> =
-            homes.iter().filter_map(|home| home.call(head, &request, is_sloppy)).collect();
+        let calls: Vec<_> = homes
+            .iter()
+            .filter_map(|home| home.call(&*self.owners, head, &request, is_sloppy))
+            .collect();
         let here = homes.iter().any(|home| matches!(home, Home::Here));
         let here = here.then(|| (self.shared.replica.clone(), object));
         super::note_key(key);
@@ -290,11 +292,18 @@ type Delivered = BoxFuture<'static, Result<(), DeliveryError>>;
 impl Home {
     /// Sends the object to it; `None`: it is this node. `sloppy`: another datacenter may keep
     /// hints in place of its replicas.
-    fn call(&self, head: RequestHead, request: &DeliverHint, sloppy: bool) -> Option<Delivered> {
+    fn call(
+        &self,
+        owners: &dyn Owners,
+        head: RequestHead,
+        request: &DeliverHint,
+        sloppy: bool,
+    ) -> Option<Delivered> {
         match self {
             Home::Here => None,
             Home::Peer { name, peer } => {
-                let (from, call) = (name.clone(), peer.call(head, request));
+                let replica = owners.replica_to_confirm(name, &request.key);
+                let (from, call) = (name.clone(), deliver_to(peer, replica, head, request));
                 Some(Box::pin(async move {
                     match call.await {
                         Err(CallError::Refused(Refusal::NotHolder { ring })) => {
@@ -320,6 +329,26 @@ impl Home {
     }
 }
 
+/// Sends the hint to `peer`. A hint names no replica, so a copy for `replica` goes first, which
+/// only its holder acks.
+fn deliver_to(
+    peer: &Peer,
+    replica: Option<ReplicaId>,
+    head: RequestHead,
+    hint: &DeliverHint,
+) -> BoxFuture<'static, Result<(), CallError>> {
+    let Some(replica) = replica.filter(|_| !mutant("older-ring-acks-a-hint")) else {
+        return Box::pin(peer.call(head, hint));
+    };
+    let DeliverHint { key, object } = hint.clone();
+    let copy = peer.call(head, &Replicate { replica, key, object, forwarded: None });
+    let (peer, hint) = (peer.clone(), hint.clone());
+    Box::pin(async move {
+        copy.await?;
+        peer.call(head, &hint).await
+    })
+}
+
 /// Completes when all `calls` are done, and this node, if `here` is given, has the object durably.
 async fn deliver(
     calls: Vec<Delivered>,
@@ -335,6 +364,7 @@ async fn deliver(
         let batch = ticket.batch();
         let durable = time::timeout_at(deadline, ticket.durable()).await;
         durable.map_err(|_late| DeliveryError::Late)?.map_err(failed_here)?;
+        replica.partitions().check_lasting(key.token())?;
         super::note_key(key);
         event::DeliveryKept { key: key.token(), batch }.note();
     }

@@ -194,7 +194,7 @@ impl RingKeeper {
         }
         let claimed = (0..).zip(holdings.clone());
         let outdated =
-            Outdated::find(engine, (&ring, me), claimed, self.may_ring_be_late()).await?;
+            Outdated::find(engine, (&ring, me), claimed, self.may_ring_be_late(&acceptor)).await?;
         for (partition, holding) in (0..).zip(&mut holdings) {
             outdated.apply(partition, holding);
         }

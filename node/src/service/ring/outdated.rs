@@ -11,6 +11,7 @@ use super::{RingKeeper, range_of};
 use crate::domain::event;
 use crate::domain::recovery::{DirectoryState, Evidence, Placement, ReplicaState};
 use crate::domain::ring::handover::{Holding, Role};
+use crate::domain::ring::vote::Acceptor;
 use crate::domain::ring::{NodeIndex, Ring};
 use crate::runtime::mutant;
 use crate::storage::Engine;
@@ -103,7 +104,12 @@ impl RingKeeper {
     }
 
     /// True if a new ring may be from before the recovery of this directory began.
-    pub(super) fn may_ring_be_late(&self) -> bool {
+    pub(super) fn may_ring_be_late(&self, acceptor: &Acceptor) -> bool {
+        // Founders on empty disks may have ended their recovery before they heard any other node.
+        let view = self.view();
+        if acceptor.rules_out_successor(view.ring().record(), view.me()) {
+            return true;
+        }
         self.replica.engine().directory() != DirectoryState::Current
             && !self.is_ring_confirmed.load(Ordering::Acquire)
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{FOUND, Span, Watch, is_gone, is_mild, name, violation};
 use crate::history::{Disturbance, Effect, Health, Process};
-use crate::machine::NodeNo;
+use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::core::Core;
 use crate::observed::network::Incident;
@@ -197,7 +197,7 @@ impl Watch<'_> {
     }
 
     /// True if heartbeats of `node` may lately have reached its own datacenter through another one.
-    /// Detectors have learned that slower pace.
+    /// Detectors have learned that slower pace, or get the last ones only when the cut ends.
     fn came_over_the_wan(&self, evidence: &Observed, core: &Core, node: NodeNo) -> bool {
         let from_ns =
             core.from_ns.saturating_sub(REMEMBERED_INTERVALS * self.membership.interval_ns);
@@ -217,13 +217,13 @@ impl Watch<'_> {
             };
             near.iter().any(|to| {
                 cut.fault == Effect::LinkCut.on_link(node, *to)
-                    && far.iter().any(|via| is_open(node, *via) && is_open(*via, *to))
+                    && far.iter().any(|via| is_open(node, *via))
             })
         })
     }
 
-    /// False if the core may wait longer for `node`: one of them has just started or paused, or its
-    /// heartbeats have had more than a few gaps.
+    /// False if the core may wait longer for `node`: one of them has just started or paused, the
+    /// core was just split, or its heartbeats have had more than a few gaps.
     fn is_regular(&self, core: &Core, node: NodeNo) -> bool {
         let within = |intervals: u64| {
             let ago_ns = intervals * self.membership.interval_ns;
@@ -233,8 +233,14 @@ impl Watch<'_> {
             })
         };
         let is_of = |d: &Disturbance, at: &NodeNo| d.fault.silences((*at).into());
+        let splits_core = |d: &Disturbance| {
+            let is_inside = |end| core.nodes.iter().any(|at| end == Machine::Node(*at));
+            let Some((from, to)) = d.fault.broken_link() else { return false };
+            let back = Disturbance { fault: Effect::LinkCut.on_link(to, from), ..*d };
+            is_inside(from) && is_inside(to) && self.disturbances.contains(&back)
+        };
         let is_fresh = within(FRESH_INTERVALS)
-            .any(|d| core.nodes.iter().chain([&node]).any(|at| is_of(d, at)));
+            .any(|d| splits_core(d) || core.nodes.iter().chain([&node]).any(|at| is_of(d, at)));
         let gaps: BTreeSet<u64> = within(REMEMBERED_INTERVALS).map(|d| d.end_ns).collect();
         let was_bad = within(REMEMBERED_INTERVALS).any(|d| d.fault.what == Effect::LinkBad);
         let start = Span { from_ns: core.from_ns, to_ns: core.from_ns };

@@ -61,60 +61,41 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             own_pause(evidence, membership, node, pause, found);
         }
     }
-    for down in evidence.disturbances.iter().filter(|d| d.fault.what == Effect::Down) {
-        let Target::Machine(Machine::Node(node)) = down.fault.at else { continue };
-        goodbye(evidence, membership, node, down, found);
+    for process in &membership.processes {
+        goodbye(evidence, membership, process, found);
     }
 }
 
-/// Applies rule 3 to the time in which `node` was down.
-fn goodbye(
-    evidence: &Observed,
-    membership: &Membership,
-    node: NodeNo,
-    down: &Disturbance,
-    found: &mut Ledger,
-) {
-    let own = membership.processes.iter().filter(|process| process.node == node);
-    let mut left = own.filter_map(|process| match process.end {
-        Some((end_ns, Ending::Exit)) if process.start_ns < down.start_ns => {
-            Some((process.start_ns, end_ns))
-        }
-        _ => None,
-    });
-    let Some((began_ns, left_ns)) =
-        left.find(|(_, end_ns)| (down.start_ns..=down.end_ns).contains(end_ns))
-    else {
+/// Applies rule 3, if `process` was asked to stop and did. The goodbye leaves when it is asked.
+fn goodbye(evidence: &Observed, membership: &Membership, process: &Process, found: &mut Ledger) {
+    let Process { node, start_ns: began_ns, end: Some((left_ns, Ending::Exit)) } = *process else {
         return;
     };
-    // The goodbye leaves when the stop begins. A second record of this stop may begin at its end.
-    if faults(evidence, left_ns, left_ns)
-        .any(|d| d.fault == down.fault && (began_ns + 1..down.start_ns).contains(&d.start_ns))
-    {
+    let down = Effect::Down.on(node);
+    let stops = evidence.disturbances.iter().filter(|d| d.fault == down).map(|d| d.start_ns);
+    let Some(asked_ns) = stops.filter(|ns| (began_ns + 1..left_ns).contains(ns)).min() else {
         return;
-    }
+    };
     let until_ns = left_ns + membership.interval_ns;
     let is_calm = |node: NodeNo| {
-        // The harness and the operator may both note that the node is down.
-        let mut others =
-            faults(evidence, down.start_ns, until_ns).filter(|d| d.fault != down.fault);
+        let mut others = faults(evidence, asked_ns, until_ns).filter(|d| d.fault != down);
         !others.any(|d| d.fault.what != Effect::LinkRough && concerns(d.fault, node))
     };
     let has_address = |observer: NodeNo, subject: NodeNo| {
         let moves = evidence.network.overlapping(Incident::Moved(subject), 0, until_ns);
         let Some((moved_ns, _)) = moves.last() else { return true };
         let last = membership.beliefs.iter().rfind(|belief| {
-            (belief.observer, belief.subject) == (observer, subject) && belief.at_ns < down.start_ns
+            (belief.observer, belief.subject) == (observer, subject) && belief.at_ns < asked_ns
         });
         // Sooner, a late heartbeat from the old address may be what it has heard.
-        moved_ns + membership.down_within_ns <= down.start_ns
+        moved_ns + membership.down_within_ns <= asked_ns
             && last.is_some_and(|belief| belief.state == Health::Up && belief.at_ns > moved_ns)
     };
     let knew = |other: &&Process| {
         let mut beliefs = membership.beliefs.iter().filter(|belief| {
             belief.observer == other.node
                 && belief.subject == node
-                && (other.start_ns..down.start_ns).contains(&belief.at_ns)
+                && (other.start_ns..asked_ns).contains(&belief.at_ns)
         });
         other.node != node
             && evidence.are_near(other.node, node)
@@ -122,7 +103,7 @@ fn goodbye(
             && is_calm(other.node)
             && has_address(node, other.node)
             && has_address(other.node, node)
-            && !evidence.link_disturbed(node, other.node, down.start_ns, until_ns)
+            && !evidence.link_disturbed(node, other.node, asked_ns, until_ns)
             && beliefs.next_back().is_some_and(|belief| belief.state == Health::Up)
     };
     let is_known = membership.processes.iter().filter(knew).count() >= 2;

@@ -1,6 +1,6 @@
 //! Which home replicas of a key stay where they are during a step, and which ones move.
 
-use crate::history::{Effect, KeyIndex, Ring};
+use crate::history::{KeyIndex, Ring};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 
@@ -74,13 +74,9 @@ pub(super) fn datacenter(evidence: &Observed, node: NodeNo) -> Option<u32> {
 
 /// The number of the oldest ring that `node` may have at this time.
 pub(super) fn ring_of(evidence: &Observed, node: NodeNo, at_ns: u64) -> u64 {
-    // A restored directory brings back the ring that it was copied with.
-    let restores = evidence.disturbances.iter().filter(|d| d.fault == Effect::RolledBack.on(node));
-    let is_undone = |taken_ns: u64| {
-        restores.clone().any(|d| d.end_ns <= at_ns && (d.start_ns..d.end_ns).contains(&taken_ns))
-    };
     let mut own = evidence.rings.taken.iter().filter(|t| t.node == node && t.at_ns < at_ns);
-    own.rfind(|taken| !is_undone(taken.at_ns)).map_or(0, |taken| taken.number)
+    own.rfind(|taken| !evidence.has_forgotten(node, taken.at_ns, at_ns))
+        .map_or(0, |taken| taken.number)
 }
 
 /// The number of the newest ring of any node at this time.

@@ -132,10 +132,11 @@ fn heartbeats_that_came_over_the_wan_have_the_widest_bound() {
     for (cut_from, to_ms, expected) in
         [(&[1][..], 1_800, "ok"), (&[1], 1_799, "violation"), (&[1, 4], 1_800, "violation")]
     {
-        let cuts: Vec<_> = cut_from
+        let mut cuts: Vec<_> = cut_from
             .iter()
             .map(|to| during(1, to_ms, Effect::LinkCut.on_link(node(3), node(*to))))
             .collect();
+        cuts.push(during(1, to_ms, Effect::LinkCut.on_link(node(4), node(1))));
         let mut run = phase("1>3:down@6000 2>3:down@6000", &cuts);
         run.datacenters[3] = 2;
         run.membership.as_mut().unwrap().processes.push(crate::history::Process {
@@ -173,7 +174,11 @@ fn an_incident_is_a_case_of_gossip_only_if_it_outlasts_the_bound() {
 fn earlier_faults_choose_the_bound_and_exempt_nothing() {
     let paused = |to_ms| during(1, to_ms, Effect::Paused.on(node(1)));
     let lossy = |to_ms| during(1, to_ms, Effect::LinkBad.on_link(node(3), node(1)));
+    let cut = |from, to, to_ms| during(1, to_ms, Effect::LinkCut.on_link(node(from), node(to)));
     for (faults, due_ms) in [
+        (vec![cut(1, 2, 3_799), cut(2, 1, 3_799)], 5_810),
+        (vec![cut(1, 2, 3_800), cut(2, 1, 3_800)], 6_510),
+        (vec![cut(1, 2, 3_800)], 5_810),
         (vec![], 5_810),
         (vec![paused(3_799)], 5_810),
         (vec![paused(3_800)], 6_510),

@@ -114,6 +114,9 @@ fn a_timestamp_from_the_future_beats_no_later_quorum_write_that_can_read_it() {
         };
         run.data.spread.insert(KeyIndex(0), [lead_ms + 2, 9_002].map(report).to_vec());
         assert_eq!(verdict(&run, "future-timestamp"), expected, "{lead_ms} {later} {paused:?}");
+        run.history.keys[0].fallbacks = vec![NodeNo(4)];
+        let expected = if paused.is_some() { "replicas-unread" } else { expected };
+        assert_eq!(verdict(&run, "future-timestamp"), expected, "{later} with a fallback");
     }
 }
 

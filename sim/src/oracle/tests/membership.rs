@@ -119,6 +119,16 @@ fn two_nodes_need_one_reporter() {
     assert_eq!(under(cluster(2, &[], "1>2:down@1500 1>2:up@2100"), &bad), NONE);
 }
 
+#[test]
+fn an_empty_node_needs_two_reporters_once_it_has_heard_of_a_third_member() {
+    let faults = [
+        during(0, 100, Effect::RolledBack.on(node(1))),
+        during(1_000, 2_000, Effect::LinkBad.on_link(node(1), node(2))),
+    ];
+    assert_eq!(under(cluster(3, &[], "1>2:down@1500 1>2:up@2100"), &faults), NONE);
+    assert_eq!(under(cluster(3, &[], "1>3:up@200 1>2:down@1500 1>2:up@2100"), &faults), [8]);
+}
+
 /// n1 takes n3 of four for down at 3,000 ms, and back at 3,500.
 fn mistake(faults: &[Disturbance]) -> Vec<u8> {
     under(cluster(4, &[], "1>3:down@3000 1>3:up@3500"), faults)

@@ -3,7 +3,7 @@
 use super::availability;
 use super::data::verdict;
 use super::notation::{MS, during, node};
-use crate::history::{Cleared, Effect, Held, Hints, Removed, Ring, RingTaken};
+use crate::history::{Cleared, Effect, Held, Hints, KeyIndex, Removed, Ring, RingTaken};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 
@@ -135,5 +135,14 @@ fn a_write_under_a_hidden_ring_is_read_after_15_s_without_faults() {
             during(100, 10_000, Effect::LinkCut.on_link(node(2), node(3))),
         ];
         assert_eq!(verdict(&run, "stale-read"), expected);
+    }
+}
+
+#[test]
+fn a_request_meets_old_holders_only_through_a_directory_from_before_the_change() {
+    for (image_ms, holders) in [(50, &[NodeNo(1), NodeNo(4)][..]), (51, &[NodeNo(4)])] {
+        let mut run = changed("", &[2]);
+        run.disturbances = vec![during(image_ms, 200, Effect::RolledBack.on(node(2)))];
+        assert_eq!(run.holders(KeyIndex(0), NodeNo(2), 300 * MS, 400 * MS)[0], holders);
     }
 }

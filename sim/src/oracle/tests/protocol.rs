@@ -378,6 +378,13 @@ fn unheard_stop(isolated_until_ms: u64) -> Observed {
 }
 
 #[test]
+fn a_process_that_fails_owes_no_goodbye() {
+    let mut observed = unheard_stop(900);
+    observed.disturbances.retain(|d| d.start_ns != 1_000 * MS);
+    assert_eq!(super::data::verdict(&observed, "goodbye-heard"), "no case");
+}
+
+#[test]
 fn a_goodbye_leaves_when_the_stop_begins() {
     assert_eq!(verdict("goodbye-heard", &unheard_stop(1_100)), "node-fault");
     assert_eq!(verdict("goodbye-heard", &unheard_stop(900)), FAILS);

@@ -91,7 +91,8 @@ pub fn begin_lookup() -> Resolver {
         let here = w.current().machine;
         if resolver.is_down {
             w.emit_of_machine(here, events::LookupFailed.pack());
-        } else if !resolver.delay.is_zero() {
+        }
+        if !resolver.delay.is_zero() {
             let ms = resolver.delay.as_millis() as u64;
             w.emit_of_machine(here, events::LookupDelayed { ms }.pack());
         }

@@ -251,3 +251,25 @@ fn members_get_the_record_of_a_process_with_the_incarnation_of_its_predecessor()
     net.run_ms(5_000);
     assert_eq!(processes(&net, &[0, 1], 2), [50, 50]);
 }
+
+#[test]
+fn a_start_is_refused_only_for_heartbeats_that_rise_over_two_intervals() {
+    let taken = JoinState::NameTaken { gossip: address(3) };
+    for (pause_ms, expected) in [(600, JoinState::Joining), (700, taken)] {
+        let mut net = Net::settled(4, 1);
+        let mut heartbeats = Vec::new();
+        for _ in 0..4 {
+            net.run_ms(1_100);
+            heartbeats.push(net.nodes[3].machine.own.clone());
+        }
+        (0..4).for_each(|slot| net.crash(slot));
+        let new = net.start(MemberInfo { node: NodeId(9_999), ..info(3, 3, 50) });
+        for old in &heartbeats {
+            net.call(new, |machine, now, out| {
+                machine.receive_own_version(old.version, Some(old), now, out);
+            });
+            net.run_ms(pause_ms);
+        }
+        assert_eq!(net.join_state(new), expected);
+    }
+}

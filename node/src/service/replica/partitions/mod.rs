@@ -81,6 +81,10 @@ fn note_held(partition: u32, before: Option<ReplicaId>, after: Option<ReplicaId>
     }
 }
 
+fn replica_ids(ring: &Ring) -> Vec<ReplicaId> {
+    ring.record().replicas.iter().map(|replica| replica.id).collect()
+}
+
 /// All partitions of the ring, and the keys that may be collected in them.
 #[derive(Debug)]
 pub struct Partitions {
@@ -91,6 +95,8 @@ pub struct Partitions {
     ring: AtomicU64,
     /// The fence of that ring.
     fence: AtomicU32,
+    /// The replicas of that ring. A node keeps one that a lower N has retired for a while.
+    replicas: Mutex<Vec<ReplicaId>>,
     /// The count of damages at the last [check](Self::check_damage).
     damages: AtomicU64,
     /// Rises with each change of what this node holds.
@@ -135,6 +141,7 @@ impl Partitions {
             shift: 0,
             ring: AtomicU64::new(0),
             fence: AtomicU32::new(0),
+            replicas: Mutex::default(),
             damages: AtomicU64::new(0),
             holdings_version: AtomicU64::new(0),
             wanting: AtomicBool::new(false),
@@ -165,6 +172,7 @@ impl Partitions {
             shift: 64 - ring.partitions().ilog2(),
             ring: AtomicU64::new(ring.number().word()),
             fence: AtomicU32::new(ring.record().fence()),
+            replicas: Mutex::new(replica_ids(ring)),
             damages,
             holdings_version: AtomicU64::new(0),
             wanting: AtomicBool::new(!empty),
@@ -295,6 +303,7 @@ impl Partitions {
     pub fn set_ring(&self, ring: &Ring) {
         self.ring.store(ring.number().word(), Ordering::Release);
         self.fence.store(ring.record().fence(), Ordering::Release);
+        *self.replicas.lock().unwrap_or_else(PoisonError::into_inner) = replica_ids(ring);
         for partition in 0..self.by_number.len() as u32 {
             let driver = ring.homes(PartitionId(partition))[0].replica;
             let mut held = self.lock(partition);
@@ -334,6 +343,19 @@ impl Partitions {
     /// [`Refusal::NotHolder`].
     pub fn check_access(&self, token: Token, access: Access) -> Result<(), Refusal> {
         if self.by_number.is_empty() || access.allows(self.lock(self.partition_of(token)).holding) {
+            return Ok(());
+        }
+        Err(self.not_holder())
+    }
+
+    /// Checks that a write of `token` stays in this node's replica, or goes wherever that goes.
+    /// Only then may its hint be removed. A retired replica is deleted with all that it has.
+    pub(in crate::service) fn check_lasting(&self, token: Token) -> Result<(), Refusal> {
+        let is_lasting = |held: ReplicaId| {
+            self.replicas.lock().unwrap_or_else(PoisonError::into_inner).contains(&held)
+                || mutant("hint-ends-at-a-retired-replica")
+        };
+        if self.by_number.is_empty() || self.held(token).is_some_and(is_lasting) {
             return Ok(());
         }
         Err(self.not_holder())
