@@ -11,6 +11,12 @@ use tokio::net::TcpSocket;
 /// client connection can take a port before its node starts, or while the node is down.
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
 
+/// The ports from 2000 on that the Fetch Standard blocks, so that no browser or JavaScript client
+/// connects to them.
+const BLOCKED: [u16; 16] = [
+    2049, 3659, 4045, 4190, 5060, 5061, 6000, 6566, 6665, 6666, 6667, 6668, 6669, 6679, 6697, 10080,
+];
+
 /// The variable that tells a child where its ports begin, and their number.
 const LENT_FROM: &str = "STARLING_TEST_PORTS";
 const LENT: u32 = 32;
@@ -35,10 +41,11 @@ pub(crate) fn free() -> SocketAddr {
 
 /// True if nothing listens on `port`. This must not listen itself: a program that another test
 /// starts now would keep a copy of the socket for a moment, and the node could not bind it.
+/// A [`BLOCKED`] port is never free.
 pub(crate) fn is_free(port: u16) -> bool {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();
-    socket.bind((Ipv4Addr::LOCALHOST, port).into()).is_ok()
+    !BLOCKED.contains(&port) && socket.bind((Ipv4Addr::LOCALHOST, port).into()).is_ok()
 }
 
 /// Gives a `child` that runs one test some ports which this process will not use.
