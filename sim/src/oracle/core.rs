@@ -20,7 +20,8 @@
 //! Exemption `removed-node`: The node that kept this very hint was removed from the ring.
 //!
 //! Exemption `no-address`: Two nodes have lost each other's addresses, by moves or with their
-//! directories. No node that could tell them, such as a seed, has been undisturbed for 10 s.
+//! directories. No node that could tell them, such as a seed, has been undisturbed for 10 s. A hint
+//! that was kept is not exempt: its bound begins when the two have found each other.
 //!
 //! Exemption `no-anti-entropy`: The plan switches anti-entropy off. This applies only to
 //! `repair-time`.
@@ -63,7 +64,8 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             Awaited::Reunion => SPLIT_ENDS,
         };
         let at_ns = wait.undone.as_ref().map_or(wait.from_ns, |(at_ns, _)| *at_ns);
-        let bound_ns = wait.bound_ns + lost_ns(evidence, wait, at_ns);
+        let bound_ns =
+            wait.bound_ns + lost_ns(evidence, wait, at_ns) + apart_ns(evidence, core, wait, at_ns);
         let late =
             wait.undone.as_ref().filter(|_| at_ns > wait.from_ns + bound_ns).map(|(_, missing)| {
                 let [at, bound, from] = [at_ns, bound_ns, wait.from_ns].map(seconds);
@@ -93,11 +95,16 @@ fn missed<'a>(
     Some((write, &notes[notes.partition_point(|note| note.at_ns < write.from_ns)..]))
 }
 
+/// True if a node kept a hint of `write`.
+fn has_hint(write: &Missed, notes: &[Note]) -> bool {
+    let is_hint =
+        |note: &Note| matches!(note.what, Noted::HintStored { token, .. } if token == write.token);
+    notes.iter().any(is_hint)
+}
+
 /// Says so if no node kept a hint of that write. Anti-entropy may have hidden it.
 fn unhinted(evidence: &Observed, core: &Core, wait: &Wait) -> Option<String> {
     let (write, notes) = missed(evidence, core, wait)?;
-    let is_hint =
-        |note: &Note| matches!(note.what, Noted::HintStored { token, .. } if token == write.token);
     let had_time = || {
         lost_ns(
             evidence,
@@ -105,7 +112,7 @@ fn unhinted(evidence: &Observed, core: &Core, wait: &Wait) -> Option<String> {
             core.until_ns,
         ) == 0
     };
-    (!notes.iter().any(is_hint) && had_time())
+    (!has_hint(write, notes) && had_time())
         .then(|| format!("no node kept a hint of {} for {}", write.key, write.owner))
 }
 
@@ -186,13 +193,28 @@ fn exemption(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> Optio
         let mut pairs = core.nodes.iter().map(|other| Incident::NoAddress(*one, *other));
         pairs.any(|pair| evidence.network.has(pair, from_ns, to_ns))
     });
+    let is_hinted = missed.is_some_and(|(write, notes)| has_hint(write, notes));
     wait.obstacle.or(first_of([
-        (are_apart, "no-address"),
+        (are_apart && !is_hinted, "no-address"),
         (is_dropped, "removed-node"),
         (is_restarted || has_run, "node-fault"),
         (lacks_votes, "unverified"),
         (is_limited || has_expired, "limit-reached"),
     ]))
+}
+
+/// For how long `wait` went on before all its nodes and those of the core could find each other.
+fn apart_ns(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> u64 {
+    let mut found_ns = wait.from_ns;
+    for one in &wait.nodes {
+        for other in &core.nodes {
+            let pair = Incident::NoAddress(*one, *other);
+            for (_, end_ns) in evidence.network.overlapping(pair, wait.from_ns, to_ns) {
+                found_ns = found_ns.max(end_ns);
+            }
+        }
+    }
+    found_ns - wait.from_ns
 }
 
 /// The time for which packets were lost or late, on the worst link between the nodes of `wait`.

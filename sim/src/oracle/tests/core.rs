@@ -119,6 +119,23 @@ fn a_core_must_serve_once_its_nodes_have_their_addresses() {
 }
 
 #[test]
+fn a_hint_must_arrive_once_the_nodes_have_their_addresses() {
+    for (token, found_ms, undone_ms, expected) in [
+        (7, 9_200, 9_700, "ok"),
+        (7, 9_200, 9_701, "violation"),
+        (7, 8_500, 9_501, "violation"),
+        (8, 8_000, 9_500, "no-address"),
+        (8, 7_999, 9_500, "violation"),
+    ] {
+        let mut run = waiting(Awaited::Handoff(0), undone_ms);
+        let hint = Noted::HintStored { token, owner: Some(NodeNo(3)) };
+        run.protocol.notes.push(note(8_001, 1, hint));
+        run.network.add(Incident::NoAddress(NodeNo(1), NodeNo(2)), 0, found_ms * MS);
+        assert_eq!(verdict(&run, "hint-arrives"), expected, "found at {found_ms}");
+    }
+}
+
+#[test]
 fn a_register_needs_replicas_that_have_got_their_first_votes() {
     for (at_ms, expected) in [(8_999, "violation"), (9_000, "unverified")] {
         let mut run = waiting(Awaited::Vote, 9_501);
