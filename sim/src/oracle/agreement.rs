@@ -11,12 +11,13 @@
 //! Exemption `removed-node`: The node held the replica between its removal and learning of it.
 //!
 //! Exemption `older-image`: The node runs on a disk image from before the replica moved. It
-//! serves that until it meets an intact node, so for at most 15 s without faults.
+//! serves that until it meets an intact node, so for at most 15 s without a fault of either holder.
 //!
 //! Exemption `ring-unheard`: A node on a replaced directory acts on an old ring, and must let go
 //! later. Each node with a newer ring was cut off or paused in the 3 s before, or down in the 200
 //! ms before, or is no seed and was not heard yet. A request under the old ring can count that
-//! node, so its quorum need not overlap one under a newer ring. Both end after 15 s without faults.
+//! node, so its quorum need not overlap one under a newer ring. Both end after 15 s without a fault
+//! of the old or the new replicas.
 //!
 //! Exemption `replica-retired`: N changes, and no node holds that replica again.
 
@@ -119,7 +120,12 @@ fn lets_go(evidence: &Observed, held: &Held) -> bool {
     });
     !others.any(|other| {
         let until_ns = other.to_ns.unwrap_or(to_ns).min(to_ns);
-        had_time_to_learn(evidence, other.from_ns.max(held.from_ns), until_ns)
+        had_time_to_learn(
+            evidence,
+            &[held.node, other.node],
+            other.from_ns.max(held.from_ns),
+            until_ns,
+        )
     })
 }
 

@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::history::{Disturbance, Effect, Held, Operation};
+use crate::history::{Disturbance, Effect, Held, Operation, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 
@@ -17,13 +17,22 @@ const START_NS: u64 = 200_000_000;
 /// Without faults, a node finds the others, takes their ring and hands its data off in this time.
 const LEARNED_NS: u64 = 15_000_000_000;
 
-/// True if no fault hit any node or link for [`LEARNED_NS`] in a row, between these times.
-pub(super) fn had_time_to_learn(evidence: &Observed, from_ns: u64, to_ns: u64) -> bool {
-    let ends = evidence.disturbances.iter().map(|d| d.end_ns).filter(|ns| *ns > from_ns);
+/// True if no fault hit `nodes` or their links for [`LEARNED_NS`] in a row, between these times.
+pub(super) fn had_time_to_learn(
+    evidence: &Observed,
+    nodes: &[NodeNo],
+    from_ns: u64,
+    to_ns: u64,
+) -> bool {
+    let is_one = |machine: Machine| nodes.iter().any(|node| Machine::Node(*node) == machine);
+    let faults = evidence.disturbances.iter().filter(|d| match d.fault.at {
+        Target::Machine(machine) => is_one(machine),
+        Target::Link { from, to } => is_one(from) && is_one(to),
+    });
+    let ends = faults.clone().map(|d| d.end_ns).filter(|ns| *ns > from_ns);
     ends.chain([from_ns]).any(|calm_ns| {
         let until_ns = calm_ns.saturating_add(LEARNED_NS);
-        until_ns <= to_ns
-            && evidence.disturbances.iter().all(|d| d.end_ns <= calm_ns || d.start_ns >= until_ns)
+        until_ns <= to_ns && faults.clone().all(|d| d.end_ns <= calm_ns || d.start_ns >= until_ns)
     })
 }
 
@@ -47,7 +56,13 @@ pub(super) fn have_other_rings(evidence: &Observed, read: &Operation, write: &Op
     !evidence.rings.seen.is_empty()
         && (has_unaware_replica(evidence, read, write)
             || has_unaware_replica(evidence, write, read)
-                && !had_time_to_learn(evidence, write.end_ns, read.start_ns))
+                && !had_time_to_hand_off(evidence, write, read))
+}
+
+/// True if the old replicas of the key had the time to bring `write` to the new ones before `read`.
+fn had_time_to_hand_off(evidence: &Observed, write: &Operation, read: &Operation) -> bool {
+    let replicas = evidence.holders(read.key, read.node, 0, read.start_ns).concat();
+    had_time_to_learn(evidence, &replicas, write.end_ns, read.start_ns)
 }
 
 /// True if `op` was made under an older ring than `other`, in which a node in that state has a

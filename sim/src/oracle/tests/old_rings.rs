@@ -118,6 +118,8 @@ fn a_replaced_directory_gives_a_moved_replica_up_after_15_s_without_faults() {
             run.disturbances = vec![
                 during(image_ms, 200, Effect::SilentLoss.on(node(1))),
                 during(1_000, 2_000, Effect::Isolated.on(node(1))),
+                during(3_000, 9_000, Effect::Down.on(node(2))),
+                during(3_000, 9_000, Effect::LinkCut.on_link(node(1), node(3))),
             ];
             assert_eq!(verdict(&run, "one-holder"), expected);
         }
