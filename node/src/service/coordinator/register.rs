@@ -17,8 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::{self, FuturesUnordered};
+use futures_util::{StreamExt, stream};
 
 use super::Coordinator;
 use crate::domain::clocks::MajorityTime;
@@ -76,6 +75,13 @@ impl Proposing {
 /// A poisoned lock means that a task panicked, which ends the process.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// True if a proposer has kept a command for `timeout` and not decided it. One that decides late
+/// keeps its keys: a second proposer would compete with it, and make both slow from then on.
+fn is_slow(outcome: &Outcome, took: Duration, timeout: Duration) -> bool {
+    let is_undecided = matches!(outcome, Outcome::Unavailable | Outcome::Unknown);
+    took >= timeout && (is_undecided || mutant("busy-proposer-is-passed-over"))
 }
 
 impl Coordinator {
@@ -157,53 +163,49 @@ impl Coordinator {
         register.expires() && self.register_time(key).is_none_or(is_over)
     }
 
-    /// Sends `request` to one proposer after the other. None is tried after `give_up_at`.
+    /// Sends `request` to one proposer after the other. None is tried after `give_up_at`, plus the
+    /// time that the links add to the wait for a silent one.
     async fn route(
         self: &Arc<Self>,
         head: RequestHead,
         request: &Propose,
         give_up_at: Instant,
     ) -> Outcome {
-        let (mut proposers, timeout) = self.proposers(&request.key);
-        let may_repeat = request.command.is_repeatable();
-        let (mut running, mut last, mut slow_at) = (FuturesUnordered::new(), None, None);
-        let (mut unmet, mut is_unknown, mut wants_more) = (None, false, true);
-        loop {
-            let is_in_time = last.is_none() || time::now() < give_up_at;
-            if wants_more
-                && is_in_time
-                && let Some(proposer) = proposers.pop()
+        let (proposers, timeout) = self.proposers(&request.key);
+        let mut links = timeout.saturating_sub(self.timeouts.slow_ack);
+        if mutant("remote-proposer-has-no-successor") {
+            links = Duration::ZERO;
+        }
+        let give_up_at = (give_up_at + links).min(head.deadline);
+        let mut is_unknown = false;
+        for proposer in proposers {
+            let began = time::now();
+            let outcome = self.propose_at(proposer, (head, timeout), request).await;
+            if let Some(node) = proposer
+                && is_slow(&outcome, time::now().since(began), timeout)
             {
-                running.push(self.propose_at(proposer, (head, timeout), request));
-                (last, slow_at) = (Some(proposer), proposer.map(|_| time::now() + timeout));
+                event::ProposerSlow { key: request.key.token() }.note();
+                lock(&self.proposing.slow).insert(node, time::now() + SLOW_FOR);
             }
-            let outcome = tokio::select! {
-                biased;
-                outcome = running.next() => outcome,
-                () = async { time::sleep_until(slow_at.unwrap_or(head.deadline)).await },
-                    if slow_at.is_some() =>
-                {
-                    event::ProposerSlow { key: request.key.token() }.note();
-                    let until = time::now() + SLOW_FOR;
-                    lock(&self.proposing.slow).extend(last.flatten().map(|node| (node, until)));
-                    (wants_more, slow_at) = (may_repeat && unmet.is_none(), None);
-                    continue;
-                }
-            };
             match outcome {
-                Some(done @ (Outcome::Read(_) | Outcome::Written(_))) => return done,
                 // This may be the work of the command itself at another proposer.
-                Some(outcome @ Outcome::Unmet(_)) => unmet = Some(outcome),
-                Some(Outcome::Unknown) => is_unknown = request.command.action != Action::Read,
-                Some(Outcome::Unavailable) => {}
-                None if is_unknown && !mutant("lost-command-gets-412") => return Outcome::Unknown,
-                None => return unmet.unwrap_or(Outcome::Unavailable),
+                Outcome::Unmet(_) if is_unknown && !mutant("lost-command-gets-412") => break,
+                Outcome::Read(_) | Outcome::Written(_) | Outcome::Unmet(_) => return outcome,
+                Outcome::Unknown => is_unknown = request.command.action != Action::Read,
+                Outcome::Unavailable => {}
             }
-            wants_more = running.is_empty() && unmet.is_none() && (may_repeat || !is_unknown);
+            if is_unknown && !request.command.is_repeatable() || time::now() >= give_up_at {
+                break;
+            }
+        }
+        if is_unknown && !mutant("lost-command-gets-412") {
+            Outcome::Unknown
+        } else {
+            Outcome::Unavailable
         }
     }
 
-    /// The proposers of `key`, the first one last; `None` is this node. And the time after which
+    /// The proposers of `key`, in their order; `None` is this node. And the time after which
     /// one is slow.
     fn proposers(&self, key: &Key) -> (Vec<Option<NodeIndex>>, Duration) {
         let (view, now) = (self.cluster.view(), time::now());
@@ -215,9 +217,8 @@ impl Coordinator {
         };
         let is_rival = rare::path(event::RareRivalProposer::NAME) || mutant("all-nodes-propose");
         let is_other = |node: &NodeIndex| Some(*node) != view.me() && !is_rival;
-        let mut proposers: Vec<_> =
+        let proposers: Vec<_> =
             nodes.take_while(is_other).filter(responds).map(Some).chain([None]).collect();
-        proposers.reverse();
         if proposers.len() == 1 {
             return (proposers, Duration::ZERO);
         }
@@ -295,6 +296,24 @@ impl Coordinator {
                 // The next search finds the others again.
                 return;
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proposer_is_passed_over_only_if_the_wait_for_it_was_long_and_in_vain() {
+        for (outcome, took_ms, expected) in [
+            (Outcome::Unknown, 300, true),
+            (Outcome::Unavailable, 300, true),
+            (Outcome::Unavailable, 299, false),
+            (Outcome::Read(Arc::default()), 3_000, false),
+        ] {
+            let [took, timeout] = [took_ms, 300].map(Duration::from_millis);
+            assert_eq!(is_slow(&outcome, took, timeout), expected, "{outcome:?} after {took:?}");
         }
     }
 }

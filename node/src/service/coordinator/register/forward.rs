@@ -3,7 +3,7 @@
 //! ```text
 //! ping ──── silent for 0.3 s ──▶ not sent: the next proposer gets the command
 //!   │ pong
-//! command ─ silent for 0.35 s ─▶ the outcome is unknown
+//! command ─ silent for 0.3 s ──▶ the outcome is unknown
 //! ```
 //!
 //! A command that can take effect twice must not go to a second proposer once it was sent. The ping
@@ -50,7 +50,7 @@ impl Coordinator {
         self.timeouts.slow_ack + homes.iter().map(|home| links(home.node)).max().unwrap_or_default()
     }
 
-    /// Runs `request` at `proposer`; `None` is this node. Another node is slow after `timeout`.
+    /// Runs `request` at `proposer`; `None` is this node. Another may be silent for `timeout`.
     pub(super) async fn propose_at(
         self: &Arc<Self>,
         proposer: Option<NodeIndex>,
@@ -61,21 +61,24 @@ impl Coordinator {
         let Some((node, peer)) = proposer.and_then(|node| Some((node, view.peer(node)?))) else {
             return self.propose(head, request.clone()).await;
         };
-        if !peer.is_usable() {
-            let deadline = calls::deadline(&view, [node], self.timeouts.slow_ack);
-            calls::connect(peer, deadline.min(head.deadline)).await;
-        }
-        if !request.command.is_repeatable() && !view.is_far(node) {
-            // Some ids would make the ping a request for a report.
-            let responds = tokio::select! {
-                biased;
-                pong = peer.call(RequestHead { request_id: 0, ..head }, &Ping) => pong.is_ok(),
-                () = self.silence(node, peer, timeout) => false,
-            };
-            if !responds {
-                event::ProposerPassedOver { key: request.key.token() }.note();
-                return Outcome::Unavailable;
+        let is_ready = async {
+            if !peer.is_usable() {
+                let deadline = calls::deadline(&view, [node], self.timeouts.slow_ack);
+                calls::connect(peer, deadline.min(head.deadline)).await;
             }
+            let needs_ping = !request.command.is_repeatable() && !view.is_far(node);
+            // Some ids would make the ping a request for a report.
+            !needs_ping || peer.call(RequestHead { request_id: 0, ..head }, &Ping).await.is_ok()
+        };
+        let mut silence = std::pin::pin!(self.silence(node, peer, timeout));
+        let responds = tokio::select! {
+            biased;
+            is_ready = is_ready => is_ready,
+            () = &mut silence => false,
+        };
+        if !responds {
+            event::ProposerPassedOver { key: request.key.token() }.note();
+            return Outcome::Unavailable;
         }
         let call = if peer.level() >= Some(FormatLevel::CATALOG) {
             peer.call(head, request)
@@ -90,7 +93,7 @@ impl Coordinator {
                 Err(CallError::Refused(refusal)) if refusal.is_temporary() => Outcome::Unavailable,
                 Err(_) => Outcome::Unknown,
             },
-            () = self.silence(node, peer, timeout + TICK) => {
+            () = silence => {
                 event::ProposerGivenUp { key: request.key.token() }.note();
                 Outcome::Unknown
             }
