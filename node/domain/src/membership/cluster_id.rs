@@ -9,6 +9,7 @@
 //! - An empty disk, a proxy, a new node or datacenter. It comes from the cluster that knows most of
 //!   the node's seeds. Else, after an interval, from the one that a seed leads to.
 //! - The only seed on an empty disk. It comes from the cluster that calls it and knows its name.
+//!   If it remembers members, that cluster must know its address too.
 //! - All founders were replaced, and have made a new id. The other nodes follow them.
 //! - A copy for staging. The operator sets it.
 //!
@@ -125,6 +126,8 @@ impl Machine {
     }
 
     /// Takes the id of a cluster that new processes have founded in the places of all `founders`.
+    ///
+    /// A snapshot has no addresses. If all seeds have that id, they speak for the other founders.
     pub fn follow_founders(&mut self, founders: &[String], now: Instant) {
         let id_in_place_of = |name: &String| {
             let entry = self.members.get(hash_of(name));
@@ -136,9 +139,19 @@ impl Machine {
                 self.strangers(now).filter(|one| one.is_fresh && *one.name == **name);
             namesakes.find(|one| Some(one.address) == last || self.seeds.contains(&one.address))?.id
         };
-        if let Some(id) = founders.first().and_then(id_in_place_of)
-            && founders.iter().all(|name| id_in_place_of(name) == Some(id))
-        {
+        let Some(id) = founders.iter().find_map(id_in_place_of) else { return };
+        let has_id = |seed: &SocketAddr| {
+            self.strangers(now).any(|one| one.address == *seed && one.id == Some(id))
+        };
+        let seeds_agree = !self.seeds.is_empty()
+            && !self.belonging.has_unresolved_seeds
+            && self.seeds.iter().all(has_id)
+            && !mutant("founder-without-an-address-is-awaited");
+        let has_no_address =
+            |name: &String| *name != *self.own.info.name && self.info(name).is_none();
+        let is_replaced =
+            |name: &String| id_in_place_of(name) == Some(id) || seeds_agree && has_no_address(name);
+        if founders.iter().all(is_replaced) {
             self.set_cluster_id(id);
         }
     }
@@ -159,9 +172,14 @@ impl Machine {
         let known_seeds = count_known(&self.seeds);
         let is_alone = remembered.is_empty() && !self.hears_a_member();
         let has_no_seed = self.seeds.is_empty() && !self.belonging.has_unresolved_seeds;
+        // Any cluster from the same files knows the name, and may be at a remembered address.
+        let is_expected = notice.expects_receiver
+            && (remembered.is_empty()
+                || notice.lists(self.own.info.gossip)
+                || mutant("seed-believes-any-namesake"));
         if 2 * known_seeds > self.seeds.len()
             || 2 * count_known(&remembered) > self.members.len()
-            || has_no_seed && notice.expects_receiver
+            || has_no_seed && is_expected
             || mutant("any-caller-gives-the-cluster-id")
         {
             self.adopt(id, from, now, rng, out);

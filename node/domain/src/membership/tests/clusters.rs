@@ -123,6 +123,39 @@ fn a_node_follows_only_if_all_founders_were_replaced_by_fresh_ones() {
 }
 
 #[test]
+fn a_node_without_addresses_follows_new_founders_if_all_its_seeds_do() {
+    for (seeds, own_name, expected) in
+        [(&[3, 4][..], "proxy", TEST), (&[3, 4, 20], "proxy", LIVE), (&[3, 4], "node-0002", LIVE)]
+    {
+        let mut net = two_clusters(LIVE);
+        for slot in 3..6 {
+            net.nodes[slot].machine.belonging.is_fresh = true;
+        }
+        let own = MemberInfo { name: own_name.into(), ..process(&net, 8, 8, FormatLevel::CURRENT) };
+        let restored = start(&mut net, own, seeds, LIVE);
+        net.run_ms(15_000);
+        let founders = ["node-0000", "node-0001", "node-0002"].map(str::to_owned);
+        net.call(restored, |machine, now, _| machine.follow_founders(&founders, now));
+        assert_eq!(net.nodes[restored].machine.cluster_id(), expected, "{seeds:?}, {own_name}");
+    }
+}
+
+#[test]
+fn the_only_seed_takes_no_id_from_a_cluster_that_is_merely_at_a_remembered_address() {
+    for (is_its_seed, expected) in [(false, None), (true, TEST)] {
+        let mut net = two_clusters(LIVE);
+        if is_its_seed {
+            net.nodes[4].machine.set_seeds(vec![address(9)]);
+        }
+        let own = process(&net, 9, 9, FormatLevel::CURRENT);
+        let remembered = vec![info(4, 1, 1), info(20, 2, 1)];
+        let seed = net.start_with(own, WALL_MS + net.now_ms(), Vec::new(), remembered);
+        net.run_ms(15_000);
+        assert_eq!(net.nodes[seed].machine.cluster_id(), expected);
+    }
+}
+
+#[test]
 fn an_id_is_read_as_printed_and_any_name_is_one() {
     let id = ClusterId(0x0123_4567_89ab_cdef);
     assert_eq!(id.to_string(), "01234567-89ab-cdef");
