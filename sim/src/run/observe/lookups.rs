@@ -5,7 +5,7 @@
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::{match_event, world};
+use crate::events::{match_event, node, world};
 use crate::history::{Disturbance, Effect};
 use crate::observed::Observed;
 use crate::observed::network::Incident;
@@ -13,7 +13,7 @@ use crate::plan::Scenario;
 
 /// From the end of a lookup to the next one: a pause and a tick of 1 s each, by a slow clock.
 const RETRY_NS: u64 = 2_300_000_000;
-/// A node that has run for so long with good DNS has found its peers, and saved their addresses.
+/// A node that has served for so long with good DNS has found its peers, and saved their addresses.
 const SETTLED_NS: u64 = 5_000_000_000;
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
@@ -26,7 +26,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         let losses = disturbances.iter().filter(|d| losses.contains(&d.fault));
         let replaced_ns: Vec<u64> = losses.map(|d| d.end_ns).collect();
         let events = trace.events().filter(|event| event.process.machine.number() == node.0);
-        for (start_ns, end_ns) in waits(events, &replaced_ns) {
+        for (start_ns, end_ns) in waits(events, &replaced_ns, plan.nodes[node.index()].proxy) {
             observed.network.add(Incident::AwaitsDns(node), start_ns, end_ns);
             for peer in plan.node_numbers().into_iter().filter(|peer| *peer != node) {
                 for (from, to) in [(node, peer), (peer, node)] {
@@ -40,14 +40,19 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
 }
 
 /// The waits of one node, which got another directory at the times `replaced_ns`.
-fn waits<'a>(events: impl Iterator<Item = &'a Event>, replaced_ns: &[u64]) -> Vec<(u64, u64)> {
+fn waits<'a>(
+    events: impl Iterator<Item = &'a Event>,
+    replaced_ns: &[u64],
+    is_proxy: bool,
+) -> Vec<(u64, u64)> {
     let mut waits: Vec<(u64, u64)> = Vec::new();
     let (mut needs_dns, mut started_ns) = (false, 0);
+    let mut serves = false;
     // `None` while no process runs.
     let mut undisturbed_since_ns = None;
     for event in events {
         let at_ns = event.at_ns;
-        if undisturbed_since_ns.is_some_and(|since_ns| at_ns > since_ns + SETTLED_NS) {
+        if serves && undisturbed_since_ns.is_some_and(|since_ns| at_ns > since_ns + SETTLED_NS) {
             needs_dns = false;
         }
         let mut lookup_ns = None;
@@ -56,6 +61,11 @@ fn waits<'a>(events: impl Iterator<Item = &'a Event>, replaced_ns: &[u64]) -> Ve
             world::ProcessStart => {
                 needs_dns |= replaced_ns.iter().any(|ns| (started_ns + 1..=at_ns).contains(ns));
                 (started_ns, undisturbed_since_ns) = (at_ns, Some(at_ns));
+                serves = is_proxy;
+            },
+            // This is the last step of a storage node's start.
+            node::EpochsReserved if !serves => {
+                (serves, undisturbed_since_ns) = (true, undisturbed_since_ns.max(Some(at_ns)));
             },
             world::ProcessResume => undisturbed_since_ns = Some(at_ns),
             world::ProcessPause | world::ProcessExit | world::ProcessKill | world::PowerLoss => {
@@ -85,6 +95,7 @@ mod tests {
     const MS: u64 = 1_000_000;
     const MOVE: &str = world::AddressChanged::NAME;
     const START: &str = world::ProcessStart::NAME;
+    const SERVE: &str = node::EpochsReserved::NAME;
     const KILL: &str = world::ProcessKill::NAME;
     const FAIL: &str = world::LookupFailed::NAME;
     const SLOW: &str = world::LookupDelayed::NAME;
@@ -94,7 +105,10 @@ mod tests {
         let process = ProcessId::HARNESS;
         let event = |&(ms, kind)| Event { at_ns: ms * MS, process, kind, a: 7_000, b: 0 };
         let events: Vec<Event> = story.iter().map(event).collect();
-        waits(events.iter(), replaced_ns).iter().map(|(from, to)| (from / MS, to / MS)).collect()
+        waits(events.iter(), replaced_ns, false)
+            .iter()
+            .map(|(from, to)| (from / MS, to / MS))
+            .collect()
     }
 
     #[test]
@@ -107,10 +121,18 @@ mod tests {
 
     #[test]
     fn a_node_that_has_settled_needs_no_dns() {
-        assert_eq!(waits_ms(&[(0, MOVE), (0, START), (5_000, FAIL)], &[]), [(5_000, 7_300)]);
-        assert_eq!(waits_ms(&[(0, MOVE), (0, START), (5_001, FAIL)], &[]), []);
-        let killed_at =
-            |ms| waits_ms(&[(0, MOVE), (0, START), (ms, KILL), (9_000, START), (9_000, FAIL)], &[]);
+        assert_eq!(
+            waits_ms(&[(0, MOVE), (0, START), (0, SERVE), (5_000, FAIL)], &[]),
+            [(5_000, 7_300)]
+        );
+        assert_eq!(waits_ms(&[(0, MOVE), (0, START), (0, SERVE), (5_001, FAIL)], &[]), []);
+        assert_eq!(waits_ms(&[(0, MOVE), (0, START), (5_001, FAIL)], &[]), [(5_001, 7_301)]);
+        let killed_at = |ms| {
+            waits_ms(
+                &[(0, MOVE), (0, START), (0, SERVE), (ms, KILL), (9_000, START), (9_000, FAIL)],
+                &[],
+            )
+        };
         assert_eq!(killed_at(5_000), [(9_000, 11_300)]);
         assert_eq!(killed_at(5_001), []);
     }
