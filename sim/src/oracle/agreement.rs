@@ -15,9 +15,9 @@
 //!
 //! Exemption `ring-unheard`: A node on a replaced directory acts on an old ring, and must let go
 //! later. Each node with a newer ring was cut off or paused in the 3 s before, or down in the 200
-//! ms before, or is no seed and was not heard yet. A request under the old ring can count that
-//! node, so its quorum need not overlap one under a newer ring. Both end after 15 s without a fault
-//! of the old or the new replicas.
+//! ms before, or is no seed and was not heard yet. Or it had lost that ring too, and regained it in
+//! those 3 s. A request under the old ring can count that node, so its quorum need not overlap one
+//! under a newer ring. Both end after 15 s without a fault of the old or the new replicas.
 //!
 //! Exemption `replica-retired`: N changes, and no node holds that replica again.
 

@@ -94,12 +94,23 @@ fn are_newer_rings_hidden(
             let is_down = matches!(d.fault.what, Effect::Down | Effect::PowerLoss);
             d.overlaps(from_ns.saturating_sub(if is_down { start_ns } else { GOSSIP_NS }), at_ns)
         });
-        has_fault || !can_ask(evidence, node, other, from_ns)
+        has_fault
+            || !can_ask(evidence, node, other, from_ns)
+            || has_just_relearned(evidence, other, own, from_ns)
     };
     let mut earlier = evidence.rings.taken.iter().filter(|taken| taken.at_ns <= at_ns);
     let others = NodeNo::first(evidence.datacenters.len());
     earlier.any(|taken| taken.number > own)
         && others.filter(|other| evidence.ring_of(*other, at_ns) > own).all(is_hidden)
+}
+
+/// True if `other` had lost the rings after `old` with its directory, and has taken one again within
+/// [`GOSSIP_NS`] before `at_ns`. A node that asked it earlier got none.
+fn has_just_relearned(evidence: &Observed, other: NodeNo, old: u64, at_ns: u64) -> bool {
+    let Some(replaced_ns) = replaced_ns(evidence, other, at_ns) else { return false };
+    let asked_ns = replaced_ns.max(at_ns.saturating_sub(GOSSIP_NS));
+    let mut earlier = evidence.rings.taken.iter().filter(|taken| taken.at_ns < replaced_ns);
+    earlier.any(|taken| taken.number > old) && evidence.ring_of(other, asked_ns) <= old
 }
 
 /// True if `d` keeps `node` from hearing `other`.

@@ -99,6 +99,20 @@ fn quorums_of_two_rings_may_miss_each_other_only_while_the_newer_one_is_hidden()
 }
 
 #[test]
+fn a_seed_that_has_lost_the_ring_too_tells_it_within_3_s_after_it_has_it_again() {
+    for (wiped, again_ms, expected) in
+        [(2, 2_001, "ring-unheard"), (2, 2_000, "violation"), (3, 2_001, "violation")]
+    {
+        let mut run = changed("", &[2]);
+        run.rings.taken.push(RingTaken { at_ns: again_ms * MS, ..run.rings.taken[0] });
+        run.rings.held = vec![held(4, 101, None), held(1, 5_000, Some(5_400))];
+        run.disturbances =
+            [1, wiped].map(|at| during(0, 200, Effect::RolledBack.on(node(at)))).into();
+        assert_eq!(verdict(&run, "one-holder"), expected, "n{wiped}, {again_ms}");
+    }
+}
+
+#[test]
 fn a_node_asks_the_replicas_of_the_ring_in_its_directory() {
     for (image_ms, expected) in [(50, "ok"), (51, "violation")] {
         let mut run = changed("a: get n3 @9000-9005 => none", &[2, 3]);
