@@ -32,8 +32,8 @@ pub(super) struct Entry {
     pub(super) is_far: bool,
     /// Number of its ring, if this member heard it directly.
     pub(super) ring: Option<u64>,
-    /// True if another member has listed a newer incarnation of it than that of its record.
-    pub(super) is_listed: bool,
+    /// When another member last listed a newer incarnation of it than that of its record.
+    pub(super) listed_at: Option<Instant>,
     pub(super) health: Health,
     pub(super) health_since: Instant,
     /// When its heartbeats arrived.
@@ -59,7 +59,7 @@ impl Entry {
             record,
             is_far: false,
             ring: None,
-            is_listed: false,
+            listed_at: None,
             health,
             health_since: now,
             arrivals: Arrivals::new(now),

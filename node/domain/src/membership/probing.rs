@@ -264,7 +264,7 @@ impl Machine {
         now: Instant,
         out: &mut Effects,
     ) {
-        self.drop_placeholder(target);
+        self.postpone_placeholder(target, now);
         self.receive_version(target, version, Source::Itself, now, out);
         if event::ARE_READ
             && origin == self.own_hash

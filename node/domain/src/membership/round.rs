@@ -361,7 +361,7 @@ impl Machine {
         };
         let known = entry.record.version;
         if version.incarnation > known.incarnation {
-            entry.is_listed = true;
+            entry.listed_at = Some(now);
             if self.is_possible(version, now) {
                 return Compared::RecordMissing;
             }

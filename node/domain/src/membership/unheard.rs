@@ -73,24 +73,32 @@ impl Machine {
         let is_remembered =
             entry.record.version.incarnation == 0 && !entry.record.info.is_placeholder();
         if !is_remembered
-            || entry.is_listed
+            || entry.listed_at.is_some() && mutant("listed-record-is-awaited-for-ever")
             || now < self.learning_until
             || mutant("remembered-member-stays-suspect")
         {
             return None;
         }
         let had_time = |(_, other): &(u64, &Entry)| {
+            // A member that has the record lists it again and again.
+            let since = other.health_since.max(entry.listed_at.unwrap_or_default());
             other.health == Health::Up
-                && other.arrivals.last.since(other.health_since)
+                && other.arrivals.last.since(since)
                     >= self.options.interval * RECORD_INTERVALS * other.arrivals.factor
         };
         let strangers = self.members.range(..).filter(had_time);
         strangers.max_by_key(|(_, other)| other.is_near(entry)).map(|(hash, _)| hash)
     }
 
-    /// Stops watching a placeholder: its node has left the ring, or answers a helper.
-    pub(super) fn drop_placeholder(&mut self, hash: u64) {
-        self.unheard.remove(&hash);
+    /// Waits anew for the record of a node that has answered. It may die before that comes.
+    pub(super) fn postpone_placeholder(&mut self, hash: u64, now: Instant) {
+        if let Some((_, since)) = self.unheard.get_mut(&hash) {
+            *since = now;
+        }
+        self.drop_placeholder(hash);
+    }
+
+    fn drop_placeholder(&mut self, hash: u64) {
         if self.members.get(hash).is_some_and(|entry| entry.record.info.is_placeholder()) {
             self.remove_member(hash);
         }

@@ -117,6 +117,22 @@ fn a_member_that_only_one_remembers_is_found_wherever_it_was() {
 }
 
 #[test]
+fn a_remembered_member_is_down_once_no_summary_lists_it_any_more() {
+    let (mut net, mut gone) = (two_datacenters(2, 2, 3), info(4, 4, 9));
+    gone.datacenter = "here".into();
+    net.nodes[0].machine.remember(gone.clone());
+    for _ in 0..20 {
+        let now = net.now();
+        let entry = net.nodes[0].machine.members.get_mut(crate::membership::hash_of(&gone.name));
+        entry.unwrap().listed_at = Some(now);
+        net.run_ms(1_000);
+    }
+    assert_eq!(net.nodes[0].machine.health(&gone.name), Health::Suspect);
+    net.run_ms(10_000);
+    assert_eq!(net.nodes[0].machine.health(&gone.name), Health::Down);
+}
+
+#[test]
 fn last_heartbeat_that_returns_from_another_datacenter_revives_no_member() {
     for seed in 0..10 {
         let mut net = two_datacenters(3, 3, seed);

@@ -187,6 +187,13 @@ fn a_storage_node_that_only_the_ring_knows_is_found_down() {
         let support = node.machine.support(FormatLevel::RENEWALS, &[&owner.name]);
         assert_ne!(support, Support::All);
     }
+    net.call(0, |machine, now, out| {
+        let target = crate::membership::hash_of(&owner.name);
+        machine.receive_pong(machine.own_hash, target, Default::default(), now, out);
+    });
+    assert_eq!(net.health(0, 2), Health::Unknown);
+    net.run_ms(9_000);
+    assert_eq!(net.health(0, 2), Health::Down, "one pong came, and no record");
     net.start(late);
     net.run_ms(5_000);
     assert_eq!([net.health(0, 2), net.health(1, 2)], [Health::Up; 2]);
