@@ -332,6 +332,12 @@ const RINGS: &[Bug] = &[
         "a seed without an id joins the cluster at a peer's old address",
     ),
     ("founder-without-an-address-is-awaited", "a restored node never follows new founders"),
+    ("paused-hints-keep-their-page", "a new hint waits twice for each one that fails"),
+    ("hand-over-outruns-its-generation", "a replica has moved before older images are outdated"),
+    (
+        "retired-replica-outlasts-the-change",
+        "an emptied node keeps a replica of the old N for 10 s",
+    ),
     ("status-ignores-backlogs", "the status is well although writes do not reach a node"),
     ("may-stop-ignores-backlogs", "`may-stop` counts a replica that writes do not reach"),
     ("may-stop-ignores-down-nodes", "`may-stop` counts the replicas of nodes that are down"),

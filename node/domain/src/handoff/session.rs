@@ -20,7 +20,7 @@ pub(super) struct Session {
     pub(super) pacer: Pacer,
     /// It is this owner's turn.
     pub(super) active: bool,
-    /// Keys that were read and not sent yet. They come before `after`.
+    /// Keys that were read and not sent yet. They come behind `after`.
     page: VecDeque<Key>,
     after: Option<Key>,
     /// Keys of the hints that were sent and not answered.
@@ -106,6 +106,10 @@ impl Session {
     /// that a hint which never arrives holds up no other.
     pub(super) fn pause(&mut self) {
         self.active = false;
+        // Hints that are stored meanwhile would wait for a second pass.
+        if !starling_runtime::mutant("paused-hints-keep-their-page") {
+            self.page.clear();
+        }
     }
 }
 
@@ -120,6 +124,7 @@ pub(super) fn next_hint(
     let mut has_read = false;
     loop {
         while let Some(key) = session.page.pop_front() {
+            session.after = Some(key.clone());
             // Read again: a hint that was removed since the page was read must not come back.
             if !session.in_flight.contains(&key)
                 && let Some(hint) = holder.hint(owner, &key)
@@ -132,8 +137,9 @@ pub(super) fn next_hint(
             return Next::Unknown;
         }
         let page = holder.page(owner, session.after.as_ref());
-        let Some(last) = page.last() else { return Next::End };
-        session.after = Some(last.clone());
+        if page.is_empty() {
+            return Next::End;
+        }
         session.page.extend(page);
         has_read = true;
     }
