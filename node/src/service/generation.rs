@@ -10,7 +10,8 @@
 //! - when another home replica asks whether a key may be [collected](crate::domain::tombstones):
 //!   after that, a copy that still has the key must not be trusted;
 //! - when a hand-over of a replica begins and ends: a copy from before would serve it again. This
-//!   raise does not wait for the shortest time between two, and is announced at once;
+//!   raise does not wait for the shortest time between two, and is announced before the hand-over
+//!   goes on;
 //! - once a period, if anything was written: a copy from before lacks acked writes, and is
 //!   recognized as long as one other member knows the later generation.
 //!
@@ -20,18 +21,17 @@
 pub use super::deprecated::in_generation::*;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 
 use super::gossip::Gossip;
 use super::recovery::{Recovery, Stage};
 use super::ring::RingKeeper;
 use super::worker::{Status, Tasks, Worker};
 use crate::domain::event;
-use crate::runtime::{mutant, time};
+use crate::runtime::{mutant, task, time};
 use crate::storage::Engine;
 
 /// What a raise for a collection adds. Each start adds 1, so an older copy that is restarted many
@@ -54,9 +54,8 @@ pub struct Generation {
     raise_every: RaiseEvery,
     /// Wakes the task that raises the generation.
     requested: Notify,
-    /// Set for a raise that must not wait. `hurry` ends the pause after the last one.
-    is_urgent: AtomicBool,
-    hurry: Notify,
+    /// Held during a raise, so that gossip gets the generations in their order.
+    raising: Mutex<()>,
     tasks: Tasks,
 }
 
@@ -80,8 +79,7 @@ impl Generation {
             gossip,
             raise_every,
             requested: Notify::new(),
-            is_urgent: AtomicBool::new(false),
-            hurry: Notify::new(),
+            raising: Mutex::new(()),
             tasks: Tasks::default(),
         });
         generation.tasks.spawn(generation.clone().run());
@@ -105,13 +103,19 @@ impl Generation {
         self.requested.notify_one();
     }
 
-    /// Asks for a raise that other members hear of at once.
-    pub(crate) fn raise_at_once(&self) {
-        if !mutant("hand-over-waits-for-gossip") {
-            self.is_urgent.store(true, Ordering::Release);
-            self.hurry.notify_waiters();
+    /// Raises the generation now, and tells other members.
+    pub(crate) async fn raise_at_once(self: Arc<Self>) {
+        if mutant("hand-over-waits-for-gossip") {
+            return self.request_raise();
         }
-        self.request_raise();
+        // In a task, since the caller may be dropped at its deadline.
+        let raised = task::spawn(async move {
+            self.raise(self.now() + LEAP).await;
+            self.gossip.announce().await;
+        });
+        if !mutant("hand-over-outruns-its-generation") {
+            raised.await.ok();
+        }
     }
 
     /// Raises the generation on request, and once a period if anything was written. Never returns.
@@ -120,23 +124,17 @@ impl Generation {
         loop {
             let requested =
                 time::timeout(self.raise_every.max, self.requested.notified()).await.is_ok();
-            let is_urgent = requested && self.is_urgent.swap(false, Ordering::AcqRel);
             let written = self.engine.stats().records;
             if requested || written != records {
                 records = written;
                 self.raise(if requested { self.now() + LEAP } else { 0 }).await;
             }
-            if is_urgent {
-                self.gossip.announce().await;
-            }
-            let hurry = self.hurry.notified();
-            if !self.is_urgent.load(Ordering::Acquire) {
-                time::timeout(self.raise_every.min, hurry).await.ok();
-            }
+            time::sleep(self.raise_every.min).await;
         }
     }
 
     async fn raise(&self, past: u64) {
+        let _raising = self.raising.lock().await;
         match self.engine.raise_generation(past).await {
             Ok(generation) => {
                 event::GenerationRaised { generation }.note();

@@ -124,11 +124,11 @@ impl RingKeeper {
     }
 
     /// Has disk images from before now recognized as older copies.
-    fn outdate_images(&self) {
+    async fn outdate_images(&self) {
         if let Some(generation) = self.generation.get()
             && !mutant("hand-over-keeps-the-generation")
         {
-            generation.raise_at_once();
+            generation.clone().raise_at_once().await;
         }
     }
 
@@ -433,7 +433,7 @@ impl RingKeeper {
             return Err(cannot_write(error));
         }
         if verdicts.contains(&Verdict::Given) {
-            self.outdate_images();
+            self.outdate_images().await;
         }
         for (want, verdict) in wants.iter().zip(&verdicts) {
             if *verdict == Verdict::Given {
@@ -461,7 +461,7 @@ impl RingKeeper {
             partitions.iter().any(|p| matches!(own.holding(*p).role, Role::HandingOver(_)));
         self.change(partitions, |_, holding| holding.release(token)).await?;
         if is_news && !mutant("older-image-resumes-a-hand-over") {
-            self.outdate_images();
+            self.outdate_images().await;
         }
         Ok(())
     }
