@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::transfer::{LOOK_EVERY, Mover};
 use crate::domain::ring::handover::{Holding, Role};
+use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
 
 /// Time for which a replica that no ring wants any more is still there: requests that began before
@@ -25,7 +26,10 @@ impl Mover {
             let unwanted: Vec<u32> = keeper.replica.partitions().having(is_unwanted).collect();
             let now = time::now();
             unwanted_since = unwanted_since.or(Some(now)).filter(|_| !unwanted.is_empty());
-            if unwanted_since.is_some_and(|since| now.since(since) >= UNWANTED_FOR)
+            // The ring closes after that time. A replaced directory learns of the change only then.
+            let is_over =
+                ring.record().is_closed() && !mutant("retired-replica-outlasts-the-change");
+            if unwanted_since.is_some_and(|since| is_over || now.since(since) >= UNWANTED_FOR)
                 && let Err(error) = keeper.change(&unwanted, |_, holding| holding.void()).await
             {
                 tracing::warn!(%error, "cannot write the ring file: trying again");
