@@ -71,11 +71,11 @@ struct Backups {
 }
 
 impl Backups {
-    /// True if N had fallen below `replicas` when the directory was saved, and its node was no
-    /// longer a replica of the key at place `at`.
-    fn is_given_up(&self, comeback: &Comeback, at: usize, replicas: usize) -> bool {
+    /// True if its node was no longer a replica of the key at place `at` when the directory was
+    /// saved. N has fallen in its datacenter then: no run in which a replica moves is checked.
+    fn is_given_up(&self, comeback: &Comeback, at: usize) -> bool {
         let homes = last_round(comeback).and_then(|round| self.homes.get(&round)?.get(at));
-        homes.is_some_and(|homes| homes.len() < replicas && !homes.contains(&comeback.node))
+        homes.is_some_and(|homes| !homes.contains(&comeback.node))
     }
 }
 
@@ -123,9 +123,7 @@ impl Faults {
                 trace::add(events::SkippedRestoredKey { place: at }.pack());
             } else {
                 let mut replicas: Vec<Comeback> = replicas.copied().collect();
-                for one in
-                    replicas.iter_mut().filter(|one| backups.is_given_up(one, at, homes.len()))
-                {
+                for one in replicas.iter_mut().filter(|one| backups.is_given_up(one, at)) {
                     trace::add(events::SkippedGivenUpCopy { node: one.node }.pack());
                     one.directory = Directory::Empty;
                 }
@@ -173,7 +171,7 @@ impl Faults {
                 }
             }
             // W=all waits only for the replicas of one datacenter.
-            for (at, life) in lives.iter().enumerate().filter(|_| self.plan.datacenters() > 1) {
+            for (at, life) in lives.iter().enumerate().filter(|_| self.has_remote_replicas()) {
                 if !backups.unsure.contains(&at)
                     && self.until_done(|| self.is_spread(&life.key)).await.is_err()
                 {
@@ -198,6 +196,12 @@ impl Faults {
             }
         }
         Ok(backups)
+    }
+
+    /// True if several datacenters have storage nodes, or spare ones that may join.
+    fn has_remote_replicas(&self) -> bool {
+        let nodes = self.plan.nodes.iter().filter(|node| !node.proxy);
+        nodes.map(|node| node.datacenter).collect::<BTreeSet<_>>().len() > 1
     }
 
     /// Fails unless all replicas of `key` are equal.
@@ -277,7 +281,7 @@ impl Faults {
         .await?;
         let mut shown = Vec::new();
         for (at, life) in lives.iter().enumerate() {
-            if self.plan.datacenters() > 1 {
+            if self.has_remote_replicas() {
                 // The read asks one datacenter. If the others' data does not come, it shows that.
                 self.until_done(|| self.is_spread(&life.key)).await.ok();
             }
@@ -393,11 +397,11 @@ mod tests {
             (2, Own, true),
             (1, Own, false),
             (2, Snapshot(0), false),
-            (2, Image(1), false),
+            (2, Image(1), true),
             (2, Image(2), false),
         ] {
             let comeback = Comeback { node: NodeNo(node), directory, damage: None, after_ms: 0 };
-            assert_eq!(backups.is_given_up(&comeback, 0, 2), expected, "{comeback:?}");
+            assert_eq!(backups.is_given_up(&comeback, 0), expected, "{comeback:?}");
         }
     }
 
