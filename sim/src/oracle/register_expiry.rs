@@ -98,9 +98,11 @@ impl<'a> Lifetimes<'a> {
             let is_exempt = first.is_some_and(|first| !self.has_ended(write, ttl_ns, first));
             found.count(EXPIRY, is_exempt.then_some("clock-skew"));
             let is_late = |later: &&Request| {
-                // After a majority has lost its data, another value may get the same ETag.
-                let is_own =
-                    later.end_ns < lost_ns || later.got == Got::Value(written(write, requests));
+                // After a majority has lost its data, another value may get the same ETag. A 304
+                // does not tell the two apart.
+                let is_own = later.end_ns < lost_ns
+                    || later.got == Got::Value(written(write, requests))
+                        && !is_reused(write, later, requests);
                 let is_blocked = || later.end_ns < lost_ns && is_blocked_by(etag, later, requests);
                 (meets(later) == Some(etag) && is_own || is_blocked())
                     && self.has_ended(write, ttl_ns, later)
@@ -122,6 +124,12 @@ const fn meets(request: &Request) -> Option<u64> {
         (Asked::Put(If::Is(etag), _) | Asked::Delete(If::Is(etag)), Got::Written(_)) => Some(etag),
         (_, _) => None,
     }
+}
+
+/// True if another write has got the ETag of `write`, and began before `later` ended.
+fn is_reused(write: &Request, later: &Request, requests: &[&Request]) -> bool {
+    let mut earlier = requests.iter().filter(|other| other.start_ns <= later.end_ns);
+    earlier.any(|other| other.got == write.got && other.start_ns != write.start_ns)
 }
 
 /// True if `request` failed to create the key, and only the value of `etag` can be the reason.
@@ -181,6 +189,20 @@ mod tests {
                     |ms| evidence(writer, three(&[by_ms], false), request(reader, ms, finding));
                 assert!(passes(&at(22_400)) && !passes(&at(22_705)), "{finding:?} {by_ms}");
             }
+        }
+    }
+
+    #[test]
+    fn after_a_loss_an_etag_names_its_value_only_until_it_is_reused() {
+        for (etag, lost_ms, expected) in
+            [(10, 21_000, true), (9, 21_000, false), (10, 40_000, false)]
+        {
+            let read = request(2, 30_000, (Asked::Read, Got::Value(Some(LEASE))));
+            let other = request(2, 29_000, (Asked::Put(If::Absent, 2), Got::Written(Some(etag))));
+            let (run, mut found) = (evidence(2, three(&[], false), read), Ledger::default());
+            let requests = [&run.registers.requests[0], &other, &read];
+            Lifetimes::new(&run).check(&requests, lost_ms * MS, &mut found);
+            assert_eq!(found.violations.is_empty(), expected, "{etag}, lost at {lost_ms}");
         }
     }
 
