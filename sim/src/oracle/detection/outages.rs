@@ -50,12 +50,21 @@ impl Watch<'_> {
             self.running(end).filter(|process| core.nodes.contains(&process.node)).collect();
         let healthy_ns = self.healthy_ns(core);
         let due_ns = healthy_ns.saturating_add(self.membership.down_within_ns);
-        for &node in &core.outside {
-            // A pause holds one process, not the next.
-            let has_run = self.during(end).any(|d| d.fault == Effect::Paused.on(node))
+        // A pause holds one process, not the next.
+        let is_back = |node: NodeNo| {
+            self.during(end).any(|d| d.fault == Effect::Paused.on(node))
                 && self
                     .processes_of(node)
-                    .any(|own| own.start_ns > core.from_ns && own.start_ns < core.until_ns);
+                    .any(|own| own.start_ns > core.from_ns && own.start_ns < core.until_ns)
+        };
+        for &node in &core.outside {
+            // A node that is back passes on the heartbeats of those that it hears.
+            let is_relayed = core.outside.iter().any(|&other| {
+                let link = Effect::LinkCut.on_link(node, other);
+                is_back(other)
+                    && !self.during(end).any(|d| d.fault.silences(node.into()) || d.fault == link)
+            });
+            let has_run = is_back(node) || is_relayed;
             // A storage node must be missed even by those that have never heard it.
             let plan = evidence.network.layout.as_ref().map(|all| &all.nodes[node.index()]);
             let is_in_ring = evidence.rings.seen.is_empty()

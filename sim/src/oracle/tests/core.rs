@@ -216,6 +216,18 @@ fn earlier_faults_choose_the_bound_and_exempt_nothing() {
 }
 
 #[test]
+fn a_node_outside_the_core_is_no_case_if_a_restarted_one_hears_it() {
+    for (cut_from, expected) in [(&[1][..], "no case"), (&[1, 3], "violation")] {
+        let cut = |to: &u32| during(5_000, 9_000, Effect::LinkCut.on_link(node(2), node(*to)));
+        let mut run = phase("", &cut_from.iter().map(cut).collect::<Vec<_>>());
+        run.membership.as_mut().unwrap().processes[2].start_ns = 5_001 * MS;
+        let core = run.core.as_mut().unwrap();
+        (core.nodes, core.outside) = (vec![NodeNo(1)], vec![NodeNo(2), NodeNo(3)]);
+        assert_eq!(verdict(&run, "failure-detection"), expected);
+    }
+}
+
+#[test]
 fn the_core_takes_none_of_its_own_for_down() {
     for (beliefs, expected) in [
         ("1>2:down@4000 1>2:up@6510 2>1:suspect@7000", "ok"),

@@ -104,7 +104,8 @@ fn a_seed_that_has_lost_the_ring_too_tells_it_within_3_s_after_it_has_it_again()
         [(2, 2_001, "ring-unheard"), (2, 2_000, "violation"), (3, 2_001, "violation")]
     {
         let mut run = changed("", &[2]);
-        run.rings.taken.push(RingTaken { at_ns: again_ms * MS, ..run.rings.taken[0] });
+        let again = RingTaken { at_ns: again_ms * MS, ..run.rings.taken[0] };
+        run.rings.taken.push(again);
         run.rings.held = vec![held(4, 101, None), held(1, 5_000, Some(5_400))];
         run.disturbances =
             [1, wiped].map(|at| during(0, 200, Effect::RolledBack.on(node(at)))).into();
