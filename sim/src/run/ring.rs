@@ -423,6 +423,9 @@ async fn insist(
             Ok(ring) => return ring,
             Err(why) => {
                 refused_up += u32::from(IS_UP.iter().any(|words| why.contains(words)));
+                if needs_another_node(&change, &why) {
+                    possible_ns = starling_world::now();
+                }
                 *lock(heard) = format!("{address} said: {}", progress::refusal(&why));
             }
         }
@@ -440,6 +443,11 @@ async fn insist(
         time::sleep(PAUSE).await;
     }
     unreachable!("a plan has nodes")
+}
+
+/// True if `refusal` rightly asks for another new node: an open ring may need one for each lost one.
+fn needs_another_node(change: &RingChange, refusal: &str) -> bool {
+    change.join.len() < change.lost.len() && refusal.contains("no node is free to take over")
 }
 
 /// True if the `lost` nodes are down, and no fault was on another node or a link since `from_ns`.
@@ -660,6 +668,19 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_new_node_for_each_lost_one_must_be_enough() {
+        let refusal = "data of earlier changes still moves, and no node is free to take over";
+        let change = |joins| RingChange {
+            join: NodeNo::first(joins).collect(),
+            lost: vec![NodeNo(4), NodeNo(5)],
+            ..RingChange::default()
+        };
+        assert!(needs_another_node(&change(1), refusal));
+        assert!(!needs_another_node(&change(2), refusal));
+        assert!(!needs_another_node(&change(1), "n3 is unavailable"));
+    }
 
     #[test]
     fn a_change_may_be_lost_only_with_most_voters_of_an_earlier_ring() {
