@@ -104,7 +104,7 @@ fn are_newer_rings_hidden(
         && others.filter(|other| evidence.ring_of(*other, at_ns) > own).all(is_hidden)
 }
 
-/// True if `other` had lost the rings after `old` with its directory, and has taken one again within
+/// True if `other` had lost the rings after `old` with its directory, and has regained one within
 /// [`GOSSIP_NS`] before `at_ns`. A node that asked it earlier got none.
 fn has_just_relearned(evidence: &Observed, other: NodeNo, old: u64, at_ns: u64) -> bool {
     let Some(replaced_ns) = replaced_ns(evidence, other, at_ns) else { return false };

@@ -445,7 +445,7 @@ async fn insist(
     unreachable!("a plan has nodes")
 }
 
-/// True if `refusal` rightly asks for another new node: an open ring may need one for each lost one.
+/// True if `refusal` rightly asks for another node: an open ring may need one for each lost one.
 fn needs_another_node(change: &RingChange, refusal: &str) -> bool {
     change.join.len() < change.lost.len() && refusal.contains("no node is free to take over")
 }
