@@ -7,6 +7,7 @@ use super::{Hint, Holder, Options, State};
 use crate::hint_pace::Pacer;
 use crate::key::Key;
 use crate::ring::DatacenterId;
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
 /// Old hints are searched for this many times in [`Options::max_age`].
@@ -107,7 +108,7 @@ impl Session {
     pub(super) fn pause(&mut self) {
         self.active = false;
         // Hints that are stored meanwhile would wait for a second pass.
-        if !starling_runtime::mutant("paused-hints-keep-their-page") {
+        if !mutant("paused-hints-keep-their-page") {
             self.page.clear();
         }
     }
