@@ -151,4 +151,8 @@ pub struct Build {
     pub inline: Option<String>,
     /// Without a builder, the image with this name is used.
     pub name: Option<String>,
+    /// More variables for the builder, which has its secrets from them.
+    pub environment: BTreeMap<String, String>,
+    /// Builds that come first. Their images are further contexts, with these names.
+    pub bases: Vec<(String, Build)>,
 }

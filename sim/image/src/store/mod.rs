@@ -14,6 +14,7 @@ mod archive;
 mod digest;
 mod engine;
 mod layer;
+mod login;
 mod manifest;
 mod registry;
 mod streams;
@@ -44,6 +45,8 @@ pub struct Store {
 pub enum Version<'a> {
     /// What a local engine or the cache has under a name. Only a missing one is pulled.
     Current,
+    /// What a local engine or the cache has under a name. No registry is asked.
+    Local,
     /// What the registry has under that name now.
     Pulled,
     /// The one with this digest.
@@ -129,15 +132,27 @@ impl Store {
             return registry::pull(self, &reference.clone_with_digest(digest.into()), progress);
         }
         let key = digest::of(reference.whole().as_bytes());
-        if version == Version::Current {
-            if let Some(found) = Engine::find(self, name, progress) {
-                return found;
+        if version != Version::Pulled {
+            if let Some(copy) = Engine::find(name) {
+                let exported = copy.export(self, progress);
+                return exported.or_else(|why| match version {
+                    Version::Local => Err(why),
+                    // An engine can run an image of which it lacks layers, and then saves it without.
+                    _ => {
+                        let same = copy.pulled.map(|digest| reference.clone_with_digest(digest));
+                        registry::pull(self, same.as_ref().unwrap_or(&reference), progress)
+                            .map_err(about(format!("{why}\nA pull fails too")))
+                    }
+                });
             }
             if let Some(image) =
                 self.read::<String>("names", &key).and_then(|digest| self.get(&digest))
             {
                 return Ok(image);
             }
+        }
+        if version == Version::Local {
+            return refuse("neither an engine nor the cache has it, and it may not be pulled");
         }
         let image = registry::pull(self, &reference, progress)?;
         self.write("names", &key, &image.digest).map(|()| image)

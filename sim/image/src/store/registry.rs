@@ -1,27 +1,27 @@
-//! Pulls from a registry. `oci-client` speaks the protocol, with its tokens and redirects. This
-//! adds the user's logins, retries, and downloads that go on where they broke off.
+//! Pulls from a registry. `oci-client` speaks the protocol, with its redirects. This adds
+//! retries, and downloads that go on where they broke off.
 
+use std::cell::RefCell;
 use std::error::Error as _;
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write as _};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use docker_credential::{CredentialRetrievalError as NoLogin, DockerCredential};
 use futures_util::StreamExt as _;
 use oci_client::client::{BlobResponse, ClientConfig, ClientProtocol};
 use oci_client::errors::{OciDistributionError as Failure, OciErrorCode};
 use oci_client::secrets::RegistryAuth;
-use oci_client::{Client, Reference, RegistryOperation, manifest as media};
+use oci_client::{Client, Reference, manifest as media};
 use oci_spec::image::Descriptor;
 use tokio::runtime::{self, Runtime};
 
 use super::digest::{self, Hashing};
 use super::manifest::{self, Blobs};
-use super::{Progress, Store, about, refuse};
+use super::{Progress, Store, about, login, refuse};
 use crate::Image;
 
-const ACCEPTED: [&str; 4] = [
+pub(super) const ACCEPTED: [&str; 4] = [
     media::OCI_IMAGE_INDEX_MEDIA_TYPE,
     media::OCI_IMAGE_MEDIA_TYPE,
     media::IMAGE_MANIFEST_LIST_MEDIA_TYPE,
@@ -42,7 +42,9 @@ const INSECURE: &str = "STARLING_INSECURE_REGISTRIES";
 struct Registry<'a> {
     store: &'a Store,
     image: &'a Reference,
-    client: Client,
+    protocol: ClientProtocol,
+    /// It keeps the first token that it gets, so each new one needs a new client.
+    client: RefCell<Client>,
     /// The error says why there is none.
     login: Result<RegistryAuth, String>,
     progress: Progress<'a>,
@@ -56,15 +58,16 @@ pub(super) fn pull(store: &Store, image: &Reference, progress: Progress<'_>) -> 
     let mut registry = Registry {
         store,
         image,
-        client: client(ClientProtocol::Https)?,
-        login: login(image),
+        protocol: ClientProtocol::Https,
+        client: client(ClientProtocol::Https).or_else(|failure| refuse(cause(&failure)))?.into(),
+        login: login::find(image.registry()),
         progress,
         runtime,
     };
     if may_be_plain(image.registry())
         && matches!(registry.runtime.block_on(registry.log_in()), Err(failure) if status(&failure).is_none())
     {
-        registry.client = client(ClientProtocol::Http)?;
+        registry.protocol = ClientProtocol::Http;
     }
     registry.retry(async || registry.log_in().await)?;
     let bytes = registry.manifest_of(image)?;
@@ -78,12 +81,20 @@ impl Registry<'_> {
     }
 
     async fn log_in(&self) -> Result<(), Failure> {
-        timely(self.client.auth(self.image, self.auth(), RegistryOperation::Pull)).await.map(drop)
+        let auth = timely(login::authorize(self.image, &self.protocol, self.auth())).await?;
+        let client = client(self.protocol.clone())?;
+        client.store_auth_if_needed(self.image.resolve_registry(), &auth).await;
+        self.client.replace(client);
+        Ok(())
+    }
+
+    fn client(&self) -> Client {
+        self.client.borrow().clone()
     }
 
     fn manifest_of(&self, image: &Reference) -> io::Result<Vec<u8>> {
         let (bytes, _) = self.retry(async || {
-            timely(self.client.pull_manifest_raw(image, self.auth(), &ACCEPTED)).await
+            timely(self.client().pull_manifest_raw(image, self.auth(), &ACCEPTED)).await
         })?;
         manifest::read(&*bytes)
     }
@@ -100,7 +111,7 @@ impl Registry<'_> {
             return Ok(Ok(()));
         }
         let mut parts =
-            match timely(self.client.pull_blob_stream_partial(self.image, &digest, done, None))
+            match timely(self.client().pull_blob_stream_partial(self.image, &digest, done, None))
                 .await?
             {
                 BlobResponse::Partial(rest) => rest,
@@ -200,14 +211,14 @@ impl Blobs for Registry<'_> {
     }
 }
 
-fn client(protocol: ClientProtocol) -> io::Result<Client> {
+fn client(protocol: ClientProtocol) -> Result<Client, Failure> {
     let config = ClientConfig {
         protocol,
         read_timeout: Some(TIMEOUT),
         connect_timeout: Some(TIMEOUT),
         ..ClientConfig::default()
     };
-    Client::try_from(config).or_else(|failure| refuse(cause(&failure)))
+    Client::try_from(config)
 }
 
 async fn timely<T>(request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
@@ -219,24 +230,6 @@ pub(super) fn may_be_plain(registry: &str) -> bool {
     host == "localhost"
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
         || std::env::var(INSECURE).is_ok_and(|all| all.split(',').any(|one| one.trim() == registry))
-}
-
-fn login(image: &Reference) -> Result<RegistryAuth, String> {
-    let host = image.registry();
-    // Docker keeps the login of its Hub under this name.
-    let key = if host == "docker.io" { "https://index.docker.io/v1/" } else { host };
-    let found = docker_credential::get_credential(key)
-        .or_else(|why| docker_credential::get_podman_credential(host).map_err(|_| why));
-    match found {
-        Ok(DockerCredential::UsernamePassword(user, password)) => {
-            Ok(RegistryAuth::Basic(user, password))
-        }
-        Ok(DockerCredential::IdentityToken(_)) => {
-            Err("your login is an identity token, which only `docker pull` can use".to_owned())
-        }
-        Err(NoLogin::HelperFailure { helper, .. }) => Err(format!("{helper} has no login for it")),
-        Err(why) => Err(format!("no login was found ({why})")),
-    }
 }
 
 /// The HTTP status that a failure stands for. `None`: no whole response has come.

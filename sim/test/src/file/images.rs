@@ -1,5 +1,6 @@
 //! The keys `image` and `build`. Reading a file only notes which images it needs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use starling_image::{Build, Image, Source};
@@ -7,6 +8,11 @@ use starling_image::{Build, Image, Source};
 use super::compose::merge::as_map;
 use super::node::Node;
 use super::{Context, Problem, Read, program};
+
+/// The longest chain of builds, each a context of the next.
+const BASES_MAX: usize = 8;
+/// What a base costs of the file's budget, which so bounds the number of builds.
+const BASE_BYTES: usize = 64 << 10;
 
 /// An image that a file needs.
 #[derive(Clone, Debug)]
@@ -16,6 +22,8 @@ pub(crate) struct Wanted {
     pub(crate) source: Source,
     /// It is empty unless the reader was [given](super::Given) it.
     pub(crate) image: Arc<Image>,
+    /// False with `pull_policy: never`.
+    pub(crate) may_pull: bool,
     /// The start of a message about it.
     pub(crate) problem: Problem,
 }
@@ -38,7 +46,9 @@ pub(super) fn read(context: &Context<'_>, name: &str, service: &Node) -> Read<Op
         (None, None) => return Ok(None),
     };
     let all = &mut *context.shared.images.borrow_mut();
-    if let Some(known) = all.iter().find(|one| one.source == source) {
+    let may_pull = service.get("pull_policy").is_none_or(|policy| policy.text() != "never");
+    if let Some(known) = all.iter_mut().find(|one| one.source == source) {
+        known.may_pull &= may_pull;
         return Ok(Some(Arc::clone(&known.image)));
     }
     let problem = node.problem(if service.get("build").is_some() {
@@ -51,11 +61,16 @@ pub(super) fn read(context: &Context<'_>, name: &str, service: &Node) -> Read<Op
         name += " (another)";
     }
     let image = context.shared.given.images.get(&name).cloned().unwrap_or_default();
-    all.push(Wanted { name, source, image: Arc::clone(&image), problem });
+    all.push(Wanted { name, source, image: Arc::clone(&image), may_pull, problem });
     Ok(Some(image))
 }
 
 pub(super) fn build(context: &Context<'_>, node: &Node) -> Read<Build> {
+    build_at(context, node, 0)
+}
+
+/// `depth` is the number of builds that wait for this one.
+fn build_at(context: &Context<'_>, node: &Node, depth: usize) -> Read<Build> {
     let is_url = |text: &str| text.contains("://") || text.starts_with("git@");
     let place =
         |at: &Node| if is_url(at.text()) { at.text().into() } else { context.path(at, at.text()) };
@@ -79,16 +94,48 @@ pub(super) fn build(context: &Context<'_>, node: &Node) -> Read<Build> {
     for (name, value) in
         as_map(node.get("additional_contexts").cloned().unwrap_or_default()).entries()
     {
-        add("build-context", &format!("{}={}", name.text(), place(value).display()));
+        match value.text().strip_prefix("service:") {
+            Some(service) => {
+                build.bases.push((name.text().to_owned(), base(context, value, service, depth)?));
+            }
+            None => add("build-context", &format!("{}={}", name.text(), place(value).display())),
+        }
     }
     for item in node.items_of("secrets") {
         let name = item.get("source").unwrap_or(item);
         let declared = context.declared("secrets", name)?;
         let from = match declared.get("file") {
             Some(file) => format!("src={}", place(file).display()),
-            None => format!("env={}", declared.need("environment")?.text()),
+            None => {
+                let variable = declared.need("environment")?.text();
+                // Only the builder gets it. `Variables::get` would pass it on to the runs.
+                let value = context.variables.values.get(variable);
+                build.environment.extend(value.map(|value| (variable.to_owned(), value.clone())));
+                format!("env={variable}")
+            }
         };
         add("secret", &format!("id={},{from}", item.get("target").unwrap_or(name).text()));
     }
     Ok(build)
+}
+
+/// The build of `service`, which is named as a context `at` a node.
+fn base(context: &Context<'_>, at: &Node, service: &str, depth: usize) -> Read<Build> {
+    let Some(node) = context.builds.get(service) else {
+        return at.refuse(format!("there is no service `{service}` with a `build`"));
+    };
+    if depth == BASES_MAX {
+        return at
+            .refuse(format!("these builds go in a circle, or deeper than {BASES_MAX} levels"));
+    }
+    context.spend(BASE_BYTES + node.weight()).map_err(|why| at.problem(why))?;
+    build_at(context, node, depth + 1)
+}
+
+/// The `build` of each service that has one.
+pub(super) fn builds(root: &Node) -> BTreeMap<String, Node> {
+    let own = |(name, service): &(Node, Node)| {
+        Some((name.text().to_owned(), service.get("build")?.clone()))
+    };
+    root.entries_of("services").iter().filter_map(own).collect()
 }

@@ -226,6 +226,7 @@ pub(super) const COMPOSE: &[Key] = &[
         Either(&[Text, Keys(&[BUILD])]),
         "A folder with a Dockerfile, or a map with its `context` and more.",
     ),
+    ("pull_policy", Text, "With `never`, no registry is asked for its image."),
     ("extends", EXTENDS, "Another service, whose keys it starts with."),
     ("profiles", List(&Text), "It runs only if one of these is active."),
     (
@@ -499,7 +500,11 @@ const BUILD: &[Key] = &[
     ("args", VARIABLES, "The values of its `ARG`s."),
     ("target", Text, "The stage to build."),
     ("network", Text, "The network of its `RUN` steps."),
-    ("additional_contexts", VARIABLES, "More contexts, by name."),
+    (
+        "additional_contexts",
+        VARIABLES,
+        "More contexts, by name. `service:NAME` is the image that it builds.",
+    ),
     ("secrets", SECRETS, "The secrets that its steps may mount."),
     ("ssh", TEXTS, "The SSH agents or keys that its steps may mount."),
 ];

@@ -151,6 +151,7 @@ impl File {
             variables,
             layout: Layout(Vec::new()),
             root: Node::default(),
+            builds: BTreeMap::new(),
             shared: &shared,
         };
         let mut plain = context(variables.clone());
@@ -241,6 +242,8 @@ struct Context<'a> {
     layout: Layout,
     /// All files as one, with the values of their variables.
     root: Node,
+    /// The builds of all services, also of those that do not run.
+    builds: BTreeMap<String, Node>,
     shared: &'a Shared,
 }
 
@@ -259,6 +262,7 @@ impl Context<'_> {
     /// Reads all but the mutants.
     fn file(&mut self, paths: &[PathBuf]) -> Result<File, Vec<Problem>> {
         let mut root = compose::load(self, paths)?;
+        self.builds = images::builds(&root);
         compose::select::apply(self, &mut root)?;
         compose::dialect::apply(self, &mut root)?;
         let unused = Vec::from_iter(compose::unused::remove(&mut root)?).join(", ");

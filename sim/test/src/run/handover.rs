@@ -119,7 +119,7 @@ impl Handover {
 /// Returns the digest of the image, and prints it.
 fn fetch(
     store: &Store,
-    Wanted { name, source, .. }: &Wanted,
+    Wanted { name, source, may_pull, .. }: &Wanted,
     choice: Option<Images>,
     recorded: Option<&String>,
 ) -> Result<String, String> {
@@ -130,6 +130,13 @@ fn fetch(
             Version::Exact(digest)
         }
         _ => Version::Current,
+    };
+    let is_cached = matches!(version, Version::Exact(digest) if store.get(digest).is_some());
+    let is_named = matches!(source, Source::Named(_));
+    let version = match version {
+        Version::Exact(_) if is_cached || !is_named || choice.is_some() => version,
+        _ if !may_pull => Version::Local,
+        _ => version,
     };
     let status = RefCell::new(Status::default());
     let progress = |text: &str| {

@@ -283,3 +283,83 @@ fn an_engine_builds_and_lends_images_and_only_the_lent_ones_are_trusted() {
     project.write("compose.yaml", "services: { app: { build: . } }");
     project.expect("PATH=none doctor", 64, &["needs Docker, Podman or Buildah"]);
 }
+
+#[test]
+fn a_challenge_may_come_late_a_token_server_be_busy_and_a_login_in_the_file_be_stale() {
+    let Some(project) = Project::with_image(FILE) else { return };
+    let mut busy = 3;
+    let tokens = serve(move |_, head| {
+        busy -= 1;
+        // This is ann:secret.
+        let status = if head.contains("YW5uOnNlY3JldA==") { 200 } else { 401 };
+        (if busy > 0 { 503 } else { status }, String::new(), br#"{"access_token": "t"}"#.into(), 0)
+    });
+    let layout = project.path("layout");
+    let registry = serve(move |path, head| {
+        let file = match path.split_once("sha256:") {
+            Some((_, hex)) => layout.join("blobs/sha256").join(hex),
+            None => layout.join("index.json"),
+        };
+        let challenge = format!("WWW-Authenticate: Bearer realm=\"http://{tokens}/\"\r\n");
+        match path == "/v2/" || head.contains("Bearer t") {
+            true => (200, String::new(), std::fs::read(file).unwrap(), 0),
+            false => (401, challenge, Vec::new(), 0),
+        }
+    });
+    project.write(
+        "docker-credential-own",
+        "#!/bin/sh\nread host\necho '{\"Username\": \"ann\", \"Secret\": \"secret\"}'",
+    );
+    project.shell("chmod +x docker-credential-own");
+    let line = format!("PATH='my app' DOCKER_CONFIG='my app' IMAGE={registry}/tiny:1 pull");
+    for (store, login, code) in
+        [("own", "YW5uOm5v", 0), ("gone", "YW5uOnNlY3JldA==", 0), ("gone", "YW5uOm5v", 64)]
+    {
+        let config = json!({ "credsStore": store, "auths": { &registry: { "auth": login } } });
+        project.write("config.json", &config.to_string());
+        project.expect(&line, code, &[]);
+    }
+}
+
+#[test]
+fn the_registry_makes_up_for_an_engine_unless_the_policy_is_never() {
+    let file = "services: { app: { image: $IMAGE, pull_policy: '${POLICY:-missing}' } }";
+    let Some(project) = Project::with_image(file) else { return };
+    let Some(registry) = Registry::start(&project, "") else { return };
+    let line = |rest: &str| format!("IMAGE={}/tiny:1 {rest}", registry.address);
+    project.expect(&line("PATH=none POLICY=never pull"), 64, &["it may not be pulled"]);
+    project.write("docker", ENGINE);
+    project.shell(
+        "chmod +x docker; cp -r layout whole; cd layout/blobs/sha256; rm $(ls -S | head -1)",
+    );
+    project.expect(&line("PATH='my app' POLICY=never plan 1"), 64, &["exports is not whole"]);
+    project.expect(&line("PATH='my app' plan 1"), 0, &[]);
+    project.shell("rm -r layout; mv whole layout");
+    let offline = "IMAGE=localhost:1/tiny PATH='my app' POLICY=never pull";
+    project.expect(offline, 0, &["is sha256:"]);
+}
+
+#[test]
+fn a_build_gets_its_secrets_and_the_images_of_other_services() {
+    let file = "services:
+  base: { build: { target: base }, profiles: [never] }
+  app: { build: { secrets: [token], additional_contexts: ['below=service:${BASE:-base}'] } }
+secrets: { token: { environment: TOKEN } }";
+    let Some(project) = Project::with_image(file) else { return };
+    // As with containerd's image store, the id in the file leads nowhere.
+    let engine = ENGINE
+        .replace(r#"echo "$id" > "$4""#, r#"echo none > "$4"; echo "token $TOKEN" >> calls"#)
+        .replace("save) tar", r#"save) [ "sha256:$4" = "$id" ] && tar"#);
+    project.write("docker", &engine);
+    project.shell("chmod +x docker; touch Dockerfile; echo TOKEN=hidden > .env");
+    project.expect("PATH='my app' pull", 0, &["build app is sha256:"]);
+    let calls = project.shell("cat calls");
+    let builds = Vec::from_iter(calls.lines().filter(|line| line.starts_with("build ")));
+    let tag = builds[0].split(' ').find_map(|word| word.strip_prefix("--tag=")).unwrap();
+    assert!(builds[0].contains("--pull --target=base") && !builds[1].contains("--pull"), "{calls}");
+    assert!(builds[1].contains(&format!("--build-context=below=docker-image://{tag} ")), "{calls}");
+    assert!(calls.contains("token hidden"), "{calls}");
+    assert!(!project.expect("TOKEN=x config", 0, &[]).contains("from the shell"));
+    project.expect("BASE=app config", 64, &[":3: these builds go in a circle"]);
+    project.expect("BASE=db config", 64, &[":3: there is no service `db` with a `build`"]);
+}

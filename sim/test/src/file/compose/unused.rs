@@ -19,7 +19,7 @@ const IGNORED: [(&str, &str); 9] = [
          credential_spec develop device_cgroup_rules devices dns dns_opt dns_search domainname \
          external_links extra_hosts gpus ipc isolation label_file labels logging mac_address \
          mem_reservation mem_swappiness memswap_limit network_mode oom_kill_disable oom_score_adj \
-         pid pids_limit platform privileged pull_policy pull_refresh_after runtime security_opt \
+         pid pids_limit platform privileged pull_refresh_after runtime security_opt \
          shm_size stdin_open storage_opt sysctls tty ulimits userns_mode uts",
     ),
     (
