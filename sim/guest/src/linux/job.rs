@@ -143,6 +143,11 @@ impl Child {
     pub fn last_output(&self) -> String {
         self.output.paragraph()
     }
+
+    /// The same, with a title that begins with `whose`, such as "the check's".
+    pub fn last_output_of(&self, whose: &str) -> String {
+        self.output.paragraph_of(whose)
+    }
 }
 
 /// Makes `machine` the one on which jobs of the current process run.

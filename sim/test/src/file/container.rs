@@ -14,6 +14,20 @@ use super::tree::{Contents, Files, Mounted};
 use super::volumes::{self, Volume, normal};
 use super::{Context, Problem, Read, locate, text};
 
+/// The image of a container.
+#[derive(Clone)]
+pub(super) struct Images {
+    pub(super) own: Arc<Image>,
+    /// After an upgrade: that of the first version. Volumes stay as that one has filled them.
+    pub(super) first: Option<Arc<Image>>,
+}
+
+impl Images {
+    pub(super) const fn only(own: Arc<Image>) -> Self {
+        Self { own, first: None }
+    }
+}
+
 pub(super) struct Container {
     pub(super) files: Arc<Files>,
     pub(super) root: Root,
@@ -22,12 +36,11 @@ pub(super) struct Container {
 }
 
 impl Container {
-    /// What the image lacks goes to `missing`. After an upgrade, volumes stay as the `first` image
-    /// has filled them.
+    /// What the image lacks goes to `missing`.
     pub(super) fn read(
         context: &Context<'_>,
         node: &Node,
-        (image, first): (Arc<Image>, Option<Arc<Image>>),
+        Images { own: image, first }: Images,
         missing: &mut Vec<Problem>,
     ) -> Read<Self> {
         let config = &Arc::clone(&image).config;

@@ -7,7 +7,7 @@ use starling_image::{Build, Image, Source};
 
 use super::compose::merge::as_map;
 use super::node::Node;
-use super::{Context, Problem, Read, program};
+use super::{Context, Problem, Read, keys, program};
 
 /// The longest chain of builds, each a context of the next.
 const BASES_MAX: usize = 8;
@@ -30,6 +30,16 @@ pub(crate) struct Wanted {
 
 pub(super) fn has_image(service: &Node) -> bool {
     service.get("image").or(service.get("build")).is_some()
+}
+
+/// Refuses the keys that need an image.
+pub(super) fn refuse_container_keys(node: &Node) -> Read<()> {
+    for (key, ..) in keys::CONTAINER {
+        if let Some(value) = node.get(key) {
+            return value.refuse(format!("`{key}` needs an `image` or a `build`"));
+        }
+    }
+    Ok(())
 }
 
 /// The image of the service `name`, if it has one.

@@ -184,7 +184,7 @@ impl File {
                     deploys(one) == deploys(other)
                         && one.faults == other.faults
                         && one.repeatable == other.repeatable
-                        && one.disk == other.disk
+                        && one.trust == other.trust
                         && one.aliases == other.aliases
                 });
             if !is_alike || !has_same_faults || other.layout.0 != plain.layout.0 {
@@ -285,13 +285,7 @@ impl Context<'_> {
         problems.dedup();
         let nodes = root.entries_of("services");
         let services = nodes.iter().enumerate().map(|(place, (_, node))| {
-            service::read(
-                self,
-                place,
-                node,
-                &faults[usize::from(images::has_image(node))],
-                root.get("disk"),
-            )
+            service::read(self, place, node, &faults[usize::from(images::has_image(node))])
         });
         let mut services: Vec<_> =
             services.filter_map(|one| noted(one.map(Some), &mut problems)).collect();

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use starling_guest::Program;
 use starling_guest::internal::{Extras, Mount, SIGNALS};
-use starling_image::{Config, Image};
+use starling_image::Config;
 
-use super::container::Container;
+use super::container::{Container, Images};
 use super::node::Node;
 use super::volumes::{self, APP, Disk, normal};
 use super::{Context, Problem, Read, locate, text};
@@ -51,11 +50,7 @@ pub(super) struct Surroundings<'a> {
 }
 
 impl<'a> Surroundings<'a> {
-    pub(super) fn read(
-        context: &'a Context<'a>,
-        node: &Node,
-        image: Option<(Arc<Image>, Option<Arc<Image>>)>,
-    ) -> Read<Self> {
+    pub(super) fn read(context: &'a Context<'a>, node: &Node, image: Option<Images>) -> Read<Self> {
         let mut environment =
             BTreeMap::from(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let (mut extras, mut disk, mut missing) = (Extras::default(), Disk::default(), Vec::new());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use starling_harness::Fault;
-use starling_harness::internal::{Date, FileSystem};
+use starling_harness::internal::Date;
 use starling_harness::output::Status;
 use starling_harness::report::{Outcomes, Report, Verdict};
 use starling_harness::subject::{Keeping, Subject as _};
@@ -61,7 +61,7 @@ pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
             "no workload and no scripts: a sweep checks only crashes and readiness",
         ),
         (
-            file.services.iter().all(|one| one.disk != FileSystem::Lossless),
+            file.services.iter().all(|one| !one.is_trusted()),
             "each service is under test: give a dependency `trusted: true`",
         ),
         (

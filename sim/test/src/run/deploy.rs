@@ -10,6 +10,7 @@ use super::assertions::tapped;
 use super::service::planted;
 use super::with_output;
 use crate::file::File;
+use crate::file::service::Hook;
 
 /// A guest kills itself at the end of its grace period. This is for one that cannot, and includes
 /// the default period and the rests of a trusted service.
@@ -33,7 +34,7 @@ pub(super) fn describe(role: &mut Role, file: &'static File, place: usize) {
 
 async fn migrate(file: &'static File, place: usize, step: usize) -> Result<(), String> {
     let next = planted(file)[place].next.as_ref();
-    let Some((line, program)) = next.and_then(|next| next.migration.get(step)) else {
+    let Some(Hook { line, program }) = next.and_then(|next| next.migration.get(step)) else {
         return Ok(());
     };
     let mut child = Child::start(tapped(program), None);

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use starling_events::world;
-use starling_harness::internal::FileSystem;
 use starling_harness::page::{Story, Told};
 use starling_harness::plan::Plan as _;
 use starling_harness::report::{Report, Verdict};
@@ -112,8 +111,7 @@ impl Doctor<'_> {
             let has_check =
                 one.runs_once || !one.ports.is_empty() || one.replicas[0].ready.is_some();
             let remark = if has_check { "" } else { ", but it has no `ready`" };
-            let trust =
-                if one.has_image && one.disk == FileSystem::Lossless { " (trusted)" } else { "" };
+            let trust = if one.has_image && one.is_trusted() { " (trusted)" } else { "" };
             output::line(&format!("ok         service {}{trust}{remark}", one.name));
         }
     }

@@ -28,7 +28,6 @@ fn overrides_extends_includes_and_profiles_give_what_compose_prints() {
         read("--profile debug config"),
         serde_json::from_str::<Value>(include_str!("compose/config.json")).unwrap(),
     );
-    let entries = |map: &Value| map.as_object().cloned().unwrap_or_default();
     assert!(entries(&ours).keys().eq(entries(&theirs["services"]).keys()), "{ours:#}");
     for (name, service) in entries(&theirs["services"]) {
         let is_extra = |(key, own): &(String, Value)| {
@@ -39,30 +38,48 @@ fn overrides_extends_includes_and_profiles_give_what_compose_prints() {
             let (mut own, items) =
                 (ours[&name][&key].clone(), value.as_array().into_iter().flatten());
             let expected = match &*key {
-"labels" | "logging" | "networks" => continue,
-"ports" => items.filter(|one| one["protocol"] == "tcp").map(|one| one["target"].clone()).collect(),
-"volumes" => items.map(|one| {
-let (source, is_read_only) = (one["source"].as_str().unwrap_or(""), one["read_only"] == true);
-json!({ "source": source, "target": one["target"], "read_only": is_read_only })
-}).collect(),
-"build" => {
-let target = value["target"].as_str().map(|name| format!("--target={name}"));
-let arguments = entries(&value["args"]).into_iter().map(|(name, text)| format!("--build-arg={name}={}", text.as_str().unwrap()));
-let options = Vec::from_iter(target.into_iter().chain(arguments));
-json!({ "context": value["context"], "options": options })
-}
-"depends_on" => {
-let conditions = |all| entries(all).into_iter().map(|(name, one)| (name, one["condition"].as_str().unwrap_or("service_started").to_owned())).collect();
-own = conditions(&ours[&name][&key]);
-conditions(&value)
-}
-_ => value,
-};
+                "labels" | "logging" | "networks" => continue,
+                "ports" => items.filter_map(tcp_target).collect(),
+                "volumes" => items.map(volume).collect(),
+                "build" => build(&value),
+                "depends_on" => {
+                    own = conditions(&own);
+                    conditions(&value)
+                }
+                _ => value,
+            };
             assert_eq!(own, expected, "{key} of {name}");
         }
     }
     project.expect("init", 0, &[]);
     assert_eq!(read("COMPOSE_PROFILES=all config"), ours);
+}
+
+fn entries(map: &Value) -> serde_json::Map<String, Value> {
+    map.as_object().cloned().unwrap_or_default()
+}
+
+fn tcp_target(port: &Value) -> Option<Value> {
+    (port["protocol"] == "tcp").then(|| port["target"].clone())
+}
+
+fn volume(one: &Value) -> Value {
+    let (source, is_read_only) = (one["source"].as_str().unwrap_or(""), one["read_only"] == true);
+    json!({ "source": source, "target": one["target"], "read_only": is_read_only })
+}
+
+fn build(value: &Value) -> Value {
+    let mut options =
+        Vec::from_iter(value["target"].as_str().map(|name| format!("--target={name}")));
+    for (name, text) in entries(&value["args"]) {
+        options.push(format!("--build-arg={name}={}", text.as_str().unwrap()));
+    }
+    json!({ "context": value["context"], "options": options })
+}
+
+fn conditions(all: &Value) -> Value {
+    let condition = |one: &Value| one["condition"].as_str().unwrap_or("service_started").to_owned();
+    entries(all).into_iter().map(|(name, one)| (name, condition(&one))).collect()
 }
 
 #[test]

@@ -72,9 +72,14 @@ impl LastLines {
 
     /// Empty if there are no lines.
     pub(crate) fn paragraph(&self) -> String {
+        self.paragraph_of("its")
+    }
+
+    /// The same, with a title that begins with `whose`.
+    pub(crate) fn paragraph_of(&self, whose: &str) -> String {
         let last = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         let lines: String = last.iter().map(|line| format!("\n    {line}")).collect();
-        if lines.is_empty() { lines } else { format!("its last output:{lines}") }
+        if lines.is_empty() { lines } else { format!("{whose} last output:{lines}") }
     }
 }
 

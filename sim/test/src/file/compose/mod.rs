@@ -112,12 +112,15 @@ impl Loader<'_> {
         let mut root = context.shared.parsed.get(origin)?;
         context.spend(FILE_BYTES + root.weight()).map_err(|why| root.problem(why))?;
         root.rewrite(&mut |node| {
-let text = variables.expand(node.text())?;
-for name in variables.unset.take() {
-context.warn(node.problem(format!("warning: ${name} is not set, so it is empty. To leave it to a shell, write $${name}")));
-}
-context.spend(text.len()).map(|()| text)
-})?;
+            let text = variables.expand(node.text())?;
+            for name in variables.unset.take() {
+                context.warn(node.problem(format!(
+                    "warning: ${name} is not set, so it is empty. To leave it to a shell, write \
+                     $${name}"
+                )));
+            }
+            context.spend(text.len()).map(|()| text)
+        })?;
         // Only here are the variables of an included project known.
         for (_, service) in
             root.get_mut("services").and_then(Node::entries_mut).into_iter().flatten()

@@ -1,0 +1,46 @@
+//! The commands that run before, beside or after the program of a service.
+
+use starling_guest::Program;
+
+use crate::file::node::Node;
+use crate::file::program::{self, Surroundings};
+use crate::file::{Context, Read};
+
+#[derive(Debug)]
+pub(crate) struct Hook {
+    /// Its line in the file.
+    pub(crate) line: usize,
+    pub(crate) program: Program,
+}
+
+/// Where a hook runs, unless its `per_replica` says otherwise.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    FirstReplica,
+    EachReplica,
+}
+
+/// The `items` that run on the replica at `index`.
+pub(super) fn read(
+    context: &Context<'_>,
+    around: &mut Surroundings<'_>,
+    items: &[Node],
+    index: u16,
+    scope: Scope,
+) -> Read<Vec<Hook>> {
+    let mut found = Vec::new();
+    for item in items {
+        if item.text().starts_with('-') {
+            return item.refuse("this is a list of commands: write each as `- command: [a, -b]`");
+        }
+        let is_for_each =
+            item.optional("per_replica", Node::flag)?.unwrap_or(scope == Scope::EachReplica);
+        if is_for_each || index == 0 {
+            let more = program::variables(context, item, "environment")?.into_iter();
+            let program = more.fold(around.main(item)?, |all, (name, value)| all.env(&name, value));
+            found.push(Hook { line: item.line, program });
+            around.is_prepared = true;
+        }
+    }
+    Ok(found)
+}

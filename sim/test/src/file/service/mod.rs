@@ -1,0 +1,207 @@
+//! The entries of `services`.
+
+mod hooks;
+mod layout;
+mod links;
+mod policy;
+
+use std::time::Duration;
+
+use starling_guest::Program;
+
+use super::container::Images;
+use super::node::Node;
+use super::program::Surroundings;
+use super::ready::Ready;
+use super::{Context, Problem, Read, faults, images, ready, upgrade};
+pub(crate) use hooks::Hook;
+use hooks::Scope;
+pub(super) use layout::{counts, failing_max, layout, unknown};
+pub(super) use links::connect;
+pub(crate) use policy::{Restart, Trust};
+
+#[derive(Debug)]
+pub(crate) struct Service {
+    pub(crate) name: String,
+    pub(crate) replicas: Vec<Replica>,
+    /// More names in DNS.
+    pub(crate) aliases: Vec<String>,
+    pub(crate) has_image: bool,
+    /// The ports that the file or the image names.
+    pub(crate) ports: Vec<u16>,
+    /// The file names them, so one must open if nothing else tells that it is ready.
+    pub(crate) needs_port: bool,
+    /// What its first start waits for: services by their places in the file.
+    pub(crate) needs: Vec<(usize, Stage)>,
+    pub(crate) faults: faults::Chosen,
+    /// The patterns of the requests that it may get twice.
+    pub(crate) repeatable: Vec<String>,
+    pub(crate) trust: Trust,
+    pub(crate) restart: Restart,
+    /// It runs to its end, once.
+    pub(crate) runs_once: bool,
+    pub(crate) has_pre_start: bool,
+    /// Seeds may share the disks of its first start.
+    pub(crate) shares_start: bool,
+    /// What its health check adds to the time for readiness.
+    pub(crate) start_period: Duration,
+    pub(crate) failing_max: Option<u16>,
+    pub(crate) has_zero_downtime: bool,
+    /// The longest `stop_grace_period` that one of its versions names.
+    pub(crate) grace: Duration,
+    pub(crate) next: Option<Box<Service>>,
+    /// What runs before this version does.
+    pub(crate) migration: Vec<Hook>,
+    pub(crate) missing: Vec<Problem>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Replica {
+    pub(crate) program: Program,
+    pub(crate) ready: Option<Ready>,
+    pub(crate) post_ready: Vec<Hook>,
+}
+
+/// How far the first start of a replica has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    #[default]
+    Waiting,
+    Started,
+    Ready,
+    /// Its `post_ready` is over too.
+    Healthy,
+    Completed,
+}
+
+impl Service {
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.trust == Trust::Trusted
+    }
+}
+
+/// Reads the service at this place. `inherited` are the faults of the file.
+pub(super) fn read(
+    context: &Context<'_>,
+    place: usize,
+    node: &Node,
+    inherited: &faults::Chosen,
+) -> Read<Service> {
+    let name = &context.layout.0[place].0;
+    let first = images::read(context, name, node)?;
+    let mut service = version(context, place, node, inherited, first.clone().map(Images::only))?;
+    if let Some(node) = node.optional("upgrade", |keys| upgrade::next_version(node, keys))? {
+        let own = images::read(context, &format!("the upgrade of {name}"), &node)?;
+        let next = version(context, place, &node, inherited, own.map(|own| Images { own, first }))?;
+        service.missing.extend(next.missing.clone());
+        service.start_period = service.start_period.max(next.start_period);
+        service.grace = service.grace.max(next.grace);
+        service.next = Some(next.into());
+    }
+    service.missing.sort();
+    service.missing.dedup();
+    Ok(service)
+}
+
+/// Reads one version of a service.
+fn version(
+    context: &Context<'_>,
+    place: usize,
+    node: &Node,
+    inherited: &faults::Chosen,
+    images: Option<Images>,
+) -> Read<Service> {
+    let ((name, count), restart) = (context.layout.0[place].clone(), Restart::read(node)?);
+    let grace = node.optional("stop_grace_period", |time| time.time(0))?.unwrap_or_default();
+    if images.is_none() {
+        images::refuse_container_keys(node)?;
+    }
+    let mut ports = ready::ports(&[node.items_of("ports"), node.items_of("expose")].concat())?;
+    let needs_port = !ports.is_empty();
+    let mut start_period =
+        node.optional("healthcheck", ready::start_period)?.unwrap_or_default() + grace;
+    if let Some(config) = images.as_ref().map(|images| &images.own.config) {
+        let exposed = Vec::from_iter(
+            config.ports.iter().filter(|_| !needs_port).map(|port| node.with_text(port)),
+        );
+        ports.extend(ready::ports(&exposed).unwrap_or_default());
+        let has_check = !config.health_test.is_empty() || node.get("healthcheck").is_some();
+        start_period += ready::LISTEN_WITHIN + config.healthy_within * has_check.into();
+    }
+    let (mut replicas, mut missing, mut migration) = (Vec::new(), Vec::new(), Vec::new());
+    for index in 0..count {
+        let node = context.fill(node, Some((place, index)))?;
+        let mut around = Surroundings::read(context, &node, images.clone())?;
+        let steps = node.items_of("migration");
+        for hook in hooks::read(context, &mut around, steps, index, Scope::FirstReplica)? {
+            migration.push(Hook { program: around.disk.add_to(hook.program), ..hook });
+        }
+        // A migration has a disk of its own.
+        around.is_prepared = false;
+        replicas.push(replica(context, &mut around, &node, index, restart)?);
+        missing.extend(around.missing);
+    }
+    let faults =
+        node.optional("faults", |list| faults::read(list, inherited))?.unwrap_or(inherited.clone());
+    let faults = faults.for_requests_of(node)?;
+    Ok(Service {
+        name,
+        replicas,
+        needs: links::needs(&context.layout, node)?,
+        has_pre_start: !node.items_of("pre_start").is_empty(),
+        shares_start: (node.get("shared_start").is_none() || node.is_on("shared_start")?)
+            && !node.is_on("print_calls")?,
+        faults: if node.is_on("trusted")? {
+            faults.for_trusted(node.items_of("faults"))?
+        } else {
+            faults
+        },
+        repeatable: node
+            .items_of("repeatable")
+            .iter()
+            .map(faults::repeatable)
+            .collect::<Read<_>>()?,
+        trust: Trust::read(node, context.root.get("disk"))?,
+        restart,
+        runs_once: node.is_on("one_shot")?,
+        start_period,
+        aliases: Vec::new(),
+        failing_max: node.optional("max_failing", failing_max)?,
+        has_zero_downtime: node.is_on("zero_downtime")?,
+        grace,
+        next: None,
+        migration,
+        has_image: images.is_some(),
+        ports,
+        needs_port,
+        missing,
+    })
+}
+
+/// Reads the programs of the replica at `index`. Its placeholders are filled in.
+fn replica(
+    context: &Context<'_>,
+    around: &mut Surroundings<'_>,
+    node: &Node,
+    index: u16,
+    restart: Restart,
+) -> Read<Replica> {
+    let hooks = |around: &mut Surroundings<'_>, key, scope| {
+        hooks::read(context, around, node.items_of(key), index, scope)
+    };
+    let pre_start = hooks(around, "pre_start", Scope::EachReplica)?;
+    let mut program = around.service(node)?;
+    program = around.disk.add_to(program);
+    for hook in pre_start {
+        program = program.set_up(hook.program);
+    }
+    if restart != Restart::Never {
+        program = program.may_exit();
+    }
+    if node.get("kill").is_some_and(|kill| kill.text() == "all") {
+        program = program.killed_together();
+    }
+    let ready = ready::read(around, node)?;
+    let post_ready = hooks(around, "post_ready", Scope::FirstReplica)?;
+    Ok(Replica { program, ready, post_ready })
+}

@@ -1,0 +1,69 @@
+//! Runs the hooks of a replica beside its program.
+
+use std::collections::BTreeSet;
+
+use starling_guest::internal::{Child, has_started};
+use starling_world::{disk, process, system, time};
+
+use super::POLL;
+use super::obstacle::Obstacle;
+use super::process::Process;
+use super::state::state;
+use crate::file::service::{Hook, Service, Stage};
+use crate::run::assertions::tapped;
+use crate::run::with_output;
+
+impl Process {
+    pub(super) async fn post_ready(&self) {
+        for hook in &self.services[self.place].replicas[self.server.index].post_ready {
+            self.wait_for(self.place, Stage::Ready).await;
+            let from_ns = starling_world::now();
+            if let Err(why) = self.run_hook("post_ready", hook).await {
+                system::fail(format!("{} cannot be set up: {why}", self.server.name));
+            }
+            self.make_durable(from_ns);
+        }
+    }
+
+    /// Runs a hook that stands under `key`. The error says how it has failed.
+    async fn run_hook(
+        &self,
+        key: &'static str,
+        Hook { line, program }: &Hook,
+    ) -> Result<(), String> {
+        let mut child = Child::start(tapped(program), None);
+        let exit = loop {
+            self.note(Obstacle::Hook { key, line: Some(*line), output: child.last_output() });
+            if let Ok(exit) = time::timeout(POLL, child.wait()).await {
+                break exit;
+            }
+        };
+        if !has_started() {
+            // The program has ended, and taken the command with it. The next start tries again.
+            std::future::pending().await
+        } else if exit.code == Some(0) {
+            Ok(())
+        } else {
+            let text = format!("its `{key}` in line {line} ends with {}.", exit.words);
+            Err(with_output(&text, &child.last_output()))
+        }
+    }
+
+    /// Syncs what a `post_ready` may have written since `from_ns`, by itself or through a server.
+    fn make_durable(&self, from_ns: u64) {
+        // A plan without file systems must run as it was recorded.
+        if system::with_disk(process::current(), |disk| disk.file_system()).flatten().is_none() {
+            return;
+        }
+        let (mut waiting, mut seen) = (vec![self.place], BTreeSet::new());
+        while let Some(place) = waiting.pop() {
+            let Service { needs, replicas, .. } = &self.services[place];
+            waiting.extend(needs.iter().map(|need| need.0).filter(|other| seen.insert(*other)));
+            for machine in
+                (0..replicas.len()).filter_map(|index| state(place, index, |state| state.machine))
+            {
+                disk::edit(machine, |disk| disk.sync_since(from_ns));
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! What other machines know of a replica. It outlasts the replica's processes.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use starling_world::process::MachineId;
+use tokio::sync::{mpsc, oneshot};
+
+use super::obstacle::Obstacle;
+use crate::file::service::Stage;
+use crate::run::restarts::Restarts;
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) machine: Option<MachineId>,
+    pub(super) stage: Stage,
+    /// Why it is not at the next stage.
+    pub(super) obstacle: Obstacle,
+    /// When its ports were first tried, and whether one was ever open.
+    pub(super) tried_ns: Option<u64>,
+    pub(super) has_listened: bool,
+    pub(super) restarts: Restarts,
+    /// Asks it to check its readiness again.
+    pub(super) checks: Option<mpsc::UnboundedSender<oneshot::Sender<Result<(), Obstacle>>>>,
+}
+
+/// The state of the replica `index` of the service at `place`.
+pub(super) fn state<T>(place: usize, index: usize, access: impl FnOnce(&mut State) -> T) -> T {
+    thread_local! {
+        static STATES: RefCell<BTreeMap<(usize, usize), State>> = RefCell::default();
+    }
+    STATES.with_borrow_mut(|all| access(all.entry((place, index)).or_default()))
+}
+
+/// Asks a replica whether it is ready. The error says why it is not.
+pub(in crate::run) async fn probe(place: usize, index: usize) -> Result<(), String> {
+    let (reply, replied) = oneshot::channel();
+    let known = state(place, index, |state| match state.stage {
+        Stage::Completed => Some(Ok(())),
+        Stage::Healthy => {
+            state.checks.as_ref().and_then(|checks| checks.send(reply).ok()).and(None)
+        }
+        Stage::Waiting | Stage::Started | Stage::Ready => Some(Err(state.obstacle.clone())),
+    });
+    let result = match known {
+        Some(result) => result,
+        None => replied.await.unwrap_or(Err(Obstacle::Down)),
+    };
+    result.map_err(|obstacle| obstacle.to_string())
+}
