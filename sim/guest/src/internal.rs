@@ -8,7 +8,7 @@ use crate::Program;
 pub use crate::platform::job::{
     Child, Exit, deaths, has_started, kill, last_output, readable, serve, set_up,
 };
-pub use crate::root::{Body, Root, Tree, TreeEntry};
+pub use crate::root::{Body, Root, SharedMount, SharedVolume, Tree, TreeEntry};
 
 /// More settings of a [`Program`].
 #[derive(Clone, Debug, Default)]
@@ -34,6 +34,10 @@ pub struct Extras {
     pub working_folder: Option<PathBuf>,
     /// Real files at other paths. Of two with the same path, the later one counts.
     pub mounts: Vec<Mount>,
+    /// What it shares with other machines. Each covers what else is at its target.
+    pub shared: Vec<SharedMount>,
+    /// Paths below those targets at which it has files of its own again.
+    pub unshared: Vec<PathBuf>,
     /// A real folder, and the names that it does not list, since they come and go between runs.
     pub unlisted: Option<(PathBuf, Names)>,
     /// Names that do not exist among real files, but in installations.

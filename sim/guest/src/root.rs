@@ -1,9 +1,11 @@
-//! The description of a machine with a root of its own, as a container has.
+//! The description of a machine with a root of its own, as a container has, and of its volumes.
 
 use std::ffi::OsString;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use starling_harness::internal::FileSystem;
 
 /// What a machine has in place of the host's files and the one user.
 #[derive(Clone, Debug)]
@@ -37,6 +39,46 @@ impl Root {
             version: 0,
             volumes: Vec::new(),
         }
+    }
+}
+
+/// A file system that several machines mount.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SharedVolume {
+    /// No other volume of the run has it.
+    pub name: String,
+    /// Its rules for a power loss.
+    pub file_system: FileSystem,
+    /// What it has at first.
+    pub tree: Arc<dyn Tree>,
+}
+
+impl SharedVolume {
+    /// A volume that starts with the files of `tree`.
+    pub const fn new(name: String, file_system: FileSystem, tree: Arc<dyn Tree>) -> Self {
+        Self { name, file_system, tree }
+    }
+}
+
+/// A file or a folder of a [`SharedVolume`], at a path of a guest.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SharedMount {
+    /// The volume.
+    pub volume: Arc<SharedVolume>,
+    /// The absolute path in the volume.
+    pub source: PathBuf,
+    /// The absolute path in the guest, without symbolic links.
+    pub target: PathBuf,
+    /// This guest cannot change it.
+    pub is_read_only: bool,
+}
+
+impl SharedMount {
+    /// Shows `source` of `volume` at `target`, for reading and writing.
+    pub const fn new(volume: Arc<SharedVolume>, source: PathBuf, target: PathBuf) -> Self {
+        Self { volume, source, target, is_read_only: false }
     }
 }
 

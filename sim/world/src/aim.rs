@@ -17,6 +17,7 @@ use crate::disk::kinds::{Dirty, kind_of};
 use crate::disk::{Disk, HandleId};
 use crate::process::{MachineId, ProcessId};
 use crate::rng::{self, Rng};
+use crate::volume::{self, VolumeId};
 use crate::world::{self, World};
 
 /// For how long a kind is recent.
@@ -92,15 +93,15 @@ impl Aim {
         world::with(|w| w.machines[machine.0 as usize].aims.waiting.push((self, Box::new(action))));
     }
 
-    /// Counts `step`. True if it is the one.
-    fn is_hit(&mut self, step: Step<'_>, disk: &Disk, now_ns: u64) -> bool {
+    /// Counts `step`, which is on `disk`. True if it is the one. The machine also has `volumes`.
+    fn is_hit(&mut self, step: Step<'_>, disk: &Disk, volumes: &[&Disk], now_ns: u64) -> bool {
         let kind = match (step, call(step, disk)) {
             (_, Some((_, _, Dirty::Nothing))) if self.needs_unsynced => return false,
             (_, Some((call, path, dirty))) => format!("{call} {} {dirty:?}", kind_of(&path)),
             (Step::Sent(_, bytes), None) if !self.needs_unsynced => {
                 bytes.max(1).ilog2().to_string()
             }
-            (_, None) => disk.dirty_kinds().into_iter().collect(),
+            (_, None) => [disk].iter().chain(volumes).flat_map(|one| one.dirty_kinds()).collect(),
         };
         let counts = match self.pick {
             _ if kind.is_empty() => false,
@@ -158,6 +159,16 @@ pub fn step(process: ProcessId, step: Step<'_>) -> bool {
 impl World {
     /// Returns true if an action is due. It runs when the world is no longer borrowed.
     pub(crate) fn step(&mut self, id: MachineId, step: Step<'_>) -> bool {
+        self.step_on(id, None, step)
+    }
+
+    /// The same for a call on a `volume`, or without one on the machine's disk.
+    pub(crate) fn step_on(
+        &mut self,
+        id: MachineId,
+        volume: Option<VolumeId>,
+        step: Step<'_>,
+    ) -> bool {
         let machine = &self.machines[id.0 as usize];
         if machine.aims.waiting.is_empty()
             || machine.aims.is_shielded
@@ -166,29 +177,31 @@ impl World {
             return false;
         }
         let (now_ns, machine) = (self.now(), &mut self.machines[id.0 as usize]);
+        let disk = volume.map_or(&machine.disk, |volume| &self.volumes[volume.number()].disk);
+        let volumes = Vec::from_iter(volume::of_machine(&self.volumes, id));
         let is_hit = |(aim, _): &mut (Aim, Action)| {
             now_ns + aim.pick.map_or(0, |_| RECENT_NS) >= aim.from_ns
                 && !aim.awaits_start
                 && (aim.is_wanted)(step)
-                && aim.is_hit(step, &machine.disk, now_ns)
+                && aim.is_hit(step, disk, &volumes, now_ns)
         };
         let due: Vec<_> = machine.aims.waiting.extract_if(.., is_hit).collect();
         let has_hit = !due.is_empty();
         for (_, action) in due {
-            let words = self.in_words(id, step);
+            let words = self.in_words(id, volume, step);
             self.run_after_borrow(move || action(words));
         }
         has_hit
     }
 
-    fn in_words(&self, id: MachineId, step: Step<'_>) -> String {
+    fn in_words(&self, id: MachineId, volume: Option<VolumeId>, step: Step<'_>) -> String {
         let machine = &self.machines[id.0 as usize];
         if let Step::Sent(to, bytes) = step {
             let to = &self.machines[to.0 as usize].name;
             return format!("right after {} sent {bytes} bytes to {to}", machine.name);
         }
         let (call, path, _) =
-            call(step, &machine.disk).unwrap_or(("uses", String::new(), Dirty::Nothing));
+            call(step, self.disk_of(id, volume)).unwrap_or(("uses", String::new(), Dirty::Nothing));
         format!(
             "just before {} {call} /{}",
             machine.name,

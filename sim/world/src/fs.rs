@@ -25,6 +25,7 @@ pub use crate::disk::{DirEntry, OpenMode, Space};
 use crate::disk::{Disk, HandleId, Synced, Work};
 use crate::process::ProcessId;
 use crate::time;
+use crate::volume::VolumeId;
 use crate::world::{self, World};
 
 /// An open file with positioned reads and writes. Clones share it, and the last one closes it.
@@ -298,6 +299,14 @@ pub(crate) struct At<'a> {
 impl At<'_> {
     pub(crate) fn disk(&mut self) -> &mut Disk {
         &mut self.world.machines[self.process.machine.number() as usize].disk
+    }
+
+    pub(crate) fn on_volume<T>(
+        &mut self,
+        volume: VolumeId,
+        call: impl FnOnce(&mut Disk) -> T,
+    ) -> T {
+        self.world.on_volume(self.process.machine, volume, call)
     }
 
     pub(crate) fn emit(&mut self, event: Packed<'static>) {

@@ -101,6 +101,9 @@ pub mod time;
 #[cfg(madsim)]
 pub mod trace;
 #[cfg(madsim)]
+#[doc(hidden)]
+pub mod volume;
+#[cfg(madsim)]
 pub mod world;
 
 #[cfg(madsim)]

@@ -351,6 +351,7 @@ impl World {
             End::PowerLoss => events::PowerLoss.pack(),
         };
         self.emit(process, event);
+        self.unmount_all(process);
         let machine = self.machine_mut(process.machine);
         match how {
             End::Exit | End::Kill => {
@@ -366,6 +367,7 @@ impl World {
                     process,
                     events::DiskLostPending { lost: fate.lost, kept: fate.kept }.pack(),
                 );
+                self.volumes_lose_power(process);
                 self.net_power_loss(process.machine);
             }
         }

@@ -7,9 +7,10 @@ use std::task::{Context, Poll};
 
 use crate::aim::Aims;
 use crate::debugger::{Exit, Visit};
-use crate::disk::{Content, Loss, Snapshot};
+use crate::disk::{Content, Disk, Loss, Snapshot};
 use crate::net::dead::DeadConnection;
 use crate::process::MachineId;
+use crate::volume::{self, Volume};
 use crate::world::{Waiters, World};
 
 /// The lines of output that are kept of each machine.
@@ -137,7 +138,12 @@ impl World {
     fn copy_disks(&mut self) {
         if self.stop.until_ns.take().is_some() {
             let used = self.machines.iter().filter(|machine| machine.disk.changes() > 0);
-            let all = used.map(|machine| (machine.name.clone(), machine.disk.snapshot())).collect();
+            let mut all =
+                Vec::from_iter(used.map(|machine| (machine.name.clone(), machine.disk.snapshot())));
+            // No machine has such a name.
+            let named =
+                |volume: &Volume| (format!("{}.volume", volume.name), volume.disk.snapshot());
+            all.extend(self.volumes.iter().map(named));
             request(|request| {
                 request
                     .as_mut()
@@ -153,11 +159,17 @@ impl World {
             let dead = self.awaited_dead_connections(MachineId(number as u32));
             self.machines[number].remains.dead_connections = dead;
         }
-        self.trace.remains.extend(self.machines.iter_mut().map(|machine| Remains {
-            files: machine.disk.written_files(),
-            logs: machine.disk.log_tails(),
-            losses: std::mem::take(&mut machine.disk.losses),
-            ..std::mem::take(&mut machine.remains)
-        }));
+        for (number, machine) in (0..).zip(&mut self.machines) {
+            let mut files = machine.disk.written_files();
+            files.extend(
+                volume::of_machine(&self.volumes, MachineId(number)).flat_map(Disk::written_files),
+            );
+            self.trace.remains.push(Remains {
+                files,
+                logs: machine.disk.log_tails(),
+                losses: std::mem::take(&mut machine.disk.losses),
+                ..std::mem::take(&mut machine.remains)
+            });
+        }
     }
 }

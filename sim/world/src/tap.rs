@@ -8,8 +8,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use crate::aim::{self, Step};
+use crate::disk::Disk;
 pub use crate::net::direction::{ConnectionId, Direction};
 use crate::process::{MachineId, ProcessId};
+use crate::volume::{self, VolumeId};
 use crate::world::{self, World};
 
 /// What looks at the calls of all machines.
@@ -56,7 +58,14 @@ pub fn set(tap: Arc<dyn Tap>) {
 
 /// What a power loss of `machine` could take now.
 pub fn unsynced(machine: MachineId) -> Unsynced {
-    world::with(|w| w.machines[machine.0 as usize].disk.unsynced())
+    world::with(|w| {
+        let mut all = w.machines[machine.0 as usize].disk.unsynced();
+        for more in volume::of_machine(&w.volumes, machine).map(Disk::unsynced) {
+            all.has_names |= more.has_names;
+            all.has_data |= more.has_data;
+        }
+        all
+    })
 }
 
 /// The number of changes of the disk of `machine` so far.
@@ -66,12 +75,21 @@ pub fn disk_changes(machine: MachineId) -> u64 {
 
 /// Shows the tap a call that `process` is about to make. True if the call had to wait.
 pub async fn before(process: ProcessId, step: Step<'_>) -> bool {
+    before_call(process, None, step).await
+}
+
+/// The same for a call on a `volume`, or without one on the machine's disk.
+pub(crate) async fn before_call(
+    process: ProcessId,
+    volume: Option<VolumeId>,
+    step: Step<'_>,
+) -> bool {
     if !matches!(step, Step::Sync(_) | Step::SyncFolder(_) | Step::Name("renames" | "removes", _)) {
         return false;
     }
     let seen = world::try_with(|w| {
         let tap = w.tap_of(process.machine).filter(|_| w.is_alive(process))?;
-        let disk = &w.machines[process.machine.0 as usize].disk;
+        let disk = w.disk_of(process.machine, volume);
         let (call, path, _) = aim::call(step, disk).filter(|_| !disk.is_lossless())?;
         Some((tap, format!("{call} /{}", path.trim_start_matches('/'))))
     });

@@ -226,6 +226,7 @@ pub(crate) struct World {
     /// Wakers to call when the current borrow ends.
     pub(crate) wake: Vec<Waker>,
     pub(crate) machines: Vec<Machine>,
+    pub(crate) volumes: Vec<crate::volume::Volume>,
     pub(crate) processes: BTreeMap<NodeId, ProcessId>,
     pub(crate) timers: Slab<Timer>,
     pub(crate) links: Links,
@@ -269,6 +270,7 @@ impl World {
             driver_turns: 0,
             wake: Vec::new(),
             machines: vec![Machine::harness()],
+            volumes: Vec::new(),
             processes: BTreeMap::new(),
             timers: Slab::new(),
             links: Links::new(config.seed),

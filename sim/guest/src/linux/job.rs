@@ -219,8 +219,10 @@ pub fn last_output() -> String {
 
 /// The real paths at and below which `program` and its set-up read files.
 pub fn readable(program: &Program) -> Vec<std::path::PathBuf> {
-    match &program.extras.root {
+    let mut all = match &program.extras.root {
         Some(root) => root.tree.sources(),
         None => crate::linux::fs::host::Roots::of(program).sources(),
-    }
+    };
+    all.extend(program.extras.shared.iter().flat_map(|mount| mount.volume.tree.sources()));
+    all
 }

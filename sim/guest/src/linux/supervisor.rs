@@ -12,7 +12,7 @@ use std::time::Duration;
 use rand::Rng as _;
 use starling_events::world as events;
 use starling_world::disk::{self, Disk};
-use starling_world::{machine, process, rng, signal, system, time, trace};
+use starling_world::{machine, process, rng, signal, system, time, trace, volume};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::linux::fs::names::{SET_UP_BEGUN, SET_UP_DONE};
@@ -120,6 +120,7 @@ async fn notice_stores() -> Infallible {
     while on_disk(|disk| Ok(disk.is_journaled())).unwrap_or(false) {
         time::sleep(Duration::from_secs(5)).await;
         system::with_disk(process::current(), Disk::notice_stores);
+        volume::edit_all(process::current().machine, Disk::notice_stores);
     }
     std::future::pending().await
 }
@@ -171,6 +172,7 @@ pub(super) async fn set_up(program: &Program) {
         machine.ended().await;
     }
     mark(program, SET_UP_DONE);
+    volume::edit_all(process::current().machine, Disk::sync_everything);
     defer_disk_faults(false);
     system::intercept_kills(|_| false);
     trace::add(events::ProcessSetUp.pack());

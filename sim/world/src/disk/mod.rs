@@ -50,6 +50,8 @@ mod model;
 mod names;
 mod nodes;
 mod packed;
+#[cfg(madsim)]
+mod sharing;
 mod sparse;
 #[cfg(test)]
 mod tests;

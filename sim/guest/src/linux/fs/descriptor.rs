@@ -6,7 +6,7 @@ use std::rc::Rc;
 use libc::{EBADF, O_CLOEXEC};
 
 use super::file::{FileOps, Open};
-use super::locks;
+use super::locks::{self, Holder};
 use crate::linux::{Error, Result, require};
 
 pub(crate) const DESCRIPTORS_MAX: usize = 65_536;
@@ -17,22 +17,23 @@ type Entry = (Rc<Open>, bool);
 /// The descriptors of a process.
 pub(crate) struct Table {
     entries: RefCell<Vec<Option<Entry>>>,
-    /// The id of the process. Its locks on a file end when it closes any descriptor of the file.
-    owner: i32,
+    /// The process. Its locks on a file end when it closes any descriptor of the file.
+    pub(super) owner: Holder,
     /// `RLIMIT_NOFILE`, soft and hard.
     pub(crate) limit: Cell<[u64; 2]>,
 }
 
 impl Table {
     /// A table whose first descriptors are `files`.
-    pub(crate) fn new(owner: i32, limit: u32, files: impl Iterator<Item = Rc<Open>>) -> Self {
+    pub(crate) fn new(owner: Holder, limit: u32, files: impl Iterator<Item = Rc<Open>>) -> Self {
         let entries = files.map(|open| Some((open, false))).collect();
         let limit = Cell::new([u64::from(limit).min(DESCRIPTORS_MAX as u64); 2]);
         Self { entries: RefCell::new(entries), owner, limit }
     }
 
     /// A table with the same limit and no descriptors.
-    pub(crate) fn empty(&self, owner: i32) -> Self {
+    pub(crate) fn empty(&self, id: i32) -> Self {
+        let owner = Holder { id, ..self.owner };
         Self { entries: RefCell::default(), owner, limit: self.limit.clone() }
     }
 

@@ -26,6 +26,7 @@ use crate::linux::{Result, Waiting, withheld};
 
 pub(crate) struct DiskFile {
     pub(super) handle: Handle,
+    stored: Stored,
     pub(crate) inode: Rc<Inode>,
     /// Its path when it was opened.
     pub(crate) path: PathBuf,
@@ -42,12 +43,20 @@ impl DiskFile {
         let lender = root::borrowed_len(stored)
             .map(|len| HostFile::open(len, || root::open(stored)))
             .transpose()?;
-        Ok(Self { handle, inode, path, position: Cell::new(0), tap: None, lender })
+        Ok(Self {
+            handle,
+            stored: stored.clone(),
+            inode,
+            path,
+            position: Cell::new(0),
+            tap: None,
+            lender,
+        })
     }
 
     /// `None`: its bytes are on the disk.
     fn lender(&self) -> Option<&HostFile> {
-        self.lender.as_deref().filter(|_| root::borrowed_len(&self.inode.stored).is_some())
+        self.lender.as_deref().filter(|_| root::borrowed_len(&self.stored).is_some())
     }
 
     /// Adds the tap that the program of `t` has for this path, if any.
@@ -57,11 +66,11 @@ impl DiskFile {
     }
 
     pub(crate) fn volume(&self) -> &Volume {
-        &self.inode.stored.volume
+        &self.stored.volume
     }
 
     fn touch(&self) {
-        self.inode.stored.touch();
+        self.stored.touch();
         inotify::accessed(self, 0, libc::IN_MODIFY);
     }
 
@@ -93,7 +102,7 @@ impl FileOps for DiskFile {
     }
 
     fn node(&self) -> Option<(Node, &Path)> {
-        Some((paths::stored(self.inode.stored.clone())?, &self.path))
+        Some((paths::stored(self.stored.clone())?, &self.path))
     }
 
     fn direct_alignment(&self) -> u64 {

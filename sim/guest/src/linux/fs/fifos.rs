@@ -31,7 +31,8 @@ struct Side {
 /// An open named pipe.
 pub(crate) struct End {
     fifo: Rc<Fifo>,
-    pub(crate) inode: Rc<Inode>,
+    stored: Stored,
+    _inode: Rc<Inode>,
     _handle: Handle,
     reads: bool,
     writes: bool,
@@ -51,7 +52,15 @@ pub(crate) async fn open(t: &Thread, stored: &Stored, flags: i32) -> Result {
     let (reads, writes) = (flags & O_ACCMODE != O_WRONLY, flags & O_ACCMODE != O_RDONLY);
     require(reads || flags & O_NONBLOCK == 0 || fifo.readers.open.get() > 0, libc::ENXIO)?;
     let earlier_writers = fifo.writers.opened.get() - u64::from(fifo.writers.open.get());
-    let end = End { fifo: Rc::clone(&fifo), inode, _handle, reads, writes, earlier_writers };
+    let end = End {
+        fifo: Rc::clone(&fifo),
+        stored: stored.clone(),
+        _inode: inode,
+        _handle,
+        reads,
+        writes,
+        earlier_writers,
+    };
     for side in end.sides() {
         side.open.set(side.open.get() + 1);
         side.opened.set(side.opened.get() + 1);
@@ -82,7 +91,7 @@ impl FileOps for End {
     }
 
     fn node(&self) -> Option<(Node, &Path)> {
-        Some((paths::stored(self.inode.stored.clone())?, Path::new("")))
+        Some((paths::stored(self.stored.clone())?, Path::new("")))
     }
 
     fn pipe(&self) -> Option<&Queue> {

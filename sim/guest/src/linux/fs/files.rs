@@ -10,6 +10,7 @@ use libc::{
 };
 use starling_events::world as events;
 use starling_world::disk::{Disk, Synced};
+use starling_world::{process, volume};
 
 use super::access::Access;
 use super::disk_file::DiskFile;
@@ -19,7 +20,7 @@ use super::host::Roots;
 use super::paths::{self, At, Found, Location, Node};
 use super::read_only::ReadOnly;
 use super::volume::{Handle, Stored, Volume};
-use super::{fifos, names, root};
+use super::{fifos, mounts, names, root};
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, errno, require};
 
@@ -30,12 +31,13 @@ pub(crate) struct State {
     /// The umask.
     pub(crate) mask: Cell<u32>,
     pub(super) roots: OnceCell<Rc<Roots>>,
+    pub(crate) mounts: Rc<mounts::Table>,
 }
 
 impl Default for State {
     fn default() -> Self {
         let working = RefCell::new(Location { path: "/data".into(), stored: None });
-        Self { working, mask: Cell::new(0o022), roots: OnceCell::new() }
+        Self { working, mask: Cell::new(0o022), roots: OnceCell::new(), mounts: Rc::default() }
     }
 }
 
@@ -152,7 +154,9 @@ pub(crate) async fn sync_all() -> Result {
         disk.sync_everything();
         Ok(Synced::Done(0))
     };
-    Volume::disk().sync(None, |changes| events::DiskSync { changes }.pack(), sync).await
+    Volume::disk().sync(None, |changes| events::DiskSync { changes }.pack(), sync).await?;
+    volume::edit_all(process::current().machine, Disk::sync_everything);
+    Ok(0)
 }
 
 pub(crate) async fn truncate_path(t: &Thread, at: &At, len: u64) -> Result {

@@ -52,14 +52,11 @@ impl FileOps for Folder {
     }
 
     fn sync(&self, _: Option<Range<u64>>) -> Waiting<'_> {
-        let Some((handle, inode)) = &self.held else { return done(Ok(0)) };
+        let (Some((handle, _)), Some(stored)) = (&self.held, &self.location.stored) else {
+            return done(Ok(0));
+        };
         let event = |changes| events::DiskSyncDir { changes }.pack();
-        Box::pin(
-            inode
-                .stored
-                .volume
-                .sync(Some(handle.id), event, |disk| disk.sync_some(handle.id, None)),
-        )
+        Box::pin(stored.volume.sync(Some(handle.id), event, |disk| disk.sync_some(handle.id, None)))
     }
 
     fn locks(&self) -> Option<&Locks> {
@@ -82,9 +79,11 @@ impl Folder {
         let files = process.program.files.keys().map(PathBuf::as_path);
         let mut names: BTreeSet<OsString> = paths::next_names(&path, files).collect();
         names.extend(builtin::names(process, &path));
-        names.extend(match process.program.extras.root {
-            Some(_) => root::names(process, &self.node),
-            None => host::names(process, &path),
+        names.extend(paths::next_names(&path, process.state.files.mounts.targets()));
+        let is_shared = self.location.stored.as_ref().is_some_and(Stored::is_shared);
+        names.extend(match is_shared || process.program.extras.root.is_some() {
+            true => root::names(process, &self.node),
+            false => host::names(process, &path),
         });
         if let Some(Stored { volume, number }) = &self.location.stored {
             let children = volume.with(|disk| disk.children(*number))?;

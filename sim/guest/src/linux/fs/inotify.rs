@@ -12,8 +12,8 @@ use starling_world::disk::Disk;
 use super::bell::Bell;
 use super::file::FileOps;
 use super::paths::{self, At, Node};
-use super::status::{self, Status};
-use super::volume::{self, Stored, Volume};
+use super::status::Status;
+use super::volume::{Stored, Volume};
 use super::{builtin, names};
 use crate::linux::memory::layouts::{FileEvent, Plain as _};
 use crate::linux::task::thread::Thread;
@@ -23,7 +23,7 @@ use crate::linux::{Error, Result, require};
 const EVENTS_MAX: usize = 16_384;
 const WATCHES_MAX: usize = 32_768;
 
-/// The instances of a machine.
+/// The instances of a machine, or those that watch a shared volume.
 #[derive(Default)]
 pub(crate) struct Watchers {
     all: RefCell<Vec<Weak<Instance>>>,
@@ -57,12 +57,18 @@ thread_local! {
     static IS_USED: Cell<bool> = const { Cell::new(false) };
 }
 
+impl Watchers {
+    fn add(&self, instance: &Rc<Instance>) {
+        let (all, new) = (&mut *self.all.borrow_mut(), Rc::downgrade(instance));
+        all.retain(|known| known.strong_count() > 0 && !known.ptr_eq(&new));
+        all.push(new);
+    }
+}
+
 impl Inotify {
     pub(crate) fn new() -> Self {
-        let (own, volume) = (Rc::default(), Volume::disk());
-        let all = &mut *volume.watchers().all.borrow_mut();
-        all.retain(|known| known.strong_count() > 0);
-        all.push(Rc::downgrade(&own));
+        let own = Rc::default();
+        Volume::disk().watchers().add(&own);
         IS_USED.set(true);
         Self(own)
     }
@@ -81,6 +87,9 @@ impl Inotify {
             node.descriptor()
                 .map_or_else(|| Status::of_node(node, &found.path), |open| Status::of_open(open))
         }?;
+        if let Some(stored) = node.stored().filter(|stored| stored.is_shared()) {
+            stored.volume.watchers().add(&self.0);
+        }
         let (watches, key) = (&mut *self.0.watches.borrow_mut(), [status.device, status.inode]);
         let is_known = watches.contains_key(&key);
         require(!is_known || !has(libc::IN_MASK_CREATE), libc::EEXIST)?;
@@ -153,7 +162,7 @@ impl FileOps for Inotify {
 }
 
 fn tell(stored: &Stored, event: Event<'_>) {
-    let key = [status::device(&stored.volume), stored.number];
+    let key = stored.key();
     for instance in stored.volume.watchers().all.borrow().iter().filter_map(Weak::upgrade) {
         let Some((number, mask)) = instance.watches.borrow().get(&key).copied() else { continue };
         let is_wanted = mask & event.mask & !IN_ISDIR != 0
@@ -186,8 +195,10 @@ pub(crate) fn changed(node: &Node, path: &Path, mask: u32) {
     let Some(stored) = node.stored().filter(|_| IS_USED.get()) else { return };
     let (now, event) = (stored.path(path), Event { mask: of_kind(node, mask), ..Event::default() });
     let path = now.as_deref().unwrap_or(path);
-    let folder =
-        |path| stored.volume.with(|disk| disk.metadata(&volume::encode_path(path))).ok()?.ok();
+    let folder = |path| {
+        let path = stored.volume.path_on_disk(path).ok()?;
+        stored.volume.with(|disk| disk.metadata(&path)).ok()?.ok()
+    };
     if let Some(folder) = path.parent().and_then(folder) {
         tell(
             &stored.volume.at(folder.inode),

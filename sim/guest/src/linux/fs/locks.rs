@@ -40,7 +40,15 @@ struct Lock {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
     Description(*const Open),
-    Process(i32),
+    Process(Holder),
+}
+
+/// A process among those of all machines.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Holder {
+    /// The number of its [machine](crate::linux::task::machine::Machine).
+    pub(crate) machine: u64,
+    pub(crate) id: i32,
 }
 
 impl Locks {
@@ -86,11 +94,13 @@ impl Locks {
         let waiting = &t.process.machine.state.locks.0;
         let is_free = |waker: &_| {
             let Some(held) = self.conflict(&wanted) else { return Some(Ok(())) };
-            if let (Owner::Process(own), Owner::Process(holder)) = (wanted.owner, held.owner) {
-                if waits_for(t, holder, own) {
+            if let (Owner::Process(own), Owner::Process(holder)) = (wanted.owner, held.owner)
+                && own.machine == holder.machine
+            {
+                if waits_for(t, holder.id, own.id) {
                     return Some(errno(libc::EDEADLK));
                 }
-                waiting.borrow_mut().insert(t.id, (own, holder));
+                waiting.borrow_mut().insert(t.id, (own.id, holder.id));
             }
             self.bell.listen(waker);
             None
@@ -112,9 +122,9 @@ fn waits_for(t: &Thread, from: i32, to: i32) -> bool {
     std::iter::successors(next(&from), next).take(waiting.len()).any(|holder| holder == to)
 }
 
-/// Ends the locks that the process `id` has on the file of `open`.
-pub(super) fn release_for_process(open: &Open, id: i32) {
-    open.file.locks().inspect(|locks| locks.release_all(Owner::Process(id)));
+/// Ends the locks that the process `holder` has on the file of `open`.
+pub(super) fn release_for_process(open: &Open, holder: Holder) {
+    open.file.locks().inspect(|locks| locks.release_all(Owner::Process(holder)));
 }
 
 pub(super) fn release_for_description(open: &Open) {
@@ -160,7 +170,7 @@ pub(crate) async fn range(
         if asked.len == 0 { start..END } else { start.min(other)..start.max(other).min(END) };
     let owner = match command {
         F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => Owner::Description(open),
-        _ => Owner::Process(t.process.id),
+        _ => Owner::Process(t.process.descriptors.owner),
     };
     let wanted = Lock { owner, bytes, kind: asked.kind.into() };
     require([F_RDLCK, F_WRLCK, F_UNLCK].contains(&wanted.kind), EINVAL)?;
@@ -173,7 +183,12 @@ pub(crate) async fn range(
     asked.kind = F_UNLCK as i16;
     if let Some(Lock { owner, bytes, kind }) = locks.conflict(&wanted) {
         (asked.kind, asked.whence) = (kind as i16, 0);
-        asked.owner = if let Owner::Process(id) = owner { id } else { -1 };
+        asked.owner = match owner {
+            Owner::Process(holder) if holder.machine == t.process.machine.number => holder.id,
+            // As for a process in another namespace.
+            Owner::Process(_) => 0,
+            Owner::Description(_) => -1,
+        };
         asked.start = bytes.start as i64;
         asked.len = if bytes.end == END { 0 } else { (bytes.end - bytes.start) as i64 };
     }

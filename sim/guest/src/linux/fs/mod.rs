@@ -17,6 +17,7 @@ pub(crate) mod host;
 pub(crate) mod inotify;
 pub(crate) mod lines;
 pub(crate) mod locks;
+pub(crate) mod mounts;
 pub(crate) mod names;
 pub(crate) mod notices;
 pub(crate) mod page_cache;

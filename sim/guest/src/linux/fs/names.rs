@@ -129,7 +129,8 @@ pub(super) fn store_folder(path: &Path) -> Result<Stored> {
 /// Creates an inode with `mode`, less the umask. Only a symbolic link has a `target`.
 pub(crate) fn create(t: &Thread, found: &Found, mode: u32, target: &[u8]) -> Result<Stored> {
     require(found.node.is_none(), EEXIST)?;
-    let (folder, path) = (changeable_folder(t, found)?, encode_path(&found.path));
+    let folder = changeable_folder(t, found)?;
+    let path = folder.volume.path_on_disk(&found.path)?;
     let mask = if mode & S_IFMT == S_IFLNK { 0 } else { t.process.state.files.mask.get() };
     let mut attributes = volume::attributes_now(mode & !mask);
     attributes.target = target.to_vec();
@@ -188,33 +189,29 @@ pub(crate) async fn create_node(t: &Thread, at: At, mode: u32) -> Result {
     create(t, &look_to_create(t, &at).await?, kind | mode & 0o7777, &[]).map(|_| 0)
 }
 
-/// Creates the file of a Unix socket. Returns a number that only this file has.
-pub(crate) async fn create_socket(t: &Thread, path: &[u8]) -> Result {
+/// Creates the file of a Unix socket.
+pub(crate) async fn create_socket(t: &Thread, path: &[u8]) -> Result<Stored> {
     let found = look_to_create(t, &At { follows: false, ..At::here(path) }).await;
     match found.and_then(|found| create(t, &found, S_IFSOCK | 0o777, &[])) {
         Err(Error::Errno(EEXIST)) => errno(libc::EADDRINUSE),
-        created => created.map(|stored| key(&stored)),
+        created => created,
     }
 }
 
-/// The number that [`create_socket`] has returned for the file at `path`.
-pub(crate) async fn find_socket(t: &Thread, path: &[u8]) -> Result {
+/// The file of the Unix socket at `path`.
+pub(crate) async fn find_socket(t: &Thread, path: &[u8]) -> Result<Stored> {
     let found = paths::look(t, &At::here(path)).await?;
     let node = found.existing()?;
     let stored = node.stored().filter(|_| node.kind() == S_IFSOCK);
     let stored = stored.ok_or(Error::Errno(libc::ECONNREFUSED))?;
-    node.allow(&t.process.credentials(), libc::W_OK).map(|()| key(stored))
-}
-
-const fn key(stored: &Stored) -> u64 {
-    stored.number << 1 | stored.volume.is_memory() as u64
+    node.allow(&t.process.credentials(), libc::W_OK).map(|()| stored.clone())
 }
 
 /// Finds the name that `call` takes away. If the tap holds the call up, it looks again.
 async fn look_to_take(t: &Thread, at: &At, call: &'static str) -> Result<Found> {
     let found = paths::look_to_change(t, at).await?;
     if let Some(stored) = found.node.as_ref().and_then(Node::stored)
-        && stored.volume.tap(Step::Name(call, &encode_path(&found.path))).await
+        && stored.volume.tap(Step::Name(call, &stored.volume.path_on_disk(&found.path)?)).await
     {
         return paths::look_to_change(t, at).await;
     }
@@ -223,13 +220,14 @@ async fn look_to_take(t: &Thread, at: &At, call: &'static str) -> Result<Found> 
 
 pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
     let found = look_to_take(t, &at, "removes").await?;
-    let (node, path) = (found.existing()?, encode_path(&found.path));
+    let node = found.existing()?;
     if flags != 0 {
         require(at.last() != b".", EINVAL)?;
         require(at.last() != b"..", libc::ENOTEMPTY)?;
     }
     let folder = changeable_folder(t, &found)?;
     require(node.stored().is_some_and(|own| own.volume == folder.volume), libc::EBUSY)?;
+    let path = folder.volume.path_on_disk(&found.path)?;
     folder.volume.before(Step::Name("removes", &path));
     folder.volume.change(Some(events::DiskRemove.pack()), &[], |disk| match flags {
         0 => disk.remove_file(&path),
@@ -250,7 +248,13 @@ pub(crate) async fn rename(t: &Thread, [from, to]: [At; 2], flags: i32) -> Resul
     require(node.kind() == S_IFDIR || !to.text.ends_with(b"/"), libc::ENOTDIR)?;
     let folders = [changeable_folder(t, &source)?, changeable_folder(t, &target)?];
     require(folders[0].volume == folders[1].volume, libc::EXDEV)?;
-    let [from, to] = [&source.path, &target.path].map(|path| encode_path(path));
+    let volume = &folders[0].volume;
+    let is_mount_point = |node: &Node| node.stored().is_some_and(|own| own.volume != *volume);
+    require(
+        !is_mount_point(node) && !target.node.as_ref().is_some_and(is_mount_point),
+        libc::EBUSY,
+    )?;
+    let (from, to) = (volume.path_on_disk(&source.path)?, volume.path_on_disk(&target.path)?);
     folders[0].volume.before(Step::Name("renames", &from)).change(
         Some(events::DiskRename.pack()),
         &[],
@@ -270,7 +274,8 @@ pub(crate) async fn link(t: &Thread, [from, to]: [At; 2], flags: i32) -> Result 
     let source = paths::resolve(&t.process, &At { follows, ..from })?;
     let (node, folder) = (source.existing()?, changeable_folder(t, &target)?);
     require(node.stored().is_some_and(|own| own.volume == folder.volume), libc::EXDEV)?;
-    let [from, to] = [&source.path, &target.path].map(|path| encode_path(path));
+    let (from, to) =
+        (folder.volume.path_on_disk(&source.path)?, folder.volume.path_on_disk(&target.path)?);
     folder.volume.before(Step::Name("links", &to));
     folder.volume.change(Some(events::DiskLink.pack()), &[], |disk| disk.hard_link(&from, &to))?;
     inotify::relinked(node);

@@ -9,7 +9,8 @@
 //! 4. the real files that the guest may read: [`host`];
 //! 5. the folders above any of these. They go to the disk when something is created in them.
 //!
-//! On a machine with a [`root`] of its own, that has the place of `/etc` and of the last two.
+//! On a machine with a [`root`] of its own, that has the place of `/etc` and of the last two. A
+//! [shared volume](super::mounts) covers all of them.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -264,6 +265,31 @@ fn names(text: &[u8]) -> impl Iterator<Item = OsString> {
 
 /// What is at `path`, whose parent is `folder`.
 pub(crate) fn child(process: &Process, folder: &Node, path: &Path) -> Option<Node> {
+    let mounts = &process.state.files.mounts;
+    if let Some(top) = mounts.top(process, path) {
+        return Some(top);
+    }
+    let Some(mount) = folder.stored().and_then(|stored| stored.volume.mount()) else {
+        return own_child(process, folder, path);
+    };
+    if mounts.is_unshared(path) {
+        return covered(process, path);
+    }
+    let name = path.file_name()?;
+    let found = on_disk(folder, name).or_else(|| root::adopt(process, &*mount.tree, folder, name));
+    // The volume may lack a folder on the way to another mount.
+    let leads_to_mount = || mounts.targets().any(|target| target.starts_with(path));
+    found.or_else(|| leads_to_mount().then(|| covered(process, path))?)
+}
+
+/// What would be at `path` without shared volumes.
+fn covered(process: &Process, path: &Path) -> Option<Node> {
+    let Some(parent) = path.parent() else { return stored(Volume::disk().at(ROOT_INODE)) };
+    own_child(process, &covered(process, parent)?, path)
+}
+
+/// Like [`child`], in a folder of the machine itself.
+fn own_child(process: &Process, folder: &Node, path: &Path) -> Option<Node> {
     let files = &process.program.files;
     if let Some(contents) = files.get(path) {
         return Some(Node::Text(contents.as_slice().into()));
@@ -272,10 +298,7 @@ pub(crate) fn child(process: &Process, folder: &Node, path: &Path) -> Option<Nod
         let volume = Volume::memory();
         return stored(volume.at(volume.with(|disk| disk.metadata(path)).ok()?.ok()?.inode));
     }
-    let on_disk = folder.stored().and_then(|Stored { volume, number }| {
-        let name = volume::encode(path.file_name()?);
-        stored(volume.at(volume.with(|disk| disk.child(*number, &name)).ok()??))
-    });
+    let on_disk = on_disk(folder, path.file_name()?);
     if let Some(own) = &process.program.extras.root {
         return on_disk.or_else(|| root::child(process, &*own.tree, folder, path));
     }
@@ -290,10 +313,19 @@ pub(crate) fn child(process: &Process, folder: &Node, path: &Path) -> Option<Nod
         .or_else(|| is_implied().then_some(Node::Implied))
 }
 
+/// What the disk of `folder` has there under `name`.
+pub(super) fn on_disk(folder: &Node, name: &OsStr) -> Option<Node> {
+    let Stored { volume, number } = folder.stored()?;
+    let name = volume::encode(name);
+    stored(volume.at(volume.with(|disk| disk.child(*number, &name)).ok()??))
+}
+
 pub(super) fn stored(stored: Stored) -> Option<Node> {
     let access =
         stored.volume.with(|disk| Some(Access::of(&*volume::attributes(disk, stored.number)?)));
-    Some(Node::Stored(stored, access.ok()??))
+    let mut access = access.ok()??;
+    access.is_read_only |= stored.volume.mount().is_some_and(|mount| mount.is_read_only);
+    Some(Node::Stored(stored, access))
 }
 
 /// The names right below `folder` on the ways to `paths`.

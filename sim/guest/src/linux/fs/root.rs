@@ -5,7 +5,7 @@
 //! names that it has adopted, so a removed one does not come back. A file borrows the bytes of a
 //! real one until it is opened for writing. Then they are copied, durably, as overlayfs does.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -29,23 +29,26 @@ const OF_THE_ENGINE: [&str; 4] = ["/etc/hostname", "/etc/hosts", "/etc/mtab", "/
 
 /// Makes `root` that of a new disk, or of one with another version.
 pub(super) fn mount(root: &Root) {
-    let Some(entry) = fence::lifted(|| root.tree.entry(Path::new("/"))) else { return };
-    let new = attributes("/".into(), &entry);
-    // A fault may have just killed the process.
-    Volume::disk()
-        .at(ROOT_INODE)
-        .update(|own| {
-            if own.origin.is_none() {
-                *own = new;
-            }
-        })
-        .ok();
+    adopt_root(&*root.tree, &Volume::disk());
     let renew = |disk: &mut Disk| {
         let known = &mut disk.attributes_mut(ROOT_INODE)?.origin.as_mut()?.version;
         (std::mem::replace(known, root.version) != root.version)
             .then(|| keep_only(disk, &root.volumes))
     };
     Volume::disk().with(renew).ok();
+}
+
+/// Makes the root folder of `tree` that of a new `volume`.
+pub(super) fn adopt_root(tree: &dyn Tree, volume: &Volume) {
+    let Some(entry) = fence::lifted(|| tree.entry(Path::new("/"))) else { return };
+    let new = attributes("/".into(), &entry);
+    let adopt = |own: &mut Attributes| {
+        if own.origin.is_none() {
+            *own = new;
+        }
+    };
+    // A fault may have just killed the process.
+    volume.at(ROOT_INODE).update(adopt).ok();
 }
 
 /// Removes all but the `volumes`, so that the rest is adopted anew. Like the unmount of an overlay,
@@ -83,10 +86,20 @@ pub(super) fn child(
         return builtin::find(process, path)
             .or_else(|| builtin::is_folder(process, path).then_some(Node::Implied));
     }
-    let (folder, name) = (folder.stored()?, path.file_name()?);
-    let key = volume::encode(name);
+    adopt(process, tree, folder, path.file_name()?)
+}
+
+/// Puts what `tree` has under `name` into `folder`, unless that was done before.
+pub(super) fn adopt(
+    process: &Process,
+    tree: &dyn Tree,
+    folder: &Node,
+    name: &OsStr,
+) -> Option<Node> {
+    let (folder, key) = (folder.stored()?, volume::encode(name));
     let path = origin(folder, |own| (!own.adopted.contains(&*key)).then(|| own.path.join(name)))?;
-    let is_replaced = OF_THE_ENGINE.iter().any(|known| path.as_os_str() == *known);
+    let is_replaced =
+        !folder.is_shared() && OF_THE_ENGINE.iter().any(|known| path.as_os_str() == *known);
     let entry = match is_replaced.then(|| builtin::find(process, &path)).flatten() {
         Some(Node::Text(bytes)) => TreeEntry::new(Body::Bytes((*bytes).into()), 0o644, [0; 2]),
         Some(Node::Link(text)) => TreeEntry::new(Body::Link(text), 0o777, [0; 2]),
@@ -108,7 +121,10 @@ pub(super) fn child(
 /// The names that `folder` may have beside those on the disk.
 pub(super) fn names(process: &Process, folder: &Node) -> Vec<OsString> {
     let names = || {
-        let tree = &process.program.extras.root.as_ref()?.tree;
+        let tree = match folder.stored()?.volume.mount() {
+            Some(mount) => &mount.tree,
+            None => &process.program.extras.root.as_ref()?.tree,
+        };
         let path = origin(folder.stored()?, |own| Some(own.path.clone()))?;
         Some(fence::lifted(|| tree.names(&path)))
     };

@@ -22,13 +22,10 @@ const BLOCK_BYTES: u64 = 4_096;
 
 /// The values of `st_dev`.
 const NO_DEVICE: u64 = 0;
-const DISK: u64 = 1;
+pub(super) const DISK: u64 = 1;
 const READ_ONLY: u64 = 2;
-const MEMORY: u64 = 3;
-
-pub(crate) const fn device(volume: &Volume) -> u64 {
-    if volume.is_memory() { MEMORY } else { DISK }
-}
+pub(super) const MEMORY: u64 = 3;
+pub(super) const FIRST_SHARED: u64 = 4;
 
 /// What `stat` says.
 #[derive(Clone, Copy)]
@@ -74,7 +71,7 @@ impl Status {
     }
 
     pub(super) fn of_stored(stored: &Stored) -> Result<Self> {
-        let device = device(&stored.volume);
+        let device = stored.volume.device();
         let status = stored.volume.with(|disk| {
             let ((found, space), own) =
                 (disk.node(stored.number)?, volume::attributes(disk, stored.number)?);
@@ -194,7 +191,8 @@ pub(crate) async fn extended(t: &Thread, subject: Subject, to: Ptr<'_, statx>) -
         stx_ctime,
         stx_rdev_major: libc::major(found.special),
         stx_rdev_minor: libc::minor(found.special),
-        stx_dev_minor: found.device as u32,
+        stx_dev_major: libc::major(found.device),
+        stx_dev_minor: libc::minor(found.device),
         ..statx::zeroed()
     })
 }

@@ -1,6 +1,7 @@
-//! The two file systems of a machine: its disk, and the one in memory at `/dev/shm`.
+//! The file systems of a machine: its disk, the one in memory at `/dev/shm`, and those that it
+//! [shares](super::mounts) with other machines.
 //!
-//! Both are the world's model of a disk. The one in memory has no latency, faults or events. It
+//! All are the world's model of a disk. The one in memory has no latency, faults or events. It
 //! outlasts processes, and is empty after a power loss.
 
 use std::borrow::Cow;
@@ -19,6 +20,7 @@ use starling_world::system;
 
 use super::fifos::Fifo;
 use super::inotify::{self, Watchers};
+use super::mounts::Mount;
 use super::page_cache::PageCache;
 use super::{locks, status};
 use crate::linux::{Error, Result};
@@ -35,7 +37,14 @@ pub(crate) type Event = starling_events::Packed<'static>;
 #[derive(Clone)]
 pub(crate) struct Volume {
     mounts: Rc<Mounts>,
-    is_memory: bool,
+    kind: Kind,
+}
+
+#[derive(Clone)]
+enum Kind {
+    Disk,
+    Memory,
+    Shared(Rc<Mount>),
 }
 
 /// The file systems of a machine during one start of its program.
@@ -43,7 +52,14 @@ struct Mounts {
     process: ProcessId,
     power_losses: u64,
     memory: Rc<RefCell<Disk>>,
-    inodes: RefCell<BTreeMap<(bool, u64), Weak<Inode>>>,
+    open_files: OpenFiles,
+}
+
+/// What the kernel keeps for the files that are in use.
+#[derive(Default)]
+pub(super) struct OpenFiles {
+    /// By `st_dev` and `st_ino`.
+    inodes: RefCell<BTreeMap<[u64; 2], Weak<Inode>>>,
     watchers: Watchers,
 }
 
@@ -54,6 +70,7 @@ thread_local! {
 
 /// What all descriptions and mappings of one file share, in all processes.
 pub(crate) struct Inode {
+    /// As its first user has found it. That may be a process of another machine.
     pub(super) stored: Stored,
     /// Held during a write, and during a read that moves the position.
     pub(super) turn: tokio::sync::Mutex<()>,
@@ -82,13 +99,7 @@ impl Mounts {
         let kept = before.filter(|before| before.power_losses == power_losses);
         let memory = kept.map_or_else(empty_memory, |before| Rc::clone(&before.memory));
         memory.borrow_mut().process_died();
-        Self {
-            process,
-            power_losses,
-            memory,
-            inodes: RefCell::default(),
-            watchers: Watchers::default(),
-        }
+        Self { process, power_losses, memory, open_files: OpenFiles::default() }
     }
 }
 
@@ -114,7 +125,8 @@ pub(super) fn now_ns() -> i128 {
 
 impl PartialEq for Volume {
     fn eq(&self, other: &Self) -> bool {
-        self.is_memory == other.is_memory
+        let target = |own: &Self| own.mount().map(|mount| mount.target.clone());
+        self.device() == other.device() && target(self) == target(other)
     }
 }
 
@@ -130,48 +142,92 @@ impl Volume {
                 new
             }
         });
-        Self { mounts, is_memory: false }
+        Self { mounts, kind: Kind::Disk }
     }
 
     pub(crate) fn memory() -> Self {
-        Self { is_memory: true, ..Self::disk() }
+        Self { kind: Kind::Memory, ..Self::disk() }
+    }
+
+    pub(super) fn shared(mount: &Rc<Mount>) -> Self {
+        Self { kind: Kind::Shared(Rc::clone(mount)), ..Self::disk() }
+    }
+
+    /// `None`: it belongs to the machine.
+    pub(super) fn mount(&self) -> Option<&Mount> {
+        if let Kind::Shared(mount) = &self.kind { Some(mount) } else { None }
+    }
+
+    /// Its `st_dev`. A shared volume has the same on all machines.
+    pub(super) fn device(&self) -> u64 {
+        match &self.kind {
+            Kind::Disk => status::DISK,
+            Kind::Memory => status::MEMORY,
+            Kind::Shared(mount) => status::FIRST_SHARED + mount.id.number() as u64,
+        }
+    }
+
+    fn open_files(&self) -> &OpenFiles {
+        self.mount().map_or(&self.mounts.open_files, |mount| &mount.open_files)
     }
 
     pub(super) fn watchers(&self) -> &Watchers {
-        &self.mounts.watchers
+        &self.open_files().watchers
     }
 
     pub(super) const fn is_memory(&self) -> bool {
-        self.is_memory
+        matches!(self.kind, Kind::Memory)
+    }
+
+    /// What its disk calls the guest's `path`.
+    pub(super) fn path_on_disk(&self, path: &Path) -> Result<PathBuf> {
+        let Some(mount) = self.mount() else { return Ok(encode_path(path)) };
+        let rest = path.strip_prefix(&mount.target).map_err(|_| Error::Errno(libc::ENOENT))?;
+        Ok(encode_path(&mount.source.join(rest)))
+    }
+
+    /// The opposite. `None`: the guest does not see that part of the volume.
+    fn path_in_guest(&self, path: &Path) -> Option<PathBuf> {
+        let path: PathBuf = path.iter().flat_map(OsStr::to_str).map(decode).collect();
+        let Some(mount) = self.mount() else { return Some(path) };
+        Some(mount.target.iter().chain(path.strip_prefix(&mount.source).ok()?).collect())
     }
 
     /// Waits for the latency of `work`.
     pub(crate) async fn wait(&self, work: Work) {
-        if !self.is_memory {
+        if !self.is_memory() {
             system::wait_for_disk(work).await;
         }
     }
 
-    /// Accesses it without an event. `access` must not call the world. It fails if a fault has
-    /// just killed the process.
+    /// Accesses it without an event. `access` must not call the world. On the machine's disk it
+    /// fails if a fault has just killed the process.
     pub(crate) fn with<T>(&self, access: impl FnOnce(&mut Disk) -> T) -> Result<T> {
-        match self.is_memory {
-            true => Ok(access(&mut self.mounts.memory.borrow_mut())),
-            false => system::with_disk(self.mounts.process, access).ok_or(Error::Errno(libc::EIO)),
-        }
+        let result = match &self.kind {
+            Kind::Disk => system::with_disk(self.mounts.process, access),
+            Kind::Memory => Some(access(&mut self.mounts.memory.borrow_mut())),
+            Kind::Shared(mount) => mount.id.with(access),
+        };
+        result.ok_or(Error::Errno(libc::EIO))
     }
 
     /// Lets faults aim at the call that comes next.
     pub(crate) fn before(&self, step: Step<'_>) -> &Self {
-        if !self.is_memory {
-            aim::step(self.mounts.process, step);
+        match &self.kind {
+            Kind::Disk => drop(aim::step(self.mounts.process, step)),
+            Kind::Memory => {}
+            Kind::Shared(mount) => mount.id.step(self.mounts.process, step),
         }
         self
     }
 
     /// Shows the tap the call that comes next. True if that has made it wait.
     pub(crate) async fn tap(&self, step: Step<'_>) -> bool {
-        !self.is_memory && starling_world::tap::before(self.mounts.process, step).await
+        match &self.kind {
+            Kind::Disk => starling_world::tap::before(self.mounts.process, step).await,
+            Kind::Memory => false,
+            Kind::Shared(mount) => mount.id.tap(self.mounts.process, step).await,
+        }
     }
 
     /// Like [`with`](Self::with). The trace gets the `event` and the `payload`, or the error.
@@ -181,9 +237,10 @@ impl Volume {
         payload: &[u8],
         change: impl FnOnce(&mut Disk) -> io::Result<T>,
     ) -> Result<T> {
-        Ok(match self.is_memory {
-            true => self.with(change)??,
-            false => system::change_disk(self.mounts.process, event, payload, change)?,
+        Ok(match &self.kind {
+            Kind::Disk => system::change_disk(self.mounts.process, event, payload, change)?,
+            Kind::Memory => self.with(change)??,
+            Kind::Shared(mount) => mount.id.change(self.mounts.process, event, payload, change)?,
         })
     }
 
@@ -194,13 +251,16 @@ impl Volume {
         done: fn(u64) -> Event,
         sync: impl FnOnce(&mut Disk) -> io::Result<Synced>,
     ) -> Result {
-        if !self.is_memory {
+        if !self.is_memory() {
             self.wait(Work::Sync).await;
             if let Some(handle) = handle {
                 self.tap(Step::Sync(handle)).await;
                 self.before(Step::Sync(handle));
             }
-            system::sync_disk(self.mounts.process, done, sync)?;
+            match self.mount() {
+                Some(mount) => mount.id.sync(self.mounts.process, done, sync)?,
+                None => system::sync_disk(self.mounts.process, done, sync)?,
+            }
         }
         Ok(0)
     }
@@ -216,13 +276,23 @@ impl Stored {
         Ok(Handle { volume: self.volume.clone(), id })
     }
 
+    /// Its `st_dev` and `st_ino`.
+    pub(crate) fn key(&self) -> [u64; 2] {
+        [self.volume.device(), self.number]
+    }
+
+    /// True if other machines may have it too.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.volume.mount().is_some()
+    }
+
     pub(crate) fn is_open(&self) -> bool {
-        self.volume.mounts.inodes.borrow().contains_key(&(self.volume.is_memory, self.number))
+        self.volume.open_files().inodes.borrow().contains_key(&self.key())
     }
 
     pub(crate) fn inode(&self) -> Rc<Inode> {
-        let key = (self.volume.is_memory, self.number);
-        let inodes = &mut *self.volume.mounts.inodes.borrow_mut();
+        let key = self.key();
+        let inodes = &mut *self.volume.open_files().inodes.borrow_mut();
         inodes.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
             let inode = Rc::new(Inode {
                 stored: self.clone(),
@@ -256,11 +326,10 @@ impl Stored {
 
     /// Its path, which was `before`. `None`: it has been removed.
     pub(crate) fn path(&self, before: &Path) -> Option<PathBuf> {
-        let find = |disk: &mut Disk| match disk.metadata(&encode_path(before)) {
-            Ok(found) if found.inode == self.number => Some(before.to_owned()),
-            Ok(_) | Err(_) => Some(
-                disk.path_of(self.number)?.iter().flat_map(OsStr::to_str).map(decode).collect(),
-            ),
+        let known = self.volume.path_on_disk(before).ok();
+        let find = |disk: &mut Disk| match known.and_then(|path| disk.metadata(&path).ok()) {
+            Some(found) if found.inode == self.number => Some(before.to_owned()),
+            Some(_) | None => self.volume.path_in_guest(&disk.path_of(self.number)?),
         };
         self.volume.with(find).ok().flatten()
     }
@@ -268,8 +337,7 @@ impl Stored {
 
 impl Drop for Inode {
     fn drop(&mut self) {
-        let Stored { volume, number } = &self.stored;
-        volume.mounts.inodes.borrow_mut().remove(&(volume.is_memory, *number));
+        self.stored.volume.open_files().inodes.borrow_mut().remove(&self.stored.key());
         inotify::released(&self.stored);
     }
 }

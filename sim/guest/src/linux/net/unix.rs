@@ -1,4 +1,5 @@
-//! Unix sockets: streams, datagrams and sequenced packets. They connect the processes of a machine.
+//! Unix sockets: streams, datagrams and sequenced packets. They connect the processes of a machine,
+//! and of machines that share the volume of their file.
 //!
 //! Each socket has an inbox of messages. A stream's reader joins and splits them.
 
@@ -18,6 +19,7 @@ use super::socket::{Protocol, Received, Socket};
 use crate::linux::fs::bell::{Bell, events};
 use crate::linux::fs::file::{Direction, FileOps, Io};
 use crate::linux::fs::names;
+use crate::linux::fs::volume::Stored;
 use crate::linux::memory::layouts::Plain as _;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, Waiting, errno, require};
@@ -27,10 +29,17 @@ pub(super) const BUFFER_BYTES: usize = 212_992;
 const MESSAGE_OVERHEAD: usize = 768;
 const NAME_BYTES_MAX: usize = 108;
 
+/// Bound sockets, by file or abstract name.
+type Bound = Rc<RefCell<BTreeMap<Vec<u8>, Weak<End>>>>;
+
+thread_local! {
+    /// Each run has its own thread.
+    static ON_SHARED_VOLUMES: Bound = Bound::default();
+}
+
 #[derive(Default)]
 pub(crate) struct State {
-    /// The bound sockets, by file or abstract name.
-    names: RefCell<BTreeMap<Vec<u8>, Weak<End>>>,
+    names: Bound,
     /// Each descriptor in a message holds a clone.
     pub(super) in_flight: Rc<()>,
 }
@@ -71,9 +80,13 @@ fn is_path(name: &[u8]) -> bool {
     name.first().is_some_and(|first| *first != 0)
 }
 
-/// The key among the bound sockets of the file with this `number`.
-fn key_of_file(number: u64) -> Vec<u8> {
-    number.to_string().into()
+/// The bound sockets among which that of `file` is, and its key there.
+fn place_of_file(t: &Thread, file: &Stored) -> (Bound, Vec<u8>) {
+    let bound = match file.is_shared() {
+        true => ON_SHARED_VOLUMES.with(Rc::clone),
+        false => Rc::clone(&t.process.machine.state.unix.names),
+    };
+    (bound, format!("{:?}", file.key()).into())
 }
 
 fn name_of(address: &Address) -> Result<&[u8]> {
@@ -117,10 +130,11 @@ impl Unix {
             let mut all = (0..).map(|number: u32| format!("\0{number:05x}").into_bytes());
             name = all.find(|name| !bound.borrow().contains_key(name)).unwrap_or_default();
         }
-        let key = match is_path(&name) {
-            true => key_of_file(names::create_socket(t, &name).await?),
-            false => name.clone(),
+        let (bound, key) = match is_path(&name) {
+            true => place_of_file(t, &names::create_socket(t, &name).await?),
+            false => (Rc::clone(bound), name.clone()),
         };
+        bound.borrow_mut().retain(|_, end| end.strong_count() > 0);
         require(is_path(&name) || !bound.borrow().contains_key(&key), libc::EADDRINUSE)?;
         bound.borrow_mut().insert(key, Rc::downgrade(&self.0));
         self.0.name.replace(name);
@@ -129,11 +143,11 @@ impl Unix {
 
     /// The socket of the same kind that is bound to `address`.
     pub(crate) async fn find(&self, t: &Thread, address: &Address) -> Result<Weak<End>> {
-        let key = match name_of(address)? {
-            name if is_path(name) => key_of_file(names::find_socket(t, name).await?),
-            name => name.to_vec(),
+        let (bound, key) = match name_of(address)? {
+            name if is_path(name) => place_of_file(t, &names::find_socket(t, name).await?),
+            name => (Rc::clone(&t.process.machine.state.unix.names), name.to_vec()),
         };
-        let found = t.process.machine.state.unix.names.borrow().get(&key).and_then(Weak::upgrade);
+        let found = bound.borrow().get(&key).and_then(Weak::upgrade);
         let found = found.ok_or(Error::Errno(ECONNREFUSED))?;
         require(found.kind == self.0.kind, libc::EPROTOTYPE).map(|()| Rc::downgrade(&found))
     }

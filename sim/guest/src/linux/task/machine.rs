@@ -56,6 +56,8 @@ pub(crate) struct Job {
 pub(crate) type Run = fn(&Thread) -> Pin<Box<dyn Future<Output = ()> + '_>>;
 
 pub(crate) struct Machine {
+    /// No other has it in this run, nor has another start of the same program.
+    pub(crate) number: u64,
     pub(crate) run: Run,
     pub(crate) state: state::Shared,
     pub(super) scheduler: Scheduler,
@@ -145,6 +147,7 @@ impl Machine {
         type Boot = (MachineId, u64);
         thread_local! {
             static LAST_IDS: RefCell<BTreeMap<Boot, Rc<Cell<i32>>>> = RefCell::default();
+            static LAST_NUMBER: Cell<u64> = const { Cell::new(0) };
         }
         let own = starling_world::process::current();
         let own =
@@ -154,7 +157,9 @@ impl Machine {
         let last_id = first_id.map_or(last_id, |first| Rc::new(Cell::new(first - 1)));
         let (state, changed, is_stopping, may_end_until_ns, main, end, entries) =
             Default::default();
+        LAST_NUMBER.set(LAST_NUMBER.get() + 1);
         Rc::new(Self {
+            number: LAST_NUMBER.get(),
             state,
             run,
             count: Arc::default(),

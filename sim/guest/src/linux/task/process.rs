@@ -23,7 +23,8 @@ use crate::linux::fs::descriptor::Table;
 use crate::linux::fs::devices::Special;
 use crate::linux::fs::file::Open;
 use crate::linux::fs::host::Executable;
-use crate::linux::fs::{names, root};
+use crate::linux::fs::locks::Holder;
+use crate::linux::fs::{mounts, names, root};
 use crate::linux::ipc::robust;
 use crate::linux::memory::Memory;
 use crate::linux::{Error, Result, give_up};
@@ -119,10 +120,12 @@ impl Process {
         let output = |kind| Open::new(Output::new(kind), libc::O_WRONLY);
         let standard =
             [Open::new(Special::Null, libc::O_RDONLY), output("stdout"), output("stderr")];
+        let mut state = state::State::default();
+        state.files.mounts = mounts::Table::mount(&program).into();
         let empty = Self {
             id: entry.id,
             descriptors: Table::new(
-                entry.id,
+                Holder { machine: machine.number, id: entry.id },
                 program.open_files_limit,
                 standard.into_iter().chain(channel),
             ),
@@ -138,7 +141,7 @@ impl Process {
             images: RefCell::default(),
             threads: RefCell::default(),
             rng: RefCell::new(rng::fork("guest")),
-            state: state::State::default(),
+            state,
             stubs: RefCell::default(),
             stage: Cell::new(Stage::Running),
         };

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use starling_world::disk::Disk;
 use starling_world::process::{self, MachineId};
-use starling_world::system;
 use starling_world::tap::{self, Tap, Wait, Write};
+use starling_world::{system, volume};
 
 use super::Faults;
 use super::messages::Fate;
@@ -32,9 +33,9 @@ impl Faults {
     /// Leaves nothing of the death at `step` to chance. It runs in the process that takes the step.
     pub(super) fn prepare_death(&self, step: &Step, kind: &FaultKind) {
         if let Some(keeps) = step.keeps {
-            system::with_disk(process::current(), |disk| {
-                disk.lose_data_at_power_loss(keeps == Keeps::Names);
-            });
+            let prepare = |disk: &mut Disk| disk.lose_data_at_power_loss(keeps == Keeps::Names);
+            system::with_disk(process::current(), prepare);
+            volume::edit_all(process::current().machine, prepare);
         } else if let FaultKind::Crash { node } = kind
             && step.machine == (*node).into()
         {
