@@ -62,6 +62,12 @@ pub trait Servers: Send + Sync + 'static {
         false
     }
 
+    /// The other nodes that lose power with `node`, since they are on its host.
+    #[doc(hidden)]
+    fn on_host_of(&self, _node: NodeNo) -> Vec<NodeNo> {
+        Vec::new()
+    }
+
     /// What finds out whether `node` is ready. It runs on the observer's machine.
     fn probe(&self, node: NodeNo) -> Box<dyn Probe>;
 }
@@ -234,8 +240,23 @@ impl Cluster {
         let machine = self.node_machine(node);
         match death {
             Death::Kill => machine::kill_process(machine),
-            Death::Power => machine::power_loss(machine),
+            Death::Power => {
+                machine::power_loss(machine);
+                self.servers.on_host_of(node).into_iter().for_each(|other| self.reboot(other));
+            }
             Death::Stop => machine::ask_to_stop(machine),
+        }
+    }
+
+    /// Cuts the power of a node, which then starts again as after an end of its own.
+    fn reboot(&self, node: NodeNo) {
+        self.servers.down(node);
+        machine::power_loss(self.node_machine(node));
+        let state = &mut lock(&self.states)[node.index()];
+        if state.held == 0 {
+            state.down_since.get_or_insert_with(starling_world::now);
+            // An error says that the run is over.
+            self.exits.send(node).ok();
         }
     }
 

@@ -113,6 +113,7 @@ pub struct Role {
     pub(super) stop_within: Duration,
     pub(super) has_zero_downtime: bool,
     pub(super) is_dependency: bool,
+    pub(super) host: Option<usize>,
     repeatable: Vec<String>,
     pub(super) migration: Vec<Arc<dyn Fn() -> Attempt + Send + Sync>>,
 }
@@ -147,6 +148,7 @@ impl Role {
             stop_within: Duration::from_secs(30),
             has_zero_downtime: false,
             is_dependency: false,
+            host: None,
             repeatable: Vec::new(),
             migration: Vec::new(),
         }
@@ -247,6 +249,14 @@ impl Role {
     #[doc(hidden)]
     pub const fn dependency(&mut self) -> &mut Self {
         self.is_dependency = true;
+        self
+    }
+
+    /// Puts its machines on the host with this number. Once all nodes have been ready, a power loss
+    /// of one machine there takes all others too.
+    #[doc(hidden)]
+    pub const fn on_host(&mut self, host: usize) -> &mut Self {
+        self.host = Some(host);
         self
     }
 

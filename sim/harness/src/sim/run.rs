@@ -4,6 +4,8 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -77,6 +79,8 @@ pub(super) struct Shared {
     settle: Duration,
     pub(super) ready_within: Duration,
     detector: Option<Detector>,
+    /// All nodes have been ready.
+    has_started: AtomicBool,
     pub(super) progress: Mutex<super::trial_work::Progress>,
     /// Each run of a job, and whether it came to a result.
     pub(super) attempts: Mutex<Vec<(String, bool)>>,
@@ -373,6 +377,7 @@ impl Shared {
             settle: sim.settle,
             ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
             detector: sim.detector,
+            has_started: AtomicBool::new(false),
             progress: Mutex::default(),
             attempts: Mutex::default(),
             calls: Mutex::default(),
@@ -439,6 +444,14 @@ impl Servers for Shared {
 
     fn is_repeatable(&self, node: NodeNo, request: &str) -> bool {
         self.role(node).is_repeatable(request)
+    }
+
+    fn on_host_of(&self, node: NodeNo) -> Vec<NodeNo> {
+        // The others may be spared in their first start.
+        let host = self.role(node).host.filter(|_| self.has_started.load(Relaxed));
+        let all = (1..=self.plan().nodes.len() as u32).map(NodeNo);
+        all.filter(|other| *other != node && host.is_some() && self.role(*other).host == host)
+            .collect()
     }
 
     fn probe(&self, node: NodeNo) -> Box<dyn Probe> {
@@ -567,6 +580,7 @@ impl Workload for Running {
     type Evidence = ();
 
     async fn when_ready(&mut self) {
+        self.shared.has_started.store(true, Relaxed);
         if self.shared.recovery().is_some() {
             self.baseline = self.observe(Arc::clone(&self.shared).baseline()).await;
         }

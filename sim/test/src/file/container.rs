@@ -178,8 +178,7 @@ fn contents(context: &Context<'_>, item: &Node, volume: &Volume<'_>) -> Read<Con
         context.warn(item.problem(format!("note: the simulated kernel has its own {target}")));
         return Ok(Contents::Image);
     } else if !volume.is_bind {
-        let is_empty = option("volume", "nocopy")? == Some(true) || item.text().ends_with("nocopy");
-        return Ok(if is_empty { empty_folder(0o755) } else { Contents::Volume });
+        return Ok(if Volume::is_nocopy(item)? { empty_folder(0o755) } else { Contents::Volume });
     } else if ["docker.sock", "podman.sock", "containerd.sock"]
         .iter()
         .any(|name| source.ends_with(name))
@@ -256,6 +255,12 @@ fn secret(context: &Context<'_>, key: &str, item: &Node, folder: &Path) -> Read<
         owner,
     );
     Ok(Mounted { target, contents: Contents::Given(entry), is_read_only: true })
+}
+
+/// The user and the group with which the program at `node` starts in `image`.
+pub(super) fn user_of(node: &Node, image: &Arc<Image>) -> [u32; 2] {
+    let wanted = node.get("user").map_or(&*image.config.user, Node::text);
+    User::find(&Files::of(image), wanted, &[]).unwrap_or_default().ids
 }
 
 #[derive(Default)]

@@ -80,7 +80,7 @@ pub(super) const TOP: &[Key] = &[
     ),
     (
         "volumes",
-        Named(&Keys(&[&[("name", Text, "Has no effect.")]])),
+        Named(&Keys(&[&[("name", Text, "Volumes with the same one are the same.")]])),
         "Named volumes, as in Compose. They need no declaration.",
     ),
     ("name", Text, "Has no effect."),
@@ -113,7 +113,7 @@ pub(super) const PROGRAM: &[Key] = &[
         "volumes",
         List(&Either(&[Text, Keys(&[VOLUME])])),
         "`./source:/target:ro` shows real files. Without `:ro`, each new disk gets a copy. \
-         `name:/target` is an empty folder.",
+         `name:/target` is an empty folder. Programs can [share](compose.md#shared-volumes) both.",
     ),
     (
         "files",
@@ -243,6 +243,11 @@ pub(super) const COMPOSE: &[Key] = &[
         "Only `aliases` count. All services are in one network.",
     ),
     ("links", List(&Text), "Like `depends_on`. `service:alias` also gives that one a name."),
+    (
+        "volumes_from",
+        List(&Text),
+        "Services whose volumes it shares. `service:ro` only reads them.",
+    ),
     ("stop_signal", Text, "It asks the program to stop. Default: that of the image, or SIGTERM."),
     ("stop_grace_period", Text, "The time from that signal to SIGKILL. Default: 10s."),
 ];
@@ -461,12 +466,17 @@ const VOLUME: &[Key] = &[
         "`bind` for real files, `volume` for an empty folder.",
     ),
     ("bind", ANY_MAP, "Only `create_host_path` counts."),
-    ("volume", ANY_MAP, "Only `nocopy` counts."),
+    ("volume", ANY_MAP, "`nocopy` counts, and in a shared volume `subpath`."),
     ("tmpfs", ANY_MAP, "Has no effect."),
     ("consistency", Text, "Has no effect."),
     ("source", Text, "The real path, or the name of a volume."),
     ("target", Text, "The path that the program sees."),
     ("read_only", Text, "With `false`, the default, each new disk gets a copy."),
+    (
+        "shared",
+        Text,
+        "With `true`, all that mount the source share it. With `false`, this has a copy.",
+    ),
 ];
 
 const INCLUDED: &[Key] = &[

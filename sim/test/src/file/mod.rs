@@ -20,6 +20,7 @@ pub(crate) mod requests;
 pub(crate) mod script;
 pub(crate) mod service;
 mod shape;
+mod sharing;
 pub(crate) mod strict;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ use placeholders::{Layout, Place};
 use ready::Ready;
 use script::Script;
 use service::Service;
+use sharing::Sharing;
 use variables::Variables;
 use workload::Workload;
 
@@ -152,6 +154,7 @@ impl File {
             layout: Layout(Vec::new()),
             root: Node::default(),
             builds: BTreeMap::new(),
+            sharing: Sharing::default(),
             shared: &shared,
         };
         let mut plain = context(variables.clone());
@@ -186,6 +189,7 @@ impl File {
                         && one.repeatable == other.repeatable
                         && one.trust == other.trust
                         && one.aliases == other.aliases
+                        && one.host == other.host
                 });
             if !is_alike || !has_same_faults || other.layout.0 != plain.layout.0 {
                 return Err(key
@@ -244,6 +248,7 @@ struct Context<'a> {
     root: Node,
     /// The builds of all services, also of those that do not run.
     builds: BTreeMap<String, Node>,
+    sharing: Sharing,
     shared: &'a Shared,
 }
 
@@ -269,13 +274,17 @@ impl Context<'_> {
         if !unused.is_empty() {
             self.warn(Problem::new(0, format!("note: these keys have no effect here: {unused}")));
         }
-        self.root = root;
-        let (root, mut problems) = (&self.root, Vec::new());
-        keys::FILE.check("the file", root, &mut problems);
+        let mut problems = Vec::new();
+        keys::FILE.check("the file", &root, &mut problems);
         if !problems.is_empty() {
             return Err(problems);
         }
         self.layout = service::layout(root.need("services")?)?;
+        self.root = root.clone();
+        sharing::volumes_from(self, &mut root)?;
+        self.root = root;
+        self.sharing = Sharing::read(self)?;
+        let root = &self.root;
         // The entrypoint of an image is seldom written to survive a crash in its first start.
         let faults = [false, true].map(|spares_first_start| {
             let usual = faults::Chosen { kinds: faults::usual(), spares_first_start };
@@ -309,7 +318,8 @@ impl Context<'_> {
         if !problems.is_empty() {
             return Err(problems);
         }
-        service::connect(self, &mut services, nodes)?;
+        service::connect(&mut services, nodes)?;
+        self.sharing.assign_hosts(self, &mut services);
         upgrade::connect(self, &mut services)?;
         script::connect(&mut scripts, &services, root.entries_of("scripts"))?;
         for target in workload.iter().flat_map(|workload| &workload.targets) {

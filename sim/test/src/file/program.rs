@@ -59,12 +59,17 @@ impl<'a> Surroundings<'a> {
         let working = if let Some(own) = &container {
             environment.extend(own.environment.clone());
             extras.root = Some(own.root.clone());
+            extras.shared = context.sharing.mounts(context, node)?;
+            extras.shared.iter_mut().for_each(|one| one.target = own.files.resolve(&one.target));
+            extras.unshared = unshared(&extras, own.files.mounts.iter().map(|one| &one.target));
             own.working.clone()
         } else {
             let working = node
                 .optional("working_dir", |at| volumes::guest_path(at, APP.as_ref(), at.text()))?;
             let working = working.unwrap_or(APP.into());
             (extras.mounts, disk) = volumes::read(context, node, &working)?;
+            extras.shared = context.sharing.mounts(context, node)?;
+            extras.unshared = unshared(&extras, extras.mounts.iter().map(|one| &one.target));
             volumes::hide_by_products(context.folder, &mut extras);
             working
         };
@@ -107,6 +112,15 @@ impl<'a> Surroundings<'a> {
         };
         given.iter().take(100).for_each(|folder| all.add_to_path(&all.working.join(folder)));
         Ok(all)
+    }
+
+    pub(super) fn has_shared_volume(&self) -> bool {
+        !self.extras.shared.is_empty()
+    }
+
+    /// True if a command may find a program at `path` that is not there at first.
+    fn may_appear(&self, path: &Path) -> bool {
+        self.is_prepared || self.extras.shared.iter().any(|one| path.starts_with(&one.target))
     }
 
     /// The settings of its image.
@@ -201,7 +215,7 @@ impl<'a> Surroundings<'a> {
     fn find(&mut self, name: &str) -> Result<PathBuf, String> {
         if let Some(container) = &self.container {
             let found = container.find(name, &self.environment["PATH"]);
-            return if self.is_prepared && name.contains('/') {
+            return if name.contains('/') && self.may_appear(&self.working.join(name)) {
                 found.or(Ok(name.into()))
             } else {
                 found
@@ -216,7 +230,7 @@ impl<'a> Surroundings<'a> {
                 false if leaves => normal(&self.real(&self.working).join(name)),
                 false => path,
             };
-            let is_there = self.is_prepared
+            let is_there = self.may_appear(&path)
                 || self.disk.0.contains_key(&self.follow(&path))
                 || self.real(&path).is_file();
             let missing = format!("there is no file {}", self.real(&path).display());
@@ -278,6 +292,15 @@ impl<'a> Surroundings<'a> {
             self.disk.1.get(path).cloned().or_else(|| mounted?.1.read_link().ok())
         })
     }
+}
+
+/// The `targets` of a program's mounts that cover a part of a shared volume.
+fn unshared<'a>(extras: &Extras, targets: impl Iterator<Item = &'a PathBuf>) -> Vec<PathBuf> {
+    let shared = || extras.shared.iter().map(|one| &one.target);
+    let covers = |own: &&PathBuf| {
+        shared().all(|other| other != *own) && shared().any(|other| own.starts_with(other))
+    };
+    targets.filter(covers).cloned().collect()
 }
 
 /// The number of a signal such as `SIGINT`, `int`, `2` or `SIGRTMIN+3`.

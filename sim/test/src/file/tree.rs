@@ -39,6 +39,8 @@ pub(super) enum Contents {
     Image,
     /// What the first image has there. A new volume starts like this.
     Volume,
+    /// What the first image has in this folder.
+    Folder(PathBuf),
     /// A real path without symbolic links.
     Real(PathBuf),
     /// One file, or an empty folder.
@@ -46,6 +48,22 @@ pub(super) enum Contents {
 }
 
 impl Files {
+    /// Those of `image` alone.
+    pub(super) fn of(image: &Arc<Image>) -> Self {
+        Self {
+            image: Arc::clone(image),
+            first: Arc::clone(image),
+            mounts: vec![Mounted {
+                target: "/".into(),
+                contents: Contents::Image,
+                is_read_only: false,
+            }],
+            folders: Vec::new(),
+            user: [0; 2],
+            project: PathBuf::new(),
+        }
+    }
+
     /// `path` without symbolic links.
     pub(super) fn resolve(&self, path: &Path) -> PathBuf {
         follow(
@@ -102,6 +120,7 @@ impl Tree for Files {
         let found = match &mount.contents {
             Contents::Image => Self::of_image(&self.image, path),
             Contents::Volume => Self::of_image(&self.first, path),
+            Contents::Folder(source) => Self::of_image(&self.first, &source.join(rest)),
             Contents::Real(source) => self.of_host(source.iter().chain(rest).collect()),
             Contents::Given(entry) => (mount.target == path).then(|| entry.clone()),
         };
@@ -113,34 +132,34 @@ impl Tree for Files {
     }
 
     fn names(&self, folder: &Path) -> Vec<OsString> {
-        let mut names: Vec<OsString> = match self
-            .mount(folder)
-            .map(|(mount, rest)| (&mount.contents, rest))
-        {
-            Some((kind @ (Contents::Image | Contents::Volume), _)) => {
-                let image = if let Contents::Image = kind { &self.image } else { &self.first };
-                let all = image.entry(folder).and_then(|found| found.children());
-                all.into_iter().flatten().map(|(name, _)| OsStr::from_bytes(name).into()).collect()
-            }
-            Some((Contents::Real(source), rest)) => {
-                let real = source.join(rest);
-                let is_listed = |name: &OsString| {
-                    name != volumes::HIDDEN
-                        && (real != self.project || !volumes::is_ours(&name.to_string_lossy()))
-                };
-                let all = Vec::from_iter(
-                    real.read_dir()
-                        .into_iter()
-                        .flatten()
-                        .flatten()
-                        .map(|one| one.file_name())
-                        .filter(is_listed),
-                );
-                starling_harness::inputs::note_folder(folder, all.iter().collect());
-                all
-            }
-            Some((Contents::Given(_), _)) | None => Vec::new(),
+        let children = |image: &Image, folder: &Path| {
+            let all = image.entry(folder).and_then(|found| found.children());
+            all.into_iter().flatten().map(|(name, _)| OsStr::from_bytes(name).into()).collect()
         };
+        let mut names: Vec<OsString> =
+            match self.mount(folder).map(|(mount, rest)| (&mount.contents, rest)) {
+                Some((Contents::Image, _)) => children(&self.image, folder),
+                Some((Contents::Volume, _)) => children(&self.first, folder),
+                Some((Contents::Folder(source), rest)) => children(&self.first, &source.join(rest)),
+                Some((Contents::Real(source), rest)) => {
+                    let real = source.join(rest);
+                    let is_listed = |name: &OsString| {
+                        name != volumes::HIDDEN
+                            && (real != self.project || !volumes::is_ours(&name.to_string_lossy()))
+                    };
+                    let all = Vec::from_iter(
+                        real.read_dir()
+                            .into_iter()
+                            .flatten()
+                            .flatten()
+                            .map(|one| one.file_name())
+                            .filter(is_listed),
+                    );
+                    starling_harness::inputs::note_folder(folder, all.iter().collect());
+                    all
+                }
+                Some((Contents::Given(_), _)) | None => Vec::new(),
+            };
         names.extend(self.added_below(folder).filter_map(|rest| Some(rest.iter().next()?.into())));
         names
     }

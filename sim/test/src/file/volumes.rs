@@ -118,6 +118,13 @@ impl<'a> Volume<'a> {
         }
         Ok(Self { source, is_bind, target, is_read_only })
     }
+
+    /// True if the volume at `node` does not start as a folder of the image.
+    pub(super) fn is_nocopy(node: &Node) -> Read<bool> {
+        let long = node.get("volume").map(|options| options.is_on("nocopy")).transpose()?;
+        let modes = node.text().splitn(3, ':').nth(2).unwrap_or_default();
+        Ok(long == Some(true) || modes.split(',').any(|mode| mode == "nocopy"))
+    }
 }
 
 /// The mounts and the disk of the program at `node`, which starts in `working`.
@@ -128,7 +135,13 @@ pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(
     let (mut mounts, mut disk) = (Vec::from(own), Disk::default());
     for item in node.items_of("volumes") {
         let volume = Volume::read(item)?;
-        if volume.is_read_only && !volume.is_bind {
+        if context.sharing.covers(context, item, false)? {
+            // The volume is mounted on this folder.
+            let target = guest_path(item, working, volume.target)?;
+            disk.0.insert(target.clone(), None);
+            mounts.push(hiding(target));
+            continue;
+        } else if volume.is_read_only && !volume.is_bind {
             return item.refuse(format!(
                 "this volume would stay empty: for real files write ./{}",
                 volume.source

@@ -87,11 +87,11 @@ fn a_mistake_names_the_file_that_it_is_in() {
     let project = Project::new("include: team/compose.yaml");
     project.write(
         "team/compose.yaml",
-        "services:\n  a: { image: a, volumes: ['v:/a'] }\n  b: { extends: a, scale: 1 }",
+        "services:\n  a: { image: a, volumes: ['v:a'] }\n  b: { extends: a, scale: 1 }",
     );
-    project.expect("config", 64, &["my app/team/compose.yaml:2: `a` has the volume `v` too"]);
-    project.write("more.yml", "services: { b: !reset , a: { scale: 2 } }");
-    project.expect("-f 'my app/more.yml' config", 64, &["the replicas would share"]);
-    project.write("more.yml", "services: { b: { volumes: [/a], replicas: 2 } }");
+    project.expect("config", 64, &["my app/team/compose.yaml:2: the target `a` of a volume"]);
+    project.write("more.yml", "services: { b: !reset , a: { volumes: !override [/a], scale: x } }");
+    project.expect("-f 'my app/more.yml' config", 64, &["my app/more.yml:1: `x` is no number"]);
+    project.write("more.yml", "services: { b: !reset , a: { volumes: !override [/a], scale: 2 } }");
     project.expect("-f 'my app/more.yml' config", 0, &[]);
 }

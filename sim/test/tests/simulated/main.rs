@@ -24,6 +24,7 @@ mod services;
 mod starts;
 mod strict;
 mod tiny;
+mod volumes;
 mod workloads;
 
 use std::path::PathBuf;

@@ -13,7 +13,7 @@ pub(in crate::file) const OVERRIDE: &str = "!override";
 /// Maps that may be written as lists.
 const MAPS: [&str; 5] = ["environment", "args", "additional_contexts", "depends_on", "networks"];
 /// Lists whose items add up. Each other list replaces the one below it.
-const LISTS: [&str; 13] = [
+const LISTS: [&str; 14] = [
     "aliases",
     "configs",
     "env_file",
@@ -27,10 +27,11 @@ const LISTS: [&str; 13] = [
     "ssh",
     "tmpfs",
     "volumes",
+    "volumes_from",
 ];
 
 /// The value of `key`. Tags stay on `above`, since they also apply to the files further below.
-pub(super) fn merge(key: &str, below: Node, above: Node) -> Node {
+pub(in crate::file) fn merge(key: &str, below: Node, above: Node) -> Node {
     if below.is_null() || tag(&above).is_some() || ["command", "entrypoint", "ready"].contains(&key)
     {
         return above;

@@ -41,9 +41,11 @@ pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()>
     };
     let has_own_code = services.iter().any(|(_, node)| is_own(node));
     for (_, node) in services {
+        let givers = node.items_of("volumes_from").iter();
         let linked = node
             .items_of("links")
             .iter()
+            .chain(givers.filter(|item| !item.text().starts_with("container:")))
             .map(|link| link.with_text(link.text().split(':').next().unwrap_or_default()));
         let linked = node
             .get("depends_on")

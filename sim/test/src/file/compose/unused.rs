@@ -43,11 +43,10 @@ pub(in crate::file) const NO_ENGINE: &str =
     "No container engine runs in a simulation: leave this service out";
 
 /// Keys with spaces between them, and the advice.
-const ADVICE: [(&str, &str); 7] = [
+const ADVICE: [(&str, &str); 6] = [
     ("image build", "Only a service can have an image"),
     ("post_start", "Use `post_ready`, which runs once, when the service is ready"),
     ("pre_stop", "Let the program do that when it gets its `stop_signal`"),
-    ("volumes_from", "Each replica has a disk of its own, and shares nothing"),
     ("use_api_socket", NO_ENGINE),
     ("provider models", "A simulation reaches nothing outside of it: add a service that stands in"),
     ("external driver template_driver", "Give its `file`, `environment` or `content`"),

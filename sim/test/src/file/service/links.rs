@@ -1,13 +1,12 @@
 //! How services refer to each other: dependencies, and names in DNS.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::layout::unknown;
 use super::{Service, Stage};
 use crate::file::node::Node;
 use crate::file::placeholders::Layout;
-use crate::file::volumes::Volume;
-use crate::file::{Context, Read, faults};
+use crate::file::{Read, faults};
 
 pub(super) fn needs(layout: &Layout, node: &Node) -> Read<Vec<(usize, Stage)>> {
     let listed = node.items_of("depends_on").iter().filter(|item| !item.is_map());
@@ -25,11 +24,7 @@ pub(super) fn needs(layout: &Layout, node: &Node) -> Read<Vec<(usize, Stage)>> {
 }
 
 /// Checks and applies what concerns several services.
-pub(in crate::file) fn connect(
-    context: &Context<'_>,
-    services: &mut [Service],
-    nodes: &[(Node, Node)],
-) -> Read<()> {
+pub(in crate::file) fn connect(services: &mut [Service], nodes: &[(Node, Node)]) -> Read<()> {
     refuse_circles(services, nodes)?;
     for (at, (key, node)) in nodes.iter().enumerate() {
         services[at].aliases = aliases(key.text(), node, nodes);
@@ -39,7 +34,7 @@ pub(in crate::file) fn connect(
             (services[at].runs_once, services[at].faults) = (true, faults::Chosen::default());
         }
     }
-    refuse_shared_volumes(context, services, nodes)
+    Ok(())
 }
 
 fn refuse_circles(services: &[Service], nodes: &[(Node, Node)]) -> Read<()> {
@@ -54,39 +49,6 @@ fn refuse_circles(services: &[Service], nodes: &[(Node, Node)]) -> Read<()> {
     if let Some(at) = chain.nth(services.len()) {
         let text = format!("`{}` depends on itself, in a circle", services[at].name);
         return nodes[at].1.need("depends_on")?.refuse(text);
-    }
-    Ok(())
-}
-
-fn refuse_shared_volumes(
-    context: &Context<'_>,
-    services: &[Service],
-    nodes: &[(Node, Node)],
-) -> Read<()> {
-    let mut owners = BTreeMap::new();
-    for (Service { has_image, replicas, .. }, (key, node)) in services.iter().zip(nodes) {
-        for item in node.items_of("volumes") {
-            let Volume { source, is_bind, is_read_only, .. } = Volume::read(item)?;
-            let (owner, only_reads) = *owners.entry(source).or_insert((key.text(), is_read_only));
-            let is_own = owner == key.text();
-            if source.is_empty() || is_read_only && only_reads {
-                continue;
-            } else if !is_bind && !is_own {
-                return item.refuse(format!(
-                    "`{owner}` has the volume `{source}` too, but services share no disk: start \
-                     both from one script, or use `pre_start`"
-                ));
-            } else if !is_bind && *has_image && replicas.len() > 1 && item.is_for_compose() {
-                return item.refuse(format!(
-                    "the replicas would share the volume `{source}`, but each has its own disk: \
-                     run one replica, or leave the name out"
-                ));
-            } else if is_bind && !is_own && *has_image {
-                context.warn(item.problem(format!(
-                    "note: `{owner}` has {source} too, but neither sees what the other writes"
-                )));
-            }
-        }
     }
     Ok(())
 }

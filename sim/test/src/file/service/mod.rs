@@ -41,6 +41,10 @@ pub(crate) struct Service {
     /// It runs to its end, once.
     pub(crate) runs_once: bool,
     pub(crate) has_pre_start: bool,
+    /// It mounts a volume that other machines mount too.
+    pub(crate) has_shared_volume: bool,
+    /// Services with the same number lose power together.
+    pub(crate) host: Option<usize>,
     /// Seeds may share the disks of its first start.
     pub(crate) shares_start: bool,
     /// What its health check adds to the time for readiness.
@@ -129,6 +133,7 @@ fn version(
         start_period += ready::LISTEN_WITHIN + config.healthy_within * has_check.into();
     }
     let (mut replicas, mut missing, mut migration) = (Vec::new(), Vec::new(), Vec::new());
+    let mut has_shared_volume = false;
     for index in 0..count {
         let node = context.fill(node, Some((place, index)))?;
         let mut around = Surroundings::read(context, &node, images.clone())?;
@@ -139,6 +144,7 @@ fn version(
         // A migration has a disk of its own.
         around.is_prepared = false;
         replicas.push(replica(context, &mut around, &node, index, restart)?);
+        has_shared_volume |= around.has_shared_volume();
         missing.extend(around.missing);
     }
     let faults =
@@ -149,6 +155,8 @@ fn version(
         replicas,
         needs: links::needs(&context.layout, node)?,
         has_pre_start: !node.items_of("pre_start").is_empty(),
+        has_shared_volume,
+        host: None,
         shares_start: (node.get("shared_start").is_none() || node.is_on("shared_start")?)
             && !node.is_on("print_calls")?,
         faults: if node.is_on("trusted")? {

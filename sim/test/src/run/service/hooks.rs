@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use starling_guest::internal::{Child, has_started};
-use starling_world::{disk, process, system, time};
+use starling_world::{disk, process, system, time, volume};
 
 use super::POLL;
 use super::obstacle::Obstacle;
@@ -63,6 +63,7 @@ impl Process {
                 (0..replicas.len()).filter_map(|index| state(place, index, |state| state.machine))
             {
                 disk::edit(machine, |disk| disk.sync_since(from_ns));
+                volume::edit_all(machine, |disk| disk.sync_since(from_ns));
             }
         }
     }

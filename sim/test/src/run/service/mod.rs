@@ -66,6 +66,9 @@ fn add(sim: &mut Sim, file: &'static File, place: usize) {
     if file.services.iter().any(uses_it) {
         role.dependency();
     }
+    if let Some(host) = service.host {
+        role.on_host(host);
+    }
     if service.has_image {
         role.without_folder();
     }
@@ -80,7 +83,7 @@ fn shared_part(service: &Service) -> Option<Prepared> {
     let restarts = [Fault::Crash, Fault::PowerLoss, Fault::RollingRestart]
         .iter()
         .any(|kind| service.faults.kinds.contains(kind));
-    if !service.shares_start || !service.needs.is_empty() {
+    if !service.shares_start || !service.needs.is_empty() || service.has_shared_volume {
         None
     } else if service.has_pre_start {
         Some(Prepared::SetUp)

@@ -15,7 +15,7 @@ use starling_guest::Program;
 use starling_guest::internal::{Extras, has_started, last_output, serve, set_up};
 use starling_harness::Server;
 use starling_harness::internal::Prepared;
-use starling_world::{aim, disk, machine, process, signal, system, time};
+use starling_world::{aim, disk, machine, process, signal, system, time, volume};
 use tokio::sync::mpsc;
 
 use super::obstacle::Obstacle;
@@ -84,6 +84,8 @@ impl Process {
         };
         match (is_success, service.runs_once, service.restart) {
             (true, true, _) => {
+                // It does not run again to make up for a power loss.
+                volume::edit_all(process::current().machine, disk::Disk::sync_everything);
                 self.reach(Stage::Completed);
                 std::future::pending().await
             }
@@ -164,6 +166,7 @@ impl Process {
         let Service { has_image, faults, .. } = &self.services[self.place];
         if *has_image && faults.spares_first_start {
             disk::edit(process::current().machine, disk::Disk::sync_everything);
+            volume::edit_all(process::current().machine, disk::Disk::sync_everything);
         }
         self.reach(Stage::Ready);
         self.post_ready().await;
