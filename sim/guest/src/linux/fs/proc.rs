@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use libc::{AF_INET, AF_INET6, SOCK_DGRAM, SOCK_STREAM};
 use rand::Rng as _;
 
 use super::builtin::{self, Row, link, text};
@@ -14,7 +15,7 @@ use super::paths::{self, Node};
 use super::volume::Volume;
 use super::{pipes, status};
 use crate::linux::memory::{PAGE, Region};
-use crate::linux::net::interfaces;
+use crate::linux::net::{interfaces, tables};
 use crate::linux::task::machine::{Entry, MEMORY_BYTES, PROCESSORS, RELEASE};
 use crate::linux::task::process::Process;
 
@@ -46,6 +47,11 @@ const OF_THE_MACHINE: &[Row] = &[
         text(head.to_owned() + &lines.concat())
     }),
     ("/proc/net/if_inet6", |_| text(format!("{:032x} 01 80 10 80       lo\n", 1))),
+    ("/proc/net/tcp", |process| text(tables::inet(process, AF_INET, SOCK_STREAM))),
+    ("/proc/net/tcp6", |process| text(tables::inet(process, AF_INET6, SOCK_STREAM))),
+    ("/proc/net/udp", |process| text(tables::inet(process, AF_INET, SOCK_DGRAM))),
+    ("/proc/net/udp6", |process| text(tables::inet(process, AF_INET6, SOCK_DGRAM))),
+    ("/proc/net/unix", |process| text(tables::unix(process))),
     ("/proc/self", |process| link(process.id.to_string())),
     ("/proc/stat", |_| {
         let names = (0..PROCESSORS).map(|number| number.to_string());
@@ -147,6 +153,7 @@ const OF_A_PROCESS: &[Row] = &[
         text("1 1 0:1 / / rw,noatime - ext4 /dev/root rw\n2 1 0:3 / /dev/shm rw - tmpfs tmpfs rw\n")
     }),
     ("mounts", |_| text("/dev/root / ext4 rw,noatime 0 0\ntmpfs /dev/shm tmpfs rw 0 0\n")),
+    ("net", |_| link("/proc/net")),
     ("root", |_| link("/")),
     ("task", |_| Node::Implied),
 ];

@@ -9,4 +9,5 @@ pub(crate) mod netlink;
 pub(crate) mod options;
 pub(crate) mod resolver;
 pub(crate) mod socket;
+pub(crate) mod tables;
 pub(crate) mod unix;
