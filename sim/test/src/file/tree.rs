@@ -101,13 +101,16 @@ impl Files {
 
     fn of_host(&self, real: PathBuf) -> Option<TreeEntry> {
         let found = real.symlink_metadata().ok().filter(|_| !real.ends_with(volumes::HIDDEN))?;
-        let (body, permissions) = match found.file_type() {
-            kind if kind.is_dir() => (Body::Folder, 0o755),
-            kind if kind.is_symlink() => (Body::Link(real.read_link().ok()?), 0o777),
-            kind if kind.is_file() => (
-                Body::Real(real, found.len()),
-                if found.mode() & 0o111 == 0 { 0o644 } else { 0o755 },
-            ),
+        // These two only show the umask of a checkout, and would change seeds between hosts.
+        let permissions = match found.mode() & 0o1777 {
+            0o664 => 0o644,
+            0o775 => 0o755,
+            own => own,
+        };
+        let body = match found.file_type() {
+            kind if kind.is_dir() => Body::Folder,
+            kind if kind.is_symlink() => Body::Link(real.read_link().ok()?),
+            kind if kind.is_file() => Body::Real(real, found.len()),
             _ => return None,
         };
         Some(TreeEntry::new(body, permissions, self.user))
