@@ -42,7 +42,7 @@ pub(crate) use faults::Overseer;
 pub use faults::{Faults, OwnFaults};
 
 /// The time of every wall clock at the start: the first moment of 2026.
-pub const WALL_START_MS: u64 = 1_767_225_600_000;
+pub const WALL_START_MS: u64 = crate::sim::date::Date::DEFAULT_MS;
 
 /// A future behind a pointer.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -13,12 +13,27 @@ use serde::Deserialize;
 pub struct Date(Timestamp);
 
 impl Date {
+    /// The first moment of 2026.
+    pub(crate) const DEFAULT_MS: u64 = 1_767_225_600_000;
+
     /// The next midnight in UTC. Each certificate that is made until then has begun by then.
     pub fn tomorrow() -> String {
         Offset::UTC
             .to_datetime(Timestamp::now() + SignedDuration::from_hours(24))
             .date()
             .to_string()
+    }
+
+    /// A midnight at least an hour after the newest of these times, in seconds since the Unix epoch.
+    /// `None`: runs begin late enough by default. A time in the real future is a mistake, and does
+    /// not count.
+    pub fn after(times_s: impl Iterator<Item = u64>) -> Option<Self> {
+        const DEFAULT_S: u64 = Date::DEFAULT_MS / 1_000;
+        const DAY_S: u64 = 86_400;
+        let latest_s = Timestamp::now().as_second().unsigned_abs() + DAY_S;
+        let newest_s = times_s.filter(|time_s| (DEFAULT_S..latest_s).contains(time_s)).max()?;
+        let midnight_s = (newest_s + 3_600).next_multiple_of(DAY_S);
+        Timestamp::from_second(midnight_s.try_into().ok()?).ok().map(Self)
     }
 
     pub(super) fn ms(self) -> u64 {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use starling_harness::internal::Date;
 use starling_image::{Build, Image, Source};
 
 use super::compose::merge::as_map;
@@ -148,4 +149,15 @@ pub(super) fn builds(root: &Node) -> BTreeMap<String, Node> {
         Some((name.text().to_owned(), service.get("build")?.clone()))
     };
     root.entries_of("services").iter().filter_map(own).collect()
+}
+
+/// A date at which no file of these `images` is from the future. Caches distrust such files, and
+/// other times for them would outdate what Python has compiled.
+pub(super) fn date_after(images: &[Wanted]) -> Option<Date> {
+    let mut waiting = Vec::from_iter(images.iter().filter_map(|one| one.image.entry("/".as_ref())));
+    Date::after(std::iter::from_fn(|| {
+        let entry = waiting.pop()?;
+        waiting.extend(entry.children().into_iter().flat_map(BTreeMap::values));
+        Some(entry.modified_s)
+    }))
 }

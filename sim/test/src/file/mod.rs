@@ -204,9 +204,11 @@ impl File {
                 services: changed.services,
             });
         }
+        let date = file.date.or_else(|| images::date_after(&shared.images.borrow()));
         let inherited =
             variables.used.take().into_iter().filter(|name| shared.given.shell.contains_key(name));
         Ok(Self {
+            date,
             inherited: inherited.collect(),
             warnings: Vec::from_iter(shared.warnings.take()),
             images: shared.images.take(),

@@ -25,8 +25,8 @@ pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
             || has("cert") && has("notbefore validitycheck expired");
     if is_untimely {
         return Some(format!(
-            "Runs begin at the `date` of the file, by default 2026-01-01. A certificate must be \
-             valid then. For a new one, write `date: {}`.",
+            "Runs begin at the `date` of the file, by default 2026-01-01 or just after its images. A \
+             certificate must be valid then. For a new one, write `date: {}`.",
             Date::tomorrow()
         ));
     }
