@@ -24,6 +24,10 @@ pub struct Extras {
     pub stop_signal: Option<i32>,
     /// The time from that signal to a kill, in place of 10 s.
     pub stop_within: Option<Duration>,
+    /// Commands that run beside it when it is asked to stop, before it gets that signal.
+    pub pre_stop: Vec<Program>,
+    /// Its stdin never ends. Else it is `/dev/null`.
+    pub has_open_input: bool,
     /// Its sleeps and time limits end at ticks of this length.
     pub timer_slack: Duration,
     /// Its executable is looked for among the guest's files, as `execvp` does.

@@ -125,6 +125,8 @@ impl Program {
         let (mut all, own) = (self.clone(), command.clone());
         (all.code, all.arguments) = (own.code, own.arguments);
         all.extras.first_argument = own.extras.first_argument;
+        all.extras.working_folder = own.extras.working_folder.or(all.extras.working_folder);
+        all.extras.root = own.extras.root.or(all.extras.root);
         all.environment.extend(own.environment);
         all.files.extend(own.files);
         all.initial_files.extend(own.initial_files);

@@ -21,7 +21,7 @@ min_checked: 20%
 #     repeatable: [POST /orders]  # it must bear to get these requests twice
 #   db:
 #     trusted: false   # also test its durability
-#   dashboard: !reset  # leave it out
+#   dashboard: { scale: 0 }  # leave it out
 
 # Without a workload or scripts, a sweep checks that each service survives and gets ready again.
 # workload:

@@ -223,6 +223,7 @@ pub fn readable(program: &Program) -> Vec<std::path::PathBuf> {
         Some(root) => root.tree.sources(),
         None => crate::linux::fs::host::Roots::of(program).sources(),
     };
+    all.extend(program.extras.pre_stop.iter().flat_map(readable));
     all.extend(program.extras.shared.iter().flat_map(|mount| mount.volume.tree.sources()));
     all
 }

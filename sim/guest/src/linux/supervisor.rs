@@ -38,11 +38,13 @@ pub(crate) async fn serve(program: Program) -> End {
             !program.is_killed_together,
         );
         let within = program.extras.stop_within.unwrap_or(STOP_WITHIN);
+        let mut pre_stop = program.extras.pre_stop.clone();
+        pre_stop.iter_mut().for_each(|command| command.extras.tap.clone_from(&program.extras.tap));
         Process::start(&machine, program, None);
         let end = tokio::select! {
             biased;
             end = machine.ended() => end,
-            end = stop_when_asked(&machine, within) => end,
+            end = stop_when_asked(&machine, pre_stop, within) => end,
             never = kill_single_processes(&machine), if kills_one && !is_trusted() => match never {},
             () = die_at_rest(&machine), if is_trusted() => End::Signal(libc::SIGKILL),
             never = notice_stores() => match never {},
@@ -52,8 +54,15 @@ pub(crate) async fn serve(program: Program) -> End {
     ended.await.expect("the task ends with the process")
 }
 
-async fn stop_when_asked(machine: &Rc<Machine>, within: Duration) -> End {
+async fn stop_when_asked(machine: &Rc<Machine>, pre_stop: Vec<Program>, within: Duration) -> End {
     signal::shutdown().await.ok();
+    if !pre_stop.is_empty() {
+        // A command may end the program, as `nginx -s quit` does.
+        machine.is_stopping.set(true);
+        if time::timeout(within.max(STOP_WITHIN), run_in_turn(pre_stop)).await.is_err() {
+            note_failed_pre_stop("takes too long");
+        }
+    }
     if is_trusted() {
         rest(machine).await;
     }
@@ -65,6 +74,23 @@ async fn stop_when_asked(machine: &Rc<Machine>, within: Duration) -> End {
     }
     machine.kill(End::Signal(libc::SIGKILL));
     machine.ended().await
+}
+
+/// Runs `commands` beside the program, up to the first one that fails.
+async fn run_in_turn(commands: Vec<Program>) {
+    for command in commands {
+        let exit = job::Child::start(command, None).wait().await;
+        if !job::has_started() {
+            return;
+        } else if exit.code != Some(0) {
+            return note_failed_pre_stop(&format!("ends with {}", exit.words));
+        }
+    }
+}
+
+fn note_failed_pre_stop(what: &str) {
+    system::count("pre_stop_failed");
+    system::print("stderr", || format!("(its `pre_stop` {what})"));
 }
 
 /// True if no fault may damage the files of this machine.

@@ -5,10 +5,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use starling_guest::internal::{Body, Root, Tree as _, TreeEntry};
+use starling_guest::Program;
+use starling_guest::internal::{Body, Extras, Root, Tree as _, TreeEntry};
 use starling_image::Image;
 
-use super::compose::unused::NO_ENGINE;
 use super::node::Node;
 use super::tree::{Contents, Files, Mounted};
 use super::volumes::{self, Volume, normal};
@@ -33,6 +33,8 @@ pub(super) struct Container {
     pub(super) root: Root,
     pub(super) working: PathBuf,
     pub(super) environment: BTreeMap<String, String>,
+    /// That of its user.
+    home: String,
 }
 
 impl Container {
@@ -131,18 +133,37 @@ impl Container {
             root,
             working,
             environment: all.map(|(name, value)| (name.into(), value.into())).collect(),
+            home: user.home,
         })
     }
 
+    /// Lets `program` run as the user `wanted`. Its `HOME` follows, unless that was set.
+    pub(super) fn switch_user(
+        &self,
+        mut program: Program,
+        wanted: &str,
+        home: &str,
+    ) -> Result<Program, String> {
+        let (user, mut root) = (User::find(&self.files, wanted, &[])?, self.root.clone());
+        (root.user, root.groups) = (user.ids, user.groups);
+        Extras::of(&mut program).root = Some(root);
+        Ok(if home == self.home { program.env("HOME", user.home) } else { program })
+    }
+
     /// The path of the program `name`, which may be in one of the `folders` of a `PATH`.
-    pub(super) fn find(&self, name: &str, folders: &str) -> Result<PathBuf, String> {
+    pub(super) fn find(
+        &self,
+        name: &str,
+        folders: &str,
+        working: &Path,
+    ) -> Result<PathBuf, String> {
         let folders = if name.contains('/') { "" } else { folders };
         let mut why = if folders.is_empty() {
             "the image has no such file".to_owned()
         } else {
             format!("the image does not have it in {folders}")
         };
-        for path in folders.split(':').map(|folder| self.working.join(folder).join(name)) {
+        for path in folders.split(':').map(|folder| working.join(folder).join(name)) {
             match self.files.entry(&self.files.resolve(&path)) {
                 Some(found) if found.body != Body::Folder && found.permissions & 0o111 != 0 => {
                     return Ok(path);
@@ -179,11 +200,6 @@ fn contents(context: &Context<'_>, item: &Node, volume: &Volume<'_>) -> Read<Con
         return Ok(Contents::Image);
     } else if !volume.is_bind {
         return Ok(if Volume::is_nocopy(item)? { empty_folder(0o755) } else { Contents::Volume });
-    } else if ["docker.sock", "podman.sock", "containerd.sock"]
-        .iter()
-        .any(|name| source.ends_with(name))
-    {
-        return item.refuse(format!("{source} is the socket of an engine. {NO_ENGINE}"));
     }
     let is_missing = context
         .path(item, source)

@@ -52,7 +52,7 @@ pub(super) const TOP: &[Key] = &[
         "date",
         Text,
         "When runs begin, such as `2027-03-31` or `2027-03-31T23:59:30Z`. Certificates must be \
-         valid then. Default: 2026-01-01.",
+         valid then. Default: 2026-01-01, or the day after the newest file of an image.",
     ),
     (
         "duration",
@@ -248,6 +248,10 @@ pub(super) const COMPOSE: &[Key] = &[
         List(&Text),
         "Services whose volumes it shares. `service:ro` only reads them.",
     ),
+    ("stdin_open", Text, "With `true` its stdin never ends. By default it is empty."),
+    ("tty", Text, "The same. It gets no terminal."),
+    ("post_start", HOOKS, "[Commands](compose.md#hooks) that run when its program has started."),
+    ("pre_stop", HOOKS, "Commands that run when it is asked to stop, before the signal."),
     ("stop_signal", Text, "It asks the program to stop. Default: that of the image, or SIGTERM."),
     ("stop_grace_period", Text, "The time from that signal to SIGKILL. Default: 10s."),
 ];
@@ -430,6 +434,9 @@ const KNOWN_FAILURE: &[Key] = &[
 const HOOK: &[Key] = &[
     ("command", TEXTS, "The program and its arguments."),
     ("environment", VARIABLES, "More variables."),
+    ("user", Text, "Its user in the image."),
+    ("working_dir", Text, "The folder in which it starts."),
+    ("privileged", Text, "Has no effect."),
     ("per_replica", Text, "With `true` it runs on each replica, and with `false` on the first."),
 ];
 

@@ -86,6 +86,7 @@ impl<'a> Surroundings<'a> {
             .map(signal)
             .transpose()?;
         extras.stop_within = node.optional("stop_grace_period", |time| time.time(0))?;
+        extras.has_open_input = node.is_on("stdin_open")? || node.is_on("tty")?;
         extras.setting_names = &[("memory_limit", "mem_limit"), ("spin_limit", "spin_limit")];
         let torn = node.get("torn_appends").map_or("cut", Node::text);
         extras.orders_appends = torn == "cut";
@@ -157,6 +158,30 @@ impl<'a> Surroundings<'a> {
         self.command(first, parts.into_iter().flatten().flatten().collect())
     }
 
+    /// The command at `node`, as `docker exec` runs it: perhaps with more variables, in another
+    /// folder, or as another user.
+    pub(super) fn exec(&mut self, node: &Node) -> Read<Program> {
+        let folder =
+            node.optional("working_dir", |at| volumes::guest_path(at, &self.working, at.text()))?;
+        let folder = folder.unwrap_or_else(|| self.working.clone());
+        let usual = std::mem::replace(&mut self.working, folder.clone());
+        let program = self.main(node);
+        self.working = usual;
+        let mut program = program?;
+        Extras::of(&mut program).working_folder = Some(folder);
+        if let Some(user) = node.get("user") {
+            let Some(container) = &self.container else {
+                return user.refuse("`user` needs a service with an `image` or a `build`");
+            };
+            match container.switch_user(program.clone(), user.text(), &self.environment["HOME"]) {
+                Ok(switched) => program = switched,
+                Err(why) => self.missing.push(user.problem(why)),
+            }
+        }
+        let more = environment(self.context, node)?.into_iter();
+        Ok(more.fold(program, |all, (name, value)| all.env(&name, value)))
+    }
+
     /// The program that runs `words`, which stand at `node`.
     pub(super) fn command(&mut self, node: &Node, words: Vec<String>) -> Read<Program> {
         let Some((name, arguments)) = words.split_first().filter(|(name, _)| !name.is_empty())
@@ -214,7 +239,7 @@ impl<'a> Surroundings<'a> {
     /// The guest's path of a program. The folder of one on `PATH` joins the guest's `PATH`.
     fn find(&mut self, name: &str) -> Result<PathBuf, String> {
         if let Some(container) = &self.container {
-            let found = container.find(name, &self.environment["PATH"]);
+            let found = container.find(name, &self.environment["PATH"], &self.working);
             return if name.contains('/') && self.may_appear(&self.working.join(name)) {
                 found.or(Ok(name.into()))
             } else {

@@ -69,8 +69,14 @@ pub(super) fn arrange(file: &File, has_terminal: bool) {
     let services = services.flat_map(|first| first.next.as_deref().into_iter().chain([first]));
     programs.extend(services.clone().flat_map(|one| &one.migration).map(|hook| &hook.program));
     for replica in services.flat_map(|service| &service.replicas) {
-        programs
-            .extend(replica.post_ready.iter().map(|hook| &hook.program).chain([&replica.program]));
+        programs.extend(
+            replica
+                .post_start
+                .iter()
+                .chain(&replica.post_ready)
+                .map(|hook| &hook.program)
+                .chain([&replica.program]),
+        );
         if let Some(Ready::Command { program, .. }) = &replica.ready {
             programs.push(program);
         }

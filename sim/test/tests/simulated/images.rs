@@ -217,3 +217,77 @@ fn explore_forks_a_confined_run() {
     let Some(project) = scripted(keys, "exec httpd -f -h /") else { return };
     project.expect("explore -v", 0, &["app dies before the response", "all tried; none fails"]);
 }
+
+#[test]
+fn modes_sockets_input_and_times_are_as_in_docker() {
+    let keys = "    one_shot: true\n    stdin_open: true\n    stop_grace_period: '0'\n    volumes: ['./keys:/keys']";
+    let script = r#"
+test "$(echo $(stat -c %a /keys /keys/*))" = "700 600 640 644 755 666"
+timeout 2 cat && exit 1
+touch /now; test /now -nt /bin/busybox
+httpd -p 127.0.0.1:81; httpd -p 82; sleep 9 | nc 127.0.0.1 81 &
+sleep 1
+grep ' 0100007F:0051 00000000:0000 0A ' /proc/net/tcp
+grep ' 0100007F:0051 0100007F:.... 01 ' /proc/self/net/tcp
+netstat -ltn | grep ':::82 .*LISTEN'
+no grep :0052 /proc/net/tcp /proc/net/udp /proc/net/udp6 /proc/net/unix
+"#;
+    let Some(project) = scripted(keys, script) else { return };
+    project.shell("mkdir -m 700 keys; for mode in 600 640 664 775 666; do install -m $mode /dev/null keys/$((n = ${n:-0} + 1)); done");
+    project.expect("replay 1", 0, &[]);
+    project.write("compose.override.yaml", "date: 2020-01-01");
+    project.expect("replay 1", 3, &["test /now -nt"]);
+}
+
+#[test]
+fn hooks_run_at_starts_and_stops_but_not_at_crashes() {
+    let keys = r#"    user: app
+    kill: all
+    post_start:
+      - { command: 'sh -c "chown app . && echo post_start $$HOME $$A $$PWD"', user: root, working_dir: /data, environment: [A=a] }
+      - command: ${MORE:-true}
+    pre_stop: [{ command: [sh, -c, 'sleep 2; touch /data/drained; echo pre_stop'] }, { command: 'false' }]
+faults: ['${FAULT}']"#;
+    let script = "set +x; trap 'rm /data/drained && echo stopped; exit' TERM; echo started; sleep 999 & wait";
+    let Some(project) = scripted(keys, script) else { return };
+    let counts = |fault: &str| {
+        let trace = project.expect(&format!("FAULT={fault} replay 2 -v"), 0, &[]);
+        [
+            " started\n",
+            " post_start /root a /data\n",
+            " pre_stop\n",
+            "`pre_stop` ends with exit code 1",
+            " stopped\n",
+        ]
+        .map(|line| trace.matches(line).count())
+    };
+    let [starts, rest @ ..] = counts("crash");
+    assert!(starts > 1 && rest == [1, 0, 0, 0], "{starts} {rest:?}");
+    let [starts, rest @ ..] = counts("rolling_restart");
+    assert!(
+        starts > 1 && rest == [starts, starts - 1, starts - 1, starts - 1],
+        "{starts} {rest:?}"
+    );
+    project.expect(
+        "FAULT=none MORE=false doctor",
+        1,
+        &["`post_start` in line 11 ends with exit code 1"],
+    );
+    // It fails from the second start on.
+    let line = "FAULT=rolling_restart MORE='mkdir /data/once' replay 2";
+    project.expect(line, 2, &["[progress]", "`post_start` in line 11", "File exists"]);
+}
+
+#[test]
+fn the_line_of_the_error_leaves_out_a_service_that_needs_the_engine() {
+    let Some(project) = Project::with_image(
+        "services:
+  proxy: { image: none, volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro'], deploy: { replicas: 1 } }
+  app: { image: 'oci:layout', depends_on: [proxy] }",
+    ) else {
+        return;
+    };
+    let error = project.expect("doctor", 64, &["compose.yaml:2: `proxy` needs the socket"]);
+    project.write("compose.override.yaml", error.split_once("file: ").unwrap().1);
+    project.expect("doctor", 0, &["ok         service app"]);
+}

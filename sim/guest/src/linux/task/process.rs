@@ -27,6 +27,7 @@ use crate::linux::fs::locks::Holder;
 use crate::linux::fs::{mounts, names, root};
 use crate::linux::ipc::robust;
 use crate::linux::memory::Memory;
+use crate::linux::net::channel::Channel;
 use crate::linux::{Error, Result, give_up};
 use crate::program::Program;
 
@@ -115,11 +116,16 @@ impl Process {
             Command::of(&program, &name).unwrap_or_else(|why| refuse(why.to_string()));
         let memory = Memory::new().unwrap_or_else(|_| lack("too many programs run at once"));
         let path = String::from_utf8_lossy(&command.path).into_owned();
+        let input = match program.extras.has_open_input && job.is_none() && !machine.is_set_up {
+            true => {
+                Open::new(Channel::input(tokio::sync::mpsc::unbounded_channel().1), libc::O_RDONLY)
+            }
+            false => Open::new(Special::Null, libc::O_RDONLY),
+        };
         let entry =
             machine.add(None, libc::SIGCHLD, job, Credentials::first(program.extras.root.as_ref()));
         let output = |kind| Open::new(Output::new(kind), libc::O_WRONLY);
-        let standard =
-            [Open::new(Special::Null, libc::O_RDONLY), output("stdout"), output("stderr")];
+        let standard = [input, output("stdout"), output("stderr")];
         let mut state = state::State::default();
         state.files.mounts = mounts::Table::mount(&program).into();
         let empty = Self {

@@ -34,6 +34,9 @@ fn rewrite(context: &Context<'_>, node: &mut Node) -> Read<()> {
             ("timeout" | "start_interval", text) if text == "0" || text == "0s" => {
                 *value = Node::default()
             }
+            ("interval" | "start_period" | "stop_grace_period", "0") => {
+                *value = value.with_text("0s")
+            }
             // No run is longer.
             ("interval" | "start_period" | "stop_grace_period" | "timeout", _)
                 if time > Some(HOUR) =>
@@ -41,6 +44,11 @@ fn rewrite(context: &Context<'_>, node: &mut Node) -> Read<()> {
                 *value = value.with_text("1h")
             }
             ("healthcheck", _) => rewrite(context, value)?,
+            ("post_start" | "pre_stop", _) => {
+                if let Value::List(hooks) = &mut value.value {
+                    hooks.iter_mut().try_for_each(|hook| rewrite(context, hook))?;
+                }
+            }
             _ => {}
         }
     }

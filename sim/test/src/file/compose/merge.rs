@@ -13,7 +13,7 @@ pub(in crate::file) const OVERRIDE: &str = "!override";
 /// Maps that may be written as lists.
 const MAPS: [&str; 5] = ["environment", "args", "additional_contexts", "depends_on", "networks"];
 /// Lists whose items add up. Each other list replaces the one below it.
-const LISTS: [&str; 14] = [
+const LISTS: [&str; 16] = [
     "aliases",
     "configs",
     "env_file",
@@ -22,6 +22,8 @@ const LISTS: [&str; 14] = [
     "known_failures",
     "links",
     "ports",
+    "post_start",
+    "pre_stop",
     "profiles",
     "secrets",
     "ssh",

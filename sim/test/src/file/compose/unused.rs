@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::file::Read;
 use crate::file::node::Node;
+use crate::file::volumes::Volume;
 
 /// Places, in which `*` is each name, and their keys without an effect.
 const IGNORED: [(&str, &str); 9] = [
@@ -20,7 +21,7 @@ const IGNORED: [(&str, &str); 9] = [
          external_links extra_hosts gpus ipc isolation label_file labels logging mac_address \
          mem_reservation mem_swappiness memswap_limit network_mode oom_kill_disable oom_score_adj \
          pid pids_limit platform privileged pull_refresh_after runtime security_opt \
-         shm_size stdin_open storage_opt sysctls tty ulimits userns_mode uts",
+         shm_size storage_opt sysctls ulimits use_api_socket userns_mode uts",
     ),
     (
         "services * build",
@@ -39,15 +40,11 @@ const IGNORED: [(&str, &str); 9] = [
     ),
 ];
 
-pub(in crate::file) const NO_ENGINE: &str =
-    "No container engine runs in a simulation: leave this service out";
+const ENGINE_SOCKETS: [&str; 3] = ["docker.sock", "podman.sock", "containerd.sock"];
 
 /// Keys with spaces between them, and the advice.
-const ADVICE: [(&str, &str); 6] = [
+const ADVICE: [(&str, &str); 3] = [
     ("image build", "Only a service can have an image"),
-    ("post_start", "Use `post_ready`, which runs once, when the service is ready"),
-    ("pre_stop", "Let the program do that when it gets its `stop_signal`"),
-    ("use_api_socket", NO_ENGINE),
     ("provider models", "A simulation reaches nothing outside of it: add a service that stands in"),
     ("external driver template_driver", "Give its `file`, `environment` or `content`"),
 ];
@@ -70,12 +67,31 @@ pub(in crate::file) fn remove(root: &mut Node) -> Read<BTreeSet<&'static str>> {
             return mode.refuse(format!("each service has a machine of its own, so `{key}: {}` cannot work. Remove it, and use the names of services in place of localhost", mode.text()));
         }
     }
+    for (name, service) in services {
+        refuse_engine(name.text(), service)?;
+    }
     for (place, keys) in IGNORED {
         visit(root, &Vec::from_iter(place.split_whitespace()), &mut |node| {
             found.extend(keys.split(' ').filter(|key| node.take(key).is_some()))
         });
     }
     Ok(found)
+}
+
+/// Refuses a service that needs a container engine, and says how to leave it out.
+fn refuse_engine(name: &str, service: &Node) -> Read<()> {
+    let is_socket = |item: &&Node| {
+        Volume::read(item).is_ok_and(|one| {
+            one.is_bind && ENGINE_SOCKETS.iter().any(|end| one.source.ends_with(end))
+        })
+    };
+    let mounted = service.items_of("volumes").iter().find(is_socket);
+    let asked = service.get("use_api_socket").filter(|key| key.flag() != Ok(false));
+    let Some(at) = mounted.or(asked) else { return Ok(()) };
+    at.refuse(format!(
+        "`{name}` needs the socket of an engine, and none runs in a simulation. To leave it out, \
+         add this to starling.yml or an override file: services: {{ {name}: {{ scale: 0 }} }}"
+    ))
 }
 
 fn visit(node: &mut Node, place: &[&str], act: &mut dyn FnMut(&mut Node)) {

@@ -2,9 +2,9 @@
 
 use starling_guest::Program;
 
+use crate::file::Read;
 use crate::file::node::Node;
-use crate::file::program::{self, Surroundings};
-use crate::file::{Context, Read};
+use crate::file::program::Surroundings;
 
 #[derive(Debug)]
 pub(crate) struct Hook {
@@ -22,7 +22,6 @@ pub(super) enum Scope {
 
 /// The `items` that run on the replica at `index`.
 pub(super) fn read(
-    context: &Context<'_>,
     around: &mut Surroundings<'_>,
     items: &[Node],
     index: u16,
@@ -36,9 +35,7 @@ pub(super) fn read(
         let is_for_each =
             item.optional("per_replica", Node::flag)?.unwrap_or(scope == Scope::EachReplica);
         if is_for_each || index == 0 {
-            let more = program::variables(context, item, "environment")?.into_iter();
-            let program = more.fold(around.main(item)?, |all, (name, value)| all.env(&name, value));
-            found.push(Hook { line: item.line, program });
+            found.push(Hook { line: item.line, program: around.exec(item)? });
             around.is_prepared = true;
         }
     }

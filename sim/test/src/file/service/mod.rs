@@ -8,6 +8,7 @@ mod policy;
 use std::time::Duration;
 
 use starling_guest::Program;
+use starling_guest::internal::Extras;
 
 use super::container::Images;
 use super::node::Node;
@@ -19,6 +20,9 @@ use hooks::Scope;
 pub(super) use layout::{counts, failing_max, layout, unknown};
 pub(super) use links::connect;
 pub(crate) use policy::{Restart, Trust};
+
+/// The default of `stop_grace_period`.
+const USUAL_GRACE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Service {
@@ -41,6 +45,8 @@ pub(crate) struct Service {
     /// It runs to its end, once.
     pub(crate) runs_once: bool,
     pub(crate) has_pre_start: bool,
+    /// It has a `post_start` or a `pre_stop`.
+    pub(crate) has_lifecycle_hooks: bool,
     /// It mounts a volume that other machines mount too.
     pub(crate) has_shared_volume: bool,
     /// Services with the same number lose power together.
@@ -51,7 +57,7 @@ pub(crate) struct Service {
     pub(crate) start_period: Duration,
     pub(crate) failing_max: Option<u16>,
     pub(crate) has_zero_downtime: bool,
-    /// The longest `stop_grace_period` that one of its versions names.
+    /// The longest time for a stop that one of its versions names.
     pub(crate) grace: Duration,
     pub(crate) next: Option<Box<Service>>,
     /// What runs before this version does.
@@ -63,6 +69,7 @@ pub(crate) struct Service {
 pub(crate) struct Replica {
     pub(crate) program: Program,
     pub(crate) ready: Option<Ready>,
+    pub(crate) post_start: Vec<Hook>,
     pub(crate) post_ready: Vec<Hook>,
 }
 
@@ -117,6 +124,8 @@ fn version(
 ) -> Read<Service> {
     let ((name, count), restart) = (context.layout.0[place].clone(), Restart::read(node)?);
     let grace = node.optional("stop_grace_period", |time| time.time(0))?.unwrap_or_default();
+    // Its hooks get that time too.
+    let grace = if node.get("pre_stop").is_some() { grace + grace.max(USUAL_GRACE) } else { grace };
     if images.is_none() {
         images::refuse_container_keys(node)?;
     }
@@ -138,12 +147,12 @@ fn version(
         let node = context.fill(node, Some((place, index)))?;
         let mut around = Surroundings::read(context, &node, images.clone())?;
         let steps = node.items_of("migration");
-        for hook in hooks::read(context, &mut around, steps, index, Scope::FirstReplica)? {
+        for hook in hooks::read(&mut around, steps, index, Scope::FirstReplica)? {
             migration.push(Hook { program: around.disk.add_to(hook.program), ..hook });
         }
         // A migration has a disk of its own.
         around.is_prepared = false;
-        replicas.push(replica(context, &mut around, &node, index, restart)?);
+        replicas.push(replica(&mut around, &node, index, restart)?);
         has_shared_volume |= around.has_shared_volume();
         missing.extend(around.missing);
     }
@@ -155,6 +164,7 @@ fn version(
         replicas,
         needs: links::needs(&context.layout, node)?,
         has_pre_start: !node.items_of("pre_start").is_empty(),
+        has_lifecycle_hooks: ["post_start", "pre_stop"].iter().any(|key| node.get(key).is_some()),
         has_shared_volume,
         host: None,
         shares_start: (node.get("shared_start").is_none() || node.is_on("shared_start")?)
@@ -188,14 +198,13 @@ fn version(
 
 /// Reads the programs of the replica at `index`. Its placeholders are filled in.
 fn replica(
-    context: &Context<'_>,
     around: &mut Surroundings<'_>,
     node: &Node,
     index: u16,
     restart: Restart,
 ) -> Read<Replica> {
     let hooks = |around: &mut Surroundings<'_>, key, scope| {
-        hooks::read(context, around, node.items_of(key), index, scope)
+        hooks::read(around, node.items_of(key), index, scope)
     };
     let pre_start = hooks(around, "pre_start", Scope::EachReplica)?;
     let mut program = around.service(node)?;
@@ -210,6 +219,9 @@ fn replica(
         program = program.killed_together();
     }
     let ready = ready::read(around, node)?;
+    let post_start = hooks(around, "post_start", Scope::EachReplica)?;
     let post_ready = hooks(around, "post_ready", Scope::FirstReplica)?;
-    Ok(Replica { program, ready, post_ready })
+    let pre_stop = hooks(around, "pre_stop", Scope::EachReplica)?;
+    Extras::of(&mut program).pre_stop.extend(pre_stop.into_iter().map(|hook| hook.program));
+    Ok(Replica { program, ready, post_start, post_ready })
 }

@@ -1,19 +1,53 @@
 //! Runs the hooks of a replica beside its program.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
 
 use starling_guest::internal::{Child, has_started};
-use starling_world::{disk, process, system, time, volume};
+use starling_harness::internal::is_disturbed;
+use starling_world::{disk, process, signal, system, time, volume};
 
 use super::POLL;
 use super::obstacle::Obstacle;
 use super::process::Process;
-use super::state::state;
+use super::state::{PostStart, state};
 use crate::file::service::{Hook, Service, Stage};
 use crate::run::assertions::tapped;
 use crate::run::with_output;
 
+/// The pause before a `post_start` is repeated.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
 impl Process {
+    /// Runs the `post_start` if it is due. Under faults, a command that fails is repeated.
+    pub(super) async fn post_start(&self) {
+        if self.own(|state| state.post_start) == PostStart::Done {
+            return;
+        }
+        for hook in &self.replica().post_start {
+            self.own(|state| state.post_start = PostStart::Running);
+            let from_ns = starling_world::now();
+            while let Err(why) = self.run_hook("post_start", hook).await {
+                if !is_disturbed() {
+                    system::fail(format!("{} cannot be set up: {why}", self.server.name));
+                }
+                system::count("post_start_repeated");
+                self.note(Obstacle::FailedHook(why));
+                time::sleep(RETRY_PAUSE).await;
+            }
+            self.make_durable(from_ns);
+        }
+        self.own(|state| state.post_start = PostStart::Done);
+    }
+
+    /// Lets the next start repeat the `post_start`, once the replica is asked to stop.
+    pub(super) async fn watch_for_stop(&self) -> Infallible {
+        signal::shutdown().await.ok();
+        self.own(|state| state.post_start = PostStart::Due);
+        std::future::pending().await
+    }
+
     pub(super) async fn post_ready(&self) {
         for hook in &self.services[self.place].replicas[self.server.index].post_ready {
             self.wait_for(self.place, Stage::Ready).await;
@@ -49,7 +83,7 @@ impl Process {
         }
     }
 
-    /// Syncs what a `post_ready` may have written since `from_ns`, by itself or through a server.
+    /// Syncs what a hook may have written since `from_ns`, by itself or through a server.
     fn make_durable(&self, from_ns: u64) {
         // A plan without file systems must run as it was recorded.
         if system::with_disk(process::current(), |disk| disk.file_system()).flatten().is_none() {

@@ -88,7 +88,8 @@ fn shared_part(service: &Service) -> Option<Prepared> {
     } else if service.has_pre_start {
         Some(Prepared::SetUp)
     } else {
-        (service.is_trusted() && restarts && !service.runs_once).then_some(Prepared::Started)
+        (service.is_trusted() && restarts && !service.runs_once && !service.has_lifecycle_hooks)
+            .then_some(Prepared::Started)
     }
 }
 

@@ -21,6 +21,8 @@ pub(super) enum Obstacle {
         line: Option<usize>,
         output: String,
     },
+    /// It will be repeated. With the words for its end.
+    FailedHook(String),
     /// It runs once, and has not ended.
     Incomplete {
         output: String,
@@ -67,6 +69,7 @@ impl fmt::Display for Obstacle {
                 let place = line.map(|line| format!(" in line {line}")).unwrap_or_default();
                 with_output(&format!("its `{key}`{place} has not ended"), output)
             }
+            Self::FailedHook(words) => words.clone(),
             Self::Incomplete { output } => with_output("it has not completed", output),
             Self::Unchecked => "its first check of readiness has not ended".to_owned(),
             Self::Unready { why, output } => with_output(&why.to_string(), output),

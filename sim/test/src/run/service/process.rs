@@ -1,7 +1,7 @@
 //! One start of a replica: its program, and beside it the steps to readiness.
 //!
 //! ```text
-//! depends_on ──> pre_start ──> Started ──ready──> Ready ──post_ready──> Healthy
+//! depends_on ──> pre_start ──> post_start ──> Started ──ready──> Ready ──post_ready──> Healthy
 //! ```
 //!
 //! Only the first start takes these steps. Faults may hit it until it is ready, and then again
@@ -68,8 +68,10 @@ impl Process {
         }
         let program = if service.runs_once { program.may_exit() } else { program };
         self.own(|state| state.restarts.start(now()));
+        let has_post_start = !self.replica().post_start.is_empty();
         let exit = tokio::select! {
             biased;
+            never = self.watch_for_stop(), if has_post_start => match never {},
             exit = serve(program.clone()) => exit,
             never = self.attend() => match never {},
             never = control::while_running(replica, &program), if self.is_controlled => match never {},
@@ -136,6 +138,7 @@ impl Process {
             self.note(Obstacle::Hook { key: "pre_start", line: None, output: last_output() });
             time::sleep(POLL).await;
         }
+        self.post_start().await;
         self.reach(Stage::Started);
         if self.services[self.place].runs_once {
             loop {

@@ -20,8 +20,19 @@ pub(super) struct State {
     pub(super) tried_ns: Option<u64>,
     pub(super) has_listened: bool,
     pub(super) restarts: Restarts,
+    pub(super) post_start: PostStart,
     /// Asks it to check its readiness again.
     pub(super) checks: Option<mpsc::UnboundedSender<oneshot::Sender<Result<(), Obstacle>>>>,
+}
+
+/// How far the `post_start` of a replica is. A restart after a crash does not repeat it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum PostStart {
+    /// It has never run, or the replica was asked to stop since.
+    #[default]
+    Due,
+    Running,
+    Done,
 }
 
 /// The state of the replica `index` of the service at `place`.
@@ -37,6 +48,9 @@ pub(in crate::run) async fn probe(place: usize, index: usize) -> Result<(), Stri
     let (reply, replied) = oneshot::channel();
     let known = state(place, index, |state| match state.stage {
         Stage::Completed => Some(Ok(())),
+        Stage::Healthy if state.post_start == PostStart::Running => {
+            Some(Err(state.obstacle.clone()))
+        }
         Stage::Healthy => {
             state.checks.as_ref().and_then(|checks| checks.send(reply).ok()).and(None)
         }
