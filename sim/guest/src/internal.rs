@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::Program;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 pub use crate::platform::job::{
-    Child, Exit, deaths, has_started, kill, last_output, readable, serve, set_up,
+    Child, Exit, allow_success, deaths, has_started, kill, last_output, readable, serve, set_up,
 };
 pub use crate::root::{Body, Root, SharedMount, SharedVolume, Tree, TreeEntry};
 
@@ -121,6 +121,11 @@ impl Extras {
     /// Those of `program`.
     pub const fn of(program: &mut Program) -> &mut Self {
         &mut program.extras
+    }
+
+    /// True if it is a job with a [container](Root::container) of its own.
+    pub fn has_container(&self) -> bool {
+        self.root.as_ref().is_some_and(|root| root.container.is_some())
     }
 
     /// What a message calls the setting with this `method`.

@@ -25,6 +25,9 @@ pub struct Root {
     pub version: u32,
     /// The paths of those, without symbolic links.
     pub volumes: Vec<PathBuf>,
+    /// For a job: it is a container of its own, whose files are on a lossless volume with this
+    /// name. So jobs with different roots can run on one machine.
+    pub container: Option<String>,
 }
 
 impl Root {
@@ -38,6 +41,7 @@ impl Root {
             volatile: Vec::new(),
             version: 0,
             volumes: Vec::new(),
+            container: None,
         }
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use libc::{O_RDONLY, O_WRONLY};
 use starling_world::process::{self, ProcessId};
 use starling_world::system;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::Program;
@@ -46,12 +47,18 @@ pub struct Exit {
     pub code: Option<i32>,
     /// Such as "exit code 1".
     pub words: String,
+    /// Of a job: its machine has gone down under it.
+    pub is_cut_off: bool,
 }
 
 impl Exit {
     fn of(end: End) -> Self {
         let code = if let End::Exit(code) = end { Some(code) } else { None };
-        Self { code, words: format!("{end:?}") }
+        Self { code, words: format!("{end:?}"), is_cut_off: false }
+    }
+
+    fn cut_off() -> Self {
+        Self { is_cut_off: true, ..Self::of(End::Signal(libc::SIGKILL)) }
     }
 }
 
@@ -107,7 +114,8 @@ impl Child {
             for process in machine.processes().iter().filter(|process| is_own(&process.entry)) {
                 process.set_end(End::Signal(libc::SIGKILL));
             }
-            ended.send(Exit::of(end)).ok();
+            let is_down = machine.has_ended() || system::is_dying(process::current().machine);
+            ended.send(Exit { is_cut_off: is_down && end != End::Exit(0), ..Exit::of(end) }).ok();
         });
         Self { input, lines, exit, output }
     }
@@ -136,7 +144,16 @@ impl Child {
 
     /// Waits for its end.
     pub async fn wait(&mut self) -> Exit {
-        (&mut self.exit).await.unwrap_or_else(|_| Exit::of(End::Signal(libc::SIGKILL)))
+        (&mut self.exit).await.unwrap_or_else(|_| Exit::cut_off())
+    }
+
+    /// How it has ended, if it has. After that, nothing may wait for it.
+    pub fn try_wait(&mut self) -> Option<Exit> {
+        match self.exit.try_recv() {
+            Ok(exit) => Some(exit),
+            Err(TryRecvError::Closed) => Some(Exit::cut_off()),
+            Err(TryRecvError::Empty) => None,
+        }
     }
 
     /// A paragraph with its last lines. Empty if there are none.
@@ -167,6 +184,9 @@ pub(super) fn machine_of(process: ProcessId) -> Option<Rc<Machine>> {
 
 /// The machine on which `program` runs as a job.
 pub(super) fn machine_for(program: &Program) -> Rc<Machine> {
+    if program.extras.has_container() {
+        return Machine::new(false, calls::RUN, program.extras.root.as_ref());
+    }
     current().unwrap_or_else(|| {
         system::sync_new_paths(true);
         register(Machine::new(false, calls::RUN, program.extras.root.as_ref()))
@@ -188,6 +208,11 @@ pub async fn set_up(program: Program) -> bool {
         send.send(matches!(names, Ok(Ok(names)) if names.is_empty())).ok();
     });
     ended.await.unwrap_or(false)
+}
+
+/// Lets the program of the current machine end with exit code 0, until this time of the run.
+pub fn allow_success(until_ns: u64) {
+    current().inspect(|machine| machine.may_succeed_until_ns.set(until_ns));
 }
 
 /// Kills all processes of the current machine.

@@ -145,5 +145,9 @@ fn add_jobs(script: &mut Script, sim: &Sim, dice: Dice) {
             script.scripts.push(JobRun { name: job.name.clone(), at_ms });
         }
     }
+    // A suite may delete the data of its last run, so the other jobs come before it.
+    for job in sim.jobs.iter().filter(|job| job.is_suite) {
+        script.scripts.push(JobRun { name: job.name.clone(), at_ms: None });
+    }
     script.scripts.sort_by_key(|run| run.at_ms.unwrap_or(u64::MAX));
 }

@@ -22,6 +22,10 @@ pub struct Job {
     pub(super) runs: Option<u32>,
     /// It begins with the faults, and again whenever it has ended.
     pub(super) is_continuous: bool,
+    /// It may fail once a fault has begun, and runs again after the faults.
+    pub(super) is_suite: bool,
+    /// Runs when all nodes are ready, before the plan's times begin.
+    pub(super) set_up: Option<Arc<dyn Fn() -> Attempt + Send + Sync>>,
     /// `run` ends within this time.
     pub(super) limit: Duration,
     pub(super) restore: Option<fn()>,
@@ -45,6 +49,8 @@ impl Job {
             name,
             runs,
             is_continuous: false,
+            is_suite: false,
+            set_up: None,
             limit,
             restore: None,
             is_test: runs.is_some(),
@@ -67,6 +73,23 @@ impl Job {
     #[must_use]
     pub fn operating(self, restore: fn()) -> Self {
         Self { restore: Some(restore), ..self }
+    }
+
+    /// Treats it in all plans as a test of a [trial](Self::in_trials): it may fail once a fault has
+    /// begun, and must pass after the faults.
+    #[must_use]
+    pub fn suite(self) -> Self {
+        Self { is_suite: true, ..self }
+    }
+
+    /// Adds a step before the first fault, which runs on the observer's machine. It must end by
+    /// itself. Its error fails `progress`.
+    #[must_use]
+    pub fn after<F: Future<Output = Result<(), String>> + Send + 'static>(
+        self,
+        set_up: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self { set_up: Some(Arc::new(move || Box::pin(set_up()))), ..self }
     }
 
     /// Lets it run again and again, as long as faults go on.

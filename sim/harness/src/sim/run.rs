@@ -183,6 +183,7 @@ fn run_with(
             cluster: Arc::clone(cluster),
             clients: Vec::new(),
             baseline: Vec::new(),
+            failed_set_up: None,
         }
     });
     shared.start.iter().for_each(|start| start.count_leaks(&mut run.report));
@@ -515,6 +516,8 @@ struct Running {
     clients: Vec<(ClientNo, oneshot::Receiver<()>)>,
 
     baseline: Baseline,
+    /// Why the set-up of a job has failed.
+    failed_set_up: Option<String>,
 }
 
 impl Running {
@@ -581,9 +584,19 @@ impl Workload for Running {
 
     async fn when_ready(&mut self) {
         self.shared.has_started.store(true, Relaxed);
+        for set_up in self.shared.jobs.iter().filter_map(|job| job.set_up.as_ref()) {
+            self.failed_set_up = self.observe(set_up()).await.err();
+            if self.failed_set_up.is_some() {
+                return;
+            }
+        }
         if self.shared.recovery().is_some() {
             self.baseline = self.observe(Arc::clone(&self.shared).baseline()).await;
         }
+    }
+
+    async fn prepare(&mut self) -> Vec<String> {
+        Vec::from_iter(self.failed_set_up.take())
     }
 
     fn begin(&mut self, start_ns: u64) {

@@ -121,7 +121,11 @@ impl Shared {
 
     /// Repeats `job` until it passes, `may_fail`, or has had its time and a second attempt. True if
     /// it has passed. The error says why the last attempt came to no result.
-    async fn insist_on(&self, job: &Job, may_fail: fn() -> bool) -> Result<bool, String> {
+    pub(super) async fn insist_on(
+        &self,
+        job: &Job,
+        may_fail: fn() -> bool,
+    ) -> Result<bool, String> {
         let Some(attempt) = &job.in_trial else { return (job.run)().await.map(|()| true) };
         let (deadline, mut pause) = (time::now() + self.ready_within, RETRY_PAUSE);
         let mut failures = 0;
@@ -143,7 +147,7 @@ impl Shared {
     }
 }
 
-fn exempt(job: &Job, reason: &str, attempts: u32) {
+pub(super) fn exempt(job: &Job, reason: &str, attempts: u32) {
     if attempts > 0 {
         let mut stated = Stated::new(&job.name, Demand::NeverFalse, None, String::new());
         stated.cases = vec![(Some(reason.to_owned()), attempts)];

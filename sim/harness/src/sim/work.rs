@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use serde_json::Value;
 use starling_events::world;
-use starling_world::{task, time, trace};
+use starling_world::{event, task, time, trace};
 
 use super::check::{Call, Outcome};
 use super::clients::{CLIENTS, Client};
 use super::job::Job;
+use super::orchestrator::is_disturbed;
 use super::probes::Baseline;
 use super::run::Shared;
 use super::script::LastOperation;
+use super::trial_work::exempt;
 use crate::dice::Dice;
 use crate::machine::ClientNo;
 use crate::plan::Plan as _;
@@ -149,7 +151,11 @@ impl Shared {
         for at_ms in own.filter_map(|run| run.at_ms) {
             while self.reach(start_ns, at_ms).await {
                 let from_ns = starling_world::now();
-                self.attempt(&job).await.ok();
+                if job.is_suite {
+                    self.attempt_suite(&job).await;
+                } else {
+                    self.attempt(&job).await.ok();
+                }
                 lock(&cluster.overtaking).note_finished(from_ns);
                 if !job.is_continuous {
                     break;
@@ -163,6 +169,16 @@ impl Shared {
         let result = (job.run)().await;
         lock(&self.attempts).push((job.name.clone(), result.is_ok()));
         result
+    }
+
+    /// Runs a suite once under faults. A failure counts only if no fault has begun by its end.
+    async fn attempt_suite(&self, job: &Job) {
+        let Some(run) = &job.in_trial else { return };
+        match run().await {
+            Ok(stated) if !stated.is_violation() || !is_disturbed() => event::observe(|| stated),
+            Err(_) if !is_disturbed() => lock(&self.attempts).push((job.name.clone(), false)),
+            Ok(_) | Err(_) => exempt(job, "disturbed", 1),
+        }
     }
 
     /// Repeats each last operation until it succeeds. The error says which does not in time.
@@ -212,10 +228,15 @@ impl Shared {
         }
         let last = self.plan().scripts.iter().filter(|run| run.at_ms.is_none());
         for job in last.filter_map(|run| self.jobs.iter().find(|job| job.name == run.name)) {
+            let stuck = |why| format!("after all faults, the script {} {why}", job.name);
+            if job.is_suite {
+                self.insist_on(job, || false).await.map_err(stuck)?;
+                continue;
+            }
             let deadline = time::now() + PROGRESS_WITHIN;
             while let Err(why) = self.attempt(job).await {
                 if time::now() >= deadline {
-                    return Err(format!("after all faults, the script {} {why}", job.name));
+                    return Err(stuck(why));
                 }
                 time::sleep(4 * RETRY_PAUSE).await;
             }

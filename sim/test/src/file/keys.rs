@@ -25,11 +25,21 @@ pub(super) const TOP: &[Key] = &[
         Named(&Keys(&[PROGRAM, SERVICE, COMPOSE, CONTAINER])),
         "The programs under test, by their host names.",
     ),
-    ("workload", Keys(&[WORKLOAD, PROGRAM]), "The operations of the clients, and what must hold."),
+    (
+        "workload",
+        Keys(&[WORKLOAD, PROGRAM, PLACE, CONTAINER]),
+        "The operations of the clients, and what must hold.",
+    ),
     (
         "scripts",
-        Named(&Either(&[Text, List(&Text), Keys(&[PROGRAM, SCRIPT])])),
+        Named(&Either(&[Text, List(&Text), Keys(&[PROGRAM, SCRIPT, PLACE, CONTAINER])])),
         "Commands that fail the run by their exit codes, by name.",
+    ),
+    (
+        "antithesis",
+        TEXTS,
+        "The [templates of test commands](tests.md#antithesis) that run, or `true` or `false`. \
+         Default: all that the images have.",
     ),
     ("faults", TEXTS, "The faults of each service that names none. Default: `[usual]`."),
     (
@@ -171,6 +181,11 @@ pub(super) const SERVICE: &[Key] = &[
          does.",
     ),
     ("one_shot", Text, "With `true` it runs once, without faults, and must exit with 0."),
+    (
+        "script",
+        Either(&[Text, Keys(&[SCRIPT])]),
+        "With `true`, or with the keys of a script, it [is a script](tests.md#a-service-with-tests).",
+    ),
     ("faults", TEXTS, "Its faults, in place of those of the file."),
     (
         "max_failing",
@@ -254,6 +269,14 @@ pub(super) const COMPOSE: &[Key] = &[
     ("pre_stop", HOOKS, "Commands that run when it is asked to stop, before the signal."),
     ("stop_signal", Text, "It asks the program to stop. Default: that of the image, or SIGTERM."),
     ("stop_grace_period", Text, "The time from that signal to SIGKILL. Default: 10s."),
+];
+
+/// Where a script or a client runs.
+pub(super) const PLACE: &[Key] = &[
+    ("image", Text, "The image that it runs in. Default: the host's programs."),
+    ("build", Either(&[Text, Keys(&[BUILD])]), "The build of that image."),
+    ("pull_policy", Text, "As for a service."),
+    ("service", Text, "The service or replica that it [runs in](tests.md#where-a-test-runs)."),
 ];
 
 /// The keys that need an image.
@@ -381,9 +404,10 @@ pub(super) const SCRIPT: &[Key] = &[
     ("extends", EXTENDS, "Another script, whose keys it starts with."),
     (
         "when",
-        Word(&["after_healing", "during_faults", "throughout"]),
+        Word(&["after_healing", "during_faults", "during_and_after", "throughout"]),
         "`after_healing`, the default, runs it once at the end. `during_faults` runs it at \
-         drawn times. `throughout` starts it with the faults, and again 250 ms after each end.",
+         drawn times. `during_and_after` does both, and [allows failures](tests.md#suites) under \
+         faults. `throughout` starts it with the faults, and again 250 ms after each end.",
     ),
     (
         "controls",
@@ -397,7 +421,7 @@ pub(super) const SCRIPT: &[Key] = &[
         "With `false` it is an [audit](explore.md#tests-and-audits), which `explore` does not \
          disturb.",
     ),
-    ("runs", Text, "Each seed draws 1 to so many times, for `during_faults`. Default: 10."),
+    ("runs", Text, "Each seed draws 1 to so many runs under faults. Default: 10."),
     ("timeout", Text, "It is killed after this time, and is inconclusive. Default: 60s."),
     (
         "inconclusive",

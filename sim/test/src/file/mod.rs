@@ -17,11 +17,13 @@ pub(crate) mod placeholders;
 pub(crate) mod program;
 pub(crate) mod ready;
 pub(crate) mod requests;
+pub(crate) mod runner;
 pub(crate) mod script;
 pub(crate) mod service;
 mod shape;
 mod sharing;
 pub(crate) mod strict;
+pub(crate) mod test_commands;
 #[cfg(test)]
 mod tests;
 pub(crate) mod text;
@@ -49,6 +51,7 @@ use ready::Ready;
 use script::Script;
 use service::Service;
 use sharing::Sharing;
+use test_commands::Template;
 use variables::Variables;
 use workload::Workload;
 
@@ -99,6 +102,8 @@ pub(crate) struct File {
     pub(crate) services: Vec<Service>,
     pub(crate) workload: Option<Workload>,
     pub(crate) scripts: Vec<Script>,
+    /// `None`: it was not made for Antithesis.
+    pub(crate) templates: Option<Vec<Template>>,
     pub(crate) duration: Option<Duration>,
     pub(crate) failing_max: Option<u16>,
     pub(crate) ready_timeout: Duration,
@@ -284,6 +289,8 @@ impl Context<'_> {
         self.layout = service::layout(root.need("services")?)?;
         self.root = root.clone();
         sharing::volumes_from(self, &mut root)?;
+        compose::scripts::apply(&mut root)?;
+        self.layout = service::layout(root.need("services")?)?;
         self.root = root;
         self.sharing = Sharing::read(self)?;
         let root = &self.root;
@@ -320,9 +327,11 @@ impl Context<'_> {
         if !problems.is_empty() {
             return Err(problems);
         }
-        service::connect(&mut services, nodes)?;
+        service::connect(self, &mut services, nodes)?;
         self.sharing.assign_hosts(self, &mut services);
         upgrade::connect(self, &mut services)?;
+        runner::connect(self, &services)?;
+        let templates = test_commands::templates(self, &services)?;
         script::connect(&mut scripts, &services, root.entries_of("scripts"))?;
         for target in workload.iter().flat_map(|workload| &workload.targets) {
             let (service, index) = target.place;
@@ -339,6 +348,7 @@ impl Context<'_> {
             services,
             workload,
             scripts,
+            templates,
             duration,
             ready_timeout,
             failing_max: root.optional("max_failing", service::failing_max)?,

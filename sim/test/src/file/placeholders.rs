@@ -32,7 +32,7 @@ pub(crate) fn fill(
 pub(super) struct Layout(pub(super) Vec<(String, u16)>);
 
 /// A service by its place in the file, and a replica of it, both from 0.
-pub(super) type Place = (usize, u16);
+pub(crate) type Place = (usize, u16);
 
 impl Layout {
     pub(super) fn find(&self, name: &str) -> Option<usize> {

@@ -1,11 +1,11 @@
 //! The keys that services, clients and scripts share: a command and what surrounds it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use starling_guest::Program;
-use starling_guest::internal::{Extras, Mount, SIGNALS};
+use starling_guest::internal::{Extras, Mount, SIGNALS, Tree as _};
 use starling_image::Config;
 
 use super::container::{Container, Images};
@@ -124,6 +124,13 @@ impl<'a> Surroundings<'a> {
         self.is_prepared || self.extras.shared.iter().any(|one| path.starts_with(&one.target))
     }
 
+    /// The paths in a `folder` of its image, sorted. Without an image there are none.
+    pub(super) fn list(&self, folder: &Path) -> BTreeSet<PathBuf> {
+        let names =
+            self.container.iter().flat_map(|own| own.files.names(&own.files.resolve(folder)));
+        names.map(|name| folder.join(name)).collect()
+    }
+
     /// The settings of its image.
     pub(super) fn config(&self) -> Option<&Config> {
         Some(&self.container.as_ref()?.files.image.config)
@@ -142,7 +149,7 @@ impl<'a> Surroundings<'a> {
         let at =
             ["entrypoint", "command", "image"].iter().find_map(|key| node.get(key)).unwrap_or(node);
         if all.is_empty() {
-            self.missing.push(at.problem("the image has no command: give the service a `command`"));
+            self.missing.push(at.problem("the image has no command: give it a `command`"));
             return Ok(Program::new(""));
         }
         self.command(at, all)

@@ -143,6 +143,12 @@ fn a_mistake_names_its_line_and_its_cure() {
         ("duration: 40", "use 90s"),
         ("mutants: { a: { NO: 1 } }", "no service uses ${NO}"),
         ("scripts: { a: { command: sh, runs: 2 } }", "during_faults"),
+        ("scripts: { a: { command: sh, service: db-2 } }", "no service `db-2`"),
+        ("scripts: { a: { command: sh, service: db, volumes: [/a] } }", "cannot have `volumes`"),
+        ("scripts: { a: { command: sh, user: root } }", "needs an `image`"),
+        ("  a: { command: sh, script: maybe }", "neither true nor false"),
+        ("    depends_on: [a]\n  a: { command: sh, script: true }", "no service can wait"),
+        ("antithesis: [main]", "no image has a template `main`"),
         ("workload: { protocol: resp, target: 'db-2:1' }", "no service `db-2`"),
         ("workload: { protocol: resp, target: 'db:1', strict: [recover] }", "`recovery`?"),
         (&format!("{http}, lease: 1s }}"), "only for the model lock"),
@@ -200,6 +206,7 @@ fn the_manual_has_each_key() {
         keys::WORKLOAD,
         keys::REQUEST,
         keys::SCRIPT,
+        keys::PLACE,
     ];
     let mut parts = text.split(begin);
     let mut current = parts.next().unwrap().to_owned();
@@ -224,6 +231,7 @@ fn the_files_of_the_manual_and_the_examples_have_no_mistake() {
         "../docs/tutorial.md",
         "../docs/starling-yml.md",
         "../docs/deploys.md",
+        "../docs/tests.md",
         "../docs/faults.md",
     ] {
         for block in std::fs::read_to_string(root.join(page)).unwrap().split("```yaml\n").skip(1) {

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use starling_guest::Program;
 use starling_harness::transactions::Isolation;
 
 use super::node::{Node, Value};
 use super::placeholders::Place;
-use super::program::Surroundings;
 use super::requests::{Http, Resp};
+use super::runner::{self, Caller, Runner};
 use super::shape::choices;
 use super::strict::Strict;
 use super::{Context, Problem, Read, keys, label, service};
@@ -82,7 +81,7 @@ pub(crate) struct Promises {
 pub(crate) enum Protocol {
     Resp(Resp),
     Http(Http),
-    Command { program: Box<Program>, may_exit: bool },
+    Command { runner: Runner, may_exit: bool },
 }
 
 /// A replica that gets requests.
@@ -170,7 +169,10 @@ pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
     let others =
         whole.entries().iter().filter(|(key, _)| !["requests", "headers"].contains(&key.text()));
     let node = context.fill(&whole.with(Value::Map(others.cloned().collect())), None)?;
-    let has_command = node.get("command").or(node.get("entrypoint")).map(|_| "command");
+    let has_command = ["command", "entrypoint", "image", "build"]
+        .iter()
+        .find_map(|key| node.get(key))
+        .map(|_| "command");
     let Some(protocol) = node.get("protocol").map(Node::text).or(has_command) else {
         return node.refuse("`workload` needs `protocol: resp`, `protocol: http` or a `command`");
     };
@@ -185,11 +187,16 @@ pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
         "resp" => Protocol::Resp(Resp::read(whole, model)?),
         "http" => Protocol::Http(Http::read(whole, model)?),
         _ => {
-            let mut around = Surroundings::read(context, &node, None)?;
-            let program = around.main(&node)?.without_preemption();
-            missing = around.missing;
+            let runner = if let Some(replica) = runner::replica(context, &node)? {
+                Runner::InService(replica, Caller::Workload)
+            } else {
+                let mut around = runner::surroundings(context, "workload", &node)?;
+                let program = around.service(&node)?.without_preemption();
+                missing = around.missing;
+                Runner::Own(around.disk.add_to(program).into())
+            };
             let may_exit = node.get("restart").is_some_and(|restart| restart.text() != "no");
-            Protocol::Command { program: around.disk.add_to(program).into(), may_exit }
+            Protocol::Command { runner, may_exit }
         }
     };
     // Each read of a set has all values.
@@ -238,7 +245,11 @@ fn isolation(node: &Node) -> Read<Isolation> {
 /// Refuses a key that this model or protocol would ignore.
 fn refuse_unused(node: &Node, protocol: &str) -> Read<()> {
     let model = node.get("model").map_or("", Node::text);
-    let of_commands = keys::PROGRAM.iter().map(|key| (key.0, &["command"][..]));
+    let of_commands = keys::PROGRAM
+        .iter()
+        .chain(keys::PLACE)
+        .chain(keys::CONTAINER)
+        .map(|key| (key.0, &["command"][..]));
     for (name, with) in ONLY_WITH.into_iter().chain(of_commands) {
         let is_used = with.contains(&model)
             || with.contains(&protocol)

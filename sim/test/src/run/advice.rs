@@ -31,7 +31,7 @@ pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
         ));
     }
     let advice = if has("endswithexitcode0") {
-        "If this service is meant to end, give it `one_shot: true`."
+        "If this service is meant to end, give it `one_shot: true`. If it has tests, `script: true`."
     } else if has_image && has("resolv badaddress eaiagain enotfound nosuchhost") {
         "A simulation has no internet. Download what the service needs when its image is built."
     } else if has_image {
@@ -57,7 +57,7 @@ pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
     let is_set = file.workload.as_ref().is_some_and(|workload| workload.model == Model::Set);
     [
         (
-            file.workload.is_none() && file.scripts.is_empty(),
+            file.workload.is_none() && file.scripts.is_empty() && file.templates.is_none(),
             "no workload and no scripts: a sweep checks only crashes and readiness",
         ),
         (

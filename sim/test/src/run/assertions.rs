@@ -59,6 +59,11 @@ fn messages(line: &[u8]) -> serde_json::Result<Vec<Value>> {
 }
 
 fn receive(line: Vec<u8>) {
+    let is_setup = |message: &Value| message["antithesis_setup"]["status"] == "complete";
+    let may_be_setup = memchr::memmem::find(&line, b"antithesis_setup").is_some();
+    if may_be_setup && messages(&line).is_ok_and(|all| all.iter().any(is_setup)) {
+        super::setup::complete();
+    }
     match parse(&line) {
         Ok(stated) => stated.into_iter().for_each(state_once),
         Err(why) => fail(&format!(

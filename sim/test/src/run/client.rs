@@ -150,8 +150,8 @@ async fn send(
         Protocol::Http(http) => {
             http::send(http, request, target.expect("the file has a target for HTTP"), limit).await
         }
-        Protocol::Command { program, may_exit } => {
-            command::send((program, *may_exit), request, address, limit, &mut state.child).await
+        Protocol::Command { runner, may_exit } => {
+            command::send((runner, *may_exit), request, address, limit, &mut state.child).await
         }
     }
 }

@@ -3,25 +3,33 @@
 use std::time::Duration;
 
 use serde_json::{Map, Value};
-use starling_guest::Program;
 use starling_guest::internal::Child;
 use starling_world::{system, time};
 
-use super::assertions::tapped;
 use super::client::{Miss, Reply, Request};
-use super::with_output;
+use super::{service, with_output};
+use crate::file::runner::Runner;
 use crate::file::text::shown;
 
 /// Has the client in `running` perform `request`, or a new one. One that is late is killed, so that
 /// it cannot mix up two operations.
 pub(super) async fn send(
-    (program, may_exit): (&Program, bool),
+    (runner, may_exit): (&Runner, bool),
     request: &Request,
     target: &str,
     limit: Duration,
     running: &mut Option<Child>,
 ) -> Result<Reply, Miss> {
-    let mut child = running.take().unwrap_or_else(|| Child::start(tapped(program), Some(is_reply)));
+    let deadline = time::now() + limit;
+    let mut child = match running.take() {
+        Some(child) => child,
+        None => match time::timeout_at(deadline, service::start(runner, Some(is_reply))).await {
+            Ok(Some(child)) => child,
+            Ok(None) | Err(_) => {
+                return Err(Miss::Unsent("the client's service is down".to_owned()));
+            }
+        },
+    };
     let more = [("op", request.name.as_str()), ("target", target)].into_iter();
     let more = more.filter(|(_, text)| !text.is_empty()).map(|(name, text)| (name, text.into()));
     let fields =
@@ -32,11 +40,11 @@ pub(super) async fn send(
         system::fail("the client prints more than one `status` for an operation.".to_owned());
     }
     child.send(format!("{asked}\n").into_bytes());
-    let next = time::timeout(limit, child.next()).await;
+    let next = time::timeout_at(deadline, child.next()).await;
     let about = |what: &str| with_output(&format!("the client {what}"), &child.last_output());
     let line = match next {
         Ok(Ok(line)) => line,
-        Ok(Err(exit)) if may_exit => {
+        Ok(Err(exit)) if may_exit || exit.is_cut_off => {
             return Err(Miss::Unknown(about(&format!("ends with {}", exit.words))));
         }
         Ok(Err(exit)) => system::fail(about(&format!(

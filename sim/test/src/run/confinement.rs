@@ -60,10 +60,10 @@ pub(super) fn arrange(file: &File, has_terminal: bool) {
     HAS_TERMINAL.get_or_init(|| has_terminal);
     let Some(first) = file.images.first() else { return };
     CACHE.get_or_init(|| first.image.files.canonicalize().unwrap_or_default());
-    let mut programs = Vec::from_iter(file.scripts.iter().map(|script| &script.program));
-    if let Some(Protocol::Command { program, .. }) = file.workload.as_ref().map(|own| &own.protocol)
+    let mut programs = Vec::from_iter(file.scripts.iter().filter_map(|one| one.runner.program()));
+    if let Some(Protocol::Command { runner, .. }) = file.workload.as_ref().map(|own| &own.protocol)
     {
-        programs.push(program);
+        programs.extend(runner.program());
     }
     let services = file.services.iter().chain(file.mutants.iter().flat_map(|one| &one.services));
     let services = services.flat_map(|first| first.next.as_deref().into_iter().chain([first]));
@@ -77,6 +77,7 @@ pub(super) fn arrange(file: &File, has_terminal: bool) {
                 .map(|hook| &hook.program)
                 .chain([&replica.program]),
         );
+        programs.extend(replica.commands.values());
         if let Some(Ready::Command { program, .. }) = &replica.ready {
             programs.push(program);
         }

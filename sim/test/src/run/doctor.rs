@@ -15,7 +15,9 @@ use starling_harness::subject::Subject as _;
 use starling_harness::sweep::{self, Summary};
 use starling_harness::{Fault, Faults, Sim, output};
 
+use super::test_commands::{self, Choice};
 use super::{advice, models, script, service};
+use crate::file::script::When;
 use crate::file::{File, Problem};
 
 /// The lines of each service that are shown beside a failure of a client.
@@ -41,17 +43,22 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
     }
     // A script after the faults may check what the workload and other scripts have done.
     let mut scripts: Vec<_> = file.scripts.iter().collect();
-    scripts.sort_by_key(|one| one.runs.is_none());
+    scripts.sort_by_key(|one| one.when == When::AfterHealing);
     let (workload, mut earlier) =
         (file.workload.as_ref().filter(|_| doctor.failures == 0), Vec::new());
     for one in scripts {
         earlier.push(one);
         let works = doctor.clients(&format!("script {}", one.name), &one.missing, |sim| {
             workload.inspect(|workload| models::add(sim, file, workload, Some(1), Some(2)));
-            earlier.iter().for_each(|one| script::add(sim, file, one, None));
+            earlier.iter().for_each(|one| script::add(sim, file, one, When::AfterHealing));
+            // Sweeps need it to pass twice in a row.
+            if matches!(one.when, When::DuringAndAfter { .. }) {
+                script::add(sim, file, one, When::AfterHealing);
+            }
         });
         earlier.pop_if(|_| !works);
     }
+    doctor.test_commands();
     advice::notes(file).for_each(|note| output::line(&format!("note       {note}")));
     if doctor.failures == 0
         && let Some(cost) = advice::cost(file, doctor.longest, limit)
@@ -113,6 +120,26 @@ impl Doctor<'_> {
             let remark = if has_check { "" } else { ", but it has no `ready`" };
             let trust = if one.has_image && one.is_trusted() { " (trusted)" } else { "" };
             output::line(&format!("ok         service {}{trust}{remark}", one.name));
+        }
+    }
+
+    /// Runs each test command of Antithesis.
+    fn test_commands(&mut self) {
+        let file = self.file;
+        if file.templates.as_ref().is_some_and(Vec::is_empty) {
+            self.clients("setup_complete", &[], |sim| test_commands::add(sim, file, Choice::Drawn));
+        }
+        for (place, template) in file.templates.iter().flatten().enumerate() {
+            let count = test_commands::variants(template);
+            for variant in 0..count {
+                let part =
+                    if count > 1 { format!(", {} of {count}", variant + 1) } else { String::new() };
+                let choice = Choice::Fixed { template: place, variant };
+                let title = format!("test commands {}{part}", template.name);
+                if !self.clients(&title, &[], |sim| test_commands::add(sim, file, choice)) {
+                    break;
+                }
+            }
         }
     }
 

@@ -20,7 +20,9 @@ mod resp;
 mod restarts;
 mod script;
 mod service;
+mod setup;
 mod strict;
+mod test_commands;
 mod values;
 mod wire;
 
@@ -55,11 +57,14 @@ fn simulation(file: &'static File) -> Sim {
         if let Some(workload) = &file.workload {
             models::add(sim, file, workload, workload.clients, workload.rate);
         }
-        file.scripts.iter().for_each(|one| script::add(sim, file, one, one.runs));
+        file.scripts.iter().for_each(|one| script::add(sim, file, one, one.when));
+        test_commands::add(sim, file, test_commands::Choice::Drawn);
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
         file.duration.inspect(|duration| sim.length(*duration));
         sim.faults(faults(file));
-        if file.services.iter().all(|service| service.shares_start) {
+        if file.services.iter().all(|service| service.shares_start)
+            && !test_commands::vary_at_start(file)
+        {
             sim.start_once();
         }
         sim.decoder(decode::decode);

@@ -1,26 +1,35 @@
 //! Runs scripts. Each is an invariant with its own name.
 
 use starling_guest::Program;
-use starling_guest::internal::Child;
 use starling_harness::Sim;
 use starling_harness::internal::{Demand, Job, Stated};
 use starling_world::net::TcpListener;
 use starling_world::{event, time};
 
-use super::assertions::{state_once, tapped};
-use super::{control, with_output};
+use super::assertions::state_once;
+use super::{control, service, with_output};
 use crate::file::File;
-use crate::file::script::Script;
+use crate::file::runner::Runner;
+use crate::file::script::{Script, When};
 
-/// Adds `script` with at most so many `runs` under faults, or with `None` for after them.
-pub(super) fn add(sim: &mut Sim, file: &'static File, script: &'static Script, runs: Option<u16>) {
-    let job = Job::new(&script.name, runs.map(u32::from), script.timeout, move || {
+/// Adds `script`. `when` may differ from its own.
+pub(super) fn add(sim: &mut Sim, file: &'static File, script: &'static Script, when: When) {
+    let runs = match when {
+        When::AfterHealing => None,
+        When::DuringFaults { runs } | When::DuringAndAfter { runs } => Some(runs.into()),
+        When::Throughout => Some(1),
+    };
+    let job = Job::new(&script.name, runs, script.timeout, move || {
         attempt(file, script, runs.is_none(), |stated| event::observe(|| stated))
     });
     let job =
         job.in_trials(script.is_explored, move || attempt(file, script, true, |stated| stated));
     let job = if script.controls.is_empty() { job } else { job.operating(control::start_all) };
-    sim.job(if script.is_continuous && runs.is_some() { job.continuous() } else { job });
+    sim.job(match when {
+        When::AfterHealing | When::DuringFaults { .. } => job,
+        When::DuringAndAfter { .. } => job.suite(),
+        When::Throughout => job.continuous(),
+    });
 }
 
 /// Runs `script` once, and gives `ended` its result. Then it `restores` the services, if asked to.
@@ -30,10 +39,10 @@ async fn attempt<T>(
     restores: bool,
     ended: fn(Stated) -> T,
 ) -> Result<T, String> {
-    if script.controls.is_empty() {
-        return run(script, tapped(&script.program), ended).await;
-    }
-    let result = operate(file, script, ended).await;
+    let Some(program) = script.runner.program().filter(|_| !script.controls.is_empty()) else {
+        return run(script, &script.runner, ended).await;
+    };
+    let result = operate(file, script, program, ended).await;
     if restores {
         control::start_all();
         let late = |_| "leaves a service that does not get ready".to_owned();
@@ -46,28 +55,35 @@ async fn attempt<T>(
 async fn operate<T>(
     file: &'static File,
     script: &'static Script,
+    program: &Program,
     ended: fn(Stated) -> T,
 ) -> Result<T, String> {
     let no_port = |error| format!("gets no port for `starling-service`: {error}");
     let listener = TcpListener::bind("127.0.0.1:0").await.map_err(no_port)?;
-    let program = tapped(&script.program)
-        .env("STARLING_SERVICE_PORT", listener.local_addr().map_err(no_port)?.port());
+    let port = listener.local_addr().map_err(no_port)?.port();
+    let runner = Runner::Own(program.clone().env("STARLING_SERVICE_PORT", port).into());
     tokio::select! {
         biased;
-        result = run(script, program, ended) => result,
+        result = run(script, &runner, ended) => result,
         never = control::listen(listener, file, &script.controls) => match never {},
     }
 }
 
 /// The error says why it is inconclusive.
-async fn run<T>(script: &Script, program: Program, ended: fn(Stated) -> T) -> Result<T, String> {
+async fn run<T>(script: &Script, runner: &Runner, ended: fn(Stated) -> T) -> Result<T, String> {
     let stated = |holds, details| Stated::new(&script.name, Demand::Always, holds, details);
     state_once(stated(None, String::new()));
-    let mut child = Child::start(program, None);
-    let Ok(exit) = time::timeout(script.timeout, child.wait()).await else {
+    let deadline = time::now() + script.timeout;
+    let Ok(Some(mut child)) = time::timeout_at(deadline, service::start(runner, None)).await else {
+        return Err("cannot start, since its service is down".to_owned());
+    };
+    let Ok(exit) = time::timeout_at(deadline, child.wait()).await else {
         let text = format!("takes more than its `timeout` of {:?}", script.timeout);
         return Err(with_output(&text, &child.last_output()));
     };
+    if exit.is_cut_off {
+        return Err("has gone down with its service".to_owned());
+    }
     let end = with_output(&format!("ends with {}", exit.words), &child.last_output());
     if script.inconclusive.iter().any(|code| exit.code == Some((*code).into())) {
         return Err(format!("still {end}"));

@@ -87,7 +87,7 @@ impl Inotify {
             node.descriptor()
                 .map_or_else(|| Status::of_node(node, &found.path), |open| Status::of_open(open))
         }?;
-        if let Some(stored) = node.stored().filter(|stored| stored.is_shared()) {
+        if let Some(stored) = node.stored() {
             stored.volume.watchers().add(&self.0);
         }
         let (watches, key) = (&mut *self.0.watches.borrow_mut(), [status.device, status.inode]);

@@ -18,7 +18,7 @@ use super::root;
 use super::volume::{OpenFiles, Volume};
 use crate::Program;
 use crate::linux::task::process::Process;
-use crate::root::{SharedMount, Tree};
+use crate::root::{SharedMount, SharedVolume, Tree};
 
 thread_local! {
     /// Each run has its own thread.
@@ -39,6 +39,8 @@ pub(crate) struct Mount {
 /// The mounts of a program. They last until its last process has ended.
 #[derive(Default)]
 pub(crate) struct Table {
+    /// Of a [container](crate::root::Root::container). `None`: its root is on the machine's disk.
+    root: Option<(Rc<Mount>, Mounted)>,
     shared: Vec<(Rc<Mount>, Mounted)>,
     /// Paths below those at which it has files of its own again.
     unshared: Vec<PathBuf>,
@@ -48,7 +50,20 @@ impl Table {
     /// Mounts the volumes of `program` for the current machine.
     pub(crate) fn mount(program: &Program) -> Self {
         let shared = program.extras.shared.iter().map(mount).collect();
-        Self { shared, unshared: program.extras.unshared.clone() }
+        let root = program.extras.root.as_ref().and_then(|root| {
+            let volume = SharedVolume::new(
+                root.container.clone()?,
+                FileSystem::Lossless,
+                Arc::clone(&root.tree),
+            );
+            Some(mount(&SharedMount::new(volume.into(), "/".into(), "/".into())))
+        });
+        Self { root, shared, unshared: program.extras.unshared.clone() }
+    }
+
+    /// The volume that has the folder `/`.
+    pub(super) fn root(&self) -> Volume {
+        self.root.as_ref().map_or_else(Volume::disk, |(mount, _)| Volume::shared(mount))
     }
 
     /// The file or folder of the volume that is mounted at `path`.

@@ -32,6 +32,9 @@ const FOLDERS: [(&str, u32); 5] = [
 
 /// Sets the machine's disk up for `program`. A new disk gets its folders and the initial files.
 pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
+    if program.extras.has_container() {
+        return Ok(());
+    }
     let now = volume::attributes_now(0);
     let mut failed = Path::new("/");
     program.extras.root.as_ref().inspect(|own| root::mount(own));

@@ -213,7 +213,7 @@ fn walk(process: &Process, at: &At) -> Result<Found> {
     };
     let mut left: Vec<OsString> =
         names(&at.text).chain(names(start.as_os_str().as_bytes())).collect();
-    let root = stored(Volume::disk().at(ROOT_INODE)).ok_or(Error::Errno(libc::EIO))?;
+    let root = root_folder(process).ok_or(Error::Errno(libc::EIO))?;
     let (mut path, mut trail, mut links) = (PathBuf::from("/"), vec![root], 0);
     let wants_folder = at.text.ends_with(b"/");
     while let Some(name) = left.pop() {
@@ -269,7 +269,9 @@ pub(crate) fn child(process: &Process, folder: &Node, path: &Path) -> Option<Nod
     if let Some(top) = mounts.top(process, path) {
         return Some(top);
     }
-    let Some(mount) = folder.stored().and_then(|stored| stored.volume.mount()) else {
+    let Some(mount) =
+        folder.stored().filter(|own| own.is_shared()).and_then(|own| own.volume.mount())
+    else {
         return own_child(process, folder, path);
     };
     if mounts.is_unshared(path) {
@@ -282,9 +284,13 @@ pub(crate) fn child(process: &Process, folder: &Node, path: &Path) -> Option<Nod
     found.or_else(|| leads_to_mount().then(|| covered(process, path))?)
 }
 
+fn root_folder(process: &Process) -> Option<Node> {
+    stored(process.state.files.mounts.root().at(ROOT_INODE))
+}
+
 /// What would be at `path` without shared volumes.
 fn covered(process: &Process, path: &Path) -> Option<Node> {
-    let Some(parent) = path.parent() else { return stored(Volume::disk().at(ROOT_INODE)) };
+    let Some(parent) = path.parent() else { return root_folder(process) };
     own_child(process, &covered(process, parent)?, path)
 }
 

@@ -191,7 +191,7 @@ pub(crate) fn empty_volatile(process: &Process) {
     }
     for folder in process.program.extras.root.iter().flat_map(|root| &root.volatile) {
         // It is not on the disk before its first lookup.
-        Volume::disk().with(|disk| empty(disk, folder).ok()).ok();
+        process.state.files.mounts.root().with(|disk| empty(disk, folder).ok()).ok();
     }
 }
 

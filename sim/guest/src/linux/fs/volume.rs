@@ -281,9 +281,9 @@ impl Stored {
         [self.volume.device(), self.number]
     }
 
-    /// True if other machines may have it too.
+    /// True if it is on a volume that is mounted below the root. Other machines may have it too.
     pub(crate) fn is_shared(&self) -> bool {
-        self.volume.mount().is_some()
+        self.volume.mount().is_some_and(|mount| mount.target != Path::new("/"))
     }
 
     pub(crate) fn is_open(&self) -> bool {

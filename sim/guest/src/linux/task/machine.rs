@@ -71,6 +71,8 @@ pub(crate) struct Machine {
     pub(crate) is_stopping: Cell<bool>,
     /// The main process may end until this time of the run, since a fault has killed another one.
     pub(crate) may_end_until_ns: Cell<u64>,
+    /// It may end with exit code 0 until this time, since it has done its work.
+    pub(crate) may_succeed_until_ns: Cell<u64>,
     /// The number of the program's living processes, for a fault from outside of the machine.
     pub(crate) count: Arc<AtomicUsize>,
     main: Cell<i32>,
@@ -171,6 +173,7 @@ impl Machine {
             is_set_up,
             is_stopping,
             may_end_until_ns,
+            may_succeed_until_ns: Cell::new(0),
             main,
             end,
             entries,
@@ -257,6 +260,11 @@ impl Machine {
     /// The living processes, in the order of their ids.
     pub(crate) fn processes(&self) -> Vec<Rc<Process>> {
         self.entries.borrow().values().filter_map(|entry| entry.process()).collect()
+    }
+
+    /// True once its program has ended.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.end.get().is_some()
     }
 
     pub(crate) fn main_id(&self) -> i32 {

@@ -152,7 +152,7 @@ impl Process {
             stage: Cell::new(Stage::Running),
         };
         names::enter_working_folder(&empty);
-        if empty.is_main() {
+        if empty.is_main() || empty.program.extras.has_container() {
             root::empty_volatile(&empty);
         }
         if empty.program.extras.searches_path {
@@ -285,6 +285,8 @@ impl Process {
             system::count("process_exit_after_kill");
             is_expected = true;
         }
+        is_expected |=
+            end == End::Exit(0) && starling_world::now() < machine.may_succeed_until_ns.get();
         if machine.is_set_up && self.is_main() {
             if end != End::Exit(0) {
                 self.die(&format!("cannot be set up: the command ends with {end:?}."), &place());

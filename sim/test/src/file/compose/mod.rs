@@ -2,6 +2,7 @@
 
 pub(super) mod dialect;
 pub(super) mod merge;
+pub(super) mod scripts;
 pub(super) mod select;
 pub(super) mod show;
 pub(super) mod unused;

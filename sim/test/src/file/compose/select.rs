@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::merge::{as_map, merge};
+use super::scripts::is_script;
 use crate::file::node::{Node, Value};
 use crate::file::{Context, Read};
 
@@ -14,10 +15,13 @@ pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()>
         active.extend(listed.map(|name| name.trim().to_owned()));
     }
     active.extend(root.items_of("profiles").iter().map(|name| name.text().to_owned()));
+    for (_, service) in root.entries_of("services").iter().filter(|(_, node)| is_script(node)) {
+        active.extend(service.items_of("profiles").iter().map(|name| name.text().to_owned()));
+    }
+    share_builds(context, root)?;
     let Some(services) = root.get_mut("services").and_then(Node::entries_mut) else {
         return Ok(());
     };
-    share_builds(context, services)?;
     let is_off = |node: &Node| {
         let own = node.items_of("profiles");
         !own.is_empty()
@@ -39,7 +43,7 @@ pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()>
         !is_only_an_image(node)
             || node.get("upgrade").is_some_and(|next| next.get("build").is_some())
     };
-    let has_own_code = services.iter().any(|(_, node)| is_own(node));
+    let has_own_code = services.iter().any(|(_, node)| is_own(node) && !is_script(node));
     for (_, node) in services {
         let givers = node.items_of("volumes_from").iter();
         let linked = node
@@ -76,14 +80,25 @@ pub(in crate::file) fn apply(context: &Context<'_>, root: &mut Node) -> Read<()>
     Ok(())
 }
 
-/// A service whose image another one builds is built too.
-fn share_builds(context: &Context<'_>, services: &mut [(Node, Node)]) -> Read<()> {
+/// A service, a script or a client whose image a service builds is built too.
+fn share_builds(context: &Context<'_>, root: &mut Node) -> Read<()> {
     let name = |node: &Node| Some(node.get("image")?.text().trim_end_matches(":latest").to_owned());
-    let builds: BTreeMap<String, Node> = services
+    let builds: BTreeMap<String, Node> = root
+        .entries_of("services")
         .iter()
         .filter_map(|(_, node)| name(node).zip(node.get("build").cloned()))
         .collect();
-    for (_, node) in services.iter_mut().filter(|(_, node)| is_only_an_image(node)) {
+    let mut programs = Vec::new();
+    for (key, value) in root.entries_mut().into_iter().flatten() {
+        match key.text() {
+            "services" | "scripts" => {
+                programs.extend(value.entries_mut().into_iter().flatten().map(|(_, node)| node))
+            }
+            "workload" => programs.push(value),
+            _ => {}
+        }
+    }
+    for node in programs.into_iter().filter(|node| is_only_an_image(node)) {
         if let Some(build) = name(node).and_then(|name| builds.get(&name)) {
             context.spend(build.weight()).map_err(|why| node.problem(why))?;
             node.set("build", build.clone());

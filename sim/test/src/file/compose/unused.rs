@@ -44,7 +44,7 @@ const ENGINE_SOCKETS: [&str; 3] = ["docker.sock", "podman.sock", "containerd.soc
 
 /// Keys with spaces between them, and the advice.
 const ADVICE: [(&str, &str); 3] = [
-    ("image build", "Only a service can have an image"),
+    ("image build", "Only a service, a script or a client can have an image"),
     ("provider models", "A simulation reaches nothing outside of it: add a service that stands in"),
     ("external driver template_driver", "Give its `file`, `environment` or `content`"),
 ];

@@ -6,7 +6,7 @@ use super::layout::unknown;
 use super::{Service, Stage};
 use crate::file::node::Node;
 use crate::file::placeholders::Layout;
-use crate::file::{Read, faults};
+use crate::file::{Context, Read, faults};
 
 pub(super) fn needs(layout: &Layout, node: &Node) -> Read<Vec<(usize, Stage)>> {
     let listed = node.items_of("depends_on").iter().filter(|item| !item.is_map());
@@ -24,7 +24,11 @@ pub(super) fn needs(layout: &Layout, node: &Node) -> Read<Vec<(usize, Stage)>> {
 }
 
 /// Checks and applies what concerns several services.
-pub(in crate::file) fn connect(services: &mut [Service], nodes: &[(Node, Node)]) -> Read<()> {
+pub(in crate::file) fn connect(
+    context: &Context<'_>,
+    services: &mut [Service],
+    nodes: &[(Node, Node)],
+) -> Read<()> {
     refuse_circles(services, nodes)?;
     for (at, (key, node)) in nodes.iter().enumerate() {
         services[at].aliases = aliases(key.text(), node, nodes);
@@ -32,6 +36,13 @@ pub(in crate::file) fn connect(services: &mut [Service], nodes: &[(Node, Node)])
             || services.iter().any(|other| other.needs.contains(&(at, Stage::Completed)))
         {
             (services[at].runs_once, services[at].faults) = (true, faults::Chosen::default());
+        }
+        let is_awaited = services.iter().flat_map(|one| &one.needs).any(|need| need.0 == at);
+        if services[at].runs_once && !services[at].needs.is_empty() && !is_awaited {
+            context.warn(key.problem(format!(
+                "note: `{}` ends before the first fault. If it has tests, give it `script: true`",
+                key.text()
+            )));
         }
     }
     Ok(())

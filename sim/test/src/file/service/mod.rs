@@ -5,6 +5,7 @@ mod layout;
 mod links;
 mod policy;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use starling_guest::Program;
@@ -12,9 +13,11 @@ use starling_guest::internal::Extras;
 
 use super::container::Images;
 use super::node::Node;
+use super::placeholders::Place;
 use super::program::Surroundings;
 use super::ready::Ready;
-use super::{Context, Problem, Read, faults, images, ready, upgrade};
+use super::runner::Caller;
+use super::{Context, Problem, Read, faults, images, ready, runner, test_commands, upgrade};
 pub(crate) use hooks::Hook;
 use hooks::Scope;
 pub(super) use layout::{counts, failing_max, layout, unknown};
@@ -71,6 +74,8 @@ pub(crate) struct Replica {
     pub(crate) ready: Option<Ready>,
     pub(crate) post_start: Vec<Hook>,
     pub(crate) post_ready: Vec<Hook>,
+    /// What others run in it.
+    pub(crate) commands: BTreeMap<Caller, Program>,
 }
 
 /// How far the first start of a replica has come.
@@ -152,7 +157,7 @@ fn version(
         }
         // A migration has a disk of its own.
         around.is_prepared = false;
-        replicas.push(replica(&mut around, &node, index, restart)?);
+        replicas.push(replica(context, &mut around, &node, (place, index), restart)?);
         has_shared_volume |= around.has_shared_volume();
         missing.extend(around.missing);
     }
@@ -196,15 +201,16 @@ fn version(
     })
 }
 
-/// Reads the programs of the replica at `index`. Its placeholders are filled in.
+/// Reads the programs of the replica at `place`. Its placeholders are filled in.
 fn replica(
+    context: &Context<'_>,
     around: &mut Surroundings<'_>,
     node: &Node,
-    index: u16,
+    place: Place,
     restart: Restart,
 ) -> Read<Replica> {
     let hooks = |around: &mut Surroundings<'_>, key, scope| {
-        hooks::read(around, node.items_of(key), index, scope)
+        hooks::read(around, node.items_of(key), place.1, scope)
     };
     let pre_start = hooks(around, "pre_start", Scope::EachReplica)?;
     let mut program = around.service(node)?;
@@ -223,5 +229,7 @@ fn replica(
     let post_ready = hooks(around, "post_ready", Scope::FirstReplica)?;
     let pre_stop = hooks(around, "pre_stop", Scope::EachReplica)?;
     Extras::of(&mut program).pre_stop.extend(pre_stop.into_iter().map(|hook| hook.program));
-    Ok(Replica { program, ready, post_start, post_ready })
+    let mut commands = runner::commands(context, around, place)?;
+    commands.extend(test_commands::programs(context, around, node)?);
+    Ok(Replica { program, ready, post_start, post_ready, commands })
 }

@@ -22,8 +22,10 @@ pub(super) enum Source {
 pub(super) enum Holder {
     /// The service at this place.
     Service(usize),
-    /// All scripts. They run on one machine.
+    /// All scripts without an image. They have one disk.
     Scripts,
+    /// The script at this place, which has an image.
+    Container(usize),
     Clients,
 }
 
@@ -92,8 +94,10 @@ pub(super) fn all<'a>(context: &'a Context<'_>) -> Read<Vec<Use<'a>>> {
             add(context, &mut all, (name.text(), node), Holder::Service(place), index)?;
         }
     }
-    for (name, node) in context.root.entries_of("scripts") {
-        add(context, &mut all, (name.text(), node), Holder::Scripts, 0)?;
+    for (place, (name, node)) in context.root.entries_of("scripts").iter().enumerate() {
+        let holder =
+            if images::has_image(node) { Holder::Container(place) } else { Holder::Scripts };
+        add(context, &mut all, (name.text(), node), holder, 0)?;
     }
     if let Some(node) = context.root.get("workload") {
         // Two stand for any number.

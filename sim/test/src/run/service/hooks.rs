@@ -91,14 +91,21 @@ impl Process {
         }
         let (mut waiting, mut seen) = (vec![self.place], BTreeSet::new());
         while let Some(place) = waiting.pop() {
-            let Service { needs, replicas, .. } = &self.services[place];
-            waiting.extend(needs.iter().map(|need| need.0).filter(|other| seen.insert(*other)));
-            for machine in
-                (0..replicas.len()).filter_map(|index| state(place, index, |state| state.machine))
-            {
-                disk::edit(machine, |disk| disk.sync_since(from_ns));
-                volume::edit_all(machine, |disk| disk.sync_since(from_ns));
-            }
+            let service = &self.services[place];
+            waiting.extend(
+                service.needs.iter().map(|need| need.0).filter(|other| seen.insert(*other)),
+            );
+            sync_since(place, service, from_ns);
+        }
+    }
+}
+
+/// Syncs what the replicas of the service at `place` have written since `from_ns`.
+pub(super) fn sync_since(place: usize, service: &Service, from_ns: u64) {
+    for index in 0..service.replicas.len() {
+        if let Some(machine) = state(place, index, |state| state.machine) {
+            disk::edit(machine, |disk| disk.sync_since(from_ns));
+            volume::edit_all(machine, |disk| disk.sync_since(from_ns));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Gives the harness a role for each service.
 
+mod exec;
 mod hooks;
 mod obstacle;
 mod process;
@@ -15,6 +16,7 @@ use starling_harness::{Fault, Sim};
 use super::deploy;
 use crate::file::File;
 use crate::file::service::{Restart, Service};
+pub(super) use exec::start;
 use process::{Process, now};
 pub(super) use state::probe;
 use state::state;
@@ -90,6 +92,13 @@ fn shared_part(service: &Service) -> Option<Prepared> {
     } else {
         (service.is_trusted() && restarts && !service.runs_once && !service.has_lifecycle_hooks)
             .then_some(Prepared::Started)
+    }
+}
+
+/// Syncs what any service has written since `from_ns`.
+pub(super) fn sync_all_since(file: &File, from_ns: u64) {
+    for (place, service) in file.services.iter().enumerate() {
+        hooks::sync_since(place, service, from_ns);
     }
 }
 

@@ -23,7 +23,7 @@ use super::state::{State, state};
 use super::{POLL, shared_part};
 use crate::file::service::{Replica, Restart, Service, Stage};
 use crate::run::assertions::tapped;
-use crate::run::{control, with_output};
+use crate::run::{control, setup, with_output};
 
 /// The time in which a server that is ready finishes its first start in the background.
 const FIRST_START: Duration = Duration::from_secs(10);
@@ -55,6 +55,11 @@ impl Process {
     pub(super) async fn run(self) -> Ended {
         let (service, name) = (&self.services[self.place], &self.server.name);
         self.own(|state| state.machine = Some(process::current().machine));
+        if self.own(|state| state.stage) == Stage::Completed {
+            // A fault has hit its machine since.
+            signal::shutdown().await.ok();
+            return Ended("it has completed".to_owned());
+        }
         for (place, stage) in &service.needs {
             self.wait_for(*place, *stage).await;
         }
@@ -73,6 +78,7 @@ impl Process {
             biased;
             never = self.watch_for_stop(), if has_post_start => match never {},
             exit = serve(program.clone()) => exit,
+            never = self.take_orders(), if !self.replica().commands.is_empty() => match never {},
             never = self.attend() => match never {},
             never = control::while_running(replica, &program), if self.is_controlled => match never {},
         };
@@ -84,12 +90,17 @@ impl Process {
                 &last_output(),
             ))
         };
-        match (is_success, service.runs_once, service.restart) {
+        // A service may be there only to tell that the others are set up.
+        let is_done = is_success
+            && service.restart == Restart::Never
+            && setup::has_just_completed()
+            && time::timeout(POLL, signal::shutdown()).await.is_err();
+        match (is_success, service.runs_once || is_done, service.restart) {
             (true, true, _) => {
                 // It does not run again to make up for a power loss.
                 volume::edit_all(process::current().machine, disk::Disk::sync_everything);
                 self.reach(Stage::Completed);
-                std::future::pending().await
+                signal::shutdown().await.ok();
             }
             (false, true, Restart::Never | Restart::Always) => {
                 fail("but others wait for its success")

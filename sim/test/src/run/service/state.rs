@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use starling_world::process::MachineId;
 use tokio::sync::{mpsc, oneshot};
 
+use super::exec::Order;
 use super::obstacle::Obstacle;
 use crate::file::service::Stage;
 use crate::run::restarts::Restarts;
@@ -21,6 +22,7 @@ pub(super) struct State {
     pub(super) has_listened: bool,
     pub(super) restarts: Restarts,
     pub(super) post_start: PostStart,
+    pub(super) orders: Option<mpsc::UnboundedSender<Order>>,
     /// Asks it to check its readiness again.
     pub(super) checks: Option<mpsc::UnboundedSender<oneshot::Sender<Result<(), Obstacle>>>>,
 }

@@ -1,0 +1,56 @@
+//! Starts the program of a script or a client, on its own machine or in a service.
+
+use std::convert::Infallible;
+
+use starling_guest::internal::{Child, has_started};
+use starling_world::{process, system, time};
+use tokio::sync::{mpsc, oneshot};
+
+use super::POLL;
+use super::process::Process;
+use super::state::state;
+use crate::file::runner::{Caller, Runner};
+use crate::run::assertions::tapped;
+
+/// Picks the lines of stdout that are replies.
+type IsReply = fn(&[u8]) -> bool;
+
+/// Asks a replica to start a command.
+pub(super) struct Order {
+    caller: Caller,
+    is_reply: Option<IsReply>,
+    started: oneshot::Sender<Child>,
+}
+
+/// `None`: its service is down. This waits while that is paused.
+pub(in crate::run) async fn start(runner: &Runner, is_reply: Option<IsReply>) -> Option<Child> {
+    let ((place, index), caller) = match runner {
+        Runner::Own(program) => return Some(Child::start(tapped(program), is_reply)),
+        Runner::InService(replica, caller) => (*replica, caller.clone()),
+    };
+    let (started, child) = oneshot::channel();
+    let orders = state(place, index.into(), |state| state.orders.clone())?;
+    orders.send(Order { caller, is_reply, started }).ok()?;
+    child.await.ok()
+}
+
+impl Process {
+    /// Starts the commands that others ask for, beside its program.
+    pub(super) async fn take_orders(&self) -> Infallible {
+        while !has_started() {
+            time::sleep(POLL).await;
+        }
+        let (orders, mut received) = mpsc::unbounded_channel();
+        self.own(|state| state.orders = Some(orders));
+        while let Some(Order { caller, is_reply, started }) = received.recv().await {
+            let is_up = has_started() && !system::is_dying(process::current().machine);
+            if let Some(program) = self.replica().commands.get(&caller)
+                && is_up
+                && !started.is_closed()
+            {
+                started.send(Child::start(tapped(program), is_reply)).ok();
+            }
+        }
+        std::future::pending().await
+    }
+}
