@@ -95,6 +95,7 @@ pub struct Sim {
     failing_max: Option<usize>,
     jobs: Vec<Job>,
     settle: Duration,
+    find_mistake: Option<fn() -> Option<String>>,
     checked_percent_min: u16,
     ready_within: Option<Duration>,
     date: Option<date::Date>,
@@ -123,6 +124,7 @@ impl Default for Sim {
             failing_max: None,
             jobs: Vec::new(),
             settle: Duration::ZERO,
+            find_mistake: None,
             checked_percent_min: 0,
             ready_within: None,
             date: None,
@@ -297,6 +299,13 @@ impl Sim {
     #[doc(hidden)]
     pub fn detector(&mut self, detector: crate::internal::Detector) {
         self.detector = Some(detector);
+    }
+
+    /// Sets what a run asks when all work has ended. If that names a mistake of the test, the
+    /// history means nothing: no check runs, and the verdict is `harness`.
+    #[doc(hidden)]
+    pub fn find_mistake(&mut self, find: fn() -> Option<String>) {
+        self.find_mistake = Some(find);
     }
 
     /// Adds a job.

@@ -77,6 +77,8 @@ pub(super) struct Shared {
     pub(super) clients: Option<Clients>,
     pub(super) jobs: Vec<Job>,
     settle: Duration,
+    find_mistake: Option<fn() -> Option<String>>,
+    mistake: OnceLock<String>,
     pub(super) ready_within: Duration,
     detector: Option<Detector>,
     /// All nodes have been ready.
@@ -191,6 +193,13 @@ fn run_with(
     let end_ns = (run.report.simulated_ms + 1) * 1_000_000;
     calls.iter_mut().for_each(|call| call.to_ns = call.to_ns.min(end_ns));
     let mut checked = Checked { run, calls: Vec::new(), found: Vec::new() };
+    if let Some(mistake) =
+        shared.mistake.get().filter(|_| checked.run.report.verdict == Verdict::Ok)
+    {
+        checked.run.report.verdict = Verdict::Harness;
+        checked.run.report.explanation = mistake.clone();
+        return checked;
+    }
     if let Some(clients) = &sim.clients {
         checked.check_history(sim, clients, calls);
     }
@@ -376,6 +385,8 @@ impl Shared {
             clients: sim.clients.clone(),
             jobs: sim.jobs.clone(),
             settle: sim.settle,
+            find_mistake: sim.find_mistake,
+            mistake: OnceLock::new(),
             ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
             detector: sim.detector,
             has_started: AtomicBool::new(false),
@@ -658,6 +669,9 @@ impl Workload for Running {
         }
         if stuck.is_empty() && self.shared.plan().awaits_uptime {
             stuck = self.await_uptime().await;
+        }
+        if let Some(mistake) = self.shared.find_mistake.and_then(|find| find()) {
+            self.shared.mistake.get_or_init(|| mistake);
         }
         stuck
     }

@@ -5,6 +5,9 @@ use super::shape::Shape::{self, Either, Keys, List, Named, Text, Word};
 
 /// One text, or a list of them.
 const TEXTS: Shape = Either(&[Text, List(&Text)]);
+const TEMPLATES: Shape =
+    Either(&[Text, List(&Either(&[Text, Keys(&[REQUEST])])), Keys(&[REQUEST])]);
+const SELECTOR: Shape = Either(&[Text, Keys(&[SELECTORS])]);
 const VARIABLES: Shape = Either(&[Named(&Text), List(&Text)]);
 const HOOKS: Shape = Either(&[Text, List(&Either(&[Text, List(&Text), Keys(&[HOOK])]))]);
 pub(super) const RESTART: Shape = Word(&["no", "always", "on-failure", "unless-stopped"]);
@@ -310,8 +313,8 @@ pub(super) const WORKLOAD: &[Key] = &[
     ("target", TEXTS, "`service:port` for all replicas, `service-1:port` for one, or a list."),
     (
         "requests",
-        Named(&Either(&[Text, List(&Text), Keys(&[REQUEST])])),
-        "A template for each operation.",
+        Named(&TEMPLATES),
+        "A template for each operation. With HTTP it may be a list of requests.",
     ),
     (
         "operations",
@@ -326,6 +329,12 @@ pub(super) const WORKLOAD: &[Key] = &[
          effect. After other errors that is unknown.",
     ),
     ("headers", Named(&Text), "Headers of each HTTP request."),
+    ("login", TEMPLATES, "The HTTP requests with which each client [logs in](#logins)."),
+    (
+        "cookies",
+        Text,
+        "Whether each client keeps cookies. Default: `true` with `login` or a list of requests.",
+    ),
     ("encoding", Word(&["base64"]), "With `base64`, keys and values travel in that form."),
     ("password", Text, "For the `AUTH` of RESP."),
     ("clients", Text, "The number of clients, up to 100. By default each seed [draws](#load) it."),
@@ -376,17 +385,30 @@ pub(super) const WORKLOAD: &[Key] = &[
     ),
 ];
 
+const SELECTORS: &[Key] = &[
+    ("header", Text, "The name of a header of the response."),
+    ("cookie", Text, "The name of a cookie that the client has."),
+    (
+        "regex",
+        Text,
+        "A regular expression for the body. It selects its first group, if it has one.",
+    ),
+];
+
 pub(super) const REQUEST: &[Key] = &[
     ("method", Text, "Default: `GET`, or with a body `POST`."),
     ("path", Text, "The path and the query."),
     ("headers", Named(&Text), "More headers."),
     ("body", Text, "A text. If it is a JSON object or array, so is the default `Content-Type`."),
+    ("form", Named(&Text), "The fields of a form, in place of `body`. They are sent URL-encoded."),
+    ("result", SELECTOR, "The [selector](#selectors) of the result. Default: the whole body."),
+    ("receipt", SELECTOR, "In `dequeue`: the selector of what `ack` gets as `{{receipt}}`."),
+    ("capture", Named(&SELECTOR), "Names with their selectors. Later requests have `{{name}}`."),
     (
-        "result",
-        Text,
-        "A JSON pointer to the result, such as `/items/0/value`. Default: the whole body.",
+        "success",
+        TEXTS,
+        "The statuses of a success. Default: 200 to 299. A redirect in this list is not followed.",
     ),
-    ("receipt", Text, "In `dequeue`: a JSON pointer to what `ack` gets as `{{receipt}}`."),
     (
         "absent",
         TEXTS,

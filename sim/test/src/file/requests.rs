@@ -1,4 +1,4 @@
-//! The templates of requests, for RESP and HTTP.
+//! The templates of RESP commands, and the check of placeholders in any request.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -21,6 +21,9 @@ const REFUSALS: [&str; 9] = [
     "TRYAGAIN",
 ];
 
+/// The fields that each operation has.
+pub(super) const OF_EACH_OPERATION: &[&str] = &["key", "id", "client"];
+
 /// Each placeholder may stand for a large value.
 const PLACEHOLDERS_MAX: usize = 16;
 
@@ -29,25 +32,6 @@ pub(crate) struct Resp {
     pub(crate) requests: BTreeMap<String, Vec<String>>,
     pub(crate) no_effect: Vec<String>,
     pub(crate) password: Option<String>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Http {
-    pub(crate) requests: BTreeMap<String, HttpRequest>,
-    pub(crate) no_effect: Vec<u16>,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct HttpRequest {
-    pub(crate) method: String,
-    pub(crate) path: String,
-    pub(crate) headers: Vec<(String, String)>,
-    pub(crate) body: String,
-    /// JSON pointers.
-    pub(crate) result: Option<String>,
-    pub(crate) receipt: Option<String>,
-    pub(crate) absent: Vec<u16>,
-    pub(crate) rejected: Vec<u16>,
 }
 
 impl Resp {
@@ -60,10 +44,11 @@ impl Resp {
             names.zip(commands(model, has_acks).into_iter().map(split)).collect();
         for (name, template) in node.entries_of("requests") {
             let words = template.words()?;
-            if words.is_empty() {
+            if words.is_empty() || template.items().iter().any(Node::is_map) {
                 return name.refuse("write a command, such as \"GET {{key}}\"");
             }
-            check_placeholders(template, words.iter().map(String::as_str), model.fields(name)?)?;
+            let known = [model.fields(name)?, OF_EACH_OPERATION].concat();
+            check_placeholders(template, words.iter().map(String::as_str), &known)?;
             requests.insert(name.text().to_owned(), words);
         }
         if requests.is_empty() {
@@ -127,107 +112,13 @@ fn commands(model: Model, has_acks: bool) -> Vec<String> {
     }
 }
 
-impl Http {
-    pub(super) fn read(node: &Node, model: Model) -> Read<Self> {
-        let mut requests = BTreeMap::new();
-        for (name, template) in node.entries_of("requests") {
-            let fields = model.fields(name)?;
-            let mut request =
-                HttpRequest::read(template, if model == Model::None { "" } else { name.text() })?;
-            for (key, value) in
-                template.entries_of("headers").iter().chain(node.entries_of("headers"))
-            {
-                if key.text().contains([' ', ':', '\n']) || value.text().trim().contains('\n') {
-                    return key.refuse("a header is one line, and its name is one word");
-                } else if !request
-                    .headers
-                    .iter()
-                    .any(|(own, _)| own.eq_ignore_ascii_case(key.text()))
-                {
-                    request.headers.push((key.text().to_owned(), value.text().trim().to_owned()));
-                }
-            }
-            let texts = request
-                .headers
-                .iter()
-                .map(|(_, value)| value)
-                .chain([&request.path, &request.body]);
-            check_placeholders(template, texts.map(String::as_str), fields)?;
-            requests.insert(name.text().to_owned(), request);
-        }
-        Ok(Self { requests, no_effect: node.optional("no_effect", statuses)?.unwrap_or_default() })
-    }
-}
-
-impl HttpRequest {
-    fn read(node: &Node, operation: &str) -> Read<Self> {
-        // So that the spaces in `{{ key }}` split nothing.
-        let tight = |text: &str| text.trim().replace("{{ ", "{{").replace(" }}", "}}");
-        let (method, path, body) = if node.is_map() {
-            let body = node.get("body").map(Node::text);
-            let method = node.get("method").map_or(body.map_or("GET", |_| "POST"), Node::text);
-            (
-                method.to_owned(),
-                tight(node.need("path")?.text()),
-                body.unwrap_or_default().to_owned(),
-            )
-        } else {
-            let line = tight(node.text());
-            let (method, rest) = line.split_once(' ').unwrap_or_default();
-            let (path, body) =
-                rest.trim().split_once(char::is_whitespace).unwrap_or((rest.trim(), ""));
-            (method.to_owned(), path.to_owned(), body.trim().to_owned())
-        };
-        if !method.bytes().all(|c| c.is_ascii_alphabetic())
-            || !path.starts_with('/')
-            || path.contains(char::is_whitespace)
-        {
-            return node.refuse(
-                "a request has a method, a path and perhaps a body: PUT /kv/{{key}} {{value}}",
-            );
-        }
-        let pointer = |at: &Node| match at.text().starts_with('/') {
-            true => Ok(at.text().to_owned()),
-            false => at.refuse("write a JSON pointer, such as /value or /items/0/value"),
-        };
-        let (absent, rejected) = match operation {
-            "read" | "dequeue" => (vec![204, 404], vec![]),
-            "cas" | "acquire" | "release" => (vec![], vec![404, 409, 412, 423]),
-            _ => Default::default(),
-        };
-        for (key, usual) in [("absent", &absent), ("rejected", &rejected)] {
-            if let Some(list) =
-                node.get(key).filter(|_| usual.is_empty() && !["", "ack"].contains(&operation))
-            {
-                return list.refuse(format!(
-                    "`{operation}` cannot be {key}: use `no_effect` for the workload"
-                ));
-            }
-        }
-        Ok(Self {
-            method: method.to_ascii_uppercase(),
-            path,
-            headers: Vec::new(),
-            body,
-            result: node.optional("result", pointer)?,
-            receipt: node.optional("receipt", pointer)?,
-            absent: node.optional("absent", statuses)?.unwrap_or(absent),
-            rejected: node.optional("rejected", statuses)?.unwrap_or(rejected),
-        })
-    }
-}
-
-fn statuses(list: &Node) -> Read<Vec<u16>> {
-    list.items().iter().map(|status| status.number(200..=599)).collect()
-}
-
-/// Checks that the `texts` of a template use only these `fields`.
-fn check_placeholders<'a>(
+/// Checks that the `texts` of a template use only the `known` names.
+pub(super) fn check_placeholders<'a>(
     node: &Node,
     texts: impl Iterator<Item = &'a str>,
-    fields: &[&str],
+    known: &[&str],
 ) -> Read<()> {
-    let (known, count) = ([fields, &["key", "id", "client"]].concat(), Cell::new(0));
+    let count = Cell::new(0);
     let check = |name: &str| match count.replace(count.get() + 1) {
         PLACEHOLDERS_MAX.. => Err(format!("a request may have {PLACEHOLDERS_MAX} placeholders")),
         _ if known.contains(&name) => Ok(String::new()),

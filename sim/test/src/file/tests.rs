@@ -89,6 +89,7 @@ fn faults_are_added_and_removed_by_kind_and_group() {
 #[test]
 fn a_mistake_names_its_line_and_its_cure() {
     let http = "workload: { protocol: http, target: 'db:1', model: set";
+    let reading = |template: &str| format!("{http}, requests: {{ read: {template} }} }}");
     let cases: &[(&str, &str)] = &[
         ("    replica: 2", "Did you mean `replicas`?"),
         ("    replicas: 0", "from 1 to 100"),
@@ -153,6 +154,16 @@ fn a_mistake_names_its_line_and_its_cure() {
         ("workload: { protocol: resp, target: 'db:1', strict: [recover] }", "`recovery`?"),
         (&format!("{http}, lease: 1s }}"), "only for the model lock"),
         (&format!("{http}, requests: {{ read: GET / }} }}"), "needs `add`"),
+        (&reading("{ path: /, result: data }"), "write a JSONPath"),
+        (&reading("{ path: /, result: '$.a[' }"), "is no JSONPath"),
+        (&reading("{ path: /, result: '$[?((((((((@.a))))))))]' }"), "6 levels of brackets"),
+        (&reading("{ path: /, result: { regex: '(' } }"), "no regular expression: unclosed group"),
+        (&reading("[{ path: /, result: /a }, GET /]"), "only the last request"),
+        (&reading("['GET /{{t}}', { path: /, capture: { t: /t } }]"), "has no `{{t}}`"),
+        (&reading("{ path: /, capture: { value: /t } }"), "choose another name"),
+        (&reading("{ path: /, body: a, form: { a: b } }"), "a `body` or a `form`"),
+        (&reading("[]"), "from 1 to 16 requests"),
+        (&format!("{http}, login: {{ path: /, result: /t }} }}"), "use `capture`"),
         (&format!("{http}, requests: {{ read: 'GET /{{key}}' }} }}"), "two braces"),
         (&format!("{http}, requests: {{ read: 'GET /{{{{value}}}}' }} }}"), "has no `{{value}}`"),
     ];

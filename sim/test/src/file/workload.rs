@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use starling_harness::transactions::Isolation;
 
+use super::http::Http;
 use super::node::{Node, Value};
 use super::placeholders::Place;
-use super::requests::{Http, Resp};
+use super::requests::Resp;
 use super::runner::{self, Caller, Runner};
 use super::shape::choices;
 use super::strict::Strict;
 use super::{Context, Problem, Read, keys, label, service};
 
 /// Keys that only some models or protocols have, with those.
-const ONLY_WITH: [(&str, &[&str]); 16] = [
+const ONLY_WITH: [(&str, &[&str]); 18] = [
     ("isolation", &["transactions"]),
     ("exactly_once", &["queue"]),
     ("ordered", &["queue"]),
@@ -27,6 +28,8 @@ const ONLY_WITH: [(&str, &[&str]); 16] = [
     ("requests", &["http", "resp"]),
     ("no_effect", &["http", "resp"]),
     ("headers", &["http"]),
+    ("login", &["http"]),
+    ("cookies", &["http"]),
     ("encoding", &["http"]),
     ("password", &["resp"]),
     ("restart", &["command"]),
@@ -166,8 +169,8 @@ impl Model {
 
 pub(super) fn read(context: &Context<'_>, whole: &Node) -> Read<Workload> {
     // Requests get their placeholders when they are sent.
-    let others =
-        whole.entries().iter().filter(|(key, _)| !["requests", "headers"].contains(&key.text()));
+    let is_template = |key: &Node| ["requests", "headers", "login"].contains(&key.text());
+    let others = whole.entries().iter().filter(|(key, _)| !is_template(key));
     let node = context.fill(&whole.with(Value::Map(others.cloned().collect())), None)?;
     let has_command = ["command", "entrypoint", "image", "build"]
         .iter()

@@ -32,12 +32,17 @@ impl Request {
         self
     }
 
+    /// The text of a field. Empty if it has none of that name.
+    pub(super) fn field(&self, name: &str) -> String {
+        match self.fields.iter().find(|field| field.0 == name) {
+            Some((_, Value::String(text))) => text.clone(),
+            field => field.map(|(_, value)| value.to_string()).unwrap_or_default(),
+        }
+    }
+
     pub(super) fn fill(&self, template: &str) -> String {
-        let value = |name: &str| match self.fields.iter().find(|field| field.0 == name) {
-            Some((_, Value::String(text))) => Ok(text.clone()),
-            field => Ok(field.map(|(_, value)| value.to_string()).unwrap_or_default()),
-        };
-        placeholders::fill(template, value).expect("the file's templates were checked")
+        placeholders::fill(template, |name| Ok(self.field(name)))
+            .expect("the file's templates were checked")
     }
 }
 
@@ -58,6 +63,20 @@ pub(super) enum Miss {
     Unknown(String),
 }
 
+impl Miss {
+    pub(super) fn into_reason(self) -> String {
+        let (Self::Unsent(why) | Self::Failed(why) | Self::Unknown(why)) = self;
+        why
+    }
+
+    /// The same miss, as one of this `part` of an operation.
+    pub(super) fn within(mut self, part: &str) -> Self {
+        let (Self::Unsent(why) | Self::Failed(why) | Self::Unknown(why)) = &mut self;
+        *why = format!("{part}: {why}");
+        self
+    }
+}
+
 impl From<std::io::Error> for Miss {
     fn from(error: std::io::Error) -> Self {
         Self::Unknown(error.to_string())
@@ -69,6 +88,7 @@ impl From<std::io::Error> for Miss {
 struct State {
     wires: BTreeMap<&'static str, Wire>,
     child: Option<Child>,
+    session: http::Session,
     /// That of the last response.
     receipt: Value,
     /// An operation of the plan, and how often it or those that follow it have missed.
@@ -139,7 +159,7 @@ fn is_out(target: &Target) -> bool {
 }
 
 async fn send(
-    workload: &Workload,
+    workload: &'static Workload,
     request: &Request,
     target: Option<&'static Target>,
     state: &mut State,
@@ -148,7 +168,8 @@ async fn send(
     match &workload.protocol {
         Protocol::Resp(resp) => resp::send(resp, request, address, limit, &mut state.wires).await,
         Protocol::Http(http) => {
-            http::send(http, request, target.expect("the file has a target for HTTP"), limit).await
+            let target = target.expect("the file has a target for HTTP");
+            http::send((workload, http), request, target, &mut state.session).await
         }
         Protocol::Command { runner, may_exit } => {
             command::send((runner, *may_exit), request, address, limit, &mut state.child).await

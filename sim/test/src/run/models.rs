@@ -14,8 +14,8 @@ use starling_harness::transactions::Isolation;
 use starling_harness::{Clients, Outcome, Rng, Sim, linearizable};
 
 use super::client::{self, Request};
-use super::strict;
 use super::values::{Decoded, Values, number, offset, success};
+use super::{http, strict};
 use crate::file::File;
 use crate::file::strict::Strict;
 use crate::file::workload::{Model, Promises, Workload};
@@ -29,6 +29,7 @@ pub(super) fn add(
     clients: Option<u16>,
     rate: Option<u16>,
 ) {
+    sim.find_mistake(http::find_mistake);
     let mut load = Load {
         sim,
         workload,

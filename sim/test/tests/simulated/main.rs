@@ -17,6 +17,7 @@ mod http;
 mod images;
 mod kernel;
 mod limits;
+mod logins;
 mod models;
 mod pulls;
 mod releases;

@@ -24,7 +24,7 @@ const HEADERS_MAX: usize = 128;
 /// What hyper refuses in a path or a query.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Outgoing {
     pub(super) method: String,
     pub(super) has_tls: bool,
@@ -38,12 +38,21 @@ pub(crate) struct Outgoing {
 #[derive(Default)]
 pub(crate) struct Response {
     pub(crate) status: u16,
-    pub(super) location: Option<String>,
+    /// Their names are in lower case.
+    pub(super) headers: Vec<(String, String)>,
     pub(super) body: String,
     /// False: only the end of the connection has ended the body.
     pub(super) has_length: bool,
     /// A process of some service has died during the request. A proxy passes a cut body on.
     pub(super) has_met_death: bool,
+}
+
+impl Response {
+    /// The values of the headers with this name.
+    pub(super) fn header(&self, name: &str) -> impl Iterator<Item = &str> {
+        let named = self.headers.iter().filter(move |(own, _)| own.eq_ignore_ascii_case(name));
+        named.map(|(_, value)| value.as_str())
+    }
 }
 
 impl fmt::Display for Response {
@@ -157,9 +166,13 @@ async fn read(response: hyper::Response<Incoming>) -> io::Result<Response> {
         }
     }
     let body = codings.rsplit(',').map(str::trim).try_fold(body, decode)?;
+    let mut headers = Vec::new();
+    for (name, value) in &head.headers {
+        headers.push((name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()));
+    }
     Ok(Response {
         status: head.status.as_u16(),
-        location: header("location"),
+        headers,
         body: String::from_utf8_lossy(&body).into_owned(),
         has_length,
         has_met_death: false,
