@@ -130,6 +130,15 @@ fn a_compose_stack_loses_updates_without_a_row_lock() {
 }
 
 #[test]
+fn dokuwiki_loses_pages() {
+    build("dokuwiki");
+    assert_eq!(run("dokuwiki", &[], "doctor"), 0);
+    assert_eq!(run("dokuwiki", &[], "sweep --seeds 1..31"), 1);
+    assert_eq!(run("dokuwiki", &[("FAULTS", "disk_full")], "sweep --seeds 1..31"), 1);
+    assert_eq!(run("dokuwiki", &[], "explore --fail-fast"), 1);
+}
+
+#[test]
 fn each_level_of_postgresql_passes_as_itself_and_fails_as_the_next() {
     let levels = ["read_committed", "repeatable_read", "serializable", "strict_serializable"];
     for pair in levels.windows(2) {
