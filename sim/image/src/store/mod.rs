@@ -138,7 +138,7 @@ impl Store {
                 return exported.or_else(|why| match version {
                     Version::Local => Err(why),
                     // An engine can run an image of which it lacks layers, and then saves it without.
-                    _ => {
+                    Version::Current | Version::Pulled | Version::Exact(_) => {
                         let same = copy.pulled.map(|digest| reference.clone_with_digest(digest));
                         registry::pull(self, same.as_ref().unwrap_or(&reference), progress)
                             .map_err(about(format!("{why}\nA pull fails too")))

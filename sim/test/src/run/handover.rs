@@ -133,11 +133,9 @@ fn fetch(
     };
     let is_cached = matches!(version, Version::Exact(digest) if store.get(digest).is_some());
     let is_named = matches!(source, Source::Named(_));
-    let version = match version {
-        Version::Exact(_) if is_cached || !is_named || choice.is_some() => version,
-        _ if !may_pull => Version::Local,
-        _ => version,
-    };
+    let stays_exact =
+        matches!(version, Version::Exact(_)) && (is_cached || !is_named || choice.is_some());
+    let version = if may_pull || stays_exact { version } else { Version::Local };
     let status = RefCell::new(Status::default());
     let progress = |text: &str| {
         status

@@ -95,7 +95,7 @@ fn mount(
         FileSystem::Xfs => disk::FileSystem::Xfs,
         FileSystem::Posix => disk::FileSystem::Posix,
         FileSystem::Lossless => disk::FileSystem::Lossless,
-        _ => disk::FileSystem::Ext4,
+        FileSystem::Ext4 | _ => disk::FileSystem::Ext4,
     };
     let mounted = volume::mount(&volume.name, file_system);
     let id = mounted.volume();
