@@ -1,5 +1,6 @@
 //! HTTP templates against a site with a login, tokens and a list of objects.
 
+use serde_json::json;
 use starling_tests::needs;
 
 use super::Project;
@@ -28,7 +29,7 @@ const API: &str = r#"
 fn site(templates: &str) -> Option<Project> {
     let project = Project::new(&format!(
         "services:
-  app: {{ command: python3 -S app.py, environment: [WAY, LOSS], expose: [80] }}
+  app: {{ command: python3 -S app.py, environment: [WAY, LOSS, FORGET], expose: [80] }}
 duration: 20s
 faults: ${{FAULT:-none}}
 workload:
@@ -74,4 +75,37 @@ fn a_selector_that_never_matches_is_a_mistake_and_an_empty_list_is_a_loss() {
     project.expect("LOSS= replay 1", 1, &["lost"]);
     let Some(project) = site(API) else { return };
     project.expect("SESSION=/session doctor", 1, &["`/session` has never matched", r#"{"user""#]);
+}
+
+#[test]
+fn a_fault_may_lose_all_before_a_selector_has_matched_but_not_three_times() {
+    let Some(project) = site(FORM) else { return };
+    for (rounds, code, part) in [(2, 1, "lost 2 of 2"), (3, 4, "has never matched")] {
+        let (mut faults, mut operations) = (Vec::new(), Vec::new());
+        for round in 0..rounds {
+            let (ms, what) = (5_000 * round + 1_000, json!({ "crash": { "node": "n1" } }));
+            faults.push(json!({ "id": round, "at": { "ms": ms }, "for_ms": 100, "what": what }));
+            // The first read finds that the session has ended.
+            let all = [
+                (ms - 500, json!({ "add": round + 1 })),
+                (ms + 2_000, json!("read")),
+                (ms + 3_000, json!("read")),
+            ];
+            for (at_ms, op) in all {
+                let id = operations.len();
+                operations.push(json!({ "id": id, "at_ms": at_ms, "client": "c1", "op": op }));
+            }
+        }
+        let link = json!({ "delay_min_us": 200, "delay_max_us": 200 });
+        let plan = json!({
+            "version": 1, "seed": 1, "awaits_ready": true,
+            "length": { "faults_ms": 20_000, "total_ms": 20_000 },
+            "nodes": [{ "role": "app", "zone": 1 }],
+            "links": { "within_zone": link, "across_zones": link, "clients": link },
+            "clients": ["c1"], "faults": faults, "operations": operations,
+            "last_operations": [{ "id": 99, "op": "last_read" }],
+        });
+        project.write("plan.json", &plan.to_string());
+        project.expect("FORGET=1 FAULT=crash replay plan.json", code, &[part]);
+    }
 }

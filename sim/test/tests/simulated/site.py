@@ -1,7 +1,7 @@
 """A site with a login form, a token for each change, and a list of objects.
 
 Its sessions end with the process, and it says so as WAY names. It acknowledges and drops the titles
-that end in LOSS.
+that end in LOSS. With FORGET, each start loses all, and an empty list is left out.
 """
 
 import json
@@ -13,7 +13,8 @@ from pathlib import Path
 from urllib.parse import parse_qsl
 
 TITLES = Path("/data/titles")
-TITLES.touch()
+FORGET = "FORGET" in os.environ
+TITLES.open("w" if FORGET else "a").close()
 tokens = {}
 users = set()
 
@@ -59,7 +60,8 @@ class Site(BaseHTTPRequestHandler):
             self.respond(303, Location="/new")
         elif line == "GET /items":
             items = [{"title": title} for title in TITLES.read_text().split()]
-            self.respond(200, json.dumps({"count": len(items), "data": items}))
+            data = {} if FORGET and not items else {"data": items}
+            self.respond(200, json.dumps({"count": len(items), **data}))
         else:
             self.respond(400)
 
