@@ -24,9 +24,9 @@ impl Date {
             .to_string()
     }
 
-    /// A midnight at least an hour after the newest of these times, in seconds since the Unix epoch.
-    /// `None`: runs begin late enough by default. A time in the real future is a mistake, and does
-    /// not count.
+    /// A midnight at least an hour after the newest of these times, in seconds since the Unix
+    /// epoch. `None`: runs begin late enough by default. A time in the real future is a mistake,
+    /// and does not count.
     pub fn after(times_s: impl Iterator<Item = u64>) -> Option<Self> {
         const DEFAULT_S: u64 = Date::DEFAULT_MS / 1_000;
         const DAY_S: u64 = 86_400;

@@ -137,7 +137,7 @@ impl Store {
                 let exported = copy.export(self, progress);
                 return exported.or_else(|why| match version {
                     Version::Local => Err(why),
-                    // An engine can run an image of which it lacks layers, and then saves it without.
+                    // An engine may lack layers of an image that it runs, and save it without them.
                     Version::Current | Version::Pulled | Version::Exact(_) => {
                         let same = copy.pulled.map(|digest| reference.clone_with_digest(digest));
                         registry::pull(self, same.as_ref().unwrap_or(&reference), progress)

@@ -1,7 +1,7 @@
 //! The mounts of volumes that machines share.
 //!
-//! Each volume is a disk of the world, which [adopts](super::root) its first files from a tree. What
-//! a kernel keeps for open files, such as locks and watches, exists once for all machines.
+//! Each volume is a disk of the world, which [adopts](super::root) its first files from a tree.
+//! What a kernel keeps for open files, such as locks and watches, exists once for all machines.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
