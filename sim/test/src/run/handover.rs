@@ -135,7 +135,7 @@ fn fetch(
     let is_named = matches!(source, Source::Named(_));
     let stays_exact =
         matches!(version, Version::Exact(_)) && (is_cached || !is_named || choice.is_some());
-    let version = if may_pull || stays_exact { version } else { Version::Local };
+    let version = if *may_pull || stays_exact { version } else { Version::Local };
     let status = RefCell::new(Status::default());
     let progress = |text: &str| {
         status
