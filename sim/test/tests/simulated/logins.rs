@@ -106,6 +106,6 @@ fn a_fault_may_lose_all_before_a_selector_has_matched_but_not_three_times() {
             "last_operations": [{ "id": 99, "op": "last_read" }],
         });
         project.write("plan.json", &plan.to_string());
-        project.expect("FORGET=1 FAULT=crash replay plan.json", code, &[part]);
+        project.expect("FORGET=1 FAULT=crash replay 'my app/plan.json'", code, &[part]);
     }
 }
