@@ -16,6 +16,11 @@ pub fn confine_runs(readable: Vec<PathBuf>, restrict: Restrict) {
     RULES.get_or_init(|| (readable, restrict));
 }
 
+/// True if a process can neither fork nor write once it has run a plan.
+pub(crate) fn is_arranged() -> bool {
+    RULES.get().is_some()
+}
+
 /// Only the first call in a process counts.
 pub(crate) fn enter(writable: Option<&Path>) {
     static ENTERED: Once = Once::new();

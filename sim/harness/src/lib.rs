@@ -48,6 +48,8 @@ pub mod dice;
 pub mod effect;
 mod explore;
 #[doc(hidden)]
+pub mod host;
+#[doc(hidden)]
 pub mod inputs;
 mod linearizability;
 pub mod machine;

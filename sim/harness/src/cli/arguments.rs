@@ -135,8 +135,11 @@ pub(super) struct ReplayArguments {
     /// Runs the plan once with each of these seeds, A..B (without B), and prints its failure rate.
     #[arg(long, conflicts_with_all = ["until", "verbose"], value_parser = parse_range)]
     pub(super) seeds: Option<std::ops::Range<u64>>,
-    /// Begins no further seed after this time, such as 60s, 10m, 1h.
-    #[arg(long, requires = "seeds", value_parser = parse_duration)]
+    /// If the plan of a failure passes, tries it with up to this many other schedules.
+    #[arg(long, value_name = "COUNT", default_value_t = 50, conflicts_with = "seeds")]
+    pub(super) schedules: u32,
+    /// Begins no further seed or schedule after this time, such as 10m; default: 60s for schedules.
+    #[arg(long, value_parser = parse_duration)]
     pub(super) time_budget: Option<Duration>,
     /// Parallel runs; default: one for each core.
     #[arg(long, short)]

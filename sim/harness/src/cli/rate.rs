@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::path::Path;
+use std::time::Duration;
 
 use super::arguments::ReplayArguments;
 use super::sweep::{jobs, status_line};
@@ -12,20 +13,59 @@ use crate::output::{self, Status};
 use crate::plan::{Plan as _, recorded};
 use crate::report::{NOT_INJECTED, Report, Verdict};
 use crate::subject::{Keeping, Subject};
+use crate::sweep::tolerated::{KnownFailure, Tolerated};
 use crate::sweep::{self, Finding, Findings, Options, Summary};
 
+/// The time in which other schedules may begin, unless the user names one.
+pub(super) const SCHEDULES_BUDGET: Duration = Duration::from_secs(60);
+
+/// The runs of one plan.
+pub(super) struct Reruns<'a> {
+    /// The seed or the file of the plan.
+    pub(super) what: &'a str,
+    pub(super) seeds: Range<u64>,
+    pub(super) time_budget: Option<Duration>,
+    pub(super) jobs: Option<usize>,
+    /// The failures that do not count.
+    pub(super) known: &'a [KnownFailure],
+}
+
 impl<S: Subject> Cli<'_, S> {
-    /// Runs the faults and operations of `plan` with each of `seeds`.
-    pub(super) fn rate(
+    /// Tries other schedules for the `plan` of a failure, which has just passed.
+    pub(super) fn other_schedules(
         &self,
         plan: &S::Plan,
-        seeds: Range<u64>,
+        what: &str,
+        budget: Duration,
         arguments: &ReplayArguments,
     ) -> Result<u8, CommandError> {
-        let ReplayArguments { what, time_budget, .. } = arguments;
+        let count = u64::from(arguments.schedules);
+        output::line(&format!(
+            "\n{what} has failed before, and one different run does not show a fix\n\
+             schedules  trying up to {count} others within {budget:.0?}: see --schedules and \
+             --time-budget"
+        ));
+        self.before_runs(plan);
+        let first = plan.header().seed.checked_add(count + 1).map_or(1, |end| end - count);
+        let reruns = Reruns {
+            what,
+            seeds: first..first + count,
+            time_budget: Some(budget),
+            jobs: arguments.jobs,
+            known: self.subject.known_failures(),
+        };
+        let code = self.rate(plan, reruns)?;
+        let result = if code == 0 { "passes" } else { "still fails" };
+        output::line(&format!("\n{what}: {result} with other schedules"));
+        Ok(code)
+    }
+
+    /// Runs the faults and operations of `plan` with each of the seeds.
+    pub(super) fn rate(&self, plan: &S::Plan, reruns: Reruns<'_>) -> Result<u8, CommandError> {
+        let Reruns { what, seeds, time_budget, .. } = reruns;
         let options = Options {
-            jobs: jobs(arguments.jobs),
-            time_budget: *time_budget,
+            jobs: jobs(reruns.jobs),
+            time_budget,
             case_limit: self.run_limit,
             keep_going: true,
         };
@@ -33,8 +73,13 @@ impl<S: Subject> Cli<'_, S> {
         let with_seed = |seed: u64| plan.clone().reseeded(seed);
         let (mut findings, mut summary) = (Findings::default(), Summary::default());
         let (mut failing, mut runs, mut incomplete) = (Vec::new(), 0, 0);
+        let (mut known, mut known_runs) = (Tolerated::new(reruns.known), 0);
         let ended = |seed: &u64, report: &Report| {
             runs += 1;
+            if known.runs_like(report).is_some() {
+                known_runs += 1;
+                return;
+            }
             summary.add(&seed.to_string(), report);
             if report.verdict == Verdict::Ok {
                 incomplete +=
@@ -55,6 +100,9 @@ impl<S: Subject> Cli<'_, S> {
             return Err(CommandError::Flag("no seed has run within --time-budget".to_owned()));
         }
         output::line(&format!("rate       {}", in_words(failing.len(), runs)));
+        if known_runs > 0 {
+            output::line(&format!("known      {known_runs} more end with a known failure"));
+        }
         if incomplete > 0 {
             output::line(&format!(
                 "not begun  a fault of the plan, in {incomplete} runs that passed"

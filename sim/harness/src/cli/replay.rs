@@ -4,12 +4,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::arguments::{OutputArguments, ReplayArguments};
+use super::rate::{Reruns, SCHEDULES_BUDGET};
 use super::{Cli, CommandError, known};
+use crate::host::Host;
 use crate::plan::{Plan, Stage};
-use crate::report::Report;
+use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
 use crate::sweep::Summary;
-use crate::{inputs, output};
+use crate::{confinement, inputs, output, sweep};
 
 impl<S: Subject> Cli<'_, S> {
     /// Runs the seed, the plan file, or the folder of plan files that `what` names.
@@ -27,7 +29,7 @@ impl<S: Subject> Cli<'_, S> {
             if let Some(flag) = flags.into_iter().flatten().next() {
                 return Err(CommandError::Flag(format!("--{flag} needs one plan, not a folder")));
             }
-            return self.corpus(path, *jobs, &OutputArguments::default());
+            return self.replay_folder(path, arguments);
         }
         let mut plan = self.plan_of(what)?;
         if let Some(name) = mutant {
@@ -36,7 +38,8 @@ impl<S: Subject> Cli<'_, S> {
         }
         if let Some(seeds) = seeds {
             self.before_runs(&plan);
-            return self.rate(&plan, seeds.clone(), arguments);
+            let (seeds, time_budget) = (seeds.clone(), arguments.time_budget);
+            return self.rate(&plan, Reruns { what, seeds, time_budget, jobs: *jobs, known: &[] });
         }
         if let Some(machine) = &arguments.gdb {
             super::gdb::enter(&plan, machine, &self.program.failures())?;
@@ -47,6 +50,26 @@ impl<S: Subject> Cli<'_, S> {
             return super::pcap::record(file, &plan.stage(), || self.replay_once(plan, arguments));
         }
         self.replay_once(plan, arguments)
+    }
+
+    /// Runs the plans in `folder`. If all pass, those of failures share the time for schedules.
+    fn replay_folder(
+        &self,
+        folder: &Path,
+        arguments: &ReplayArguments,
+    ) -> Result<u8, CommandError> {
+        let mut code = self.corpus(folder, arguments.jobs, &OutputArguments::default())?;
+        if code != 0 || arguments.schedules == 0 {
+            return Ok(code);
+        }
+        let mut plans = self.plans_in(folder)?.passing;
+        plans.retain(|(_, plan)| has_failed(plan));
+        for (file, plan) in &plans {
+            let budget = arguments.time_budget.unwrap_or(SCHEDULES_BUDGET) / plans.len() as u32;
+            code =
+                code.max(self.other_schedules(plan, &file.to_string_lossy(), budget, arguments)?);
+        }
+        Ok(code)
     }
 
     fn replay_once(
@@ -63,7 +86,14 @@ impl<S: Subject> Cli<'_, S> {
                 Some(command) => self.exec(&plan, keeping, until, command),
             };
         }
-        let (mut report, trace) = self.run(&plan, keeping);
+        let is_inspected = arguments.gdb.is_some() || arguments.pcap.is_some();
+        let may_rerun = has_failed(&plan) && arguments.schedules > 0 && !is_inspected;
+        // Where it can, the run stays in this process, in which a debugger expects it.
+        let (mut report, trace) = if may_rerun && confinement::is_arranged() {
+            self.run_in_child(&plan, keeping)
+        } else {
+            self.run(&plan, keeping)
+        };
         report.real_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         trace.iter().chain(&recorded_line(&plan, &report)).for_each(|line| output::line(line));
         let (mut summary, mut figures) = (Summary::default(), self.subject.figures());
@@ -76,16 +106,36 @@ impl<S: Subject> Cli<'_, S> {
             output::line(&format!("\n{}", report.with_evidence(&report.explanation)));
         }
         let recorded = plan.header().expect.and_then(|expect| expect.digest);
-        if recorded.is_some_and(|digest| digest != report.digest)
-            && let Some(files) = plan.real_files().filter(|files| !files.is_empty())
-        {
-            output::line("\nthis is not the recorded run");
-            inputs::differences(files, &report.inputs.digests())
-                .iter()
-                .for_each(|line| output::line(line));
+        if recorded.as_ref().is_some_and(|digest| *digest != report.digest) {
+            print_differences(&mut plan, &report);
+        }
+        if may_rerun && report.verdict == Verdict::Ok && recorded != Some(report.digest) {
+            let budget = arguments.time_budget.unwrap_or(SCHEDULES_BUDGET);
+            return self.other_schedules(&plan, what, budget, arguments);
         }
         Ok(report.verdict.exit_code())
     }
+
+    /// Like [`run`](Self::run), but it leaves this process as it is.
+    fn run_in_child(&self, plan: &S::Plan, keeping: Keeping) -> (Report, Vec<String>) {
+        sweep::watched(Duration::MAX, || self.run(plan, keeping), |_| {})
+            .unwrap_or_else(|report| (*report, Vec::new()))
+    }
+}
+
+/// True if `plan` has recorded a failure.
+fn has_failed(plan: &impl Plan) -> bool {
+    plan.header().expect.is_some_and(|expect| expect.verdict != Verdict::Ok.name())
+}
+
+/// Says how the files and the host of a run differ from those that `plan` has recorded.
+fn print_differences(plan: &mut impl Plan, report: &Report) {
+    let Some(files) = plan.real_files().filter(|files| !files.is_empty()) else { return };
+    let mut lines = inputs::differences(files, &report.inputs.digests());
+    if let Some(Some(host)) = plan.host() {
+        lines.extend(host.differences(&Host::of(report)));
+    }
+    output::line(&format!("\nthis is not the recorded run\n{}", lines.join("\n")));
 }
 
 /// The number of the node with this name, or of the first one of this role.
@@ -103,11 +153,11 @@ fn recorded_line(plan: &impl Plan, report: &Report) -> Option<String> {
     if expect.verdict == known::expect(report).verdict {
         return Some(format!("known failure, as recorded: {}", expect.verdict));
     } else if expect.verdict != report.verdict.name() {
-        let now = report.verdict.name();
-        return Some(format!("verdict {now}: it was {} when this was recorded", expect.verdict));
+        let (now, before) = (report.verdict.name(), output::plain(expect.verdict.as_bytes()));
+        return Some(format!("verdict {now}: it was {before} when this was recorded"));
     }
-    let recorded = expect.digest.as_ref()?;
-    Some(if *recorded == report.digest {
+    let recorded = output::plain(expect.digest?.as_bytes());
+    Some(if recorded == report.digest {
         format!("digest {recorded}: as recorded, so this is the same run")
     } else {
         format!(

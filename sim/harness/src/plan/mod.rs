@@ -16,6 +16,7 @@ mod words;
 
 use serde::{Deserialize, Serialize};
 
+use crate::host::Host;
 use crate::machine::{ClientNo, NodeNo};
 use crate::report::Report;
 
@@ -105,6 +106,12 @@ pub trait Plan: Clone + PartialEq {
     /// The real files of the recorded run. `None`: its system has no guests.
     #[doc(hidden)]
     fn real_files(&mut self) -> Option<&mut crate::inputs::Digests> {
+        None
+    }
+
+    /// Its field for the host of the recorded run. `None`: its system has no guests.
+    #[doc(hidden)]
+    fn host(&mut self) -> Option<&mut Option<Host>> {
         None
     }
 
@@ -305,6 +312,9 @@ pub(crate) fn recorded<P: Plan>(plan: P, report: &Report) -> P {
     let mut plan = plan.with(|header| header.expect = Some(Expect::of(report)));
     if let Some(files) = plan.real_files() {
         *files = report.inputs.digests();
+    }
+    if let Some(host) = plan.host() {
+        *host = (!is_default(&report.inputs)).then(|| Host::of(report));
     }
     plan
 }

@@ -33,6 +33,7 @@ pub(super) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
     Script {
         images: sim.images.clone(),
         real_files: crate::inputs::Digests::new(),
+        host: None,
         version: VERSION,
         seed: trunk,
         clients_seed: own,

@@ -120,6 +120,7 @@ impl Branching<Script> for Sim {
             about: String::new(),
             expect: None,
             real_files: BTreeMap::new(),
+            host: None,
             faults: Vec::new(),
             operations: Vec::new(),
             last_operations: Vec::new(),

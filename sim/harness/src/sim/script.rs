@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::date::Date;
 use super::role::FileSystem;
 use super::{LENGTHS, Sim};
+use crate::host::Host;
 use crate::inputs::Digests;
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::aim::Aim;
@@ -70,6 +71,7 @@ pub struct Script {
     pub(super) scripts: Vec<JobRun>,
     #[serde(default)]
     pub(super) real_files: Digests,
+    pub(super) host: Option<Host>,
     /// The digests of the images that it runs with, by their names.
     #[serde(default)]
     pub(super) images: Digests,
@@ -277,12 +279,17 @@ impl Plan for Script {
         (self.seed, self.about, self.guards) = (seed, about, guards);
         if self.expect != expect {
             self.real_files.clear();
+            self.host = None;
         }
         (self.expect, self.mutant) = (expect, mutant);
     }
 
     fn real_files(&mut self) -> Option<&mut Digests> {
         Some(&mut self.real_files)
+    }
+
+    fn host(&mut self) -> Option<&mut Option<Host>> {
+        Some(&mut self.host)
     }
 
     fn stage(&self) -> Stage {
@@ -368,6 +375,7 @@ impl Plan for Script {
             lines("last_operations", &self.last_operations),
         ]);
         fields.extend((!self.scripts.is_empty()).then(|| lines("scripts", &self.scripts)));
+        fields.extend(self.host.iter().map(|host| field("host", host)));
         for (name, digests) in [("images", &self.images), ("real_files", &self.real_files)] {
             let text = format!("{:#}", serde_json::json!(digests)).replace('\n', "\n  ");
             fields.extend((!digests.is_empty()).then(|| format!("  \"{name}\": {text}")));

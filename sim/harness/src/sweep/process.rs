@@ -67,7 +67,7 @@ pub(super) fn fork_beside_idle_thread(job: impl FnOnce() -> Vec<u8>) -> io::Resu
 }
 
 fn fork_with_threads(most: usize, job: impl FnOnce() -> Vec<u8>) -> io::Result<Child> {
-    let threads = threads()?;
+    let threads = lasting_threads(most)?;
     if threads > most {
         return Err(io::Error::other(format!(
             "cannot fork a run from a process with {threads} threads: start none before a sweep"
@@ -86,6 +86,19 @@ fn fork_with_threads(most: usize, job: impl FnOnce() -> Vec<u8>) -> io::Result<C
         }
         pid => Ok(Child { pid, output, received: Vec::new() }),
     }
+}
+
+/// The number of threads. The kernel still lists one for a moment after it was joined, so this
+/// waits up to a second while there are more than `most`.
+fn lasting_threads(most: usize) -> io::Result<usize> {
+    for _ in 0..100 {
+        let count = threads()?;
+        if count <= most {
+            return Ok(count);
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    threads()
 }
 
 /// Hands `bytes` to the parent. Ends this child if that is gone.

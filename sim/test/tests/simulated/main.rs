@@ -21,6 +21,7 @@ mod logins;
 mod models;
 mod pulls;
 mod releases;
+mod schedules;
 mod scripts;
 mod services;
 mod starts;

@@ -58,7 +58,7 @@ fn saved_plans_are_read_whole_and_keep_their_verdicts() {
 
             old["mutant"] = Value::Null;
             project.write("../plan.json", &old.to_string());
-            project.expect("replay plan.json", 0, &["plan.json: ok", "aimed:"]);
+            project.expect("replay plan.json --schedules 2", 0, &["plan.json: ok", "aimed:"]);
         }
     }
 }
