@@ -110,5 +110,6 @@ pub mod internal {
 /// Runs the command line for the simulation that `describe` sets up. For a program; a test uses
 /// [`macro@test`].
 pub fn main(describe: impl FnOnce(&mut Sim)) -> std::process::ExitCode {
+    host::launch::restart_with_usual_layout();
     cli::main(&Sim::described(describe)).into()
 }

@@ -78,6 +78,7 @@ impl Test {
         let has_plans = cli::case::plan_files(&program.corpus()).is_ok_and(|all| !all.is_empty());
         let corpus = if has_plans { " --corpus" } else { "" };
         let sweep = format!("sweep --base 1 --count {}{corpus}", self.seeds);
+        crate::host::launch::choose_usual_layout();
         let mut command = program.process(&std::env::var(ARGUMENTS).unwrap_or(sweep))?;
         command.env(STEP, "alone").env("RUST_MIN_STACK", STACK_BYTES.to_string());
         Ok(command)

@@ -72,6 +72,7 @@ enum Images {
 }
 
 fn main() -> ExitCode {
+    starling_harness::host::launch::restart_with_usual_layout();
     Arguments::try_parse().map_or_else(|error| cli::refuse(&error), execute).into()
 }
 

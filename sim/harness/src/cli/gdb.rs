@@ -26,6 +26,8 @@ pub(super) fn enter(plan: &impl Plan, machine: &str, folder: &Path) -> Result<()
     let name = plan.stage().machine_name(node_called(&plan.stage(), machine)?);
     if std::env::var_os(INSIDE).is_some() {
         return Ok(());
+    } else if crate::host::launch::is_emulated() {
+        return Err(CommandError::Flag("--gdb does not work under qemu-user".to_owned()));
     }
     let hint = "Type `run`. For a breakpoint, type `break FUNCTION` first.";
     let (file, commands) = (

@@ -34,7 +34,7 @@ impl Program {
 
     /// Another process of it, with `arguments`.
     pub(crate) fn process(&self, arguments: &str) -> std::io::Result<Command> {
-        let mut command = Command::new(std::env::current_exe()?);
+        let mut command = crate::host::launch::own_command()?;
         match self {
             Self::Named(_) => command.args(arguments.split(' ')),
             Self::File { options, .. } => command.args(options).args(arguments.split(' ')),

@@ -1,5 +1,7 @@
 //! The real machine, as far as a run with guests can depend on it.
 
+pub mod launch;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
@@ -63,6 +65,9 @@ pub fn leaks(report: &Report) -> impl Iterator<Item = &str> {
 
 /// The model of the real processor, or else its architecture.
 pub fn processor() -> String {
+    if launch::is_emulated() {
+        return "qemu-user".to_owned();
+    }
     let text = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = text.lines().find_map(|line| line.strip_prefix("model name")?.split_once(':'));
     model.map_or(std::env::consts::ARCH, |(_, name)| name.trim()).to_owned()

@@ -159,7 +159,9 @@ pub(super) fn fork_run() -> io::Result<Option<Child>> {
 /// The number of threads of this process.
 #[cfg(not(target_os = "macos"))]
 fn threads() -> io::Result<usize> {
-    Ok(std::fs::read_dir("/proc/self/task")?.count())
+    // qemu-user has one of its own, and starts it again after a fork.
+    let of_emulator = usize::from(crate::host::launch::is_emulated());
+    Ok(std::fs::read_dir("/proc/self/task")?.count() - of_emulator)
 }
 
 /// The number of threads of this process.

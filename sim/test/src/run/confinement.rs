@@ -97,10 +97,17 @@ pub(super) fn gaps() -> impl Iterator<Item = &'static str> {
     let works = || {
         [limit_files(&[], None), limit_calls(false, false)].map(|result| result.unwrap_or(false))
     };
-    let texts = [
-        "this kernel has no Landlock: a hostile image could read and change your files",
-        "this kernel has no seccomp filters: a hostile image could use your network and processes",
-    ];
+    let texts = if starling_harness::host::launch::is_emulated() {
+        [
+            "qemu-user has no Landlock: a hostile image could read and change your files",
+            "qemu-user has no seccomp filters: a hostile image could use your network and processes",
+        ]
+    } else {
+        [
+            "this kernel has no Landlock: a hostile image could read and change your files",
+            "this kernel has no seccomp filters: a hostile image could use your network and processes",
+        ]
+    };
     let works = std::thread::spawn(works).join().unwrap_or_default();
     texts.into_iter().zip(works).filter_map(|(text, works)| (!works).then_some(text))
 }

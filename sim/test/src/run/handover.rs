@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::env;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde::{Deserialize, Serialize};
+use starling_harness::host::launch;
 use starling_harness::output::{self, Status};
 use starling_harness::report::Verdict;
 use starling_harness::{sweep, twins};
@@ -22,13 +23,15 @@ use crate::file::text::shown;
 use crate::file::{File, Given};
 
 const VARIABLE: &str = "STARLING_HANDOVER";
-/// The variables that this program reads by itself.
-const KEPT: [&str; 9] = [
+/// The variables that this program or its emulator reads.
+const KEPT: [&str; 11] = [
     "CARGO_PKG_NAME",
     "COMPOSE_FILE",
     "HOME",
     "LD_LIBRARY_PATH",
     "PATH",
+    "QEMU_CPU",
+    "QEMU_LD_PREFIX",
     "RUST_BACKTRACE",
     "TERM",
     twins::ELSEWHERE,
@@ -99,10 +102,9 @@ impl Handover {
     /// Returns only if that fails, with the exit code.
     pub(crate) fn restart(self, file: &File, keeps_input: bool) -> u8 {
         super::confinement::gaps().for_each(|gap| output::notice(&format!("warning    {gap}")));
-        let error = env::current_exe().and_then(|own| {
-            let (mut command, mut words) = (Command::new(own), env::args_os());
+        let error = launch::own_command().and_then(|mut command| {
             let names = KEPT.into_iter().chain(file.inherited.iter().map(String::as_str));
-            command.arg0(words.next().unwrap_or_default()).args(words).stdin(if keeps_input {
+            command.args(env::args_os().skip(1)).stdin(if keeps_input {
                 Stdio::inherit()
             } else {
                 Stdio::null()

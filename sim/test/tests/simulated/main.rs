@@ -13,6 +13,7 @@ mod disks;
 mod explore;
 mod false_green;
 mod futures;
+mod hosts;
 mod http;
 mod images;
 mod kernel;

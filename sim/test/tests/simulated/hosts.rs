@@ -1,0 +1,32 @@
+//! A seed has the same run on hosts that differ.
+
+use crate::Project;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_starling-test");
+
+/// Its service runs this case of `hosts.c`.
+fn project(case: &str) -> Project {
+    let project = Project::new(&format!("services: {{ app: {{ command: ./hosts {case} }} }}"));
+    project.write("hosts.c", include_str!("hosts.c"));
+    project.shell("cc -O1 -o hosts hosts.c");
+    project
+}
+
+/// The output of a replay that passes, from a command line with this `start`.
+fn replay_after(project: &Project, start: &str) -> String {
+    project.shell(&format!(
+        "{start} '{PROGRAM}' replay 1 > ../out || ! cat ../out >&2 || exit; cat ../out"
+    ))
+}
+
+fn digest(text: &str) -> &str {
+    &text.rsplit_once(", digest ").unwrap().1[..32]
+}
+
+#[test]
+fn the_layout_of_the_simulator_takes_no_addresses_from_guests() {
+    let project = project("address");
+    let usual = replay_after(&project, "ulimit -Ss 8192;");
+    let unlimited = replay_after(&project, "ulimit -Ss $(ulimit -Hs);");
+    assert_eq!(digest(&unlimited), digest(&usual));
+}
