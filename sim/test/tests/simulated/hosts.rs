@@ -30,3 +30,10 @@ fn the_layout_of_the_simulator_takes_no_addresses_from_guests() {
     let unlimited = replay_after(&project, "ulimit -Ss $(ulimit -Hs);");
     assert_eq!(digest(&unlimited), digest(&usual));
 }
+
+#[test]
+fn the_time_stamp_counter_is_simulated_where_it_cannot_trap() {
+    let project = project("counter");
+    let patched = replay_after(&project, "./hosts without-traps");
+    assert_eq!(digest(&patched), digest(&replay_after(&project, "")));
+}

@@ -42,12 +42,19 @@ impl Context {
         memory.read(self.get(REG_RIP)) == Ok([0xf3u8, 0x90])
     }
 
-    /// True if the next instruction is `rdtsc` or `rdtscp`.
-    pub(crate) fn is_at_time_stamp(&self, memory: &Memory) -> bool {
-        matches!(
-            memory.read::<[u8; 3]>(self.get(REG_RIP)),
-            Ok([0x0f, 0x31, _] | [0x0f, 0x01, 0xf9])
-        )
+    /// Ends a `rep` instruction of which a step has just run the last round. A processor does that
+    /// in the same step, but QEMU would take one more.
+    pub(crate) fn finish_repetition(&mut self, memory: &Memory) {
+        if self.get(REG_RCX) != 0 {
+            return;
+        }
+        let at = self.get(REG_RIP);
+        let decode = |code: &[u8]| Decoder::with_ip(64, code, at, DecoderOptions::NONE).decode();
+        if let Ok(found) = memory.with(at, memory.readable(at, INSTRUCTION_BYTES_MAX), decode)
+            && found.is_string_instruction()
+        {
+            self.set(REG_RIP, found.next_ip());
+        }
     }
 
     /// The memory operand of the next instruction. Of two, a shared one and a store go first.

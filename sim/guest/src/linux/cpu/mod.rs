@@ -28,6 +28,7 @@ use std::time::Duration;
 use libc::{
     REG_R8, REG_R9, REG_R10, REG_RAX, REG_RBP, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP,
 };
+use starling_harness::host::launch::is_emulated;
 use starling_world::system;
 
 use crate::linux::memory::Memory;
@@ -131,6 +132,7 @@ static FENCE: AtomicUsize = AtomicUsize::new(0);
 /// True while `rdtsc` faults, and `cpuid` if the host can do that.
 static TRAPS: AtomicBool = AtomicBool::new(false);
 static CAN_TRAP_CPUID: AtomicBool = AtomicBool::new(false);
+static CAN_TRAP_COUNTER: AtomicBool = AtomicBool::new(true);
 
 global_asm!(
     ".macro STARLING_SAVE name, index; mov [r11 + {registers} + 8 * \\index], \\name; .endm",
@@ -266,16 +268,27 @@ extern "C" fn host_signal(signal: c_int, info: *mut libc::siginfo_t, context: *m
     }
 }
 
-/// Makes `rdtsc` and `cpuid` fault on this thread, or not. False: `cpuid` cannot fault here.
-fn set_traps(are_on: bool) -> bool {
+/// Makes `rdtsc` and `cpuid` fault on this thread, or not. Notes which of them can.
+fn set_traps(are_on: bool) {
     const ARCH_SET_CPUID: u64 = 0x1012;
     TRAPS.store(are_on, Ordering::Relaxed);
     let counter = if are_on { libc::PR_TSC_SIGSEGV } else { libc::PR_TSC_ENABLE };
     // SAFETY: the calls take no pointers, and `host_signal` handles the faults of our own code.
-    unsafe {
-        libc::prctl(libc::PR_SET_TSC, counter as u64);
-        libc::syscall(libc::SYS_arch_prctl, ARCH_SET_CPUID, u64::from(!are_on)) == 0
+    let (has_counter, has_cpuid) = unsafe {
+        (
+            libc::prctl(libc::PR_SET_TSC, counter as u64) == 0,
+            libc::syscall(libc::SYS_arch_prctl, ARCH_SET_CPUID, u64::from(!are_on)) == 0,
+        )
+    };
+    if are_on {
+        CAN_TRAP_COUNTER.store(has_counter, Ordering::Relaxed);
+        CAN_TRAP_CPUID.store(has_cpuid, Ordering::Relaxed);
     }
+}
+
+/// False if `rdtsc` needs a patch to fault.
+fn can_trap_counter() -> bool {
+    CAN_TRAP_COUNTER.load(Ordering::Relaxed)
 }
 
 /// Notes that a guest has code that [`disarm`] has not seen.
@@ -307,14 +320,16 @@ fn trap_vsyscalls() {
     }
 }
 
-/// The real processor time of this thread.
+/// The real processor time of this thread. Under an emulator it is about the time that the same
+/// work would take without one, so that a guest meets no limit sooner.
 pub(crate) fn time() -> Duration {
+    const EMULATION_SLOWDOWN: u32 = 10;
     let mut time = [0u64; 2];
     // SAFETY: the kernel writes a `timespec`. libc's function would give the simulated time.
     unsafe {
         libc::syscall(libc::SYS_clock_gettime, libc::CLOCK_THREAD_CPUTIME_ID, time.as_mut_ptr())
     };
-    Duration::new(time[0], time[1] as u32)
+    Duration::new(time[0], time[1] as u32) / if is_emulated() { EMULATION_SLOWDOWN } else { 1 }
 }
 
 /// The ticks that last at least `time`.
@@ -351,7 +366,9 @@ impl Cpu {
         let _only = ONLY.lock().unwrap_or_else(PoisonError::into_inner);
         // SAFETY: it only reads a number.
         let capabilities = unsafe { libc::getauxval(libc::AT_HWCAP2) };
-        if capabilities & HAS_FSGSBASE == 0 || !is_x86_feature_detected!("xsave") {
+        // qemu-user has these instructions, but does not announce them.
+        let has_fsgsbase = capabilities & HAS_FSGSBASE != 0 || is_emulated();
+        if !has_fsgsbase || !is_x86_feature_detected!("xsave") {
             return Err("guests need a processor and a kernel with FSGSBASE and XSAVE".to_owned());
         }
         // The handler copies a whole `xsave` area, which may reach beyond a smaller one.
@@ -368,15 +385,16 @@ impl Cpu {
         // SAFETY: the signal stack, which the kernel keeps, lives until `drop` takes it back.
         unsafe { libc::sigaltstack(&raw const stack, &raw mut cpu.signal_stack.0) };
         if let Err(error) = cpu.arm() {
+            let oldest = if is_emulated() { "qemu-user 11.1" } else { "Linux 5.11" };
             return Err(format!(
-                "guests need Linux 5.11 or later, for syscall user dispatch: {error}"
+                "guests need {oldest} or later, for syscall user dispatch: {error}"
             ));
         }
         starling_world::branch::set_hook(|| {
             Ok(Box::new(|| Self::rearm().and_then(|()| super::memory::branch::unshare())))
         });
         trap_vsyscalls();
-        CAN_TRAP_CPUID.store(set_traps(true), Ordering::Relaxed);
+        set_traps(true);
         if !identity::is_whole() {
             system::count("leaked_cpuid");
         }
@@ -432,7 +450,7 @@ impl Cpu {
         let has_trapped = match signal {
             0 | libc::SIGSYS => signal != 0,
             libc::SIGVTALRM => return Stop::Tick,
-            libc::SIGTRAP if code == libc::TRAP_TRACE => {
+            libc::SIGTRAP if is_step(code) => {
                 if context.get(REG_RIP) != starling_guest_fast as *const () as u64 {
                     return Stop::Step;
                 }
@@ -444,6 +462,11 @@ impl Cpu {
         context.set(libc::REG_R11, 0);
         Stop::Call(has_trapped)
     }
+}
+
+/// True for the `si_code` of a single step.
+fn is_step(code: c_int) -> bool {
+    code == libc::TRAP_TRACE || code == libc::TRAP_BRKPT && is_emulated()
 }
 
 impl Drop for Cpu {

@@ -81,7 +81,8 @@ fn in_code(
     function: impl Fn(usize) -> Option<usize>,
 ) -> impl Iterator<Item = (usize, u8)> {
     // The rarest byte of each instruction, and its distance from the `0F`.
-    let rare = [(0xa2, 1), (0xc7, 1), (0xd0, 2)].into_iter();
+    let of_counter = [(0x31, 1), (0xf9, 2)].into_iter().filter(|_| !super::can_trap_counter());
+    let rare = [(0xa2, 1), (0xc7, 1), (0xd0, 2)].into_iter().chain(of_counter);
     let places = rare.flat_map(|(byte, distance)| {
         places_of(code, byte).filter_map(move |at| at.checked_sub(distance))
     });
@@ -123,9 +124,9 @@ fn arrives(
         Decoder::with_ip(64, &code[stretch.start..], stretch.start as u64, DecoderOptions::NONE);
     let mut all = decoder.into_iter().take_while(|one| one.ip() < stretch.end as u64);
     all.all(|one| {
-        use Mnemonic::{Cpuid, Rdpid, Rdrand, Rdseed, Xgetbv};
+        use Mnemonic::{Cpuid, Rdpid, Rdrand, Rdseed, Rdtsc, Rdtscp, Xgetbv};
         match (one.ip()..one.next_ip()).contains(&(at as u64)) {
-            true => [Cpuid, Rdrand, Rdseed, Rdpid, Xgetbv].contains(&one.mnemonic()),
+            true => [Cpuid, Rdrand, Rdseed, Rdpid, Rdtsc, Rdtscp, Xgetbv].contains(&one.mnemonic()),
             false => is_fine(&one),
         }
     })

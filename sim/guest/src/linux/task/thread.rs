@@ -112,6 +112,7 @@ impl Thread {
         let memory = &self.process.memory;
         loop {
             memory.enter();
+            let from = self.context.borrow().pointers()[0];
             let stop = Cpu::run(&mut self.context.borrow_mut(), pace);
             match stop {
                 Stop::Fault(Fault { signal: libc::SIGSEGV, address, .. })
@@ -129,6 +130,10 @@ impl Thread {
                         code: linux_raw_sys::general::SEGV_ACCERR as i32,
                         ..fault
                     });
+                }
+                Stop::Step if self.context.borrow().pointers()[0] == from => {
+                    self.context.borrow_mut().finish_repetition(memory);
+                    return Stop::Step;
                 }
                 stop @ (Stop::Call(_) | Stop::Fault(_) | Stop::Step | Stop::Tick) => return stop,
             }
