@@ -6,7 +6,9 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_starling-test");
 
 /// Its service runs this case of `hosts.c`.
 fn project(case: &str) -> Project {
-    let project = Project::new(&format!("services: {{ app: {{ command: ./hosts {case} }} }}"));
+    let project = Project::new(&format!(
+        "services: {{ app: {{ command: './hosts {case}' }} }}\nfaults: none"
+    ));
     project.write("hosts.c", include_str!("hosts.c"));
     project.shell("cc -O1 -o hosts hosts.c");
     project
@@ -15,7 +17,7 @@ fn project(case: &str) -> Project {
 /// The output of a replay that passes, from a command line with this `start`.
 fn replay_after(project: &Project, start: &str) -> String {
     project.shell(&format!(
-        "{start} '{PROGRAM}' replay 1 > ../out || ! cat ../out >&2 || exit; cat ../out"
+        "{start} '{PROGRAM}' replay 1 -v > ../out || ! cat ../out >&2 || exit; cat ../out"
     ))
 }
 
@@ -36,4 +38,15 @@ fn the_time_stamp_counter_is_simulated_where_it_cannot_trap() {
     let project = project("counter");
     let patched = replay_after(&project, "./hosts without-traps");
     assert_eq!(digest(&patched), digest(&replay_after(&project, "")));
+}
+
+#[test]
+fn generated_code_sees_the_simulated_processor() {
+    let project = project("generate ${ROUNDS:-200}");
+    let searched = replay_after(&project, "./hosts without-traps");
+    assert!(searched.contains("simulated processors: 2"), "{searched}");
+    assert!(!searched.contains("generated_code"), "{searched}");
+    assert_eq!(digest(&searched), digest(&replay_after(&project, "")));
+    // Beyond the limit of searches, the code still runs, and the leak is named.
+    assert!(replay_after(&project, "ROUNDS=300 ./hosts without-traps").contains("generated_code"));
 }

@@ -54,14 +54,15 @@ pub(super) fn map(
 
     let is_shared = flags & MAP_SHARED != 0;
     let zeros = || {
-        note_generated_code(protection);
-        match is_shared {
+        let start = match is_shared {
             true => {
                 let zeros = Pages::new(pages(len)).map_err(|_| Error::Errno(ENOMEM))?;
                 memory.map_pages(at, len, protection, &zeros, 0, true)
             }
             false => memory.map(at, len, protection, None),
-        }
+        }?;
+        note_generated_code(t, (start, len), protection);
+        Ok(start)
     };
     if flags & libc::MAP_ANONYMOUS != 0 {
         return zeros();
@@ -76,7 +77,7 @@ pub(super) fn map(
             let shown = Rc::new(shown);
             let start = memory.map_pages(at, len, protection, &shown, offset, is_shared)?;
             if is_shared {
-                note_generated_code(protection);
+                note_generated_code(t, (start, len), protection);
             } else if protection & libc::PROT_EXEC != 0 {
                 cpu::disarm(memory, &shown.file(), offset, start..start + len);
             }
@@ -95,10 +96,10 @@ pub(super) fn map(
     }
 }
 
-/// Code that a guest makes is not searched for instructions that show the host.
-fn note_generated_code(protection: i32) {
+/// Code that a guest makes may have instructions that show the host.
+fn note_generated_code(t: &Thread, (at, len): (u64, u64), protection: i32) {
     if protection & libc::PROT_EXEC != 0 {
-        cpu::note_unsearched_code();
+        cpu::note_generated_code(&t.process.memory, at, len);
     }
 }
 
@@ -127,8 +128,9 @@ pub(super) fn protect(t: &Thread, at: u64, len: u64, protection: i32) -> Result 
             require(file.open.is_writable(), EACCES)?;
         }
     }
-    note_generated_code(protection);
-    t.process.memory.protect(at, len, protection).map(|()| 0)
+    t.process.memory.protect(at, len, protection)?;
+    note_generated_code(t, (at, len), protection);
+    Ok(0)
 }
 
 /// `mremap`. It cannot keep the old addresses mapped.

@@ -13,7 +13,7 @@ use libc::{
 use super::Context;
 use crate::linux::memory::Memory;
 
-const INSTRUCTION_BYTES_MAX: u64 = 15;
+pub(super) const INSTRUCTION_BYTES_MAX: u64 = 15;
 
 /// Memory this close to the stack pointer counts as the thread's own.
 const FRAME_BYTES: u64 = 2_048;

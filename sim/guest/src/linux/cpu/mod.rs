@@ -11,6 +11,7 @@
 mod decode;
 mod emulation;
 mod frame;
+mod generated;
 mod identity;
 mod search;
 mod stubs;
@@ -35,6 +36,7 @@ use crate::linux::memory::Memory;
 
 pub(crate) use decode::{Access, Kind};
 pub(crate) use frame::Frame;
+pub(crate) use generated::note_generated_code;
 pub(crate) use identity::hardware_capabilities;
 pub(crate) use search::disarm;
 pub(crate) use stubs::STUBS_BYTES;
@@ -289,13 +291,6 @@ fn set_traps(are_on: bool) {
 /// False if `rdtsc` needs a patch to fault.
 fn can_trap_counter() -> bool {
     CAN_TRAP_COUNTER.load(Ordering::Relaxed)
-}
-
-/// Notes that a guest has code that [`disarm`] has not seen.
-pub(crate) fn note_unsearched_code() {
-    if !CAN_TRAP_CPUID.load(Ordering::Relaxed) {
-        system::count("leaked_generated_code");
-    }
 }
 
 /// Turns the calls through the vsyscall page into SIGSYS, which syscall user dispatch does not.

@@ -103,7 +103,7 @@ fn in_code(
 }
 
 /// It uses libc, which is fast also in a build without optimization.
-fn places_of(code: &[u8], byte: u8) -> impl Iterator<Item = usize> {
+pub(super) fn places_of(code: &[u8], byte: u8) -> impl Iterator<Item = usize> {
     let next = move |from: usize| {
         let rest = &code[from..];
         // SAFETY: it reads only `rest`.
@@ -133,7 +133,7 @@ fn arrives(
 }
 
 /// False for what compilers do not emit. Zeros and small numbers decode as arithmetic on bytes.
-fn is_usual(one: &Instruction) -> bool {
+pub(super) fn is_usual(one: &Instruction) -> bool {
     use Mnemonic::{Cmc, Enter, Hlt, Int1, Iretd, Lahf, Loope, Loopne, Retf, Sahf, Xlatb};
     let is_zeros = one.code() == iced_x86::Code::Add_rm8_r8 && one.op0_kind() == OpKind::Memory;
     let is_odd =

@@ -130,6 +130,8 @@ impl Memory {
                 drop(one);
                 self.resolve(at);
                 continue;
+            } else if protection == PROT_WRITE && one.watches_code() {
+                one.close_code(at, next.min(end));
             } else if protection == PROT_WRITE && one.kind.is_anonymous() {
                 self.view.recent.set([one.start, one.end, PARKINGS.get()]);
             } else if protection == PROT_WRITE {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::rc::Rc;
 
-use libc::{PROT_READ, PROT_WRITE};
+use libc::{PROT_EXEC, PROT_READ, PROT_WRITE};
 
 use super::addresses::{self, Spot};
 use super::frozen::Frozen;
@@ -24,6 +24,8 @@ pub(super) struct Mapping {
     is_guarded: Cell<bool>,
     /// The chunks of a file that are really writable: see [`stores`].
     open_chunks: RefCell<BTreeSet<u64>>,
+    /// The pages that are really executable: see [`code`](super::code).
+    open_code: RefCell<BTreeSet<u64>>,
     pub(super) is_parked: Cell<bool>,
     spot: RefCell<Option<Spot>>,
 }
@@ -39,6 +41,8 @@ pub(super) struct Kind {
     /// A forked child does not have it, or has zeros in its place.
     pub(super) is_omitted: bool,
     pub(super) is_wiped: bool,
+    /// It is [watched](super::code) while it is executable.
+    pub(super) watches_code: bool,
 }
 
 /// What the pages hold before the guest stores to them.
@@ -63,7 +67,7 @@ thread_local! {
 
 impl Kind {
     pub(super) const fn new(protection: i32, source: Source, shift: u64) -> Self {
-        Self { protection, source, shift, is_omitted: false, is_wiped: false }
+        Self { protection, source, shift, is_omitted: false, is_wiped: false, watches_code: false }
     }
 
     pub(super) const fn is_anonymous(&self) -> bool {
@@ -78,7 +82,7 @@ impl Kind {
 
     /// True if neighbours of these kinds can be one mapping.
     pub(super) fn joins(&self, other: &Self) -> bool {
-        let rest = |one: &Self| (one.protection, one.is_omitted, one.is_wiped);
+        let rest = |one: &Self| (one.protection, one.is_omitted, one.is_wiped, one.watches_code);
         rest(self) == rest(other)
             && match (&self.source, &other.source) {
                 (Source::Reserved, Source::Reserved) | (Source::Zeros, Source::Zeros) => true,
@@ -108,13 +112,16 @@ impl Mapping {
 
     /// Takes over pages that are in place.
     pub(super) fn of_pages((start, end): (u64, u64), kind: Kind) -> Self {
-        let (is_guarded, open_chunks, is_parked, spot) = Default::default();
-        Self { start, end, kind, is_guarded, open_chunks, is_parked, spot }
+        let (is_guarded, open_chunks, open_code, is_parked, spot) = Default::default();
+        Self { start, end, kind, is_guarded, open_chunks, open_code, is_parked, spot }
     }
 
     /// Ends this mapping, and leaves its pages in place for [`of_pages`](Self::of_pages).
     pub(super) fn into_pages(mut self) -> ((u64, u64), Kind) {
-        if self.is_guarded.replace(false) || !self.open_chunks.borrow().is_empty() {
+        if self.is_guarded.replace(false)
+            || !self.open_chunks.borrow().is_empty()
+            || !self.open_code.borrow().is_empty()
+        {
             self.restore_protection();
         }
         let end = std::mem::replace(&mut self.end, self.start);
@@ -220,17 +227,44 @@ impl Mapping {
         open.len() > before
     }
 
-    fn real_protection(&self) -> i32 {
-        let is_watched = self.is_guarded() || self.stores().is_some();
-        if is_watched {
-            self.kind.protection & !PROT_WRITE | PROT_READ
-        } else {
-            self.kind.protection
+    pub(super) const fn watches_code(&self) -> bool {
+        self.kind.watches_code && self.kind.protection & PROT_EXEC != 0
+    }
+
+    pub(super) fn has_closed_code(&self, page: u64) -> bool {
+        self.watches_code() && !self.open_code.borrow().contains(&page)
+    }
+
+    pub(super) fn open_code(&self, page: u64) {
+        self.open_code.borrow_mut().insert(page);
+        real::protect(page, PAGE, PROT_READ | PROT_EXEC);
+    }
+
+    /// Closes the pages of `at..end`, for a store. False: none was open.
+    pub(super) fn close_code(&self, at: u64, end: u64) -> bool {
+        let open = &mut *self.open_code.borrow_mut();
+        let pages = Vec::from_iter(open.range(at & !(PAGE - 1)..end).copied());
+        for page in &pages {
+            open.remove(page);
+            real::protect(*page, PAGE, self.real_protection());
         }
+        !pages.is_empty()
+    }
+
+    fn real_protection(&self) -> i32 {
+        let mut protection = self.kind.protection;
+        if self.is_guarded() || self.stores().is_some() {
+            protection = protection & !PROT_WRITE | PROT_READ;
+        }
+        if self.watches_code() {
+            protection = protection & !PROT_EXEC | PROT_READ;
+        }
+        protection
     }
 
     pub(super) fn restore_protection(&self) {
         self.open_chunks.take();
+        self.open_code.take();
         if !self.is_reserved() {
             real::protect(self.now_at(), self.len(), self.real_protection());
         }
@@ -278,6 +312,7 @@ impl Mapping {
         const BYTES_MAX: u64 = 64 << 10;
         let is_plain = |one: &Self| {
             matches!(one.kind.source, Source::Zeros)
+                && !one.watches_code()
                 && one.real_protection() == PROT_READ | PROT_WRITE
         };
         let fits = (self.start, self.end) == (other.start, other.end)

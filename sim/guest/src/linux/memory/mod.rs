@@ -6,6 +6,7 @@
 mod access;
 mod addresses;
 pub(crate) mod branch;
+pub(crate) mod code;
 mod frozen;
 pub(crate) mod layouts;
 mod mapping;
@@ -47,6 +48,8 @@ pub(crate) struct Memory {
     heap_end: Cell<u64>,
     /// An address in the stack of the first thread.
     pub(crate) stack: Cell<u64>,
+    /// How often a page of its [generated code](code) was searched.
+    pub(crate) code_searches: Cell<u32>,
 }
 
 /// A mapping, or a part of one.
@@ -98,13 +101,14 @@ impl Memory {
         let range = addresses::take_range()?;
         let (heap_end, (has_grown, stack)) =
             (Cell::new(range.end - HEAP_BYTES), Default::default());
-        Ok(Self { view: View::new(range), has_grown, heap_end, stack })
+        Ok(Self { view: View::new(range), has_grown, heap_end, stack, code_searches: Cell::new(0) })
     }
 
     /// The memory of a forked child. Private pages are copied when one of the two changes them.
     pub(crate) fn fork(&self) -> Self {
         let (heap_end, stack) = (self.heap_end.clone(), self.stack.clone());
-        Self { view: self.view.fork(), has_grown: Cell::new(true), heap_end, stack }
+        let code_searches = self.code_searches.clone();
+        Self { view: self.view.fork(), has_grown: Cell::new(true), heap_end, stack, code_searches }
     }
 
     /// Shares what cannot change at these `addresses` with all who have loaded the same `file`
@@ -146,7 +150,7 @@ impl Memory {
             drop(one);
             self.view.put(self.view.take(start));
         } else {
-            return one.open_chunks(at, at + 1);
+            return one.open_chunks(at, at + 1) || one.is_writable() && one.close_code(at, at + 1);
         }
         true
     }

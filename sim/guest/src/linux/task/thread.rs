@@ -116,7 +116,8 @@ impl Thread {
             let stop = Cpu::run(&mut self.context.borrow_mut(), pace);
             match stop {
                 Stop::Fault(Fault { signal: libc::SIGSEGV, address, .. })
-                    if memory.resolve(address) =>
+                    if memory.resolve(address)
+                        || self.context.borrow().search_generated_code(memory, address) =>
                 {
                     if memory.has_grown.get() {
                         budget::check(self);
