@@ -32,12 +32,30 @@ pub(super) fn map(at: u64, len: u64, protection: i32, flags: i32, file: Option<(
     // SAFETY: the addresses are for guests, and no mapping has them.
     let at =
         unsafe { libc::mmap(at as _, len as usize, protection, flags, descriptor, offset as _) };
-    must(checked(at == libc::MAP_FAILED));
+    must_allow(checked(at == libc::MAP_FAILED), protection, file.map(|(file, _)| file));
+}
+
+/// Like [`must`], for a call that asks for `protection`.
+fn must_allow(result: io::Result<()>, protection: i32, file: Option<&File>) {
+    if let Err(error) = &result
+        && error.kind() == io::ErrorKind::PermissionDenied
+        && protection & libc::PROT_EXEC != 0
+    {
+        let link = file.map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
+        let path = link.and_then(|link| std::fs::read_link(link).ok());
+        give_up(format!(
+            "the real machine does not let {} run: {error}. The usual cause is a mount with \
+             `noexec`. Use another folder. For images, name one in STARLING_CACHE.",
+            path.map_or("code of a guest".to_owned(), |path| format!("{path:?}"))
+        ));
+    }
+    must(result);
 }
 
 pub(super) fn protect(at: u64, len: u64, protection: i32) {
     // SAFETY: callers pass pages of a guest, to which no reference exists.
-    must(checked(unsafe { libc::mprotect(at as _, len as usize, protection) } != 0));
+    let result = checked(unsafe { libc::mprotect(at as _, len as usize, protection) } != 0);
+    must_allow(result, protection, None);
 }
 
 /// Moves pages to free addresses.
