@@ -9,6 +9,8 @@ use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
+use crate::host::timed_work::TimedWork;
+
 /// The most files that a run notes, and that a replay names.
 const NOTED_MAX: usize = 20_000;
 const NAMED_MAX: usize = 20;
@@ -18,7 +20,10 @@ pub type Digests = BTreeMap<String, String>;
 
 /// What one run has read. Files are hashed only on demand.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Inputs(BTreeMap<String, Input>);
+pub(crate) struct Inputs {
+    files: BTreeMap<String, Input>,
+    pub(crate) timed_work: Vec<TimedWork>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Input {
@@ -45,7 +50,7 @@ impl Input {
 }
 
 /// Of the run in this process.
-static NOTED: Mutex<Inputs> = Mutex::new(Inputs(BTreeMap::new()));
+static NOTED: Mutex<Inputs> = Mutex::new(Inputs { files: BTreeMap::new(), timed_work: Vec::new() });
 
 /// Notes that a guest reads the `real` file as `path`.
 pub fn note_file(path: &Path, real: &Path) {
@@ -58,14 +63,18 @@ pub fn note_folder(path: &Path, names: BTreeSet<&OsString>) {
     note(&path.join(""), Input::Folder(crc32fast::hash(&names.join(&b'/'))));
 }
 
+pub(crate) fn note_timed_work(work: TimedWork) {
+    NOTED.lock().unwrap_or_else(PoisonError::into_inner).timed_work.push(work);
+}
+
 /// The paths of what the run of `report` has read itself.
 pub fn read_by(report: &crate::report::Report) -> impl Iterator<Item = &str> {
-    let own = report.inputs.0.iter().filter(|(_, input)| !matches!(input, Input::Shared(_)));
+    let own = report.inputs.files.iter().filter(|(_, input)| !matches!(input, Input::Shared(_)));
     own.map(|(name, _)| name.as_str())
 }
 
 fn note(path: &Path, input: Input) {
-    let Inputs(all) = &mut *NOTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let Inputs { files: all, .. } = &mut *NOTED.lock().unwrap_or_else(PoisonError::into_inner);
     let mut name = path.to_string_lossy().into_owned();
     // Two machines may have different files at one path.
     while all.get(&name).is_some_and(|known| known.bare() != input.bare()) {
@@ -86,13 +95,14 @@ impl Inputs {
     /// Notes those of a shared start, before the run in this process reads any.
     #[cfg(madsim)]
     pub(crate) fn note_again(&self) {
-        self.0
+        self.timed_work.iter().copied().for_each(note_timed_work);
+        self.files
             .iter()
             .for_each(|(name, input)| note(name.as_ref(), Input::Shared(input.clone().into())));
     }
 
     pub(crate) fn digests(&self) -> Digests {
-        self.0.iter().map(|(name, input)| (name.clone(), input.digest())).collect()
+        self.files.iter().map(|(name, input)| (name.clone(), input.digest())).collect()
     }
 }
 

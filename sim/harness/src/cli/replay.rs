@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::arguments::{OutputArguments, ReplayArguments};
 use super::rate::{Reruns, SCHEDULES_BUDGET};
 use super::{Cli, CommandError, known};
-use crate::host::Host;
+use crate::host::{Host, timed_work};
 use crate::plan::{Plan, Stage};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
@@ -41,6 +41,7 @@ impl<S: Subject> Cli<'_, S> {
             let (seeds, time_budget) = (seeds.clone(), arguments.time_budget);
             return self.rate(&plan, Reruns { what, seeds, time_budget, jobs: *jobs, known: &[] });
         }
+        self.follow_recording(&mut plan);
         if let Some(machine) = &arguments.gdb {
             super::gdb::enter(&plan, machine, &self.program.failures())?;
             self.before_runs(&plan);
@@ -111,9 +112,28 @@ impl<S: Subject> Cli<'_, S> {
         }
         if may_rerun && report.verdict == Verdict::Ok && recorded != Some(report.digest) {
             let budget = arguments.time_budget.unwrap_or(SCHEDULES_BUDGET);
+            timed_work::follow(None);
             return self.other_schedules(&plan, what, budget, arguments);
         }
         Ok(report.verdict.exit_code())
+    }
+
+    /// Makes runs of `plan` independent of the speed of this host, if it has recorded a run.
+    pub(super) fn follow_recording(&self, plan: &mut S::Plan) {
+        let Some(Some(host)) = plan.host() else { return };
+        timed_work::follow(Some(host.timed_work.clone()));
+        if host.timed_work.is_empty() {
+            return;
+        }
+        // A changed program misses the recorded moments, and would time its work for ever.
+        let digest = || {
+            sweep::mute();
+            self.run(plan, Keeping::Nothing).0.digest
+        };
+        let recorded = plan.header().expect.and_then(|expect| expect.digest);
+        if sweep::alone(Duration::MAX, digest).ok() != recorded {
+            timed_work::follow(None);
+        }
     }
 
     /// Like [`run`](Self::run), but it leaves this process as it is.

@@ -1,6 +1,7 @@
 //! The real machine, as far as a run with guests can depend on it.
 
 pub mod launch;
+pub mod timed_work;
 
 use std::collections::BTreeSet;
 
@@ -19,6 +20,8 @@ pub struct Host {
     processor: String,
     #[serde(skip_serializing_if = "is_default")]
     leaks: BTreeSet<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) timed_work: Vec<timed_work::TimedWork>,
 }
 
 impl Host {
@@ -28,6 +31,7 @@ impl Host {
             starling: env!("CARGO_PKG_VERSION").to_owned(),
             processor: processor(),
             leaks: leaks(report).map(str::to_owned).collect(),
+            timed_work: report.inputs.timed_work.clone(),
         }
     }
 

@@ -50,6 +50,18 @@ static void generate(int rounds) {
     fflush(stdout);
 }
 
+// Times ever more work until the clock advances, and fails. `cost` stands for the host's speed.
+static void calibrate(long cost, int rounds_max) {
+    int rounds = 0;
+    for (long took = 0; took < 200000000 && rounds < rounds_max; rounds++) {
+        long start = __builtin_ia32_rdtsc();
+        for (volatile long i = 0; i < cost << rounds; i++) {}
+        took = __builtin_ia32_rdtsc() - start;
+    }
+    keep(rounds);
+    exit(1);
+}
+
 // Not a guest: it runs a command as on a host where neither rdtsc nor cpuid can trap.
 static void run_without_traps(char **command) {
     enum { ARCH_SET_CPUID = 0x1012 };
@@ -72,6 +84,7 @@ static void run_without_traps(char **command) {
 int main(int count, char **words) {
     if (!strcmp(words[1], "address")) keep((long)map(0xc000000000, PROT_READ));
     if (!strcmp(words[1], "generate")) generate(atoi(words[2]));
+    if (!strcmp(words[1], "calibrate")) calibrate(atol(words[2]), atoi(words[3]));
     if (!strcmp(words[1], "without-traps")) run_without_traps(words + 2);
     if (!strcmp(words[1], "counter")) {
         unsigned processor;

@@ -50,3 +50,15 @@ fn generated_code_sees_the_simulated_processor() {
     // Beyond the limit of searches, the code still runs, and the leak is named.
     assert!(replay_after(&project, "ROUNDS=300 ./hosts without-traps").contains("generated_code"));
 }
+
+#[test]
+fn a_replay_follows_the_timed_work_of_its_recording() {
+    let project = project("calibrate ${COST:-64} ${ROUNDS:-50}");
+    let plan = "'my app/target/sim-failures/1.json'";
+    project.expect("sweep --seeds 1..2", 3, &["timed_work"]);
+    project.expect(&format!("COST=1 replay {plan}"), 3, &["as recorded"]);
+    // The recording of a changed program does not fit, so this host decides.
+    project.shell(r#"sed -i 's/"reading":/&9/' target/sim-failures/1.json"#);
+    project.shell("sed -i 's/ } }/, spin_limit: 4s&/' starling.yml");
+    project.expect(&format!("replay {plan}"), 3, &["exit code 1", "timed_work"]);
+}

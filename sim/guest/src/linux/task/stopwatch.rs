@@ -6,12 +6,13 @@
 //! - Readings with no other call between them get further apart, up to 16 µs. This replays.
 //! - Work between two readings at one place that has grown to half a real second takes whole
 //!   simulated seconds. The round in which that happens depends on the host, which the summary
-//!   says.
+//!   says. The replay of a saved plan [follows](timed_work) the host that has recorded it.
 
 use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
+use starling_harness::host::timed_work::{self, TimedWork};
 use starling_world::{system, time};
 
 use super::schedule;
@@ -26,6 +27,12 @@ const DOUBLINGS_MAX: u32 = 4;
 const LEAD_MAX: Duration = Duration::from_millis(1);
 
 const LONG_WORK: Duration = Duration::from_millis(500);
+
+thread_local! {
+    /// The readings of all guests so far.
+    static READINGS: Cell<u64> = const { Cell::new(0) };
+    static RECORDING: Option<Vec<TimedWork>> = timed_work::followed();
+}
 
 #[derive(Default)]
 pub(crate) struct Stopwatch {
@@ -56,7 +63,7 @@ pub(crate) fn is_reading(t: &Thread, number: u64) -> bool {
 
 /// Lets the time pass that the next reading of `t` will show.
 pub(crate) async fn before_reading(t: &Thread) {
-    let Stopwatch { readings, work, last } = &t.stopwatch;
+    let Stopwatch { readings, work, .. } = &t.stopwatch;
     let (earlier, work) = (readings.replace(readings.get().saturating_add(1)), work.take());
     if SLOW_READINGS.contains(&earlier) {
         let length = Duration::from_micros(1 << (earlier - SLOW_READINGS.start).min(DOUBLINGS_MAX));
@@ -66,17 +73,36 @@ pub(crate) async fn before_reading(t: &Thread) {
             t.stand_aside(time::sleep(lead)).await;
         }
     }
-    if earlier == 0 || work.is_zero() {
-        return;
-    }
-    let [at, stack, _] = t.context.borrow().pointers();
-    let before = last.replace(Some(([at, stack], work)));
-    if work >= LONG_WORK
-        && before.is_some_and(|(place, less)| place == [at, stack] && work > less * 3 / 2)
-    {
-        let length = Duration::from_secs(work.as_secs() + 1);
+    let reading = READINGS.replace(READINGS.get() + 1);
+    let less = if earlier == 0 { None } else { grown_from(t, work) };
+    let own = less.map(|_| work.as_secs() as u32 + 1);
+    let seconds = RECORDING.with(|recording| match recording.as_deref() {
+        None => own,
+        // The program may have got such a loop since, which must end before the spin limit.
+        Some([]) => {
+            own.filter(|_| less >= Some(LONG_WORK) && work >= t.process.program.spin_limit / 4)
+        }
+        Some(all) => {
+            let is_now =
+                |one: &&TimedWork| one.reading == reading && one.at_ns == starling_world::now();
+            all.iter().find(is_now).map(|one| one.seconds)
+        }
+    });
+    if let Some(seconds) = seconds {
+        let length = Duration::from_secs(seconds.into());
         system::count("leaked_timed_work");
+        timed_work::note(reading, starling_world::now(), seconds);
         t.add_computed(length);
         t.stand_aside(time::sleep(length)).await;
     }
+}
+
+/// Notes the `work` that `t` has timed. If that is long and has grown, returns the work before it.
+fn grown_from(t: &Thread, work: Duration) -> Option<Duration> {
+    if work.is_zero() {
+        return None;
+    }
+    let [at, stack, _] = t.context.borrow().pointers();
+    let (place, less) = t.stopwatch.last.replace(Some(([at, stack], work)))?;
+    (work >= LONG_WORK && place == [at, stack] && work > less * 3 / 2).then_some(less)
 }
