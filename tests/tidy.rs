@@ -219,6 +219,29 @@ fn events_of_the_node_are_typed() {
     assert_none("an untyped event: declare it in node/domain/src/event/", &problems);
 }
 
+/// Any other way would be missing from a bundle, and would let one read the host.
+#[test]
+fn real_files_of_a_run_are_read_through_host_files() {
+    let banned = [
+        "std::fs::read",
+        "File::open(",
+        ".exists()",
+        "metadata()",
+        ".canonicalize()",
+        ".read_dir()",
+        ".read_link()",
+    ];
+    let mut problems = Vec::new();
+    for (path, text) in sources(&root().join("sim/test/src/file")) {
+        for (at, line) in code(&text).filter(|_| !path.ends_with("tests.rs")) {
+            for name in banned.iter().filter(|name| line.contains(*name)) {
+                problems.push(format!("{path}:{at}: {name}"));
+            }
+        }
+    }
+    assert_none("use starling_guest::host_files", &problems);
+}
+
 #[test]
 fn domain_does_no_io() {
     let allowed = ["event;", "mutant;", "rare::knob;", "time::Instant;"];

@@ -28,6 +28,8 @@
 #![deny(unsafe_code)]
 
 #[doc(hidden)]
+pub mod host_files;
+#[doc(hidden)]
 pub mod internal;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 mod linux;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use starling_guest::Program;
+use starling_guest::host_files;
 use starling_guest::internal::{Body, Extras, Root, Tree as _, TreeEntry};
 use starling_image::Image;
 
@@ -201,16 +202,14 @@ fn contents(context: &Context<'_>, item: &Node, volume: &Volume<'_>) -> Read<Con
     } else if !volume.is_bind {
         return Ok(if Volume::is_nocopy(item)? { empty_folder(0o755) } else { Contents::Volume });
     }
-    let is_missing = context
-        .path(item, source)
-        .metadata()
+    let is_missing = host_files::status(&context.path(item, source))
         .is_err_and(|error| error.kind() == ErrorKind::NotFound);
     if is_missing && option("bind", "create_host_path")?.unwrap_or(!item.is_map()) {
         context.warn(item.problem(format!("note: there is no {source}, so it is an empty folder")));
         return Ok(empty_folder(0o755));
     }
     let real = real(context, item, source)?;
-    match real.metadata().map(|found| found.file_type()) {
+    match host_files::status(&real) {
         // This is how Compose files hide a file of the image.
         _ if real == Path::new("/dev/null") => {
             Ok(Contents::Given(TreeEntry::new(Body::Link(real), 0o777, [0; 2])))
@@ -224,9 +223,7 @@ fn contents(context: &Context<'_>, item: &Node, volume: &Volume<'_>) -> Read<Con
 
 /// A real path that the image gets. One outside of the project is pointed out.
 fn real(context: &Context<'_>, at: &Node, path: &str) -> Read<PathBuf> {
-    let real = context
-        .path(at, path)
-        .canonicalize()
+    let real = host_files::canonical(&context.path(at, path))
         .map_err(|error| at.problem(format!("cannot read {path}: {error}")))?;
     if !real.starts_with(context.folder) {
         context.warn(

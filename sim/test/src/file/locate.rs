@@ -2,19 +2,16 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use starling_guest::host_files;
 
 /// The folders that every guest has on its `PATH`.
 pub(super) const SYSTEM: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Their shims only choose a program, from files that no guest can read.
 const VERSION_MANAGERS: [&str; 7] = ["asdf", "goenv", "jenv", "mise", "nodenv", "pyenv", "rbenv"];
-
-pub(super) fn is_executable(path: &Path) -> bool {
-    path.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
-}
 
 /// The programs behind the shims that were asked for.
 #[derive(Default)]
@@ -30,12 +27,16 @@ impl Shims {
             return Some(path);
         };
         let ask = || {
-            let own = Some(root.join("bin").join(manager)).filter(|own| own.exists());
+            // A bundle has its answers, and must start no program of this host.
+            if host_files::replacement().is_some() {
+                return None;
+            }
+            let own = Some(root.join("bin").join(manager)).filter(|own| host_files::exists(own));
             let mut which = Command::new(own.unwrap_or(manager.into()));
             let output =
                 which.arg("which").arg(path.file_name()?).current_dir(folder).output().ok()?;
             let found = PathBuf::from(String::from_utf8(output.stdout).ok()?.trim());
-            is_executable(&found).then_some(found)
+            host_files::is_executable(&found).then_some(found)
         };
         self.0.borrow_mut().entry(path.clone()).or_insert_with(ask).clone()
     }
@@ -45,9 +46,11 @@ impl Shims {
 /// other installations, as the interpreter of a virtual environment does.
 pub(super) fn representatives(folder: &Path) -> Vec<PathBuf> {
     let mut all: Vec<PathBuf> =
-        folder.read_dir().into_iter().flatten().flatten().map(|one| one.path()).collect();
+        host_files::names(folder).into_iter().flatten().map(|name| folder.join(name)).collect();
     all.sort();
-    let links = all.iter().filter(|path| path.read_link().is_ok_and(|target| target.is_absolute()));
+    let links = all
+        .iter()
+        .filter(|path| host_files::read_link(path).is_ok_and(|target| target.is_absolute()));
     all.first().into_iter().chain(links.take(16)).cloned().collect()
 }
 

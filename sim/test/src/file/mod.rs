@@ -35,6 +35,7 @@ mod volumes;
 pub(crate) mod workload;
 mod yaml;
 
+use starling_guest::host_files;
 use starling_harness::internal::{Date, KnownFailure};
 
 use starling_image::Image;
@@ -148,7 +149,7 @@ impl File {
     pub(crate) fn read(paths: &[PathBuf], given: Given) -> Result<Self, Vec<Problem>> {
         let unreadable =
             |error: std::io::Error| Problem::new(0, format!("cannot read it: {error}"));
-        let folder = paths[0].with_file_name(".").canonicalize().map_err(unreadable)?;
+        let folder = host_files::canonical(&paths[0].with_file_name(".")).map_err(unreadable)?;
         let variables = Variables { values: given.shell.clone(), ..Variables::default() };
         let variables =
             variables.with_defaults(&folder, None).map_err(|why| Problem::new(0, why))?;

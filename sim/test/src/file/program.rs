@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use starling_guest::Program;
+use starling_guest::host_files;
 use starling_guest::internal::{Extras, Mount, SIGNALS, Tree as _};
 use starling_image::Config;
 
@@ -234,7 +235,9 @@ impl<'a> Surroundings<'a> {
     fn script(&self, program: &Path, arguments: &[String]) -> Option<String> {
         let contents = |path: &Path| match self.disk.0.get(path) {
             Some(bytes) => String::from_utf8(bytes.clone()?).ok(),
-            None => text::read(&Some(self.real(path)).filter(|real| real.is_file())?).ok(),
+            None => {
+                text::read(&Some(self.real(path)).filter(|real| host_files::is_file(real))?).ok()
+            }
         };
         if !["sh", "bash", "dash"].iter().any(|shell| program.ends_with(shell)) {
             return contents(program).filter(|text| text.starts_with("#!"));
@@ -264,7 +267,7 @@ impl<'a> Surroundings<'a> {
             };
             let is_there = self.may_appear(&path)
                 || self.disk.0.contains_key(&self.follow(&path))
-                || self.real(&path).is_file();
+                || host_files::is_file(&self.real(&path));
             let missing = format!("there is no file {}", self.real(&path).display());
             return if is_there { Ok(path) } else { Err(missing) };
         }
@@ -280,11 +283,11 @@ impl<'a> Surroundings<'a> {
             .map(|folder| normal(&self.working.join(folder).join(name)))
             .filter(|path| {
                 self.disk.0.contains_key(&self.follow(path))
-                    || locate::is_executable(&self.real(path))
+                    || host_files::is_executable(&self.real(path))
             })
             .find_map(|path| self.context.shared.shims.resolve(path, self.context.folder));
         let Some(path) = found else {
-            return Err(match self.real(&self.working.join(name)).is_file() {
+            return Err(match host_files::is_file(&self.real(&self.working.join(name))) {
                 true => format!("it is not on PATH. For the file here, write ./{name}"),
                 false if name.contains(' ') => {
                     "in a list, each argument is an item of its own".to_owned()
@@ -301,7 +304,7 @@ impl<'a> Surroundings<'a> {
         let (folder, real) = (normal(folder), self.real(folder));
         if !self.path.contains(&folder) && !folder.ends_with("shims") {
             self.extras.installed.extend(locate::representatives(&real));
-            if real == folder && !folder.ends_with("bin") && folder.is_dir() {
+            if real == folder && !folder.ends_with("bin") && host_files::is_dir(&folder) {
                 self.extras.mounts.insert(0, Mount::new(real, folder.clone(), false));
             }
             self.path.insert(0, folder);
@@ -312,7 +315,9 @@ impl<'a> Surroundings<'a> {
         let path = self.follow(path);
         let mounted = Mount::resolve(&self.extras.mounts, &path);
         mounted
-            .filter(|(mount, real)| mount.is_volume || real.exists() || !path.exists())
+            .filter(|(mount, real)| {
+                mount.is_volume || host_files::exists(real) || !host_files::exists(&path)
+            })
             .map_or(path, |(_, real)| real)
     }
 
@@ -321,7 +326,7 @@ impl<'a> Surroundings<'a> {
         volumes::follow(path, |path| {
             let mounted =
                 Mount::resolve(&self.extras.mounts, path).filter(|(mount, _)| mount.is_volume);
-            self.disk.1.get(path).cloned().or_else(|| mounted?.1.read_link().ok())
+            self.disk.1.get(path).cloned().or_else(|| host_files::read_link(&mounted?.1).ok())
         })
     }
 }
@@ -370,7 +375,7 @@ pub(super) fn environment(context: &Context<'_>, node: &Node) -> Read<BTreeMap<S
     let mut all = BTreeMap::new();
     for item in node.items_of("env_file") {
         let path = context.path(item, if item.is_map() { item.need("path")? } else { item }.text());
-        if !path.exists() && item.optional("required", Node::flag)? == Some(false) {
+        if !host_files::exists(&path) && item.optional("required", Node::flag)? == Some(false) {
             continue;
         }
         if item.get("format").is_some() {

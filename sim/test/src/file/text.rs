@@ -3,12 +3,14 @@
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use starling_guest::host_files;
+
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The text of a file in UTF-8, or in UTF-16 with its mark. Lines end with `\n`.
 pub(super) fn read(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    host_files::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other("it is larger than 1 MiB"));
     }

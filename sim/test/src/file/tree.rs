@@ -2,10 +2,10 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use starling_guest::host_files;
 use starling_guest::internal::{Body, Tree, TreeEntry};
 use starling_image::{Image, Kind};
 
@@ -100,17 +100,18 @@ impl Files {
     }
 
     fn of_host(&self, real: PathBuf) -> Option<TreeEntry> {
-        let found = real.symlink_metadata().ok().filter(|_| !real.ends_with(volumes::HIDDEN))?;
+        let found =
+            host_files::own_status(&real).ok().filter(|_| !real.ends_with(volumes::HIDDEN))?;
         // These two only show the umask of a checkout, and would change seeds between hosts.
-        let permissions = match found.mode() & 0o1777 {
+        let permissions = match found.mode & 0o1777 {
             0o664 => 0o644,
             0o775 => 0o755,
             own => own,
         };
-        let body = match found.file_type() {
+        let body = match found {
             kind if kind.is_dir() => Body::Folder,
-            kind if kind.is_symlink() => Body::Link(real.read_link().ok()?),
-            kind if kind.is_file() => Body::Real(real, found.len()),
+            kind if kind.is_symlink() => Body::Link(host_files::read_link(&real).ok()?),
+            kind if kind.is_file() => Body::Real(real, found.len),
             _ => return None,
         };
         Some(TreeEntry::new(body, permissions, self.user))
@@ -151,12 +152,7 @@ impl Tree for Files {
                             && (real != self.project || !volumes::is_ours(&name.to_string_lossy()))
                     };
                     let all = Vec::from_iter(
-                        real.read_dir()
-                            .into_iter()
-                            .flatten()
-                            .flatten()
-                            .map(|one| one.file_name())
-                            .filter(is_listed),
+                        host_files::names(&real).into_iter().flatten().filter(is_listed),
                     );
                     starling_harness::inputs::note_folder(folder, all.iter().collect());
                     all

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use starling_guest::host_files;
+
 use super::{TEXT_BYTES_MAX, text};
 
 const DEPTH_MAX: usize = 8;
@@ -28,7 +30,7 @@ impl Variables {
     ) -> Result<Self, String> {
         let mut all = self.clone();
         for path in named.unwrap_or_else(|| {
-            Vec::from_iter(Some(folder.join(".env")).filter(|path| path.is_file()))
+            Vec::from_iter(Some(folder.join(".env")).filter(|path| host_files::is_file(path)))
         }) {
             all.values.extend(
                 all.read_file(&path)?

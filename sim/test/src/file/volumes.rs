@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use starling_guest::Program;
+use starling_guest::host_files;
 use starling_guest::internal::{Extras, Mount};
 
 use super::node::Node;
@@ -46,17 +47,16 @@ impl Disk {
         target: PathBuf,
     ) -> Result<(), String> {
         let failed = |error: std::io::Error| format!("{}: {error}", source.display());
-        let found = source.symlink_metadata().map_err(failed)?;
-        let cost = NAME_BYTES.saturating_add(found.len() as usize);
+        let found = host_files::own_status(source).map_err(failed)?;
+        let cost = NAME_BYTES.saturating_add(found.len as usize);
         context.spend(cost).map_err(|why| format!("{why}: add `:ro` to this volume"))?;
         if found.is_file() {
-            self.0.insert(target, Some(std::fs::read(source).map_err(failed)?));
+            self.0.insert(target, Some(host_files::read(source).map_err(failed)?));
         } else if found.is_symlink() {
-            self.1.insert(target, source.read_link().map_err(failed)?);
+            self.1.insert(target, host_files::read_link(source).map_err(failed)?);
         } else if found.is_dir() {
-            for entry in source.read_dir().map_err(failed)? {
-                let entry = entry.map_err(failed)?;
-                self.copy(context, &entry.path(), target.join(entry.file_name()))?;
+            for name in host_files::names(source).map_err(failed)? {
+                self.copy(context, &source.join(&name), target.join(&name))?;
             }
             self.0.insert(target, None);
         } else {
@@ -150,8 +150,10 @@ pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(
             return item.refuse("a tmpfs needs an `image`. Without one, use /dev/shm");
         }
         let target = guest_path(item, working, volume.target)?;
-        let source =
-            volume.is_bind.then(|| context.path(item, volume.source).canonicalize()).transpose();
+        let source = volume
+            .is_bind
+            .then(|| host_files::canonical(&context.path(item, volume.source)))
+            .transpose();
         match source
             .map_err(|error| item.problem(format!("cannot read {}: {error}", volume.source)))?
         {
@@ -172,7 +174,7 @@ pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(
         disk.0.insert(path.clone(), Some(text.text().into()));
         mounts.push(hiding(path));
     }
-    if !Mount::resolve(&mounts, working).is_some_and(|(_, real)| real.is_dir()) {
+    if !Mount::resolve(&mounts, working).is_some_and(|(_, real)| host_files::is_dir(&real)) {
         disk.0.entry(working.to_owned()).or_default();
     }
     Ok((mounts, disk))

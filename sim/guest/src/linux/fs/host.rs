@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::hash::DefaultHasher;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,10 +23,11 @@ use starling_world::fence;
 use super::access::Access;
 use super::paths::{self, At, Found, Node};
 use super::{proc, root, status};
+use crate::host_files;
 use crate::internal::Mount;
 use crate::linux::memory::shared::{self, HostFile};
 use crate::linux::task::process::Process;
-use crate::linux::{Result, require};
+use crate::linux::{Result, give_up, require};
 use crate::program::{Code, Program};
 
 pub(super) const LINKER_CACHE: &str = "/etc/ld.so.cache";
@@ -102,8 +103,9 @@ impl Roots {
             firsts.map(|path| mounted(&extras.mounts, &path).map_or(path, |(_, real)| real));
         let steps = firsts.flat_map(|first| std::iter::successors(Some(first), next).take(8));
         let steps = steps.filter(|path| path.is_absolute());
-        let programs = steps
-            .flat_map(|path| [Some(normal(&path)), fence::lifted(|| path.canonicalize().ok())]);
+        let programs = steps.flat_map(|path| {
+            [Some(normal(&path)), fence::lifted(|| host_files::canonical(&path).ok())]
+        });
         let mut installed: Vec<PathBuf> = SYSTEM.map(PathBuf::from).into();
         for program in programs.flatten() {
             let folder = program.parent().unwrap_or(&program);
@@ -156,9 +158,18 @@ pub(crate) fn real_path<'a>(process: &Process, path: &'a Path) -> Cow<'a, Path> 
 
 /// Opens that file, and notes it for the plan of a failure.
 pub(crate) fn open(process: &Process, path: &Path) -> std::io::Result<File> {
-    let real = real_path(process, path);
-    inputs::note_file(path, &real);
-    fence::lifted(|| File::open(real))
+    open_as(path, &real_path(process, path))
+}
+
+/// The same for the `real` file that a guest calls `path`.
+pub(super) fn open_as(path: &Path, real: &Path) -> std::io::Result<File> {
+    let location = host_files::location(real).inspect_err(|error| {
+        if error.kind() == std::io::ErrorKind::Unsupported {
+            give_up(format!("a guest opens {path:?}: {error}."));
+        }
+    })?;
+    inputs::note_file(path, &location);
+    fence::lifted(|| File::open(location))
 }
 
 /// The list of the host's libraries, padded. The dynamic linker maps it before them, so its real
@@ -169,7 +180,7 @@ pub(super) fn linker_cache(process: &Process) -> Result<Arc<HostFile>> {
     let real = real_path(process, Path::new(LINKER_CACHE));
     KNOWN.with_borrow_mut(|known| {
         if !known.contains_key(&*real) {
-            let padded = HostFile::holding(&fence::lifted(|| std::fs::read(&real))?)?;
+            let padded = HostFile::holding(&fence::lifted(|| host_files::read(&real))?)?;
             padded.set_len(padded.len().next_multiple_of(BYTES))?;
             known.insert(real.to_path_buf(), padded);
         }
@@ -180,7 +191,7 @@ pub(super) fn linker_cache(process: &Process) -> Result<Arc<HostFile>> {
 /// The interpreter of the real script at `path`.
 fn interpreter(path: &Path) -> Option<PathBuf> {
     let mut head = [0; 256];
-    let len = File::open(path).ok()?.read_at(&mut head, 0).ok()?;
+    let len = host_files::open(path).ok()?.read_at(&mut head, 0).ok()?;
     let line = String::from_utf8_lossy(head[..len].strip_prefix(b"#!")?);
     line.split_ascii_whitespace().next().map(PathBuf::from)
 }
@@ -210,17 +221,20 @@ fn normal(path: &Path) -> PathBuf {
 
 fn facts(path: &Path) -> Facts {
     let ask = || {
-        let own = std::fs::symlink_metadata(path).ok();
-        let link = own.as_ref().filter(|own| own.is_symlink()).and_then(|_| path.read_link().ok());
-        let link = link.map(|text| (text, path.canonicalize().ok()));
-        let found = if link.is_some() { path.metadata().ok() } else { own };
+        let own = host_files::own_status(path).ok();
+        let link = own
+            .as_ref()
+            .filter(|own| own.is_symlink())
+            .and_then(|_| host_files::read_link(path).ok());
+        let link = link.map(|text| (text, host_files::canonical(path).ok()));
+        let found = if link.is_some() { host_files::status(path).ok() } else { own };
         let found = found.filter(|found| found.is_dir() || found.is_file());
         let real = found.map(|found| match found.is_dir() {
             true => Real { mode: S_IFDIR | 0o755, len: 4_096, modified_ns: status::start_ns() },
             false => Real {
-                mode: S_IFREG | if found.mode() & 0o111 == 0 { 0o644 } else { 0o755 },
-                len: found.len(),
-                modified_ns: i128::from(found.mtime()) * 1_000_000_000,
+                mode: S_IFREG | if found.mode & 0o111 == 0 { 0o644 } else { 0o755 },
+                len: found.len,
+                modified_ns: i128::from(found.modified_s) * 1_000_000_000,
             },
         });
         Facts { real, link }
@@ -243,7 +257,7 @@ fn look_up(process: &Process, path: &Path) -> Option<Node> {
             return Some(Node::Link(text));
         }
         let next = normal(&path.parent()?.join(&text));
-        let is_same = |next: &Path| fence::lifted(|| next.canonicalize().ok()) == end;
+        let is_same = |next: &Path| fence::lifted(|| host_files::canonical(next).ok()) == end;
         let is_plain = mount.is_none() && !text.starts_with("..");
         if roots.real(&next).is_some_and(|next| is_plain || is_same(&next)) {
             return Some(Node::Link(text));
@@ -279,8 +293,7 @@ pub(crate) fn names(process: &Process, folder: &Path) -> Vec<OsString> {
     let mut names: Vec<OsString> = paths::next_names(folder, roots.all()).collect();
     let shown = folder;
     if let Some(folder) = roots.real(folder) {
-        let entries = fence::lifted(|| std::fs::read_dir(&folder)).into_iter().flatten().flatten();
-        names.extend(entries.map(|entry| entry.file_name()));
+        names.extend(fence::lifted(|| host_files::names(&folder)).unwrap_or_default());
         if let Some((_, is_unlisted)) =
             process.program.extras.unlisted.as_ref().filter(|(own, _)| *own == folder)
         {

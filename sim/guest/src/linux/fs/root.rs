@@ -12,14 +12,13 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use libc::{S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG};
-use starling_harness::inputs;
 use starling_world::disk::{Attributes, Disk, Origin, ROOT_INODE};
 use starling_world::fence;
 
 use super::names::{SET_UP_BEGUN, SET_UP_DONE};
 use super::paths::{self, At, Node};
 use super::volume::{self, Stored, Volume};
-use super::{builtin, status};
+use super::{builtin, host, status};
 use crate::linux::task::process::Process;
 use crate::linux::{Error, Result, withheld};
 use crate::root::{Body, Root, Tree, TreeEntry};
@@ -149,8 +148,7 @@ pub(super) fn borrowed_len(file: &Stored) -> Option<u64> {
 pub(super) fn open(file: &Stored) -> io::Result<File> {
     let paths = origin(file, |own| Some((own.path.clone(), own.bytes.clone()?.0)));
     let (path, real) = paths.ok_or(io::ErrorKind::NotFound)?;
-    inputs::note_file(&path, &real);
-    fence::lifted(|| File::open(real))
+    host::open_as(&path, &real)
 }
 
 /// Where the host has the bytes of the guest's `path`.

@@ -1,8 +1,7 @@
 //! Finds what a path runs: on `PATH`, and through the first line of a script.
 
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
-use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
-use std::path::PathBuf;
+use std::os::unix::fs::FileExt as _;
 
 use libc::ENOEXEC;
 use starling_harness::twins::from_first_folder;
@@ -10,6 +9,7 @@ use starling_world::fence;
 
 use super::function::Function;
 use super::process::Process;
+use crate::host_files;
 use crate::linux::fs::host::Executable;
 use crate::linux::{Error, Result, errno, require};
 use crate::program::{Code, Program};
@@ -113,20 +113,16 @@ pub(crate) fn path_of(program: &Program) -> Option<&std::path::Path> {
 /// looked for in the `PATH` of the program, or else in that of the test and in the default.
 pub(super) fn locate(program: &mut Program) {
     let (Code::Executable(path), None) = (&mut program.code, &program.extras.root) else { return };
-    let can_run = |path: &PathBuf| {
-        path.metadata()
-            .is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
-    };
     let folders = program.environment.get("PATH").cloned().unwrap_or_else(|| {
         std::env::var("PATH").map_or_else(|_| PATH.to_owned(), |own| format!("{own}:{PATH}"))
     });
     fence::lifted(|| {
         let own = from_first_folder(path);
-        let is_bare = !path.as_os_str().as_bytes().contains(&b'/') && !own.is_file();
+        let is_bare = !path.as_os_str().as_bytes().contains(&b'/') && !host_files::is_file(&own);
         let found = match is_bare {
             true => std::env::split_paths(&folders)
                 .map(|folder| from_first_folder(&folder.join(&path)))
-                .find(can_run),
+                .find(|path| host_files::is_executable(path)),
             false => Some(own),
         };
         if let Some(found) = found.and_then(|found| std::path::absolute(found).ok()) {

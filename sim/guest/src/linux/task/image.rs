@@ -49,6 +49,7 @@ impl Process {
                 (real.clone(), real)
             }
         };
+        let real = crate::host_files::location(&real).unwrap_or_default();
         let [machine, file] = [self.name.as_bytes(), real.as_os_str().as_bytes()]
             .map(|text| CString::new(text).unwrap_or_default());
         let code = loader::headers(&self.memory, start)

@@ -11,6 +11,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use starling_guest::host_files;
+
 use super::node::{Node, Origin, Value};
 use super::variables::Variables;
 use super::{Context, Problem, Read, keys, text, yaml};
@@ -143,7 +145,7 @@ impl Loader<'_> {
 
     fn existing(self, name: &Node) -> Read<PathBuf> {
         let path = self.context.path(name, name.text());
-        path.metadata()
+        host_files::status(&path)
             .map(|_| path)
             .map_err(|error| name.problem(format!("cannot read {}: {error}", name.text())))
     }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use starling_guest::host_files;
 use starling_guest::internal::{Body, TreeEntry};
 use starling_image::{Entry, Image};
 
@@ -27,7 +28,7 @@ pub(super) fn tree(
     let mut files = Files { user, project: context.folder.into(), ..Files::of(&Arc::default()) };
     let empty = |owner| Contents::Given(TreeEntry::new(Body::Folder, 0o755, owner));
     let contents = match source {
-        Source::Bind(real) if real.exists() => Contents::Real(real.clone()),
+        Source::Bind(real) if host_files::exists(real) => Contents::Real(real.clone()),
         Source::Bind(_) => empty(user),
         Source::Named(_) => match template(uses)? {
             Some((image, folder)) => {

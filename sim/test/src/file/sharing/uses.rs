@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use starling_guest::host_files;
 use starling_image::Image;
 
 use crate::file::node::{Node, Value};
@@ -59,7 +60,8 @@ impl Source {
             return Ok(Some(Self::Named(declared.map_or(source, Node::text).to_owned())));
         }
         let path = real(&context.path(item, source));
-        let is_special = path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir());
+        let is_special =
+            host_files::status(&path).is_ok_and(|found| !found.is_file() && !found.is_dir());
         // An installed program has the project as an overlay.
         let is_overlay = !has_image && context.folder.starts_with(&path);
         Ok((!is_special && !is_overlay).then_some(Self::Bind(path)))
@@ -80,9 +82,9 @@ impl Source {
 
 /// `path` without symbolic links in the part that exists.
 fn real(path: &Path) -> PathBuf {
-    let found = path
-        .ancestors()
-        .find_map(|start| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?)));
+    let found = path.ancestors().find_map(|start| {
+        Some(host_files::canonical(start).ok()?.join(path.strip_prefix(start).ok()?))
+    });
     volumes::normal(&found.unwrap_or(path.into()))
 }
 
