@@ -30,7 +30,7 @@ pub(crate) fn enter(writable: Option<&Path>) {
 }
 
 /// False for a file that no run can have read, whatever its report says.
-pub(crate) fn allows(path: &Path) -> bool {
+pub fn allows(path: &Path) -> bool {
     RULES.get().is_none_or(|(readable, _)| {
         path.canonicalize().is_ok_and(|path| readable.iter().any(|root| path.starts_with(root)))
     })

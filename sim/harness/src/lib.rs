@@ -85,7 +85,8 @@ pub use starling_macros::test;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::cli::gdb::debug_with;
-    pub use crate::confinement::confine_runs;
+    pub use crate::cli::record::{Recording, record};
+    pub use crate::confinement::{allows as runs_can_read, confine_runs};
     pub use crate::output::plain;
     pub use crate::page::sequence::Decoded;
     pub use crate::plan::aim::Aim;

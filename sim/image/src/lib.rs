@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod listing;
 #[cfg(feature = "store")]
 mod store;
 
@@ -42,7 +43,7 @@ impl Image {
 }
 
 /// The settings of an image. An empty one is not set.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Config {
     /// `ENTRYPOINT`.

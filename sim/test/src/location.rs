@@ -1,6 +1,7 @@
 //! Which files a command reads.
 
 use std::ffi::OsString;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 const OWN: [&str; 2] = ["starling.yml", "starling.yaml"];
@@ -14,11 +15,15 @@ const OVERRIDES: [&str; 4] = [
     "docker-compose.override.yaml",
 ];
 
+/// The first bytes of such files.
+pub(crate) const GZIP: &[u8] = b"\x1f\x8b";
+pub(crate) const ZIP: &[u8] = b"PK\x03\x04";
+
 // The options that all commands share.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Location {
     /// The file, or its folder; default: starling.yml, or else compose.yaml. Plans and reports go
-    /// beside it. Each further -f overrides the files before it.
+    /// beside it. Each further -f overrides the files before it. It may also be a bundle.
     #[arg(short, long, global = true, display_order = 100)]
     file: Vec<PathBuf>,
     /// Also runs the services with this profile.
@@ -27,6 +32,12 @@ pub(crate) struct Location {
 }
 
 impl Location {
+    /// The location of the bundle that a command names as its `plan`, or else with `-f`.
+    pub(crate) fn bundle(&self, plan: Option<&str>) -> Option<Self> {
+        let mut named = plan.map(PathBuf::from).into_iter().chain(self.file.first().cloned());
+        Some(Self { file: vec![named.find(|path| is_archive(path))?], profile: Vec::new() })
+    }
+
     /// The file that `-f` names, or else the `starling.yml`, even if there is none.
     pub(crate) fn own(&self) -> PathBuf {
         match self.file.first() {
@@ -62,6 +73,24 @@ pub(crate) fn compose_files(folder: &Path) -> Vec<PathBuf> {
         Some(list) => std::env::split_paths(&list).map(|path| folder.join(path)).collect(),
         None => [COMPOSE, OVERRIDES].iter().map_while(|names| first(folder, names)).collect(),
     }
+}
+
+/// True if the name or the first bytes of a file are those of an archive.
+fn is_archive(path: &Path) -> bool {
+    const TAR_MARK_AT: usize = 257;
+    if !path.is_dir() && path.extension().is_some_and(|end| end == "gz") {
+        return true;
+    }
+    let mut head = Vec::new();
+    // A pipe could not be read again.
+    if !path.is_file()
+        || std::fs::File::open(path).and_then(|file| file.take(512).read_to_end(&mut head)).is_err()
+    {
+        return false;
+    }
+    let is_tar =
+        head.contains(&0) && head.get(TAR_MARK_AT..).is_some_and(|rest| rest.starts_with(b"ustar"));
+    is_tar || head.starts_with(GZIP) || head.starts_with(ZIP)
 }
 
 fn first(folder: &Path, names: &[&str]) -> Option<PathBuf> {

@@ -59,6 +59,33 @@ enum Command {
     Config,
     /// Pulls and builds the images, and prints their digests. Other commands fetch what is missing.
     Pull,
+    /// Packs a plan and all that its run reads into one archive, which `replay` takes on any host.
+    Bundle(BundleArguments),
+}
+
+impl Command {
+    /// The seed or the path of the one plan that it runs.
+    fn plan(&self) -> Option<&str> {
+        match self {
+            Self::Harness(own) => own.plan(),
+            Self::Bundle(own) => Some(&own.what),
+            Self::Init | Self::Doctor(_) | Self::Schema | Self::Config | Self::Pull => None,
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+struct BundleArguments {
+    /// A plan file or a seed.
+    what: String,
+    /// Where the archive is written; default: target/sim-failures/NAME.tar.gz.
+    #[arg(short, long)]
+    output: Option<PathBuf>,
+    /// Leaves out the files of images that the run does not open.
+    #[arg(long)]
+    small: bool,
+    #[command(flatten)]
+    limit: cli::Limit,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -77,6 +104,13 @@ fn main() -> ExitCode {
 }
 
 fn execute(Arguments { location, images, command }: Arguments) -> u8 {
+    if let Some(bundle) = location.bundle(command.plan()) {
+        return execute_bundle(&bundle, command).unwrap_or_else(|code| code);
+    }
+    // A new build might not fail.
+    let packs_recorded =
+        matches!(&command, Command::Bundle(own) if run::Handover::has_recorded_images(&own.what));
+    let images = images.or(packs_recorded.then_some(Images::Recorded));
     let (name, paths) = (own_name(&location), location.paths());
     let (path, handover) = (&paths[0], run::Handover::received());
     let read = |wants_json| {
@@ -113,17 +147,63 @@ fn execute(Arguments { location, images, command }: Arguments) -> u8 {
             .map_or(USAGE, |_| 0),
         Command::Doctor(limit) => prepared(None)
             .map_or_else(|code| code, |file| run::doctor(file, path, &name, limit.seed_limit)),
-        Command::Harness(command) => match prepared(command.plan()) {
-            Ok(file) if file.missing().is_empty() => {
-                run::execute(file, *command, path, &name, location.words())
+        Command::Harness(command) => {
+            match prepared(command.plan()).and_then(|file| complete(file, path)) {
+                Ok(file) => run::execute(file, *command, path, &name, location.words()),
+                Err(code) => code,
             }
-            Ok(file) => {
-                tell(path, file.missing());
-                USAGE
+        }
+        Command::Bundle(arguments) => {
+            starling_guest::host_files::record();
+            match prepared(Some(&arguments.what)).and_then(|file| complete(file, path)) {
+                Ok(file) => run::pack(file, &location, &name, &arguments),
+                Err(code) => code,
             }
-            Err(code) => code,
-        },
+        }
     }
+}
+
+/// Runs a command on the files of a bundle. Both results are exit codes.
+fn execute_bundle(location: &Location, command: Command) -> Result<u8, u8> {
+    let command = match command {
+        Command::Harness(own) => Some(own),
+        Command::Config => None,
+        Command::Init
+        | Command::Doctor(_)
+        | Command::Schema
+        | Command::Pull
+        | Command::Bundle(_) => {
+            output::notice("this command does not take a bundle: try `replay` or `config`");
+            return Err(USAGE);
+        }
+    };
+    let is_interactive = command.as_ref().is_some_and(|own| own.is_interactive());
+    let run::Bundle { plan, paths, given } = run::Bundle::open(&location.own(), is_interactive)?;
+    let file = File::read(&paths, Given { wants_json: command.is_none(), ..given }).map_err(
+        |problems| {
+            tell(&paths[0], problems);
+            USAGE
+        },
+    )?;
+    let Some(mut command) = command else {
+        output::line(&format!("{:#}", file.json));
+        return Ok(0);
+    };
+    if command.plan() == location.own().to_str() {
+        command.set_plan(plan.to_string_lossy().into_owned());
+    }
+    let file = complete(Box::leak(Box::new(file)), &paths[0])?;
+    let beside = plan.with_file_name("starling.yml");
+    Ok(run::execute(file, *command, &beside, &own_name(location), location.words()))
+}
+
+/// `file`, if all its programs are there. Else it names the others, and returns an exit code.
+fn complete(file: &'static File, path: &Path) -> Result<&'static File, u8> {
+    if file.missing().is_empty() {
+        return Ok(file);
+    }
+    tell(path, file.missing());
+    Err(USAGE)
 }
 
 /// What people type to run this program on the same file.

@@ -1,6 +1,6 @@
 //! Where no simulation can run.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use starling_harness::cli::Commands;
@@ -8,8 +8,9 @@ use starling_harness::output;
 use starling_harness::report::Verdict;
 use starling_harness::subject::NoFlags;
 
-use crate::Images;
 use crate::file::{File, Given};
+use crate::location::Location;
+use crate::{BundleArguments, Images};
 
 pub(crate) enum Handover {}
 
@@ -28,6 +29,10 @@ impl Handover {
         None
     }
 
+    pub(crate) const fn has_recorded_images(_: &str) -> bool {
+        false
+    }
+
     pub(crate) fn add_to(&self, _: &mut Given) -> Result<(), String> {
         match *self {}
     }
@@ -35,6 +40,22 @@ impl Handover {
     pub(crate) const fn restart(self, _: &File, _keeps_input: bool) -> u8 {
         match self {}
     }
+}
+
+pub(crate) struct Bundle {
+    pub(crate) plan: PathBuf,
+    pub(crate) paths: Vec<PathBuf>,
+    pub(crate) given: Given,
+}
+
+impl Bundle {
+    pub(crate) fn open(_: &Path, _keeps_input: bool) -> Result<Self, u8> {
+        Err(refuse())
+    }
+}
+
+pub(crate) fn pack(_: &File, _: &Location, _: &str, _: &BundleArguments) -> u8 {
+    refuse()
 }
 
 pub(crate) fn execute(
@@ -48,11 +69,16 @@ pub(crate) fn execute(
 }
 
 pub(crate) fn doctor(_: &File, _: &Path, _: &str, _: Duration) -> u8 {
+    refuse()
+}
+
+fn refuse() -> u8 {
     output::notice(if cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")) {
         "starling-test was built without its simulated world. Build it again like this:\n\
          RUSTFLAGS=\"--cfg madsim\" cargo install --force …"
     } else {
-        "starling-test needs Linux 5.11 or later on x86-64, with glibc. Use a virtual machine"
+        "starling-test needs Linux 5.11 or later on x86-64, with glibc.\n\
+         For ARM and macOS, see sim/docs/hosts.md"
     });
     Verdict::Harness.exit_code()
 }

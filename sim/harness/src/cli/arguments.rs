@@ -104,7 +104,7 @@ pub struct Limit {
 /// The run that is repeated, and how.
 #[derive(Debug, clap::Args)]
 pub(super) struct ReplayArguments {
-    /// A seed, a plan file, or a folder of them.
+    /// A seed, a plan file, or a folder of them. `starling-test` also takes a bundle.
     pub(super) what: String,
     /// Prints the trace: each event with its time and machine.
     #[arg(short, long)]

@@ -18,6 +18,7 @@ mod mutants;
 mod pcap;
 pub(crate) mod program;
 mod rate;
+pub(crate) mod record;
 mod replay;
 mod report;
 mod screen;
@@ -110,6 +111,19 @@ impl<F: clap::Args> Commands<F> {
             | Command::Twins(_)
             | Command::Demo { .. }
             | Command::Mutants(_) => None,
+        }
+    }
+
+    /// Makes the command run the plan in `file`, in place of its [own](Self::plan).
+    #[doc(hidden)]
+    pub fn set_plan(&mut self, file: String) {
+        let Self::Any(command) = self;
+        if let Command::Replay(arguments::ReplayArguments { what, .. })
+        | Command::Report(arguments::ReportArguments { what, .. })
+        | Command::Minimize { what, .. }
+        | Command::Plan { what } = command
+        {
+            *what = file;
         }
     }
 

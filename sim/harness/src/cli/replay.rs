@@ -149,7 +149,7 @@ fn has_failed(plan: &impl Plan) -> bool {
 }
 
 /// Says how the files and the host of a run differ from those that `plan` has recorded.
-fn print_differences(plan: &mut impl Plan, report: &Report) {
+pub(super) fn print_differences(plan: &mut impl Plan, report: &Report) {
     let Some(files) = plan.real_files().filter(|files| !files.is_empty()) else { return };
     let mut lines = inputs::differences(files, &report.inputs.digests());
     if let Some(Some(host)) = plan.host() {

@@ -55,9 +55,12 @@ static CACHE: OnceLock<PathBuf> = OnceLock::new();
 
 static HAS_TERMINAL: OnceLock<bool> = OnceLock::new();
 
-/// Confines all runs of `file`, if it has an image.
+/// Confines all runs of `file`, if it has an image or is that of a bundle.
 pub(super) fn arrange(file: &File, has_terminal: bool) {
     HAS_TERMINAL.get_or_init(|| has_terminal);
+    if let Some(bundle) = starling_guest::host_files::replacement() {
+        return confine_runs(vec![bundle.contents_folder.clone()]);
+    }
     let Some(first) = file.images.first() else { return };
     CACHE.get_or_init(|| first.image.files.canonicalize().unwrap_or_default());
     let mut programs = Vec::from_iter(file.scripts.iter().filter_map(|one| one.runner.program()));
@@ -84,7 +87,11 @@ pub(super) fn arrange(file: &File, has_terminal: bool) {
     }
     let paths = programs.into_iter().flat_map(starling_guest::internal::readable);
     let paths = BTreeSet::from_iter(paths.filter_map(|path| path.canonicalize().ok()));
-    starling_harness::internal::confine_runs(Vec::from_iter(paths), |readable, writable| {
+    confine_runs(Vec::from_iter(paths));
+}
+
+fn confine_runs(readable: Vec<PathBuf>) {
+    starling_harness::internal::confine_runs(readable, |readable, writable| {
         if let Err(error) = restrict(readable, writable) {
             output::notice(&format!("cannot confine the run: {error}"));
             std::process::exit(Verdict::Harness.exit_code().into());
@@ -99,13 +106,13 @@ pub(super) fn gaps() -> impl Iterator<Item = &'static str> {
     };
     let texts = if starling_harness::host::launch::is_emulated() {
         [
-            "qemu-user has no Landlock: a hostile image could read and change your files",
-            "qemu-user has no seccomp filters: a hostile image could use your network and processes",
+            "qemu-user has no Landlock: a hostile guest could read and change your files",
+            "qemu-user has no seccomp filters: a hostile guest could use your network and processes",
         ]
     } else {
         [
-            "this kernel has no Landlock: a hostile image could read and change your files",
-            "this kernel has no seccomp filters: a hostile image could use your network and processes",
+            "this kernel has no Landlock: a hostile guest could read and change your files",
+            "this kernel has no seccomp filters: a hostile guest could use your network and processes",
         ]
     };
     let works = std::thread::spawn(works).join().unwrap_or_default();

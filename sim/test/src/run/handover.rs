@@ -39,17 +39,32 @@ const KEPT: [&str; 11] = [
 ];
 
 /// What the first program has found out for the second.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Handover {
     cache: PathBuf,
     digests: BTreeMap<String, String>,
     shims: BTreeMap<PathBuf, Option<PathBuf>>,
+    /// The folder of an unpacked bundle, which has all of that itself.
+    bundle: Option<PathBuf>,
 }
 
 impl Handover {
     /// `None`: this is the first program.
     pub(crate) fn received() -> Option<Self> {
         serde_json::from_str(&env::var(VARIABLE).ok()?).ok()
+    }
+
+    pub(super) fn of_bundle(folder: PathBuf) -> Self {
+        Self { bundle: Some(folder), ..Self::default() }
+    }
+
+    pub(super) fn into_bundle(self) -> Option<PathBuf> {
+        self.bundle
+    }
+
+    /// True if `plan` is a file that has recorded images.
+    pub(crate) fn has_recorded_images(plan: &str) -> bool {
+        recorded(plan).is_some()
     }
 
     pub(crate) fn add_to(&self, given: &mut Given) -> Result<(), String> {
@@ -96,6 +111,7 @@ impl Handover {
             cache,
             digests,
             shims: file.shims.clone(),
+            bundle: None,
         })
     }
 

@@ -4,6 +4,7 @@
 
 mod advice;
 mod assertions;
+mod bundle;
 mod client;
 mod command;
 mod confinement;
@@ -35,6 +36,7 @@ use starling_harness::{Fault, Faults, Sim};
 
 use crate::file::File;
 
+pub(crate) use bundle::{Bundle, pack};
 pub(crate) use doctor::doctor;
 pub(crate) use handover::Handover;
 

@@ -2,6 +2,7 @@
 #![cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod bundles;
 mod causes;
 mod commands;
 mod compose;

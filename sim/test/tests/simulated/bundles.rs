@@ -1,0 +1,132 @@
+//! A failure replays from its archive alone, and an archive reaches nothing of the host.
+
+use serde_json::{Value, json};
+
+use crate::Project;
+
+/// Packs the failure of seed 1, and deletes the project. Returns the output, and an empty folder
+/// with the archive `a.tar.gz`.
+fn packed(project: Project, variables: &str, flags: &str) -> (String, Project) {
+    project.expect(&format!("{variables} sweep --seeds 1..2"), 3, &[]);
+    let plan: Value = project.shell("cat target/sim-failures/1.json").parse().unwrap();
+    let line = format!("{variables} bundle 'my app/target/sim-failures/1.json' {flags}");
+    let text = project.expect(&line, 0, &[plan["expect"]["digest"].as_str().unwrap()]);
+    let other = Project(tempfile::tempdir().unwrap());
+    std::fs::create_dir(other.path("")).unwrap();
+    std::fs::copy(project.path("target/sim-failures/1.tar.gz"), other.path("../a.tar.gz")).unwrap();
+    (text, other)
+}
+
+fn installed() -> Project {
+    let project = Project::new(
+        "services:
+  app:
+    command: sh -c 'ls -l in > copy; cat in/* /copied/* >> copy; tool $${TOKEN}$FROM_FILE >> copy; exit 1'
+    environment: [TOKEN]
+    volumes: ['./more:/copied']
+faults: none",
+    );
+    project.write(".env", "FROM_FILE=b");
+    project.write("unread", "private text");
+    project.shell(r"mkdir in more ../bin; echo 2 > more/a; cp /bin/echo ../bin/tool; echo 1 > in/$(printf 'a%%41\377'); ln -s ../.env in/b");
+    project
+}
+
+fn variables(project: &Project) -> String {
+    format!("PATH={}/bin:/usr/bin TOKEN=hush OTHER=private", project.0.path().display())
+}
+
+#[test]
+fn installed_programs_replay_where_they_are_missing() {
+    let project = installed();
+    let variables = variables(&project);
+    let (text, other) = packed(project, &variables, "");
+    for part in ["variable   TOKEN", "my app/.env\n", "/bin/tool\n", "/libc.so.6\n"] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    assert!(!["hush", "OTHER", "unread"].iter().any(|part| text.contains(part)), "{text}");
+    other
+        .shell("gunzip < ../a.tar.gz > ../plain; ! grep -e 'private text' -e '\"OTHER\"' ../plain");
+    for name in ["a.tar.gz", "a.tar.gz", "plain"] {
+        other.expect(&format!("PATH=/none TOKEN=other replay {name}"), 3, &["as recorded"]);
+    }
+    other.expect("replay a.tar.gz --until end --disks disks", 3, &[]);
+    assert!(other.shell("tail -c 6 ../disks/app-1/app/copy").contains("hushb"));
+    let text = other.expect("replay a.tar.gz --seeds 2..3", 3, &[]);
+    let again = text.lines().find_map(|line| line.strip_prefix("again ")).unwrap();
+    assert!(other.shell(&format!("cd ..; ! {again}")).contains("as recorded"));
+}
+
+#[test]
+fn images_replay_with_an_empty_cache() {
+    let file = "services:
+  app: { image: 'oci:layout:tiny', command: sh /in/run.sh, volumes: ['./in:/in:ro'] }";
+    for (flags, code, part) in [("", 0, "etc/conf/b"), ("--small", 4, "the bundle lacks it")] {
+        let Some(project) = Project::with_image(file) else { return };
+        project.write("starling.yml", "include: compose.yaml\nfaults: none");
+        project
+            .write("in/run.sh", "ls -lR /etc /in > /tmp/a; cp /etc/conf/a /tmp/b; for i in 1 2 3 4 5; do sleep 1; done; exit 1");
+        let (text, other) = packed(project, "", flags);
+        assert!(text.contains("the settings of oci:layout:tiny"), "{text}");
+        other.expect("replay a.tar.gz", 3, &["as recorded"]);
+        other.expect("replay a.tar.gz --until 1s --exec app cat /etc/conf/b", code, &[part]);
+    }
+}
+
+#[test]
+fn a_failure_that_passes_is_not_packed() {
+    let project =
+        Project::new("services: { app: { command: 'sleep ${TIME:-999}' } }\nfaults: none");
+    project.expect("TIME=wrong sweep --seeds 1..2", 3, &[]);
+    project.expect("bundle 'my app/target/sim-failures/1.json'", 4, &["nothing is packed"]);
+    assert!(!project.path("target/sim-failures/1.tar.gz").exists());
+}
+
+/// Makes `b.tar.gz` of `a.tar.gz`, with another `starling.yml` and a changed manifest.
+fn repack(other: &Project, file: &str, change: impl FnOnce(&mut Value)) {
+    let mut manifest: Value = other.shell("tar xf ../a.tar.gz; cat manifest.json").parse().unwrap();
+    let mut entries = manifest["entries"].as_array_mut().unwrap().iter_mut();
+    let entry =
+        entries.find(|one| one["path"].as_str().unwrap().ends_with("starling.yml")).unwrap();
+    other.write(&format!("files/{}", entry["contents"]), file);
+    entry["len"] = file.len().into();
+    change(&mut manifest);
+    other.write("manifest.json", &manifest.to_string());
+    other.shell("tar czf ../b.tar.gz .");
+}
+
+#[test]
+fn a_changed_archive_gets_no_file_and_no_variable_of_the_host() {
+    let project = installed();
+    let variables = variables(&project);
+    let (_, other) = packed(project, &variables, "");
+    let secret = other.0.path().join("secret").display().to_string();
+    std::fs::write(&secret, "A=of-the-host").unwrap();
+    for (keys, code, part) in [
+        (format!("volumes: ['{secret}:/s:ro']"), 64, "the bundle has no such file"),
+        (format!("env_file: '{secret}'"), 64, "the bundle has no such file"),
+        ("env_file: /link".to_owned(), 64, "the bundle has no such file"),
+        ("volumes: ['/:/host:ro']".to_owned(), 3, "No such file"),
+    ] {
+        let file =
+            format!("services: {{ app: {{ command: 'cat /host{secret} $HOME $OWN', {keys} }} }}");
+        repack(&other, &file, |manifest| {
+            let link = json!({ "path": "/link", "mode": 0o120_777, "len": 1, "modified_s": 0, "link": secret });
+            manifest["entries"].as_array_mut().unwrap().push(link);
+        });
+        let text =
+            other.expect("HOME=/of-the-host OWN=of-the-host replay b.tar.gz -v", code, &[part]);
+        assert!(!text.contains("of-the-host"), "{text}");
+    }
+
+    other.shell("rm -r ../target");
+    repack(&other, "", |manifest| manifest["format"] = 2.into());
+    other.expect("replay b.tar.gz", 64, &["it has format 2"]);
+    other.shell(r"cd ..; head -c 99999 a.tar.gz > cut; printf 'PK\3\4' > zip; : > empty.tar.gz");
+    for (name, part) in
+        [("cut", "cut short"), ("zip", "Unzip it"), ("empty.tar.gz", "has no manifest")]
+    {
+        other.expect(&format!("replay {name}"), 64, &[part]);
+    }
+    assert_eq!(other.shell("ls -A ../target/sim-bundles"), "");
+}
