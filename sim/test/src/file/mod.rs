@@ -9,6 +9,7 @@
 mod compose;
 mod container;
 pub(crate) mod faults;
+mod fixed_paths;
 pub(crate) mod http;
 pub(crate) mod images;
 mod keys;

@@ -12,7 +12,7 @@ use starling_image::Config;
 use super::container::{Container, Images};
 use super::node::Node;
 use super::volumes::{self, APP, Disk, normal};
-use super::{Context, Problem, Read, locate, text};
+use super::{Context, Problem, Read, fixed_paths, locate, text};
 
 /// Programs write their assertions here. Antithesis fixes the name of the file.
 pub(crate) const ASSERTIONS: &str = "/dev/shm/sdk.jsonl";
@@ -269,7 +269,7 @@ impl<'a> Surroundings<'a> {
                 || self.disk.0.contains_key(&self.follow(&path))
                 || host_files::is_file(&self.real(&path));
             let missing = format!("there is no file {}", self.real(&path).display());
-            return if is_there { Ok(path) } else { Err(missing) };
+            return if is_there { Ok(self.fixed(path)) } else { Err(missing) };
         }
         let of_shell = self
             .context
@@ -295,8 +295,17 @@ impl<'a> Surroundings<'a> {
                 false => "it is not on PATH. Install it, or give its path".to_owned(),
             });
         };
+        let path = self.fixed(path);
         path.parent().inspect(|folder| self.add_to_path(folder));
         Ok(path)
+    }
+
+    /// The path of a program that does not depend on the host, if it can have one.
+    fn fixed(&mut self, path: PathBuf) -> PathBuf {
+        if !host_files::is_file(&path) {
+            return path;
+        }
+        fixed_paths::of_program(&path, self.context.folder, &mut self.extras.mounts).unwrap_or(path)
     }
 
     /// Lets the guest find and read the programs in `folder`.

@@ -62,3 +62,42 @@ fn a_replay_follows_the_timed_work_of_its_recording() {
     project.shell("sed -i 's/ } }/, spin_limit: 4s&/' starling.yml");
     project.expect(&format!("replay {plan}"), 3, &["exit code 1", "timed_work"]);
 }
+
+/// Makes the environment `$venv`, with a script and an editable package as pip installs them.
+const ENVIRONMENT: &str = r#"
+/usr/bin/python3 -m venv --without-pip "$venv"
+mkdir src
+echo "$PWD/src" > "$(echo "$venv"/lib/*/site-packages)/own.pth"
+cat > src/own.py <<END
+import sys, time
+print(sys.prefix, sys.path, sys.argv, __file__, file=open("/data/kept", "w"), flush=True)
+print("prefix", sys.prefix)
+time.sleep(999)
+END
+cat > "$venv/bin/serve" <<END
+#!/bin/sh
+'''exec' "$venv/bin/python3" "\$0"
+' '''
+import own
+END
+chmod +x "$venv/bin/serve"
+"#;
+
+#[test]
+fn a_virtual_environment_has_one_path_on_all_hosts() {
+    if starling_tests::needs::SYSTEM_PYTHON.is_missing() {
+        return;
+    }
+    let file = "services: { a: { command: python3 -m own }, b: { command: serve } }\nfaults: none";
+    for (places, prefix) in [
+        (["$PWD/.venv"; 2], "/app/.venv"),
+        (["${PWD%/*}/one", "${PWD%/*}/another"], "/opt/starling/venv-1"),
+    ] {
+        let [one, other] = places.map(|place| {
+            let start = format!("venv=\"{place}\"{ENVIRONMENT} PATH=\"$venv/bin:$PATH\"");
+            replay_after(&Project::new(file), &start)
+        });
+        assert_eq!(one.matches(&format!("prefix {prefix}")).count(), 2, "{one}");
+        assert_eq!(digest(&one), digest(&other));
+    }
+}

@@ -22,7 +22,7 @@ use starling_world::fence;
 
 use super::access::Access;
 use super::paths::{self, At, Found, Node};
-use super::{proc, root, status};
+use super::{proc, relocation, root, status};
 use crate::host_files;
 use crate::internal::Mount;
 use crate::linux::memory::shared::{self, HostFile};
@@ -135,6 +135,11 @@ impl Roots {
         self.installed.iter().chain(&self.given).chain(targets).map(PathBuf::as_path)
     }
 
+    /// What a guest reads at `path`, if that differs from the bytes of the `real` file.
+    fn relocated(&self, path: &Path, real: &Path) -> Option<String> {
+        if path == real { None } else { relocation::text(&self.mounts, real) }
+    }
+
     /// The real path of a guest's `path`, if it may read that.
     fn real<'a>(&self, path: &'a Path) -> Option<Cow<'a, Path>> {
         let is_plain =
@@ -158,7 +163,9 @@ pub(crate) fn real_path<'a>(process: &Process, path: &'a Path) -> Cow<'a, Path> 
 
 /// Opens that file, and notes it for the plan of a failure.
 pub(crate) fn open(process: &Process, path: &Path) -> std::io::Result<File> {
-    open_as(path, &real_path(process, path))
+    let real = real_path(process, path);
+    let file = open_as(path, &real)?;
+    roots(process).relocated(path, &real).map_or(Ok(file), |text| shared::unnamed(text.as_bytes()))
 }
 
 /// The same for the `real` file that a guest calls `path`.
@@ -267,7 +274,10 @@ fn look_up(process: &Process, path: &Path) -> Option<Node> {
     }
     let is_installed = roots.installed.iter().any(|root| is_within(&on_host, root));
     let is_hidden = process.program.extras.hidden.iter().any(|name| path.ends_with(name));
-    let real = real.filter(|_| is_installed || !is_hidden)?;
+    let mut real = real.filter(|_| is_installed || !is_hidden)?;
+    if let Some(text) = roots.relocated(path, &on_host) {
+        real.len = text.len() as u64;
+    }
     if real.mode & S_IFDIR != 0 && mount.is_some_and(|(mount, _)| mount.is_overlay) {
         return Some(Node::Implied);
     }
