@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crate::Program;
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+pub use crate::platform::host_probe;
+#[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 pub use crate::platform::job::{
     Child, Exit, allow_success, deaths, has_started, kill, last_output, readable, serve, set_up,
 };

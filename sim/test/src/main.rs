@@ -50,7 +50,13 @@ enum Command {
     /// Writes a starling.yml with comments, to begin with.
     Init,
     /// Runs the services, the workload and the scripts twice without faults, and says what fails.
-    Doctor(cli::Limit),
+    Doctor {
+        /// Only says whether this host replays the failures of others. It needs no file.
+        #[arg(long)]
+        host: bool,
+        #[command(flatten)]
+        limit: cli::Limit,
+    },
     #[command(flatten)]
     Harness(Box<Commands<NoFlags>>),
     /// Prints the JSON Schema of the file, for editors.
@@ -69,7 +75,7 @@ impl Command {
         match self {
             Self::Harness(own) => own.plan(),
             Self::Bundle(own) => Some(&own.what),
-            Self::Init | Self::Doctor(_) | Self::Schema | Self::Config | Self::Pull => None,
+            Self::Init | Self::Doctor { .. } | Self::Schema | Self::Config | Self::Pull => None,
         }
     }
 }
@@ -145,7 +151,8 @@ fn execute(Arguments { location, images, command }: Arguments) -> u8 {
                 run::Handover::fetch(file, path, images.or(Some(Images::Latest)), None)
             })
             .map_or(USAGE, |_| 0),
-        Command::Doctor(limit) => prepared(None)
+        Command::Doctor { host: true, .. } => (!run::check_host()).into(),
+        Command::Doctor { limit, .. } => prepared(None)
             .map_or_else(|code| code, |file| run::doctor(file, path, &name, limit.seed_limit)),
         Command::Harness(command) => {
             match prepared(command.plan()).and_then(|file| complete(file, path)) {
@@ -169,7 +176,7 @@ fn execute_bundle(location: &Location, command: Command) -> Result<u8, u8> {
         Command::Harness(own) => Some(own),
         Command::Config => None,
         Command::Init
-        | Command::Doctor(_)
+        | Command::Doctor { .. }
         | Command::Schema
         | Command::Pull
         | Command::Bundle(_) => {

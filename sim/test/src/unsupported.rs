@@ -72,6 +72,11 @@ pub(crate) fn doctor(_: &File, _: &Path, _: &str, _: Duration) -> u8 {
     refuse()
 }
 
+pub(crate) fn check_host() -> bool {
+    refuse();
+    false
+}
+
 fn refuse() -> u8 {
     output::notice(if cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")) {
         "starling-test was built without its simulated world. Build it again like this:\n\

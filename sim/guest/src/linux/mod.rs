@@ -37,6 +37,7 @@ use starling_world::system;
 
 pub use calls::CALLS;
 pub(crate) use client::perform;
+pub use cpu::host_probe;
 pub(crate) use starling_world::mutant::mutant;
 pub(crate) use supervisor::serve;
 pub(crate) use task::function::{Function, observe};

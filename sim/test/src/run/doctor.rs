@@ -59,6 +59,7 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
         earlier.pop_if(|_| !works);
     }
     doctor.test_commands();
+    super::check_host();
     advice::notes(file).for_each(|note| output::line(&format!("note       {note}")));
     if doctor.failures == 0
         && let Some(cost) = advice::cost(file, doctor.longest, limit)

@@ -14,6 +14,7 @@ mod deploy;
 mod doctor;
 mod errors;
 mod handover;
+mod host_check;
 mod http;
 mod models;
 mod register;
@@ -39,6 +40,7 @@ use crate::file::File;
 pub(crate) use bundle::{Bundle, pack};
 pub(crate) use doctor::doctor;
 pub(crate) use handover::Handover;
+pub(crate) use host_check::check_host;
 
 /// Runs a command of the harness. Returns the exit code.
 pub(crate) fn execute(

@@ -101,3 +101,27 @@ fn a_virtual_environment_has_one_path_on_all_hosts() {
         assert_eq!(digest(&one), digest(&other));
     }
 }
+
+/// After a change of the simulator, `KNOWN_DIGEST` gets the digest that this prints.
+#[test]
+fn the_doctor_knows_the_run_of_its_own_guest() {
+    let (project, words) = (project("none"), "it replays the failures of other hosts");
+    project.expect("doctor", 0, &[words]);
+    let text =
+        project.shell(&format!("rm starling.yml; ./hosts without-traps '{PROGRAM}' doctor --host"));
+    assert!(text.contains(words), "{text}");
+    // A host on which the simulator has an address that the guest asks for.
+    project.write(
+        "taken.c",
+        "#include <sys/mman.h>
+__attribute__((constructor)) void take(void) {
+    mmap((void *)0xc000000000, 1, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+}",
+    );
+    project.shell("cc -shared -fPIC -o ../taken.so taken.c");
+    project.expect(
+        "LD_PRELOAD=./taken.so doctor --host",
+        1,
+        &["may not replay", "leaks addresses"],
+    );
+}
