@@ -41,6 +41,11 @@ static void generate(int rounds) {
     keep(RUN(PUT(code + 4090, MODEL)));
     assert(!pipe(ends) && write(ends[1], MODEL, 9) == 9 && read(ends[0], code + 64, 9) == 9);
     keep(RUN(code + 64));
+    // As in Java, another function of the page runs first. The data between them must stay.
+    PUT(code + 8192, "\xc3\x0f\xa2\0\0" MODEL);
+    RUN(code + 8192);
+    keep(RUN(code + 8197));
+    assert(code[8194] == '\xa2');
     PUT(later, MODEL);
     mprotect(later, 4096, PROT_READ | PROT_EXEC);
     if (!fork()) _exit(RUN(later) == SIMULATED_MODEL && RUN(PUT(code, MODEL)) == SIMULATED_MODEL);

@@ -5,22 +5,26 @@
 //! same run as on a host with traps.
 //!
 //! Such code has no unwind tables, and lies among data. So decoding starts only where the thread
-//! is, where a mapping begins, or after a long padding.
+//! is. A page that has the bytes of such an instruction elsewhere is *doubtful*. It runs in single
+//! steps, and is searched again when a thread next enters it.
 
-use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-use iced_x86::{Decoder, DecoderOptions, FlowControl, Mnemonic};
+use iced_x86::{Decoder, DecoderOptions, Mnemonic};
 use libc::REG_RIP;
 use starling_world::system;
 
 use super::decode::INSTRUCTION_BYTES_MAX;
-use super::{CAN_TRAP_CPUID, Context, can_trap_counter, emulation, search};
+use super::{CAN_TRAP_CPUID, Context, Cpu, Pace, Stop, can_trap_counter, emulation, search};
 use crate::linux::memory::{Memory, PAGE};
 
 /// The searches of one process. A JIT asks for the processor when it starts, and would then pay two
 /// signals for each function that it compiles.
 const SEARCHES_MAX: u32 = 256;
+
+/// The single steps of one process in doubtful pages.
+const STEPS_MAX: u32 = 2_048;
 
 /// Zeros and `int3`.
 const PADDING: [u8; 2] = [0, 0xcc];
@@ -39,11 +43,45 @@ fn note_leak() {
     system::count("leaked_generated_code");
 }
 
-impl Context {
+/// Runs a thread up to its next stop, and searches the generated code on its way.
+pub(crate) struct CodeSearch<'a> {
+    memory: &'a Memory,
+    /// The doubtful pages that are open.
+    doubtful: Vec<u64>,
+}
+
+impl<'a> CodeSearch<'a> {
+    pub(crate) const fn new(memory: &'a Memory) -> Self {
+        Self { memory, doubtful: Vec::new() }
+    }
+
+    /// Like [`Cpu::run`].
+    pub(crate) fn run(&mut self, context: &mut Context, pace: Pace) -> Stop {
+        let steps = &self.memory.code_steps;
+        while !self.doubtful.is_empty() {
+            let at = context.get(REG_RIP);
+            let has_it = |page: &u64| (page - INSTRUCTION_BYTES_MAX..page + PAGE).contains(&at);
+            if !self.doubtful.iter().any(has_it) {
+                self.close_doubtful();
+            } else if steps.get() == STEPS_MAX {
+                note_leak();
+                self.doubtful.clear();
+            } else {
+                steps.set(steps.get() + 1);
+                self.patch(at);
+                let stop = Cpu::run(context, Pace::Step);
+                if stop != Stop::Step || matches!(pace, Pace::Step) {
+                    return stop;
+                }
+            }
+        }
+        Cpu::run(context, pace)
+    }
+
     /// Lets the thread go on, if it has faulted at `address` only because its code there was not
     /// searched yet. True if so.
-    pub(crate) fn search_generated_code(&self, memory: &Memory, address: u64) -> bool {
-        let (entry, page) = (self.get(REG_RIP), address & !(PAGE - 1));
+    pub(crate) fn resolve(&mut self, context: &Context, address: u64) -> bool {
+        let (memory, entry, page) = (self.memory, context.get(REG_RIP), address & !(PAGE - 1));
         let is_fetch = address.wrapping_sub(entry) < INSTRUCTION_BYTES_MAX;
         let Some(mapping) = memory.unsearched_code(page).filter(|_| is_fetch) else { return false };
         if memory.code_searches.get() >= SEARCHES_MAX {
@@ -52,29 +90,51 @@ impl Context {
             return true;
         }
         memory.code_searches.set(memory.code_searches.get() + 1);
-        // A function may begin in the page before, and end in the next.
-        let start = mapping.start.max(page - PAGE).min(entry);
-        let len = memory.readable(start, mapping.end.min(page + 2 * PAGE) - start);
-        let code = memory.bytes(start, len).unwrap_or_default();
-        let mut suspects = Vec::from_iter(search::places_of(&code, 0x0f));
-        suspects.retain(|at| {
-            (page.min(entry)..page + PAGE).contains(&(start + *at as u64))
-                && patch_for(&code[*at..]).is_some()
-        });
-        if !suspects.is_empty() {
-            let decoded = Decoded::of(&code, (entry - start) as usize, start == mapping.start);
-            for at in suspects {
-                match patch_for(&code[at..]).filter(|_| decoded.wanted.contains(&at)) {
-                    Some(byte) => {
-                        memory.patch(start + at as u64 + 1, &[byte]).unwrap_or_else(|_| note_leak())
-                    }
-                    None if decoded.is_code[at] => {}
-                    None => note_leak(),
-                }
-            }
+        self.doubtful.retain(|known| *known != page);
+        if !self.search(page, entry) {
+            self.doubtful.push(page);
         }
         memory.open_code(page);
         true
+    }
+
+    /// Patches what follows the instruction at `entry` in `page`. False: the page is doubtful.
+    fn search(&self, page: u64, entry: u64) -> bool {
+        // That instruction may begin in the page before, and its function may end in the next.
+        let start = page.min(entry);
+        let len = self.memory.readable(start, page + 2 * PAGE - start);
+        let code = self.memory.bytes(start, len).unwrap_or_default();
+        let mut suspects = Vec::from_iter(search::places_of(&code, 0x0f));
+        suspects
+            .retain(|at| start + (*at as u64) < page + PAGE && patch_for(&code[*at..]).is_some());
+        if suspects.is_empty() {
+            return true;
+        }
+        let decoded = Decoded::of(&code, (entry - start) as usize);
+        for at in suspects.iter().filter(|at| decoded.wanted.contains(at)) {
+            self.patch(start + *at as u64);
+        }
+        suspects.iter().all(|at| decoded.offsets.contains(at))
+    }
+
+    /// Makes the instruction at `at` fault, if it would show the host.
+    fn patch(&self, at: u64) {
+        let byte = self.memory.read::<[u8; 3]>(at).ok().and_then(|code| patch_for(&code));
+        if byte.is_some_and(|byte| self.memory.patch(at + 1, &[byte]).is_err()) {
+            note_leak();
+        }
+    }
+
+    fn close_doubtful(&mut self) {
+        while let Some(page) = self.doubtful.pop() {
+            self.memory.close_code(page);
+        }
+    }
+}
+
+impl Drop for CodeSearch<'_> {
+    fn drop(&mut self) {
+        self.close_doubtful();
     }
 }
 
@@ -89,57 +149,38 @@ fn patch_for(code: &[u8]) -> Option<u8> {
     }
 }
 
-/// What is known to be code.
+/// The functions that follow each other from some place on, up to what looks like data.
 struct Decoded {
-    /// For each byte.
-    is_code: Vec<bool>,
-    /// The offsets of the three instructions.
-    wanted: BTreeSet<usize>,
+    offsets: Range<usize>,
+    /// The offsets of the three instructions in them.
+    wanted: Vec<usize>,
 }
 
 impl Decoded {
-    /// The thread is at the offset `entry`.
-    fn of(code: &[u8], entry: usize, begins_mapping: bool) -> Self {
-        let mut decoded = Self { is_code: vec![false; code.len()], wanted: BTreeSet::new() };
-        let mut starts = vec![entry];
-        starts.extend(begins_mapping.then_some(0));
-        let mut padding_len = 0;
-        for (at, byte) in code.iter().enumerate() {
-            if PADDING.contains(byte) {
-                padding_len += 1;
-            } else if std::mem::take(&mut padding_len) > INSTRUCTION_BYTES_MAX {
-                starts.push(at);
-            }
-        }
-        for mut start in starts {
-            while let Some(end) = decoded.add_block(code, start) {
-                start = end + code[end..].iter().take_while(|byte| PADDING.contains(byte)).count();
-            }
+    fn of(code: &[u8], entry: usize) -> Self {
+        let mut decoded = Self { offsets: entry..entry, wanted: Vec::new() };
+        let mut start = entry;
+        while let Some(end) = decoded.add_block(code, start) {
+            start = end + code[end..].iter().take_while(|byte| PADDING.contains(byte)).count();
         }
         decoded
     }
 
     /// Adds the instructions from `start` up to a return or a jump, and returns their end. `None`:
-    /// they are known, or look like data.
+    /// they look like data.
     fn add_block(&mut self, code: &[u8], start: usize) -> Option<usize> {
-        use FlowControl::{IndirectBranch, Return, UnconditionalBranch};
-        if *self.is_code.get(start)? {
-            return None;
-        }
+        use Mnemonic::{Cpuid, Jmp, Rdmsr, Rdtsc, Rdtscp, Ret, Rsm, Wrmsr};
         let mut wanted = Vec::new();
-        for one in Decoder::with_ip(64, &code[start..], start as u64, DecoderOptions::NONE) {
-            let is_patched =
-                [Mnemonic::Rsm, Mnemonic::Rdmsr, Mnemonic::Wrmsr].contains(&one.mnemonic());
-            if [Mnemonic::Cpuid, Mnemonic::Rdtsc, Mnemonic::Rdtscp].contains(&one.mnemonic()) {
+        for one in Decoder::with_ip(64, code.get(start..)?, start as u64, DecoderOptions::NONE) {
+            let is_patched = [Rsm, Rdmsr, Wrmsr].contains(&one.mnemonic());
+            if [Cpuid, Rdtsc, Rdtscp].contains(&one.mnemonic()) {
                 wanted.push(one.ip() as usize);
+            } else if [Ret, Jmp].contains(&one.mnemonic()) {
+                self.offsets.end = one.next_ip() as usize;
+                self.wanted.extend(wanted);
+                return Some(self.offsets.end);
             } else if !is_patched && !search::is_usual(&one) {
                 return None;
-            } else if [Return, UnconditionalBranch, IndirectBranch].contains(&one.flow_control())
-                && !is_patched
-            {
-                self.is_code[start..one.next_ip() as usize].fill(true);
-                self.wanted.extend(wanted);
-                return Some(one.next_ip() as usize);
             }
         }
         None
@@ -155,10 +196,8 @@ mod tests {
         // mov eax, 0xa20f0000; ret. Then cpuid; ret. Then a pointer.
         let (operand, function) = (b"\xb8\0\0\x0f\xa2\xc3", b"\x0f\xa2\xc3");
         let pointer = 0x3000_0000_a20f_u64.to_le_bytes();
-        let code =
-            [&operand[..], &[0; 2], function, &[0; 21], &pointer, &[0; 24], function].concat();
-        let decoded = Decoded::of(&code, 0, false);
-        assert_eq!(decoded.wanted, [8, 64].into());
-        assert!(decoded.is_code[3] && !decoded.is_code[32]);
+        let code = [&operand[..], &[0; 2], function, &[0; 5], &pointer, function].concat();
+        let decoded = Decoded::of(&code, 0);
+        assert_eq!((decoded.wanted, decoded.offsets), (vec![8], 0..11));
     }
 }

@@ -37,7 +37,7 @@ use crate::linux::memory::Memory;
 
 pub(crate) use decode::{Access, Kind};
 pub(crate) use frame::Frame;
-pub(crate) use generated::note_generated_code;
+pub(crate) use generated::{CodeSearch, note_generated_code};
 pub(crate) use identity::hardware_capabilities;
 pub use probe::host_probe;
 pub(crate) use search::disarm;

@@ -30,6 +30,12 @@ impl Memory {
         one.has_closed_code(page).then_some(one.start..one.end)
     }
 
+    pub(crate) fn close_code(&self, page: u64) {
+        if let Some(one) = self.view.at(page) {
+            one.close_code(page, page + 1);
+        }
+    }
+
     /// Lets the guest run `page` as it is now.
     pub(crate) fn open_code(&self, page: u64) {
         if let Some(one) = self.view.at(page) {

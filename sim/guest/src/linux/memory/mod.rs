@@ -50,6 +50,8 @@ pub(crate) struct Memory {
     pub(crate) stack: Cell<u64>,
     /// How often a page of its [generated code](code) was searched.
     pub(crate) code_searches: Cell<u32>,
+    /// The single steps in such pages.
+    pub(crate) code_steps: Cell<u32>,
 }
 
 /// A mapping, or a part of one.
@@ -101,14 +103,28 @@ impl Memory {
         let range = addresses::take_range()?;
         let (heap_end, (has_grown, stack)) =
             (Cell::new(range.end - HEAP_BYTES), Default::default());
-        Ok(Self { view: View::new(range), has_grown, heap_end, stack, code_searches: Cell::new(0) })
+        Ok(Self {
+            view: View::new(range),
+            has_grown,
+            heap_end,
+            stack,
+            code_searches: Cell::new(0),
+            code_steps: Cell::new(0),
+        })
     }
 
     /// The memory of a forked child. Private pages are copied when one of the two changes them.
     pub(crate) fn fork(&self) -> Self {
         let (heap_end, stack) = (self.heap_end.clone(), self.stack.clone());
-        let code_searches = self.code_searches.clone();
-        Self { view: self.view.fork(), has_grown: Cell::new(true), heap_end, stack, code_searches }
+        let (code_searches, code_steps) = (self.code_searches.clone(), self.code_steps.clone());
+        Self {
+            view: self.view.fork(),
+            has_grown: Cell::new(true),
+            heap_end,
+            stack,
+            code_searches,
+            code_steps,
+        }
     }
 
     /// Shares what cannot change at these `addresses` with all who have loaded the same `file`

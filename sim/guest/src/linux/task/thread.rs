@@ -15,7 +15,7 @@ use starling_world::{system, time};
 use super::process::Process;
 use super::stopwatch::Stopwatch;
 use super::{backtrace, budget, schedule, signals};
-use crate::linux::cpu::{Context, Cpu, Fault, Pace, Stop};
+use crate::linux::cpu::{CodeSearch, Context, Fault, Pace, Stop};
 use crate::linux::fs::bell::Bell;
 use crate::linux::ipc::futex;
 use crate::linux::memory::PAGE;
@@ -110,14 +110,15 @@ impl Thread {
     /// Runs guest code. No other function does.
     pub(crate) fn enter(&self, pace: Pace) -> Stop {
         let memory = &self.process.memory;
+        let mut search = CodeSearch::new(memory);
         loop {
             memory.enter();
             let from = self.context.borrow().pointers()[0];
-            let stop = Cpu::run(&mut self.context.borrow_mut(), pace);
+            let stop = search.run(&mut self.context.borrow_mut(), pace);
             match stop {
                 Stop::Fault(Fault { signal: libc::SIGSEGV, address, .. })
                     if memory.resolve(address)
-                        || self.context.borrow().search_generated_code(memory, address) =>
+                        || search.resolve(&self.context.borrow(), address) =>
                 {
                     if memory.has_grown.get() {
                         budget::check(self);
