@@ -231,7 +231,10 @@ impl<S: Subject> Cli<'_, S> {
         };
         let progress = |at: Progress| {
             let at = Progress { done: at.done - extra.get(), ..at };
-            status.borrow_mut().update(|| status_line(at, total));
+            // In the log of a terminal, a redrawn line would run into the first digest.
+            if !(outputs.digests && status.borrow().is_redrawn()) {
+                status.borrow_mut().update(|| status_line(at, total));
+            }
         };
         let took = sweep::sweep_groups(groups, options, run, ended, progress)
             .map_err(CommandError::System)?;
