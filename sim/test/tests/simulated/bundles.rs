@@ -1,5 +1,8 @@
 //! A failure replays from its archive alone, and an archive reaches nothing of the host.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Command, Stdio};
+
 use serde_json::{Value, json};
 
 use crate::Project;
@@ -129,4 +132,30 @@ fn a_changed_archive_gets_no_file_and_no_variable_of_the_host() {
         other.expect(&format!("replay {name}"), 64, &[part]);
     }
     assert_eq!(other.shell("ls -A ../target/sim-bundles"), "");
+}
+
+#[test]
+fn its_run_is_confined_even_without_an_image() {
+    let project = Project::new("services: { app: { command: sh run.sh } }\nfaults: none");
+    project.write("run.sh", "while sleep 1; do :; done");
+    project.expect("bundle 1 -o a.tar.gz", 0, &[]);
+    let mut replay = Command::new(env!("CARGO_BIN_EXE_starling-test"));
+    replay.args("replay a.tar.gz --until 3s --exec app sh".split(' ')).env("TOKEN", "hush");
+    let mut replay = replay
+        .current_dir(&project.0)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    writeln!(replay.stdin.as_ref().unwrap(), "echo inside").unwrap();
+    let mut lines = BufReader::new(replay.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "inside");
+    let read = |name| std::fs::read_to_string(format!("/proc/{}/{name}", replay.id())).unwrap();
+    let (status, variables) = (read("status"), read("environ"));
+    assert!(status.contains("NoNewPrivs:\t1") && status.contains("Seccomp:\t2"), "{status}");
+    assert!(!variables.contains("hush"), "{variables}");
+    assert!(replay.wait().unwrap().success());
+
+    project.shell("cd ../target/sim-bundles/*; mv files other; ln -s other files");
+    project.expect("replay a.tar.gz", 64, &["has a symbolic link"]);
 }

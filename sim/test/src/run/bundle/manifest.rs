@@ -118,6 +118,13 @@ impl Manifest {
         let mut snapshot = Snapshot::default();
         snapshot.working_folder.clone_from(&self.working_folder.0);
         snapshot.contents_folder = folder.canonicalize()?.join(CONTENTS);
+        // Runs may read all in it, and the folder may have come with a download.
+        if snapshot.contents_folder.is_symlink() {
+            return Err(Error::other(format!(
+                "{} has a symbolic link: remove it",
+                folder.display()
+            )));
+        }
         for listed in &self.entries {
             if let Some(number) = listed.contents {
                 let file = folder.join(CONTENTS).join(number.to_string());
