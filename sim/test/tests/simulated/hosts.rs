@@ -63,6 +63,16 @@ fn a_replay_follows_the_timed_work_of_its_recording() {
     project.expect(&format!("replay {plan}"), 3, &["exit code 1", "timed_work"]);
 }
 
+#[test]
+fn a_slow_host_adds_no_timed_work_but_a_new_loop_ends() {
+    let project = project("calibrate ${COST:-1} ${ROUNDS:-2}");
+    let plan = "'my app/target/sim-failures/1.json'";
+    project.expect("sweep --seeds 1..2", 3, &[]);
+    project.expect(&format!("ROUNDS=50 replay {plan}"), 3, &["exit code 1", "timed_work"]);
+    project.shell("sed -i 's/ } }/, spin_limit: 5m&/' starling.yml");
+    project.expect(&format!("COST=500000000 replay {plan}"), 3, &["as recorded"]);
+}
+
 /// Makes the environment `$venv`, with a script and an editable package as pip installs them.
 const ENVIRONMENT: &str = r#"
 /usr/bin/python3 -m venv --without-pip "$venv"
