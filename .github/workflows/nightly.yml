@@ -92,6 +92,34 @@ jobs:
       - run: cargo test --profile sim -p starling-guest --test servers --test cpython --test golang -- --nocapture
       - run: cargo test --profile sim -p starling-test --test examples -- --test-threads 1
 
+  # Runs under qemu-user have their native digests.
+  emulated:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      # mmdebstrap makes the images.
+      options: --cap-add SYS_ADMIN
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    env:
+      RUSTFLAGS: --cfg madsim
+      QEMU_USER: /opt/qemu/usr/bin/qemu-x86_64
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
+      # This QEMU is linked statically, so it runs on the older Debian too.
+      - run: |
+          sed -i 's/bookworm-updates/& trixie-backports/' /etc/apt/sources.list.d/debian.sources
+          apt-get update
+          apt-get install -y --no-install-recommends python3 golang-go nodejs default-jdk-headless \
+            mmdebstrap umoci musl-tools
+          apt-get download qemu-user/trixie-backports
+          dpkg -x qemu-user_*.deb /opt/qemu
+      - run: cargo test --profile sim -p starling-test --test emulated -- --test-threads 1 --nocapture
+
   bugs:
     runs-on: ubuntu-24.04
     container:
