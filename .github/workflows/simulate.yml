@@ -114,4 +114,30 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
       - run: cargo test --workspace --lib --test conformance
-      - run: cargo sim sweep --corpus --seeds 1..201
+      - run: cargo sim sweep --corpus --seeds 1..201 --digests | tee macos.txt
+        shell: bash
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        with:
+          name: macos-digests
+          path: macos.txt
+          retention-days: 3
+
+  # A seed of the store has the same run on Linux x86-64 and on macOS with ARM.
+  same-digests:
+    needs: [build, macos]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
+        with:
+          pattern: "{simulator,macos-digests}"
+          merge-multiple: true
+      - name: Compare
+        run: |
+          chmod +x starling-sim
+          ./starling-sim sweep --seeds 1..201 --digests > linux.txt
+          for host in linux macos; do
+            grep -E '^[0-9]+ [0-9a-f]{32}$' "$host.txt" > "$host.digests"
+          done
+          test "$(wc -l < linux.digests)" = 200
+          diff linux.digests macos.digests
