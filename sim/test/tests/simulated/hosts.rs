@@ -73,14 +73,19 @@ fn a_slow_host_adds_no_timed_work_but_a_new_loop_ends() {
     project.expect(&format!("COST=500000000 replay {plan}"), 3, &["as recorded"]);
 }
 
-/// Makes the environment `$venv`, with a script and an editable package as pip installs them.
+/// Makes the environment `$venv`, with a script and two packages as pip installs them.
 const ENVIRONMENT: &str = r#"
 /usr/bin/python3 -m venv --without-pip "$venv"
 mkdir src
-echo "$PWD/src" > "$(echo "$venv"/lib/*/site-packages)/own.pth"
+site=$(echo "$venv"/lib/*/site-packages)
+echo "$PWD/src" > "$site/own.pth"
+echo 'def f(): pass' > "$site/compiled.py"
+/usr/bin/python3 -m compileall -q "$site"
 cat > src/own.py <<END
-import sys, time
-print(sys.prefix, sys.path, sys.argv, __file__, file=open("/data/kept", "w"), flush=True)
+import compiled, marshal, sys, time
+module = open(compiled.__cached__, "rb").read()[16:]
+assert marshal.loads(module).co_filename == compiled.__file__
+print(sys.prefix, sys.path, sys.argv, module, file=open("/data/kept", "w"), flush=True)
 print("prefix", sys.prefix)
 time.sleep(999)
 END
@@ -101,7 +106,7 @@ fn a_virtual_environment_has_one_path_on_all_hosts() {
     let file = "services: { a: { command: python3 -m own }, b: { command: serve } }\nfaults: none";
     for (places, prefix) in [
         (["$PWD/.venv"; 2], "/app/.venv"),
-        (["${PWD%/*}/one", "${PWD%/*}/another"], "/opt/starling/venv-1"),
+        (["${PWD%/*}/one", "${PWD%/*}/anöther"], "/opt/starling/venv-1"),
     ] {
         let [one, other] = places.map(|place| {
             let start = format!("venv=\"{place}\"{ENVIRONMENT} PATH=\"$venv/bin:$PATH\"");

@@ -136,8 +136,8 @@ impl Roots {
     }
 
     /// What a guest reads at `path`, if that differs from the bytes of the `real` file.
-    fn relocated(&self, path: &Path, real: &Path) -> Option<String> {
-        if path == real { None } else { relocation::text(&self.mounts, real) }
+    fn relocated(&self, path: &Path, real: &Path) -> Option<Vec<u8>> {
+        if path == real { None } else { relocation::contents(&self.mounts, real) }
     }
 
     /// The real path of a guest's `path`, if it may read that.
@@ -165,7 +165,7 @@ pub(crate) fn real_path<'a>(process: &Process, path: &'a Path) -> Cow<'a, Path> 
 pub(crate) fn open(process: &Process, path: &Path) -> std::io::Result<File> {
     let real = real_path(process, path);
     let file = open_as(path, &real)?;
-    roots(process).relocated(path, &real).map_or(Ok(file), |text| shared::unnamed(text.as_bytes()))
+    roots(process).relocated(path, &real).map_or(Ok(file), |bytes| shared::unnamed(&bytes))
 }
 
 /// The same for the `real` file that a guest calls `path`.
@@ -226,6 +226,11 @@ fn normal(path: &Path) -> PathBuf {
     normal
 }
 
+/// `None`: the host has no file at `path`.
+pub(super) fn file_len(path: &Path) -> Option<u64> {
+    facts(path).real.filter(|real| real.mode & S_IFREG != 0).map(|real| real.len)
+}
+
 fn facts(path: &Path) -> Facts {
     let ask = || {
         let own = host_files::own_status(path).ok();
@@ -275,8 +280,8 @@ fn look_up(process: &Process, path: &Path) -> Option<Node> {
     let is_installed = roots.installed.iter().any(|root| is_within(&on_host, root));
     let is_hidden = process.program.extras.hidden.iter().any(|name| path.ends_with(name));
     let mut real = real.filter(|_| is_installed || !is_hidden)?;
-    if let Some(text) = roots.relocated(path, &on_host) {
-        real.len = text.len() as u64;
+    if let Some(bytes) = roots.relocated(path, &on_host) {
+        real.len = bytes.len() as u64;
     }
     if real.mode & S_IFDIR != 0 && mount.is_some_and(|(mount, _)| mount.is_overlay) {
         return Some(Node::Implied);
