@@ -320,13 +320,17 @@ fn trap_vsyscalls() {
 /// The real processor time of this thread. Under an emulator it is about the time that the same
 /// work would take without one, so that a guest meets no limit sooner.
 pub(crate) fn time() -> Duration {
-    const EMULATION_SLOWDOWN: u32 = 10;
     let mut time = [0u64; 2];
     // SAFETY: the kernel writes a `timespec`. libc's function would give the simulated time.
     unsafe {
         libc::syscall(libc::SYS_clock_gettime, libc::CLOCK_THREAD_CPUTIME_ID, time.as_mut_ptr())
     };
-    Duration::new(time[0], time[1] as u32) / if is_emulated() { EMULATION_SLOWDOWN } else { 1 }
+    Duration::new(time[0], time[1] as u32) / slowdown()
+}
+
+/// About how many times longer than usual this host takes for the same work.
+fn slowdown() -> u32 {
+    if is_emulated() { 10 } else { 1 }
 }
 
 /// The ticks that last at least `time`.
@@ -406,7 +410,7 @@ impl Cpu {
     /// Starts the ticks, and switches syscall user dispatch on.
     fn arm(&self) -> std::io::Result<()> {
         let restore = starling_guest_restore as *const () as usize;
-        let tick = libc::timespec { tv_sec: 0, tv_nsec: TICK.as_nanos() as i64 };
+        let tick = libc::timespec { tv_sec: 0, tv_nsec: (TICK * slowdown()).as_nanos() as i64 };
         // SAFETY: all pointers are valid for the calls. The selector, which the kernel keeps, is
         // static.
         let is_ready = unsafe {
