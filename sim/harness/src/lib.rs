@@ -42,6 +42,7 @@
 //! | [`cli`], [`testing`] | the commands, as a program and as a `#[test]` |
 #![deny(unsafe_code)]
 
+mod catalog;
 pub mod cli;
 mod confinement;
 pub mod dice;
@@ -49,8 +50,6 @@ pub mod effect;
 mod explore;
 #[doc(hidden)]
 pub mod host;
-#[doc(hidden)]
-pub mod inputs;
 mod linearizability;
 pub mod machine;
 mod models;
@@ -65,21 +64,31 @@ pub mod shrink;
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod sim;
 pub mod subject;
+mod summary;
 pub mod sweep;
 mod symptom;
 pub mod testing;
+mod text;
 pub mod twins;
 
 pub use dice::Die as Rng;
 pub use linearizability::{Linearizable, Model, linearizable, register};
 pub use models::{counter, lock, log, queue, set, transactions};
+pub use plan::rows::Fault;
 pub use sim::Sim;
 pub use sim::check::{Call, Check, Checked, Outcome, Violation, invariant};
 pub use sim::clients::{Client, Clients, client};
-pub use sim::faults::{Fault, Faults};
+pub use sim::faults::Faults;
 pub use sim::role::{Count, Role, Server};
 pub use sim::script::Script;
 pub use starling_macros::test;
+
+/// The real files that a run reads.
+#[doc(hidden)]
+pub mod inputs {
+    pub use crate::host::inputs::{Digests, note_file, note_folder, note_timed_work};
+    pub use crate::report::recording::read_by;
+}
 
 /// What `starling-test` needs beyond the public interface.
 #[doc(hidden)]
@@ -90,22 +99,22 @@ pub mod internal {
     pub use crate::output::plain;
     pub use crate::page::sequence::Decoded;
     pub use crate::plan::aim::Aim;
+    pub use crate::plan::date::Date;
     pub use crate::plan::step::Step;
     #[cfg(madsim)]
     pub use crate::run::steps::protocol::{Detector, Protocol};
     pub use crate::sim::aims::aimed_faults;
     pub use crate::sim::clients::explain;
-    pub use crate::sim::date::Date;
     pub use crate::sim::job::Job;
-    #[cfg(madsim)]
-    pub use crate::sim::messages::as_text;
     #[cfg(madsim)]
     pub use crate::sim::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::sim::recovery::{FIRST_PROBE, Latest, Recovery};
     pub use crate::sim::role::{FileSystem, Prepared, address_of, check_name};
     pub use crate::sim::stated::{Demand, Stated};
-    pub use crate::sweep::tolerated::KnownFailure;
+    pub use crate::summary::tolerated::KnownFailure;
     pub use crate::symptom::is_stack_frame;
+    #[cfg(madsim)]
+    pub use crate::text::as_text;
 }
 
 /// Runs the command line for the simulation that `describe` sets up. For a program; a test uses

@@ -4,12 +4,14 @@
 //! system with its own plans, faults, oracles or reports.
 
 use crate::machine::NodeNo;
-use crate::mutants::Mutant;
 use crate::page::Story;
 use crate::plan::step::Step;
 use crate::plan::{Fault, Plan, PlanError};
 use crate::report::Report;
-use crate::sweep::{Checks, Figures, Summary};
+use crate::summary::checks::Checks;
+use crate::summary::{Figures, Summary};
+
+pub use crate::catalog::Catalog;
 
 /// A system under test.
 pub trait Subject: Sync {
@@ -103,7 +105,7 @@ pub trait Subject: Sync {
 
     /// The failures after which a sweep of seeds goes on.
     #[doc(hidden)]
-    fn known_failures(&self) -> &[crate::internal::KnownFailure] {
+    fn known_failures(&self) -> &[crate::summary::tolerated::KnownFailure] {
         &[]
     }
 
@@ -203,7 +205,7 @@ pub trait Exploring<P>: Sync {
     fn about(&self, trial: &P) -> String;
 
     /// The nodes that may have this kind of fault.
-    fn nodes_with(&self, plan: &P, kind: crate::Fault) -> Vec<NodeNo>;
+    fn nodes_with(&self, plan: &P, kind: crate::plan::rows::Fault) -> Vec<NodeNo>;
 
     /// `plan` with `fault` behind its others. That [begins](Plan::step) at `step`.
     fn with_fault(&self, plan: &P, fault: Fault, step: Step) -> P;
@@ -216,29 +218,6 @@ pub type NextPlan = Box<dyn FnOnce() -> String + Send + Sync>;
 /// The [flags](Subject::Flags) of a system that has none.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct NoFlags {}
-
-/// The names that a system knows.
-#[derive(Clone, Debug, Default)]
-pub struct Catalog {
-    /// The invariants. The first has the number 1.
-    pub invariants: Vec<String>,
-    /// The kinds of fault that a long sweep should meet.
-    pub faults: Vec<&'static str>,
-    /// The events that a long sweep should meet.
-    pub events: Vec<String>,
-    /// The events without which a sweep of seeds fails.
-    pub required: Vec<String>,
-    /// The lists of a plan file whose elements can go one by one, beside `faults` and `operations`.
-    pub lists: Vec<&'static str>,
-    /// The planted bugs.
-    pub mutants: Vec<Mutant>,
-    /// The names of those that few seeds find. `mutants --quick` tries them.
-    pub easy: Vec<&'static str>,
-    /// The name of the one that `demo` plants by default; `None`: the first.
-    pub demo: Option<&'static str>,
-    /// The Markdown file to which `mutants --write` writes its table.
-    pub table: Option<&'static str>,
-}
 
 /// What is kept of a run beside its verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,7 +17,8 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::cli::program::{ARGUMENTS, Program};
-use crate::cli::{self, USAGE, WRONG_BUILD};
+use crate::cli::{self, USAGE};
+use crate::text::WRONG_BUILD;
 use crate::{Sim, output, sweep};
 
 /// The variable that tells a process which step it is.

@@ -15,11 +15,12 @@ use super::{Cli, CommandError};
 use crate::dice::Dice;
 use crate::output::Status;
 use crate::page::causality::{Causality, Rise};
-use crate::page::{Story, seconds, shorten};
+use crate::page::{Story, seconds};
 use crate::plan::{Plan, Reseed};
 use crate::report::Report;
 use crate::subject::Subject;
 use crate::sweep::trunk::Trunk;
+use crate::text::shorten;
 
 /// From each moment.
 const FUTURES: u32 = 30;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::arguments::ReportArguments;
 use super::minimize::{Effort, size};
 use super::{Cli, CommandError, save_failure};
-use crate::mutants::Mutant;
+use crate::catalog::Mutant;
 use crate::output;
 use crate::plan::Plan as _;
 use crate::report::{Report, Verdict};

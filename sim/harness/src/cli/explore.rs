@@ -7,12 +7,14 @@ use std::time::Instant;
 use self::results::Results;
 use super::arguments::{ExploreArguments, Shard};
 use super::{Cli, CommandError};
+use crate::explore::caused;
 use crate::explore::choices::{self, Choice};
-use crate::explore::coverage::{Coverage, Outcome, counted, in_words};
-use crate::explore::{Taken, caused};
+use crate::explore::coverage::{Coverage, counted, in_words};
 use crate::output::{self, Status};
+use crate::page::sequence::Outcome;
 use crate::plan::Plan;
 use crate::plan::step::called;
+use crate::report::steps::Taken;
 use crate::report::{Report, STEPS_DROPPED, Verdict};
 use crate::subject::{Exploring, Subject};
 use crate::sweep::trunk::{Order, Trunk};
@@ -108,7 +110,7 @@ impl<S: Subject> Search<'_, S> {
             coverage.steps.iter().filter(|_| self.arguments.verbose)
         {
             let to = step.to.map(|to| format!(" > {}", called(to, &stage))).unwrap_or_default();
-            let text = crate::page::shorten(text, 100);
+            let text = crate::text::shorten(text, 100);
             output::line(&format!("{times:>9}× {}{to}: {text}", called(step.machine, &stage)));
         }
     }

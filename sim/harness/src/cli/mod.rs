@@ -33,12 +33,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 
-use crate::mutants::Mutant;
+use crate::catalog::{Catalog, Mutant};
 use crate::output;
 use crate::plan::{Plan as _, PlanError};
 use crate::report::{Report, Verdict};
-use crate::subject::{Catalog, Keeping, Subject};
+use crate::subject::{Keeping, Subject};
 
+pub use crate::text::WRONG_BUILD;
 #[doc(hidden)]
 pub use arguments::Limit;
 pub use arguments::{parse_duration, parse_range};
@@ -49,12 +50,6 @@ use program::Program;
 
 /// The exit code for a wrong command line (`EX_USAGE` of sysexits.h).
 pub const USAGE: u8 = 64;
-
-/// What to do when the program was built without the simulated world.
-pub const WRONG_BUILD: &str = "\
-this program was built without cfg(madsim): there is no simulated world in it.
-A cargo alias sets the cfg by `--config build.rustflags`, which RUSTFLAGS or CARGO_ENCODED_RUSTFLAGS in
-the environment overrides. Unset them, or add the cfg: RUSTFLAGS=\"$RUSTFLAGS --cfg madsim\" cargo …";
 
 /// Deterministic simulation testing: runs a system under seeded faults, checks its invariants.
 #[derive(Debug, Parser)]

@@ -10,11 +10,14 @@ use super::arguments::ReplayArguments;
 use super::sweep::{jobs, status_line};
 use super::{Cli, CommandError, save_failure};
 use crate::output::{self, Status};
-use crate::plan::{Plan as _, recorded};
+use crate::plan::Plan as _;
+use crate::report::recording::recorded;
 use crate::report::{NOT_INJECTED, Report, Verdict};
 use crate::subject::{Keeping, Subject};
-use crate::sweep::tolerated::{KnownFailure, Tolerated};
-use crate::sweep::{self, Finding, Findings, Options, Summary};
+use crate::summary::Summary;
+use crate::summary::findings::{Finding, Findings};
+use crate::summary::tolerated::{KnownFailure, Tolerated};
+use crate::sweep::{self, Options};
 
 /// The time in which other schedules may begin, unless the user names one.
 pub(super) const SCHEDULES_BUDGET: Duration = Duration::from_secs(60);

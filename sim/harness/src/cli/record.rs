@@ -6,7 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Cli, Program};
-use crate::plan::{Expect, Plan as _, recorded};
+use crate::plan::{Expect, Plan as _};
+use crate::report::recording::recorded;
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
 use crate::{output, sweep};

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use super::arguments::{OutputArguments, ReplayArguments};
 use super::rate::{Reruns, SCHEDULES_BUDGET};
 use super::{Cli, CommandError, known};
-use crate::host::{Host, timed_work};
+use crate::host::{inputs, timed_work};
 use crate::plan::{Plan, Stage};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
-use crate::sweep::Summary;
-use crate::{confinement, inputs, output, sweep};
+use crate::summary::Summary;
+use crate::{confinement, output, sweep};
 
 impl<S: Subject> Cli<'_, S> {
     /// Runs the seed, the plan file, or the folder of plan files that `what` names.
@@ -153,7 +153,7 @@ pub(super) fn print_differences(plan: &mut impl Plan, report: &Report) {
     let Some(files) = plan.real_files().filter(|files| !files.is_empty()) else { return };
     let mut lines = inputs::differences(files, &report.inputs.digests());
     if let Some(Some(host)) = plan.host() {
-        lines.extend(host.differences(&Host::of(report)));
+        lines.extend(host.differences(&report.host()));
     }
     output::line(&format!("\nthis is not the recorded run\n{}", lines.join("\n")));
 }

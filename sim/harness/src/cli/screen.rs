@@ -3,9 +3,9 @@
 //! The first finding comes with its proof, and each other check that failed with one line. Then
 //! comes the evidence. All sections get their lines in turns, so that a long one hides no other.
 
-use crate::page::shorten;
 use crate::report::{LAST_LINES, Report, THREADS};
 use crate::symptom::LAST_OUTPUT;
+use crate::text::shorten;
 
 /// With the line before it and the two lines around a failure, a screen has 30.
 const LINES_MAX: usize = 26;

@@ -9,12 +9,15 @@ use super::case::{self, Case, OtherSeed};
 use super::minimize::Effort;
 use super::{Cli, CommandError, guards, known, make_folder_of, save_failure, screen};
 use crate::output::{self, Status};
-use crate::plan::{Plan, recorded};
+use crate::plan::Plan;
+use crate::report::recording::recorded;
 use crate::report::{Report, Verdict};
 use crate::subject::{Branching, Keeping, Subject};
-use crate::sweep::findings::span;
-use crate::sweep::tolerated::Tolerated;
-use crate::sweep::{self, Checks, Finding, Findings, Options, Progress, Summary};
+use crate::summary::Summary;
+use crate::summary::checks::Checks;
+use crate::summary::findings::{Finding, Findings, span};
+use crate::summary::tolerated::Tolerated;
+use crate::sweep::{self, Options, Progress};
 
 /// The most groups of a sweep of which a failure is minimized. Each takes up to a minute.
 const MINIMIZED_MAX: usize = 5;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Medium, Repeat, Taken};
-use crate::Fault;
 use crate::machine::{Machine, NodeNo};
+use crate::plan::rows::Fault;
 use crate::plan::step::{Keeps, Step, Surroundings};
 use crate::plan::{self, At, FaultKind, Plan};
+use crate::report::steps::{Medium, Repeat, Taken};
 use crate::subject::Exploring;
 
 /// How long a node stays down.

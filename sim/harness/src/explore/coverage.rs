@@ -1,32 +1,15 @@
 //! What a search has tried, and what came of it: in one line, and as a sequence diagram.
 
-use serde::{Deserialize, Serialize};
-
-use super::Taken;
 use super::choices::Choice;
 use crate::machine::Machine;
 use crate::page::Tone;
-use crate::page::sequence::{Mark, Row, Sequence};
+use crate::page::sequence::{Mark, Outcome, Row, Sequence};
 use crate::plan::Stage;
 use crate::plan::step::called;
+use crate::report::steps::Taken;
 
 /// The most steps on a page.
 const ROWS_MAX: usize = 1_000;
-
-/// What came of one fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Outcome {
-    Passed,
-    Failed,
-    /// It fails in a way that the user has listed.
-    Known,
-    /// Its run passes, but the fault has not begun.
-    NotBegun,
-    OtherShard,
-    /// The search has stopped before it.
-    Untried,
-}
 
 /// The faults at the steps of the calm trial.
 pub(crate) struct Coverage {

@@ -1,14 +1,12 @@
 //! The real machine, as far as a run with guests can depend on it.
 
+pub(crate) mod inputs;
 pub mod launch;
 pub mod timed_work;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-
-use crate::plan::is_default;
-use crate::report::Report;
 
 /// What the plan of a failure records about the machine that ran it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,20 +16,20 @@ pub struct Host {
     /// The version of the simulator.
     starling: String,
     processor: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     leaks: BTreeSet<String>,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) timed_work: Vec<timed_work::TimedWork>,
 }
 
 impl Host {
-    /// This machine, in the run of `report`.
-    pub(crate) fn of(report: &Report) -> Self {
+    /// This machine, with what it has done to a run.
+    pub(crate) fn current(leaks: BTreeSet<String>, timed_work: Vec<timed_work::TimedWork>) -> Self {
         Self {
             starling: env!("CARGO_PKG_VERSION").to_owned(),
             processor: processor(),
-            leaks: leaks(report).map(str::to_owned).collect(),
-            timed_work: report.inputs.timed_work.clone(),
+            leaks,
+            timed_work,
         }
     }
 
@@ -60,11 +58,6 @@ impl Host {
         }
         Vec::from_iter(self.leaks.iter().cloned()).join(" and ")
     }
-}
-
-/// The ways in which the host has reached the run of `report`: see `sim/docs/limits.md`.
-pub fn leaks(report: &Report) -> impl Iterator<Item = &str> {
-    report.events.keys().filter_map(|event| event.strip_prefix("leaked_"))
 }
 
 /// The model of the real processor, or else its architecture.

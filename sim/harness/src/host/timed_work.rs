@@ -30,8 +30,3 @@ pub(crate) fn follow(recording: Option<Vec<TimedWork>>) {
 pub fn followed() -> Option<Vec<TimedWork>> {
     FOLLOWED.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
-
-/// Notes a [`TimedWork`] for the plan of a failure.
-pub fn note(reading: u64, at_ns: u64, seconds: u32) {
-    crate::inputs::note_timed_work(TimedWork { reading, at_ns, seconds });
-}

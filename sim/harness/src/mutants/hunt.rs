@@ -1,7 +1,7 @@
 //! The search for one mutant: its runs, one after the other, until one fails.
 
-use super::Mutant;
 use super::table::{Effort, Row};
+use crate::catalog::Mutant;
 use crate::report::{Report, Verdict};
 
 /// The event of a node that came to the mutant: `starling_world::mutant::REACHED`.

@@ -9,13 +9,4 @@ mod table;
 pub use hunt::{Hunt, Run};
 pub use table::{Effort, Row, Table};
 
-/// One planted bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mutant {
-    /// The name in the code.
-    pub name: &'static str,
-    /// The part of the system that is wrong.
-    pub class: &'static str,
-    /// What is wrong, in plain words.
-    pub about: &'static str,
-}
+pub use crate::catalog::Mutant;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::Mutant;
+use crate::catalog::Mutant;
 
 /// The lines around the table in a page.
 const MARKERS: [&str; 2] =

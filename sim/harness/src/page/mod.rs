@@ -14,13 +14,14 @@ mod words;
 use serde_json::{Value, json};
 
 use crate::report::Verdict;
+use crate::text::shorten;
 
+pub use crate::text::list;
 pub use step::{Step, Tone};
 pub use story::{Event, Interval, Request, Story, Timeline, Told};
-pub use words::{effect_in_words, list, seconds, split};
+pub use words::{effect_in_words, seconds, split};
 
 use diagram::Diagram;
-pub(crate) use words::shorten;
 
 /// The most bytes of a page.
 pub const PAGE_BYTES_MAX: usize = 5_000_000;

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Tone, seconds, shorten};
+use super::{Tone, seconds};
+use crate::text::shorten;
 
 /// The messages that a decoder knows in one direction of a connection, in their order: their bytes
 /// and their words. One without words is not shown.
@@ -41,7 +42,22 @@ pub(crate) struct Row {
 pub(crate) struct Mark {
     pub(crate) label: String,
     pub(crate) sentence: String,
-    pub(crate) outcome: crate::explore::coverage::Outcome,
+    pub(crate) outcome: Outcome,
+}
+
+/// What came of one fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Outcome {
+    Passed,
+    Failed,
+    /// It fails in a way that the user has listed.
+    Known,
+    /// Its run passes, but the fault has not begun.
+    NotBegun,
+    OtherShard,
+    /// The search has stopped before it.
+    Untried,
 }
 
 impl Sequence {

@@ -2,15 +2,6 @@
 
 use crate::effect::Effect;
 
-/// "a, b and c"; "nothing" for none.
-pub fn list(names: &[String]) -> String {
-    match names {
-        [] => "nothing".to_owned(),
-        [only] => only.clone(),
-        [first @ .., last] => format!("{} and {last}", first.join(", ")),
-    }
-}
-
 /// A moment for people: "12.402 s".
 pub fn seconds(at_ns: u64) -> String {
     format!("{}.{:03} s", at_ns / 1_000_000_000, at_ns % 1_000_000_000 / 1_000_000)
@@ -51,14 +42,6 @@ pub const fn effect_in_words(effect: Effect) -> &'static str {
         Effect::LinkBad => "link bad",
         Effect::LinkRough => "link a little bad",
         Effect::DatagramsRough => "datagrams lost now and then",
-    }
-}
-
-/// The first `most` characters.
-pub(crate) fn shorten(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
     }
 }
 

@@ -55,10 +55,10 @@ impl Size {
     /// The kinds that are drawn if `kind` is asked for: itself and its counterpart between a node
     /// and the clients, as far as the run can have them. The error says what the run lacks.
     pub(crate) fn kinds_for(self, kind: &str) -> Result<Vec<&'static str>, &'static str> {
-        let both = [Some(called(kind)), crate::Fault::called(&format!("client_{kind}"))];
-        let lack = |fault: &crate::Fault| fault.row().needs.lack(self);
+        let both = [Some(called(kind)), super::rows::Fault::called(&format!("client_{kind}"))];
+        let lack = |fault: &super::rows::Fault| fault.row().needs.lack(self);
         let possible = both.into_iter().flatten().filter(|fault| lack(fault).is_none());
-        let possible: Vec<_> = possible.map(crate::Fault::name).collect();
+        let possible: Vec<_> = possible.map(super::rows::Fault::name).collect();
         lack(&called(kind)).filter(|_| possible.is_empty()).map_or(Ok(possible), Err)
     }
 }
@@ -267,8 +267,8 @@ pub fn kind(die: &mut Die, nodes: &[NodeNo], zones: u32, kind: &str, node: NodeN
     (row.draw)(&mut draw)
 }
 
-fn called(kind: &str) -> crate::Fault {
-    crate::Fault::called(kind).unwrap_or_else(|| panic!("no fault is called {kind}"))
+fn called(kind: &str) -> super::rows::Fault {
+    super::rows::Fault::called(kind).unwrap_or_else(|| panic!("no fault is called {kind}"))
 }
 
 /// `nodes` in a random order.

@@ -143,8 +143,8 @@ macro_rules! declare {
         #[expect(unused_variables, reason = "a column need not use every field")]
         impl $kind {
             /// The kind without its fields.
-            pub(crate) const fn kind(&self) -> crate::Fault {
-                match self { $($(Self::$variant { .. } => crate::Fault::$variant,)*)* }
+            pub(crate) const fn kind(&self) -> super::rows::Fault {
+                match self { $($(Self::$variant { .. } => super::rows::Fault::$variant,)*)* }
             }
 
             fn named_nodes(&self) -> Vec<NodeNo> {

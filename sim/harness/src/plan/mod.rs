@@ -7,9 +7,11 @@
 //! from the seed and from the name of what they concern.
 
 pub(crate) mod aim;
+pub(crate) mod date;
 pub mod draw;
 mod fault;
 mod kinds;
+pub(crate) mod rows;
 pub(crate) mod step;
 pub mod text;
 mod words;
@@ -18,7 +20,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
 use crate::machine::{ClientNo, NodeNo};
-use crate::report::Report;
 
 #[doc(hidden)]
 pub use fault::Field;
@@ -105,7 +106,7 @@ pub trait Plan: Clone + PartialEq {
 
     /// The real files of the recorded run. `None`: its system has no guests.
     #[doc(hidden)]
-    fn real_files(&mut self) -> Option<&mut crate::inputs::Digests> {
+    fn real_files(&mut self) -> Option<&mut crate::host::inputs::Digests> {
         None
     }
 
@@ -190,14 +191,6 @@ pub struct Length {
     pub faults_ms: u64,
     /// The least length of the run. Healing may make it longer.
     pub total_ms: u64,
-}
-
-impl Expect {
-    /// What `report` found.
-    pub fn of(report: &Report) -> Self {
-        let digest = Some(report.digest.clone()).filter(|digest| !digest.is_empty());
-        Self { verdict: report.verdict.name().to_owned(), digest }
-    }
 }
 
 /// The machines of a run, their links, and its length.
@@ -305,18 +298,6 @@ pub enum PlanError {
     /// The plan contradicts itself.
     #[error("plan cannot run: {0}")]
     Contradiction(String),
-}
-
-/// `plan` with what its run has found and read.
-pub(crate) fn recorded<P: Plan>(plan: P, report: &Report) -> P {
-    let mut plan = plan.with(|header| header.expect = Some(Expect::of(report)));
-    if let Some(files) = plan.real_files() {
-        *files = report.inputs.digests();
-    }
-    if let Some(host) = plan.host() {
-        *host = (!is_default(&report.inputs)).then(|| Host::of(report));
-    }
-    plan
 }
 
 /// What a fault of `plan` does, in words.

@@ -4,8 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::rows::Fault;
 use super::{At, FaultKind, Stage, is_default};
-use crate::Fault;
 use crate::machine::Machine;
 
 /// The step at which a fault begins.
@@ -163,7 +163,7 @@ impl Step {
     fn quoted(&self) -> String {
         const CHARS_MAX: usize = 48;
         let name = crate::output::plain(self.name.as_bytes());
-        format!("`{}`", crate::page::shorten(&name, CHARS_MAX))
+        format!("`{}`", crate::text::shorten(&name, CHARS_MAX))
     }
 }
 

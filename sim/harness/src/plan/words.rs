@@ -1,7 +1,7 @@
 //! The parts from which the [table](super::kinds) makes the words of a fault.
 
 use crate::machine::NodeNo;
-use crate::page::list;
+use crate::text::list;
 
 /// Gives the name of a node.
 pub(super) struct Names<'a>(pub(super) &'a dyn Fn(NodeNo) -> String);

@@ -35,14 +35,14 @@ use crate::plan::step::Step;
 use crate::plan::{Cause, Fault, Length, Plan, Reseed, Stage};
 use crate::report::{Report, STEPS_DROPPED, Verdict};
 use crate::subject::Keeping;
-use crate::sweep::Span;
+use crate::summary::overlaps::Span;
 
 pub use cluster::{Cluster, Death, Probe, READY_MS, Servers, address, host, observer_address};
 pub(crate) use faults::Overseer;
 pub use faults::{Faults, OwnFaults};
 
 /// The time of every wall clock at the start: the first moment of 2026.
-pub const WALL_START_MS: u64 = crate::sim::date::Date::DEFAULT_MS;
+pub const WALL_START_MS: u64 = crate::plan::date::Date::DEFAULT_MS;
 
 /// A future behind a pointer.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -261,7 +261,7 @@ pub(crate) fn run_with<W: Workload>(
         simulated_ms: u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX),
         events: counters.map(|(kind, count)| (kind.to_owned(), count)).collect(),
         mutants: mutants.into_iter().map(str::to_owned).collect(),
-        inputs: crate::inputs::Inputs::take(),
+        inputs: crate::host::inputs::Inputs::take(),
         start_ns,
         ..Report::broken(verdict, String::new())
     };

@@ -2,10 +2,10 @@
 
 use super::Sim;
 use super::script::Planned;
-use crate::Fault;
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::aim::{Aim, Start, Step};
+use crate::plan::rows::Fault;
 use crate::plan::{At, FaultKind, Stage, draw};
 
 /// The kinds that can aim, each with its weight and its steps.

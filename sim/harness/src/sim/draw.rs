@@ -6,8 +6,8 @@ use super::load::{self, Load};
 use super::script::{JobRun, LastOperation, Node, Operation, Script};
 use crate::dice::{Dice, Die};
 use crate::machine::ClientNo;
-use crate::plan::draw::Size;
-use crate::plan::{Guards, Length, Reseed, VERSION, draw};
+use crate::plan::draw::{self, Size};
+use crate::plan::{Guards, Length, Reseed, VERSION};
 
 const ZONES_MAX: u32 = 3;
 /// With their weights: the default of Linux, and the ticks of kernels without precise timers. Those
@@ -32,7 +32,7 @@ pub(super) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
     let own = (seed != trunk).then_some(seed);
     Script {
         images: sim.images.clone(),
-        real_files: crate::inputs::Digests::new(),
+        real_files: crate::host::inputs::Digests::new(),
         host: None,
         version: VERSION,
         seed: trunk,

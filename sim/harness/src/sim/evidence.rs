@@ -10,10 +10,11 @@ use starling_world::post_mortem::Remains;
 use super::check::Call;
 use super::run::Checked;
 use crate::output::plain;
+use crate::page::seconds;
 use crate::page::sequence::Decoder;
-use crate::page::{seconds, shorten};
 use crate::report::{Excerpt, LAST_LINES, THREADS, Verdict};
 use crate::symptom::is_stack_frame;
+use crate::text::shorten;
 
 /// The most that is shown: machines, lines of each, and threads that wait on dead connections.
 const MACHINES_MAX: usize = 3;

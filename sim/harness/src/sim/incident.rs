@@ -7,10 +7,10 @@
 use super::Sim;
 use super::mix::{DEPLOYS, KILLS, Mix, USUAL_MS_MAX, least_ms, longest_ms};
 use super::script::Planned;
-use crate::Fault;
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::draw::{self, Needs, Size};
+use crate::plan::rows::Fault;
 use crate::plan::{At, FaultKind};
 
 /// The kinds with which a role falls silent, and keeps its connections.

@@ -8,9 +8,8 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use starling_world::capture::{Kind, Seen};
 
 use crate::page::sequence::{Decoded, Decoder};
-use crate::page::shorten;
+use crate::text::{MESSAGE_CHARS_MAX, as_text};
 
-const CHARS_MAX: usize = 600;
 /// So much of a message is searched for values.
 const SEARCHED_BYTES: usize = 16 << 10;
 
@@ -131,7 +130,8 @@ impl Stream {
         let sent_ns = |part: &(Range<usize>, String)| time(&self.sent, part.0.start + 1);
         decoded.retain(|(_, text)| !text.is_empty());
         let message = |parts: &[(Range<usize>, String)]| {
-            let texts = Vec::from_iter(parts.iter().take(CHARS_MAX).map(|(_, text)| text.as_str()));
+            let texts =
+                Vec::from_iter(parts.iter().take(MESSAGE_CHARS_MAX).map(|(_, text)| text.as_str()));
             Some(Message {
                 sent_ns: sent_ns(parts.first()?)?,
                 arrived_ns: time(&self.arrived, parts.last()?.0.end),
@@ -159,20 +159,6 @@ impl Stream {
             .chain(reset)
             .collect()
     }
-}
-
-/// One line. Each series of bytes that are no text becomes a dot.
-pub fn as_text(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(8 * CHARS_MAX)]);
-    let mut letters = Vec::from_iter(text.trim().chars().map(|letter| match letter {
-        ' ' | '\t' | '\r' | '\n' => ' ',
-        // These would turn the direction of the text.
-        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | char::REPLACEMENT_CHARACTER => '·',
-        _ if letter.is_control() => '·',
-        _ => letter,
-    }));
-    letters.dedup_by(|next, last| next == last && [' ', '·'].contains(next));
-    shorten(&String::from_iter(letters), CHARS_MAX)
 }
 
 #[cfg(test)]

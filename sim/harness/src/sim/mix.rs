@@ -6,10 +6,10 @@
 use super::limits::Limits;
 use super::script::{Planned, Script};
 use super::{LENGTH, Sim, aims};
-use crate::Fault;
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::draw::{self, Needs, shuffled};
+use crate::plan::rows::Fault;
 use crate::plan::{self, At, FaultKind, Plan as _, Stage};
 
 pub(super) const KILLS: &[Fault] = &[

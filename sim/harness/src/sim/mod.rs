@@ -4,7 +4,6 @@ pub(crate) mod aims;
 mod assertion;
 pub(crate) mod check;
 pub(crate) mod clients;
-pub(crate) mod date;
 mod downtime;
 mod draw;
 #[cfg(madsim)]
@@ -51,15 +50,16 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::catalog::{Catalog, Mutant};
 use crate::dice::Die;
-use crate::mutants::Mutant;
 use crate::page::Story;
 use crate::page::sequence::Decoder;
 use crate::plan::PlanError;
+use crate::plan::date::Date;
 use crate::report::Report;
-use crate::subject::{Catalog, Keeping, NoFlags, Subject};
-use crate::sweep::Summary;
-use crate::sweep::tolerated::KnownFailure;
+use crate::subject::{Keeping, NoFlags, Subject};
+use crate::summary::Summary;
+use crate::summary::tolerated::KnownFailure;
 
 use assertion::Assertion;
 use check::{AnyCheck, Check, Outcome};
@@ -98,14 +98,14 @@ pub struct Sim {
     find_mistake: Option<fn() -> Option<String>>,
     checked_percent_min: u16,
     ready_within: Option<Duration>,
-    date: Option<date::Date>,
+    date: Option<Date>,
     known_failures: Vec<KnownFailure>,
-    images: crate::inputs::Digests,
+    images: crate::host::inputs::Digests,
     has_timer_slack: bool,
     seeds_per_start: u64,
     decoder: Option<Decoder>,
     #[cfg(madsim)]
-    detector: Option<crate::internal::Detector>,
+    detector: Option<crate::run::steps::protocol::Detector>,
     #[cfg(madsim)]
     starts: shared_start::Known,
 }
@@ -129,7 +129,7 @@ impl Default for Sim {
             ready_within: None,
             date: None,
             known_failures: Vec::new(),
-            images: crate::inputs::Digests::new(),
+            images: crate::host::inputs::Digests::new(),
             has_timer_slack: false,
             seeds_per_start: 1,
             decoder: None,
@@ -260,7 +260,7 @@ impl Sim {
 
     /// Sets the date at which new plans begin.
     #[doc(hidden)]
-    pub fn date(&mut self, date: date::Date) {
+    pub fn date(&mut self, date: Date) {
         self.date = Some(date);
     }
 
@@ -297,7 +297,7 @@ impl Sim {
     /// Sets what decodes a connection during the run, for the names of its steps.
     #[cfg(madsim)]
     #[doc(hidden)]
-    pub fn detector(&mut self, detector: crate::internal::Detector) {
+    pub fn detector(&mut self, detector: crate::run::steps::protocol::Detector) {
         self.detector = Some(detector);
     }
 
@@ -502,5 +502,5 @@ impl Subject for Sim {
 
 #[cfg(not(madsim))]
 fn wrong_build(_plan: &Script, _keeping: Keeping) -> Report {
-    Report::broken(crate::report::Verdict::Harness, crate::cli::WRONG_BUILD.to_owned())
+    Report::broken(crate::report::Verdict::Harness, crate::text::WRONG_BUILD.to_owned())
 }

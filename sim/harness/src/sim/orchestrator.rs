@@ -162,18 +162,18 @@ impl Orchestrator {
     }
 
     fn deploy_of(&self, what: &FaultKind) -> Option<(Vec<NodeNo>, Duration)> {
-        let is_ours =
-            self.shared.plan().awaits_ready || what.kind() != crate::Fault::RollingRestart;
+        let is_ours = self.shared.plan().awaits_ready
+            || what.kind() != crate::plan::rows::Fault::RollingRestart;
         what.turns().filter(|_| is_ours).map(|(nodes, pause)| (nodes.to_vec(), pause))
     }
 
     async fn deploy(
         &self,
-        kind: crate::Fault,
+        kind: crate::plan::rows::Fault,
         nodes: &[NodeNo],
         pause: Duration,
     ) -> Result<(), String> {
-        let is_release = kind != crate::Fault::RollingRestart;
+        let is_release = kind != crate::plan::rows::Fault::RollingRestart;
         if is_release && !std::mem::replace(&mut self.state().has_migrated, true) {
             // The old version must bear the migration, whichever role brings it.
             if nodes.iter().any(|node| self.shared.role(*node).has_zero_downtime) {
@@ -190,7 +190,9 @@ impl Orchestrator {
             }
         }
         let upgraded = self.state().upgraded.clone();
-        for node in upgraded.into_iter().rev().filter(|_| kind == crate::Fault::Rollback) {
+        for node in
+            upgraded.into_iter().rev().filter(|_| kind == crate::plan::rows::Fault::Rollback)
+        {
             self.replace(node, false, pause).await?;
         }
         Ok(())

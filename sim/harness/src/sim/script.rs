@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::date::Date;
 use super::role::FileSystem;
 use super::{LENGTHS, Sim};
 use crate::host::Host;
-use crate::inputs::Digests;
+use crate::host::inputs::Digests;
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::aim::Aim;
+use crate::plan::date::Date;
 use crate::plan::step::Step;
 use crate::plan::text::{self, field, lines};
 use crate::plan::{

@@ -35,7 +35,7 @@ pub(super) type Known = Mutex<BTreeMap<String, Arc<Start>>>;
 pub(super) struct Start<D = Snapshot> {
     /// By the numbers of the nodes.
     kept: BTreeMap<u32, (Facts, D)>,
-    inputs: crate::inputs::Inputs,
+    inputs: crate::host::inputs::Inputs,
     leaks: Vec<String>,
     digest: u64,
 }

@@ -8,9 +8,10 @@ use starling_world::trace::Event;
 use super::run::{Checked, outcome};
 use super::script::Script;
 use super::story::{STEPS, is_node, words};
-use crate::page::{Step, Tone, list, shorten, step};
+use crate::page::{Step, Tone, step};
 use crate::plan::Plan as _;
 use crate::symptom::{pattern, severity};
+use crate::text::{list, shorten};
 
 /// Up to so many calls, and lines of output, all are told.
 const CALLS_MAX: usize = 16;

@@ -9,10 +9,10 @@ use super::script::{JobRun, Operation, Planned, Script, kind_of};
 use super::{LENGTHS, Sim, draw};
 use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
-use crate::page::list;
 use crate::plan::step::Step;
 use crate::plan::{Fault, Link, Links};
 use crate::subject::Exploring;
+use crate::text::list;
 
 /// The operations of one client. They are more if there are many kinds, since each comes twice.
 const OPERATIONS: usize = 6;
@@ -74,10 +74,10 @@ impl Exploring<Script> for Sim {
         }
     }
 
-    fn nodes_with(&self, plan: &Script, kind: crate::Fault) -> Vec<NodeNo> {
+    fn nodes_with(&self, plan: &Script, kind: crate::plan::rows::Fault) -> Vec<NodeNo> {
         let has_other_client = plan.operations.iter().any(|one| one.overtakes)
             || plan.scripts.iter().any(|run| run.at_ms.is_some());
-        if kind == crate::Fault::Overtaking && !has_other_client {
+        if kind == crate::plan::rows::Fault::Overtaking && !has_other_client {
             return Vec::new();
         }
         let own = self.faults.kinds().filter(|(name, _)| *name == kind.name());

@@ -7,14 +7,9 @@
 
 #[cfg(madsim)]
 pub(crate) mod branches;
-mod checks;
-pub(crate) mod findings;
 mod guard;
-mod overlaps;
 #[expect(unsafe_code, reason = "fork has no safe wrapper")]
 mod process;
-mod summary;
-pub(crate) mod tolerated;
 pub(crate) mod trunk;
 #[expect(unsafe_code, reason = "shared memory has no safe wrapper")]
 pub(crate) mod watch;
@@ -30,17 +25,14 @@ use crate::report::{Report, Verdict};
 
 use process::{Child, Ended, Exit};
 
-pub use checks::{Cases, Checks};
-pub use findings::{Finding, Findings};
+pub use crate::summary::checks::{Cases, Checks};
+pub use crate::summary::findings::{Finding, Findings};
+pub use crate::summary::overlaps::Span;
 pub use guard::{guarded, guarded_with};
-pub use overlaps::Span;
 
+pub use crate::summary::{Figures, Summary};
 #[doc(hidden)]
 pub use process::{close_on_exec, mute};
-pub use summary::{Figures, Summary};
-
-/// How the name of an event begins if it counts steps of plans that could not apply.
-pub(crate) const SKIPPED: &str = "skipped_";
 
 /// How a sweep runs.
 #[derive(Clone, Copy, Debug)]

@@ -119,7 +119,7 @@ impl<P: Plan + Sync> Trunk<P> {
 
     #[cfg(not(madsim))]
     fn start(&self, _: &dyn Branching<P>) -> io::Result<Running<Slot>> {
-        Err(io::Error::other(crate::cli::WRONG_BUILD))
+        Err(io::Error::other(crate::text::WRONG_BUILD))
     }
 
     #[cfg(madsim)]

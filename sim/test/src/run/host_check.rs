@@ -32,7 +32,7 @@ pub(crate) fn check_host() -> bool {
         let why = report.explanation.lines().next().unwrap_or_default();
         output::line(&format!("host       it cannot run guests ({processor})\n  {why}"));
     }
-    let leaks = Vec::from_iter(host::leaks(&report)).join(", ");
+    let leaks = Vec::from_iter(report.leaks()).join(", ");
     if !leaks.is_empty() {
         output::line(&format!("  it leaks {leaks}: see sim/docs/limits.md"));
     }

@@ -91,7 +91,7 @@ pub(crate) async fn before_reading(t: &Thread) {
     if let Some(seconds) = seconds {
         let length = Duration::from_secs(seconds.into());
         system::count("leaked_timed_work");
-        timed_work::note(reading, starling_world::now(), seconds);
+        starling_harness::inputs::note_timed_work(reading, starling_world::now(), seconds);
         t.add_computed(length);
         t.stand_aside(time::sleep(length)).await;
     }

@@ -6,13 +6,17 @@ use std::time::Duration;
 
 use crate::cli::arguments::ExploreArguments;
 use crate::cli::{Cli, CommandError, minimize, save, save_failure, screen};
-use crate::explore::coverage::{Coverage, Outcome};
-use crate::page::{Page, Story, shorten};
-use crate::plan::{Plan as _, recorded};
+use crate::explore::coverage::Coverage;
+use crate::page::sequence::Outcome;
+use crate::page::{Page, Story};
+use crate::plan::Plan as _;
+use crate::report::recording::recorded;
 use crate::report::{NOT_INJECTED, Report, Verdict};
 use crate::subject::Subject;
-use crate::sweep::tolerated::Tolerated;
-use crate::sweep::{Finding, Findings, Options};
+use crate::summary::findings::{Finding, Findings};
+use crate::summary::tolerated::Tolerated;
+use crate::sweep::Options;
+use crate::text::shorten;
 use crate::{output, symptom};
 
 /// The most sentences of a group that are printed without `--verbose`.

@@ -12,10 +12,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::oneshot;
 
 use super::Faults;
-use crate::Fault;
-use crate::explore::Medium;
 use crate::plan::FaultKind;
+use crate::plan::rows::Fault;
 use crate::plan::step::{OF_MESSAGES, OF_REQUESTS};
+use crate::report::steps::Medium;
 use crate::run::steps::{Repeatable, Seen};
 use crate::run::{host, lock};
 

@@ -10,10 +10,10 @@ use starling_world::trace;
 
 use super::Faults;
 use crate::effect::{Disturbance, Effect};
-use crate::report::Report;
+use crate::report::{Report, SKIPPED};
 use crate::run::cluster::Death;
 use crate::run::lock;
-use crate::sweep::{SKIPPED, Span};
+use crate::summary::overlaps::Span;
 
 /// The faults that have ended or were skipped, by their places in the plan.
 #[derive(Default)]

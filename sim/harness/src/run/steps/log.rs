@@ -18,11 +18,11 @@ use starling_world::tap::Unsynced;
 
 use super::Seen;
 use super::protocol::{Label, masked};
-use crate::explore::{Medium, Repeat, Taken};
 use crate::machine::Machine;
-use crate::page::shorten;
 use crate::plan::Stage;
 use crate::plan::step::Step;
+use crate::report::steps::{Medium, Repeat, Taken};
+use crate::text::shorten;
 
 const STEPS_MAX: usize = 100_000;
 const TEXT_CHARS_MAX: usize = 600;

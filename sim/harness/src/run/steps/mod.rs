@@ -15,9 +15,9 @@ use starling_world::tap::{self, ConnectionId, Direction, Tap, Wait, Write};
 use self::log::{Entry, Log};
 use self::protocol::{Label, Part, Reader};
 use super::{Cluster, lock};
-use crate::explore::{Medium, Taken};
 use crate::machine::{Machine, NodeNo};
 use crate::plan::step::Step;
+use crate::report::steps::{Medium, Taken};
 
 /// No more of a request is kept for its copy.
 const REQUEST_BYTES_MAX: usize = 32 << 20;

@@ -5,8 +5,7 @@
 //! message, named by its first words or by its size.
 
 use crate::page::sequence::Decoded;
-use crate::page::shorten;
-use crate::sim::messages::as_text;
+use crate::text::{as_text, shorten};
 
 const NAME_CHARS_MAX: usize = 100;
 /// A protocol is given up if it finds no message in so many writes in a row, or bytes.

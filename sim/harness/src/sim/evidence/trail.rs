@@ -9,12 +9,12 @@ use starling_world::post_mortem::Remains;
 
 use super::{Ack, Machines, clean, row};
 use crate::page::sequence::Decoder;
-use crate::page::shorten;
 use crate::report::{Excerpt, Verdict};
 use crate::sim::check::Outcome;
 use crate::sim::messages::{self, Message};
 use crate::sim::run::Checked;
 use crate::sim::value::Value;
+use crate::text::shorten;
 
 /// The most writes of a violation that are followed.
 const WRITES_MAX: usize = 8;

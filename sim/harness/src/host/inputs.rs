@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use crate::host::timed_work::TimedWork;
+use super::timed_work::TimedWork;
 
 /// The most files that a run notes, and that a replay names.
 const NOTED_MAX: usize = 20_000;
@@ -63,14 +63,10 @@ pub fn note_folder(path: &Path, names: BTreeSet<&OsString>) {
     note(&path.join(""), Input::Folder(crc32fast::hash(&names.join(&b'/'))));
 }
 
-pub(crate) fn note_timed_work(work: TimedWork) {
+/// Notes a [`TimedWork`] for the plan of a failure.
+pub fn note_timed_work(reading: u64, at_ns: u64, seconds: u32) {
+    let work = TimedWork { reading, at_ns, seconds };
     NOTED.lock().unwrap_or_else(PoisonError::into_inner).timed_work.push(work);
-}
-
-/// The paths of what the run of `report` has read itself.
-pub fn read_by(report: &crate::report::Report) -> impl Iterator<Item = &str> {
-    let own = report.inputs.files.iter().filter(|(_, input)| !matches!(input, Input::Shared(_)));
-    own.map(|(name, _)| name.as_str())
 }
 
 fn note(path: &Path, input: Input) {
@@ -95,10 +91,16 @@ impl Inputs {
     /// Notes those of a shared start, before the run in this process reads any.
     #[cfg(madsim)]
     pub(crate) fn note_again(&self) {
-        self.timed_work.iter().copied().for_each(note_timed_work);
+        NOTED.lock().unwrap_or_else(PoisonError::into_inner).timed_work.extend(&self.timed_work);
         self.files
             .iter()
             .for_each(|(name, input)| note(name.as_ref(), Input::Shared(input.clone().into())));
+    }
+
+    /// The paths of what the run has read itself.
+    pub(crate) fn own_paths(&self) -> impl Iterator<Item = &str> {
+        let own = self.files.iter().filter(|(_, input)| !matches!(input, Input::Shared(_)));
+        own.map(|(name, _)| name.as_str())
     }
 
     pub(crate) fn digests(&self) -> Digests {

@@ -36,7 +36,7 @@ impl Date {
         Timestamp::from_second(midnight_s.try_into().ok()?).ok().map(Self)
     }
 
-    pub(super) fn ms(self) -> u64 {
+    pub(crate) fn ms(self) -> u64 {
         self.0.as_millisecond().unsigned_abs()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::Finding;
+use super::findings::Finding;
 use crate::report::{Report, Verdict};
 
 /// A check, or `crash`, and a text that its failure shows.

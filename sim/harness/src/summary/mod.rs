@@ -1,15 +1,19 @@
 //! Writes the summary page of a sweep.
 
+pub(crate) mod checks;
+pub(crate) mod findings;
+pub(crate) mod overlaps;
+pub(crate) mod tolerated;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::SKIPPED;
-use super::checks::{self, Checks};
-use super::overlaps::{self, Overlaps};
+use self::checks::Checks;
+use self::overlaps::Overlaps;
+use crate::catalog::Catalog;
 use crate::dice::fnv1a;
-use crate::report::{INVARIANT, NOT_INJECTED, Outcomes, REQUIRED, Report, Verdict};
-use crate::subject::Catalog;
+use crate::report::{INVARIANT, NOT_INJECTED, Outcomes, REQUIRED, Report, SKIPPED, Verdict};
 
 /// How many of the slowest runs are named.
 const SLOWEST: usize = 3;

@@ -1,14 +1,20 @@
 //! The result of one run: small, plain data that a child process hands to the sweep.
 
+pub(crate) mod recording;
+pub(crate) mod steps;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::inputs::Inputs;
+use crate::host::inputs::Inputs;
 use crate::symptom;
 
 /// How the events begin that count the faults of a plan that did not begin: `KIND:REASON` follows.
 pub(crate) const NOT_INJECTED: &str = "not_injected:";
+
+/// How the name of an event begins if it counts steps of plans that could not apply.
+pub(crate) const SKIPPED: &str = "skipped_";
 
 /// How the events begin that add to the catalog during a run. The name of an invariant follows the
 /// first, and an event without which a sweep fails follows the second.
@@ -50,7 +56,7 @@ pub struct Report {
     pub requests: BTreeMap<String, Outcomes>,
     /// The mutants that the run came to, if it noted them.
     pub mutants: BTreeSet<String>,
-    /// What the system measures, for its [`Figures`](crate::sweep::Figures).
+    /// What the system measures, for its [`Figures`](crate::summary::Figures).
     pub figures: serde_json::Value,
     /// The real files that its guests have read.
     #[serde(default, skip_serializing_if = "crate::plan::is_default")]
@@ -69,7 +75,7 @@ pub struct Report {
     pub(crate) start_ns: Option<u64>,
     /// In a trial: one step of each shape since its last fault began.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) steps: Vec<crate::explore::Taken>,
+    pub(crate) steps: Vec<crate::report::steps::Taken>,
 }
 
 /// Lines from a machine: its lost writes, its output, or a log file.

@@ -59,7 +59,7 @@ impl Finding {
         };
         let end = crate::page::split(explanation).0;
         let needs = self.needs.as_ref().map(|needs| format!(", needs {needs}")).unwrap_or_default();
-        let error = crate::page::shorten(&error.trim().replace('`', "'"), 160);
+        let error = crate::text::shorten(&error.trim().replace('`', "'"), 160);
         format!("{}: {}, after `{error}`{needs}", verdict.name(), end.trim_end_matches('.'))
     }
 
