@@ -75,12 +75,12 @@ pub use dice::Die as Rng;
 pub use linearizability::{Linearizable, Model, linearizable, register};
 pub use models::{counter, lock, log, queue, set, transactions};
 pub use plan::rows::Fault;
-pub use sim::Sim;
-pub use sim::check::{Call, Check, Checked, Outcome, Violation, invariant};
-pub use sim::clients::{Client, Clients, client};
-pub use sim::faults::Faults;
-pub use sim::role::{Count, Role, Server};
-pub use sim::script::Script;
+pub use sim::describe::Sim;
+pub use sim::describe::check::{Call, Check, Checked, Outcome, Violation, invariant};
+pub use sim::describe::clients::{Client, Clients, client};
+pub use sim::describe::faults::Faults;
+pub use sim::describe::role::{Count, Role, Server};
+pub use sim::draw::script::Script;
 pub use starling_macros::test;
 
 /// The real files that a run reads.
@@ -103,14 +103,15 @@ pub mod internal {
     pub use crate::plan::step::Step;
     #[cfg(madsim)]
     pub use crate::run::steps::protocol::{Detector, Protocol};
-    pub use crate::sim::aims::aimed_faults;
-    pub use crate::sim::clients::explain;
-    pub use crate::sim::job::Job;
+    pub use crate::sim::describe::clients::explain;
+    pub use crate::sim::describe::job::Job;
+    pub use crate::sim::describe::recovery::{FIRST_PROBE, Latest, Recovery};
+    pub use crate::sim::describe::role::{FileSystem, Prepared};
+    pub use crate::sim::describe::role::{address_of, check_name};
+    pub use crate::sim::describe::stated::{Demand, Stated};
+    pub use crate::sim::draw::aims::aimed_faults;
     #[cfg(madsim)]
-    pub use crate::sim::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
-    pub use crate::sim::recovery::{FIRST_PROBE, Latest, Recovery};
-    pub use crate::sim::role::{FileSystem, Prepared, address_of, check_name};
-    pub use crate::sim::stated::{Demand, Stated};
+    pub use crate::sim::run::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::summary::tolerated::KnownFailure;
     pub use crate::symptom::is_stack_frame;
     #[cfg(madsim)]

@@ -1,11 +1,12 @@
 //! A counter that starts at 0. Each acked addition counts once, and an unknown one once at most.
 //!
-//! Give the clients [`Op::LastRead`] as a [last](crate::Clients::last) operation.
+//! Give the clients [`Op::LastRead`] as a [last](crate::sim::describe::clients::Clients::last) operation.
 
 use serde::{Deserialize, Serialize};
 
 use super::{SHOWN_MAX, violate};
-use crate::{Call, Check, Checked, Outcome, Rng};
+use crate::dice::Die as Rng;
+use crate::sim::describe::check::{Call, Check, Checked, Outcome};
 
 /// An operation on the counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! One lock. No two owners hold it at once, and its fencing tokens grow.
 //!
-//! Give the clients [`Op::next`] to [follow](crate::Clients::follow), so that they release it.
+//! Give the clients [`Op::next`] to [follow](crate::sim::describe::clients::Clients::follow), so that they release it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{unique, violate};
-use crate::{Call, Check, Checked, Outcome, Rng};
+use crate::dice::Die as Rng;
+use crate::sim::describe::check::{Call, Check, Checked, Outcome};
 
 /// The pause before a release is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -62,7 +63,11 @@ impl Op {
                 (Duration::from_millis(hold_ms.into()), owner)
             }
             // After the faults, only a response shows progress.
-            (Self::Acquire { .. }, Outcome::Unknown) if crate::client().is_last => return None,
+            (Self::Acquire { .. }, Outcome::Unknown)
+                if crate::sim::describe::clients::client().is_last =>
+            {
+                return None;
+            }
             (Self::Acquire { owner, .. }, Outcome::Unknown)
             | (Self::Release { owner }, Outcome::Failed | Outcome::Unknown) => (RETRY_PAUSE, owner),
             (_, Outcome::Ok(_) | Outcome::Failed) => return None,

@@ -17,7 +17,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Insertions, SHOWN_MAX, unique, violate};
-use crate::{Call, Check, Checked, Clients, Outcome, Rng};
+use crate::dice::Die as Rng;
+use crate::sim::describe::check::{Call, Check, Checked, Outcome};
+use crate::sim::describe::clients::Clients;
 
 /// An operation on the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! A queue that delivers each acked message at least once, in any order, and invents none.
 //! The methods of [`Queue`] demand more.
 //!
-//! Give the clients [`Op::DRAIN`] as a [last](crate::Clients::last) operation, and [`Queue::next`]
-//! to [follow](crate::Clients::follow).
+//! Give the clients [`Op::DRAIN`] as a [last](crate::sim::describe::clients::Clients::last) operation, and [`Queue::next`]
+//! to [follow](crate::sim::describe::clients::Clients::follow).
 
 mod promises;
 
@@ -12,7 +12,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Insertions, SHOWN_MAX, unique, violate};
-use crate::{Call, Check, Checked, Outcome, Rng};
+use crate::dice::Die as Rng;
+use crate::sim::describe::check::{Call, Check, Checked, Outcome};
 
 /// An operation on the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

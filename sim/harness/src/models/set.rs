@@ -1,6 +1,6 @@
 //! A set that only grows. In the end it has each acked element, and it never has an invented one.
 //!
-//! Give the clients [`Op::LastRead`] as a [last](crate::Clients::last) operation.
+//! Give the clients [`Op::LastRead`] as a [last](crate::sim::describe::clients::Clients::last) operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +8,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Insertions, SHOWN_MAX, unique, violate};
-use crate::{Call, Check, Checked, Outcome, Rng};
+use crate::dice::Die as Rng;
+use crate::sim::describe::check::{Call, Check, Checked, Outcome};
 
 /// An operation on the set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

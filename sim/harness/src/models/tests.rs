@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::Outcome::{Failed, Ok, Unknown};
 use crate::machine::ClientNo;
-use crate::{Call, Check, Outcome};
+use crate::sim::describe::check::Outcome::{self, Failed, Ok, Unknown};
+use crate::sim::describe::check::{Call, Check};
 
 /// The violation in calls with these times, or the numbers of checked and exempt cases.
 fn verdict<Op, R>(

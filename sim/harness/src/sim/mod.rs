@@ -1,377 +1,38 @@
 //! [`Sim`]: a system that is described by its roles, its clients, and what must hold.
+//!
+//! ```text
+//! describe ──Sim──> draw ──Script──> run ──Checked──> explain
+//! ```
+//!
+//! Each of these modules uses only those before it. This file joins them to a [`Subject`].
 
-pub(crate) mod aims;
-mod assertion;
-pub(crate) mod check;
-pub(crate) mod clients;
-mod downtime;
-mod draw;
+pub(crate) mod describe;
+pub(crate) mod draw;
 #[cfg(madsim)]
-mod evidence;
-pub(crate) mod faults;
-mod incident;
-pub(crate) mod job;
-mod limits;
-mod load;
+mod explain;
 #[cfg(madsim)]
-pub(crate) mod messages;
-mod mix;
-#[cfg(madsim)]
-pub(crate) mod orchestrator;
-#[cfg(madsim)]
-mod probes;
-mod races;
-pub(crate) mod recovery;
-pub(crate) mod role;
-#[cfg(madsim)]
-mod run;
-pub(crate) mod script;
-#[cfg(madsim)]
-mod sequence;
-#[cfg(madsim)]
-mod shared_start;
-pub(crate) mod stated;
-#[cfg(madsim)]
-mod steps;
-#[cfg(madsim)]
-mod story;
-mod trial;
-#[cfg(madsim)]
-mod trial_work;
-#[cfg(madsim)]
-mod value;
-#[cfg(madsim)]
-mod work;
+pub(crate) mod run;
 
-use std::fmt::Debug;
-use std::future::Future;
+#[cfg(madsim)]
 use std::time::Duration;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
-use crate::catalog::{Catalog, Mutant};
-use crate::dice::Die;
+use self::describe::assertion::Assertion;
+use self::describe::{PROGRESS, Sim, downtime, role};
+use self::draw::races;
+use self::draw::script::Script;
+use crate::catalog::Catalog;
 use crate::page::Story;
-use crate::page::sequence::Decoder;
 use crate::plan::PlanError;
-use crate::plan::date::Date;
+#[cfg(madsim)]
+use crate::plan::aim;
 use crate::report::Report;
+#[cfg(madsim)]
+use crate::run::Course;
+#[cfg(madsim)]
+use crate::subject::{Branching, NextPlan};
 use crate::subject::{Keeping, NoFlags, Subject};
 use crate::summary::Summary;
 use crate::summary::tolerated::KnownFailure;
-
-use assertion::Assertion;
-use check::{AnyCheck, Check, Outcome};
-use clients::Clients;
-use faults::Faults;
-use job::Job;
-use role::{Count, Role, Server};
-use script::Script;
-
-/// The invariant of every simulation: after the faults, nodes get ready and operations succeed.
-const PROGRESS: &str = "progress";
-
-/// The time of faults in most runs, unless it is set.
-const LENGTH: Duration = Duration::from_secs(40);
-/// The shortest and the longest time of faults.
-const LENGTHS: std::ops::RangeInclusive<Duration> =
-    Duration::from_secs(20)..=Duration::from_secs(3_600);
-
-/// Seeds with one start also have the same machines and links. More of them would save little
-/// time, and a sweep would vary less.
-const SEEDS_PER_START: u64 = 8;
-
-/// The description of a simulation.
-pub struct Sim {
-    roles: Vec<Role>,
-    clients: Option<Clients>,
-    faults: Faults,
-    checks: Vec<AnyCheck>,
-    always: Vec<Assertion>,
-    sometimes: Vec<Assertion>,
-    mutants: Vec<Mutant>,
-    length: Option<Duration>,
-    failing_max: Option<usize>,
-    jobs: Vec<Job>,
-    settle: Duration,
-    find_mistake: Option<fn() -> Option<String>>,
-    checked_percent_min: u16,
-    ready_within: Option<Duration>,
-    date: Option<Date>,
-    known_failures: Vec<KnownFailure>,
-    images: crate::host::inputs::Digests,
-    has_timer_slack: bool,
-    seeds_per_start: u64,
-    decoder: Option<Decoder>,
-    #[cfg(madsim)]
-    detector: Option<crate::run::steps::protocol::Detector>,
-    #[cfg(madsim)]
-    starts: shared_start::Known,
-}
-
-impl Default for Sim {
-    fn default() -> Self {
-        Self {
-            roles: Vec::new(),
-            clients: None,
-            faults: Faults::usual(),
-            checks: Vec::new(),
-            always: Vec::new(),
-            sometimes: Vec::new(),
-            mutants: Vec::new(),
-            length: None,
-            failing_max: None,
-            jobs: Vec::new(),
-            settle: Duration::ZERO,
-            find_mistake: None,
-            checked_percent_min: 0,
-            ready_within: None,
-            date: None,
-            known_failures: Vec::new(),
-            images: crate::host::inputs::Digests::new(),
-            has_timer_slack: false,
-            seeds_per_start: 1,
-            decoder: None,
-            #[cfg(madsim)]
-            detector: None,
-            #[cfg(madsim)]
-            starts: shared_start::Known::default(),
-        }
-    }
-}
-
-impl Sim {
-    /// Adds machines that run `main`. DNS has all of them under `name`, and each under `name-1`,
-    /// `name-2` and so on. A process that ends starts again a second later, with its disk.
-    ///
-    /// # Panics
-    /// If the name is taken or is no host name, or the count may be 0 or above 1,000.
-    pub fn role<F>(
-        &mut self,
-        name: &str,
-        count: impl Into<Count>,
-        main: impl Fn(Server) -> F + Send + Sync + 'static,
-    ) -> &mut Role
-    where
-        F: Future<Output: Debug> + Send + 'static,
-    {
-        assert!(self.roles.iter().all(|role| role.name != name), "two roles are called {name}");
-        let others = self.roles.iter().map(|role| role.name.as_str());
-        role::check_name(name, others).unwrap_or_else(|why| panic!("the role {name:?} {why}"));
-        self.roles.push(Role::new(name, count.into(), main));
-        self.roles.last_mut().expect("it was just added")
-    }
-
-    /// Adds the clients. `draw` makes an operation for the plan, and `call` performs one. Each
-    /// client performs its operations one after the other, on its own machine.
-    ///
-    /// # Panics
-    /// If there are clients already, or the count may be 0 or above 1,000.
-    pub fn clients<Op, R, F>(
-        &mut self,
-        count: impl Into<Count>,
-        draw: impl Fn(&mut Die) -> Op + Send + Sync + 'static,
-        call: impl Fn(Op) -> F + Send + Sync + 'static,
-    ) -> &mut Clients
-    where
-        Op: Serialize + DeserializeOwned + Debug + Send + 'static,
-        R: Debug + Send + 'static,
-        F: Future<Output = Outcome<R>> + Send + 'static,
-    {
-        assert!(
-            self.clients.is_none(),
-            "`clients` is called twice: make one enum of all operations"
-        );
-        self.clients.insert(Clients::new(count.into(), draw, call))
-    }
-
-    /// Replaces the [usual](Faults::usual) faults.
-    pub fn faults(&mut self, faults: Faults) {
-        self.faults = faults;
-    }
-
-    /// Adds a check of the history of the clients.
-    pub fn check<Op: 'static, R: 'static>(&mut self, check: impl Check<Op, R>) {
-        self.checks.push(AnyCheck::new(check));
-    }
-
-    /// Asserts that `holds` is true at every moment. It gets all values of the type `T` that nodes
-    /// and clients have given to `starling_runtime::event::observe` so far, after each new one.
-    pub fn always<T: Clone + 'static>(
-        &mut self,
-        name: &str,
-        holds: impl Fn(&[T]) -> bool + Send + Sync + 'static,
-    ) {
-        self.always.push(Assertion::new(name, holds));
-    }
-
-    /// Asserts that `holds` is true at some moment of some run. A sweep fails otherwise: its seeds
-    /// have not reached what they should test. `holds` is called as for [`always`](Self::always).
-    pub fn sometimes<T: Clone + 'static>(
-        &mut self,
-        name: &str,
-        holds: impl Fn(&[T]) -> bool + Send + Sync + 'static,
-    ) {
-        self.sometimes.push(Assertion::new(name, holds));
-    }
-
-    /// Declares a bug that the code has where `starling_runtime::mutant(name)` is true. The command
-    /// `mutants` shows how many seeds it takes to find it.
-    pub fn mutant(&mut self, name: &'static str, about: &'static str) {
-        self.mutants.push(Mutant { name, class: "all", about });
-    }
-
-    /// Sets the simulated time of faults and operations. By default it is 40 s, but a few
-    /// seeds take up to 4 minutes, for a long outage. [Busy seeds](Clients::per_second) take 5 s.
-    ///
-    /// # Panics
-    /// Below 20 s, in which the longer faults have no room, and above an hour.
-    pub fn length(&mut self, length: Duration) {
-        assert!(LENGTHS.contains(&length), "the length of a run must be in {LENGTHS:?}");
-        self.length = Some(length);
-    }
-
-    /// Like [`Role::max_failing`], for the machines of all roles together.
-    ///
-    /// # Panics
-    /// With 0.
-    pub fn max_failing(&mut self, machines: usize) {
-        assert!(machines > 0, "for no faults at all, use `Faults::none`");
-        self.failing_max = Some(machines);
-    }
-
-    /// Waits this long before the last operations, so that replicas can converge.
-    pub fn settle(&mut self, time: Duration) {
-        self.settle = time;
-    }
-
-    /// A sweep fails if a [`check`](Self::check) has checked less than this `percent` of its cases,
-    /// and has exempted the others.
-    pub fn min_checked(&mut self, percent: u16) {
-        self.checked_percent_min = percent;
-    }
-
-    /// Sets the time in which all nodes must be ready, at the start and after the faults. The
-    /// default is 30 s.
-    pub fn ready_within(&mut self, time: Duration) {
-        self.ready_within = Some(time);
-    }
-
-    /// Sets the date at which new plans begin.
-    #[doc(hidden)]
-    pub fn date(&mut self, date: Date) {
-        self.date = Some(date);
-    }
-
-    /// Lets sweeps go on after such a failure.
-    #[doc(hidden)]
-    pub fn known_failure(&mut self, failure: KnownFailure) {
-        self.known_failures.push(failure);
-    }
-
-    /// Makes plans record the digest of an image.
-    #[doc(hidden)]
-    pub fn image(&mut self, name: &str, digest: &str) {
-        self.images.insert(name.to_owned(), digest.to_owned());
-    }
-
-    /// Makes new plans draw a [`Server::timer_slack`].
-    #[doc(hidden)]
-    pub fn timer_slack(&mut self) {
-        self.has_timer_slack = true;
-    }
-
-    /// Lets neighbouring seeds go on from one start of all nodes.
-    #[doc(hidden)]
-    pub fn start_once(&mut self) {
-        self.seeds_per_start = SEEDS_PER_START;
-    }
-
-    /// Sets what puts the messages on a page into words.
-    #[doc(hidden)]
-    pub fn decoder(&mut self, decoder: Decoder) {
-        self.decoder = Some(decoder);
-    }
-
-    /// Sets what decodes a connection during the run, for the names of its steps.
-    #[cfg(madsim)]
-    #[doc(hidden)]
-    pub fn detector(&mut self, detector: crate::run::steps::protocol::Detector) {
-        self.detector = Some(detector);
-    }
-
-    /// Sets what a run asks when all work has ended. If that names a mistake of the test, the
-    /// history means nothing: no check runs, and the verdict is `harness`.
-    #[doc(hidden)]
-    pub fn find_mistake(&mut self, find: fn() -> Option<String>) {
-        self.find_mistake = Some(find);
-    }
-
-    /// Adds a job.
-    #[doc(hidden)]
-    pub fn job(&mut self, job: Job) {
-        self.jobs.push(job);
-    }
-
-    /// The simulation that `describe` sets up. Panics if its parts do not fit together.
-    #[doc(hidden)]
-    pub fn described(describe: impl FnOnce(&mut Self)) -> Self {
-        let mut sim = Self::default();
-        describe(&mut sim);
-        assert!(!sim.roles.is_empty(), "a simulation needs a `role`");
-        for role in sim.faults.roles() {
-            assert!(sim.role_called(role).is_some(), "faults are `on` {role}, which is no role");
-        }
-        for check in &sim.checks {
-            let (name, wanted) = (&check.name, check.types.1);
-            let made = sim.clients.as_ref().map(|clients| clients.operations.types());
-            let made = made.unwrap_or_else(|| panic!("the check {name} needs `clients`"));
-            assert!(
-                made == check.types,
-                "the check {name} is for {wanted}; clients make {}",
-                made.1
-            );
-        }
-        let names = sim.invariants();
-        assert!(names.len() <= u8::MAX.into(), "a simulation has at most 255 invariants");
-        for (at, name) in names.iter().enumerate() {
-            assert!(!names[..at].contains(name), "two invariants are called {name}");
-        }
-        sim
-    }
-
-    fn shares_start(&self) -> bool {
-        self.roles.iter().any(|role| role.preparation.is_some())
-    }
-
-    fn usual_ms(&self) -> u64 {
-        self.length.unwrap_or(LENGTH).as_millis() as u64
-    }
-
-    fn role_called(&self, name: &str) -> Option<&Role> {
-        self.roles.iter().find(|role| role.name == name)
-    }
-
-    /// The names of the invariants, in the order of their numbers.
-    fn invariants(&self) -> Vec<String> {
-        let checks = self.checks.iter().map(|check| check.name.clone());
-        let always = self.always.iter().map(|assertion| assertion.name.clone());
-        let downtime = self.checks_downtime().then(|| downtime::NAME.to_owned());
-        checks.chain(always).chain([PROGRESS.to_owned()]).chain(downtime).collect()
-    }
-
-    fn checks_downtime(&self) -> bool {
-        let is_deployed = |role: &Role| {
-            self.faults.kinds().any(|(name, on)| {
-                mix::DEPLOYS.iter().any(|kind| kind.name() == name)
-                    && on.is_none_or(|on| on == role.name)
-            })
-        };
-        self.clients.is_some()
-            && self.roles.iter().any(|role| role.has_zero_downtime && is_deployed(role))
-    }
-}
 
 impl Subject for Sim {
     type Plan = Script;
@@ -407,27 +68,27 @@ impl Subject for Sim {
 
     fn run(&self, plan: &Script, keeping: Keeping) -> (Report, Vec<String>) {
         #[cfg(madsim)]
-        return run::run(self, plan, keeping).report_and_lines(keeping);
+        return explain::run(self, plan, keeping, None).report_and_lines(keeping);
         #[cfg(not(madsim))]
         (wrong_build(plan, keeping), Vec::new())
     }
 
     fn story(&self, plan: &Script) -> Story {
         #[cfg(madsim)]
-        return story::story(self, plan);
+        return explain::story::story(self, plan);
         #[cfg(not(madsim))]
         Story::new(plan, wrong_build(plan, Keeping::Trace), Vec::new())
     }
 
     #[cfg(madsim)]
-    fn branching(&self) -> Option<&dyn crate::subject::Branching<Script>> {
+    fn branching(&self) -> Option<&dyn Branching<Script>> {
         Some(self)
     }
 
     #[cfg(madsim)]
     fn before_runs(&self, plan: &dyn Fn() -> Script, limit: Duration) {
         if self.shares_start() {
-            shared_start::learn(self, &plan(), limit);
+            run::shared_start::learn(self, &plan(), limit);
         }
     }
 
@@ -503,4 +164,46 @@ impl Subject for Sim {
 #[cfg(not(madsim))]
 fn wrong_build(_plan: &Script, _keeping: Keeping) -> Report {
     Report::broken(crate::report::Verdict::Harness, crate::text::WRONG_BUILD.to_owned())
+}
+
+#[cfg(madsim)]
+impl Branching<Script> for Sim {
+    fn seeds_per_start(&self) -> u64 {
+        self.seeds_per_start
+    }
+
+    fn may_branch(&self, seed: u64) -> bool {
+        let has_calm_start = self.roles.iter().all(|role| role.spares_first_start)
+            || draw::aims::at_first_start(self, seed).is_none();
+        has_calm_start && !draw::load::is_busy(self, seed)
+    }
+
+    fn draw_branch(&self, trunk: u64, seed: u64) -> Script {
+        draw::script(self, trunk, seed)
+    }
+
+    fn is_same_start(&self, one: &Script, other: &Script) -> bool {
+        let start = |plan: &Script| Script {
+            length: one.length,
+            clients_seed: None,
+            reseed: Vec::new(),
+            about: String::new(),
+            expect: None,
+            real_files: crate::host::inputs::Digests::new(),
+            host: None,
+            faults: Vec::new(),
+            operations: Vec::new(),
+            last_operations: Vec::new(),
+            scripts: Vec::new(),
+            ..plan.clone()
+        };
+        let mut aims = one.faults.iter().chain(&other.faults).filter_map(|fault| fault.aim);
+        aims.all(|aim| aim.from != Some(aim::Start::FirstStart))
+            && Course::of(one).names_steps() == Course::of(other).names_steps()
+            && start(one) == start(other)
+    }
+
+    fn run_and_branch(&self, plan: &Script, at_ms: Option<u64>, next: NextPlan) -> Report {
+        explain::run(self, plan, Keeping::Nothing, Some((at_ms, next))).run.report
+    }
 }

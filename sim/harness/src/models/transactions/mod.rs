@@ -13,7 +13,7 @@
 //! sim.check(Transactions::new(Isolation::Serializable));
 //! ```
 //!
-//! A transaction that was aborted has [failed](crate::Outcome::Failed).
+//! A transaction that was aborted has [failed](crate::sim::describe::check::Outcome::Failed).
 
 mod cycles;
 mod graph;
@@ -26,8 +26,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::unique;
-use crate::sim::recovery::Latest;
-use crate::{Call, Check, Checked, Clients, Outcome, Rng};
+use crate::dice::Die as Rng;
+use crate::sim::describe::check::{Call, Check, Checked, Outcome};
+use crate::sim::describe::clients::Clients;
+use crate::sim::describe::recovery::Latest;
 
 /// The keys that are in use at one time.
 const KEYS: u64 = 4;

@@ -1,0 +1,171 @@
+//! Runs the plan of a [`Sim`] under the driver, and checks the run.
+
+pub(crate) mod orchestrator;
+mod phases;
+mod probes;
+mod servers;
+pub(crate) mod shared_start;
+mod trial_work;
+pub(crate) mod verdict;
+mod work;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use self::orchestrator::Orchestrator;
+use self::phases::Running;
+use self::servers::equip;
+use self::verdict::Checked;
+use crate::machine::NodeNo;
+use crate::report::Verdict;
+use crate::run::steps::protocol::Detector;
+use crate::run::{self, Course, Extras, lock};
+use crate::sim::describe::clients::{AnyCall, Clients};
+use crate::sim::describe::job::Job;
+use crate::sim::describe::role::Role;
+use crate::sim::describe::start::Start;
+use crate::sim::describe::{Sim, downtime};
+use crate::sim::draw::limits::Limits;
+use crate::sim::draw::script::Script;
+use crate::subject::{Keeping, NextPlan};
+
+/// What the machines of a run share. It outlives a panic.
+struct Shared {
+    first: Script,
+    /// The plan with which a branch goes on.
+    next: OnceLock<Script>,
+    start: Option<Arc<Start>>,
+    roles: Vec<Role>,
+    deploys: Arc<Mutex<orchestrator::State>>,
+    /// Why the calls at these places have not succeeded.
+    reasons: Mutex<BTreeMap<usize, String>>,
+    clients: Option<Clients>,
+    jobs: Vec<Job>,
+    settle: Duration,
+    find_mistake: Option<fn() -> Option<String>>,
+    mistake: OnceLock<String>,
+    ready_within: Duration,
+    detector: Option<Detector>,
+    /// All nodes have been ready.
+    has_started: AtomicBool,
+    progress: Mutex<trial_work::Progress>,
+    /// Each run of a job, and whether it came to a result.
+    attempts: Mutex<Vec<(String, bool)>>,
+    /// `to_ns` is `u64::MAX` while a call is under way.
+    calls: Mutex<Vec<AnyCall>>,
+    /// When each operation began, in the plan's milliseconds, by its id.
+    called_ms: Mutex<Vec<(u32, u64)>>,
+}
+
+/// The length of a trial is only a limit, so it gets no more real time.
+fn note_length(plan: &Script, usual_ms: u64) {
+    crate::sweep::watch::note_length(if plan.trial { 0 } else { plan.length.faults_ms }, usual_ms);
+}
+
+/// Runs `plan`, and checks the run. With a `branch`, it goes on with another plan.
+pub(super) fn run(
+    sim: &Sim,
+    plan: &Script,
+    keeping: Keeping,
+    branch: Option<(Option<u64>, NextPlan)>,
+) -> Checked {
+    note_length(plan, sim.usual_ms());
+    let shared = Arc::new(Shared::new(sim, plan, shared_start::of(sim, plan)));
+    let branch = branch.map(|(at_ms, next)| {
+        let (shared, usual_ms) = (Arc::clone(&shared), sim.usual_ms());
+        let read = move || {
+            let plan: Script = serde_json::from_str(&next()).expect("a plan can be read again");
+            note_length(&plan, usual_ms);
+            plan
+        };
+        (at_ms, Box::new(move || Course::of(shared.next.get_or_init(read))) as _)
+    });
+    let extras =
+        Extras { lead_ms: shared.start.as_ref().map_or(0, |start| start.lead_ms()), branch };
+    let (inside, limits) = (Arc::clone(&shared), Limits::of(sim, plan));
+    let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
+        equip(&inside, cluster);
+        if inside.clients.is_some() {
+            starling_world::capture::keep();
+        }
+        Running {
+            orchestrator: Orchestrator::new(&inside, cluster, limits),
+            shared: inside,
+            cluster: Arc::clone(cluster),
+            clients: Vec::new(),
+            baseline: Vec::new(),
+            failed_set_up: None,
+        }
+    });
+    shared.start.iter().for_each(|start| start.count_leaks(&mut run.report));
+    let mut calls = std::mem::take(&mut *lock(&shared.calls));
+    let end_ns = (run.report.simulated_ms + 1) * 1_000_000;
+    calls.iter_mut().for_each(|call| call.to_ns = call.to_ns.min(end_ns));
+    let mut checked = Checked { run, calls: Vec::new(), found: Vec::new() };
+    if let Some(mistake) =
+        shared.mistake.get().filter(|_| checked.run.report.verdict == Verdict::Ok)
+    {
+        checked.run.report.verdict = Verdict::Harness;
+        checked.run.report.explanation = mistake.clone();
+        return checked;
+    }
+    if let Some(clients) = &sim.clients {
+        checked.check_history(sim, clients, calls);
+    }
+    if sim.checks_downtime() {
+        let state = lock(&shared.deploys);
+        // Calls that a crash has cut off end at `end_ns`.
+        let span = state.deployed_ns.unwrap_or(u64::MAX)..state.disturbed_ns.unwrap_or(end_ns);
+        checked.add(
+            sim,
+            downtime::NAME,
+            downtime::check(&checked.calls, span, &lock(&shared.reasons)),
+        );
+    }
+    for (name, _) in lock(&shared.attempts).iter().filter(|(_, has_result)| !has_result) {
+        checked.run.report.count(name, Some("inconclusive"), 1);
+    }
+    checked.check_observations(sim);
+    checked.check_stated(sim);
+    checked.conclude(sim);
+    if checked.run.report.verdict != Verdict::Ok {
+        checked.run.report.called_ms = std::mem::take(&mut *lock(&shared.called_ms));
+    }
+    checked
+}
+
+impl Shared {
+    fn new(sim: &Sim, plan: &Script, start: Option<Arc<Start>>) -> Self {
+        Self {
+            first: plan.clone(),
+            next: OnceLock::new(),
+            start,
+            roles: sim.roles.clone(),
+            deploys: Arc::default(),
+            reasons: Mutex::default(),
+            clients: sim.clients.clone(),
+            jobs: sim.jobs.clone(),
+            settle: sim.settle,
+            find_mistake: sim.find_mistake,
+            mistake: OnceLock::new(),
+            ready_within: sim.ready_within.unwrap_or(Duration::from_millis(run::READY_MS)),
+            detector: sim.detector,
+            has_started: AtomicBool::new(false),
+            progress: Mutex::default(),
+            attempts: Mutex::default(),
+            calls: Mutex::default(),
+            called_ms: Mutex::default(),
+        }
+    }
+
+    fn plan(&self) -> &Script {
+        self.next.get().unwrap_or(&self.first)
+    }
+
+    fn role(&self, node: NodeNo) -> &Role {
+        let name = &self.plan().nodes[node.index()].role;
+        self.roles.iter().find(|role| role.name == *name).expect("the plan was checked")
+    }
+}

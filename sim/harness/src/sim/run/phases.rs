@@ -1,0 +1,188 @@
+//! What a simulation does in each phase of the driver: it sets up, starts clients, and heals.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use starling_world::process::MachineId;
+use starling_world::{link, machine, time};
+use tokio::sync::oneshot;
+
+use super::Shared;
+use super::orchestrator::Orchestrator;
+use super::probes::Baseline;
+use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
+use crate::machine::ClientNo;
+use crate::run::{Cluster, Workload, lock};
+
+/// The phases of a run.
+pub(super) struct Running {
+    pub(super) orchestrator: Arc<Orchestrator>,
+    pub(super) shared: Arc<Shared>,
+    pub(super) cluster: Arc<Cluster>,
+    /// Each client tells here that it is done.
+    pub(super) clients: Vec<(ClientNo, oneshot::Receiver<()>)>,
+
+    pub(super) baseline: Baseline,
+    /// Why the set-up of a job has failed.
+    pub(super) failed_set_up: Option<String>,
+}
+
+impl Running {
+    /// Waits for the clients from this place on. Returns a sentence for each that is late.
+    async fn join_clients(&mut self, from: usize) -> Vec<String> {
+        let timeout = self.shared.clients.as_ref().and_then(|clients| clients.timeout);
+        let timeout = timeout.max(self.shared.jobs.iter().map(|job| job.limit).max());
+        let deadline = time::now() + PROGRESS_WITHIN + timeout.unwrap_or_default();
+        let mut stuck = Vec::new();
+        for (client, done) in self.clients.drain(from..) {
+            if time::timeout_at(deadline, done).await.is_err() {
+                stuck.push(format!("client {client} has not finished its last operation"));
+            }
+        }
+        stuck
+    }
+
+    /// Waits until each node has stayed up once. Returns a sentence for each that does not.
+    async fn await_uptime(&self) -> Vec<String> {
+        let deadline = time::now() + self.shared.ready_within + PROGRESS_WITHIN;
+        let mut stuck = Vec::new();
+        for node in self.cluster.stage().node_numbers() {
+            let Some(check) = &self.shared.role(node).uptime else { continue };
+            while let Err(why) = check(self.shared.plan().index_in_role(node.index())) {
+                if time::now() >= deadline {
+                    let name = self.cluster.stage().machine_name(node.0);
+                    stuck.push(format!("node {name} does not stay up: {why}"));
+                    break;
+                }
+                time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        stuck
+    }
+
+    /// A last read returns all that was written. On a narrow link, no service could do so in time.
+    fn widen_links(&self) {
+        let (cluster, stage) = (&self.cluster, self.cluster.stage());
+        let nodes = stage.node_numbers().into_iter().map(|node| cluster.node_machine(node));
+        let nodes = Vec::from_iter(nodes);
+        let mut peers = nodes.clone();
+        peers.extend(stage.client_numbers().into_iter().map(|one| cluster.client_machine(one)));
+        peers.push(cluster.observer());
+        for &node in &nodes {
+            for &peer in peers.iter().filter(|peer| **peer != node) {
+                link::update(node, peer, |spec| spec.bandwidth_bytes_per_s = None);
+                link::update(peer, node, |spec| spec.bandwidth_bytes_per_s = None);
+            }
+        }
+    }
+
+    async fn observe<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        start_on(self.cluster.observer(), work)
+            .await
+            .expect("the observer's machine is never stopped")
+    }
+}
+
+impl Workload for Running {
+    type Evidence = ();
+
+    async fn when_ready(&mut self) {
+        self.shared.has_started.store(true, Relaxed);
+        for set_up in self.shared.jobs.iter().filter_map(|job| job.set_up.as_ref()) {
+            self.failed_set_up = self.observe(set_up()).await.err();
+            if self.failed_set_up.is_some() {
+                return;
+            }
+        }
+        if self.shared.recovery().is_some() {
+            self.baseline = self.observe(Arc::clone(&self.shared).baseline()).await;
+        }
+    }
+
+    async fn prepare(&mut self) -> Vec<String> {
+        Vec::from_iter(self.failed_set_up.take())
+    }
+
+    fn begin(&mut self, start_ns: u64) {
+        for client in self.shared.plan().clients.iter().copied() {
+            let (shared, cluster) = (Arc::clone(&self.shared), Arc::clone(&self.cluster));
+            let machine = cluster.client_machine(client);
+            let done = match shared.plan().trial {
+                true => start_on(machine, shared.work_in_trial(cluster, client, start_ns)),
+                false => start_on(machine, shared.work(cluster, client, start_ns)),
+            };
+            self.clients.push((client, done));
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.shared.is_idle(&self.cluster)
+    }
+
+    fn settles_within(&self) -> Duration {
+        self.shared.settle
+    }
+
+    async fn before_healing(&mut self) {
+        lock(&self.shared.progress).is_over = true;
+    }
+
+    async fn heal(&mut self) -> Vec<String> {
+        let mut stuck = Vec::new();
+        if let Some(restore) = self.shared.jobs.iter().find_map(|job| job.restore) {
+            stuck = self.join_clients(self.clients.len().saturating_sub(1)).await;
+            restore();
+        }
+        if self.shared.plan().wide_last_links {
+            self.widen_links();
+        }
+        stuck.extend(self.orchestrator.finish().await);
+        if stuck.is_empty() {
+            stuck = self.cluster.all_ready().await;
+        }
+        stuck.extend(self.join_clients(0).await);
+        if stuck.is_empty() && !self.baseline.is_empty() {
+            let (shared, baseline) = (Arc::clone(&self.shared), self.baseline.clone());
+            stuck.extend(
+                self.observe(async move { shared.recover(&baseline, true).await }).await.err(),
+            );
+        }
+        if stuck.is_empty() {
+            if !self.shared.settle.is_zero() {
+                time::sleep(self.shared.settle).await;
+            }
+            let last = Arc::clone(&self.shared).work_last(self.baseline.clone());
+            stuck.extend(self.observe(last).await.err());
+        }
+        let has_jobs = stuck.is_empty() && !self.shared.jobs.is_empty();
+        if let Some(client) = self.shared.plan().clients.last().filter(|_| has_jobs) {
+            let jobs = Arc::clone(&self.shared).last_jobs();
+            let last = start_on(self.cluster.client_machine(*client), jobs);
+            stuck.extend(last.await.expect("a client's machine is never stopped").err());
+        }
+        if stuck.is_empty() && self.shared.plan().awaits_uptime {
+            stuck = self.await_uptime().await;
+        }
+        if let Some(mistake) = self.shared.find_mistake.and_then(|find| find()) {
+            self.shared.mistake.get_or_init(|| mistake);
+        }
+        stuck
+    }
+
+    fn evidence(self) {}
+}
+
+/// Runs `work` as the process of `machine`. The receiver gets its result.
+fn start_on<T: Send + 'static>(
+    machine: MachineId,
+    work: impl Future<Output = T> + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (done, result) = oneshot::channel();
+    // An error says that the harness has given up waiting.
+    machine::start(machine, move || async move { done.send(work.await).ok() });
+    result
+}

@@ -1,0 +1,190 @@
+//! Applies the checks of a [`Sim`] to a run that has ended.
+
+use std::any::Any;
+
+use starling_events::world;
+use starling_world::trace;
+
+use crate::page::seconds;
+use crate::report::{Report, Verdict};
+use crate::run::Run;
+use crate::sim::describe::check::{Call, Outcome, Violation};
+use crate::sim::describe::clients::{AnyCall, Clients};
+use crate::sim::describe::stated::Stated;
+use crate::sim::describe::{PROGRESS, Sim};
+use crate::sim::draw::script::kind_of;
+use crate::subject::Keeping;
+
+/// The observations that are shown before one that violates an assertion.
+const OBSERVATIONS_SHOWN: usize = 8;
+
+/// A run that was checked.
+pub(crate) struct Checked {
+    pub(crate) run: Run<()>,
+    /// The calls, with the `Debug` texts of their operations and outcomes.
+    pub(crate) calls: Vec<Call<String, String>>,
+    pub(crate) found: Vec<Found>,
+}
+
+/// A violation of one invariant.
+pub(crate) struct Found {
+    /// The number and the name of the invariant.
+    pub(crate) invariant: (u8, String),
+    pub(crate) violation: Violation,
+    /// The lines that prove it.
+    pub(crate) proof: Vec<String>,
+    /// The place of the observation after which an assertion was false.
+    pub(crate) observation: Option<usize>,
+}
+
+impl Checked {
+    pub(crate) fn report_and_lines(self, keeping: Keeping) -> (Report, Vec<String>) {
+        let describe = |event: &trace::Event| {
+            let call = self.calls.get(event.a as usize);
+            match event.kind {
+                world::ClientCalled::NAME => call.map(|call| format!("#{} {}", call.id, call.op)),
+                world::ClientReturned::NAME => {
+                    call.map(|call| format!("#{} {}", call.id, outcome(call)))
+                }
+                _ => None,
+            }
+        };
+        let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
+        let lines = if has_lines { self.run.lines(describe) } else { Vec::new() };
+        (self.run.report, lines)
+    }
+
+    pub(super) fn check_history(&mut self, sim: &Sim, clients: &Clients, calls: Vec<AnyCall>) {
+        for call in &calls {
+            let counts = self.run.report.requests.entry(kind_of(&call.op).to_owned()).or_default();
+            let (count, outcome) = match &call.outcome {
+                Outcome::Ok(response) => (&mut counts.ok, Outcome::Ok(format!("{response:?}"))),
+                Outcome::Failed => (&mut counts.refused, Outcome::Failed),
+                Outcome::Unknown => (&mut counts.unknown, Outcome::Unknown),
+            };
+            *count += 1;
+            let op = clients.operations.describe(&call.op).unwrap_or_default();
+            let Call { id, client, from_ns, to_ns, .. } = *call;
+            self.calls.push(Call { id, client, op, outcome, from_ns, to_ns });
+        }
+        let history = clients.operations.history(calls);
+        for check in &sim.checks {
+            self.add(sim, &check.name, (check.check)(&*history));
+        }
+    }
+
+    pub(super) fn add(
+        &mut self,
+        sim: &Sim,
+        name: &str,
+        checked: crate::sim::describe::check::Checked,
+    ) {
+        let exempt = checked.exempt.into_iter().map(|(reason, cases)| (Some(reason), cases));
+        for (reason, cases) in exempt.chain([(None, checked.cases)]).filter(|one| one.1 > 0) {
+            self.run.report.count(name, reason, cases);
+        }
+        let Some(violation) = checked.violation else { return };
+        let proof = if violation.counterexample.is_empty() {
+            violation.calls.iter().filter_map(|at| self.calls.get(*at)).map(line).collect()
+        } else {
+            violation.counterexample.iter().map(|row| row.line()).collect()
+        };
+        let invariant = number(sim, name);
+        self.found.push(Found { invariant, violation, proof, observation: None });
+    }
+
+    pub(super) fn check_observations(&mut self, sim: &Sim) {
+        let observations = self.run.trace.observations();
+        let values: Vec<&dyn Any> =
+            observations.iter().map(|seen| &*seen.value as &dyn Any).collect();
+        for assertion in &sim.sometimes {
+            if (assertion.search)(&values, true).1.is_some() {
+                self.run.report.events.insert(assertion.event(), 1);
+            }
+        }
+        for assertion in &sim.always {
+            let (cases, place) = (assertion.search)(&values, false);
+            self.run.report.count(&assertion.name, None, cases);
+            let Some(place) = place else { continue };
+            let who =
+                |seen: &trace::Observation| self.run.machine_name(seen.process.machine.number());
+            let alike = observations[..=place].iter().rev().zip(values[..=place].iter().rev());
+            let alike = alike.filter(|(_, value)| (**value).type_id() == values[place].type_id());
+            let shown = alike.take(OBSERVATIONS_SHOWN).map(|(seen, _)| seen);
+            let mut proof: Vec<String> = shown
+                .map(|seen| format!("{:>10}  {} {}", seconds(seen.at_ns), who(seen), seen.text))
+                .collect();
+            proof.reverse();
+            let last = &observations[place];
+            let text = format!("it is false after {} observed {}", who(last), last.text);
+            let invariant = number(sim, &assertion.name);
+            self.found.push(Found {
+                invariant,
+                violation: text.into(),
+                proof,
+                observation: Some(place),
+            });
+        }
+    }
+
+    pub(super) fn check_stated(&mut self, sim: &Sim) {
+        let mut names = sim.invariants();
+        let known = names.len();
+        for (place, seen) in self.run.trace.observations().iter().enumerate() {
+            let Some(stated) = seen.value.downcast_ref::<Stated>() else { continue };
+            stated.count(&mut self.run.report);
+            if stated.is_violation() && !names[known..].contains(&stated.name) {
+                names.push(stated.name.clone());
+                let who = self.run.machine_name(seen.process.machine.number());
+                self.found.push(Found {
+                    invariant: (u8::try_from(names.len()).unwrap_or(u8::MAX), stated.name.clone()),
+                    violation: format!("it fails on {who} at {}", seconds(seen.at_ns)).into(),
+                    proof: stated.details.lines().map(str::to_owned).collect(),
+                    observation: Some(place),
+                });
+            }
+        }
+    }
+
+    /// Writes the verdict and the explanation into the report.
+    pub(super) fn conclude(&mut self, sim: &Sim) {
+        let is_safe = self.found.is_empty();
+        self.found.extend(self.run.stuck.iter().map(|sentence| Found {
+            invariant: number(sim, PROGRESS),
+            violation: sentence.clone().into(),
+            proof: Vec::new(),
+            observation: None,
+        }));
+        let report = &mut self.run.report;
+        report.count(PROGRESS, None, 1);
+        report.violated = self.found.iter().map(|found| found.invariant.clone()).collect();
+        let paragraphs = self.found.iter().map(|Found { invariant, violation, proof, .. }| {
+            let proof: String = proof.iter().map(|line| format!("\n    {line}")).collect();
+            format!("[{}] {}{proof}", invariant.1, violation.text)
+        });
+        report.explanation = paragraphs.collect::<Vec<_>>().join("\n\n");
+        if report.verdict == Verdict::Ok && !self.found.is_empty() {
+            report.verdict = if is_safe { Verdict::Liveness } else { Verdict::Safety };
+        }
+    }
+}
+
+/// The number and the name of an invariant.
+fn number(sim: &Sim, name: &str) -> (u8, String) {
+    let place = sim.invariants().iter().position(|known| known == name);
+    (place.map_or(0, |place| place as u8 + 1), name.to_owned())
+}
+
+/// The outcome of a call in words.
+pub(crate) fn outcome(call: &Call<String, String>) -> &str {
+    match &call.outcome {
+        Outcome::Ok(response) => response,
+        Outcome::Failed => "failed",
+        Outcome::Unknown => "unknown",
+    }
+}
+
+fn line(call: &Call<String, String>) -> String {
+    let (from, to) = (seconds(call.from_ns), seconds(call.to_ns));
+    format!("{from:>10} to {to:>9}  {} #{} {} => {}", call.client, call.id, call.op, outcome(call))
+}
