@@ -43,8 +43,10 @@
 #![deny(unsafe_code)]
 
 mod catalog;
+mod causality;
 pub mod cli;
 mod confinement;
+mod corpus;
 pub mod dice;
 pub mod effect;
 mod explore;
@@ -60,6 +62,7 @@ pub mod plan;
 pub mod report;
 #[cfg(madsim)]
 pub mod run;
+mod runner;
 pub mod shrink;
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod sim;

@@ -18,8 +18,9 @@ use serde_json::Value;
 
 use crate::cli::program::{ARGUMENTS, Program};
 use crate::cli::{self, USAGE};
+use crate::sim::describe::Sim;
 use crate::text::WRONG_BUILD;
-use crate::{Sim, output, sweep};
+use crate::{output, sweep};
 
 /// The variable that tells a process which step it is.
 const STEP: &str = "STARLING_SIM_STEP";

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{Cli, CommandError, guards, known};
+use super::{Cli, CommandError};
+use crate::corpus::{guards, known};
 use crate::output;
 use crate::plan::Plan;
 use crate::report::{Report, Verdict};
@@ -120,7 +121,7 @@ impl<S: Subject> Cli<'_, S> {
             });
             return crate::sweep::branches::run(branching, &plans.collect::<Vec<_>>());
         }
-        let plain = |plan: &S::Plan| self.run(plan, Keeping::Nothing).0;
+        let plain = |plan: &S::Plan| self.runner().run(plan, Keeping::Nothing).0;
         match &group[0] {
             Case::Seed(seed, draw) => plain(&draw(*seed)),
             Case::Mild { plan, .. } => plain(plan),
@@ -152,7 +153,9 @@ impl<S: Subject> Cli<'_, S> {
     ) -> Result<Vec<Case<'c, S::Plan>>, CommandError> {
         let mut cases = Vec::new();
         let plans = corpus.known.iter().map(|(_, plan)| plan.clone()).collect();
-        for ((file, plan), report) in corpus.known.into_iter().zip(self.run_all(plans, jobs)?) {
+        for ((file, plan), report) in
+            corpus.known.into_iter().zip(self.runner().run_all(plans, jobs)?)
+        {
             let report = known::check(&plan, report);
             if report.verdict == Verdict::Ok {
                 let about = plan.header().about.replace(char::is_control, " ");
@@ -161,7 +164,7 @@ impl<S: Subject> Cli<'_, S> {
             cases.push(Case::Known(file, Box::new(report)));
         }
         for (file, plan) in corpus.passing {
-            self.before_runs(&plan);
+            self.runner().before_runs(&plan);
             let mutated = guards::mutated(&plan).map(|plan| Case::Mutated(file.clone(), plan));
             cases.extend(std::iter::once(Case::File(file, plan)).chain(mutated));
         }

@@ -3,12 +3,14 @@
 use std::ops::Range;
 
 use super::arguments::ReportArguments;
-use super::minimize::{Effort, size};
-use super::{Cli, CommandError, save_failure};
+use super::minimize::Effort;
+use super::{Cli, CommandError};
 use crate::catalog::Mutant;
 use crate::output;
 use crate::plan::Plan as _;
 use crate::report::{Report, Verdict};
+use crate::runner::save_failure;
+use crate::shrink::search::size;
 use crate::subject::{Keeping, Subject};
 use crate::sweep::{self, Options};
 
@@ -53,14 +55,14 @@ impl<S: Subject> Cli<'_, S> {
         // One run at a time, so that every machine finds the same seed.
         let options =
             Options { jobs: 1, time_budget: None, case_limit: self.run_limit, keep_going: false };
-        let run = |seed: &u64| self.run(&plan_of(*seed), Keeping::Nothing).0;
+        let run = |seed: &u64| self.runner().run(&plan_of(*seed), Keeping::Nothing).0;
         let mut failing = None;
         let ended = |seed: &u64, report: &Report| {
             if report.verdict != Verdict::Ok {
                 failing.get_or_insert(*seed);
             }
         };
-        self.before_runs(&plan_of(0));
+        self.runner().before_runs(&plan_of(0));
         sweep::sweep(SEEDS, options, run, ended, |_| {}).map_err(CommandError::System)?;
         Ok(failing.map(plan_of))
     }

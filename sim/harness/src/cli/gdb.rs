@@ -5,9 +5,10 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::OnceLock;
 
+use super::CommandError;
 use super::replay::node_called;
-use super::{CommandError, save};
 use crate::plan::Plan;
+use crate::runner::save;
 
 /// It is set in the program that gdb starts.
 const INSIDE: &str = "STARLING_UNDER_GDB";

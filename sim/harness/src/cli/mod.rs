@@ -6,12 +6,9 @@
 
 mod arguments;
 pub(crate) mod case;
-mod causality;
 mod demo;
 mod explore;
 pub(crate) mod gdb;
-mod guards;
-mod known;
 mod minimize;
 mod mutants;
 #[cfg(madsim)]
@@ -21,6 +18,7 @@ mod rate;
 pub(crate) mod record;
 mod replay;
 mod report;
+mod reseed;
 mod screen;
 mod searches;
 mod sweep;
@@ -36,8 +34,9 @@ use clap::Parser;
 use crate::catalog::{Catalog, Mutant};
 use crate::output;
 use crate::plan::{Plan as _, PlanError};
-use crate::report::{Report, Verdict};
-use crate::subject::{Keeping, Subject};
+use crate::report::Verdict;
+use crate::runner::{Runner, SearchError};
+use crate::subject::Subject;
 
 pub use crate::text::WRONG_BUILD;
 #[doc(hidden)]
@@ -174,7 +173,11 @@ struct Cli<'a, S> {
     run_limit: std::time::Duration,
 }
 
-impl<S: Subject> Cli<'_, S> {
+impl<'a, S: Subject> Cli<'a, S> {
+    const fn runner(&self) -> Runner<'a, S> {
+        Runner { subject: self.subject, limit: self.run_limit }
+    }
+
     fn dispatch(&self, command: Command<S::Flags>) -> Result<u8, CommandError> {
         if !cfg!(madsim) && !matches!(command, Command::Plan { .. }) {
             return Err(CommandError::WrongBuild);
@@ -202,21 +205,6 @@ impl<S: Subject> Cli<'_, S> {
             Command::Demo { mutant, .. } => self.demo(mutant.as_deref()),
             Command::Mutants(arguments) => self.mutants(&arguments),
         }
-    }
-
-    /// Runs `plan` in this process. A panic is a verdict.
-    fn run(&self, plan: &S::Plan, keeping: Keeping) -> (Report, Vec<String>) {
-        crate::confinement::enter(None);
-        let run = |plan: &S::Plan| self.subject.run(plan, keeping);
-        let warm_up = || drop(run(&self.subject.draw(plan.header().seed.wrapping_add(1))));
-        let subject = self.subject;
-        let job = || subject.run(plan, keeping);
-        let (report, lines) = crate::sweep::guarded_with(|| crate::twins::perform(job, warm_up));
-        (report, lines.unwrap_or_default())
-    }
-
-    fn before_runs(&self, plan: &S::Plan) {
-        self.subject.before_runs(&|| plan.clone(), self.run_limit);
     }
 
     /// The plan of a seed, or the plan in a file.
@@ -256,24 +244,6 @@ impl<S: Subject> Cli<'_, S> {
     }
 }
 
-/// Writes a file, and makes its folder.
-fn save(file: &Path, text: &str) -> std::io::Result<()> {
-    make_folder_of(file)?;
-    std::fs::write(file, text)
-}
-
-fn make_folder_of(file: &Path) -> std::io::Result<()> {
-    file.parent().map_or(Ok(()), std::fs::create_dir_all)
-}
-
-/// Writes the plan of a failing run.
-fn save_failure(file: &Path, plan: &impl crate::plan::Plan) -> Result<(), CommandError> {
-    // In one step, so that Ctrl-C leaves no half file.
-    let partial = file.with_extension(format!("{}.partial", std::process::id()));
-    let saved = save(&partial, &plan.to_json()).and_then(|()| std::fs::rename(&partial, file));
-    saved.map_err(|error| CommandError::Failure(file.to_owned(), error))
-}
-
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 enum CommandError {
@@ -307,6 +277,16 @@ enum CommandError {
     Output(PathBuf, std::io::Error),
     #[error("cannot write the page to {0}: {1}. Name another file with --output")]
     Report(PathBuf, std::io::Error),
+}
+
+impl From<SearchError> for CommandError {
+    fn from(error: SearchError) -> Self {
+        match error {
+            SearchError::System(error) => Self::System(error),
+            SearchError::Plan(name, error) => Self::Plan(name, error),
+            SearchError::Failure(file, error) => Self::Failure(file, error),
+        }
+    }
 }
 
 impl CommandError {

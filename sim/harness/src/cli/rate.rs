@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use super::arguments::ReplayArguments;
 use super::sweep::{jobs, status_line};
-use super::{Cli, CommandError, save_failure};
+use super::{Cli, CommandError};
 use crate::output::{self, Status};
 use crate::plan::Plan as _;
 use crate::report::recording::recorded;
 use crate::report::{NOT_INJECTED, Report, Verdict};
+use crate::runner::save_failure;
 use crate::subject::{Keeping, Subject};
 use crate::summary::Summary;
 use crate::summary::findings::{Finding, Findings};
@@ -48,7 +49,7 @@ impl<S: Subject> Cli<'_, S> {
              schedules  trying up to {count} others within {budget:.0?}: see --schedules and \
              --time-budget"
         ));
-        self.before_runs(plan);
+        self.runner().before_runs(plan);
         let first = plan.header().seed.checked_add(count + 1).map_or(1, |end| end - count);
         let reruns = Reruns {
             what,
@@ -95,7 +96,7 @@ impl<S: Subject> Cli<'_, S> {
             failing.push(*seed);
         };
         let (mut status, total) = (Status::default(), seeds.end - seeds.start);
-        let run = |seed: &u64| self.run(&with_seed(*seed), Keeping::Nothing).0;
+        let run = |seed: &u64| self.runner().run(&with_seed(*seed), Keeping::Nothing).0;
         sweep::sweep(seeds, options, run, ended, |at| status.update(|| status_line(at, total)))
             .map_err(CommandError::System)?;
         status.clear();

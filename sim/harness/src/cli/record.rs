@@ -46,7 +46,7 @@ pub fn record<T: Serialize + DeserializeOwned>(
     cli.follow_recording(&mut plan);
     let run = || {
         sweep::mute();
-        (cli.run(&plan, Keeping::Nothing).0, collect())
+        (cli.runner().run(&plan, Keeping::Nothing).0, collect())
     };
     let (report, collected) = sweep::alone(run_limit, run).map_err(|error| {
         output::notice(&format!("{name}: {error}"));

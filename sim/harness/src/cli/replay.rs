@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::arguments::{OutputArguments, ReplayArguments};
 use super::rate::{Reruns, SCHEDULES_BUDGET};
-use super::{Cli, CommandError, known};
+use super::{Cli, CommandError};
+use crate::corpus::known;
 use crate::host::{inputs, timed_work};
 use crate::plan::{Plan, Stage};
 use crate::report::{Report, Verdict};
@@ -37,14 +38,14 @@ impl<S: Subject> Cli<'_, S> {
             plan = plan.with(|header| header.mutant = Some(name.clone()));
         }
         if let Some(seeds) = seeds {
-            self.before_runs(&plan);
+            self.runner().before_runs(&plan);
             let (seeds, time_budget) = (seeds.clone(), arguments.time_budget);
             return self.rate(&plan, Reruns { what, seeds, time_budget, jobs: *jobs, known: &[] });
         }
         self.follow_recording(&mut plan);
         if let Some(machine) = &arguments.gdb {
             super::gdb::enter(&plan, machine, &self.program.failures())?;
-            self.before_runs(&plan);
+            self.runner().before_runs(&plan);
         }
         #[cfg(madsim)]
         if let Some(file) = &arguments.pcap {
@@ -93,7 +94,7 @@ impl<S: Subject> Cli<'_, S> {
         let (mut report, trace) = if may_rerun && confinement::is_arranged() {
             self.run_in_child(&plan, keeping)
         } else {
-            self.run(&plan, keeping)
+            self.runner().run(&plan, keeping)
         };
         report.real_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         trace.iter().chain(&recorded_line(&plan, &report)).for_each(|line| output::line(line));
@@ -128,7 +129,7 @@ impl<S: Subject> Cli<'_, S> {
         // A changed program misses the recorded moments, and would time its work for ever.
         let digest = || {
             sweep::mute();
-            self.run(plan, Keeping::Nothing).0.digest
+            self.runner().run(plan, Keeping::Nothing).0.digest
         };
         let recorded = plan.header().expect.and_then(|expect| expect.digest);
         if sweep::alone(Duration::MAX, digest).ok() != recorded {
@@ -138,7 +139,7 @@ impl<S: Subject> Cli<'_, S> {
 
     /// Like [`run`](Self::run), but it leaves this process as it is.
     fn run_in_child(&self, plan: &S::Plan, keeping: Keeping) -> (Report, Vec<String>) {
-        sweep::watched(Duration::MAX, || self.run(plan, keeping), |_| {})
+        sweep::watched(Duration::MAX, || self.runner().run(plan, keeping), |_| {})
             .unwrap_or_else(|report| (*report, Vec::new()))
     }
 }

@@ -10,14 +10,14 @@ use starling_events::world;
 use super::arguments::ReportArguments;
 use super::minimize::{Effort, MINIMIZED};
 use super::program::quoted;
-use super::{Cli, CommandError, save};
-use crate::output;
+use super::{Cli, CommandError};
 use crate::page::{Page, Story};
 use crate::plan::Plan as _;
 use crate::report::Verdict;
+use crate::runner::save;
 use crate::shrink::Kind;
 use crate::subject::Subject;
-use crate::sweep;
+use crate::{output, sweep};
 
 /// The most runs that look for one that passes.
 const TRIES_MAX: usize = 6;
@@ -40,7 +40,8 @@ impl<S: Subject> Cli<'_, S> {
             story = self.story(&plan);
         }
         if is_failure && arguments.causality {
-            story.causality = self.causality(&plan, &story, arguments.time_budget)?;
+            story.causality =
+                self.runner().causality(&plan, &story, arguments.time_budget, super::jobs(None))?;
         }
         let commands = if is_failure { self.commands(asked, &what, &story) } else { Vec::new() };
         let page = Page { story: &story, is_minimal, commands: &commands };
@@ -62,7 +63,7 @@ impl<S: Subject> Cli<'_, S> {
 
     /// Runs `plan` in a process of its own, as a sweep does. So no run changes the next one.
     fn story(&self, plan: &S::Plan) -> Story {
-        self.before_runs(plan);
+        self.runner().before_runs(plan);
         sweep::watched(self.run_limit, || self.subject.story(plan), |_| {})
             .unwrap_or_else(|report| Story::new(plan, *report, Vec::new()))
     }

@@ -7,11 +7,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::arguments::{OutputArguments, Shard, SweepArguments};
 use super::case::{self, Case, OtherSeed};
 use super::minimize::Effort;
-use super::{Cli, CommandError, guards, known, make_folder_of, save_failure, screen};
+use super::{Cli, CommandError, screen};
+use crate::corpus::{guards, known};
 use crate::output::{self, Status};
 use crate::plan::Plan;
 use crate::report::recording::recorded;
 use crate::report::{Report, Verdict};
+use crate::runner::{make_folder_of, save_failure};
 use crate::subject::{Branching, Keeping, Subject};
 use crate::summary::Summary;
 use crate::summary::checks::Checks;
@@ -318,7 +320,7 @@ impl<S: Subject> Cli<'_, S> {
             }
         };
         let options = Options { time_budget: None, keep_going: true, ..options };
-        let run = |(_, plan): &(_, S::Plan)| self.run(plan, Keeping::Nothing).0;
+        let run = |(_, plan): &(_, S::Plan)| self.runner().run(plan, Keeping::Nothing).0;
         sweep::sweep(cases, options, run, compare, |_| {}).map(drop).map_err(CommandError::System)
     }
 
@@ -337,8 +339,14 @@ impl<S: Subject> Cli<'_, S> {
             let mut failed = 0;
             let count = |_: &_, other: &Report| failed += u64::from(other.verdict != Verdict::Ok);
             let options = Options { time_budget: None, keep_going: true, ..options };
-            sweep::sweep(plans, options, |plan| self.run(plan, Keeping::Nothing).0, count, |_| {})
-                .map_err(CommandError::System)?;
+            sweep::sweep(
+                plans,
+                options,
+                |plan| self.runner().run(plan, Keeping::Nothing).0,
+                count,
+                |_| {},
+            )
+            .map_err(CommandError::System)?;
             let text = format!("with {setting}, this plan fails in {failed} of {RUNS} runs");
             output::line(&format!("milder     {run}: {text}"));
             report.explanation += &format!("\n\n{text}");

@@ -33,7 +33,8 @@ impl<S: Subject> Cli<'_, S> {
         }
         crate::confinement::enter(Some(&folder));
         let until_ns = u64::try_from(until.as_nanos()).unwrap_or(u64::MAX);
-        let ((report, trace), disks) = post_mortem::until(until_ns, || self.run(plan, keeping));
+        let ((report, trace), disks) =
+            post_mortem::until(until_ns, || self.runner().run(plan, keeping));
         trace.iter().for_each(|line| output::line(line));
         if disks.is_stopped {
             output::line(&format!("{what}: stopped at {until:?}, without a verdict"));
@@ -69,7 +70,7 @@ impl<S: Subject> Cli<'_, S> {
             Visit::new(node_called(&stage, machine)?, stage.nodes.len() as u32, words.into());
         let until_ns = u64::try_from(until.as_nanos()).unwrap_or(u64::MAX);
         let ((report, trace), exit) =
-            post_mortem::visit(until_ns, visit, || self.run(plan, keeping));
+            post_mortem::visit(until_ns, visit, || self.runner().run(plan, keeping));
         trace.iter().for_each(|line| output::line(line));
         let Some(exit) = exit else {
             let end = Duration::from_millis(report.simulated_ms);

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
-
 use crate::machine::{Machine, NodeNo};
 use crate::plan::rows::Fault;
 use crate::plan::step::{Keeps, Step, Surroundings};
@@ -23,7 +21,7 @@ const PASS_MS: u64 = 500;
 const EFFECT_MS: u64 = 100;
 
 /// One fault at one step.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub(crate) struct Choice {
     pub(crate) fault: plan::Fault,
     pub(crate) step: Step,

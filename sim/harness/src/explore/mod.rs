@@ -13,6 +13,7 @@
 
 pub(crate) mod choices;
 pub(crate) mod coverage;
+pub(crate) mod search;
 
 use crate::plan::step::Step;
 use crate::report::steps::Taken;

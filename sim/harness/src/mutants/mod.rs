@@ -4,6 +4,7 @@
 //! mutant, and always false outside of the simulator. So one build has all of them.
 
 mod hunt;
+pub(crate) mod search;
 mod table;
 
 pub use hunt::{Hunt, Run};

@@ -198,6 +198,18 @@ impl Report {
         text.to_owned() + &self.evidence_beside(text).map(paragraph).collect::<String>()
     }
 
+    /// What two failures must have in common to be the same: the verdict, and the check of the
+    /// first finding, the place of the panic, or else its first words without names and numbers.
+    pub(crate) fn symptom(&self) -> (Verdict, String) {
+        let text = &self.explanation;
+        if let Some((check, _)) = text.split_once("] ").filter(|_| text.starts_with('[')) {
+            return (self.verdict, check.to_owned());
+        }
+        let is_kept =
+            |word: &&str| text.starts_with("panic at") || !word.contains(char::is_numeric);
+        (self.verdict, text.split_whitespace().take(3).filter(is_kept).collect())
+    }
+
     /// A summary in one line.
     pub fn line(&self) -> String {
         let digest = if self.digest.is_empty() { "none" } else { &self.digest };

@@ -15,6 +15,7 @@
 mod cluster;
 mod faults;
 mod logs;
+pub(crate) mod pcap;
 pub(crate) mod steps;
 mod text;
 pub(crate) mod trial;

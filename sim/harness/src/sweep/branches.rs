@@ -6,8 +6,8 @@
 use std::io;
 use std::time::Duration;
 
+use super::trunk::Branch;
 use super::{encode, guarded, outcome, process};
-use crate::explore::choices::Choice;
 use crate::plan::Plan;
 use crate::report::{Report, Verdict};
 use crate::subject::Branching;
@@ -53,7 +53,7 @@ pub(super) fn fork_each<T>(plans: impl IntoIterator<Item = T>) -> io::Result<Opt
 
 /// Returns `plan` in a child, whose run forks at the step of each of `branches`. This process hands
 /// their reports on, and then returns `None`.
-pub(super) fn fork_at_steps(plan: String, branches: Vec<Choice>) -> io::Result<Option<String>> {
+pub(super) fn fork_at_steps(plan: String, branches: Vec<Branch>) -> io::Result<Option<String>> {
     let Some(mut child) = process::fork_run()? else {
         await_next(branches);
         return Ok(Some(plan));
@@ -67,14 +67,14 @@ pub(super) fn fork_at_steps(plan: String, branches: Vec<Choice>) -> io::Result<O
 }
 
 /// Lets the run go on to the first of `branches`. Ends the process if there is none.
-fn await_next(mut branches: Vec<Choice>) {
+fn await_next(mut branches: Vec<Branch>) {
     let Some(at_ns) = branches.first().map(|first| first.fork_ns) else {
         process::finish(Vec::new)
     };
     starling_world::branch::at(at_ns, move || {
         let later = branches.split_off(branches.partition_point(|one| one.fork_ns <= at_ns));
         match fork_each(branches) {
-            Ok(Some(Choice { fault, step, .. })) => crate::run::trial::add_fault(fault, step),
+            Ok(Some(Branch { fault, step, .. })) => crate::run::trial::add_fault(fault, step),
             Ok(None) => await_next(later),
             // Without a report, a branch gets a start of its own.
             Err(_) => process::finish(Vec::new),

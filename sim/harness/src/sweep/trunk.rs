@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::{Running, collect};
-use crate::explore::choices::Choice;
-use crate::plan::Plan;
+use crate::plan::step::Step;
+use crate::plan::{Fault, Plan};
 use crate::report::Report;
 use crate::subject::Branching;
 
@@ -28,7 +28,16 @@ pub(crate) struct Trunk<P> {
 pub(crate) struct Order {
     pub(crate) plan: String,
     /// In the order of their times. If there are any, the plan runs only to fork for each.
-    pub(crate) branches: Vec<Choice>,
+    pub(crate) branches: Vec<Branch>,
+}
+
+/// A fork that goes on with one more fault.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Branch {
+    pub(crate) fault: Fault,
+    pub(crate) step: Step,
+    /// The last moment before the step at which the run can fork.
+    pub(crate) fork_ns: u64,
 }
 
 struct Slot {

@@ -5,13 +5,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::cli::arguments::ExploreArguments;
-use crate::cli::{Cli, CommandError, minimize, save, save_failure, screen};
+use crate::cli::{Cli, CommandError, screen};
 use crate::explore::coverage::Coverage;
+use crate::explore::search::{self, Results as _};
 use crate::page::sequence::Outcome;
 use crate::page::{Page, Story};
 use crate::plan::Plan as _;
 use crate::report::recording::recorded;
 use crate::report::{NOT_INJECTED, Report, Verdict};
+use crate::runner::{SearchError, save, save_failure};
 use crate::subject::Subject;
 use crate::summary::findings::{Finding, Findings};
 use crate::summary::tolerated::Tolerated;
@@ -52,44 +54,8 @@ struct Group {
     places: Vec<usize>,
 }
 
-impl<'a, S: Subject> Results<'a, S> {
-    pub(super) fn new(cli: &'a Cli<'a, S>, arguments: &'a ExploreArguments) -> Self {
-        Self {
-            cli,
-            arguments,
-            folder: arguments.failures.clone().unwrap_or_else(|| cli.program.failures()),
-            findings: Findings::default(),
-            known: Tolerated::new(cli.subject.known_failures()),
-            groups: Vec::new(),
-            gaps: Vec::new(),
-            skipped: Vec::new(),
-            runs: 0,
-            cpu_ms: 0,
-            digest: 0,
-            cases: BTreeMap::new(),
-        }
-    }
-
-    pub(super) const fn failures(&self) -> usize {
-        self.findings.failed.len()
-    }
-
-    pub(super) fn note_gap(&mut self, what: String) {
-        self.skipped.push((what.clone(), "left out".to_owned()));
-        self.gaps.push(what);
-    }
-
-    pub(super) fn skip(&mut self, name: &str, sentence: &str, why: &str) {
-        self.skipped.push((format!("{name}: {sentence}"), why.to_owned()));
-    }
-
-    /// Adds the run of a branch.
-    pub(super) fn add(
-        &mut self,
-        name: &str,
-        plan: S::Plan,
-        report: Report,
-    ) -> Result<Outcome, CommandError> {
+impl<S: Subject> search::Results<S::Plan> for Results<'_, S> {
+    fn add(&mut self, name: &str, plan: S::Plan, report: Report) -> Result<Outcome, SearchError> {
         self.count(&report);
         let run = format!("{name}: {}", plan.header().about);
         if self.arguments.verbose {
@@ -109,6 +75,38 @@ impl<'a, S: Subject> Results<'a, S> {
             self.findings.passed.insert(run, Duration::from_millis(report.cpu_ms));
         }
         Ok(Outcome::Passed)
+    }
+
+    fn skip(&mut self, name: &str, sentence: &str, why: &str) {
+        self.skipped.push((format!("{name}: {sentence}"), why.to_owned()));
+    }
+
+    fn note_gap(&mut self, what: String) {
+        self.skipped.push((what.clone(), "left out".to_owned()));
+        self.gaps.push(what);
+    }
+
+    fn failures(&self) -> usize {
+        self.findings.failed.len()
+    }
+}
+
+impl<'a, S: Subject> Results<'a, S> {
+    pub(super) fn new(cli: &'a Cli<'a, S>, arguments: &'a ExploreArguments) -> Self {
+        Self {
+            cli,
+            arguments,
+            folder: arguments.failures.clone().unwrap_or_else(|| cli.program.failures()),
+            findings: Findings::default(),
+            known: Tolerated::new(cli.subject.known_failures()),
+            groups: Vec::new(),
+            gaps: Vec::new(),
+            skipped: Vec::new(),
+            runs: 0,
+            cpu_ms: 0,
+            digest: 0,
+            cases: BTreeMap::new(),
+        }
     }
 
     fn count(&mut self, report: &Report) {
@@ -137,7 +135,7 @@ impl<'a, S: Subject> Results<'a, S> {
     }
 
     /// Writes the plan of a failure. The finding keeps little of the report: there may be many.
-    fn save(&self, name: &str, plan: S::Plan, report: &Report) -> Result<Finding, CommandError> {
+    fn save(&self, name: &str, plan: S::Plan, report: &Report) -> Result<Finding, SearchError> {
         let run = format!("{name}: {}", plan.header().about);
         let file = self.folder.join(format!("explore-{name}.json"));
         save_failure(&file, &recorded(plan, report))?;
@@ -155,7 +153,7 @@ impl<'a, S: Subject> Results<'a, S> {
         let first = report.explanation.split("\n\n[").next().unwrap_or_default();
         // One script may check many things, and only its output tells them apart.
         let error = symptom::last_error(first).unwrap_or_default().trim();
-        let symptom = (minimize::symptom(report), symptom::detail(first), symptom::pattern(error));
+        let symptom = (report.symptom(), symptom::detail(first), symptom::pattern(error));
         let (symptom, place) = (format!("{symptom:?}"), self.failures());
         if let Some(group) = self.groups.iter_mut().find(|group| group.symptom == symptom) {
             group.places.push(place);

@@ -10,10 +10,10 @@ use crate::plan::{Expect, Plan};
 use crate::report::{Report, Verdict};
 
 /// The folder of known failures, in that of the regression plans.
-pub(super) const FOLDER: &str = "open";
+pub(crate) const FOLDER: &str = "open";
 
 /// How the explanation begins if a plan does not fail as it says.
-pub(super) const OUTDATED: &str = "a known failure is outdated";
+pub(crate) const OUTDATED: &str = "a known failure is outdated";
 
 /// What separates the verdict from the findings in `expect`.
 const SEPARATOR: &str = ": ";
@@ -22,14 +22,14 @@ const SEPARATOR: &str = ": ";
 const WORDS_MAX: usize = 8;
 
 /// True if `plan`, which was found in `folder`, is a known failure.
-pub(super) fn is_known(folder: &Path, file: &Path, plan: &impl Plan) -> bool {
+pub(crate) fn is_known(folder: &Path, file: &Path, plan: &impl Plan) -> bool {
     file.starts_with(folder.join(FOLDER))
         || plan.header().expect.is_some_and(|expect| expect.verdict.contains(SEPARATOR))
 }
 
 /// The `expect` of a known failure: the verdict, the first finding, and all violated checks. It
 /// has nothing that changes with timing.
-pub(super) fn expect(report: &Report) -> Expect {
+pub(crate) fn expect(report: &Report) -> Expect {
     let mut findings = BTreeSet::new();
     for (at, paragraph) in report.explanation.split("\n\n").enumerate() {
         let line = paragraph.lines().next().unwrap_or_default();
@@ -51,7 +51,7 @@ fn first_words(line: &str) -> String {
 }
 
 /// The `report` of a known failure, inverted: it is ok if the run failed as `plan` says.
-pub(super) fn check(plan: &impl Plan, report: Report) -> Report {
+pub(crate) fn check(plan: &impl Plan, report: Report) -> Report {
     let (header, found) = (plan.header(), expect(&report).verdict);
     let expected = header.expect.map(|expect| expect.verdict).unwrap_or_default();
     let (verdict, why) = match report.verdict {

@@ -6,10 +6,10 @@
 //! This works because a run is the same up to the first fault or operation that was removed.
 
 mod focus;
+pub(crate) mod search;
 
 use serde_json::Value;
 
-pub(crate) use self::focus::Focus;
 use crate::plan::{At, Plan};
 use crate::subject::Subject;
 

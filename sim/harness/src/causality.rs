@@ -9,15 +9,13 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use starling_events::world::{FaultBegins, FaultId};
 
-use super::minimize::symptom;
-use super::sweep::jobs;
-use super::{Cli, CommandError};
 use crate::dice::Dice;
 use crate::output::Status;
 use crate::page::causality::{Causality, Rise};
 use crate::page::{Story, seconds};
 use crate::plan::{Plan, Reseed};
 use crate::report::Report;
+use crate::runner::{Runner, SearchError};
 use crate::subject::Subject;
 use crate::sweep::trunk::Trunk;
 use crate::text::shorten;
@@ -35,21 +33,22 @@ const MS: u64 = 1_000_000;
 /// A bit for each future that has failed.
 type Failed = u32;
 
-impl<S: Subject> Cli<'_, S> {
+impl<S: Subject> Runner<'_, S> {
     /// Measures the failing run of `plan`, which `story` tells.
-    pub(super) fn causality(
+    pub(crate) fn causality(
         &self,
         plan: &S::Plan,
         story: &Story,
         budget: Option<Duration>,
-    ) -> Result<Causality, CommandError> {
+        jobs: usize,
+    ) -> Result<Causality, SearchError> {
         let Some(start_ns) = story.report.start_ns.filter(|_| plan.reseeds().is_some()) else {
             let about = "No other futures were run. That needs a trace in which all nodes get \
                          ready, and a kind of plan that has `reseed`.";
             return Ok(Causality { about: about.to_owned(), ..Causality::default() });
         };
         let run = Original::new(plan, story, start_ns);
-        let symptom = |report: &Report| (symptom(report), self.subject.symptom(report));
+        let symptom = |report: &Report| (report.symptom(), self.subject.symptom(report));
         let (began, mut status) = (Instant::now(), Status::default());
         let mut moments = BTreeMap::from([(run.end_ns, (1 << FUTURES) - 1)]);
         let mut about = format!(
@@ -71,7 +70,7 @@ impl<S: Subject> Cli<'_, S> {
                 &mut trunk,
                 story.report.verdict,
                 plans.collect::<Result<_, _>>()?,
-                jobs(None),
+                jobs,
             )?;
             let alike = reports.iter().map(|report| symptom(report) == symptom(&story.report));
             moments.insert(at_ns, alike.fold(0, |bits, is_alike| bits << 1 | u32::from(is_alike)));
@@ -104,7 +103,7 @@ impl<S: Subject> Cli<'_, S> {
         run: &Original<'_>,
         at_ns: u64,
         number: u32,
-    ) -> Result<S::Plan, CommandError> {
+    ) -> Result<S::Plan, SearchError> {
         let mut text: Value = serde_json::from_str(&plan.to_json()).unwrap_or_default();
         let all: Vec<u32> = (0..FUTURES).collect();
         let mut stays = (0..).zip(&run.begun_ns).map(|(place, begun_ns)| {
@@ -123,7 +122,7 @@ impl<S: Subject> Cli<'_, S> {
         reseeds.extend(at_ms.map(|at_ms| Reseed { at_ms, seed }));
         text["reseed"] = json!(reseeds);
         let future = self.subject.read(&text.to_string());
-        let future = future.map_err(|error| CommandError::Plan("another future".into(), error))?;
+        let future = future.map_err(|error| SearchError::Plan("another future".into(), error))?;
         Ok(if at_ms.is_some() { future } else { future.reseeded(seed) })
     }
 }

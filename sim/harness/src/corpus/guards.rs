@@ -1,0 +1,60 @@
+//! Checks that regression plans still reach what they [guard](crate::plan::Guards).
+
+use crate::plan::Plan;
+use crate::report::{Report, Verdict};
+use crate::runner::{Runner, SearchError};
+use crate::subject::Subject;
+
+/// How the explanation begins if a plan misses its target.
+pub(crate) const LOST: &str = "a guard is lost";
+
+/// What to do about a plan that misses its target.
+const ADVICE: &str = "If timing has changed, `corpus --reseed` looks for another seed.";
+
+/// `plan` with the mutant that it guards; `None`: it guards none.
+pub(crate) fn mutated<P: Plan>(plan: &P) -> Option<P> {
+    let mutant = plan.header().guards.mutant?;
+    Some(plan.clone().with(|header| header.mutant = Some(mutant)))
+}
+
+/// The `report` of a plain run, turned into a failure if the run missed a guarded event.
+pub(crate) fn check_plain(plan: &impl Plan, report: Report) -> Report {
+    let count = |name: &str| report.events.get(name).max(report.faults.get(name)).copied();
+    let guards = plan.header().guards;
+    let guarded = guards.events.iter().map(String::as_str);
+    let missed: Vec<&str> = guarded.filter(|name| count(name).unwrap_or(0) == 0).collect();
+    if report.verdict != Verdict::Ok || missed.is_empty() {
+        return report;
+    }
+    let explanation = format!("{LOST}: the run did not reach {missed:?}. {ADVICE}");
+    Report { verdict: Verdict::Harness, explanation, ..report }
+}
+
+/// The `report` of a [`mutated`] run, inverted: it must fail. Its counts are left out.
+pub(crate) fn check_mutated(plan: &impl Plan, report: Report) -> Report {
+    let inverted = match report.verdict {
+        Verdict::Harness => return report,
+        Verdict::Ok => {
+            let mutant = plan.header().guards.mutant.unwrap_or_default();
+            let why = format!("{LOST}: the plan passes with the mutant {mutant}. {ADVICE}");
+            Report::broken(Verdict::Harness, why)
+        }
+        Verdict::Safety | Verdict::Liveness | Verdict::Crash => {
+            Report::broken(Verdict::Ok, String::new())
+        }
+    };
+    Report { digest: report.digest, simulated_ms: report.simulated_ms, ..inverted }
+}
+
+/// True if `plan` passes, but misses its target.
+pub(crate) fn is_lost<S: Subject>(
+    runner: &Runner<'_, S>,
+    plan: &S::Plan,
+    jobs: usize,
+) -> Result<bool, SearchError> {
+    let plans = std::iter::once(plan.clone()).chain(mutated(plan)).collect();
+    let mut reports = runner.run_all(plans, jobs)?;
+    let plain = reports.remove(0);
+    let is_ok = |report: &Report| report.verdict == Verdict::Ok;
+    Ok(is_ok(&plain) && (!is_ok(&check_plain(plan, plain)) || reports.iter().any(is_ok)))
+}

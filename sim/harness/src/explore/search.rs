@@ -1,0 +1,231 @@
+//! Runs a trial once for each fault, forked at the step of that fault.
+
+use std::time::{Duration, Instant};
+
+use super::caused;
+use super::choices::{self, Choice};
+use super::coverage::{Coverage, counted, in_words};
+use crate::output::Status;
+use crate::page::sequence::Outcome;
+use crate::plan::Plan;
+use crate::report::steps::Taken;
+use crate::report::{Report, Verdict};
+use crate::runner::{Runner, SearchError};
+use crate::subject::{Exploring, Subject};
+use crate::sweep::trunk::{Branch, Order, Trunk};
+
+/// The most branches of one run of a trial. Each run costs less than one of them.
+const BRANCHES_MAX: usize = 16;
+
+/// A fault with the name of its run, such as `17`, or `17-4` for a second one.
+type Named = (String, Choice);
+
+pub(crate) struct Settings {
+    pub(crate) jobs: usize,
+    /// After each fault, it also tries all at the steps that this one causes.
+    pub(crate) has_second_faults: bool,
+    pub(crate) time_budget: Option<Duration>,
+    pub(crate) fail_fast: bool,
+    /// The results print each run, so the status line must make way.
+    pub(crate) prints_each: bool,
+}
+
+/// Collects what a search finds.
+pub(crate) trait Results<P> {
+    /// Adds the run of a branch.
+    fn add(&mut self, name: &str, plan: P, report: Report) -> Result<Outcome, SearchError>;
+
+    /// Notes a fault that was not tried.
+    fn skip(&mut self, name: &str, sentence: &str, why: &str);
+
+    /// Notes anything else that was left out.
+    fn note_gap(&mut self, what: String);
+
+    /// The number of failed runs.
+    fn failures(&self) -> usize;
+}
+
+pub(crate) struct Search<'a, S: Subject, R> {
+    runner: Runner<'a, S>,
+    subject: &'a dyn Exploring<S::Plan>,
+    settings: Settings,
+    pub(crate) started: Instant,
+    /// `None`: each run needs a start of its own.
+    trunk: Option<Trunk<S::Plan>>,
+    pub(crate) results: R,
+    status: Status,
+}
+
+impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
+    pub(crate) fn new(
+        runner: Runner<'a, S>,
+        subject: &'a dyn Exploring<S::Plan>,
+        trial: &S::Plan,
+        settings: Settings,
+        results: R,
+    ) -> Self {
+        let started = Instant::now();
+        runner.before_runs(trial);
+        let trunk = runner.subject.branching().map(|_| Trunk::new(trial.clone(), None));
+        Self { runner, subject, settings, started, trunk, results, status: Status::default() }
+    }
+
+    /// Tries the choices of `coverage` at the places that `is_own` picks, and notes their outcomes
+    /// there. Returns a line that sums them up.
+    pub(crate) fn cover(
+        &mut self,
+        trial: &S::Plan,
+        coverage: &mut Coverage,
+        is_own: impl Fn(usize) -> bool,
+    ) -> Result<String, SearchError> {
+        let own = Vec::from_iter((0..coverage.choices.len()).filter(|at| is_own(*at)));
+        let named = |at: &usize| ((at + 1).to_string(), coverage.choices[*at].clone());
+        let first = Vec::from_iter(own.iter().map(named));
+        let outcomes = self.try_all(trial, &first, "faults")?;
+        let mut passed = Vec::new();
+        for ((place, outcome), fault) in own.into_iter().zip(outcomes).zip(first) {
+            coverage.outcomes[place] = outcome;
+            passed.extend((outcome == Outcome::Passed).then_some(fault));
+        }
+        let mut line = coverage.line();
+        if self.settings.has_second_faults {
+            let outcomes = self.try_second_faults(trial, &coverage.steps, &passed)?;
+            line += &format!(". {}", in_words(&outcomes, "second fault"));
+        }
+        self.status.clear();
+        self.trunk = None;
+        Ok(line)
+    }
+
+    /// After each of the `first` faults, tries all at the steps that it causes.
+    fn try_second_faults(
+        &mut self,
+        trial: &S::Plan,
+        calm: &[Taken],
+        first: &[Named],
+    ) -> Result<Vec<Outcome>, SearchError> {
+        let mut outcomes = Vec::new();
+        for (done, (name, choice)) in first.iter().enumerate() {
+            if !self.may_go_on() {
+                let left = counted(first.len() - done, "first fault");
+                self.results.note_gap(format!("all second faults after {left}"));
+                break;
+            }
+            // It runs again, so that the steps of only one branch are in memory.
+            let plan = self.branch(trial, choice);
+            let steps = caused(self.run_whole(&plan)?.steps, &choice.step, calm);
+            let second = choices::of(self.subject, &plan, &steps).all.into_iter().zip(1..);
+            let second =
+                Vec::from_iter(second.map(|(choice, number)| (format!("{name}-{number}"), choice)));
+            let title = format!("second faults after {} of {}", done + 1, first.len());
+            outcomes.extend(self.try_all(&plan, &second, &title)?);
+        }
+        Ok(outcomes)
+    }
+
+    /// Runs `plan` from the shared start. If only a start of its own works, all later runs get one.
+    pub(crate) fn run_whole(&mut self, plan: &S::Plan) -> Result<Report, SearchError> {
+        if let Some((trunk, branching)) = self.trunk.as_mut().zip(self.runner.subject.branching()) {
+            let reports = trunk.run(branching, std::slice::from_ref(plan), 1, self.runner.limit);
+            match reports.map_err(SearchError::System)?.remove(0) {
+                Some(report) if report.verdict < Verdict::Crash => return Ok(report),
+                Some(_) | None => self.trunk = None,
+            }
+        }
+        Ok(self.runner.run_all(vec![plan.clone()], 1)?.remove(0))
+    }
+
+    /// Runs `plan` once with each of `faults`. `title` says what they are.
+    fn try_all(
+        &mut self,
+        plan: &S::Plan,
+        faults: &[Named],
+        title: &str,
+    ) -> Result<Vec<Outcome>, SearchError> {
+        let mut outcomes = vec![Outcome::Untried; faults.len()];
+        let (mut done, mut saved) = (0, Ok(()));
+        let mut note = |this: &mut Self, place: usize, report: Report| {
+            let (name, choice) = &faults[place];
+            if report.verdict != Verdict::Ok || this.settings.prints_each {
+                this.status.clear();
+            }
+            match this.results.add(name, this.branch(plan, choice), report) {
+                Ok(outcome) => outcomes[place] = outcome,
+                Err(error) => saved = Err(error),
+            }
+            done += 1;
+            let (all, failed) = (faults.len(), this.results.failures());
+            this.status.update(|| format!("tried      {done} of {all} {title}, {failed} failed"));
+        };
+        let unforked = self.fork_all(plan, faults, &mut note)?;
+        for places in unforked.chunks(self.settings.jobs) {
+            if !self.may_go_on() {
+                break;
+            }
+            let plans = places.iter().map(|at| self.branch(plan, &faults[*at].1)).collect();
+            for (place, report) in
+                places.iter().zip(self.runner.run_all(plans, self.settings.jobs)?)
+            {
+                note(self, *place, report);
+            }
+        }
+        saved?;
+        for ((name, choice), outcome) in faults.iter().zip(&outcomes) {
+            if let Some(why) = outcome.gap() {
+                self.results.skip(name, &choice.sentence, why);
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Forks `plan` at the step of each fault. Returns the places of those that got no report.
+    fn fork_all(
+        &mut self,
+        plan: &S::Plan,
+        faults: &[Named],
+        note: &mut impl FnMut(&mut Self, usize, Report),
+    ) -> Result<Vec<usize>, SearchError> {
+        let mut left = Vec::from_iter(0..faults.len());
+        left.sort_by_key(|at| faults[*at].1.has_neighbour());
+        let branching = self.runner.subject.branching().filter(|_| self.may_go_on());
+        let Some((mut trunk, branching)) = self.trunk.take().zip(branching) else {
+            return Ok(left);
+        };
+        let size = faults.len().div_ceil(self.settings.jobs).clamp(1, BRANCHES_MAX);
+        let mut batches = Vec::from_iter(left.chunks(size).map(<[usize]>::to_vec));
+        batches.iter_mut().for_each(|places| places.sort_unstable());
+        let orders = Vec::from_iter(batches.iter().map(|places| Order {
+            plan: plan.to_json(),
+            branches: places.iter().map(|at| branch_of(&faults[*at].1)).collect(),
+        }));
+        let (jobs, limit) = (self.settings.jobs, self.runner.limit);
+        let ended = |(order, branch): (usize, usize), report: Report| {
+            // A process that has died may have met a limit that only branches have.
+            if !report.digest.is_empty() {
+                left.retain(|place| *place != batches[order][branch]);
+                note(self, batches[order][branch], report);
+            }
+            self.may_go_on()
+        };
+        trunk.serve(branching, &orders, jobs, limit, ended).map_err(SearchError::System)?;
+        self.trunk = Some(trunk);
+        Ok(left)
+    }
+
+    /// `plan` with one more fault. Its `about` says what happens.
+    fn branch(&self, plan: &S::Plan, choice: &Choice) -> S::Plan {
+        self.subject.with_fault(plan, choice.fault.clone(), choice.step.clone()).with(|header| {
+            header.about += if header.about.is_empty() { "" } else { "; then " };
+            header.about += &choice.sentence;
+        })
+    }
+
+    fn may_go_on(&self) -> bool {
+        let has_time = self.settings.time_budget.is_none_or(|time| self.started.elapsed() < time);
+        has_time && !(self.settings.fail_fast && self.results.failures() > 0)
+    }
+}
+
+fn branch_of(choice: &Choice) -> Branch {
+    Branch { fault: choice.fault.clone(), step: choice.step.clone(), fork_ns: choice.fork_ns }
+}
