@@ -180,6 +180,87 @@ fn imports_of_the_guest_kernel_only_go_down() {
     assert_none("an import goes up", &problems);
 }
 
+/// The modules of the harness, from the bottom up. Each imports only from earlier rows.
+const HARNESS_LAYERS: &[&str] = &[
+    "dice machine catalog",
+    "text symptom output confinement fault_kinds",
+    "effect host twins",
+    "plan",
+    "report",
+    "page",
+    "summary",
+    "subject",
+    "run",
+    "sweep",
+    "runner",
+    "corpus",
+    "shrink causality explore mutants",
+    "cli sim",
+    "linearizability models",
+    "testing",
+    "lib",
+];
+
+/// The same within its module `sim`.
+const SIM_LAYERS: &[&str] = &["describe", "draw", "run", "explain", "mod"];
+
+/// The names that follow `prefix` in `code`, also those in a group.
+fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
+    let mut names = Vec::new();
+    for rest in code.split(prefix).skip(1) {
+        let group = rest.strip_prefix('{').and_then(|group| group.split('}').next());
+        for path in group.map_or(vec![rest], |group| group.split(',').collect()) {
+            names.extend(path.trim().split(|c: char| !c.is_alphanumeric() && c != '_').next());
+        }
+    }
+    names.retain(|name| !name.is_empty());
+    names
+}
+
+/// What the file at `path` imports against `layers`. Both are within the module that `prefix`
+/// names. A name without a layer counts too, since a re-export could hide any import.
+fn upward_imports(path: &str, text: &str, prefix: &str, layers: &[&str]) -> Vec<String> {
+    let layer = |name: &str| layers.iter().position(|row| row.split(' ').any(|one| one == name));
+    let own = path.split(['/', '.']).next().unwrap();
+    let Some(own_layer) = layer(own) else { return vec![format!("{path}: {own} has no layer")] };
+    let code: String = code(text).map(|(_, line)| line).collect();
+    let depth = path.trim_end_matches("/mod.rs").split('/').count();
+    let mut names = names_after(&code, prefix);
+    names.extend(names_after(&code, &"super::".repeat(depth)));
+    names.retain(|name| *name != own && layer(name).is_none_or(|other| other >= own_layer));
+    names.into_iter().map(|name| format!("{path}: {own} must not import {name}")).collect()
+}
+
+#[test]
+fn an_upward_import_is_found_in_each_form() {
+    let count = |text| upward_imports("plan/draw.rs", text, "crate::", HARNESS_LAYERS).len();
+    for text in [
+        "crate::cli::main()",
+        "use crate::{\n dice,\n report,\n};",
+        "use crate::Sim;",
+        "super::super::run",
+    ] {
+        assert_eq!(count(text), 1, "{text}");
+    }
+    assert_eq!(count("use crate::{dice, plan};\nuse super::run; // crate::cli"), 0);
+}
+
+#[test]
+fn imports_of_the_harness_only_go_down() {
+    let mut problems = Vec::new();
+    for (folder, prefix, layers) in [
+        ("sim/harness/src/", "crate::", HARNESS_LAYERS),
+        ("sim/harness/src/sim/", "crate::sim::", SIM_LAYERS),
+    ] {
+        for (path, text) in sources(&root().join(folder)) {
+            if !path.ends_with("tests.rs") {
+                problems.extend(upward_imports(&path[folder.len()..], &text, prefix, layers));
+            }
+        }
+    }
+    assert_none("an import does not go down", &problems);
+}
+
 #[test]
 fn only_runtime_uses_banned_names() {
     let mut problems = Vec::new();

@@ -26,20 +26,26 @@
 //! seed ──draw──> Plan ──run──> evidence ──checks──> Report ──sweep──> Summary
 //! ```
 //!
-//! | module | what it is |
+//! A module imports only from the rows above its own. `tests/tidy.rs` checks that.
+//!
+//! | modules | what they are |
 //! |---|---|
-//! | [`Sim`] | a system that is described by roles, clients and checks |
-//! | [`register`], [`set`], [`counter`], [`lock`], [`queue`] | operations and their checks |
-//! | [`log`], [`transactions`] | the same, for logs and for isolation levels |
-//! | [`subject`] | what the command line needs of a system. `Sim` is one; Starling is another |
+//! | [`dice`], [`machine`], `catalog` | seeded RNGs; the names of machines, invariants, mutants |
+//! | `text`, `symptom`, [`output`], `confinement` | words, printing, and a hook for sandboxes |
+//! | [`effect`], `host`, [`twins`] | what faults did; the real machine; the determinism check |
 //! | [`plan`] | the parts that all plans have: machines, links, faults |
+//! | [`report`] | the result of one run |
+//! | [`page`] | the page that explains it |
+//! | `summary` | the results of many runs |
+//! | [`subject`] | what the harness needs of a system. `Sim` is one; Starling is another |
 //! | `run` | the driver: machines, supervision, fault injection (simulated world only) |
-//! | [`effect`] | what faults did, for checks that must explain a failure |
-//! | [`report`], [`sweep`] | the result of one run; many runs, one process each |
-//! | `explore` | each fault at each step of a short run |
-//! | [`shrink`], [`page`] | what can go from a failing plan; the page that explains it |
-//! | [`mutants`], [`twins`] | mutation testing; the determinism check |
-//! | [`cli`], [`testing`] | the commands, as a program and as a `#[test]` |
+//! | [`sweep`] | many runs, one process each |
+//! | `runner` | runs the plans of a subject for a search |
+//! | `corpus` | the rules for regression plans and known failures |
+//! | [`shrink`], `causality`, `explore`, [`mutants`] | the searches |
+//! | [`cli`], `sim` | parses commands and prints results; [`Sim`], a ready-made subject |
+//! | `linearizability`, `models` | operations and their checks, such as [`register`], [`queue`] |
+//! | [`testing`] | the commands as a `#[test]` |
 #![deny(unsafe_code)]
 
 mod catalog;

@@ -1,6 +1,6 @@
 //! A counter that starts at 0. Each acked addition counts once, and an unknown one once at most.
 //!
-//! Give the clients [`Op::LastRead`] as a [last](crate::sim::describe::clients::Clients::last) operation.
+//! Give the clients [`Op::LastRead`] as a [last](crate::Clients::last) operation.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! One lock. No two owners hold it at once, and its fencing tokens grow.
 //!
-//! Give the clients [`Op::next`] to [follow](crate::sim::describe::clients::Clients::follow), so that they release it.
+//! Give the clients [`Op::next`] to [follow](crate::Clients::follow), so that they release it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! A queue that delivers each acked message at least once, in any order, and invents none.
 //! The methods of [`Queue`] demand more.
 //!
-//! Give the clients [`Op::DRAIN`] as a [last](crate::sim::describe::clients::Clients::last) operation, and [`Queue::next`]
-//! to [follow](crate::sim::describe::clients::Clients::follow).
+//! Give the clients [`Op::DRAIN`] as a [last](crate::Clients::last) operation, and [`Queue::next`]
+//! to [follow](crate::Clients::follow).
 
 mod promises;
 

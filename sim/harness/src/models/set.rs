@@ -1,6 +1,6 @@
 //! A set that only grows. In the end it has each acked element, and it never has an invented one.
 //!
-//! Give the clients [`Op::LastRead`] as a [last](crate::sim::describe::clients::Clients::last) operation.
+//! Give the clients [`Op::LastRead`] as a [last](crate::Clients::last) operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

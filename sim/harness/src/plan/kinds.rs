@@ -1,6 +1,6 @@
 //! The table of faults. Each kind that any system can meet is declared here, once.
 //!
-//! [`FaultKind`](super::FaultKind), [`Fault`](super::rows::Fault) and Starling's own `FaultKind` are
+//! [`FaultKind`](super::FaultKind), [`Fault`](crate::Fault) and Starling's own `FaultKind` are
 //! generated from it. A row is a variant with its fields, and these columns:
 //!
 //! | column | what it is |

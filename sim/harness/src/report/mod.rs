@@ -56,7 +56,7 @@ pub struct Report {
     pub requests: BTreeMap<String, Outcomes>,
     /// The mutants that the run came to, if it noted them.
     pub mutants: BTreeSet<String>,
-    /// What the system measures, for its [`Figures`](crate::summary::Figures).
+    /// What the system measures, for its [`Figures`](crate::sweep::Figures).
     pub figures: serde_json::Value,
     /// The real files that its guests have read.
     #[serde(default, skip_serializing_if = "crate::plan::is_default")]

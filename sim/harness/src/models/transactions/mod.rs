@@ -13,7 +13,7 @@
 //! sim.check(Transactions::new(Isolation::Serializable));
 //! ```
 //!
-//! A transaction that was aborted has [failed](crate::sim::describe::check::Outcome::Failed).
+//! A transaction that was aborted has [failed](crate::Outcome::Failed).
 
 mod cycles;
 mod graph;

@@ -42,7 +42,7 @@ pub struct Script {
     /// A rolling restart waits until each node is ready. Else it goes by the clock alone.
     #[serde(default)]
     pub(crate) awaits_ready: bool,
-    /// The run ends only when each node [stays up](crate::sim::describe::role::Role::stays_up).
+    /// The run ends only when each node [stays up](crate::Role::stays_up).
     #[serde(default)]
     pub(crate) awaits_uptime: bool,
     /// See [`Plan::has_linux_tcp`].

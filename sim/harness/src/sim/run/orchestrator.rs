@@ -1,4 +1,4 @@
-//! Does for a [`Sim`](crate::sim::describe::Sim) what an orchestrator does: it carries out deploys, and keeps the
+//! Does for a [`Sim`](crate::Sim) what an orchestrator does: it carries out deploys, and keeps the
 //! [limits](Limits) on failing machines.
 //!
 //! ```text
