@@ -330,7 +330,8 @@ fn domain_does_no_io() {
     for (path, text) in sources(&root().join("node/domain/src")) {
         for (at, line) in code(&text) {
             let used = line.split_once("starling_runtime::").map(|(_, used)| used.trim());
-            if used.is_some_and(|used| !allowed.contains(&used)) {
+            let reads_clock = line.contains("Instant::now") || line.contains(".elapsed()");
+            if reads_clock || used.is_some_and(|used| !allowed.contains(&used)) {
                 problems.push(format!("{path}:{at}: {}", line.trim()));
             }
         }

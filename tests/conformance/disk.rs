@@ -63,6 +63,11 @@ rows! {
     lock_belongs_to_the_file_not_its_name => ["ok", "ok", "WouldBlock", "0"];
     lock_refuses => ["IsADirectory", "NotFound", "NotADirectory"];
     sync_of_folders => ["ok", "ok", "NotFound", "NotADirectory", "ok"];
+    whole_files => ["false", "true", "true", "short", "InvalidData"];
+    whole_files_refuse => [
+        "IsADirectory IsADirectory ok", "NotFound NotFound ok",
+        "NotADirectory NotADirectory NotADirectory",
+    ];
     long_name => ["ok", "InvalidFilename"];
     dots_in_paths => ["\"x\"", "\"x\"", "NotFound"];
     full_disk => ["StorageFull", "StorageFull"];
@@ -129,6 +134,33 @@ async fn open(path: PathBuf, mode: OpenMode) -> io::Result<File> {
 /// The programs of the rows.
 mod rows {
     use super::*;
+
+    pub(super) async fn whole_files(dir: PathBuf) -> Vec<String> {
+        let (path, large) = (dir.join("f"), b"abc".repeat(1 << 20));
+        let mut found = vec![fs::try_exists(&path).await.unwrap().to_string()];
+        fs::write(&path, &large).await.unwrap();
+        found.push(fs::try_exists(&path).await.unwrap().to_string());
+        found.push((fs::read(&path).await.unwrap() == large).to_string());
+        fs::write(&path, "short").await.unwrap();
+        found.push(fs::read_to_string(&path).await.unwrap());
+        fs::write(&path, [0xff]).await.unwrap();
+        found.push(outcome(&fs::read_to_string(path).await));
+        found
+    }
+
+    pub(super) async fn whole_files_refuse(dir: PathBuf) -> Vec<String> {
+        new(&dir, "f").await;
+        let mut found = Vec::new();
+        for path in [dir.clone(), dir.join("none/f"), dir.join("f/f")] {
+            let outcomes = [
+                outcome(&fs::read(&path).await),
+                outcome(&fs::write(&path, "x").await),
+                outcome(&fs::try_exists(&path).await),
+            ];
+            found.push(outcomes.join(" "));
+        }
+        found
+    }
 
     pub(super) async fn create_new_on_an_existing_name(dir: PathBuf) -> Vec<String> {
         create_dir_all(&dir.join("d")).await.unwrap();

@@ -113,3 +113,47 @@ fn yielding_lets_others_run() {
         notes.add("both done");
     });
 }
+
+#[test]
+fn a_set_returns_results_as_tasks_end() {
+    row(&["Some(Ok(2))", "None of 2", "Some(Err(Aborted))", "[1]"], async |_world, notes| {
+        let (mut set, (release, released)) = (task::JoinSet::new(), oneshot::channel());
+        set.spawn(async { released.await.unwrap() });
+        let endless = set.spawn(std::future::pending());
+        set.spawn_blocking(|| 2);
+        notes.add(format!("{:?}", set.join_next().await));
+        notes.add(format!("{:?} of {}", set.try_join_next(), set.len()));
+        endless.abort();
+        notes.add(format!("{:?}", set.join_next().await));
+        release.send(task::run_in_place(|| 1).await.unwrap()).unwrap();
+        notes.add(format!("{:?}", set.join_all().await));
+    });
+}
+
+#[test]
+fn a_set_gives_all_finished_results_without_a_wait() {
+    row(&["300"], async |_world, notes| {
+        let (running, mut ended) = tokio::sync::mpsc::channel::<()>(1);
+        let tasks = vec![running; 300].into_iter().map(async |running| drop(running));
+        let mut set: task::JoinSet<()> = tasks.collect();
+        ended.recv().await;
+        notes.add(std::iter::from_fn(|| set.try_join_next()).count().to_string());
+    });
+}
+
+#[test]
+fn tasks_end_with_their_set_unless_they_are_detached() {
+    row(&["shutdown: false", "drop: false", "detach: true"], async |_world, notes| {
+        for end in ["shutdown", "drop", "detach"] {
+            let (mut set, (done, is_done)) = (task::JoinSet::new(), oneshot::channel());
+            set.spawn(async { done.send(()) });
+            match end {
+                "shutdown" => set.shutdown().await,
+                "detach" => set.detach_all(),
+                _ => {}
+            }
+            drop(set);
+            notes.add(format!("{end}: {}", is_done.await.is_ok()));
+        }
+    });
+}

@@ -169,3 +169,83 @@ fn read_is_cancel_safe() {
         notes.add(format!("read: {}", read_text(&mut server, 4).await));
     });
 }
+
+#[test]
+fn borrowed_halves_leave_the_connection_open() {
+    row(&["echo, same peer: true", "more"], async |world, notes| {
+        let (mut client, mut server) = pair(&world).await;
+        client.write_all(b"echo").await.unwrap();
+        client.shutdown().await.unwrap();
+        let (mut reader, mut writer) = server.split();
+        tokio::io::copy(&mut reader, &mut writer).await.unwrap();
+        let is_same = reader.peer_addr().unwrap() == writer.peer_addr().unwrap();
+        notes.add(format!("{}, same peer: {is_same}", read_text(&mut client, 4).await));
+        server.write_all(b"more").await.unwrap();
+        notes.add(read_text(&mut client, 4).await);
+    });
+}
+
+#[test]
+fn peek_waits_for_bytes_and_leaves_them() {
+    row(&["waits: true", "2 ab", "2 ab", "abc", "end: 0"], async |world, notes| {
+        let ((mut client, mut server), mut buf) = (pair(&world).await, [0; 2]);
+        let early = time::timeout(Duration::from_millis(20), server.peek(&mut buf)).await;
+        notes.add(format!("waits: {}", early.is_err()));
+        client.write_all(b"abc").await.unwrap();
+        let len = server.peek(&mut buf).await.unwrap();
+        notes.add(format!("{len} {}", buf.escape_ascii()));
+        let len = server.split().0.peek(&mut buf).await.unwrap();
+        notes.add(format!("{len} {}", buf.escape_ascii()));
+        notes.add(read_text(&mut server, 3).await);
+        drop(client);
+        notes.add(format!("end: {}", server.into_split().0.peek(&mut buf).await.unwrap()));
+    });
+}
+
+#[test]
+fn peek_reports_a_reset() {
+    row(&["peek: ConnectionReset"], async |world, notes| {
+        let (mut client, server) = pair(&world).await;
+        client.write_all(b"unread").await.unwrap();
+        server.peek(&mut [0]).await.unwrap();
+        drop(server);
+        notes.outcome("peek", &client.peek(&mut [0]).await);
+    });
+}
+
+#[test]
+fn attempts_never_wait_and_readiness_does() {
+    row(&["empty: WouldBlock", "full: WouldBlock", "all arrived: true"], async |world, notes| {
+        let ((client, server), mut buf) = (pair(&world).await, vec![0; 1 << 16]);
+        notes.outcome("empty", &server.try_read(&mut buf));
+        client.writable().await.unwrap();
+        let (mut sent, mut received) = (0, 0);
+        let full = loop {
+            match client.try_write(&buf) {
+                Ok(len) => sent += len,
+                error => break error,
+            }
+        };
+        notes.outcome("full", &full);
+        task::spawn(async move { client.writable().await.unwrap() });
+        loop {
+            server.readable().await.unwrap();
+            match server.try_read(&mut buf) {
+                Ok(0) => break,
+                Ok(len) => received += len,
+                Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock),
+            }
+        }
+        notes.add(format!("all arrived: {}", sent > 0 && received == sent));
+    });
+}
+
+#[test]
+fn a_listener_can_be_polled() {
+    row(&["same address: true"], async |world, notes| {
+        let listener = TcpListener::bind((world.ip().to_string(), 0)).await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (_, from) = std::future::poll_fn(|cx| listener.poll_accept(cx)).await.unwrap();
+        notes.add(format!("same address: {}", from == client.local_addr().unwrap()));
+    });
+}

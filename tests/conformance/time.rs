@@ -141,3 +141,77 @@ fn generators_of_one_purpose_differ() {
         notes.add(format!("different: {}", draws[0] != draws[1]));
     });
 }
+
+#[test]
+fn instants_have_the_arithmetic_of_tokio() {
+    row(
+        &["elapsed: true", "2s 1s 0ns 0ns", "None None None", "TimedOut"],
+        async |_world, notes| {
+            let (start, second) = (Instant::now(), Duration::from_secs(1));
+            let late = time::timeout(second / 100, std::future::pending::<()>()).await.unwrap_err();
+            notes.add(format!("elapsed: {}", start.elapsed() >= second / 100));
+            let mut end = start.checked_add(second).unwrap();
+            end += second;
+            notes.add(format!(
+                "{:?} {:?} {:?} {:?}",
+                end - start,
+                (end - second).duration_since(start),
+                start - end,
+                start.saturating_duration_since(end)
+            ));
+            notes.add(format!(
+                "{:?} {:?} {:?}",
+                start.checked_duration_since(end),
+                start.checked_add(Duration::MAX),
+                start.checked_sub(Duration::MAX)
+            ));
+            notes.add(format!("{:?}", std::io::Error::from(late).kind()));
+        },
+    );
+}
+
+#[test]
+fn an_interval_ticks_at_once_and_then_in_its_period() {
+    row(&["waits: true", "10ms true", "20ms true"], async |_world, notes| {
+        let mut slow = time::interval(Duration::from_secs(3_600));
+        slow.tick().await;
+        slow.reset_immediately();
+        slow.tick().await;
+        slow.reset_immediately();
+        slow.reset();
+        let early = time::timeout(Duration::from_millis(10), slow.tick()).await;
+        notes.add(format!("waits: {}", early.is_err()));
+        let mut quick = time::interval(Duration::from_millis(10));
+        let first = quick.tick().await;
+        for _ in 0..2 {
+            let due = quick.tick().await;
+            notes.add(format!("{:?} {}", due - first, Instant::now() >= due));
+        }
+    });
+}
+
+#[test]
+fn missed_ticks_come_in_a_burst_or_later_or_never() {
+    use time::MissedTickBehavior::{Burst, Delay, Skip};
+    row(
+        &[
+            "Burst: next true, on schedule true",
+            "Delay: next false, on schedule false",
+            "Skip: next false, on schedule true",
+        ],
+        async |_world, notes| {
+            let period = Duration::from_nanos(20_000_003);
+            for behavior in [Burst, Delay, Skip] {
+                let mut ticks = time::interval_at(Instant::now() - period * 7 / 2, period);
+                ticks.set_missed_tick_behavior(behavior);
+                let first = ticks.tick().await;
+                let gap = ticks.tick().await - first;
+                let is_on_schedule = gap.as_nanos().is_multiple_of(period.as_nanos());
+                notes.add(format!(
+                    "{behavior:?}: next {}, on schedule {is_on_schedule}",
+                    gap == period
+                ));
+            }
+        },
+    );
+}

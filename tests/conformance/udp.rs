@@ -118,3 +118,58 @@ fn port_is_free_after_its_socket_was_dropped() {
         notes.outcome("after drop", &UdpSocket::bind(address).await);
     });
 }
+
+#[test]
+fn connected_socket_hears_only_its_peer() {
+    row(
+        &["peer: NotConnected", "cannot send: true", "addresses: true", "ping", "pong"],
+        async |world, notes| {
+            let ((peer, peer_address), (stranger, _)) =
+                (socket(&world).await, socket(&world).await);
+            let (own, mut buf) = (UdpSocket::bind("0.0.0.0:0").await.unwrap(), [0; 8]);
+            notes.outcome("peer", &own.peer_addr());
+            notes.add(format!("cannot send: {}", own.send(b"early").await.is_err()));
+            own.connect(peer_address).await.unwrap();
+            own.send(b"ping").await.unwrap();
+            let (len, from) = peer.recv_from(&mut buf).await.unwrap();
+            let known = (own.local_addr().unwrap(), own.peer_addr().unwrap());
+            notes.add(format!("addresses: {}", known == (from, peer_address)));
+            notes.add(String::from_utf8_lossy(&buf[..len]));
+            stranger.send_to(b"noise", from).await.unwrap();
+            peer.send_to(b"pong", from).await.unwrap();
+            let len = own.recv(&mut buf).await.unwrap();
+            notes.add(String::from_utf8_lossy(&buf[..len]));
+        },
+    );
+}
+
+#[test]
+fn connected_socket_learns_of_a_closed_port_once() {
+    row(&["recv: ConnectionRefused", "send: ok"], async |world, notes| {
+        let ((own, _), (other, address)) = (socket(&world).await, socket(&world).await);
+        // This closes the port to all others, and no parallel test can take it.
+        other.connect(address).await.unwrap();
+        own.connect(address).await.unwrap();
+        own.send(b"x").await.unwrap();
+        notes.outcome("recv", &own.recv(&mut [0]).await);
+        own.writable().await.unwrap();
+        notes.outcome("send", &own.try_send(b"x"));
+    });
+}
+
+#[test]
+fn peeked_datagram_stays_whole() {
+    row(
+        &["empty: WouldBlock", "peeked 2", "received 5", "empty: WouldBlock"],
+        async |world, notes| {
+            let ((a, _), (b, b_address)) = (socket(&world).await, socket(&world).await);
+            notes.outcome("empty", &b.try_recv_from(&mut [0]));
+            a.writable().await.unwrap();
+            a.try_send_to(b"hello", b_address).unwrap();
+            b.readable().await.unwrap();
+            notes.add(format!("peeked {}", b.peek_from(&mut [0; 2]).await.unwrap().0));
+            notes.add(format!("received {}", b.try_recv(&mut [0; 8]).unwrap()));
+            notes.outcome("empty", &b.try_peek_from(&mut [0]));
+        },
+    );
+}

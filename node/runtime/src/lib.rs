@@ -1,8 +1,8 @@
 //! The facade between a server and the operating system: sockets, timers, tasks, files, clocks,
 //! signals and random numbers. Starling's node uses nothing else of these, and another server can
-//! do the same to run in the simulator (`sim/docs/your-system.md`).
+//! do the same to run in the simulator (`sim/docs/runtime.md`).
 //!
-//! Two implementations have the same signatures:
+//! Two implementations have the same signatures, but for the calls that this page lists:
 //!
 //! | world | chosen by | made of |
 //! |---|---|---|
@@ -32,14 +32,36 @@
 //!
 //! What this module does not do: decide anything. It has no policy, no retries and no defaults.
 
+mod interval;
+mod join_set;
 #[cfg(not(madsim))]
 mod real;
 
 #[cfg(not(madsim))]
 pub use real::mutant::mutant;
 #[cfg(not(madsim))]
-pub use real::{event, fs, net, rare, rng, signal, task, time};
+pub use real::{event, fs, net, rare, rng, signal};
 #[cfg(madsim)]
 pub use starling_world::mutant::mutant;
 #[cfg(madsim)]
-pub use starling_world::{event, fs, net, rare, rng, signal, task, time};
+pub use starling_world::{event, fs, net, rare, rng, signal};
+
+/// Tasks.
+pub mod task {
+    pub use crate::join_set::JoinSet;
+    #[cfg(not(madsim))]
+    pub use crate::real::task::*;
+    #[cfg(madsim)]
+    pub use starling_world::task::*;
+}
+
+/// Clocks and timers.
+pub mod time {
+    pub use std::time::Duration;
+
+    pub use crate::interval::{Interval, MissedTickBehavior, interval, interval_at};
+    #[cfg(not(madsim))]
+    pub use crate::real::time::*;
+    #[cfg(madsim)]
+    pub use starling_world::time::*;
+}

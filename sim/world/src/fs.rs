@@ -12,6 +12,8 @@
 //!
 //! A call of a dead process never changes the disk.
 
+mod whole;
+
 use std::io;
 use std::marker::PhantomData;
 use std::path::Path;
@@ -27,6 +29,8 @@ use crate::process::ProcessId;
 use crate::time;
 use crate::volume::VolumeId;
 use crate::world::{self, World};
+
+pub use whole::{read, read_to_string, try_exists, write};
 
 /// An open file with positioned reads and writes. Clones share it, and the last one closes it.
 #[derive(Clone, Debug)]

@@ -24,6 +24,23 @@ pub async fn requeue_if_busy() {}
 #[error("task was aborted")]
 pub struct Aborted;
 
+impl From<Aborted> for std::io::Error {
+    fn from(aborted: Aborted) -> Self {
+        Self::other(aborted)
+    }
+}
+
+/// Aborts a task, but cannot wait for it.
+#[derive(Clone, Debug)]
+pub struct AbortHandle(madsim::task::AbortHandle);
+
+impl AbortHandle {
+    /// Asks the task to stop at its next await. Its values are dropped.
+    pub fn abort(&self) {
+        self.0.abort();
+    }
+}
+
 /// Waits for a task's result. Dropping it detaches the task.
 #[derive(Debug)]
 pub struct JoinHandle<T>(madsim::task::JoinHandle<T>);
@@ -32,6 +49,11 @@ impl<T> JoinHandle<T> {
     /// Asks the task to stop at its next await. Its values are dropped.
     pub fn abort(&self) {
         self.0.abort();
+    }
+
+    /// Returns a handle with which another task can abort this one.
+    pub fn abort_handle(&self) -> AbortHandle {
+        AbortHandle(self.0.abort_handle())
     }
 
     /// True if the task has finished or was aborted.
@@ -78,6 +100,13 @@ const BLOCKING_WORK_US: std::ops::Range<u64> = 20..200;
 pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Aborted> {
+    spawn_blocking(work).await
+}
+
+/// Starts `work`, which may block, on another thread. Unlike [`run_blocking`], it needs no await.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
     let delay_us = world::with(|w| {
         let process = w.current();
         w.machines[process.machine.0 as usize].rng.random_range(BLOCKING_WORK_US)
@@ -86,5 +115,14 @@ pub async fn run_blocking<T: Send + 'static>(
         time::sleep(Duration::from_micros(delay_us)).await;
         work()
     })
-    .await
+}
+
+/// Runs `work`, which may block. In simulation it is the same as [`run_blocking`].
+///
+/// # Errors
+/// [`Aborted`] if the process is ending.
+pub async fn run_in_place<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Aborted> {
+    run_blocking(work).await
 }

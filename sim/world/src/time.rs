@@ -15,6 +15,41 @@ use crate::world::{self, Place, Scheduled, World};
 pub struct Instant(u64);
 
 impl Instant {
+    /// Reads the monotonic clock.
+    pub fn now() -> Self {
+        now()
+    }
+
+    /// Returns the time from `self` until now; zero if `self` is later.
+    pub fn elapsed(&self) -> Duration {
+        now().since(*self)
+    }
+
+    /// The same as [`since`](Self::since).
+    pub const fn duration_since(&self, earlier: Instant) -> Duration {
+        self.since(earlier)
+    }
+
+    /// The same as [`since`](Self::since).
+    pub const fn saturating_duration_since(&self, earlier: Instant) -> Duration {
+        self.since(earlier)
+    }
+
+    /// Returns the time from `earlier` to `self`; `None` if `earlier` is later.
+    pub fn checked_duration_since(&self, earlier: Instant) -> Option<Duration> {
+        self.0.checked_sub(earlier.0).map(Duration::from_nanos)
+    }
+
+    /// Returns a later time; `None` beyond the clock's range.
+    pub fn checked_add(&self, duration: Duration) -> Option<Instant> {
+        self.0.checked_add(duration.as_nanos().try_into().ok()?).map(Self)
+    }
+
+    /// Returns an earlier time; `None` before the clock's origin, which may be only a second ago.
+    pub fn checked_sub(&self, duration: Duration) -> Option<Instant> {
+        self.0.checked_sub(duration.as_nanos().try_into().ok()?).map(Self)
+    }
+
     /// Returns the time `ns` nanoseconds after the clock's origin. For tests, and for code that
     /// gets the time as data.
     pub const fn from_nanos(ns: u64) -> Self {
@@ -39,10 +74,38 @@ impl std::ops::Add<Duration> for Instant {
     }
 }
 
+impl std::ops::AddAssign<Duration> for Instant {
+    fn add_assign(&mut self, rhs: Duration) {
+        *self = *self + rhs;
+    }
+}
+
+impl std::ops::Sub for Instant {
+    type Output = Duration;
+    fn sub(self, rhs: Instant) -> Duration {
+        self.since(rhs)
+    }
+}
+
+/// Panics where [`Instant::checked_sub`] returns `None`.
+impl std::ops::Sub<Duration> for Instant {
+    type Output = Instant;
+    #[track_caller]
+    fn sub(self, rhs: Duration) -> Instant {
+        self.checked_sub(rhs).expect("this is before the start of the process: use `checked_sub`")
+    }
+}
+
 /// The time limit of [`timeout`] or [`timeout_at`] has passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("deadline passed")]
 pub struct Elapsed;
+
+impl From<Elapsed> for std::io::Error {
+    fn from(_: Elapsed) -> Self {
+        std::io::ErrorKind::TimedOut.into()
+    }
+}
 
 /// Reads the monotonic clock.
 pub fn now() -> Instant {

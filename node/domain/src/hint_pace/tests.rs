@@ -34,7 +34,7 @@ impl Owner {
                 sent.push(self.pacer.sent(self.now));
             }
             assert!(!sent.is_empty(), "stuck: {:?}", self.pacer);
-            self.now = self.now + ms(took(sent.len() as u32));
+            self.now += ms(took(sent.len() as u32));
             self.delivered += sent.len() as u64;
             for sent in sent {
                 self.pacer.delivered(self.now, sent, clients_slow);
@@ -84,7 +84,7 @@ fn few_hints_are_sent_at_once_after_a_long_wait() {
     owner.run(ms(2000), |_| 10, false);
     assert_eq!(owner.pacer.window(), 64, "the window leaves room");
     owner.pacer.spread(1000, Duration::from_secs(1));
-    owner.now = owner.now + ms(60_000);
+    owner.now += ms(60_000);
     let mut sent = 0;
     while owner.pacer.may_send(owner.now) {
         let _in_flight = owner.pacer.sent(owner.now);
@@ -188,11 +188,11 @@ fn only_the_first_failure_after_a_long_break_is_retried_soon() {
     let mut pacer = Pacer::new(Limits::default());
     let mut now = at(0);
     for (break_ms, pause_ms) in [(0, 100), (0, 200), (4_999, 400), (5_000, 100), (0, 1_600)] {
-        now = now + ms(break_ms);
+        now += ms(break_ms);
         let sent = pacer.sent(now);
         pacer.failed(now, sent);
         assert_eq!(pacer.paused_until(now), Some(now + ms(pause_ms)));
-        now = now + ms(pause_ms);
+        now += ms(pause_ms);
     }
 }
 
@@ -254,7 +254,7 @@ proptest! {
                 in_flight.push(pacer.sent(now));
                 prop_assert!(in_flight.len() <= 9);
             }
-            now = now + ms(wait_ms);
+            now += ms(wait_ms);
             if !in_flight.is_empty() {
                 let sent = in_flight.swap_remove(which % in_flight.len());
                 match kind {

@@ -99,7 +99,7 @@ impl Arrivals {
 
     /// Moves the last arrival forward by a pause of this process, in which it could hear nothing.
     pub(super) fn excuse(&mut self, pause: Duration) {
-        self.last = self.last + pause;
+        self.last += pause;
     }
 
     fn push(&mut self, gap: u32) {

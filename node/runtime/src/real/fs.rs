@@ -15,6 +15,9 @@ use bytes::{Bytes, BytesMut};
 #[cfg(target_os = "linux")]
 mod linux;
 mod portable;
+mod whole;
+
+pub use whole::{read, read_to_string, try_exists, write};
 
 #[cfg(target_os = "linux")]
 use linux::{read_at_once, write_through};

@@ -7,5 +7,5 @@ pub mod net;
 pub mod rare;
 pub mod rng;
 pub mod signal;
-pub mod task;
-pub mod time;
+pub(super) mod task;
+pub(super) mod time;

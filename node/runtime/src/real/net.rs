@@ -1,7 +1,7 @@
 //! Sockets of the operating system, with tokio's names.
 
-pub use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-pub use tokio::net::{TcpListener, TcpStream, UdpSocket};
+pub use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, WriteHalf};
+pub use tokio::net::{TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 
 use std::io;
 use std::net::SocketAddr;

@@ -18,6 +18,23 @@ const BUSY_WITHIN: Duration = Duration::from_micros(50);
 #[error("task was aborted")]
 pub struct Aborted;
 
+impl From<Aborted> for std::io::Error {
+    fn from(aborted: Aborted) -> Self {
+        Self::other(aborted)
+    }
+}
+
+/// Aborts a task, but cannot wait for it.
+#[derive(Clone, Debug)]
+pub struct AbortHandle(tokio::task::AbortHandle);
+
+impl AbortHandle {
+    /// Asks the task to stop at its next await. Its values are dropped.
+    pub fn abort(&self) {
+        self.0.abort();
+    }
+}
+
 /// Waits for a task's result. Dropping it detaches the task.
 #[derive(Debug)]
 pub struct JoinHandle<T>(tokio::task::JoinHandle<T>);
@@ -26,6 +43,11 @@ impl<T> JoinHandle<T> {
     /// Asks the task to stop at its next await. Its values are dropped.
     pub fn abort(&self) {
         self.0.abort();
+    }
+
+    /// Returns a handle with which another task can abort this one.
+    pub fn abort_handle(&self) -> AbortHandle {
+        AbortHandle(self.0.abort_handle())
     }
 
     /// True if the task has finished or was aborted.
@@ -93,6 +115,13 @@ pub async fn run_blocking<T: Send + 'static>(
     // Boxed for the same reason as in `spawn`.
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     tokio::task::spawn_blocking(work).await.map_err(|_| Aborted)
+}
+
+/// Starts `work`, which may block, on another thread. Unlike [`run_blocking`], it needs no await.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    JoinHandle(tokio::task::spawn_blocking(work))
 }
 
 /// Runs `work`, which may block, on the calling thread. Another thread takes over its other tasks.

@@ -261,7 +261,7 @@ impl Worker {
             time::sleep_until(due).await;
             let since = if is_late { due } else { time::now() };
             self.step(since, &phase, &mut phases).await;
-            due = due + interval;
+            due += interval;
         }
         phases
     }

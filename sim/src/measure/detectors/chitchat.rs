@@ -255,7 +255,7 @@ impl Detector for ChitchatDetector {
         // chitchat updates its beliefs only at the end of a gossip round.
         self.report_beliefs(out);
         while self.next_tick <= now {
-            self.next_tick = self.next_tick + INTERVAL;
+            self.next_tick += INTERVAL;
         }
     }
 

@@ -99,7 +99,7 @@ impl Schedule {
             let index = die.index(self.members);
             self.incidents.push((at, Incident::Pause(index)));
             self.incidents.push((at + pause, Incident::Resume(index)));
-            from = from + minute;
+            from += minute;
         }
         self
     }
@@ -122,7 +122,7 @@ impl Schedule {
                 self.incidents.push((at, incident));
             }
             cut = !cut;
-            at = at + half;
+            at += half;
         }
         self
     }

@@ -14,6 +14,7 @@ use crate::world::{self, World};
 pub(crate) mod errno {
     pub(crate) const EPIPE: i32 = 32;
     pub(crate) const EINVAL: i32 = 22;
+    pub(crate) const EDESTADDRREQ: i32 = 89;
     pub(crate) const EMSGSIZE: i32 = 90;
     pub(crate) const EADDRINUSE: i32 = 98;
     pub(crate) const EADDRNOTAVAIL: i32 = 99;
@@ -85,6 +86,18 @@ impl ToSocketAddrs for (Ipv4Addr, u16) {
 impl ToSocketAddrs for (&str, u16) {
     fn target(&self) -> Target {
         Target::Name(format!("{}:{}", self.0, self.1))
+    }
+}
+
+impl ToSocketAddrs for (String, u16) {
+    fn target(&self) -> Target {
+        (self.0.as_str(), self.1).target()
+    }
+}
+
+impl ToSocketAddrs for (Ipv6Addr, u16) {
+    fn target(&self) -> Target {
+        Target::Address((*self).into())
     }
 }
 

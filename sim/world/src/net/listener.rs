@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use super::address::{Reuse, ToSocketAddrs, conflicts, errno, free_port, os_error};
 use super::connection::ConnId;
@@ -70,22 +70,24 @@ impl TcpListener {
     /// # Errors
     /// None in simulation.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        poll_fn(|cx| {
-            world::with(|w| {
-                let Some(listener) = w.net.listeners.get_mut(self.id) else {
-                    return Poll::Pending;
-                };
-                while let Some(id) = listener.queue.pop_front() {
-                    if let Some(c) = w.net.connections.get(id) {
-                        let stream = TcpStream::held(id, c.local, c.remote);
-                        return Poll::Ready(Ok((stream, c.remote)));
-                    }
+        poll_fn(|cx| self.poll_accept(cx)).await
+    }
+
+    /// Polls [`accept`](Self::accept).
+    pub fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
+        world::with(|w| {
+            let Some(listener) = w.net.listeners.get_mut(self.id) else {
+                return Poll::Pending;
+            };
+            while let Some(id) = listener.queue.pop_front() {
+                if let Some(c) = w.net.connections.get(id) {
+                    let stream = TcpStream::held(id, c.local, c.remote);
+                    return Poll::Ready(Ok((stream, c.remote)));
                 }
-                listener.waiters.add(cx);
-                Poll::Pending
-            })
+            }
+            listener.waiters.add(cx);
+            Poll::Pending
         })
-        .await
     }
 }
 

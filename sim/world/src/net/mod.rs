@@ -15,17 +15,19 @@ pub(crate) mod listener;
 pub mod middlebox;
 #[doc(hidden)]
 pub mod names;
+mod readiness;
 mod short;
 pub(crate) mod stream;
 pub(crate) mod tcp;
 mod time_wait;
 pub(crate) mod tuning;
 pub(crate) mod udp;
+mod udp_socket;
 
 pub use address::{ToSocketAddrs, lookup_host};
 pub use listener::TcpListener;
-pub use stream::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
-pub use udp::UdpSocket;
+pub use stream::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, TcpStream, WriteHalf};
+pub use udp_socket::UdpSocket;
 
 /// Returns the limit of open files and sockets. Simulated machines have none.
 pub const fn descriptors_max() -> usize {

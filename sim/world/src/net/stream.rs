@@ -26,13 +26,25 @@ pub struct TcpStream {
 /// The reading half of a [`TcpStream`]. The connection closes when both halves are dropped.
 #[derive(Debug)]
 pub struct OwnedReadHalf {
-    end: Arc<End>,
+    pub(super) end: Arc<End>,
 }
 
 /// The writing half of a [`TcpStream`]. Dropping it ends the outgoing stream.
 #[derive(Debug)]
 pub struct OwnedWriteHalf {
-    end: Arc<End>,
+    pub(super) end: Arc<End>,
+}
+
+/// The reading half of a borrowed [`TcpStream`].
+#[derive(Debug)]
+pub struct ReadHalf<'a> {
+    pub(super) end: &'a End,
+}
+
+/// The writing half of a borrowed [`TcpStream`]. Dropping it leaves the stream open.
+#[derive(Debug)]
+pub struct WriteHalf<'a> {
+    pub(super) end: &'a End,
 }
 
 impl TcpStream {
@@ -83,6 +95,11 @@ impl TcpStream {
         Ok(())
     }
 
+    /// Splits the connection into halves for one task.
+    pub fn split(&mut self) -> (ReadHalf<'_>, WriteHalf<'_>) {
+        (ReadHalf { end: &self.end }, WriteHalf { end: &self.end })
+    }
+
     /// Splits the connection into halves for different tasks.
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
         let end = Arc::new(self.end);
@@ -114,6 +131,8 @@ macro_rules! addresses {
 
 addresses!(OwnedReadHalf);
 addresses!(OwnedWriteHalf);
+addresses!(ReadHalf<'_>);
+addresses!(WriteHalf<'_>);
 
 impl Drop for OwnedWriteHalf {
     fn drop(&mut self) {
@@ -173,6 +192,8 @@ macro_rules! writes {
 
 reads!(TcpStream);
 reads!(OwnedReadHalf);
+reads!(ReadHalf<'_>);
+writes!(WriteHalf<'_>);
 writes!(TcpStream);
 writes!(OwnedWriteHalf);
 
@@ -206,7 +227,11 @@ impl End {
         })
     }
 
-    fn poll_read(&self, cx: &Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll_read(
+        &self,
+        cx: &Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if buf.remaining() == 0 {
             return Poll::Ready(Ok(()));
         }
@@ -226,7 +251,11 @@ impl End {
         })
     }
 
-    fn poll_write(&self, cx: &Context<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    pub(super) fn poll_write(
+        &self,
+        cx: &Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         let wanted = bufs.iter().map(|buf| buf.len()).sum::<usize>();
         let mut tapped = None;
         let written = world::with(|w| {

@@ -2,17 +2,16 @@
 //! queue is full, or if they are too large for a link between machines.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use starling_events::world as events;
 
-use super::address::{ToSocketAddrs, conflicts, errno, free_port, os_error, receiver};
+use super::address::{conflicts, errno, free_port, os_error, receiver};
 use super::kernel::{InFlight, Packet};
-use crate::process::{MachineId, ProcessId, when_alive};
+use crate::process::{MachineId, ProcessId};
 use crate::slab::Id;
 use crate::tap::Write;
 use crate::world::{self, Waiters, World};
@@ -22,19 +21,19 @@ pub(crate) type SocketId = Id<Socket>;
 /// A datagram socket, as the kernel of its machine keeps it.
 pub(crate) struct Socket {
     pub(crate) owner: ProcessId,
-    local: SocketAddr,
+    pub(super) local: SocketAddr,
     pub(crate) queue: VecDeque<(SocketAddr, Bytes)>,
     queued_bytes: usize,
     is_shared: bool,
     /// Only a connected socket learns that a port is closed.
     pub(crate) peer: Option<SocketAddr>,
+    /// The program has connected it through the facade. The kernel of guests has its own rules.
+    is_connected: bool,
     /// It has learnt that, and no call has returned the error yet.
     pub(crate) is_refused: bool,
     pub(crate) waiters: Waiters,
 }
 
-/// Largest payload of a datagram in IPv4.
-const DATAGRAM_BYTES_MAX: usize = 65_507;
 /// Largest payload that fits an Ethernet frame. Links between machines do not fragment.
 const LINK_BYTES_MAX: usize = 1_472;
 /// Default receive buffer of Linux.
@@ -42,88 +41,40 @@ const QUEUE_BYTES_MAX: usize = 212_992;
 /// Bytes that Linux counts for each datagram in the buffer beside its payload.
 const DATAGRAM_OVERHEAD: usize = 768;
 
-/// A datagram socket.
-#[derive(Debug)]
-pub struct UdpSocket {
-    pub(crate) id: SocketId,
-    local: SocketAddr,
-}
-
-impl UdpSocket {
-    /// Binds to the first address that is possible.
-    ///
-    /// # Errors
-    /// `AddrInUse`, `AddrNotAvailable`.
-    pub async fn bind<A: ToSocketAddrs>(addr: A) -> io::Result<UdpSocket> {
-        let mut last = io::Error::new(io::ErrorKind::InvalidInput, "no address to bind to");
-        for address in addr.target().resolve().await? {
-            match Self::bind_with(address, false).await {
-                Ok(socket) => return Ok(socket),
-                Err(e) => last = e,
-            }
+impl Socket {
+    pub(super) fn poll_readable(&mut self, cx: &Context<'_>) -> Poll<()> {
+        if !self.queue.is_empty() || self.is_connected && self.is_refused {
+            return Poll::Ready(());
         }
-        Err(last)
+        self.waiters.add(cx);
+        Poll::Pending
     }
 
-    pub(crate) async fn bind_with(address: SocketAddr, is_shared: bool) -> io::Result<Self> {
-        let (id, local) = when_alive(|w, owner| w.bind_socket(owner, address, is_shared)).await?;
-        Ok(Self { id, local })
-    }
-
-    /// Returns the address that it is bound to.
-    ///
-    /// # Errors
-    /// None in simulation.
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.local)
-    }
-
-    /// Sends a datagram. It may be lost on the way.
-    ///
-    /// # Errors
-    /// `EMSGSIZE` above 65,507 bytes. `InvalidInput` from a loopback address to another machine.
-    pub async fn send_to<A: ToSocketAddrs>(&self, buf: &[u8], target: A) -> io::Result<usize> {
-        let target = target.target().resolve().await?.into_iter().next();
-        let target = target
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "no address to send to"))?;
-        if buf.len() > DATAGRAM_BYTES_MAX {
-            return Err(os_error(errno::EMSGSIZE));
+    pub(super) fn take_refusal(&mut self) -> io::Result<()> {
+        if self.is_connected && std::mem::take(&mut self.is_refused) {
+            return Err(os_error(errno::ECONNREFUSED));
         }
-        world::with(|w| w.send_datagram(self.id, Bytes::copy_from_slice(buf), target))?;
-        Ok(buf.len())
+        Ok(())
     }
 
-    /// Waits for the next datagram. Returns the number of bytes that fit into `buf` and the sender;
-    /// other bytes are lost. A dropped call loses no datagram.
-    ///
-    /// # Errors
-    /// None in simulation.
-    pub async fn recv_from(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        poll_fn(|cx| {
-            world::with(|w| {
-                let Some(socket) = w.net.sockets.get_mut(self.id) else { return Poll::Pending };
-                let Some((source, data)) = socket.queue.pop_front() else {
-                    socket.waiters.add(cx);
-                    return Poll::Pending;
-                };
-                socket.queued_bytes -= data.len() + DATAGRAM_OVERHEAD;
-                let len = data.len().min(buf.len());
-                buf[..len].copy_from_slice(&data[..len]);
-                Poll::Ready(Ok((len, source)))
-            })
-        })
-        .await
+    /// Returns the number of bytes that fit into `buf`, and the sender.
+    pub(super) fn copy_first(&mut self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.take_refusal()?;
+        let (source, data) = self.queue.front().ok_or(io::ErrorKind::WouldBlock)?;
+        let len = data.len().min(buf.len());
+        buf[..len].copy_from_slice(&data[..len]);
+        Ok((len, *source))
     }
-}
 
-impl Drop for UdpSocket {
-    fn drop(&mut self) {
-        world::try_with(|w| w.close_socket(self.id));
+    pub(super) fn drop_first(&mut self) {
+        if let Some((_, data)) = self.queue.pop_front() {
+            self.queued_bytes -= data.len() + DATAGRAM_OVERHEAD;
+        }
     }
 }
 
 impl World {
-    fn bind_socket(
+    pub(super) fn bind_socket(
         &mut self,
         owner: ProcessId,
         address: SocketAddr,
@@ -155,6 +106,7 @@ impl World {
             queue: VecDeque::new(),
             queued_bytes: 0,
             peer: None,
+            is_connected: false,
             is_refused: false,
             is_shared,
             waiters: Waiters::default(),
@@ -163,7 +115,26 @@ impl World {
         Ok((id, local))
     }
 
-    fn send_datagram(&mut self, id: SocketId, data: Bytes, target: SocketAddr) -> io::Result<()> {
+    pub(super) fn connect_socket(&mut self, id: SocketId, mut peer: SocketAddr) {
+        let Some(here) = self.net.sockets.get(id).map(|socket| socket.owner.machine) else {
+            return;
+        };
+        let own_ip = self.source_ip(here, peer.ip());
+        let socket = self.net.sockets.get_mut(id).expect("found just now");
+        for address in [&mut socket.local, &mut peer] {
+            if address.ip().is_unspecified() {
+                address.set_ip(own_ip);
+            }
+        }
+        (socket.peer, socket.is_connected) = (Some(peer), true);
+    }
+
+    pub(super) fn send_datagram(
+        &mut self,
+        id: SocketId,
+        data: Bytes,
+        target: SocketAddr,
+    ) -> io::Result<()> {
         let Some(socket) = self.net.sockets.get(id) else { return Ok(()) };
         let (here, local) = (socket.owner.machine, socket.local);
         self.trace.payload(&data);
@@ -213,7 +184,10 @@ impl World {
         data: Bytes,
     ) {
         let sockets = self.net.hosts[to.0 as usize].sockets.get(&target.port());
-        let bound = |id: &SocketId| Some((*id, self.net.sockets.get(*id)?.local.ip()));
+        let bound = |id: &SocketId| {
+            let socket = self.net.sockets.get(*id)?;
+            (!socket.is_connected || socket.peer == Some(source)).then(|| (*id, socket.local.ip()))
+        };
         let found = receiver(sockets.into_iter().flatten().filter_map(bound), source, target.ip());
         let Some(socket) = found.and_then(|id| self.net.sockets.get_mut(id)) else {
             self.emit_of_machine(to, events::DatagramToClosedPort { port: target.port() }.pack());

@@ -178,7 +178,7 @@ fn waits_after_failures_double_up_to_a_limit() {
         let due = schedule.due_at().filter(|at| *at > now);
         let mut next = now;
         while schedule.clone().next(next, only_one).is_none() {
-            next = next + Duration::from_millis(50);
+            next += Duration::from_millis(50);
         }
         waits.push(next.since(now).as_millis());
         assert!(due.is_none() || due <= Some(next));
@@ -291,10 +291,10 @@ fn copy_is_completed_by_one_replica_and_then_passed_on() {
                 if is_first { Outcome::Failed } else { Outcome::Equal },
             );
         }
-        now = now + Duration::from_millis(100);
+        now += Duration::from_millis(100);
     }
     // Now it is, and the other datacenter is asked for the rest.
-    now = now + Duration::from_secs(2);
+    now += Duration::from_secs(2);
     assert_eq!(run(&mut schedule, now, all), [(3, NODES[1]), (3, NodeIndex(3))]);
     assert_eq!(schedule.verifiable(all), [3]);
 }
@@ -312,7 +312,7 @@ fn first_replica_asks_elsewhere_even_if_another_one_here_fails() {
             }
             finish(&mut schedule, now, &batch, Outcome::Failed);
         }
-        now = now + Duration::from_millis(100);
+        now += Duration::from_millis(100);
     }
     let waited = asked.unwrap().since(start());
     assert!((9..15).contains(&waited.as_secs()), "{waited:?}");

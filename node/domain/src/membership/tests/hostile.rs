@@ -272,7 +272,7 @@ proptest! {
             }
             seal.close(&mut bytes);
             let mut out = Effects::default();
-            now = now + std::time::Duration::from_millis(dice.random_range(0..700));
+            now += std::time::Duration::from_millis(dice.random_range(0..700));
             machine.receive(now, address(1), &bytes, &mut rng, &mut out);
             machine.tick(now, &mut rng, &mut out);
             for (_, bytes) in out.datagrams {
