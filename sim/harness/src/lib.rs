@@ -18,7 +18,7 @@
 //! }
 //! ```
 //!
-//! The guide is `sim/docs/your-system.md`.
+//! A [scripted test](Sim::script) chooses its faults itself. The guide is `sim/docs/your-system.md`.
 //!
 //! # Layers
 //!
@@ -87,6 +87,7 @@ pub use plan::rows::Fault;
 pub use sim::describe::Sim;
 pub use sim::describe::check::{Call, Check, Checked, Outcome, Violation, invariant};
 pub use sim::describe::clients::{Client, Clients, client};
+pub use sim::describe::control::{Control, ScriptResult};
 pub use sim::describe::faults::Faults;
 pub use sim::describe::role::{Count, Role, Server};
 pub use sim::draw::script::Script;
@@ -113,12 +114,15 @@ pub mod internal {
     #[cfg(madsim)]
     pub use crate::run::steps::protocol::{Detector, Protocol};
     pub use crate::sim::describe::clients::explain;
+    pub use crate::sim::describe::control::{Command, with_causes};
     pub use crate::sim::describe::job::Job;
     pub use crate::sim::describe::recovery::{FIRST_PROBE, Latest, Recovery};
     pub use crate::sim::describe::role::{FileSystem, Prepared};
     pub use crate::sim::describe::role::{address_of, check_name};
     pub use crate::sim::describe::stated::{Demand, Stated};
     pub use crate::sim::draw::aims::aimed_faults;
+    #[cfg(madsim)]
+    pub use crate::sim::run::director::execute;
     #[cfg(madsim)]
     pub use crate::sim::run::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::summary::tolerated::KnownFailure;

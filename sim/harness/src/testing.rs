@@ -128,9 +128,16 @@ fn execute(sim: &Sim, program: Program) -> ! {
         output::notice(&format!("{ARGUMENTS} has a quote that is not closed: {line}"));
         std::process::exit(USAGE.into());
     };
+    #[cfg(madsim)]
+    let snapshot = sim.snapshot.filter(|_| words.first().is_some_and(|word| word == "sweep"));
     let words = std::iter::once(ARGUMENTS.to_owned()).chain(words).map(OsString::from);
     let code = sweep::single_threaded(|| cli::parse_and_execute(sim, program, words));
-    std::process::exit(code.expect("a test can fork").into())
+    let code = code.expect("a test can fork");
+    #[cfg(madsim)]
+    if let Some(check) = snapshot.filter(|_| code == 0) {
+        check(&sim.transcript(1));
+    }
+    std::process::exit(code.into())
 }
 
 /// The flags of `cargo test` that select the crate `target` of the package in `folder`.

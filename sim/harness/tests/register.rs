@@ -25,6 +25,8 @@ mod faults;
 mod later_changes;
 #[path = "register/mutants.rs"]
 mod mutants;
+#[path = "register/scripts.rs"]
+mod scripts;
 
 use std::collections::BTreeMap;
 use std::io;

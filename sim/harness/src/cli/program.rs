@@ -6,6 +6,9 @@ use std::process::Command;
 /// The variable that gives a test its command line.
 pub(crate) const ARGUMENTS: &str = "STARLING_SIM";
 
+/// The variable with what people type in place of `cargo test`, such as an alias.
+const TEST_COMMAND: &str = "STARLING_SIM_COMMAND";
+
 /// How the simulator was started.
 #[derive(Clone, Debug)]
 pub(crate) enum Program {
@@ -24,8 +27,9 @@ impl Program {
         match self {
             Self::Named(name) | Self::File { name, .. } => format!("{name} {arguments}"),
             Self::Test(name) => {
+                let command = std::env::var(TEST_COMMAND).unwrap_or("cargo test".to_owned());
                 format!(
-                    "{ARGUMENTS}={} cargo test -- --exact {name} --nocapture",
+                    "{ARGUMENTS}={} {command} -- --exact {name} --nocapture",
                     quoted(&arguments)
                 )
             }

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::faults::Overtaking;
 use super::steps::Steps;
 use super::steps::protocol::Detector;
-use super::{BoxFuture, Overseer, lock};
+use super::{BoxFuture, Faults, Overseer, lock};
 use crate::effect::{Disturbance, Effect};
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::plan::{Link, Stage};
@@ -100,6 +100,8 @@ pub struct Cluster {
     down_log: Mutex<Vec<Disturbance>>,
     exits: mpsc::UnboundedSender<NodeNo>,
     pub(crate) overseer: OnceLock<Weak<dyn Overseer>>,
+    /// Those of the plan that the run follows. A branch replaces them.
+    pub(crate) faults: Mutex<Weak<Faults>>,
     pub(super) steps: Mutex<Steps>,
     pub(crate) overtaking: Mutex<Overtaking>,
 }
@@ -144,6 +146,7 @@ impl Cluster {
             down_log,
             exits,
             overseer: OnceLock::new(),
+            faults: Mutex::default(),
             steps: Mutex::default(),
             overtaking: Mutex::default(),
         });

@@ -13,6 +13,7 @@ mod names;
 mod record;
 mod schedule;
 mod script;
+pub(super) mod scripted;
 mod tap;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,6 +82,7 @@ struct State {
     /// Those of the faults that the overseer or a branch has left out.
     refused: BTreeSet<usize>,
     record: record::Record,
+    scripted: scripted::Scripted,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
     hits: BTreeMap<u32, String>,
     /// Their times in the plan.
@@ -395,7 +397,7 @@ impl Faults {
         };
         if self.active().contains(&&FaultKind::Suspend { node }) {
             machine::suspend(self.cluster.node_machine(node));
-        } else if self.active().iter().any(paused) {
+        } else if self.active().iter().any(paused) || self.is_paused_by_script(node) {
             machine::pause(self.cluster.node_machine(node));
         } else {
             machine::resume(self.cluster.node_machine(node));

@@ -40,6 +40,7 @@ use crate::summary::overlaps::Span;
 
 pub use cluster::{Cluster, Death, Probe, READY_MS, Servers, address, host, observer_address};
 pub(crate) use faults::Overseer;
+pub(crate) use faults::scripted::LinkFault;
 pub use faults::{Faults, OwnFaults};
 
 /// The time of every wall clock at the start: the first moment of 2026.
@@ -85,6 +86,13 @@ pub trait Workload: Send + 'static {
 
     /// Starts the clients. The plan's times count from `start_ns`.
     fn begin(&mut self, start_ns: u64);
+
+    /// True if the plan's length is only a limit. The time for faults then ends once it
+    /// [is idle](Self::is_idle).
+    #[doc(hidden)]
+    fn ends_when_idle(&self) -> bool {
+        false
+    }
 
     /// In a trial: true if no client has work left. Until then, the time for faults goes on.
     #[doc(hidden)]
@@ -196,7 +204,9 @@ struct Reached {
 
 impl Reached {
     fn follow(&mut self, course: &Course, cluster: &Arc<Cluster>) -> Arc<Faults> {
-        Arc::clone(self.injector.insert(Faults::new(course.clone(), cluster)))
+        let faults = self.injector.insert(Faults::new(course.clone(), cluster));
+        *lock(&cluster.faults) = Arc::downgrade(faults);
+        Arc::clone(faults)
     }
 }
 
@@ -324,6 +334,8 @@ async fn drive(
         let length = Duration::from_millis(course.length.faults_ms);
         if course.is_trial {
             time::timeout(length, trial::until_quiet(workload, cluster, &faults)).await.ok();
+        } else if workload.ends_when_idle() {
+            time::timeout(length, trial::until_idle(workload)).await.ok();
         } else {
             time::sleep(length).await;
         }
@@ -338,7 +350,7 @@ async fn drive(
     for node in cluster.stage().node_numbers().into_iter().filter(|_| !stuck.is_empty()) {
         starling_world::debugger::note_threads(cluster.node_machine(node));
     }
-    if !course.is_trial {
+    if !course.is_trial && !workload.ends_when_idle() {
         sleep_until(start_ns + course.length.total_ms * 1_000_000).await;
     }
     faults.close_log();

@@ -29,6 +29,13 @@ pub(crate) fn add_fault(fault: Fault, step: Step) {
     FAULTS.with_borrow(Weak::upgrade).expect("a trial is under way").add(fault, step);
 }
 
+/// Waits until the clients have finished.
+pub(super) async fn until_idle(workload: &mut impl Workload) {
+    while !workload.is_idle() {
+        time::sleep(LOOK).await;
+    }
+}
+
 /// Waits until the clients have finished, the faults are over, and the nodes do nothing new.
 pub(super) async fn until_quiet(
     workload: &mut impl Workload,

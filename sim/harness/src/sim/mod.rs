@@ -34,13 +34,29 @@ use crate::subject::{Keeping, NoFlags, Subject};
 use crate::summary::Summary;
 use crate::summary::tolerated::KnownFailure;
 
+impl Sim {
+    /// The kinds of fault from which seeds draw.
+    fn drawn_faults(&self) -> Vec<&'static str> {
+        if self.script.is_some() { Vec::new() } else { self.faults.names() }
+    }
+
+    /// Runs `seed`, and returns what its script has done and noted.
+    #[cfg(madsim)]
+    pub(crate) fn transcript(&self, seed: u64) -> String {
+        let checked = run::run(self, &self.draw(seed), Keeping::Nothing, None);
+        let observations = checked.run.trace.observations().iter();
+        let lines = observations.filter(|seen| seen.value.is::<run::director::Line>());
+        lines.flat_map(|seen| [&seen.text, "\n"]).collect()
+    }
+}
+
 impl Subject for Sim {
     type Plan = Script;
     type Flags = NoFlags;
 
     fn catalog(&self) -> Catalog {
         let size = draw::largest(self);
-        let drawn = self.faults.names().into_iter().filter_map(|name| size.kinds_for(name).ok());
+        let drawn = self.drawn_faults().into_iter().filter_map(|name| size.kinds_for(name).ok());
         Catalog {
             invariants: self.invariants(),
             faults: drawn.flatten().collect(),
@@ -54,7 +70,7 @@ impl Subject for Sim {
     fn impossible_faults(&self) -> Vec<String> {
         let size = draw::largest(self);
         let lack = |name| Some(format!("{name} needs {}", size.kinds_for(name).err()?));
-        self.faults.names().into_iter().filter_map(lack).collect()
+        self.drawn_faults().into_iter().filter_map(lack).collect()
     }
 
     fn draw(&self, seed: u64) -> Script {
@@ -96,10 +112,10 @@ impl Subject for Sim {
         Some(self)
     }
 
-    /// A trial ends by itself, and its audits may rely on its tests.
+    /// A trial or a script ends by itself, and the audits of a trial may rely on its tests.
     fn fit(&self, larger: &Script, smaller: Script) -> Option<Script> {
         let is_whole = smaller.length == larger.length && smaller.scripts == larger.scripts;
-        (!larger.trial || is_whole).then_some(smaller)
+        (!larger.trial && self.script.is_none() || is_whole).then_some(smaller)
     }
 
     fn details(&self, plan: &Script) -> Vec<String> {
@@ -115,7 +131,7 @@ impl Subject for Sim {
     }
 
     fn guesses(&self, plan: &Script, failure: &Report) -> Vec<Script> {
-        let named = self.focus(plan, failure).filter(|_| !plan.trial);
+        let named = self.focus(plan, failure).filter(|_| !plan.trial && self.script.is_none());
         named.map(|named| races::pairs(&named)).unwrap_or_default()
     }
 

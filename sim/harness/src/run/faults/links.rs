@@ -34,6 +34,7 @@ impl Faults {
                 link::set(self.cluster.client_machine(client), machine, from);
             }
         }
+        self.worsen_as_scripted();
     }
 
     /// Sets the largest packet that reaches `node` from other nodes.

@@ -3,6 +3,7 @@
 pub(crate) mod assertion;
 pub(crate) mod check;
 pub(crate) mod clients;
+pub(crate) mod control;
 pub(crate) mod downtime;
 pub(crate) mod faults;
 pub(crate) mod job;
@@ -14,6 +15,7 @@ pub(crate) mod stated;
 
 use std::fmt::Debug;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -28,6 +30,7 @@ use crate::summary::tolerated::KnownFailure;
 use self::assertion::Assertion;
 use self::check::{AnyCheck, Check, Outcome};
 use self::clients::Clients;
+use self::control::{AnyScript, Control, ScriptResult, Snapshot};
 use self::faults::Faults;
 use self::job::Job;
 use self::role::{Count, Role, Server};
@@ -41,6 +44,9 @@ pub(super) const LENGTH: Duration = Duration::from_secs(40);
 pub(super) const LENGTHS: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(20)..=Duration::from_secs(3_600);
 
+/// The time in which a script must end, unless a length is set.
+const SCRIPT_LIMIT: Duration = Duration::from_secs(600);
+
 /// Seeds with one start also have the same machines and links. More of them would save little
 /// time, and a sweep would vary less.
 const SEEDS_PER_START: u64 = 8;
@@ -49,6 +55,8 @@ const SEEDS_PER_START: u64 = 8;
 pub struct Sim {
     pub(super) roles: Vec<Role>,
     pub(super) clients: Option<Clients>,
+    pub(super) script: Option<AnyScript>,
+    pub(crate) snapshot: Option<Snapshot>,
     pub(super) faults: Faults,
     pub(super) checks: Vec<AnyCheck>,
     pub(super) always: Vec<Assertion>,
@@ -78,6 +86,8 @@ impl Default for Sim {
         Self {
             roles: Vec::new(),
             clients: None,
+            script: None,
+            snapshot: None,
             faults: Faults::usual(),
             checks: Vec::new(),
             always: Vec::new(),
@@ -149,6 +159,45 @@ impl Sim {
         self.clients.insert(Clients::new(count.into(), draw, call))
     }
 
+    /// Makes this a scripted test. `script` runs on a client's machine once all nodes are ready,
+    /// and the run ends with it. Seeds vary delays, schedules and lost writes, but draw no faults.
+    ///
+    /// ```no_run
+    /// # async fn read(_: &str) -> std::io::Result<u32> { Ok(0) }
+    /// # let mut sim = starling_harness::Sim::default();
+    /// sim.script(async |control| {
+    ///     control.cut("app", "db");
+    ///     assert!(read("app:80").await.is_err());
+    ///     control.heal();
+    ///     assert_eq!(read("app:80").await?, 0);
+    ///     Ok(())
+    /// });
+    /// ```
+    ///
+    /// `explore` adds each of the [faults](Self::faults) at each step. A request may then fail, so
+    /// an error is exempt [for a while](Self::ready_within) after such a fault. A panic never is.
+    ///
+    /// # Panics
+    /// If there is a script already.
+    pub fn script(
+        &mut self,
+        script: impl AsyncFn(Control) -> ScriptResult + Send + Sync + 'static,
+    ) {
+        assert!(self.script.is_none(), "`script` is called twice: write a test for each");
+        let script = Arc::new(script);
+        self.script = Some(Arc::new(move |control| {
+            let script = Arc::clone(&script);
+            Box::pin(async move { script(control).await })
+        }));
+    }
+
+    /// After the sweep of a [test](macro@crate::test) has passed, calls `check` with the faults and
+    /// [notes](Control::note) of the script in seed 1. That is outside of the simulation, so it may
+    /// use real files, as insta does.
+    pub fn snapshot(&mut self, check: fn(&str)) {
+        self.snapshot = Some(check);
+    }
+
     /// Replaces the [usual](Faults::usual) faults.
     pub fn faults(&mut self, faults: Faults) {
         self.faults = faults;
@@ -187,6 +236,7 @@ impl Sim {
 
     /// Sets the simulated time of faults and operations. By default it is 40 s, but a few
     /// seeds take up to 4 minutes, for a long outage. [Busy seeds](Clients::per_second) take 5 s.
+    /// For a [script](Self::script) it is only a limit, by default of 10 minutes.
     ///
     /// # Panics
     /// Below 20 s, in which the longer faults have no room, and above an hour.
@@ -283,6 +333,7 @@ impl Sim {
         let mut sim = Self::default();
         describe(&mut sim);
         assert!(!sim.roles.is_empty(), "a simulation needs a `role`");
+        assert!(sim.script.is_some() || sim.snapshot.is_none(), "a `snapshot` needs a `script`");
         for role in sim.faults.roles() {
             assert!(sim.role_called(role).is_some(), "faults are `on` {role}, which is no role");
         }
@@ -312,6 +363,10 @@ impl Sim {
         self.length.unwrap_or(LENGTH).as_millis() as u64
     }
 
+    pub(super) fn script_limit(&self) -> Duration {
+        self.length.unwrap_or(SCRIPT_LIMIT)
+    }
+
     pub(super) fn role_called(&self, name: &str) -> Option<&Role> {
         self.roles.iter().find(|role| role.name == name)
     }
@@ -332,6 +387,7 @@ impl Sim {
             })
         };
         self.clients.is_some()
+            && self.script.is_none()
             && self.roles.iter().any(|role| role.has_zero_downtime && is_deployed(role))
     }
 }

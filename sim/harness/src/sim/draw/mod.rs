@@ -25,6 +25,9 @@ const SLACKS_US: [(u64, u16); 3] = [(1, 50), (4, 1_000), (3, 4_000)];
 
 /// The plan of `seed`, with the machines and the start of `trunk`.
 pub(crate) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
+    if sim.script.is_some() {
+        return scripted(sim, trunk, seed);
+    }
     if let Some(clients) = sim.clients.as_ref().filter(|_| load::is_busy(sim, seed)) {
         return busy(sim, clients, seed);
     }
@@ -73,7 +76,22 @@ pub(crate) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
     }
 }
 
+/// The plan of a scripted test. The script runs on its last client, and ends the run.
+fn scripted(sim: &Sim, trunk: u64, seed: u64) -> Script {
+    let mut plan = without_faults(sim, (trunk, seed), sim.usual_ms());
+    plan.clients.push(ClientNo(plan.clients.len() as u32 + 1));
+    let limit_ms = sim.script_limit().as_millis() as u64;
+    plan.length = Length { faults_ms: limit_ms, total_ms: limit_ms };
+    plan
+}
+
 fn of_length(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
+    let mut script = without_faults(sim, (trunk, seed), faults_ms);
+    script.faults = mix::faults(sim, &script, seed);
+    script
+}
+
+fn without_faults(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
     let (mut script, dice) = (empty(sim, (trunk, seed), faults_ms), Dice::new(seed));
     if let Some(clients) = &sim.clients {
         let (mut rng, trunk) = (dice.stream("clients", 0, 0), (trunk != seed).then_some(trunk));
@@ -81,7 +99,6 @@ fn of_length(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Script {
         add_operations(&mut script, clients, &load, &mut rng, dice);
     }
     add_jobs(&mut script, sim, dice);
-    script.faults = mix::faults(sim, &script, seed);
     script
 }
 

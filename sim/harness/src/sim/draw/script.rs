@@ -179,6 +179,10 @@ impl Script {
                 return Err(format!("operation {} `overtakes`, which needs a `trial`", op.id));
             }
         }
+        let is_free = |client: &ClientNo| self.operations.iter().all(|op| op.client != *client);
+        if sim.script.is_some() && !self.clients.last().is_some_and(is_free) {
+            return Err("the script needs a last client without operations".to_owned());
+        }
         for JobRun { name, .. } in &self.scripts {
             if sim.jobs.iter().all(|job| job.name != *name) {
                 return Err(format!("there is no script {name:?}"));

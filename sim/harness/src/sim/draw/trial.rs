@@ -34,7 +34,7 @@ const LINK: Link = Link {
 impl Exploring<Script> for Sim {
     fn trial(&self, seed: u64) -> Result<Script, String> {
         let (tests, audits) = (self.job_names(true), self.job_names(false));
-        if self.clients.is_none() && tests.is_empty() {
+        if self.clients.is_none() && tests.is_empty() && self.script.is_none() {
             return Err("there is nothing to explore: add a workload, or a test script".to_owned());
         }
         let mut plan = draw::empty(self, (seed, seed), LENGTHS.end().as_millis() as u64);
@@ -45,7 +45,7 @@ impl Exploring<Script> for Sim {
         if let Some(clients) = &self.clients {
             add_operations(&mut plan, clients, Dice::new(seed));
         }
-        if !self.jobs.is_empty() {
+        if !self.jobs.is_empty() || self.script.is_some() {
             plan.clients.push(ClientNo(plan.clients.len() as u32 + 1));
         }
         let mut add = |names: &[String], at_ms| {
@@ -64,6 +64,7 @@ impl Exploring<Script> for Sim {
     fn about(&self, trial: &Script) -> String {
         let (mut work, audits) = (self.job_names(true), self.job_names(false));
         work.iter_mut().for_each(|name| name.insert_str(0, "the script "));
+        work.extend(self.script.is_some().then(|| "the script".to_owned()));
         let operations = trial.operations.iter().filter(|one| !one.overtakes).count();
         if operations > 0 {
             work.insert(0, format!("{operations} operations"));

@@ -1,5 +1,6 @@
 //! Runs the plan of a [`Sim`] under the driver, and checks the run.
 
+pub(crate) mod director;
 pub(crate) mod orchestrator;
 mod phases;
 mod probes;
@@ -14,6 +15,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use tokio::sync::SetOnce;
+
 use self::orchestrator::Orchestrator;
 use self::phases::Running;
 use self::servers::equip;
@@ -23,6 +26,7 @@ use crate::report::Verdict;
 use crate::run::steps::protocol::Detector;
 use crate::run::{self, Course, Extras, lock};
 use crate::sim::describe::clients::{AnyCall, Clients};
+use crate::sim::describe::control::AnyScript;
 use crate::sim::describe::job::Job;
 use crate::sim::describe::role::Role;
 use crate::sim::describe::start::Start;
@@ -43,6 +47,10 @@ struct Shared {
     reasons: Mutex<BTreeMap<usize, String>>,
     clients: Option<Clients>,
     jobs: Vec<Job>,
+    script: Option<AnyScript>,
+    script_limit: Duration,
+    /// Set when the script has ended. The error says what has not happened in time.
+    script_end: SetOnce<Result<(), String>>,
     settle: Duration,
     find_mistake: Option<fn() -> Option<String>>,
     mistake: OnceLock<String>,
@@ -147,6 +155,9 @@ impl Shared {
             reasons: Mutex::default(),
             clients: sim.clients.clone(),
             jobs: sim.jobs.clone(),
+            script: sim.script.clone(),
+            script_limit: sim.script_limit(),
+            script_end: SetOnce::new(),
             settle: sim.settle,
             find_mistake: sim.find_mistake,
             mistake: OnceLock::new(),

@@ -279,7 +279,7 @@ impl Orchestrator {
         }
     }
 
-    async fn until_ready(&self, node: NodeNo) -> Result<(), String> {
+    pub(super) async fn until_ready(&self, node: NodeNo) -> Result<(), String> {
         let (from, id) = (time::now(), self.cluster.node_machine(node));
         loop {
             time::sleep(LOOK).await;

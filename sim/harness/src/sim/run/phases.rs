@@ -9,6 +9,7 @@ use starling_world::{link, machine, time};
 use tokio::sync::oneshot;
 
 use super::Shared;
+use super::director::direct;
 use super::orchestrator::Orchestrator;
 use super::probes::Baseline;
 use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
@@ -111,16 +112,32 @@ impl Workload for Running {
         for client in self.shared.plan().clients.iter().copied() {
             let (shared, cluster) = (Arc::clone(&self.shared), Arc::clone(&self.cluster));
             let machine = cluster.client_machine(client);
-            let done = match shared.plan().trial {
-                true => start_on(machine, shared.work_in_trial(cluster, client, start_ns)),
-                false => start_on(machine, shared.work(cluster, client, start_ns)),
+            let is_last = shared.plan().clients.last() == Some(&client);
+            let done = match shared.script.clone() {
+                Some(script) if is_last => {
+                    lock(&shared.progress).finish(client);
+                    let orchestrator = Arc::clone(&self.orchestrator);
+                    let end = direct(script, Arc::clone(&shared), cluster, orchestrator);
+                    start_on(machine, async move { drop(shared.script_end.set(end.await)) })
+                }
+                _ if shared.plan().trial => {
+                    start_on(machine, shared.work_in_trial(cluster, client, start_ns))
+                }
+                Some(_) => start_on(machine, shared.work_beside_script(cluster, client, start_ns)),
+                None => start_on(machine, shared.work(cluster, client, start_ns)),
             };
             self.clients.push((client, done));
         }
     }
 
+    fn ends_when_idle(&self) -> bool {
+        self.shared.script.is_some()
+    }
+
     fn is_idle(&self) -> bool {
-        self.shared.is_idle(&self.cluster)
+        let shared = &self.shared;
+        let runs_script = shared.script.is_some() && !shared.script_end.initialized();
+        !runs_script && (!shared.plan().trial || shared.is_idle(&self.cluster))
     }
 
     fn settles_within(&self) -> Duration {
@@ -133,6 +150,9 @@ impl Workload for Running {
 
     async fn heal(&mut self) -> Vec<String> {
         let mut stuck = Vec::new();
+        if self.shared.script.is_some() {
+            stuck.extend(self.shared.script_end.wait().await.clone().err());
+        }
         if let Some(restore) = self.shared.jobs.iter().find_map(|job| job.restore) {
             stuck = self.join_clients(self.clients.len().saturating_sub(1)).await;
             restore();

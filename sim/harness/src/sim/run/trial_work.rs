@@ -36,6 +36,15 @@ pub(super) struct Progress {
     pub(super) is_over: bool,
 }
 
+impl Progress {
+    /// Notes that `client` does nothing more, even if a step waits for another client.
+    pub(super) fn finish(&mut self, client: ClientNo) {
+        self.have_operated.insert(client);
+        self.have_finished.insert(client);
+        self.have_overtaken.insert(client);
+    }
+}
+
 impl Shared {
     /// True if no client has work left.
     pub(super) fn is_idle(&self, cluster: &Cluster) -> bool {

@@ -112,6 +112,20 @@ impl Shared {
         }
     }
 
+    /// Performs the operations of `client` until the script ends. One under way stays unknown.
+    pub(super) async fn work_beside_script(
+        self: Arc<Self>,
+        cluster: Arc<Cluster>,
+        client: ClientNo,
+        start_ns: u64,
+    ) {
+        tokio::select! {
+            biased;
+            _ = self.script_end.wait() => {}
+            () = self.operate(&cluster, (client, false), start_ns) => {}
+        }
+    }
+
     /// Performs the usual operations of `client`, or those with which it `overtakes`.
     pub(super) async fn operate(
         &self,
