@@ -158,8 +158,13 @@ fn imports_only_go_down() {
 /// `fs`, `net`, `ipc` and `task` share a floor: a process owns their state, and they act for it.
 #[test]
 fn imports_of_the_guest_kernel_only_go_down() {
-    let floors =
-        ["memory", "cpu time", "fs net ipc task", "calls", "client job debugger supervisor mod"];
+    let floors = [
+        "memory",
+        "cpu time",
+        "fs net ipc task",
+        "calls",
+        "client script job debugger supervisor mod",
+    ];
     let floor = |path: &str| {
         let name = path.split(|c: char| !c.is_alphanumeric()).next()?;
         floors.iter().position(|names| names.split(' ').any(|known| known == name))

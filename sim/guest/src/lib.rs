@@ -39,12 +39,13 @@ mod platform;
 mod program;
 mod root;
 
+use std::borrow::BorrowMut;
 use std::fmt::Debug;
 use std::future::Future;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use starling_harness::{Clients, Count, Outcome, Rng, Role, Server, Sim};
+use starling_harness::{Clients, Control, Count, Outcome, Rng, Role, ScriptResult, Server, Sim};
 
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 use linux as platform;
@@ -77,6 +78,19 @@ pub trait Guests {
         Op: Data,
         R: Data,
         F: Future<Output = Outcome<R>> + 'static;
+
+    /// Sets the script, as [`Sim::script`] does. It is a guest with a tokio runtime, so it can use
+    /// any client library. It shares no memory with the test, and so must capture no variable.
+    fn tokio_script(&mut self, script: impl AsyncFn(Control) -> ScriptResult + Copy + 'static)
+    where
+        Self: BorrowMut<Sim>,
+    {
+        const fn check<S>(_: &S) {
+            const { assert!(size_of::<S>() == 0, "a guest's script must capture no variable") };
+        }
+        check(&script);
+        platform::set_script(self.borrow_mut(), script);
+    }
 }
 
 impl Guests for Sim {

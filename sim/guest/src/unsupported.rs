@@ -3,7 +3,7 @@
 use std::future::{Future, Ready};
 use std::process::Termination;
 
-use starling_harness::Outcome;
+use starling_harness::{Outcome, Sim};
 
 use crate::{Data, Program};
 
@@ -31,6 +31,10 @@ pub(crate) fn perform<Op, R, F: Future<Output = Outcome<R>>>(
     _op: Op,
 ) -> Ready<Outcome<R>> {
     panic!("{NEEDS}")
+}
+
+pub(crate) fn set_script<S>(sim: &mut Sim, _script: S) {
+    sim.script(async |_| panic!("{NEEDS}"));
 }
 
 pub(crate) fn observe<T: Data>(_value: &T) {}

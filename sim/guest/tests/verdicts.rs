@@ -14,6 +14,8 @@ mod processes;
 mod races;
 #[path = "../../../tests/releases/8b81fa9f/guest.rs"]
 mod release_8b81fa9f;
+#[path = "verdicts/scripts.rs"]
+mod scripts;
 #[path = "verdicts/short_io.rs"]
 mod short_io;
 #[path = "verdicts/time.rs"]

@@ -26,6 +26,7 @@ pub(crate) mod job;
 #[expect(unsafe_code, reason = "it maps memory and makes references to it")]
 mod memory;
 mod net;
+mod script;
 mod supervisor;
 mod task;
 mod time;
@@ -38,6 +39,7 @@ use starling_world::system;
 pub use calls::CALLS;
 pub(crate) use client::perform;
 pub use cpu::host_probe;
+pub(crate) use script::set_script;
 pub(crate) use starling_world::mutant::mutant;
 pub(crate) use supervisor::serve;
 pub(crate) use task::function::{Function, observe};

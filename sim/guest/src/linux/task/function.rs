@@ -11,7 +11,7 @@ use crate::linux::{Result, cpu, require};
 const AT_RUN: u64 = 0x5354_0001;
 const AT_ARGUMENT: u64 = 0x5354_0002;
 
-/// The system call of [`observe`]. Linux has no such number.
+/// The system call of [`call_simulator`]. Linux has no such number.
 pub(crate) const OBSERVE: u64 = 0x5354;
 
 unsafe extern "C" {
@@ -69,28 +69,34 @@ impl cpu::Main for Function {
 
 /// In the guest: passes `value` to the simulator, with the function that reads it there.
 pub(crate) fn observe<T: Data>(value: &T) {
-    fn receive<T: Data>(json: &[u8]) {
+    fn receive<T: Data>(json: &[u8]) -> bool {
         let value: T = serde_json::from_slice(json).expect("an observation can be read again");
         starling_world::event::observe(|| value);
+        true
     }
     // SAFETY: it only reads a number.
     if unsafe { libc::getauxval(AT_RUN) } == 0 {
         return;
     }
     let json = serde_json::to_vec(value).expect("an observation must be JSON");
-    let distance = receive::<T> as *const () as u64 - own_start();
-    // SAFETY: the simulator only reads the bytes.
-    unsafe { libc::syscall(OBSERVE as i64, distance, json.as_ptr(), json.len()) };
+    call_simulator(receive::<T>, &json);
 }
 
-/// In the simulator: takes what [`observe`] passes.
+/// In the guest: has the simulator call its own copy of `receive`, and returns the result.
+pub(crate) fn call_simulator(receive: fn(&[u8]) -> bool, json: &[u8]) -> bool {
+    let distance = receive as *const () as u64 - own_start();
+    // SAFETY: the simulator only reads the bytes.
+    unsafe { libc::syscall(OBSERVE as i64, distance, json.as_ptr(), json.len()) == 1 }
+}
+
+/// In the simulator: takes what [`call_simulator`] passes.
 pub(crate) fn observed(is_function: bool, distance: u64, json: &[u8]) -> Result {
     require(is_function, libc::ENOSYS)?;
     // SAFETY: the guest is a copy of this executable, so this is our own `receive`.
-    let receive =
-        unsafe { std::mem::transmute::<usize, fn(&[u8])>((own_start() + distance) as usize) };
-    receive(json);
-    Ok(0)
+    let receive = unsafe {
+        std::mem::transmute::<usize, fn(&[u8]) -> bool>((own_start() + distance) as usize)
+    };
+    Ok(receive(json).into())
 }
 
 /// A place for a debugger's breakpoint: `path` has just been mapped at `start`, on `machine`.
