@@ -88,3 +88,13 @@ fn the_failure_of_a_compose_stack_replays_from_its_bundle() {
         assert!(text.contains("as recorded, so this is the same run"), "{text}");
     }
 }
+
+#[test]
+fn an_endless_loop_fails_after_ten_times_its_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = "services: { app: { command: [sh, -c, 'while :; do :; done'], spin_limit: 1s } }";
+    std::fs::write(folder.path().join("starling.yml"), file).unwrap();
+    let started = Instant::now();
+    let text = run(folder.path(), r#""$QEMU_USER" "$TEST" replay 1"#, 3);
+    assert!(text.contains("spin_limit") && started.elapsed().as_secs() >= 10, "{text}");
+}
