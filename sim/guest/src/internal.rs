@@ -40,6 +40,8 @@ pub struct Extras {
     pub working_folder: Option<PathBuf>,
     /// Real files at other paths. Of two with the same path, the later one counts.
     pub mounts: Vec<Mount>,
+    /// Changes what it reads in those files.
+    pub rewrite: Option<Rewrite>,
     /// What it shares with other machines. Each covers what else is at its target.
     pub shared: Vec<SharedMount>,
     /// Paths below those targets at which it has files of its own again.
@@ -84,6 +86,9 @@ impl Tap {
         Self { deliver, is_whole }
     }
 }
+
+/// Gets all mounts and the real path of a file. Returns other bytes for it, or `None` for its own.
+pub type Rewrite = fn(&[Mount], &std::path::Path) -> Option<Vec<u8>>;
 
 /// A real file or folder that a guest can read at a path of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]

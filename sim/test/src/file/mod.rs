@@ -18,6 +18,7 @@ mod node;
 pub(crate) mod placeholders;
 pub(crate) mod program;
 pub(crate) mod ready;
+mod relocation;
 pub(crate) mod requests;
 pub(crate) mod runner;
 pub(crate) mod script;

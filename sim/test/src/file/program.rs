@@ -69,6 +69,7 @@ impl<'a> Surroundings<'a> {
                 .optional("working_dir", |at| volumes::guest_path(at, APP.as_ref(), at.text()))?;
             let working = working.unwrap_or(APP.into());
             (extras.mounts, disk) = volumes::read(context, node, &working)?;
+            extras.rewrite = Some(super::relocation::contents);
             extras.shared = context.sharing.mounts(context, node)?;
             extras.unshared = unshared(&extras, extras.mounts.iter().map(|one| &one.target));
             volumes::hide_by_products(context.folder, &mut extras);

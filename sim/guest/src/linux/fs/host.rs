@@ -22,9 +22,9 @@ use starling_world::fence;
 
 use super::access::Access;
 use super::paths::{self, At, Found, Node};
-use super::{proc, relocation, root, status};
+use super::{proc, root, status};
 use crate::host_files;
-use crate::internal::Mount;
+use crate::internal::{Mount, Rewrite};
 use crate::linux::memory::shared::{self, HostFile};
 use crate::linux::task::process::Process;
 use crate::linux::{Result, give_up, require};
@@ -46,6 +46,7 @@ pub(crate) struct Roots {
     installed: Vec<PathBuf>,
     given: Vec<PathBuf>,
     mounts: Vec<Mount>,
+    rewrite: Option<Rewrite>,
     nodes: Cache<Option<Node>>,
 }
 
@@ -120,6 +121,7 @@ impl Roots {
             installed,
             given: program.host_paths.iter().map(|path| normal(path)).collect(),
             mounts: extras.mounts.clone(),
+            rewrite: extras.rewrite,
             nodes: Cache::default(),
         }
     }
@@ -137,7 +139,8 @@ impl Roots {
 
     /// What a guest reads at `path`, if that differs from the bytes of the `real` file.
     fn relocated(&self, path: &Path, real: &Path) -> Option<Vec<u8>> {
-        if path == real { None } else { relocation::contents(&self.mounts, real) }
+        let rewrite = self.rewrite.filter(|_| path != real)?;
+        fence::lifted(|| rewrite(&self.mounts, real))
     }
 
     /// The real path of a guest's `path`, if it may read that.
@@ -224,11 +227,6 @@ fn normal(path: &Path) -> PathBuf {
         }
     }
     normal
-}
-
-/// `None`: the host has no file at `path`.
-pub(super) fn file_len(path: &Path) -> Option<u64> {
-    facts(path).real.filter(|real| real.mode & S_IFREG != 0).map(|real| real.len)
 }
 
 fn facts(path: &Path) -> Facts {

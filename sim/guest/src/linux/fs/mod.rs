@@ -25,7 +25,6 @@ pub(crate) mod paths;
 pub(crate) mod pipes;
 pub(crate) mod proc;
 pub(crate) mod read_only;
-mod relocation;
 pub(crate) mod root;
 pub(crate) mod status;
 #[expect(unsafe_code, reason = "it passes calls on to the real terminal")]

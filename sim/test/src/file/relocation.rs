@@ -6,11 +6,8 @@
 
 use std::path::Path;
 
-use starling_world::fence;
-
-use super::host;
-use crate::host_files;
-use crate::internal::Mount;
+use starling_guest::host_files;
+use starling_guest::internal::Mount;
 
 const SETTINGS: &str = "pyvenv.cfg";
 
@@ -22,11 +19,11 @@ const MODULE_BYTES_MAX: u64 = 16 << 20;
 pub(super) fn contents(mounts: &[Mount], real: &Path) -> Option<Vec<u8>> {
     let environment = environment_of(real)?;
     let is_module = real.extension().is_some_and(|end| end == "pyc");
-    let len = host::file_len(&environment.join(SETTINGS)).and(host::file_len(real))?;
+    let len = file_len(&environment.join(SETTINGS)).and(file_len(real))?;
     if len > if is_module { MODULE_BYTES_MAX } else { TEXT_BYTES_MAX } {
         return None;
     }
-    let mut bytes = fence::lifted(|| host_files::read(real)).ok()?;
+    let mut bytes = host_files::read(real).ok()?;
     for mount in mounts.iter().filter(|one| !one.is_volume && one.source != one.target) {
         // A volume may cover its target.
         if Mount::resolve(mounts, &mount.target)?.1 != mount.source {
@@ -40,6 +37,10 @@ pub(super) fn contents(mounts: &[Mount], real: &Path) -> Option<Vec<u8>> {
         };
     }
     Some(bytes)
+}
+
+fn file_len(path: &Path) -> Option<u64> {
+    host_files::status(path).ok().filter(|status| status.is_file()).map(|status| status.len)
 }
 
 /// Where the environment would be, if `file` has the name of one that installers write paths into.
