@@ -121,17 +121,14 @@ const MEASUREMENTS: &[Measurement] = &[
     },
     Measurement {
         command: "node bench --spawn 3 --json --keys 200000 --rate 500 --outage 3s --wipe",
-        figures: &[
-            Figure {
-                what: "rebuild of a node with an empty disk",
-                behind: &["\"heal_bytes_per_s\":"],
-                skip: 0,
-                scale: 1e-6,
-                unit: " MB/s",
-                has_range: false,
-            },
-            plain("rebuild: p99 relative to before", &["\"p99_replay_to_before\":"]),
-        ],
+        figures: &[Figure {
+            what: "rebuild of a node with an empty disk",
+            behind: &["\"heal_bytes_per_s\":"],
+            skip: 0,
+            scale: 1e-6,
+            unit: " MB/s",
+            has_range: false,
+        }],
     },
     Measurement {
         command: "run --release --manifest-path tests/engine_bench/Cargo.toml",
@@ -307,7 +304,7 @@ fn short(number: f64) -> String {
     }
 }
 
-/// The head of the file: the date, the commit and the machine.
+/// The head of the file: the date and the machine.
 fn head() -> String {
     let said = |program: &str, arguments: &[&str]| {
         let output = Command::new(program).args(arguments).output();
@@ -319,9 +316,8 @@ fn head() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let model = model.map_or_else(|| said("uname", &["-m"]), str::to_owned);
     let date = said("date", &["+%Y-%m-%d"]);
-    let commit = said("git", &["rev-parse", "--short", "HEAD"]);
     format!(
-        "# Figures\n\nMeasured by `cargo figures` on {date}, at commit {commit}, with {cores} cores \
+        "# Figures\n\nMeasured by `cargo figures` on {date}, with {cores} cores \
          of\n{model}.\n[Performance](../node/docs/performance.md) has the method, and says what \
          limits them.\n"
     )
