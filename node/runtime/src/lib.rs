@@ -2,7 +2,7 @@
 //! signals and random numbers. Starling's node uses nothing else of these, and another server can
 //! do the same to run in the simulator (`sim/docs/runtime.md`).
 //!
-//! Two implementations have the same signatures, but for the calls that this page lists:
+//! Two implementations have the same signatures, but for the calls that its guide lists:
 //!
 //! | world | chosen by | made of |
 //! |---|---|---|
