@@ -18,7 +18,9 @@
 //! }
 //! ```
 //!
-//! A [scripted test](Sim::script) chooses its faults itself. The guide is `sim/docs/your-system.md`.
+//! A [scripted test](Sim::script) chooses its faults itself.
+//!
+//! The guide is `sim/docs/your-system.md`.
 //!
 //! # Layers
 //!
