@@ -443,6 +443,17 @@ fn pages_that_code_and_alerts_name_exist() {
 }
 
 #[test]
+fn only_the_upgrade_page_names_releases() {
+    let releases = fs::read_to_string(root().join("tests/releases/list")).unwrap();
+    let mut problems = Vec::new();
+    for (path, text) in pages().into_iter().filter(|(path, _)| !path.ends_with("upgrading.md")) {
+        let named = releases.split_whitespace().filter(|release| text.contains(release));
+        problems.extend(named.map(|release| format!("{path}: {release}")));
+    }
+    assert_none("move it to node/docs/upgrading.md", &problems);
+}
+
+#[test]
 fn contents_have_every_page_of_docs() {
     let contents = root().join("node/docs/SUMMARY.md");
     let text = fs::read_to_string(&contents).unwrap();
