@@ -101,6 +101,20 @@ fn each_fault_hits_what_it_names_until_it_is_undone() {
 }
 
 #[test]
+fn a_fault_that_hits_no_link_is_a_mistake() {
+    let verdict = |fault: fn(Control)| {
+        run(json!({}), async move |control| {
+            fault(control);
+            Ok(())
+        })
+        .verdict
+    };
+    assert_eq!(verdict(|control| control.cut("app", "app")), Verdict::Ok);
+    assert_eq!(verdict(|control| control.cut("db", "db-1")), Verdict::Crash);
+    assert_eq!(verdict(|control| control.partition(&["db", "app"])), Verdict::Crash);
+}
+
+#[test]
 fn a_run_and_all_faults_end_with_the_script() {
     let report = run(json!({}), async |control| {
         control.power_off("db");

@@ -35,7 +35,7 @@ pub(super) struct Scripted {
 impl Faults {
     /// Begins `fault` on each link from a first machine to a second one.
     pub(crate) fn break_links(&self, links: &[(Machine, Machine)], fault: LinkFault) {
-        for (from, to) in links.iter().copied().filter(|(from, to)| from != to) {
+        for (from, to) in links.iter().copied() {
             lock(&self.state)
                 .scripted
                 .links

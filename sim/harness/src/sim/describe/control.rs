@@ -32,7 +32,7 @@ type Sleep = fn(Duration) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 /// script ends.
 ///
 /// A name is a machine such as `db-1`, or all machines of a role such as `db`. In a link, `client`
-/// is the script's own machine. A call with any other name panics.
+/// is the script's own machine. A call with any other name panics, as does one that names no link.
 #[derive(Clone, Copy, Debug)]
 pub struct Control {
     execute: fn(Command) -> bool,
@@ -44,9 +44,9 @@ pub struct Control {
 #[non_exhaustive]
 #[expect(private_interfaces, reason = "other crates only pass it on")]
 pub enum Command {
-    /// Changes the links between two groups of machines.
+    /// Changes the links between two groups of machines. False: there are none.
     Link(Change, String, String),
-    /// Cuts the links between these nodes and all other nodes.
+    /// Cuts the links between these nodes and all other nodes. False: there are none.
     Partition(Vec<String>),
     /// Restores all links.
     Heal,
@@ -93,13 +93,13 @@ impl Control {
     /// Drops all packets between `one` and `other`, in silence.
     #[track_caller]
     pub fn cut(&self, one: &str, other: &str) {
-        self.send(Command::Link(Change::Cut, self.machines(one), self.machines(other)));
+        self.change_links(Command::Link(Change::Cut, self.machines(one), self.machines(other)));
     }
 
     /// Drops the packets of one direction.
     #[track_caller]
     pub fn cut_one_way(&self, from: &str, to: &str) {
-        self.send(Command::Link(Change::CutOneWay, self.machines(from), self.machines(to)));
+        self.change_links(Command::Link(Change::CutOneWay, self.machines(from), self.machines(to)));
     }
 
     /// Cuts the nodes of `side` off from all other nodes. Clients still reach both sides.
@@ -109,19 +109,23 @@ impl Control {
         for name in side {
             names.push(self.nodes(name));
         }
-        self.send(Command::Partition(names));
+        self.change_links(Command::Partition(names));
     }
 
     /// Makes each packet between `one` and `other` take `extra` longer.
     #[track_caller]
     pub fn delay(&self, one: &str, other: &str, extra: Duration) {
-        self.send(Command::Link(Change::Delay(extra), self.machines(one), self.machines(other)));
+        self.change_links(Command::Link(
+            Change::Delay(extra),
+            self.machines(one),
+            self.machines(other),
+        ));
     }
 
     /// Ends the cuts and delays between `one` and `other`.
     #[track_caller]
     pub fn repair(&self, one: &str, other: &str) {
-        self.send(Command::Link(Change::Repair, self.machines(one), self.machines(other)));
+        self.change_links(Command::Link(Change::Repair, self.machines(one), self.machines(other)));
     }
 
     /// Ends all cuts and delays. TCP may take seconds to send lost bytes again.
@@ -216,6 +220,11 @@ impl Control {
             Poll::Pending => timer.as_mut().poll(cx).map(|()| false),
         })
         .await
+    }
+
+    #[track_caller]
+    fn change_links(&self, command: Command) {
+        assert!(self.send(command), "this names no link: each side needs a machine of its own");
     }
 
     fn send(&self, command: Command) -> bool {

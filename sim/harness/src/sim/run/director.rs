@@ -138,8 +138,8 @@ impl Director {
 
     fn execute(self: Arc<Self>, command: Command) -> bool {
         match command {
-            Command::Link(change, one, other) => self.change_links(change, &one, &other),
-            Command::Partition(side) => self.partition(&side),
+            Command::Link(change, one, other) => return self.change_links(change, &one, &other),
+            Command::Partition(side) => return self.partition(&side),
             Command::Heal => {
                 self.note("heal");
                 self.faults.repair_links(|_| true);
@@ -155,7 +155,7 @@ impl Director {
         true
     }
 
-    fn change_links(&self, change: Change, one: &str, other: &str) {
+    fn change_links(&self, change: Change, one: &str, other: &str) -> bool {
         let (these, those) = (self.machines(one), self.machines(other));
         let mut links = links_between(&these, &those);
         if change != Change::CutOneWay {
@@ -174,15 +174,17 @@ impl Director {
             Some(fault) => self.faults.break_links(&links, fault),
             None => self.faults.repair_links(|link| links.contains(&link)),
         }
+        !links.is_empty()
     }
 
-    fn partition(&self, names: &[String]) {
+    fn partition(&self, names: &[String]) -> bool {
         self.note(&format!("partition {} from the others", names.join(", ")));
         let side = Vec::from_iter(names.iter().flat_map(|name| self.machines(name)));
         let all = self.cluster.stage().node_numbers().into_iter().map(Machine::Node);
         let others = Vec::from_iter(all.filter(|node| !side.contains(node)));
         let links = [links_between(&side, &others), links_between(&others, &side)].concat();
         self.faults.break_links(&links, LinkFault::Cut);
+        !links.is_empty()
     }
 
     fn act(self: &Arc<Self>, action: Action, name: &str) {
@@ -247,7 +249,7 @@ impl Director {
 fn links_between(senders: &[Machine], receivers: &[Machine]) -> Vec<(Machine, Machine)> {
     let mut links = Vec::new();
     for from in senders {
-        links.extend(receivers.iter().map(|to| (*from, *to)));
+        links.extend(receivers.iter().filter(|to| *to != from).map(|to| (*from, *to)));
     }
     links
 }
