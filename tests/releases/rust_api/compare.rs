@@ -1,12 +1,33 @@
 //! Compares the list of a release with a source tree.
 
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::{fs, io};
 
 use super::index::Index;
 
 /// The list of a source tree: on each line a public path and its shape.
-pub(crate) fn list(index: &Index) -> String {
+fn list(index: &Index) -> String {
     index.list().iter().map(|(path, shape)| format!("{path} {shape}\n")).collect()
+}
+
+/// The lines of the file `name` of all releases in the source tree at `root`.
+pub(crate) fn of_releases(root: &Path, name: &str) -> io::Result<String> {
+    let releases = root.join("tests/releases");
+    let mut all = String::new();
+    for release in fs::read_to_string(releases.join("list"))?.lines() {
+        let file = releases.join(release).join(name);
+        if file.exists() {
+            all += &fs::read_to_string(file)?;
+        }
+    }
+    Ok(all)
+}
+
+/// The lines of the list of `index` that `released` lacks.
+pub(crate) fn additions(released: &str, index: &Index) -> Vec<String> {
+    let released: BTreeSet<&str> = released.lines().collect();
+    list(index).lines().filter(|line| !released.contains(line)).map(str::to_owned).collect()
 }
 
 /// What `index` breaks of the list `released`: lines `PATH is gone` and `PATH was … is …`.
@@ -51,29 +72,33 @@ fn words(shape: &str) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-    use std::path::Path;
-
     use super::*;
 
     #[test]
     fn public_paths_of_each_release_keep_their_shapes() {
-        let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let today = Index::read(&tests.join(".."));
-        let mut problems = Vec::new();
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let released = of_releases(&root, "rust-api.txt").unwrap();
+        assert!(released.contains("starling::node::Node::start "), "there is no list");
+        let known = of_releases(&root, "rust-breaks.txt").unwrap();
+        let known: BTreeSet<&str> = known.lines().map(without_todays_shape).collect();
+        let mut problems = breaks(&released, &Index::read(&root));
+        // A later release may rely on an item that is back, and does not list it again.
+        let found: BTreeSet<&str> = problems.iter().map(|one| without_todays_shape(one)).collect();
+        assert_eq!(&known - &found, BTreeSet::new(), "remove these from rust-breaks.txt");
+        problems.retain(|broken| !known.contains(without_todays_shape(broken)));
+        assert!(problems.is_empty(), "see tests/releases/README.md:\n{}", problems.join("\n"));
+    }
+
+    #[test]
+    fn each_release_lists_only_what_it_has_added() {
+        let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("releases");
+        let mut earlier = BTreeSet::new();
         for release in include_str!("../list").lines() {
-            let folder = tests.join("releases").join(release);
-            let released = fs::read_to_string(folder.join("rust-api.txt")).unwrap();
-            assert!(released.contains("starling::node::Node::start "), "{release} has no list");
-            let known = fs::read_to_string(folder.join("rust-breaks.txt")).unwrap_or_default();
-            let known: BTreeSet<&str> = known.lines().map(without_todays_shape).collect();
-            for broken in breaks(&released, &today) {
-                if !known.contains(without_todays_shape(&broken)) {
-                    problems.push(format!("{release}: {broken}"));
-                }
+            let added = fs::read_to_string(releases.join(release).join("rust-api.txt")).unwrap();
+            for line in added.lines() {
+                assert!(earlier.insert(line.to_owned()), "{release} repeats {line}");
             }
         }
-        assert!(problems.is_empty(), "see tests/releases/README.md:\n{}", problems.join("\n"));
     }
 
     /// Today's shape of a known break is guarded by the list of a later release.

@@ -1,4 +1,5 @@
-//! Lists the public Rust API of a source tree, or what the tree breaks of such a list.
+//! Lists what a source tree adds to the public Rust API of its releases, or what it breaks of a
+//! list.
 //!
 //! ```text
 //! cargo run -p starling-tests --example rust-api -- SOURCE [LIST]
@@ -22,13 +23,11 @@ fn main() -> std::io::Result<()> {
     let mut arguments = std::env::args_os().skip(1);
     let source = arguments.next().ok_or_else(|| Error::other("usage: rust-api SOURCE [LIST]"))?;
     let index = index::Index::read(source.as_ref());
-    let text = match arguments.next() {
-        None => compare::list(&index),
-        Some(list) => {
-            let breaks = compare::breaks(&std::fs::read_to_string(list)?, &index);
-            breaks.into_iter().map(|line| line + "\n").collect()
-        }
+    let lines = match arguments.next() {
+        None => compare::additions(&compare::of_releases(source.as_ref(), "rust-api.txt")?, &index),
+        Some(list) => compare::breaks(&std::fs::read_to_string(list)?, &index),
     };
+    let text: String = lines.into_iter().map(|line| line + "\n").collect();
     std::io::stdout().write_all(text.as_bytes())
 }
 
