@@ -80,6 +80,13 @@ def check_backup(cluster: Cluster) -> None:
     cluster.command("restore", backup, "--verify")
 
 
+def check_cluster_id(cluster: Cluster) -> None:
+    """Nodes that could not read their id would make a new one."""
+    for node in NODES:
+        shown = json.loads(cluster.send("GET", "/v1/cluster", node=node).body)
+        assert shown["cluster_id"] == (cluster.folder / "cluster-id").read_text(), (node, shown)
+
+
 def check_hints(cluster: Cluster) -> None:
     def undelivered() -> list[str]:
         text = cluster.send("GET", "/metrics").body
@@ -177,6 +184,8 @@ def main() -> None:
             else:
                 cluster.start("n3")
             cluster.wait_until_ready()
+            if (folder / "cluster-id").exists():
+                check_cluster_id(cluster)
             check_hints(cluster)
             if (folder / "shop.ndjson").exists():
                 check_export(cluster, (folder / "shop.ndjson").read_text(encoding="utf-8"))

@@ -16,7 +16,7 @@ import catalog
 import incomplete
 import interface
 import recovery
-from cluster import NODES, Cluster, run
+from cluster import NODES, Cluster, run, until_empty
 
 # Sizes so small that a few keys make log segments, tables and compactions.
 SETTINGS = """threads: 1
@@ -141,6 +141,14 @@ def write_registers_and_renewals(cluster: Cluster) -> list[str]:
     return [*keys, "shop/twins", "sessions/b"]
 
 
+def record_cluster_id(cluster: Cluster) -> None:
+    """Waits until each directory has the cluster id, and notes it."""
+    files = [cluster.folder / node / "cluster" for node in NODES]
+    until_empty("missing", lambda: [str(file) for file in files if not file.exists()])
+    shown = json.loads(cluster.send("GET", "/v1/cluster").body)
+    (cluster.folder / "cluster-id").write_text(shown["cluster_id"])
+
+
 def record_cluster(cluster: Cluster, source: Path, out: Path) -> set[str]:
     """Fills the cluster and records its contents. Returns its HTTP interface."""
     if has_recovery(cluster.program):
@@ -149,6 +157,8 @@ def record_cluster(cluster: Cluster, source: Path, out: Path) -> set[str]:
     cluster.wait_until_ready()
     paths = interface.plain_routes(set(interface.documented(cluster)))
     lines = interface.of_http(cluster, paths)
+    if (source / "node/storage/src/cluster_file.rs").exists():
+        record_cluster_id(cluster)
     keys = write_values(cluster, source)
     reads = {key: asdict(cluster.send("GET", f"/v1/kv/{key}")) for key in keys}
     (cluster.folder / "reads.json").write_text(json.dumps(reads))

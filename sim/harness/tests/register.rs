@@ -10,6 +10,8 @@ mod release_122a719f;
 mod release_8b81fa9f;
 #[path = "../../../tests/releases/98e2077f/harness.rs"]
 mod release_98e2077f;
+#[path = "../../../tests/releases/f95a7290/harness.rs"]
+mod release_f95a7290;
 
 #[path = "register/aims.rs"]
 mod aims;

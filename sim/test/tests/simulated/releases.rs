@@ -54,12 +54,29 @@ fn saved_plans_are_read_whole_and_keep_their_verdicts() {
             }
             assert!(keeps(&old, &read), "{new}");
             assert_eq!(old["expect"]["verdict"], "safety");
-            project.expect("replay plan.json", 1, &["plan.json: safety", "aimed:"]);
+            // The report shows that a fault has met its aim or its step.
+            let hit = if text.contains("\"aim\"") { "aimed:" } else { "\n  power_loss " };
+            project.expect("replay plan.json", 1, &["plan.json: safety", hit]);
 
             old["mutant"] = Value::Null;
             project.write("../plan.json", &old.to_string());
-            project.expect("replay plan.json --schedules 2", 0, &["plan.json: ok", "aimed:"]);
+            project.expect("replay plan.json --schedules 2", 0, &["plan.json: ok", hit]);
         }
+    }
+}
+
+/// Only the build that has packed a bundle promises its digest.
+#[test]
+fn bundles_replay_with_their_files_and_variables() {
+    let bundles = folders().into_iter().map(|folder| folder.join("bundle.tar.gz"));
+    let bundles: Vec<PathBuf> = bundles.filter(|bundle| bundle.exists()).collect();
+    assert!(!bundles.is_empty());
+    for bundle in bundles {
+        let project = Project(tempfile::tempdir().unwrap());
+        fs::create_dir(project.path("")).unwrap();
+        fs::copy(bundle, project.path("../a.tar.gz")).unwrap();
+        project.expect("replay a.tar.gz", 3, &["hello from the bundle"]);
+        project.expect("-f a.tar.gz config", 0, &["packed"]);
     }
 }
 
