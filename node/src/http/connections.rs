@@ -166,6 +166,8 @@ pub(super) struct Connections {
     max: usize,
     open: Mutex<Open>,
     closed: Notify,
+    /// False once each response is the last one of its connection.
+    keeps_alive: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -192,7 +194,12 @@ impl Open {
 impl Connections {
     /// Creates an empty set with room for `max` connections.
     pub(super) fn new(max: usize) -> Self {
-        Self { max, open: Mutex::default(), closed: Notify::new() }
+        Self {
+            max,
+            open: Mutex::default(),
+            closed: Notify::new(),
+            keeps_alive: AtomicBool::new(true),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Open> {
@@ -270,6 +277,16 @@ impl Connections {
         slow.len()
     }
 
+    /// Makes the next response of each connection its last one.
+    pub(super) fn end_keep_alive(&self) {
+        self.keeps_alive.store(false, Ordering::Relaxed);
+    }
+
+    /// True if a request may be on its way on some connection.
+    pub(super) fn await_requests(&self) -> bool {
+        self.lock().open.values().any(|one| matches!(one.phase().0, Phase::Idle | Phase::Head))
+    }
+
     /// Gives an order to close to all connections, and to those that are still accepted.
     pub(super) fn stop(&self, order: Order) {
         self.lock().stopping = true;
@@ -296,6 +313,11 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    /// False if the connection is to close after its next response.
+    pub(super) fn is_kept_alive(&self) -> bool {
+        self.all.keeps_alive.load(Ordering::Relaxed)
+    }
+
     /// Returns true while the connection is beyond the limit: it gets health, metrics and `/debug`.
     pub(super) fn is_extra(&self) -> bool {
         self.connection.is_extra && self.all.lock().staying() > self.all.max

@@ -31,6 +31,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use hyper::body::Incoming;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -57,6 +58,9 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// Time that a client may go on sending a request that was refused early.
 const CLOSING_MAX: Duration = Duration::from_secs(10);
+
+/// Time for a last request on an open connection. A busy pool uses each of its connections sooner.
+const LAST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 
 /// The answer to a client that does not encrypt where it has to.
 const NOT_ENCRYPTED: &str = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\
@@ -158,6 +162,20 @@ impl Server {
         move || connections.count()
     }
 
+    /// Stops accepting connections, and ends each open one with its next response. Waits for those
+    /// requests for a moment, and no longer than `drain`.
+    ///
+    /// Closing an idle connection can cross a request. Its client, such as a reverse proxy, then
+    /// cannot know that a write had no effect.
+    pub(crate) async fn dismiss_clients(&self, drain: Duration) {
+        self.accepting.abort();
+        self.connections.end_keep_alive();
+        let deadline = time::now() + drain.min(LAST_REQUEST_WITHIN);
+        while self.connections.await_requests() && time::now() < deadline {
+            time::sleep(LAST_REQUEST_WITHIN / 100).await;
+        }
+    }
+
     /// Stops accepting connections. Requests under way may finish within `drain`; then their
     /// connections are closed.
     pub async fn stop(self, drain: Duration) {
@@ -257,11 +275,14 @@ async fn serve(stream: Stream, dispatcher: &Dispatcher, head_bytes: usize, entry
     let service = service_fn(|request: hyper::Request<Incoming>| {
         connection.enter(Phase::Handling);
         async move {
-            let answer = dispatcher.answer(request, entry).await;
+            let mut answer = dispatcher.answer(request, entry).await;
             // A send evicts the handlers from the processor's caches. So a busy thread first
             // handles all requests that it has, and then sends all responses.
             task::requeue_if_busy().await;
             connection.enter(Phase::Idle);
+            if !entry.is_kept_alive() {
+                answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             Ok::<_, Infallible>(answer)
         }
     });
@@ -399,5 +420,39 @@ impl AsyncWrite for Watched {
                 return Poll::Ready(Ok(()));
             }
         }
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use axum::Router;
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+
+    #[test]
+    fn an_idle_connection_takes_a_last_request_whose_response_closes_it() {
+        task::block_on(1, async {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let limits = Limits::from_config(&Config::new("c", "n1", Vec::new()));
+            let routes = Router::new().fallback(async || "done");
+            let server = Server::start(listener, routes.into(), limits, Arc::default(), None);
+            let mut exchange = async || {
+                client.write_all(b"POST / HTTP/1.1\r\nhost: n1\r\n\r\n").await.unwrap();
+                let mut response = String::new();
+                while !response.ends_with("done") {
+                    response.push(client.read_u8().await.unwrap().into());
+                }
+                response
+            };
+            assert!(!exchange().await.contains("connection: close"));
+            let (began, drain) = (time::now(), Duration::from_millis(50));
+            server.dismiss_clients(drain).await;
+            assert!(time::now().since(began) >= drain, "it waits for the request");
+            assert!(exchange().await.contains("connection: close"));
+            server.connections.all_closed().await;
+        })
+        .unwrap();
     }
 }

@@ -1,7 +1,7 @@
 //! Runs a node until it is asked to stop.
 //!
 //! ```text
-//! SIGTERM ──> says "not ready", and still serves ──> stops
+//! SIGTERM ──> says "not ready", and still serves ──> ends keep-alive connections ──> stops
 //!                  timeouts.linger_ms, or a second SIGTERM
 //! ```
 //!
@@ -27,7 +27,10 @@ impl Node {
     ) -> Result<(), MustStop> {
         let asked = async {
             shutdown.await;
+            self.app.set_ready(false);
+            self.app.ring.note_stopping();
             self.linger(shutdown_now).await;
+            self.http.dismiss_clients(self.drain).await;
         };
         let ended = tokio::select! {
             biased;
@@ -38,16 +41,13 @@ impl Node {
         ended
     }
 
-    /// Says "not ready" and still serves, until `timeouts.linger_ms` have passed or `shutdown_now`
-    /// completes.
+    /// Still serves, until `timeouts.linger_ms` have passed or `shutdown_now` completes.
     async fn linger(&self, shutdown_now: impl Future<Output = ()>) {
         let config = &self.app.config;
         let linger_ms = config.timeouts.linger_ms;
         if linger_ms == 0 {
             return;
         }
-        self.app.set_ready(false);
-        self.app.ring.note_stopping();
         tracing::info!(node = %config.node, linger_ms, "asked to stop, and serves a little longer");
         tokio::select! {
             biased;
