@@ -129,10 +129,10 @@ export class Nodes {
     try {
       const message = { method, headers, body: value, signal: controller.signal };
       response = await exchangeOnce(node.url, path, search, message);
-      // This fails for the page of a proxy, which is no JSON.
       answer = response.status === 304 ? null : parse(response.text);
     } catch (error) {
       signal?.throwIfAborted();
+      if (response) throw errorOfPage(node.url, response.status, isWrite);
       const outcomeUnknown = isWrite && !wasNotSent(error.cause ?? error);
       const message = `${node.url}: ${error.cause?.message || error.message}`;
       throw new Unavailable(message, { outcomeUnknown });
@@ -174,6 +174,17 @@ export function errorOf(status, problem, isWrite) {
   // Only a proxy leaves out the type, and it does not know the outcome.
   const outcomeUnknown = isWrite && (problem.outcome === "unknown" || !problem.type);
   return new Unavailable(problem.detail, { outcomeUnknown });
+}
+
+/** Returns the error for a response that is no JSON, and so comes from no node. */
+function errorOfPage(url, status, isWrite) {
+  const text = `${url} answers with HTTP status ${status} and no JSON, as the page of a proxy does`;
+  // The proxy has no route or no room at the moment, and has not passed the request on.
+  if (status === 404 || status === 429) return new Unavailable(text, { outcomeUnknown: false });
+  if (status >= 400 && status < 500 && status !== 408) {
+    return new Refused(text, { status, kind: "proxy-error" });
+  }
+  return new Unavailable(text, { outcomeUnknown: isWrite });
 }
 
 /** True if a long poll has ended without what it waits for. */

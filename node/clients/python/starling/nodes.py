@@ -166,13 +166,16 @@ class _Node:
                 if response.status != 405:
                     break
                 may_have_written = False
-            # This fails for the page of a proxy, which is no JSON.
-            answer = None if response.status == 304 else loads(body.decode(errors="replace"))
-        except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
+        except (OSError, http.client.HTTPException) as error:
             self.rest()
             raise Unavailable(f"{self._url}: {error}", may_have_written) from error
-        self.rests_until = 0.0
         status = response.status
+        try:
+            answer = None if status == 304 else loads(body.decode(errors="replace"))
+        except json.JSONDecodeError:
+            self.rest()
+            raise _error_of_page(self._url, status, may_have_written) from None
+        self.rests_until = 0.0
         problem = answer if status >= 400 and isinstance(answer, dict) else {}
         problem = {"detail": f"{self._url} answers with HTTP status {status}", **problem}
         failure = error_of(status, problem, may_have_written)
@@ -290,6 +293,17 @@ def error_of(
     # Only a proxy leaves out the type, and it does not know the outcome.
     is_unknown = problem.get("outcome") == "unknown" or not kind
     return Unavailable(text, may_have_written and is_unknown)
+
+
+def _error_of_page(url: str, status: int, may_have_written: bool) -> Refused | Unavailable:
+    """Returns the error for a response that is no JSON, and so comes from no node."""
+    text = f"{url} answers with HTTP status {status} and no JSON, as the page of a proxy does"
+    if status in (404, 429):
+        # The proxy has no route or no room at the moment, and has not passed the request on.
+        return Unavailable(text, False)
+    if 400 <= status < 500 and status != 408:
+        return Refused(text, status, "proxy-error")
+    return Unavailable(text, may_have_written)
 
 
 def has_no_news(request: Request, status: int) -> bool:

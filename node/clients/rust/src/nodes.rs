@@ -101,6 +101,20 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
+    /// `None`: the body is no JSON.
+    fn of(answer: &hyper::Response<Bytes>) -> Option<Self> {
+        let status = answer.status().as_u16();
+        let header = |name: &str| answer.headers().get(name).and_then(|text| text.to_str().ok());
+        let context = header("causal-context").unwrap_or_default().to_owned();
+        let expires_at = header("expires-at").map(str::to_owned);
+        let is_lww = header("conflict-policy") == Some("lww");
+        let is_linearizable = header("conflict-policy") == Some("linearizable");
+        let etag = header("etag").map(|tag| tag.trim_start_matches("W/").replace('"', ""));
+        let body = if status == 304 { b"null" } else { &answer.body()[..] };
+        let body = serde_json::from_slice(body).ok()?;
+        Some(Self { status, context, expires_at, is_lww, is_linearizable, etag, body })
+    }
+
     /// Parses the body.
     pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_str(self.body.get()).map_err(|error| Error::Unavailable {
@@ -352,7 +366,9 @@ impl Node {
         };
         let answer = exchanged.map_err(|_| unavailable("no answer"))?;
         let answer = answer.map_err(|error| unavailable(&error.to_string()))?;
-        let status = answer.status;
+        let status = answer.status().as_u16();
+        let answer = Answer::of(&answer)
+            .ok_or_else(|| error_of_page(&self.url, status, may_have_written))?;
         let mut problem = Problem::of(status, &answer.body);
         if problem.detail.is_empty() {
             problem.detail = format!("{} answers with status {status}", self.url);
@@ -371,7 +387,7 @@ impl Node {
         request: &Request<'_>,
         target: &str,
         is_sent: &mut bool,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<hyper::Response<Bytes>, Failure> {
         let mut message = hyper::Request::new(Full::new(request.value.clone()));
         *message.method_mut() = request.method.clone();
         *message.uri_mut() = target.parse()?;
@@ -397,17 +413,7 @@ impl Node {
         } else {
             self.send(message, is_sent).await?
         };
-        let status = answer.status().as_u16();
-        let header = |name: &str| answer.headers().get(name).and_then(|text| text.to_str().ok());
-        let context = header("causal-context").unwrap_or_default().to_owned();
-        let expires_at = header("expires-at").map(str::to_owned);
-        let is_lww = header("conflict-policy") == Some("lww");
-        let is_linearizable = header("conflict-policy") == Some("linearizable");
-        let etag = header("etag").map(|tag| tag.trim_start_matches("W/").replace('"', ""));
-        let body = answer.into_body();
-        // This fails for the page of a proxy, which is no JSON.
-        let body = serde_json::from_slice(if status == 304 { b"null" } else { &body[..] })?;
-        Ok(Answer { status, context, expires_at, is_lww, is_linearizable, etag, body })
+        Ok(answer)
     }
 
     async fn send(
@@ -441,6 +447,20 @@ impl Node {
             Some((tls, name)) => open(tls.connect(name.clone(), stream).await?).await,
             None => open(stream).await,
         }
+    }
+}
+
+/// The error for a response that is no JSON, and so comes from no node.
+fn error_of_page(url: &Uri, status: u16, may_have_written: bool) -> Error {
+    let text =
+        format!("{url} answers with HTTP status {status} and no JSON, as the page of a proxy does");
+    match status {
+        // The proxy has no route or no room at the moment, and has not passed the request on.
+        404 | 429 => Error::Unavailable { reason: text, outcome_unknown: false },
+        400..500 if status != 408 => {
+            Error::Refused { text, status, kind: "proxy-error".to_owned() }
+        }
+        _ => Error::Unavailable { reason: text, outcome_unknown: may_have_written },
     }
 }
 

@@ -9,6 +9,7 @@
 //! | `waits` | the response comes after the request's `wait` |
 //! | `lost` | the connection is closed instead |
 //! | `status`, `body` | the response; its context is `mock` |
+//! | `page` | the body is HTML, as from a proxy |
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -79,6 +80,7 @@ impl Mocks {
         }
         let status = exchange["status"].as_u64().unwrap_or(200);
         let body = exchange.get("body").map(Value::to_string).unwrap_or_default();
+        let body = if exchange["page"] == true { "<html>Sorry</html>" } else { &body };
         let response = format!(
             "HTTP/1.1 {status} Mock\r\nconnection: close\r\ncausal-context: mock\r\n\
              content-length: {}\r\n\r\n{body}",

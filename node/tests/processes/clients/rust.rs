@@ -130,6 +130,11 @@ impl<'a> Player<'a> {
             {
                 json!({ "error": "Refused", "says": says })
             }
+            Error::Unavailable { outcome_unknown, reason }
+                if says.as_str().is_some_and(|says| reason.contains(says)) =>
+            {
+                json!({ "error": "Unavailable", "outcome_unknown": outcome_unknown, "says": says })
+            }
             Error::Unavailable { outcome_unknown, .. } => {
                 json!({ "error": "Unavailable", "outcome_unknown": outcome_unknown })
             }
