@@ -18,6 +18,9 @@ pub(super) struct Args {
     /// URL of the node
     #[arg(value_name = "URL", default_value = "http://127.0.0.1:8001", conflicts_with = "config")]
     node: NodeUrl,
+    /// The same as URL
+    #[arg(long = "node", value_name = "URL", conflicts_with_all = ["node", "config"])]
+    named: Option<NodeUrl>,
     /// Check the node of this configuration file, on this machine
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -40,7 +43,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
 async fn check(args: &Args) -> Result<Exit, Failure> {
     let node = match &args.config {
         Some(file) => NodeUrl::on_this_machine(&config::load(file, &[]).await?)?,
-        None => args.node.clone(),
+        None => args.named.as_ref().unwrap_or(&args.node).clone(),
     };
     let (path, state) = match args.live {
         true => ("/health/live", "live"),

@@ -17,8 +17,8 @@ use crate::domain::key::Printable;
 
 /// Parses the arguments of this process, and resolves each one that is a path.
 pub(super) fn parse_arguments<P: Parser>() -> Result<P, clap::Error> {
-    let mut command = super::node_url::default::from_environment(resolving(P::command()));
-    let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+    let mut command = resolving(P::command());
+    let matches = super::node_url::default::parse(&mut command)?;
     P::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }
 

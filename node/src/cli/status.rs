@@ -15,8 +15,8 @@ use super::datacenters::{are_several, copies_in};
 use super::node_url::{NodeUrl, ask, failure};
 use super::sentence::sentence;
 use super::table::aligned;
-use super::{Exit, Failure, block_on, print, print_bytes};
-use crate::client::Request;
+use super::{Exit, Failure, block_on, note, print, print_bytes};
+use crate::client::{Request, Response};
 
 /// Time for an answer of the node.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,23 +27,22 @@ const WIDTH: usize = 80;
 /// Arguments of `starling status`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// URL of the node
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
-    node: NodeUrl,
+    /// URL of the node. Of several, the first that responds is used
+    #[arg(
+        long,
+        value_name = "URL",
+        value_delimiter = ',',
+        default_value = "http://127.0.0.1:8001"
+    )]
+    node: Vec<NodeUrl>,
     /// Print the node's JSON response
     #[arg(long)]
     json: bool,
 }
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
-    let answer = block_on(ask(&args.node, Request::get("/v1/cluster"), TIMEOUT))?;
-    let doing = format!("cannot read the status of {}", args.node);
-    if answer.status != 200 {
-        // A Starling node has this path, so a 404 comes from another program.
-        let failed = failure(&doing, &answer);
-        let exit = if answer.status == 404 { Exit::Usage } else { failed.exit };
-        return Err(Failure { exit, ..failed });
-    }
+    let (node, answer) = first_to_respond(&args.node)?;
+    let doing = format!("cannot read the status of {node}");
     if args.json {
         print_bytes(&[answer.body.trim_ascii_end(), b"\n"].concat())?;
         return Ok(Exit::Ok);
@@ -54,9 +53,9 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
                 "{doing}: unexpected response: {error}; see it with --json"
             ))
         })?;
-    let hints: Hints = detail(&args.node, "/v1/cluster/hints");
-    let work: Work = detail(&args.node, "/v1/cluster/work");
-    let overview: Overview = detail(&args.node, "/v1/cluster/overview");
+    let hints: Hints = detail(node, "/v1/cluster/hints");
+    let work: Work = detail(node, "/v1/cluster/work");
+    let overview: Overview = detail(node, "/v1/cluster/overview");
     if let Some(sentence) = sentence(&overview) {
         print(&(paragraph(&sentence, "") + "\n"))?;
     }
@@ -64,6 +63,30 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let id = cluster_id.map(|id| paragraph(&format!("cluster id {id}"), "")).unwrap_or_default();
     print(&(page(&cluster, &hints, colours) + &id + &background_work(&work.workers)))?;
     Ok(Exit::Ok)
+}
+
+/// Asks one node after the other for its status, and notes why each one fails.
+fn first_to_respond(nodes: &[NodeUrl]) -> Result<(&NodeUrl, Response), Failure> {
+    let (last, earlier) = nodes.split_last().expect("the argument has a default");
+    for node in earlier {
+        match status_of(node) {
+            Ok(answer) => return Ok((node, answer)),
+            // Its other lines say what a person may try.
+            Err(failed) => note(failed.message.lines().next().unwrap_or_default()),
+        }
+    }
+    Ok((last, status_of(last)?))
+}
+
+fn status_of(node: &NodeUrl) -> Result<Response, Failure> {
+    let answer = block_on(ask(node, Request::get("/v1/cluster"), TIMEOUT))?;
+    if answer.status != 200 {
+        // A Starling node has this path, so a 404 comes from another program.
+        let failed = failure(&format!("cannot read the status of {node}"), &answer);
+        let exit = if answer.status == 404 { Exit::Usage } else { failed.exit };
+        return Err(Failure { exit, ..failed });
+    }
+    Ok(answer)
 }
 
 /// Returns the node's answer at `path`. An older node may not have this path: then it is empty.

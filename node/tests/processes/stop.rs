@@ -77,3 +77,24 @@ fn node_that_lingers_stops_by_itself() {
     })
     .unwrap();
 }
+
+#[test]
+fn commands_pass_over_an_address_that_is_down() {
+    let processes = task::block_on(1, lingering(0)).unwrap();
+    let (down, up) = (ports::free(), processes.http[0]);
+    for (line, code, part) in [
+        ("status".to_owned(), 0, "1 of 1 members up"),
+        ("put b k 17".to_owned(), 0, ""),
+        ("get b k".to_owned(), 0, "17"),
+        (format!("status --node {down}"), 3, "cannot connect"),
+        ("health".to_owned(), 1, "cannot connect"),
+        (format!("health --node {up}"), 0, "is ready"),
+        (format!("health {up}"), 0, "is ready"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
+        command.args(line.split(' ')).env("STARLING_URL", format!("{down}, {up}"));
+        let Output { status, stdout, stderr } = command.output().unwrap();
+        let text = String::from_utf8([stdout, stderr].concat()).unwrap();
+        assert!(status.code() == Some(code) && text.contains(part), "{line}: {status} {text}");
+    }
+}
