@@ -84,7 +84,7 @@ async fn examine(folder: &Path) -> Result<Report, OpenError> {
 fn page(folder: &str, report: &Report) -> String {
     let mut page = match (&report.identity, &report.cluster) {
         (Some(identity), Some(cluster)) => format!(
-            "{folder}: node {:016x} of cluster {cluster}, started {} times\n",
+            "{folder}: node {:016x} of cluster {cluster}, generation {}\n",
             identity.node.0, identity.generation
         ),
         _ => format!("{folder}: of an unknown node\n"),
@@ -106,8 +106,12 @@ fn page(folder: &str, report: &Report) -> String {
             format!("holds {} to unverified keys: {bytes}\n", many(count, "write"))
         });
     }
-    for range in &report.unverified_ranges {
-        page.push_str(&format!("was damaged before, and is under repair: {}\n", tokens(*range)));
+    if !report.unverified_ranges.is_empty() {
+        // The directory does not record why a range is unverified.
+        let share: f64 = report.unverified_ranges.iter().copied().map(percent_of_ring).sum();
+        page.push_str(&format!(
+            "{share:.4} % of the ring is not held here, or not yet compared with other replicas\n"
+        ));
     }
     for note in &report.notes {
         page.push_str(&format!("note: {note}\n"));
@@ -198,8 +202,12 @@ fn tokens(range: TokenRange) -> String {
     if range == TokenRange::ALL {
         return "any key".to_owned();
     }
-    let share = ((last.0 - first.0) as f64 + 1.0) / 2f64.powi(64) * 100.0;
+    let share = percent_of_ring(range);
     format!("keys with tokens {:016x} to {:016x}, {share:.4} % of the ring", first.0, last.0)
+}
+
+fn percent_of_ring(TokenRange { first, last }: TokenRange) -> f64 {
+    ((last.0 - first.0) as f64 + 1.0) / 2f64.powi(64) * 100.0
 }
 
 fn many(count: u64, what: &str) -> String {
@@ -280,6 +288,16 @@ mod tests {
     use crate::domain::object::{Content, Object, Sibling};
     use crate::runtime::task;
     use crate::storage::{Engine, Options};
+
+    #[test]
+    fn ranges_that_a_node_has_given_away_are_no_damage() {
+        let mut report = with(Vec::new());
+        let quarter =
+            |at: u64| TokenRange { first: Token(at << 62), last: Token(((at + 1) << 62) - 1) };
+        report.unverified_ranges = vec![quarter(0), quarter(2)];
+        let page = page("n1", &report);
+        assert!(page.contains("50.0000 % of the ring") && !page.contains("damage"), "{page}");
+    }
 
     fn with(findings: Vec<Finding>) -> Report {
         let mut report = Report::default();
