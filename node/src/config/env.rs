@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::ConfigErrors;
 use super::deprecated::GOSSIP_SECRET;
 use super::errors::nearest;
-use super::read::{Tree, check, find, path};
+use super::read::{Tree, convert_and_check, find, path};
 use super::schema::Allowed;
 use super::settings::SECTIONS;
 
@@ -62,8 +62,8 @@ pub(super) fn overlay(
         let number = text.parse::<u64>().ok().filter(|_| is_number).map(Value::from);
         let is_flag = matches!(setting.allowed, Allowed::Flag);
         let flag = text.parse::<bool>().ok().filter(|_| is_flag).map(Value::from);
-        let value = number.or(flag).unwrap_or_else(|| Value::from(text.as_str()));
-        let put = check(setting.allowed, &value).and_then(|()| put(file, &steps, value));
+        let mut value = number.or(flag).unwrap_or_else(|| Value::from(text.as_str()));
+        let put = convert_and_check(setting, &mut value).and_then(|()| put(file, &steps, value));
         if let Err(problem) = put {
             errors.add(variable, problem);
         }

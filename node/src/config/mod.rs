@@ -26,6 +26,7 @@ pub mod settings;
 #[cfg(test)]
 mod tests;
 mod typos;
+mod units;
 
 use std::collections::BTreeMap;
 

@@ -19,6 +19,7 @@ use super::address::HostPort;
 use super::errors::nearest;
 use super::schema::{Allowed, Default, Section, Setting};
 use super::settings::SECTIONS;
+use super::units::Unit;
 use super::{BUCKETS_MAX, Config, ConfigErrors, MEMBERS_MAX, deprecated, env, rules, typos};
 use crate::domain::access::secret::Secret;
 use crate::domain::key::{BUCKET_BYTES_MAX, Printable};
@@ -233,9 +234,9 @@ impl Check<'_> {
             let name: String = name.chars().take(80).collect();
             self.errors.add(path(at, &Printable(&name).to_string()), problem);
         }
-        for Setting { name, default, allowed, .. } in section.settings {
-            let problem = match (settings.get(*name), default) {
-                (Some(value), _) => check(*allowed, value).err(),
+        for setting @ Setting { name, default, allowed, .. } in section.settings {
+            let problem = match (settings.get_mut(*name), default) {
+                (Some(value), _) => convert_and_check(setting, value).err(),
                 (None, Default::Required) => Some(format!("found nothing; allowed: {allowed}")),
                 (
                     None,
@@ -325,6 +326,22 @@ fn texts(value: &Value) -> Option<Vec<String>> {
         return Some(parts.map(str::to_owned).collect());
     }
     value.as_array()?.iter().map(|text| text.as_str().map(str::to_owned)).collect()
+}
+
+/// Turns a size or a time with a unit into a plain number, and [checks](check) the value.
+pub(super) fn convert_and_check(setting: &Setting, value: &mut Value) -> Result<(), String> {
+    let allowed = setting.allowed;
+    let text = value.as_str().filter(|text| text.contains(char::is_alphabetic));
+    let (Some(unit), Some(text)) = (Unit::of(setting.name), text) else {
+        return check(allowed, value);
+    };
+    let found = shown(value);
+    let Some(count) = unit.count(text) else {
+        return Err(format!("found {found}; allowed: {allowed}, or as much in {}", unit.choices()));
+    };
+    *value = count.into();
+    check(allowed, value)
+        .map_err(|_| format!("found {found}, which is {count}; allowed: {allowed}"))
 }
 
 /// Says what is wrong with `value`, if it is not one of the `allowed`.

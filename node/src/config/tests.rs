@@ -243,7 +243,7 @@ log: { level: verbose, colour: true }
       STARLING_HTP: names no field; did you mean STARLING_HTTP?
       STARLING_LOG__FORMAT: found "xml"; allowed: text or json
       STARLING_MEMBERS__9__ZONE: there is no member 9; the file lists 4
-      STARLING_TIMEOUTS__IDLE_MS: found "soon"; allowed: a whole number from 1 to 3600000
+      STARLING_TIMEOUTS__IDLE_MS: found "soon"; allowed: a whole number from 1 to 3600000, or as much in us, ms, s, m, h or d
       clutser: no such field; did you mean cluster?
       cluster: found nothing; allowed: 1 to 64 letters, digits, "-", "_" or "."
       node: found 7 (put it in quotes); allowed: 1 to 64 letters, digits, "-", "_" or "."
@@ -527,4 +527,16 @@ fn deprecated_gossip_secret_is_neither_dropped_silently_nor_shown() {
     }
     assert!(Config::from_yaml(&file("''"), &no_env()).is_ok());
     assert!(Config::from_yaml(&file("hush"), &no_env()).unwrap_err().at("gossip.secret"));
+}
+
+#[test]
+fn sizes_and_times_take_units_in_files_and_variables() {
+    let file = format!("{SMALL}storage: {{ cache_bytes: 1GiB }}");
+    let config = Config::from_yaml(&file, &env(&[("STARLING_HINTS__AGE_S", "4h")])).unwrap();
+    assert_eq!((config.storage.cache_bytes, config.hints.age_s), (1 << 30, 14_400));
+    for (text, part) in [("2m", "found \"2m\", which is 120000;"), ("2MiB", "as much in us, ms")] {
+        let file = format!("{SMALL}timeouts: {{ request_ms: {text} }}");
+        let errors = Config::from_yaml(&file, &no_env()).unwrap_err().to_string();
+        assert!(errors.contains(part), "{errors}");
+    }
 }
