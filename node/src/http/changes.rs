@@ -16,6 +16,7 @@ use super::problem::Problem;
 use super::upload::Upload;
 use crate::domain::ring::{RingNumber, planner};
 use crate::service::ring::commit::{Asked, CommitError, Plan};
+use crate::service::ring::objection::Objection;
 
 /// Path that plans a change.
 pub const PLAN: &str = "/v1/cluster/plan";
@@ -41,7 +42,7 @@ pub(super) async fn answer(
     }
     let body = upload.receive(app, BODY_BYTES_MAX, Problem::pair_too_large).await?;
     if path == PLAN {
-        let plan = app.ring.plan(&read(&body.bytes)?).map_err(|error| problem(&error))?;
+        let plan = plan(app, &read(&body.bytes)?)?;
         let mut shown = shown(app, &plan);
         let names: Vec<&str> = shown.nodes.iter().map(|share| &*share.name).collect();
         let (bytes, conditions) = join(bytes_of_partition(app), app.ring.conditions(names)).await;
@@ -66,13 +67,20 @@ pub(super) async fn answer(
     if after != u64::from(present.number().number) {
         return Err(outdated());
     }
-    let plan = app.ring.plan(&change).map_err(|error| problem(&error))?;
+    let plan = plan(app, &change)?;
     if digest != hex(plan.record.digest()) {
         return Err(outdated());
     }
     let number = plan.record.number;
     app.ring.commit(plan).await.map_err(|error| problem(&error))?;
     Ok(as_json(&Committed { ring: number.number.into() }).into_response())
+}
+
+fn plan(app: &App, asked: &Asked) -> Result<Plan, Problem> {
+    app.ring.plan_or_object(asked).map_err(|objections| {
+        let codes: Vec<&str> = objections.iter().map(|one| one.code.0).collect();
+        problem(&Objection::refusal(&objections)).with("codes", codes)
+    })
 }
 
 fn read<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Problem> {

@@ -288,3 +288,18 @@ fn proxy_without_any_node_is_not_ready() {
     })
     .unwrap();
 }
+
+#[test]
+fn each_reason_of_a_refusal_has_its_code() {
+    let processes = task::block_on(1, Processes::start()).unwrap();
+    for (line, part) in [
+        ("commit --join n1", "leave it out of --join [already-joined]"),
+        ("plan --join n7", "[node-unknown]"),
+        ("plan --copies 3", "[same-copies]"),
+        ("leave n2", "[too-few-nodes]"),
+        ("plan --remove n2 --json", r#""codes":["node-up","too-few-nodes"]"#),
+    ] {
+        let (code, text) = cluster(&processes, 0, line);
+        assert!(code == Some(64) && text.contains(part), "{line}: {code:?} {text}");
+    }
+}

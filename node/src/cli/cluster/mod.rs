@@ -23,6 +23,7 @@ use self::plan::Plan;
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print, print_bytes};
 use crate::client::{Request, Response};
+use crate::domain::key::Printable;
 use crate::service::ring::commit::Asked;
 
 /// Time for an answer. A vote may take several rounds, and a node that is away delays each.
@@ -231,8 +232,10 @@ async fn show_plan(args: &PlanArgs) -> Result<Exit, Failure> {
     let asked = args.change.asked();
     let answer = ask_for_plan(node, &asked).await?;
     if args.json {
-        return print_answer(&answer);
+        print_answer(&answer)?;
+        return check_planned(&answer).map(|()| Exit::Ok);
     }
+    check_planned(&answer)?;
     let plan: Plan = read(node, &answer)?;
     print(&plan::page(&plan, &asked))?;
     print(&format!("to do it: {}\n", plan::command(&plan, &asked, node)))?;
@@ -258,6 +261,7 @@ async fn commit(args: &CommitArgs) -> Result<Exit, Failure> {
 /// The change is refused, or too few nodes answer.
 pub(super) async fn change(node: &NodeUrl, asked: &Asked) -> Result<(), Failure> {
     let answer = ask_for_plan(node, asked).await?;
+    check_planned(&answer)?;
     let plan: Plan = read(node, &answer)?;
     print(&plan::page(&plan, asked))?;
     commit_plan(node, asked, plan.after, &plan.digest).await
@@ -272,11 +276,14 @@ pub(super) async fn follow(node: &NodeUrl) -> Result<Exit, Failure> {
 }
 
 async fn ask_for_plan(node: &NodeUrl, asked: &Asked) -> Result<Response, Failure> {
-    let answer = ask(node, post("/v1/cluster/plan", &json!(asked)), TIMEOUT).await?;
+    ask(node, post("/v1/cluster/plan", &json!(asked)), TIMEOUT).await
+}
+
+fn check_planned(answer: &Response) -> Result<(), Failure> {
     if answer.status != 200 {
-        return Err(refusal("cannot plan this change", &answer));
+        return Err(refusal("cannot plan this change", answer));
     }
-    Ok(answer)
+    Ok(())
 }
 
 async fn commit_plan(
@@ -376,16 +383,28 @@ struct MayStop {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Refused {
+    #[serde(rename = "type")]
+    kind: String,
     reasons: Vec<String>,
+    /// One for each reason. An earlier release sends none.
+    codes: Vec<String>,
 }
 
 /// The failure of a change that was not made, with a line for each reason.
 fn refusal(doing: &str, answer: &Response) -> Failure {
-    let Refused { reasons } = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let Refused { kind, mut reasons, codes } =
+        serde_json::from_slice(&answer.body).unwrap_or_default();
+    for (reason, code) in reasons.iter_mut().zip(codes) {
+        *reason += &format!(" [{}]", Printable(&code));
+    }
     if !reasons.is_empty() {
         return Failure::usage(format!("{doing}:\n{}", lines(&reasons).trim_end()));
     }
-    let failed = failure(doing, answer);
+    let mut failed = failure(doing, answer);
+    if !kind.is_empty() {
+        let line_end = failed.message.find('\n').unwrap_or(failed.message.len());
+        failed.message.insert_str(line_end, &format!(" [{}]", Printable(&kind)));
+    }
     // A node without this path is too old.
     let exit = if failed.exit == Exit::NotFound { Exit::Usage } else { failed.exit };
     Failure { exit, ..failed }
@@ -461,6 +480,8 @@ mod tests {
         };
         let refused = refusal("cannot plan", &answer(409, r#"{"reasons":["one","two"]}"#));
         assert_eq!(refused, Failure::usage("cannot plan:\n  one\n  two"));
+        let typed = refusal("no", &answer(409, r#"{"type":"plan-outdated","detail":"late"}"#));
+        assert_eq!(typed.message, "no: late [plan-outdated]");
         let outdated = refusal("cannot plan", &answer(409, r#"{"detail":"plan again"}"#));
         let message = "cannot plan: plan again".to_owned();
         assert_eq!(outdated, Failure { exit: Exit::Conflict, message });

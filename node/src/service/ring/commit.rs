@@ -12,6 +12,7 @@ use rand::{Rng as _, RngCore};
 pub use starling_api::change::Asked;
 
 use super::following::is_earlier_release;
+use super::objection::{Code, Objection};
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::Catalog;
 use crate::domain::event;
@@ -87,6 +88,11 @@ impl RingKeeper {
     /// # Errors
     /// [`CommitError::Refused`], with all reasons.
     pub fn plan(&self, asked: &Asked) -> Result<Plan, CommitError> {
+        self.plan_or_object(asked).map_err(|objections| Objection::refusal(&objections))
+    }
+
+    /// [`plan`](Self::plan) whose reasons have their codes.
+    pub(crate) fn plan_or_object(&self, asked: &Asked) -> Result<Plan, Vec<Objection>> {
         let view = self.view();
         let asked = &with_replacements(&view, asked);
         let present = view.ring().record();
@@ -97,7 +103,9 @@ impl RingKeeper {
         // A node that was never heard of is missing in the plan, which may be empty then.
         let is_all = refused.is_empty();
         let is_other = |reason: &&Reason| is_all || **reason != Reason::Nothing;
-        refused.extend(reasons.iter().filter(is_other).map(|reason| advice(&view, asked, reason)));
+        for reason in reasons.iter().filter(is_other) {
+            refused.push(Code::of(reason).because(advice(&view, asked, reason)));
+        }
         match planned {
             Ok(record) if refused.is_empty() => {
                 let outcome = planner::outcome(&record);
@@ -112,11 +120,16 @@ impl RingKeeper {
                         * u32::from(!mutant("plan-hides-lost-partitions")),
                 })
             }
-            Ok(_) | Err(_) => Err(CommitError::Refused(refused)),
+            Ok(_) | Err(_) => Err(refused),
         }
     }
 
-    fn changes(&self, asked: &Asked, present: &RingRecord, refused: &mut Vec<String>) -> Changes {
+    fn changes(
+        &self,
+        asked: &Asked,
+        present: &RingRecord,
+        refused: &mut Vec<Objection>,
+    ) -> Changes {
         let heard = self.gossip.members_and_placeholders();
         let is_owner = |name: &str| present.owners().any(|owner| owner == name);
         let mut join = Vec::new();
@@ -130,9 +143,15 @@ impl RingKeeper {
             match heard.iter().find(|view| *view.info.name == **name) {
                 Some(view) if view.health == Health::Up => join.push(member(&view.info)),
                 Some(view) => {
-                    refused.push(format!("{name} is {}: start it first", view.health.word()));
+                    refused.push(
+                        Code::NODE_DOWN
+                            .because(format!("{name} is {}: start it first", view.health.word())),
+                    );
                 }
-                None => refused.push(format!("{name} was never heard of: start it with `seeds`")),
+                None => refused.push(
+                    Code::NODE_UNKNOWN
+                        .because(format!("{name} was never heard of: start it with `seeds`")),
+                ),
             }
         }
         // A node that holds nothing yet may leave while it is down: its data is still elsewhere.
@@ -143,10 +162,10 @@ impl RingKeeper {
             };
             if let Some(away) = heard.iter().find(is_away) {
                 let word = if away.health == Health::Unreachable { "unreachable" } else { "down" };
-                refused.push(format!(
+                refused.push(Code::NODE_DOWN.because(format!(
                     "{name} is {word}, and cannot give its data away: start it, or start a new \
                      machine of this name"
-                ));
+                )));
             }
         }
         if !asked.remove.is_empty() {
@@ -171,26 +190,26 @@ impl RingKeeper {
 
     /// Removed nodes must be down, and all others must be there: what two nodes acked is lost if
     /// both are gone.
-    fn check_removal(&self, removed: &[String], refused: &mut Vec<String>) {
+    fn check_removal(&self, removed: &[String], refused: &mut Vec<Objection>) {
         let view = self.view();
         for node in view.owners() {
             let name = view.name(node);
             let is_removed = removed.iter().any(|removed| removed == name);
             if is_removed && (view.peer(node).is_none() || view.is_up_or_suspect(node)) {
-                refused.push(format!(
+                refused.push(Code::NODE_UP.because(format!(
                     "{name} is up: use --leave. --remove is for machines that never come back"
-                ));
+                )));
             } else if !is_removed && !view.is_live(node) {
-                refused.push(format!(
+                refused.push(Code::OTHER_NODE_DOWN.because(format!(
                     "{name} is unavailable, and may have writes that only it and {} have: start it",
                     removed.join(", ")
-                ));
+                )));
             }
         }
     }
 
     /// Lost nodes must be down, and all other voters must be there: all of them have to agree.
-    fn check_lost(&self, lost: &[String], refused: &mut Vec<String>) {
+    fn check_lost(&self, lost: &[String], refused: &mut Vec<Objection>) {
         let view = self.view();
         for voter in &view.ring().record().voters {
             let name = view.name(voter.node);
@@ -200,9 +219,16 @@ impl RingKeeper {
             }
             // A node that is left alone can only suspect the others: "down" takes two reporters.
             if is_lost && (view.is_live(voter.node) || view.is_up(voter.node)) {
-                refused.push(format!("{name} is up: --lost is for machines that never come back"));
+                refused.push(
+                    Code::NODE_UP.because(format!(
+                        "{name} is up: --lost is for machines that never come back"
+                    )),
+                );
             } else if !is_lost && !view.is_live(voter.node) {
-                refused.push(format!("{name} is unavailable: start it, or add it to --lost"));
+                refused.push(
+                    Code::OTHER_NODE_DOWN
+                        .because(format!("{name} is unavailable: start it, or add it to --lost")),
+                );
             }
         }
     }

@@ -16,6 +16,7 @@
 //! | `condition` | what nodes tell of their disks, and whether they are about to stop |
 //! | `outdated` | what an older copy of the folder must stop serving |
 //! | [`commit`] | plans and commits changes, and closes the ring when all has moved |
+//! | `objection` | why a change is refused, with a code for scripts |
 //! | `buckets` | gives a bucket its policy, which is decided with the ring |
 //! | [`transfer`] | the worker that moves replicas |
 //! | `fencing` | the part of it that waits until all nodes know of a removal |
@@ -32,6 +33,7 @@ pub(crate) mod condition;
 mod fencing;
 pub(super) mod following;
 mod may_stop;
+pub(crate) mod objection;
 pub(super) mod outdated;
 mod removing;
 pub mod transfer;
