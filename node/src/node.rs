@@ -34,7 +34,7 @@ use rand::RngCore;
 use crate::config::{self, Config};
 use crate::domain::access::secret::Secret;
 use crate::domain::formats::FormatLevel;
-use crate::domain::membership::{self, ClusterId, JoinState, Machine, MemberInfo, Rule};
+use crate::domain::membership::{self, ClusterId, JoinState, Machine, MemberInfo, Rule, StoredIds};
 use crate::domain::policy::Policies;
 use crate::domain::recovery::Evidence;
 use crate::domain::ring::handover::Holding;
@@ -144,6 +144,17 @@ fn hint(error: &io::Error) -> &'static str {
     if error.kind() == io::ErrorKind::AddrInUse { ": is another process using it?" } else { "" }
 }
 
+/// What the program `starling` gives a node beside its [`Config`].
+#[derive(Default)]
+pub(crate) struct Invocation {
+    /// The deprecated `gossip.secret`. It protects only the traffic between nodes: access tokens
+    /// and TLS for clients need a secret file.
+    pub(crate) gossip_secret: Option<Secret>,
+    pub(crate) cluster_id: Option<ClusterId>,
+    /// The shell command that starts this node.
+    pub(crate) command: Option<String>,
+}
+
 /// A running node.
 pub struct Node {
     app: Arc<App>,
@@ -163,21 +174,19 @@ impl Node {
     /// # Errors
     /// [`StartError`], which says what to do.
     pub async fn start(config: Config) -> Result<Self, StartError> {
-        Self::start_with(config, None, None).await
+        Self::start_with(config, Invocation::default()).await
     }
 
-    /// [`start`](Self::start) with the deprecated `gossip.secret`. That protects only the traffic
-    /// between nodes: access tokens and TLS for clients need a secret file. `cluster_id` replaces
-    /// the id in the data directory.
+    /// [`start`](Self::start) for the program `starling`.
     pub(crate) async fn start_with(
         config: Config,
-        gossip_secret: Option<Secret>,
-        cluster_id: Option<ClusterId>,
+        mut invocation: Invocation,
     ) -> Result<Self, StartError> {
         let secrets = CurrentSecrets::start(&config).await?;
+        let gossip_secret = invocation.gossip_secret.take();
         let secrets = gossip_secret.map_or(Ok(secrets), CurrentSecrets::of_gossip_secret)?;
         let engine = open_storage(&config).await?;
-        let started = Self::start_on(engine.clone(), config, secrets, cluster_id).await;
+        let started = Self::start_on(engine.clone(), config, secrets, invocation).await;
         if started.is_err()
             && let Err(error) = engine.close().await
         {
@@ -192,14 +201,14 @@ impl Node {
         engine: Engine,
         config: Config,
         secrets: CurrentSecrets,
-        cluster_id: Option<ClusterId>,
+        invocation: Invocation,
     ) -> Result<Self, StartError> {
         let recorded_ring = founding::recorded_ring(&config).await?;
         let policies = policies::Start::find(&config, &engine, recorded_ring.is_some()).await;
         let unreadable =
             |source| StartError::Storage { path: config.data.display().to_string(), source };
         let policies = policies.map_err(unreadable)?;
-        let mut id_keeper = IdKeeper::load(cluster_id, &engine).await.map_err(unreadable)?;
+        let mut id_keeper = IdKeeper::load(&engine).await.map_err(unreadable)?;
         let rpc_listener = listen("rpc", &config.rpc).await?;
         let known = recorded_ring.as_ref().map(|state| state.record.number);
         let gossip = start_gossip(
@@ -208,9 +217,13 @@ impl Node {
             &rpc_listener,
             secrets.clone(),
             known,
-            id_keeper.first(),
+            id_keeper.saved(),
+            invocation.cluster_id,
         )
         .await?;
+        if let Some(command) = invocation.command {
+            gossip.set_start_command(command);
+        }
         let metrics = Arc::new(Metrics::default());
         let tls = secrets.encryption(&config)?;
         let local = policies.introduce(local_info(&config, &engine, &gossip)).with_tls(tls.clone());
@@ -232,14 +245,9 @@ impl Node {
         let local = policies.introduce(local_info(&config, &engine, &gossip)).with_tls(tls);
         roster::recall(&config.data, &local).await?;
         let peers = Peers::start(&local, Vec::new(), peer_options(&config));
-        let is_fresh =
-            recorded_ring.as_ref().is_none_or(|ring| ring.folder != engine.identity().node);
         let RingState { record, acceptor, holdings, .. } =
             founding::find_ring(&config, &engine, &gossip, &peers, recorded_ring).await?;
-        if is_fresh {
-            gossip.note_fresh_start();
-        }
-        id_keeper.save(gossip.cluster_id()).await;
+        id_keeper.save(gossip.stored_ids()).await;
         let ring = Ring::new(record).with_catalog(founding::recorded_catalog(&config).await?);
         unverify_foreign(&engine, &ring, &holdings).await?;
         load_watermarks(&config, &engine, &ring).await?;
@@ -365,7 +373,8 @@ async fn start_gossip(
     listener: &TcpListener,
     secrets: CurrentSecrets,
     ring: Option<RingNumber>,
-    cluster_id: Option<ClusterId>,
+    stored_ids: StoredIds,
+    configured_id: Option<ClusterId>,
 ) -> Result<Gossip, StartError> {
     let no_address =
         |source| StartError::Listen { what: "gossip", address: config.rpc.clone(), source };
@@ -378,9 +387,6 @@ async fn start_gossip(
     if let Some(ring) = ring.filter(|_| !mutant("starting-node-hides-its-ring")) {
         machine.set_ring(ring, time::now());
     }
-    if let Some(id) = cluster_id {
-        machine.set_cluster_id(id);
-    }
     for member in remembered {
         machine.remember(member);
     }
@@ -388,8 +394,10 @@ async fn start_gossip(
     // Includes the listed address of this node if it has another one now: another process of its
     // name may run there.
     seeds.extend(config.members.iter().map(|member| member.rpc.clone()));
+    machine.start_with_ids(stored_ids, configured_id, &seeds);
+    let is_seed = seeds.contains(&config.advertise.rpc);
     seeds.retain(|seed| *seed != config.advertise.rpc);
-    Ok(Gossip::start(socket, machine, seeds, secrets).await)
+    Ok(Gossip::start_as(is_seed, socket, machine, seeds, secrets).await)
 }
 
 /// What this node tells other members about itself. `bound` is its rpc and gossip address.

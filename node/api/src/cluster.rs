@@ -11,6 +11,9 @@ bodies! {
         pub cluster: Cluster,
         /// The id that keeps clusters of one name apart; null until there is one.
         pub cluster_id: Option<String>,
+        /// This node's configured id, until all storage nodes have it and the cluster takes it.
+        #[serde(skip_serializing_if = "crate::is_default")]
+        pub pending_cluster_id: Option<String>,
     }
 
     /// The members and their health, and this node's storage.

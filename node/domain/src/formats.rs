@@ -46,9 +46,12 @@ impl FormatLevel {
     /// Gossip and handshakes may carry the [id of the cluster](super::membership::ClusterId).
     #[doc(hidden)]
     pub const CLUSTER_ID: Self = Self(4);
+    /// A notice in gossip may have its sender's seeds and configured cluster id.
+    #[doc(hidden)]
+    pub const DEPLOYMENTS: Self = Self(5);
     /// The level of this program.
     #[doc(hidden)]
-    pub const CURRENT: Self = Self::CLUSTER_ID;
+    pub const CURRENT: Self = Self::DEPLOYMENTS;
 
     /// Returns a process nonce that announces this level.
     #[doc(hidden)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use super::serve::configured_cluster_id;
 use super::status::counted;
 use super::{Exit, Failure, block_on, print};
 use crate::config::Config;
@@ -31,12 +32,18 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let text = match &args.check {
         None => Config::example(),
         Some(path) => {
-            let config = block_on(load(path, &[]))?;
+            let (config, id) = match (block_on(load(path, &[])), configured_cluster_id()) {
+                (Err(file), Err(id)) => {
+                    return Err(Failure::usage(format!("{}\n{}", file.message, id.message)));
+                }
+                (config, id) => (config?, id?),
+            };
             block_on(async {
                 let secrets = secrets::read_for(&config).await;
                 secrets.map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
             })?;
-            let cluster = &config.cluster;
+            let id = id.map(|id| format!(" (id {id})")).unwrap_or_default();
+            let cluster = format!("{}{id}", config.cluster);
             let place = match config.joins_cluster() {
                 true => "which it joins".to_owned(),
                 false => counted(config.ring_names().len() as u64, "member"),

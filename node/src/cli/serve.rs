@@ -2,15 +2,14 @@
 
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{Exit, Failure, block_on, block_on_threads, config, crash};
 use crate::config::address::HostPort;
 use crate::config::{CLUSTER_ID, Config};
-use crate::domain::access::secret::Secret;
 use crate::domain::membership::ClusterId;
 use crate::logging;
-use crate::node::Node;
+use crate::node::{Invocation, Node};
 use crate::runtime::{net, signal, task, time};
 
 /// Arguments of `starling serve` and `starling proxy`.
@@ -46,19 +45,19 @@ pub(super) fn run(args: &Args, role: Role) -> Result<Exit, Failure> {
             config.node
         )));
     }
+    let command = start_command(role, &args.config);
+    let invocation = Invocation { gossip_secret, cluster_id: configured_cluster_id()?, command };
     logging::init(&config.log).map_err(|error| Failure::unavailable(error.to_string()))?;
     crash::end_after_panics(&config);
     let threads = config.threads;
-    block_on_threads(threads, serve(config, gossip_secret, args.stop_with_stdin))?
+    block_on_threads(threads, serve(config, invocation, args.stop_with_stdin))?
 }
 
 async fn serve(
     mut config: Config,
-    gossip_secret: Option<Secret>,
+    invocation: Invocation,
     stop_with_stdin: bool,
 ) -> Result<Exit, Failure> {
-    let cluster_id = std::env::var_os(CLUSTER_ID).unwrap_or_default();
-    let cluster_id = read_cluster_id(&cluster_id.to_string_lossy())?;
     let name = config.node.clone();
     if let Some(address) = reachable_address(&config).await {
         let name = std::mem::replace(&mut config.advertise.rpc, address.to_string());
@@ -69,7 +68,7 @@ async fn serve(
         biased;
         // A start may wait long for other nodes.
         () = &mut stop => return Ok(Exit::Ok),
-        started = Node::start_with(config, gossip_secret, cluster_id) => started,
+        started = Node::start_with(config, invocation) => started,
     };
     let node =
         node.map_err(|error| Failure::unavailable(format!("cannot start node {name}: {error}")))?;
@@ -79,6 +78,23 @@ async fn serve(
     let ended = node.run_until(stop, stop_now).await;
     ended.map_err(|lost| Failure::unavailable(lost.to_string()))?;
     Ok(Exit::Ok)
+}
+
+/// The shell command that starts this node from any directory. `None`: the path cannot be printed.
+fn start_command(role: Role, config: &Path) -> Option<String> {
+    let path = std::path::absolute(config).ok()?;
+    // Advice has its commands between backticks.
+    let path = path.to_str().filter(|path| !path.contains(|c: char| c == '`' || c.is_control()))?;
+    let verb = if role == Role::Proxy { "proxy" } else { "serve" };
+    Some(format!("starling {verb} --config {}", shlex::try_quote(path).ok()?))
+}
+
+/// The cluster id in the environment.
+///
+/// # Errors
+/// The variable has a character that no id may have.
+pub(super) fn configured_cluster_id() -> Result<Option<ClusterId>, Failure> {
+    read_cluster_id(&std::env::var_os(CLUSTER_ID).unwrap_or_default().to_string_lossy())
 }
 
 /// Reads the value of the variable. Quotes or other stray characters would make another id.
@@ -155,6 +171,13 @@ mod tests {
         own.clone_into(&mut config.advertise.rpc);
         config.seeds = vec![own.to_owned(), seed.to_owned()];
         block_on(async { Ok(reachable_address(&config).await) }).unwrap()
+    }
+
+    #[test]
+    fn a_path_stays_one_word_of_the_start_command() {
+        let command = |path: &str| start_command(Role::Proxy, Path::new(path));
+        assert_eq!(command("/a b/$x.yml").unwrap(), "starling proxy --config '/a b/$x.yml'");
+        assert_eq!(command("/a\nb"), None);
     }
 
     #[test]

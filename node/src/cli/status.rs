@@ -47,7 +47,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         print_bytes(&[answer.body.trim_ascii_end(), b"\n"].concat())?;
         return Ok(Exit::Ok);
     }
-    let FullCluster { cluster, cluster_id } =
+    let FullCluster { cluster, cluster_id, pending_cluster_id } =
         serde_json::from_slice(&answer.body).map_err(|error| {
             Failure::unavailable(format!(
                 "{doing}: unexpected response: {error}; see it with --json"
@@ -60,7 +60,12 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         print(&(paragraph(&sentence, "") + "\n"))?;
     }
     let colours = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let id = cluster_id.map(|id| paragraph(&format!("cluster id {id}"), "")).unwrap_or_default();
+    let mut id =
+        cluster_id.map(|id| paragraph(&format!("cluster id {id}"), "")).unwrap_or_default();
+    if let Some(next) = pending_cluster_id {
+        id +=
+            &paragraph(&format!("it becomes {next} once all storage nodes have that variable"), "");
+    }
     print(&(page(&cluster, &hints, colours) + &id + &background_work(&work.workers)))?;
     Ok(Exit::Ok)
 }
@@ -289,7 +294,13 @@ fn cut(text: &str, width: usize) -> String {
 fn paragraph(text: &str, indent: &str) -> String {
     let mut out = String::new();
     let mut length = 0;
-    for word in text.split_inclusive(' ') {
+    // A command between backticks stays on one line, so that it can be copied.
+    let mut is_command = false;
+    let ends_word = |letter: char| {
+        is_command ^= letter == '`';
+        letter == ' ' && !is_command
+    };
+    for word in text.split_inclusive(ends_word) {
         let room = word.trim_end().chars().count();
         if length > 0 && length + room > WIDTH {
             out.truncate(out.trim_end().len());

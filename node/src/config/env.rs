@@ -25,8 +25,7 @@ pub(crate) const AUTHORITY: &str = "STARLING_AUTHORITY";
 /// The nodes that commands talk to. It is no setting of a node.
 pub(crate) const NODE_URL: &str = "STARLING_URL";
 
-/// The id that `serve` gives its node in place of the stored one. No file has it, since files are
-/// copied between clusters.
+/// The configured id of the cluster. No file has it, since files are copied between clusters.
 pub(crate) const CLUSTER_ID: &str = "STARLING_CLUSTER_ID";
 
 /// Puts the values of the variables into the file. Other programs' variables are ignored.

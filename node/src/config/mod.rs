@@ -30,8 +30,9 @@ mod units;
 
 use std::collections::BTreeMap;
 
+pub(crate) use env::CLUSTER_ID;
 #[cfg(not(madsim))]
-pub(crate) use env::{ACCESS_TOKEN, AUTHORITY, CLUSTER_ID, NODE_URL};
+pub(crate) use env::{ACCESS_TOKEN, AUTHORITY, NODE_URL};
 pub use errors::{ConfigError, ConfigErrors};
 pub use settings::{
     Access, Advertise, AntiEntropy, Bucket, Config, Conflicts, Detector, Encryption, Gossip, Hints,

@@ -117,7 +117,8 @@ pub async fn members(State(app): State<Arc<App>>) -> Json {
         transition: app.transition.as_ref().map(|transition| transition.status(&app)),
     };
     let cluster_id = app.gossip.cluster_id().map(|id| id.to_string());
-    as_json(&api::FullCluster { cluster, cluster_id })
+    let pending_cluster_id = app.gossip.pending_id().map(|id| id.to_string());
+    as_json(&api::FullCluster { cluster, cluster_id, pending_cluster_id })
 }
 
 fn member(app: &App, view: &View) -> api::Member {

@@ -22,11 +22,14 @@ pub async fn live() -> &'static str {
 /// `GET /health/ready`: 200 while the node serves.
 ///
 /// # Errors
-/// 503 with the reason: it starts or stops, hears no storage node, its data is unverified, or its
-/// log takes no writes.
+/// 503 with the reason: it starts or stops, cannot tell its cluster, hears no storage node, its
+/// data is unverified, or its log takes no writes.
 pub async fn ready(State(app): State<Arc<App>>) -> Result<&'static str, Problem> {
     if !app.is_ready() {
         return Err(Problem::not_ready("it is starting or stopping"));
+    }
+    if let Some(doubt) = app.gossip.doubt() {
+        return Err(Problem::not_ready(&doubt.text()));
     }
     let view = app.coordinator.cluster().view();
     let serves = |node| Some(node) == view.me() || app.gossip.live(view.name(node)).is_some();

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::dispatch::Dispatcher;
 use super::ops;
 use super::problem::Problem;
-use crate::service::starting::{Progress, SilentSeed, WaitingFor};
+use crate::service::starting::{Progress, SilentSeed};
 
 /// The [`Dispatcher`] that new connections get. It changes once, when the node begins to serve.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ impl CurrentDispatcher {
     pub fn starting(progress: Arc<Progress>) -> Self {
         let refuse = move || {
             let progress = progress.clone();
-            async move { refusal(&progress.waiting_for()) }
+            async move { refusal(&progress) }
         };
         let starting = Router::new().route("/health/live", get(ops::live)).fallback(refuse);
         Self { starting: starting.into(), serving: Arc::default() }
@@ -54,10 +54,11 @@ impl From<Router> for CurrentDispatcher {
 }
 
 /// Refuses a request, and closes the connection: a new one may find the node serving.
-fn refusal(waiting_for: &WaitingFor) -> Response {
+fn refusal(progress: &Progress) -> Response {
+    let waiting_for = progress.waiting_for();
     let seed = |seed: &SilentSeed| json!({"seed": seed.address, "why": seed.reason});
     let seeds: Vec<Value> = waiting_for.seeds.iter().map(seed).collect();
-    let problem = Problem::not_ready(&waiting_for.text())
+    let problem = Problem::not_ready(&progress.text())
         .with("waits_for", waiting_for.founders.clone())
         .with("silent_seeds", seeds);
     let mut response = problem.into_response();

@@ -71,6 +71,9 @@ struct Inner {
     tick_moved: Notify,
     stop: Notify,
     seeds: Mutex<Vec<Seed>>,
+    /// True if the configuration lists this node among its seeds. `seeds` leaves it out.
+    is_seed: bool,
+    start_command: OnceLock<String>,
     /// Get the health and the address of each member, once there is a ring.
     subscribers: OnceLock<(Arc<Cluster>, Peers)>,
 }
@@ -98,6 +101,17 @@ impl Gossip {
     /// authenticate the gossip.
     pub async fn start(
         socket: UdpSocket,
+        machine: Machine,
+        seeds: Vec<String>,
+        secrets: CurrentSecrets,
+    ) -> Self {
+        Self::start_as(false, socket, machine, seeds, secrets).await
+    }
+
+    /// [`start`](Self::start) for a node that may be a seed itself, beside the other `seeds`.
+    pub(crate) async fn start_as(
+        is_seed: bool,
+        socket: UdpSocket,
         mut machine: Machine,
         seeds: Vec<String>,
         secrets: CurrentSecrets,
@@ -120,6 +134,8 @@ impl Gossip {
             tick_moved: Notify::new(),
             stop: Notify::new(),
             seeds: Mutex::new(seeds.collect()),
+            is_seed,
+            start_command: OnceLock::new(),
             subscribers: OnceLock::new(),
         });
         let lookups = Lookups::start(&inner, bound).await;

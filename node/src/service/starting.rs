@@ -81,6 +81,11 @@ impl Progress {
         WaitingFor { is_alone, founders, seeds }
     }
 
+    /// Why the node does not serve yet.
+    pub(crate) fn text(&self) -> String {
+        self.gossip.doubt().map_or_else(|| self.waiting_for().text(), |doubt| doubt.text())
+    }
+
     async fn check_seeds(&self, local: &LocalInfo) {
         let mut silent = Vec::new();
         for seed in self.gossip.silent_seeds().into_iter().take(SEEDS_MAX) {
@@ -111,7 +116,7 @@ impl SeedCheck {
             loop {
                 time::sleep(CHECK_EVERY).await;
                 checked.check_seeds(&local).await;
-                tracing::warn!("this node does not serve yet: {}", checked.waiting_for().text());
+                tracing::warn!("this node does not serve yet: {}", checked.text());
             }
         });
         Self { progress, task }

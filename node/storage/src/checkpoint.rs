@@ -170,7 +170,8 @@ async fn prepare(data: &Path, folder: &Path) -> Result<(), CheckpointError> {
         table_number(name).is_some()
             || manifest_number(name).is_some()
             || segment_number(name).is_some()
-            || [identity::MARKER_TEMP, ring_file::FILE, cluster_file::FILE].contains(&name)
+            || [identity::MARKER_TEMP, ring_file::FILE].contains(&name)
+            || [cluster_file::FILE, cluster_file::HISTORY_FILE].contains(&name)
     };
     if !entries.iter().all(|entry| !entry.is_dir && unfinished(&entry.name)) {
         return Err(CheckpointError::Exists(folder.to_path_buf()));
@@ -245,6 +246,7 @@ async fn fill(
     drop(manifest);
     link(data, folder, ring_file::FILE).await?;
     link(data, folder, cluster_file::FILE).await?;
+    link(data, folder, cluster_file::HISTORY_FILE).await?;
     fs::sync_dir(folder).await.map_err(disk("sync", folder))?;
     identity::mark(folder, copied).await.map_err(disk("finish", folder))?;
     crate::witness::trust(event::Promise::SNAPSHOT, folder);

@@ -43,6 +43,11 @@ fn a_snapshot_of_another_cluster_is_refused_until_it_is_given_the_id() {
         live.until_printed(0, "status", &other_id).await;
         let read = Client::new(live.http[0]).send(Request::get("/v1/kv/b/k"), soon()).await;
         assert_eq!(read.unwrap().status, 404);
+        let config = live.configs[2].display();
+        let command = format!("STARLING_CLUSTER_ID={id} starling serve --config {config}");
+        live.until_printed(2, "status", &command).await;
+        let ready = Client::new(live.http[2]).send(Request::get("/health/ready"), soon()).await;
+        assert!(String::from_utf8_lossy(&ready.unwrap().body).contains(&command));
 
         live.kill(2);
         live.children[2] = Some(serve_with(&live.configs[2], &[("STARLING_CLUSTER_ID", &id)]));
@@ -69,6 +74,57 @@ fn a_proxy_follows_a_cluster_that_is_founded_again() {
         assert_ne!(processes.cluster_id(0).await, old);
         processes.boot(NODES);
         processes.ready().await;
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_snapshot_brings_its_keys_into_a_new_deployment() {
+    task::block_on(1, async {
+        let mut processes = Processes::start().await;
+        let old = processes.cluster_id(2).await;
+        let put = Request::put("/v1/kv/b/k?w=all", "17");
+        assert_eq!(Client::new(processes.http[2]).send(put, soon()).await.unwrap().status, 200);
+        let snapshot = processes.snapshot_of(2);
+        for at in 0..NODES {
+            processes.kill(at);
+            processes.put_back(at, None);
+        }
+        for at in 0..NODES {
+            processes.boot(at);
+        }
+        assert_ne!(processes.cluster_id(1).await, old);
+        processes.kill(2);
+        processes.put_back(2, Some(&snapshot));
+        processes.boot(2);
+        processes.ready().await;
+        processes.until_printed(0, "get b k --r all", "17").await;
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_running_cluster_takes_a_configured_id_in_a_rolling_restart() {
+    task::block_on(1, async {
+        let mut processes = Processes::start().await;
+        let check = |id: &str| {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
+            command.args(["config", "--check"]).arg(&processes.configs[0]);
+            command.env("STARLING_CLUSTER_ID", id).output().unwrap()
+        };
+        let new = "01234567-89ab-cdef";
+        assert_eq!(check("\"shop\"").status.code(), Some(64));
+        assert!(String::from_utf8_lossy(&check(new).stdout).contains(new));
+        for at in 0..NODES {
+            assert_ne!(processes.cluster_id(at).await, new);
+            processes.kill(at);
+            let variables = [("STARLING_CLUSTER_ID", new)];
+            processes.children[at] = Some(serve_with(&processes.configs[at], &variables));
+            processes.ready().await;
+        }
+        for at in 0..NODES {
+            processes.until_printed(at, "status", &format!("cluster id {new}\n")).await;
+        }
     })
     .unwrap();
 }

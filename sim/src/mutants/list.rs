@@ -332,6 +332,13 @@ const RINGS: &[Bug] = &[
         "a seed without an id joins the cluster at a peer's old address",
     ),
     ("founder-without-an-address-is-awaited", "a restored node never follows new founders"),
+    ("former-cluster-id-is-forgotten", "a configured id overwrites that of the directory"),
+    (
+        "one-variable-changes-the-cluster-id",
+        "the first node does not wait for the others' variables",
+    ),
+    ("any-directory-follows-the-seeds", "the disk of another cluster joins where it is put"),
+    ("remembered-address-is-a-seed", "a copy of a cluster returns to the original"),
     ("paused-hints-keep-their-page", "a new hint waits twice for each one that fails"),
     ("hand-over-outruns-its-generation", "a replica has moved before older images are outdated"),
     (

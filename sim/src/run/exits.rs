@@ -22,11 +22,6 @@ impl Process {
         Self(ProcessId { machine, epoch: machine::epoch(machine) })
     }
 
-    /// The processes that ran on its machine before it.
-    pub(super) fn earlier(self) -> impl Iterator<Item = Self> {
-        (0..self.0.epoch).map(move |epoch| Self(ProcessId { epoch, ..self.0 }))
-    }
-
     /// The cluster id that it took last.
     pub(super) fn cluster_id(self) -> Option<u64> {
         let last = trace::events_of(self.0, node::ClusterIdTaken::NAME).pop()?;
@@ -34,12 +29,6 @@ impl Process {
             node::ClusterIdTaken { id } => Some(id.0),
             _ => None,
         })
-    }
-
-    /// True if it got its ring before its cluster id, as one does that begins a cluster.
-    pub(super) fn has_founded(self) -> bool {
-        let first_ns = |kind| trace::events_of(self.0, kind).first().map_or(u64::MAX, |e| e.at_ns);
-        first_ns(node::RingAdopted::NAME) < first_ns(node::ClusterIdTaken::NAME)
     }
 
     /// True if it has learned that the cluster gave its node up.

@@ -308,9 +308,6 @@ async fn answer(node: &Node, question: Question) {
         Question::HintsLeft(answer) => {
             answer.send(hints_left(node)).ok();
         }
-        Question::ClusterId(answer) => {
-            answer.send(node.app().gossip.cluster_id().map(|id| id.0)).ok();
-        }
         Question::InFlight(answer) => {
             answer.send(node.work_in_flight()).ok();
         }

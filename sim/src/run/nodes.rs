@@ -90,8 +90,6 @@ pub(super) enum Question {
     },
     /// The storage nodes and the voters of its ring. Only for nodes whose ring changes.
     Owners(oneshot::Sender<Owners>),
-    /// The id of its cluster.
-    ClusterId(oneshot::Sender<Option<u64>>),
     /// Each count of work in flight, with its name.
     InFlight(oneshot::Sender<Vec<(&'static str, usize)>>),
     /// The readings of all gauges.

@@ -101,7 +101,6 @@ async fn answer_questions(
             | Question::Owners(_)
             | Question::View(_)
             | Question::HintsLeft(_)
-            | Question::ClusterId(_)
             | Question::InFlight(_)
             | Question::Trees(_)
             | Question::Plant(..)

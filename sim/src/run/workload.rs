@@ -129,9 +129,6 @@ impl run::Workload for Workload {
         self.policies = policies::Workload::begin(&self.cluster, start_ns);
         let Self { plan, cluster, recorder, abilities, faults, .. } = self;
         extras::start(cluster, start_ns);
-        if plan.may_lose_voters() {
-            faults.await_new_id();
-        }
         self.clients = Some(client::start_all(plan, cluster, recorder, start_ns));
         self.changes = abilities.changes_ring.then(|| Changes::start(cluster, faults, start_ns));
     }
@@ -153,7 +150,6 @@ impl run::Workload for Workload {
         let Self { plan, cluster, recorder, abilities, changes, .. } = self;
         let mut stuck = std::mem::take(&mut self.unfinished);
         cluster.upgrade().await;
-        self.faults.clear_strangers().await;
         stuck.extend(self.late.take());
         let healing = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck);
         self.healed = match &mut self.core {

@@ -21,6 +21,7 @@ events! {
 
     [Step]
     ClusterIdTaken { _, id: Hash } "takes a cluster id";
+    ClusterIdChanged "follows other nodes to their cluster id";
     StrangerRefused "refuses a node of another cluster";
     NewAddressRefused { member: Member } "still takes {member} for up at another address";
     MemberProbed { member: Member } "pings {member}, which is silent";

@@ -5,12 +5,60 @@ use std::sync::Arc;
 
 use rand::Rng;
 
+use super::notice::COMPARED_SEEDS_MAX;
 use super::wire::Message;
-use super::{Effects, Health, Machine, MemberInfo, hash_of};
+use super::{Effects, Health, Machine, MemberInfo, SEEDS_MAX, hash_of};
 use starling_runtime::time::Instant;
+
+/// Where the configured seeds lead. Of many addresses, all nodes keep the lowest ones.
+#[derive(Default)]
+pub(super) struct SeedNodes {
+    /// This node's address, if it is a seed or has none.
+    pub(super) own: Option<SocketAddr>,
+    pub(super) others: Vec<SocketAddr>,
+    /// The number of seeds that have no address yet.
+    pub(super) unresolved: usize,
+}
+
+impl SeedNodes {
+    pub(super) fn all(&self) -> impl Iterator<Item = SocketAddr> {
+        self.others.iter().copied().chain(self.own)
+    }
+}
 
 #[doc(hidden)]
 impl Machine {
+    /// Replaces the addresses of the `seeds`, of which some are `unresolved`. The `others` are
+    /// asked too, but say nothing about where this node belongs.
+    pub fn set_addresses(
+        &mut self,
+        mut seeds: Vec<SocketAddr>,
+        unresolved: usize,
+        mut others: Vec<SocketAddr>,
+    ) {
+        let own = self.own.info.gossip;
+        others.extend(&seeds);
+        let is_seed = seeds.contains(&own) || seeds.is_empty() && unresolved == 0;
+        for (addresses, most) in [(&mut seeds, COMPARED_SEEDS_MAX), (&mut others, SEEDS_MAX)] {
+            addresses.sort_unstable();
+            addresses.dedup();
+            addresses.retain(|address| *address != own);
+            addresses.truncate(most);
+        }
+        self.seed_nodes = SeedNodes { own: is_seed.then_some(own), others: seeds, unresolved };
+        self.seeds = others;
+    }
+
+    /// The other members that are up.
+    pub(super) fn live_members(&self) -> impl Iterator<Item = &MemberInfo> {
+        let up = self.members.values().filter(|entry| entry.health == Health::Up);
+        up.map(|entry| &entry.record.info)
+    }
+
+    pub(super) fn hears_a_member(&self) -> bool {
+        self.live_members().next().is_some()
+    }
+
     /// What this member tells about itself.
     pub fn own(&self) -> &MemberInfo {
         &self.own.info

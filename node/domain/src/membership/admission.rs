@@ -3,12 +3,13 @@
 //! | this node | the sender | is taken |
 //! |---|---|---|
 //! | has an id, or none | has the same | yes |
-//! | has an id | has another | no. It is a *stranger*, and gets a [`Notice`] |
+//! | has an id | has another | no. It is a *stranger*, and both exchange notices |
 //! | has an id | has none yet | if its process is known. It gets a notice, to adopt the id |
 //! | has none | has an id | if its process is known, and then the id is too |
 //! | has an id | runs an earlier release | unless only its name is that of a member |
 //!
-//! An earlier release gets datagrams without the id, so a rollback works.
+//! An earlier release gets datagrams without the id, so a rollback works. A notice may make this
+//! node [take the sender's id](super::joining).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,8 +17,9 @@ use std::sync::Arc;
 
 use rand::Rng;
 
-use super::cluster_id::{ClusterId, knows_ids};
-use super::wire::{Header, Message, News, Notice, Version};
+use super::cluster_id::{ClusterId, compares_seeds, knows_ids};
+use super::joining::Choice;
+use super::wire::{Header, Message, News, Version};
 use super::{DropReason, Effects, MEMBERS_MAX, Machine, MemberInfo};
 use crate::causality::NodeId;
 use crate::event;
@@ -38,7 +40,12 @@ pub struct Stranger {
     pub name: Arc<str>,
     /// The id of its cluster; `None`: it runs an earlier release.
     pub id: Option<ClusterId>,
-    pub(super) is_fresh: bool,
+    /// The id in its configuration.
+    pub configured: Option<ClusterId>,
+    /// This node's seeds lead to its cluster.
+    pub(super) shares_seeds: bool,
+    /// It has sent a notice as a member. A process that starts may still take another id.
+    pub(super) votes: bool,
     process: u64,
     heard_at: Instant,
 }
@@ -79,7 +86,7 @@ impl Machine {
     pub fn strangers(&self, now: Instant) -> impl Iterator<Item = &Stranger> {
         let kept_for = self.options.interval * STRANGER_INTERVALS;
         let all = self.admission.strangers.values();
-        all.filter(move |one| now <= one.heard_at + kept_for && one.id != self.belonging.id)
+        all.filter(move |one| now <= one.heard_at + kept_for && one.id != self.cluster_id())
     }
 
     /// True if a connection with this process may go on, although only one side has an id.
@@ -98,14 +105,10 @@ impl Machine {
     ) -> bool {
         let Incoming { from, header, message } = incoming;
         let is_known = || self.namesake(header).is_some_and(|info| info.process == header.process);
-        let is_taken = match (self.belonging.id, header.cluster_id) {
+        let is_taken = match (self.cluster_id(), header.cluster_id) {
             (None, None) => true,
             (Some(own), Some(theirs)) if own == theirs || mutant("cluster-id-is-ignored") => true,
-            (Some(_), Some(_)) => {
-                self.note_stranger(incoming, now, out);
-                self.send_notice(incoming, out);
-                false
-            }
+            (Some(_), Some(theirs)) => self.admit_other_id(theirs, incoming, now, rng, out),
             (Some(_), None) if knows_ids(header.process) => {
                 let is_known = is_known();
                 self.send_notice(incoming, out);
@@ -116,9 +119,13 @@ impl Machine {
                 self.set_cluster_id(theirs);
                 true
             }
-            (None, Some(_)) => {
+            (None, Some(theirs)) => {
                 if let Message::Notice(notice) = message {
-                    self.consider((from, header, notice), now, rng, out);
+                    match self.consider_first_id(theirs, incoming, notice, now) {
+                        Choice::Join => self.adopt(theirs, from, now, rng, out),
+                        Choice::Wait => {}
+                        Choice::Refuse => self.note_stranger(incoming, now, out),
+                    }
                 } else if matches!(message, Message::Summary(_) | Message::Ping { .. }) {
                     // It responds with a notice.
                     self.send(from, &Message::Ping { origin: self.own_hash }, out);
@@ -131,6 +138,43 @@ impl Machine {
             self.admission.strangers.remove(&canonical(from));
         }
         is_taken
+    }
+
+    /// True if this node takes the id `theirs`, and so the datagram.
+    fn admit_other_id(
+        &mut self,
+        theirs: ClusterId,
+        incoming: Incoming<'_>,
+        now: Instant,
+        rng: &mut impl Rng,
+        out: &mut Effects,
+    ) -> bool {
+        let Incoming { from, header, message } = incoming;
+        let mut follows = self.pending_id() == Some(theirs) && self.is_member_process(header);
+        if !follows {
+            self.note_stranger(incoming, now, out);
+            self.send_notice(incoming, out);
+            if let Message::Notice(notice) = message {
+                self.detect_copy(theirs, notice, now);
+                follows = self.should_follow(theirs, header, notice, now);
+            } else if !matches!(message, Message::Ping { .. }) {
+                // It responds with its own notice.
+                self.send(from, &Message::Ping { origin: self.own_hash }, out);
+            }
+        }
+        if follows {
+            self.adopt(theirs, from, now, rng, out);
+        }
+        follows
+    }
+
+    /// True if this process has heard of the sender's process as a member. One that is only
+    /// remembered does not count: a copy of the directory remembers it too.
+    pub(super) fn is_member_process(&self, header: &Header) -> bool {
+        let Some(entry) = self.members.get(header.sender) else { return false };
+        header.announced
+            && entry.record.info.process == header.process
+            && entry.record.version.incarnation > 0
     }
 
     fn admit_earlier(&mut self, incoming: Incoming<'_>, now: Instant, out: &mut Effects) -> bool {
@@ -176,22 +220,33 @@ impl Machine {
         let Incoming { from, header, message } = incoming;
         event::StrangerRefused.note();
         self.note_dropped(DropReason::OtherCluster, out);
-        let (address, process) = (canonical(from), header.process);
-        let before = self.admission.strangers.remove(&address).filter(|one| one.process == process);
-        let (name, is_fresh) = if let Message::Notice(notice) = message {
-            (notice.name.clone(), notice.is_fresh)
-        } else if let Some(before) = before {
-            (before.name, before.is_fresh)
-        } else {
-            (self.namesake(header).map(|info| info.name.clone()).unwrap_or_default(), false)
+        let (address, process, id) = (canonical(from), header.process, header.cluster_id);
+        let before = self.admission.strangers.remove(&address);
+        let mut stranger = match before.filter(|one| (one.process, one.id) == (process, id)) {
+            Some(before) => Stranger { heard_at: now, ..before },
+            None => Stranger {
+                address,
+                name: self.namesake(header).map(|info| info.name.clone()).unwrap_or_default(),
+                id,
+                configured: None,
+                shares_seeds: false,
+                votes: false,
+                process,
+                heard_at: now,
+            },
         };
+        if let Message::Notice(notice) = message {
+            stranger.name = notice.name.clone();
+            stranger.configured = notice.configured();
+            stranger.shares_seeds = self.seeds_lead_to(notice);
+            stranger.votes = header.announced;
+        }
         let strangers = &mut self.admission.strangers;
         if strangers.len() >= STRANGERS_MAX {
             let oldest = strangers.values().map(|one| one.heard_at).min();
             strangers.retain(|_, one| Some(one.heard_at) != oldest);
         }
-        let id = header.cluster_id;
-        strangers.insert(address, Stranger { address, name, id, is_fresh, process, heard_at: now });
+        strangers.insert(address, stranger);
     }
 
     /// Tells the sender which cluster this is. A notice gets no response.
@@ -201,16 +256,11 @@ impl Machine {
         if matches!(message, Message::Notice(_)) {
             return;
         }
-        let members = self.members.values().map(|entry| entry.record.info.gossip);
-        let all = [self.own.info.gossip].into_iter().chain(self.seeds.clone()).chain(members);
-        let notice = Notice {
-            name: self.own.info.name.clone(),
-            is_fresh: self.belonging.is_fresh,
-            answers_summary: matches!(message, Message::Summary(_)),
-            expects_receiver: self.namesake(header).is_some()
-                || self.seeds.contains(&canonical(from)),
-            addresses: all.take(Notice::ADDRESSES_MAX).map(Notice::digest).collect(),
-        };
+        let mut notice = self.notice_for(header.sender, canonical(from));
+        notice.answers_summary = matches!(message, Message::Summary(_));
+        if !compares_seeds(header.process) {
+            notice.deployment = None;
+        }
         self.send(from, &Message::Notice(notice), out);
     }
 }

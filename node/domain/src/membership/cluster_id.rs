@@ -1,61 +1,68 @@
-//! The id of a cluster, and how a node gets it.
+//! The id of a cluster: what a node starts with, and when a cluster gets a new one.
 //!
-//! Two clusters from the same files have one name and one secret. Only a random id tells them
-//! apart. These cases must work:
+//! Two clusters from the same files have one name and one secret. Only the id tells them apart.
 //!
-//! - Founders, even if they start apart; a rolling upgrade; restored directories without an id. The
-//!   first storage node by name creates it, once all others have shown that they have none.
-//! - A restart, a snapshot or a disk image. The directory has it.
-//! - An empty disk, a proxy, a new node or datacenter. It comes from the cluster that knows most of
-//!   the node's seeds. Else, after an interval, from the one that a seed leads to.
-//! - The only seed on an empty disk. It comes from the cluster that calls it and knows its name.
-//!   If it remembers members, that cluster must know its address too.
-//! - All founders were replaced, and have made a new id. The other nodes follow them.
-//! - A copy for staging. The operator sets it.
-//!
-//! A node that merely calls is not believed: it may be looking for the last user of this address.
+//! A process starts with its configured id, or else with that of its directory. The first storage
+//! node by name gives the cluster a random id once all storage nodes have shown that they have
+//! none, and the configured one once all have it. [`joining`](super::joining) says when a node
+//! takes the id of others.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
 
-use rand::Rng;
-
-use super::wire::{Header, Message, Notice};
+use super::joining::Offer;
+use super::members::Entry;
+use super::wire::{Header, Message};
 use super::{Effects, Health, Machine, hash_of};
 use crate::event;
 use crate::formats::FormatLevel;
-use crate::ring::RingNumber;
 use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
 /// Intervals in which a cluster calls a member that it misses. A lone founder waits for so long.
 const CALLED_WITHIN: u32 = 5;
 
+/// Former ids that a directory keeps. A wrong variable or a new deployment adds one.
+const FORMER_MAX: usize = 32;
+
 /// The id of a cluster.
 #[doc(hidden)]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ClusterId(pub u64);
+
+/// What a data directory knows of its cluster.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct StoredIds {
+    /// The id that it has used last.
+    pub current: Option<ClusterId>,
+    /// The other ids that it has had, oldest first.
+    pub former: Vec<ClusterId>,
+    /// A digest of the seeds, as the configuration has them, with which it belongs to that cluster.
+    /// `None`: unknown.
+    pub seeds: Option<u64>,
+}
 
 /// What a process knows of its cluster's id.
 #[derive(Default)]
 pub(super) struct Belonging {
-    pub(super) id: Option<ClusterId>,
+    pub(super) ids: StoredIds,
+    pub(super) configured: Option<ClusterId>,
+    /// The digest of the seeds in this process's configuration.
+    seeds: u64,
     /// When it last took the id of other nodes.
     pub(super) adopted_at: Option<Instant>,
-    /// It began on an empty or restored directory, and had a ring before it had an id.
-    pub(super) is_fresh: bool,
     pub(super) offer: Option<Offer>,
-    has_unresolved_seeds: bool,
+    /// The members that have told the same configured id, each with its process.
+    agreeing: BTreeMap<u64, u64>,
 }
 
-/// The best cluster so far that knows only a few of this node's seeds.
-#[derive(Clone, Copy)]
-pub(super) struct Offer {
-    id: ClusterId,
-    from: SocketAddr,
-    known_seeds: usize,
-    /// When it is taken, unless a better one comes.
-    due: Instant,
+impl Belonging {
+    /// True if the directory got its id with other seeds, so it may be from another cluster.
+    pub(super) fn is_displaced(&self) -> bool {
+        self.ids.seeds != Some(self.seeds) && !mutant("any-directory-follows-the-seeds")
+    }
 }
 
 impl ClusterId {
@@ -75,25 +82,55 @@ impl fmt::Display for ClusterId {
 
 #[doc(hidden)]
 impl Machine {
-    /// The id of this node's cluster; `None`: it knows none yet.
+    /// Takes the ids of the directory and of the configuration, which lists these `seeds`.
+    pub fn start_with_ids(
+        &mut self,
+        stored: StoredIds,
+        configured: Option<ClusterId>,
+        seeds: &[String],
+    ) {
+        let mut seeds = seeds.to_vec();
+        seeds.sort();
+        seeds.dedup();
+        let (first, seeds) = (configured.or(stored.current), hash_of(&seeds.join(",")));
+        self.belonging = Belonging { ids: stored, configured, seeds, ..Belonging::default() };
+        if let Some(id) = first {
+            self.set_cluster_id(id);
+        }
+    }
+
+    /// The id that this node uses; `None`: it knows none yet.
     pub fn cluster_id(&self) -> Option<ClusterId> {
-        self.belonging.id
+        self.belonging.ids.current
+    }
+
+    /// The configured id, while the cluster still uses another one.
+    pub fn pending_id(&self) -> Option<ClusterId> {
+        self.belonging.configured.filter(|id| Some(*id) != self.cluster_id())
+    }
+
+    /// What the directory is to keep.
+    pub fn stored_ids(&self) -> &StoredIds {
+        &self.belonging.ids
+    }
+
+    /// What the directory is to keep once this node uses `id`.
+    pub fn stored_ids_with(&self, id: ClusterId) -> StoredIds {
+        let mut ids = self.belonging.ids.clone();
+        match ids.current.replace(id) {
+            None => ids.seeds = Some(self.belonging.seeds),
+            Some(_) if mutant("former-cluster-id-is-forgotten") => {}
+            Some(before) => ids.former.push(before),
+        }
+        ids.former.retain(|former| *former != id);
+        ids.former.drain(..ids.former.len().saturating_sub(FORMER_MAX));
+        ids
     }
 
     /// Sets the id. One that this node has created must be durable already.
     pub fn set_cluster_id(&mut self, id: ClusterId) {
-        (self.belonging.id, self.belonging.offer) = (Some(id), None);
+        (self.belonging.ids, self.belonging.offer) = (self.stored_ids_with(id), None);
         event::ClusterIdTaken { id: event::Hash(id.0) }.note();
-    }
-
-    /// Notes that this process began on an empty or restored directory, and now has a ring.
-    pub fn note_fresh_start(&mut self) {
-        self.belonging.is_fresh = self.belonging.id.is_none();
-    }
-
-    /// Notes whether a configured seed has no address yet.
-    pub fn note_unresolved_seeds(&mut self, has_any: bool) {
-        self.belonging.has_unresolved_seeds = has_any;
     }
 
     /// True if this node is to create the id now. Pings the storage nodes that it waits for.
@@ -105,13 +142,13 @@ impl Machine {
         out: &mut Effects,
     ) -> bool {
         let is_first = owners.iter().min() == Some(&&*self.own.info.name);
-        if !is_first || self.belonging.id.is_some() || self.belonging.offer.is_some() {
+        if !is_first || self.cluster_id().is_some() || self.belonging.offer.is_some() {
             return false;
         }
+        let Some(others) = self.all_up(owners) else { return false };
         let mut unconfirmed = Vec::new();
-        for hash in owners.iter().map(|name| hash_of(name)).filter(|hash| *hash != self.own_hash) {
-            let Some(entry) = self.members.get(hash) else { return false };
-            if entry.health != Health::Up || !knows_ids(entry.record.info.process) {
+        for entry in others {
+            if !knows_ids(entry.record.info.process) {
                 return false;
             } else if entry.ring != Some(self.ring.word()) {
                 unconfirmed.push(entry.record.info.gossip);
@@ -125,107 +162,56 @@ impl Machine {
         unconfirmed.is_empty() && (self.hears_a_member() || has_keys && has_waited)
     }
 
-    /// Takes the id of a cluster that new processes have founded in the places of all `founders`.
-    ///
-    /// A snapshot has no addresses. If all seeds have that id, they speak for the other founders.
-    pub fn follow_founders(&mut self, founders: &[String], now: Instant) {
-        let id_in_place_of = |name: &String| {
-            let entry = self.members.get(hash_of(name));
-            if *name == *self.own.info.name || entry.is_some_and(|one| one.health == Health::Up) {
-                return None;
-            }
-            let last = entry.map(|entry| entry.record.info.gossip);
-            let mut namesakes =
-                self.strangers(now).filter(|one| one.is_fresh && *one.name == **name);
-            namesakes.find(|one| Some(one.address) == last || self.seeds.contains(&one.address))?.id
-        };
-        let Some(id) = founders.iter().find_map(id_in_place_of) else { return };
-        let has_id = |seed: &SocketAddr| {
-            self.strangers(now).any(|one| one.address == *seed && one.id == Some(id))
-        };
-        let seeds_agree = !self.seeds.is_empty()
-            && !self.belonging.has_unresolved_seeds
-            && self.seeds.iter().all(has_id)
-            && !mutant("founder-without-an-address-is-awaited");
-        let has_no_address =
-            |name: &String| *name != *self.own.info.name && self.info(name).is_none();
-        let is_replaced =
-            |name: &String| id_in_place_of(name) == Some(id) || seeds_agree && has_no_address(name);
-        if founders.iter().all(is_replaced) {
-            self.set_cluster_id(id);
-        }
-    }
-
-    /// Weighs the notice of a cluster, while this node has no id.
-    pub(super) fn consider(
-        &mut self,
-        (from, header, notice): (SocketAddr, &Header, &Notice),
-        now: Instant,
-        rng: &mut impl Rng,
-        out: &mut Effects,
-    ) {
-        let Some(id) = header.cluster_id else { return };
-        let count_known = |all: &[SocketAddr]| all.iter().filter(|one| notice.lists(**one)).count();
-        let silent = self.members.values().filter(|entry| entry.health != Health::Up);
-        let silent = silent.map(|entry| &entry.record.info).filter(|info| !info.is_placeholder());
-        let remembered: Vec<SocketAddr> = silent.map(|info| info.gossip).collect();
-        let known_seeds = count_known(&self.seeds);
-        let is_alone = remembered.is_empty() && !self.hears_a_member();
-        let has_no_seed = self.seeds.is_empty() && !self.belonging.has_unresolved_seeds;
-        // Any cluster from the same files knows the name, and may be at a remembered address.
-        let is_expected = notice.expects_receiver
-            && (remembered.is_empty()
-                || notice.lists(self.own.info.gossip)
-                || mutant("seed-believes-any-namesake"));
-        if 2 * known_seeds > self.seeds.len()
-            || 2 * count_known(&remembered) > self.members.len()
-            || has_no_seed && is_expected
-            || mutant("any-caller-gives-the-cluster-id")
-        {
-            self.adopt(id, from, now, rng, out);
-        } else if is_alone && (notice.answers_summary || known_seeds > 0) {
-            let first = Offer { id, from, known_seeds, due: now + self.options.interval };
-            let best = self.belonging.offer.get_or_insert(first);
-            if known_seeds > best.known_seeds {
-                *best = Offer { due: best.due, ..first };
-            }
-        } else {
+    /// Lets a changed configuration take effect once all storage nodes, the `owners`, are up: other
+    /// seeds, or a configured id. Call it about once an interval.
+    pub fn settle_configuration(&mut self, owners: &[&str], out: &mut Effects) {
+        if !self.belonging.is_displaced() && self.pending_id().is_none() {
             return;
         }
-        // This node must not found a cluster meanwhile.
-        self.recent_ring = Some((RingNumber::of_word(header.ring).max(self.recent_ring(now)), now));
-    }
-
-    /// Takes the best offer if its time is over.
-    pub(super) fn settle_offer(&mut self, now: Instant, rng: &mut impl Rng, out: &mut Effects) {
-        if let Some(offer) = self.belonging.offer.take_if(|offer| now >= offer.due)
-            && !self.hears_a_member()
-        {
-            self.adopt(offer.id, offer.from, now, rng, out);
+        let Some(others) = self.all_up(owners).filter(|_| self.cluster_id().is_some()) else {
+            return;
+        };
+        let all_agree = others
+            .iter()
+            .map(|entry| &entry.record.info)
+            .all(|info| self.belonging.agreeing.get(&hash_of(&info.name)) == Some(&info.process));
+        if self.seed_nodes.all().any(|seed| seed == self.own.info.gossip || self.is_live_at(seed)) {
+            self.belonging.ids.seeds = Some(self.belonging.seeds);
+        }
+        // An earlier release would not follow.
+        let is_upgraded = self.live_members().all(|info| compares_seeds(info.process));
+        let Some(id) = self.pending_id().filter(|_| is_upgraded) else { return };
+        if let Some(first) = owners.iter().min().and_then(|name| self.info(name)) {
+            let (to, notice) = (first.gossip, self.notice_for(hash_of(&first.name), first.gossip));
+            self.send(to, &Message::Notice(notice), out);
+        } else if all_agree || mutant("one-variable-changes-the-cluster-id") {
+            self.set_cluster_id(id);
+            self.announce(out);
         }
     }
 
-    /// Takes the id of the node at `from`, and asks again what was not answered without it.
-    fn adopt(
-        &mut self,
-        id: ClusterId,
-        from: SocketAddr,
-        now: Instant,
-        rng: &mut impl Rng,
-        out: &mut Effects,
-    ) {
-        self.set_cluster_id(id);
-        self.belonging.adopted_at = Some(now);
-        self.round_due = self.round_due.min(now);
-        self.greet(from, now, rng, out);
+    /// Notes the configured id that a node of this cluster has told.
+    pub(super) fn note_configured(&mut self, header: &Header, theirs: Option<ClusterId>) {
+        if theirs == self.belonging.configured && self.is_member_process(header) {
+            self.belonging.agreeing.retain(|hash, _| self.members.get(*hash).is_some());
+            self.belonging.agreeing.insert(header.sender, header.process);
+        }
     }
 
-    fn hears_a_member(&self) -> bool {
-        self.members.values().any(|entry| entry.health == Health::Up)
+    /// The members among `names`, without this one. `None`: not all of them are up.
+    fn all_up(&self, names: &[&str]) -> Option<Vec<&Entry>> {
+        let others = names.iter().map(|name| hash_of(name)).filter(|hash| *hash != self.own_hash);
+        others.map(|hash| self.members.get(hash).filter(|one| one.health == Health::Up)).collect()
     }
 }
 
 /// True if the process with this nonce can read a cluster id.
 pub(super) fn knows_ids(process: u64) -> bool {
     FormatLevel::of_nonce(process) >= FormatLevel::CLUSTER_ID
+}
+
+/// True if the process with this nonce can read the [`Deployment`](super::notice::Deployment) of a
+/// notice.
+pub(super) fn compares_seeds(process: u64) -> bool {
+    FormatLevel::of_nonce(process) >= FormatLevel::DEPLOYMENTS
 }

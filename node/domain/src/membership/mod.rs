@@ -42,7 +42,8 @@
 //! **Names** (`own_name.rs`): a new process listens before it announces itself, and is refused
 //! while another live process has its name.
 //!
-//! **Other clusters** (`cluster_id.rs`, `admission.rs`) are refused, even with the same name.
+//! **Other clusters** (`cluster_id.rs`, `admission.rs`, `joining.rs`) are refused, even with the
+//! same name.
 //!
 //! Invariants: versions never go back; at most [`MEMBERS_MAX`] members; datagrams of at most 1,400
 //! bytes, and at most `ANSWER_DATAGRAMS_MAX` of them in answer to one; all state is bounded;
@@ -61,7 +62,9 @@ mod forgetting;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzzing;
+mod joining;
 mod members;
+mod notice;
 mod own_name;
 mod phi;
 mod probing;
@@ -86,13 +89,14 @@ use rand::Rng;
 #[doc(hidden)]
 pub use admission::Stranger;
 #[doc(hidden)]
-pub use cluster_id::ClusterId;
+pub use cluster_id::{ClusterId, StoredIds};
 pub use types::{
     Counters, DropReason, Effects, Event, Health, JoinState, MEMBERS_MAX, MemberInfo, Options,
     Rule, TEXT_BYTES_MAX, TextLength,
 };
 pub use view::View;
 
+use self::addresses::SeedNodes;
 use self::admission::Admission;
 use self::cluster_id::Belonging;
 use self::forgetting::Forgotten;
@@ -152,7 +156,9 @@ pub struct Machine {
     other_seal: Option<Seal>,
     options: Options,
     detector: Detector,
+    /// The addresses to ask: those of the seeds, and where the names of silent members lead.
     seeds: Vec<SocketAddr>,
+    seed_nodes: SeedNodes,
     /// All other members, by the hashes of their names.
     members: Members,
     forgotten: Forgotten,
@@ -214,6 +220,7 @@ impl Machine {
             detector: Detector::new(options.rule, options.interval),
             options,
             seeds: Vec::new(),
+            seed_nodes: SeedNodes::default(),
             members: Members::default(),
             forgotten: Forgotten::default(),
             suspects: BTreeSet::new(),
@@ -245,12 +252,8 @@ impl Machine {
     }
 
     /// Replaces the seeds: addresses to ask while no member is known, and now and then later.
-    pub fn set_seeds(&mut self, mut seeds: Vec<SocketAddr>) {
-        seeds.sort_unstable();
-        seeds.dedup();
-        seeds.retain(|seed| *seed != self.own.info.gossip);
-        seeds.truncate(SEEDS_MAX);
-        self.seeds = seeds;
+    pub fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
+        self.set_addresses(seeds, 0, Vec::new());
     }
 
     /// Adds a member from disk or from a configuration, as an address to try. It may be long gone,
@@ -433,7 +436,7 @@ impl Machine {
         match message {
             Message::Summary(summary) => self.receive_summary(&sender, summary, now, rng, out),
             Message::News(news) => self.receive_news(&sender, news, now, rng, out),
-            Message::Notice(_) => {}
+            Message::Notice(notice) => self.note_configured(&header, notice.configured()),
             Message::Ping { origin } => self.receive_ping(origin, from, out),
             Message::Pong { origin, target, version } => {
                 self.receive_pong(origin, target, version, now, out);
@@ -551,7 +554,7 @@ impl Machine {
         }
         let announced = self.is_member();
         let header = Header {
-            cluster_id: self.belonging.id.filter(|_| !self.admission.is_earlier(to)),
+            cluster_id: self.cluster_id().filter(|_| !self.admission.is_earlier(to)),
             sender: self.own_hash,
             process: self.own.info.process,
             announced,

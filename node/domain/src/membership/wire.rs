@@ -27,6 +27,7 @@ use std::sync::Arc;
 use bytes::BufMut;
 
 use super::cluster_id::ClusterId;
+use super::notice::{Deployment, Notice};
 use super::seal::{SEAL_BYTES_MAX, Seal};
 use super::types::{DropReason, MemberInfo, TEXT_BYTES_MAX};
 use crate::causality::NodeId;
@@ -152,34 +153,6 @@ pub(super) struct News {
     pub(super) records: Vec<Record>,
 }
 
-/// Tells a node with another cluster id, or with none, whom it has reached.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Notice {
-    /// The sender's name.
-    pub(super) name: Arc<str>,
-    /// The sender's process began on an empty or restored directory, and its cluster had no id.
-    pub(super) is_fresh: bool,
-    /// The receiver has asked by itself.
-    pub(super) answers_summary: bool,
-    /// The receiver has the name of a member, or is one of the sender's seeds.
-    pub(super) expects_receiver: bool,
-    /// The [digests](Self::digest) of the addresses of the sender's seeds and members.
-    pub(super) addresses: Vec<u64>,
-}
-
-impl Notice {
-    /// So many fit beside the longest name.
-    pub(super) const ADDRESSES_MAX: usize = 128;
-
-    pub(super) fn digest(address: SocketAddr) -> u64 {
-        super::hash_of(&address.to_string())
-    }
-
-    pub(super) fn lists(&self, address: SocketAddr) -> bool {
-        self.addresses.contains(&Self::digest(address))
-    }
-}
-
 /// What a datagram says.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Message {
@@ -252,11 +225,33 @@ fn put_message(out: &mut Vec<u8>, message: &Message) {
         Message::PingRequest { target } => out.put_u64(*target),
         Message::Notice(notice) => {
             out.put_block(notice.name.as_bytes());
-            let flags = [notice.is_fresh, notice.answers_summary, notice.expects_receiver];
+            // The first flag has no meaning from format level 5 on.
+            let flags = [false, notice.answers_summary, notice.expects_receiver];
             out.put_slice(&flags.map(u8::from));
-            out.put_varint(notice.addresses.len() as u64);
-            notice.addresses.iter().for_each(|&digest| out.put_u64(digest));
+            put_numbers(out, &notice.addresses);
+            if let Some(deployment) = &notice.deployment {
+                put_deployment(out, deployment);
+            }
         }
+    }
+}
+
+fn put_deployment(out: &mut Vec<u8>, deployment: &Deployment) {
+    put_numbers(out, deployment.configured.map(|id| id.0).as_slice());
+    out.put_u8(deployment.is_displaced.into());
+    put_numbers(out, deployment.receivers_directory.map(|id| id.0).as_slice());
+    put_numbers(out, &deployment.seeds);
+    out.put_varint(deployment.members.len() as u64);
+    for &(name, address) in &deployment.members {
+        out.put_u64(name);
+        out.put_u64(address);
+    }
+}
+
+fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
+    out.put_varint(numbers.len() as u64);
+    for &number in numbers {
+        out.put_u64(number);
     }
 }
 
@@ -416,16 +411,32 @@ fn read(from: &mut Decoder<'_>, has_id: bool) -> Result<(Header, Message), Decod
             version: version(from)?,
         },
         4 => Message::PingRequest { target: from.u64("target")? },
-        5 if has_id => Message::Notice(Notice {
-            name: text(from, "name")?,
-            is_fresh: from.u8("is fresh")? != 0,
-            answers_summary: from.u8("answers summary")? != 0,
-            expects_receiver: from.u8("expects receiver")? != 0,
-            addresses: list(from, 8, |from| from.u64("address"))?,
-        }),
+        5 if has_id => Message::Notice(notice(from)?),
         _ => return Err(DecodeError::Invalid("kind")),
     };
     Ok((header, message))
+}
+
+fn notice(from: &mut Decoder<'_>) -> Result<Notice, DecodeError> {
+    let name = text(from, "name")?;
+    from.u8("unused flag")?;
+    Ok(Notice {
+        name,
+        answers_summary: from.u8("answers summary")? != 0,
+        expects_receiver: from.u8("expects receiver")? != 0,
+        addresses: list(from, 8, |from| from.u64("address"))?,
+        deployment: if from.remaining() > 0 { Some(deployment(from)?) } else { None },
+    })
+}
+
+fn deployment(from: &mut Decoder<'_>) -> Result<Deployment, DecodeError> {
+    Ok(Deployment {
+        configured: list(from, 8, |from| from.u64("configured id"))?.pop().map(ClusterId),
+        is_displaced: from.u8("is displaced")? != 0,
+        receivers_directory: list(from, 8, |from| from.u64("directory"))?.pop().map(NodeId),
+        seeds: list(from, 8, |from| from.u64("seed"))?,
+        members: list(from, 16, |from| Ok((from.u64("member")?, from.u64("address")?)))?,
+    })
 }
 
 /// Reads a list whose items take at least `item_bytes_min` each.

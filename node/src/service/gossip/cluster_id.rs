@@ -6,10 +6,11 @@ use std::time::Duration;
 use rand::RngCore;
 
 use super::Gossip;
+use crate::config::CLUSTER_ID;
 use crate::domain::key::Printable;
-use crate::domain::membership::ClusterId;
+use crate::domain::membership::{ClusterId, Effects, StoredIds};
 use crate::runtime::{rng, time};
-use crate::service::cluster::Cluster;
+use crate::service::cluster::{Cluster, View};
 use crate::storage::{Engine, OpenError};
 
 /// The first and the longest pause between two looks.
@@ -17,35 +18,45 @@ const LOOK_EVERY: [Duration; 2] = [Duration::from_millis(10), Duration::from_sec
 /// Strangers that a report names.
 const REPORTED_MAX: usize = 4;
 
-/// The id that the operator has set, and that in the directory.
+/// Why a node cannot tell which cluster is its own, in words.
+pub(crate) struct Doubt {
+    /// A sentence without its subject.
+    pub(crate) what: String,
+    pub(crate) todo: String,
+}
+
+impl Doubt {
+    /// The reason of a node that is not ready.
+    pub(crate) fn text(&self) -> String {
+        format!("it {}. {}", self.what, self.todo)
+    }
+}
+
+/// Keeps the directory's ids equal to those of gossip.
 pub(crate) struct IdKeeper {
     engine: Engine,
-    configured: Option<ClusterId>,
-    saved: Option<ClusterId>,
+    saved: StoredIds,
 }
 
 impl IdKeeper {
-    pub(crate) async fn load(
-        configured: Option<ClusterId>,
-        engine: &Engine,
-    ) -> Result<Self, OpenError> {
-        let saved = engine.load_cluster_id().await?;
-        Ok(Self { engine: engine.clone(), configured, saved })
+    pub(crate) async fn load(engine: &Engine) -> Result<Self, OpenError> {
+        Ok(Self { engine: engine.clone(), saved: engine.load_cluster_ids().await? })
     }
 
-    /// The id with which the node starts.
-    pub(crate) fn first(&self) -> Option<ClusterId> {
-        self.configured.or(self.saved)
+    /// What the directory has.
+    pub(crate) fn saved(&self) -> StoredIds {
+        self.saved.clone()
     }
 
-    /// Saves `id` unless that is done. False: the disk has failed.
-    pub(crate) async fn save(&mut self, id: Option<ClusterId>) -> bool {
-        let Some(id) = id.filter(|id| self.saved != Some(*id)) else { return true };
-        if let Err(error) = self.engine.save_cluster_id(id).await {
+    /// Saves `ids` unless that is done. False: the disk has failed.
+    pub(crate) async fn save(&mut self, ids: StoredIds) -> bool {
+        let Some(id) = ids.current.filter(|_| ids != self.saved) else { return true };
+        if let Err(error) = self.engine.save_cluster_ids(&ids).await {
             tracing::warn!(%error, "cannot save the cluster id: trying again");
             return false;
         }
-        match self.saved.replace(id) {
+        match std::mem::replace(&mut self.saved, ids).current {
+            Some(before) if before == id => {}
             Some(before) => tracing::warn!(%id, %before, "this node has another cluster id now"),
             None => tracing::info!(%id, "this node has its cluster id"),
         }
@@ -59,12 +70,12 @@ impl IdKeeper {
         loop {
             if gossip.cluster_id().is_none() {
                 self.create_if_due(candidate, &gossip, &cluster).await;
-            } else if self.configured.is_none() {
-                let view = cluster.view();
-                let founders = &view.ring().record().founders;
-                gossip.inner.lock().machine.follow_founders(founders, time::now());
+            } else {
+                let (view, mut effects) = (cluster.view(), Effects::default());
+                gossip.inner.lock().machine.settle_configuration(&owners(&view), &mut effects);
+                gossip.inner.carry_out(effects).await;
             }
-            self.save(gossip.cluster_id()).await;
+            self.save(gossip.stored_ids()).await;
             let strangers = gossip.strangers();
             for stranger in strangers.iter().filter(|one| !reported.contains(*one)) {
                 tracing::warn!("refused a node of another cluster: {stranger}");
@@ -77,14 +88,14 @@ impl IdKeeper {
 
     async fn create_if_due(&mut self, id: ClusterId, gossip: &Gossip, cluster: &Cluster) {
         let (view, has_keys) = (cluster.view(), self.engine.stats().keys > 0);
-        let owners: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
         let mut is_due = false;
         let effects = gossip.inner.call(|machine, _, out| {
-            is_due = machine.should_create_id(&owners, has_keys, time::now(), out);
+            is_due = machine.should_create_id(&owners(&view), has_keys, time::now(), out);
         });
         gossip.inner.carry_out(effects).await;
+        let ids = gossip.inner.lock().machine.stored_ids_with(id);
         // First on disk: after a crash this node must not make a second id.
-        if is_due && self.save(Some(id)).await {
+        if is_due && self.save(ids).await {
             let effects = gossip.inner.call(|machine, _, out| {
                 machine.set_cluster_id(machine.cluster_id().unwrap_or(id));
                 machine.announce(out);
@@ -101,9 +112,40 @@ impl Gossip {
         self.inner.lock().machine.cluster_id()
     }
 
-    /// Notes that this process began on an empty or restored directory, and now has a ring.
-    pub(crate) fn note_fresh_start(&self) {
-        self.inner.lock().machine.note_fresh_start();
+    /// The configured id, while the cluster still uses another one.
+    pub(crate) fn pending_id(&self) -> Option<ClusterId> {
+        self.inner.lock().machine.pending_id()
+    }
+
+    pub(crate) fn stored_ids(&self) -> StoredIds {
+        self.inner.lock().machine.stored_ids().clone()
+    }
+
+    /// Notes the shell command that starts this node, for the advice of a [`Doubt`].
+    pub(crate) fn set_start_command(&self, command: String) {
+        self.inner.start_command.get_or_init(|| command);
+    }
+
+    /// `Some` if this node cannot tell which cluster is its own.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        let view = self.inner.subscribers.get().map(|(cluster, _)| cluster.view());
+        let owners = view.as_deref().map(owners).unwrap_or_default();
+        let machine = &self.inner.lock().machine;
+        let stranger = machine.doubt(&owners, time::now())?;
+        let (own, theirs) = (machine.cluster_id()?, stranger.configured.or(stranger.id)?);
+        let start = self.inner.start_command.get();
+        let start = start.map_or("starling serve --config FILE", String::as_str);
+        Some(Doubt {
+            what: format!(
+                "has the cluster id {own}, but its seeds lead to {} at {}, which has {theirs}",
+                Printable(&stranger.name),
+                stranger.address
+            ),
+            todo: format!(
+                "If its data belongs there, stop it and run `{CLUSTER_ID}={theirs} {start}`. \
+                 Otherwise correct its seeds or its data directory"
+            ),
+        })
     }
 
     /// Some of the nodes of other clusters that were refused lately, in words.
@@ -118,4 +160,8 @@ impl Gossip {
         }
         all
     }
+}
+
+fn owners(view: &View) -> Vec<&str> {
+    view.owners().into_iter().map(|node| view.name(node)).collect()
 }

@@ -157,18 +157,20 @@ impl Lookups {
 
     /// Gives all addresses to the machine. False: there is none.
     fn publish(&self, inner: &Inner) -> bool {
-        let mut all = Vec::new();
+        let (mut seeds, mut others) = (Vec::new(), Vec::new());
         for seed in inner.seeds().iter() {
-            all.extend(seed.found.iter().flatten());
+            seeds.extend(seed.found.iter().flatten());
         }
         for name in self.names.values() {
-            all.extend(&name.addresses);
+            others.extend(&name.addresses);
         }
-        let has_any = !all.is_empty();
-        let has_unresolved = inner.seeds().iter().any(|seed| seed.found.is_err());
+        let has_any = !seeds.is_empty() || !others.is_empty();
+        let unresolved = inner.seeds().iter().filter(|seed| seed.found.is_err()).count();
         let machine = &mut inner.lock().machine;
-        machine.set_seeds(all);
-        machine.note_unresolved_seeds(has_unresolved);
+        if inner.is_seed {
+            seeds.push(machine.own().gossip);
+        }
+        machine.set_addresses(seeds, unresolved, others);
         has_any
     }
 }

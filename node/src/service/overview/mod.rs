@@ -332,6 +332,11 @@ impl Observer {
             let at = usize::from(state.quorums.short > 0);
             findings.splice(at..at, majorities::finding(view.ring(), &state.nodes));
         }
+        if let Some(doubt) = self.gossip.doubt() {
+            // It is why the other nodes seem to be down.
+            let what = format!("{} {}", self.cluster.name(), doubt.what);
+            findings.insert(0, Finding { what, since: None, todo: doubt.todo + "." });
+        }
         findings.extend(clocks::findings(&self.cluster, &state.nodes));
         for (node, details) in state.nodes.iter().zip(details) {
             findings.extend(details.network.findings(&node.name));

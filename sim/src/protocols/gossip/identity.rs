@@ -1,10 +1,10 @@
-//! The episodes about who a member is: its record, its directory, its name and its cluster.
+//! The episodes about who a member is: its record, its directory and its name.
 
-use starling::domain::membership::{ClusterId, JoinState, MemberInfo};
+use starling::domain::membership::{JoinState, MemberInfo};
 
 use super::super::journal::Topic;
 use super::super::name;
-use super::net::{CLUSTER_ID, Net};
+use super::net::Net;
 use super::{FALSE_POSITIVE, heal, mend_links, reached_are_up, split, wait_for_recovery};
 use crate::dice::Die;
 use crate::oracle::Check;
@@ -17,9 +17,6 @@ const OLDER_DIRECTORY: Check = Check::safety(6, "older-directory");
 
 /// A second process does not get or keep the name of a live member.
 const ONE_PROCESS: Check = Check::safety(10, "one-process-per-name");
-
-/// A node of another cluster learns no member.
-const CLUSTERS_APART: Check = Check::safety(10, "clusters-apart");
 
 pub(super) fn check_records(net: &mut Net) {
     for target in net.members() {
@@ -90,10 +87,10 @@ pub(super) fn news(net: &mut Net, die: &mut Die) {
 /// A second process starts under the name of a member. It may be cut off at first.
 pub(super) fn twin(net: &mut Net, die: &mut Die) {
     let (node, twin) = (die.pick(&net.members()), net.intruder());
-    impersonate(net, node, CLUSTER_ID);
+    impersonate(net, node);
     let state = |net: &Net, node| net.running(node).map(|machine| machine.join_state());
     let is_apart = die.chance(30);
-    net.start(twin);
+    net.start_in(twin, super::clusters::id_of(net, node));
     if is_apart {
         split(net, vec![twin]);
         net.run_intervals(die.within(2, 10));
@@ -113,29 +110,14 @@ pub(super) fn twin(net: &mut Net, die: &mut Die) {
     heal(net);
 }
 
-/// A node of another cluster with the same names has all members as its seeds.
-pub(super) fn stranger(net: &mut Net, die: &mut Die) {
-    let stranger = net.intruder();
-    impersonate(net, die.pick(&net.members()), ClusterId(2));
-    net.start(stranger);
-    net.demand(FALSE_POSITIVE, reached_are_up);
-    net.run_intervals(10);
-    let knows_any = net.running(stranger).is_some_and(|machine| {
-        net.members().into_iter().any(|member| machine.info(&name(member)).is_some())
-    });
-    net.journal.check(CLUSTERS_APART, Topic::General, !knows_any, || {
-        format!("{} is of another cluster, and has learned a member", name(stranger))
-    });
-    heal(net);
-}
-
-/// Gives the intruder the name and the clock of `node`, and a directory with this cluster id.
-fn impersonate(net: &mut Net, node: usize, id: ClusterId) {
+/// Gives the intruder the name and the clock of `node`, and an empty directory.
+pub(super) fn impersonate(net: &mut Net, node: usize) {
     let intruder = net.intruder();
     net.journal.say(format!("{} calls itself {}", name(intruder), name(node)));
     let gossip = net.nodes[intruder].info.gossip;
     net.nodes[intruder].info = MemberInfo { gossip, ..net.nodes[node].info.clone() };
     net.nodes[intruder].clock_error_ms = net.nodes[node].clock_error_ms;
     net.wipe(intruder);
-    net.nodes[intruder].cluster_id = Some(id);
+    net.nodes[intruder].configured_id = None;
+    net.nodes[intruder].has_other_seeds = false;
 }

@@ -1,9 +1,11 @@
 //! Gossip and failure detection alone.
 
 mod beliefs;
+mod clusters;
 mod identity;
 mod net;
 
+use starling::domain::membership::ClusterId;
 use starling::domain::membership::Health::{Down, Stopped, Suspect, Unknown, Unreachable, Up};
 
 use self::beliefs::Allowed;
@@ -48,7 +50,10 @@ const EPISODES: &[Episode<Net>] = &[
     (2, ("restart", identity::restart)),
     (1, ("news", identity::news)),
     (2, ("twin", identity::twin)),
-    (1, ("stranger", identity::stranger)),
+    (1, ("stranger", clusters::stranger)),
+    (1, ("displaced_directory", clusters::displaced_directory)),
+    (1, ("founded_again", clusters::founded_again)),
+    (1, ("configured_id", clusters::configured_id)),
 ];
 
 /// Those that fill the lists of probes and suspicions. A large cluster has time for few episodes.
@@ -59,7 +64,7 @@ pub(super) fn run(plan: &ProtocolPlan) -> Journal {
     let mut net = Net::new(plan);
     let mut die = Dice::new(plan.seed).stream("gossip start", 0, 0);
     for node in net.members() {
-        net.start(node);
+        net.start_in(node, ClusterId(1 << 63));
         net.run_for(net.options.interval * die.within(0, 2) as u32 / plan.members as u32);
     }
     heal(&mut net);
@@ -77,7 +82,7 @@ fn storm(net: &mut Net, die: &mut Die) {
         match die.index(12) {
             0 => net.kill(node),
             1 => net.stop(node),
-            // Some member keeps the cluster's id. The model founds no new cluster.
+            // Some member keeps the cluster's id.
             2 if node != keeper => net.wipe(node),
             3 => net.pause(node),
             4 => split(net, die.subset(&members)),

@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use starling::domain::causality::NodeId;
 use starling::domain::formats::FormatLevel;
 use starling::domain::membership::{
-    ClusterId, Effects, Event, JoinState, Machine, MemberInfo, Options, Rule,
+    ClusterId, Effects, Event, JoinState, Machine, MemberInfo, Options, Rule, StoredIds,
 };
 use starling::domain::ring::Member;
 use starling::runtime::time::Instant;
@@ -27,8 +27,6 @@ const DATAGRAM: Check = Check::safety(12, "datagram");
 
 /// The datagrams that wait for a paused process. Further ones are lost.
 const INBOX_MAX: usize = 64;
-
-pub(super) const CLUSTER_ID: ClusterId = ClusterId(1);
 
 pub(super) struct Net {
     pub(super) journal: Journal,
@@ -50,7 +48,10 @@ pub(super) struct Node {
     pub(super) process: Option<Process>,
     /// What its directory holds.
     pub(super) remembered: Vec<MemberInfo>,
-    pub(super) cluster_id: Option<ClusterId>,
+    pub(super) ids: StoredIds,
+    pub(super) configured_id: Option<ClusterId>,
+    /// Its configuration lists another seed than those of the members, and that one is down.
+    pub(super) has_other_seeds: bool,
     pub(super) clock_error_ms: i64,
     /// It has all members as its seeds, since it may remember none that is up.
     pub(super) has_all_seeds: bool,
@@ -113,7 +114,9 @@ impl Net {
             },
             process: None,
             remembered: Vec::new(),
-            cluster_id: Some(CLUSTER_ID),
+            ids: StoredIds::default(),
+            configured_id: None,
+            has_other_seeds: false,
             clock_error_ms: 0,
             has_all_seeds: false,
         };
@@ -194,9 +197,8 @@ impl Net {
         let wall_ms = WALL_START_MS + now.as_nanos() / 1_000_000;
         let wall_ms = wall_ms.saturating_add_signed(own.clock_error_ms);
         let mut machine = Machine::new(own.info.clone(), wall_ms, self.options.clone(), now);
-        if let Some(id) = own.cluster_id {
-            machine.set_cluster_id(id);
-        }
+        let written = if own.has_other_seeds { "other:7000" } else { "seeds:7000" };
+        machine.start_with_ids(own.ids.clone(), own.configured_id, &[written.to_owned()]);
         for member in &own.remembered {
             machine.remember(member.clone());
         }
@@ -208,8 +210,17 @@ impl Net {
         self.carry_out(node, Effects::default());
     }
 
+    /// Starts `node` on a directory without an id, as one of a cluster that has made `id`.
+    pub(super) fn start_in(&mut self, node: usize, id: ClusterId) {
+        self.start(node);
+        self.call(node, |machine, _| machine.set_cluster_id(id));
+    }
+
     /// The present addresses of the seeds of `node`.
     pub(super) fn seeds_of(&self, node: usize) -> Vec<SocketAddr> {
+        if self.nodes[node].has_other_seeds {
+            return vec![SocketAddr::from(([10, 0, 1, 1], 7000))];
+        }
         let seeds = if self.nodes[node].has_all_seeds { &self.members() } else { &self.seeds };
         seeds.iter().map(|seed| self.nodes[*seed].info.gossip).collect()
     }
@@ -219,7 +230,7 @@ impl Net {
         let Some(Process { machine, .. }) = own.process.take() else { return };
         self.journal.say(format!("{} exits", name(node)));
         own.info = machine.own().clone();
-        own.cluster_id = machine.cluster_id();
+        own.ids = machine.stored_ids().clone();
         let known = machine.members(self.journal.now()).into_iter().map(|view| view.info);
         own.remembered = known.filter(|info| !info.is_placeholder()).collect();
     }
@@ -240,7 +251,7 @@ impl Net {
         own.info.node = NodeId(self.die.within(100, 1 << 60));
         own.info.generation = 0;
         own.remembered.clear();
-        own.cluster_id = None;
+        own.ids = StoredIds::default();
         own.has_all_seeds = true;
     }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use starling_world::{disk, machine, task, trace};
+use starling_world::{disk, task, trace};
 use tokio::sync::oneshot;
 
 use super::Faults;
@@ -16,7 +16,6 @@ use crate::plan::{Kept, RingChange};
 use crate::run::cluster::Death;
 use crate::run::exits::Process;
 use crate::run::lock;
-use crate::run::nodes::Question;
 
 /// Parts of the sentences with which a node may refuse its folder. Each names a file.
 const TYPED: [&str; 3] = [" is damaged at byte ", "is missing", "has format version"];
@@ -47,56 +46,8 @@ impl Faults {
         });
     }
 
-    /// Empties the disk of each removed node that has another cluster id than the storage nodes.
-    /// Those make a new id if none of them has kept its directory.
-    pub(in crate::run) async fn clear_strangers(&self) {
-        let (cluster, changes) = (&self.cluster, &self.plan.changes);
-        let removed: Vec<NodeNo> = changes.iter().flat_map(|one| &one.remove).copied().collect();
-        let may_differ = may_have_new_id(&self.plan.owners(), &removed, &self.replaced_since(0));
-        if !may_differ || !cluster.all_ready().await.is_empty() {
-            return;
-        }
-        let id_of = async |node: NodeNo| {
-            let (answer, answered) = oneshot::channel();
-            cluster.ask(node, Question::ClusterId(answer), answered).await.ok().flatten()
-        };
-        let owners = self.plan.owners_after(changes.len());
-        let Some(new) = id_of(owners[0]).await else { return };
-        for node in removed.into_iter().filter(|node| !owners.contains(node)) {
-            if id_of(node).await.is_some_and(|old| old != new) {
-                self.empty_disk(node);
-            }
-        }
-    }
-
-    /// Empties the disk of each node that can no longer follow the founders to a new cluster id.
-    pub(in crate::run) fn await_new_id(&self) {
-        for node in self.plan.node_numbers() {
-            self.at_each(node, events::node::ClusterIdTaken::NAME, Self::clear_left_behind);
-        }
-    }
-
-    fn clear_left_behind(&self) {
-        let (founders, replaced) = (self.plan.owners(), self.replaced_since(0));
-        if !founders.iter().all(|founder| replaced.contains(founder)) {
-            return;
-        }
-        let latest = |node: NodeNo| Process::latest(self.cluster.node_machine(node));
-        let shown: Vec<Founder> = founders.iter().map(|node| Founder::of(latest(*node))).collect();
-        for node in self.plan.node_numbers().into_iter().filter(|node| !founders.contains(node)) {
-            if machine::is_running(self.cluster.node_machine(node))
-                && latest(node).cluster_id().is_some_and(|own| is_left_behind(own, &shown))
-            {
-                self.empty_disk(node);
-            }
-        }
-    }
-
     fn at_each_end(&self, node: NodeNo, act: impl Fn(&Self) + Send + 'static) {
-        self.at_each(node, events::world::NodeEnded::NAME, act);
-    }
-
-    fn at_each(&self, node: NodeNo, event: &'static str, act: impl Fn(&Self) + Send + 'static) {
+        let event = events::world::NodeEnded::NAME;
         let faults = self.clone();
         task::spawn(async move {
             loop {
@@ -153,59 +104,9 @@ fn has_lost_voters(changes: &[RingChange], eras: u64) -> bool {
     eras > 0 || changes.iter().any(|change| !change.lost.is_empty())
 }
 
-/// True if only `removed` ones among the `founders` have kept their directories.
-fn may_have_new_id(founders: &[NodeNo], removed: &[NodeNo], replaced: &[NodeNo]) -> bool {
-    !removed.is_empty()
-        && founders.iter().all(|one| removed.contains(one) || replaced.contains(one))
-}
-
-/// What the processes of a founder show.
-struct Founder {
-    /// Their cluster ids, in order.
-    ids: Vec<u64>,
-    /// The last one with an id is not the one that began on the new directory.
-    has_restarted: bool,
-}
-
-impl Founder {
-    fn of(latest: Process) -> Self {
-        let mut founder = Self { ids: Vec::new(), has_restarted: false };
-        for process in latest.earlier().chain([latest]) {
-            if let Some(id) = process.cluster_id() {
-                founder.ids.push(id);
-                founder.has_restarted = !process.has_founded();
-            }
-        }
-        founder
-    }
-}
-
-/// True if all `founders` have given the id `own` up, and one has restarted.
-fn is_left_behind(own: u64, founders: &[Founder]) -> bool {
-    founders.iter().all(|one| one.ids.contains(&own) && one.ids.last() != Some(&own))
-        && founders.iter().any(|one| one.has_restarted)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_node_must_follow_the_founders_until_one_restarts() {
-        let founder = |ids: &[u64], has_restarted| Founder { ids: ids.to_vec(), has_restarted };
-        assert!(!is_left_behind(1, &[founder(&[1, 2], false), founder(&[1, 2], false)]));
-        assert!(is_left_behind(1, &[founder(&[1, 2], true), founder(&[1, 2], false)]));
-        assert!(!is_left_behind(1, &[founder(&[1, 2], true), founder(&[1], false)]));
-        assert!(!is_left_behind(3, &[founder(&[1, 2], true)]));
-    }
-
-    #[test]
-    fn a_founder_that_stays_with_its_directory_keeps_the_id() {
-        let all = [1, 2, 3].map(NodeNo);
-        assert!(may_have_new_id(&all, &all[2..], &all[..2]));
-        assert!(!may_have_new_id(&all, &all[2..], &all[..1]));
-        assert!(!may_have_new_id(&all, &[], &all));
-    }
 
     #[test]
     fn a_removed_node_may_stop_only_after_voters_were_lost() {

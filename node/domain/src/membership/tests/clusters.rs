@@ -2,7 +2,10 @@
 
 use super::net::{Net, WALL_MS, address, info};
 use crate::formats::FormatLevel;
-use crate::membership::{ClusterId, Health, JoinState, MemberInfo};
+use crate::membership::wire::{Message, decode};
+use crate::membership::{
+    ClusterId, Effects, Health, JoinState, MemberInfo, StoredIds, TEXT_BYTES_MAX, hash_of,
+};
 
 const LIVE: Option<ClusterId> = Some(ClusterId(1));
 const TEST: Option<ClusterId> = Some(ClusterId(2));
@@ -106,38 +109,138 @@ fn the_first_node_creates_the_id_once_all_are_upgraded() {
     assert_eq!(net.all_downs(), 0);
 }
 
-#[test]
-fn a_node_follows_only_if_all_founders_were_replaced_by_fresh_ones() {
-    for (replaced, is_fresh, expected) in [(2, true, TEST), (2, false, LIVE), (1, true, LIVE)] {
-        let mut net = two_clusters(LIVE);
-        for at in 0..replaced {
-            let own = process(&net, 6 + at, at, FormatLevel::CURRENT);
-            let slot = start(&mut net, own, &[], TEST);
-            net.nodes[slot].machine.belonging.is_fresh = is_fresh;
+const OWNERS: [&str; 3] = ["node-0000", "node-0001", "node-0002"];
+
+/// Restarts the node in `slot` on its directory, with this variable and these seeds in its file.
+fn restart(net: &mut Net, slot: usize, configured: Option<ClusterId>, written: &[String]) -> usize {
+    let before = &net.nodes[slot].machine;
+    let (ids, at) = (before.stored_ids().clone(), before.own().gossip);
+    let at = (0..3).find(|slot| address(*slot) == at).unwrap();
+    let own = process(net, at, at, FormatLevel::CURRENT);
+    let next = start(net, own, &[0, 1, 2], None);
+    net.nodes[next].machine.start_with_ids(ids, configured, written);
+    for _ in 0..8 {
+        net.run_ms(1_000);
+        for slot in 6..=next {
+            net.call(slot, |machine, _, out| machine.settle_configuration(&OWNERS, out));
         }
-        net.run_ms(15_000);
-        let founders = ["node-0000", "node-0001"].map(str::to_owned);
-        net.call(2, |machine, now, _| machine.follow_founders(&founders, now));
-        assert_eq!(net.nodes[2].machine.cluster_id(), expected);
+    }
+    next
+}
+
+#[test]
+fn the_id_of_most_seeds_wins_and_the_other_is_kept() {
+    for new in [ClusterId(0), ClusterId(9)] {
+        for (replaced, expected) in [(1, LIVE), (2, Some(new))] {
+            let mut net = two_clusters(LIVE);
+            for at in 0..replaced {
+                let own = process(&net, 6 + at, at, FormatLevel::CURRENT);
+                let slot = start(&mut net, own, &[0, 1, 2], Some(new));
+                net.cuts.extend([(2, slot), (slot, 2)]);
+            }
+            net.run_ms(if replaced == 2 { 10_000 } else { 0 });
+            net.cuts.clear();
+            net.run_ms(20_000);
+            let ids = net.nodes[2].machine.stored_ids();
+            assert_eq!((ids.current, net.count(2, Health::Up)), (expected, 3), "{new} {replaced}");
+            assert_eq!(ids.former.first().copied(), LIVE.filter(|_| replaced == 2));
+        }
     }
 }
 
 #[test]
-fn a_node_without_addresses_follows_new_founders_if_all_its_seeds_do() {
-    for (seeds, own_name, expected) in
-        [(&[3, 4][..], "proxy", TEST), (&[3, 4, 20], "proxy", LIVE), (&[3, 4], "node-0002", LIVE)]
-    {
-        let mut net = two_clusters(LIVE);
-        for slot in 3..6 {
-            net.nodes[slot].machine.belonging.is_fresh = true;
-        }
-        let own = MemberInfo { name: own_name.into(), ..process(&net, 8, 8, FormatLevel::CURRENT) };
-        let restored = start(&mut net, own, seeds, LIVE);
-        net.run_ms(15_000);
-        let founders = ["node-0000", "node-0001", "node-0002"].map(str::to_owned);
-        net.call(restored, |machine, now, _| machine.follow_founders(&founders, now));
-        assert_eq!(net.nodes[restored].machine.cluster_id(), expected, "{seeds:?}, {own_name}");
+fn two_nodes_that_list_only_each_other_agree() {
+    let mut net = Net::empty(1);
+    for (slot, id) in [(0, TEST), (1, LIVE)] {
+        let own = process(&net, slot, slot, FormatLevel::CURRENT);
+        start(&mut net, own, &[1 - slot], id);
     }
+    net.run_ms(10_000);
+    assert!(net.nodes.iter().all(|node| node.machine.cluster_id() == LIVE));
+}
+
+#[test]
+fn seeds_that_lead_to_another_running_cluster_are_not_followed() {
+    for seeds in [&[3][..], &[3, 4, 5]] {
+        let mut net = two_clusters(LIVE);
+        net.crash(5);
+        net.nodes[2].machine.set_seeds(seeds.iter().copied().map(address).collect());
+        net.run_ms(30_000);
+        let machine = &net.nodes[2].machine;
+        assert!(machine.strangers(net.now()).next().is_some());
+        assert!(machine.cluster_id() == LIVE && machine.doubt(&OWNERS, net.now()).is_none());
+    }
+}
+
+#[test]
+fn a_node_that_merely_has_the_address_of_the_only_seed_is_not_followed() {
+    let mut net = Net::empty(1);
+    for (slot, seed, id) in [(0, 20, LIVE), (1, 0, TEST)] {
+        let own = process(&net, slot, slot, FormatLevel::CURRENT);
+        start(&mut net, own, &[seed], id);
+    }
+    net.run_ms(15_000);
+    assert_eq!(net.nodes[1].machine.doubt(&OWNERS, net.now()).unwrap().id, LIVE);
+}
+
+#[test]
+fn an_empty_node_does_not_join_a_copy_that_remembers_its_seeds() {
+    let mut net = Net::empty(1);
+    let own = process(&net, 2, 2, FormatLevel::CURRENT);
+    let empty = start(&mut net, own, &[0, 1, 2], None);
+    let own = MemberInfo { name: "proxy".into(), ..process(&net, 9, 9, FormatLevel::CURRENT) };
+    let remembered = (0..3).map(|at| process(&net, 6 + at, at, FormatLevel::CURRENT)).collect();
+    let copy = net.start_with(own, WALL_MS, vec![address(10)], remembered);
+    net.nodes[copy].machine.set_cluster_id(ClusterId(2));
+    net.run_ms(15_000);
+    assert_eq!(net.nodes[empty].machine.cluster_id(), None);
+    assert!(net.nodes[empty].machine.strangers(net.now()).next().is_some());
+}
+
+#[test]
+fn a_configured_id_waits_for_all_nodes_and_then_refuses_another() {
+    let (mut net, shop) = (two_clusters(LIVE), Some(ClusterId(7)));
+    for (slot, expected) in [(0, LIVE), (1, LIVE), (2, shop)] {
+        let next = restart(&mut net, slot, shop, &[]);
+        assert_eq!(
+            (net.nodes[next].machine.cluster_id(), net.count(next, Health::Up)),
+            (expected, 3)
+        );
+    }
+    assert_eq!(net.all_downs(), 0);
+    let wrong = restart(&mut net, 8, Some(ClusterId(8)), &[]);
+    assert_eq!(net.nodes[wrong].machine.doubt(&OWNERS, net.now()).unwrap().configured, shop);
+    let mended = restart(&mut net, wrong, None, &["other:7001".to_owned()]);
+    assert_eq!(net.nodes[mended].machine.cluster_id(), shop);
+}
+
+#[test]
+fn a_node_that_moves_returns_to_its_former_id_and_a_copy_does_not() {
+    for (both_run_ms, expected) in [(0, LIVE), (15_000, Some(ClusterId(7)))] {
+        let mut net = two_clusters(LIVE);
+        let (own, ids) =
+            (process(&net, 2, 9, FormatLevel::CURRENT), net.nodes[2].machine.stored_ids().clone());
+        let second = start(&mut net, own, &[0, 1, 2], None);
+        net.nodes[second].machine.start_with_ids(ids, Some(ClusterId(7)), &[]);
+        net.run_ms(both_run_ms);
+        net.crash(2);
+        net.run_ms(20_000);
+        assert_eq!(net.nodes[second].machine.cluster_id(), expected);
+    }
+}
+
+#[test]
+fn the_longest_notice_fits_a_datagram() {
+    let mut net = Net::settled(20, 1);
+    let machine = &mut net.nodes[0].machine;
+    machine.start_with_ids(StoredIds::default(), LIVE, &[]);
+    machine.set_seeds((0..100).map(address).collect());
+    machine.set_keys(&[[7; 32]]);
+    let mut notice = machine.notice_for(hash_of(OWNERS[1]), address(99));
+    notice.name = "n".repeat(TEXT_BYTES_MAX).into();
+    let (message, mut out) = (Message::Notice(notice), Effects::default());
+    machine.send(address(99), &message, &mut out);
+    assert_eq!(decode(machine.cluster, &out.datagrams[0].1, &machine.seal).unwrap().1, message);
 }
 
 #[test]
