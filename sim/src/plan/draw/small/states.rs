@@ -35,6 +35,7 @@ pub(super) const STATES: &[Row] = &[
     ("a disk is old", old_disk),
     ("a disk is empty", |case| case.fault_of_kind("wiped_disk")),
     ("most disks are empty", most_empty),
+    ("the cluster is founded again", founded_again),
     ("a clock is wrong", |case| wrong_clocks(case, vec![case.node])),
     ("most clocks are wrong", |case| wrong_clocks(case, case.others())),
 ];
@@ -130,6 +131,28 @@ fn most_empty(case: &mut Case) {
     for node in case.most_owners() {
         let for_ms = case.until_ms - case.from_ms + case.die.magnitude(1, 500);
         case.plan.add_fault(At::Ms(case.from_ms), for_ms, FaultKind::WipedDisk { node });
+    }
+}
+
+/// All founders start on empty directories. Then some or all get their disks back, as after a new
+/// deployment or a late mount. Other nodes may be away meanwhile.
+fn founded_again(case: &mut Case) {
+    let (owners, from_ms) = (case.plan.owners(), case.from_ms);
+    let for_ms = (case.until_ms - from_ms).max(6_000);
+    case.last_until(from_ms + for_ms + 3_000);
+    let count = 1 + case.die.index(owners.len());
+    for node in case.die.sample(&owners, count) {
+        let what = FaultKind::RolledBackDisk { node, restarted: false };
+        case.plan.add_fault(At::Ms(from_ms - 1), for_ms, what);
+    }
+    for node in case.plan.node_numbers() {
+        if owners.contains(&node) {
+            let down_ms = case.die.magnitude(1, 500);
+            case.plan.add_fault(At::Ms(from_ms), down_ms, FaultKind::WipedDisk { node });
+        } else if case.die.chance(70) {
+            let down_ms = case.die.within(for_ms / 3, for_ms);
+            case.plan.add_fault(At::Ms(from_ms), down_ms, FaultKind::Crash { node });
+        }
     }
 }
 
