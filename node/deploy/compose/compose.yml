@@ -20,9 +20,11 @@ x-node: &node
   # Longer than timeouts.drain_ms. Docker kills what runs on.
   stop_grace_period: 30s
 
-# Not in node.yml, so that commands find it too: docker compose exec n1 starling status
-x-secret: &secret
+x-variables: &variables
+  # Not in node.yml, so that commands find it too: docker compose exec n1 starling status
   STARLING_SECRET_FILE: /run/secrets/secret
+  # Keeps the clusters of two projects apart.
+  STARLING_CLUSTER_ID: ${STARLING_CLUSTER_ID:-${COMPOSE_PROJECT_NAME}}
 
 # The directory is mounted, so that nodes see changes. A Compose secret is a copy or a mount of one
 # file, and stays the same when that file is replaced.
@@ -37,7 +39,7 @@ services:
   n1:
     <<: *node
     environment:
-      <<: *secret
+      <<: *variables
       STARLING_NODE: n1
       STARLING_ADVERTISE__HTTP: n1:8001
       STARLING_ADVERTISE__RPC: n1:7001
@@ -46,7 +48,7 @@ services:
   n2:
     <<: *node
     environment:
-      <<: *secret
+      <<: *variables
       STARLING_NODE: n2
       STARLING_ADVERTISE__HTTP: n2:8001
       STARLING_ADVERTISE__RPC: n2:7001
@@ -55,7 +57,7 @@ services:
   n3:
     <<: *node
     environment:
-      <<: *secret
+      <<: *variables
       STARLING_NODE: n3
       STARLING_ADVERTISE__HTTP: n3:8001
       STARLING_ADVERTISE__RPC: n3:7001
@@ -66,7 +68,7 @@ services:
     <<: *node
     command: [proxy, --config, /etc/starling/node.yml]
     environment:
-      <<: *secret
+      <<: *variables
       STARLING_NODE: proxy
       STARLING_ADVERTISE__HTTP: proxy:8001
       STARLING_ADVERTISE__RPC: proxy:7001

@@ -54,6 +54,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Keeps the clusters of two namespaces apart. Nodes and proxies need the same value.
+            - name: STARLING_CLUSTER_ID
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
             # Kubernetes sets this label since release 1.35. Without it all pods are in one zone.
             - name: STARLING_ZONE
               valueFrom:

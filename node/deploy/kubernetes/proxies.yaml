@@ -41,6 +41,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Keeps the clusters of two namespaces apart. Nodes and proxies need the same value.
+            - name: STARLING_CLUSTER_ID
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
             - name: POD_IP
               valueFrom:
                 fieldRef:

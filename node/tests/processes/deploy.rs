@@ -34,6 +34,7 @@ fn variables_of_pod(container: &Value, pod: &str) -> Variables {
     for variable in container["env"].as_array().unwrap() {
         let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
             Some("metadata.name") => pod.to_owned(),
+            Some("metadata.namespace") => "shop".to_owned(),
             Some("status.podIP") => "10.0.0.5".to_owned(),
             // Old releases of Kubernetes do not set this label.
             Some("metadata.labels['topology.kubernetes.io/zone']") => String::new(),
@@ -54,7 +55,9 @@ fn variables_of_pod(container: &Value, pod: &str) -> Variables {
 fn pod(workload: &Value, name: &str) -> Config {
     let container = &workload["spec"]["template"]["spec"]["containers"][0];
     let command = container["args"][0].as_str().unwrap();
-    config("kubernetes/node.yml", variables_of_pod(container, name), command)
+    let variables = variables_of_pod(container, name);
+    assert_eq!(variables["STARLING_CLUSTER_ID"], "shop");
+    config("kubernetes/node.yml", variables, command)
 }
 
 #[test]
@@ -80,6 +83,8 @@ fn containers_of_compose_have_valid_settings() {
     let compose = &documents("compose/compose.yml")[0];
     let mut names = Vec::new();
     for (name, service) in compose["services"].as_object().unwrap() {
+        let id = service["environment"]["STARLING_CLUSTER_ID"].as_str().unwrap();
+        assert!(id.contains("${COMPOSE_PROJECT_NAME}"), "{name}: {id}");
         let variables = service["environment"].as_object().unwrap().iter();
         let variables = variables.map(|(name, value)| (name.clone(), value.as_str().unwrap()));
         let variables = variables.map(|(name, value)| (name, value.to_owned())).collect();
