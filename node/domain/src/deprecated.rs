@@ -1,4 +1,4 @@
-//! Deprecated names of release 4ed1480. `node/docs/upgrading.md` describes them.
+//! Deprecated names of earlier releases. `node/docs/upgrading.md` describes them.
 //!
 //! The module `x` re-exports the contents of `in_x`.
 #![doc(hidden)]
@@ -121,6 +121,17 @@ impl Machine {
     #[deprecated = "use `join_state`"]
     pub fn standing(&self) -> JoinState {
         self.join_state()
+    }
+
+    #[deprecated = "`receive` follows the seeds to a new cluster id by itself"]
+    pub fn follow_founders(&mut self, _founders: &[String], _now: Instant) {}
+
+    #[deprecated = "nodes follow their seeds whether or not those have started fresh"]
+    pub fn note_fresh_start(&mut self) {}
+
+    #[deprecated = "use `set_addresses`"]
+    pub fn note_unresolved_seeds(&mut self, has_any: bool) {
+        self.set_unresolved_seeds(has_any.into());
     }
 }
 
