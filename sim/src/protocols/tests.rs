@@ -74,7 +74,10 @@ fn an_impossible_plan_is_refused_by_name() {
 /// Only the other datacenter remembers a dead proxy, and two of its members report it.
 #[test]
 fn a_member_that_never_knew_a_dead_one_is_its_local_witness() {
-    let (report, trace) = run(&ProtocolPlan::draw(Protocol::Gossip, 17_674), Keeping::Trace);
-    assert!(trace.iter().any(|line| line.ends_with("episode 1: missed_death")), "find a new seed");
+    let mut plan = ProtocolPlan::draw(Protocol::Gossip, 17_674);
+    plan.episodes = vec![293];
+    let (report, _) = run(&plan, Keeping::Nothing);
     assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
+    plan.mutant = Some("remote-reports-hide-a-witness".to_owned());
+    assert_eq!(run(&plan, Keeping::Nothing).0.verdict, Verdict::Liveness, "find another episode");
 }
