@@ -76,7 +76,9 @@ fn bundles_replay_with_their_files_and_variables() {
         fs::create_dir(project.path("")).unwrap();
         fs::copy(bundle, project.path("../a.tar.gz")).unwrap();
         project.expect("replay a.tar.gz", 3, &["hello from the bundle"]);
-        project.expect("-f a.tar.gz config", 0, &["packed"]);
+        let program = shlex::try_quote(env!("CARGO_BIN_EXE_starling-test")).unwrap();
+        let config = project.shell(&format!("{program} -f ../a.tar.gz config"));
+        assert!(config.contains(r#""TOKEN": "packed""#), "{config}");
     }
 }
 
