@@ -341,6 +341,24 @@ fn the_ack_of_a_removed_node_is_lost_only_until_the_others_refuse_it() {
 }
 
 #[test]
+fn a_removal_that_its_nodes_never_hear_of_exempts_only_reads_under_its_ring() {
+    for (removed, taken_ms, expected) in
+        [(&[1, 2][..], 590, "data-lost"), (&[1, 2], 620, "violation"), (&[1], 590, "violation")]
+    {
+        let mut run = missed(&[]);
+        run.history.ops[1].node = NodeNo(3);
+        let owners = [3, 4, 5].map(NodeNo).to_vec();
+        let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
+        run.rings.seen = vec![Ring { number: 2, is_closed: true, owners, holders }];
+        run.rings.taken =
+            vec![RingTaken { node: NodeNo(3), number: 2, digest: 0, at_ns: taken_ms * MS }];
+        run.data.removed = removed.iter().copied().map(NodeNo).collect();
+        assert_eq!(verdict(&run, "stale-read"), expected, "{removed:?} {taken_ms}");
+        assert_eq!(verdict(&run, "lost-write"), "violation");
+    }
+}
+
+#[test]
 fn a_lower_replication_factor_leaves_fewer_copies_to_lose() {
     for (homes, expected) in [(&[1][..], "data-lost"), (&[1, 3], "violation")] {
         let mut run = missed(&[(300, Effect::Damaged, 1)]);
