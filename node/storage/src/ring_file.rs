@@ -61,6 +61,14 @@ pub async fn load_catalog(folder: &Path) -> Result<Catalog, OpenError> {
     Ok(load_all(folder).await?.map(|(_, catalog)| catalog).unwrap_or_default())
 }
 
+/// Decodes the ring from the contents of the file. Returns `None` if they are not valid.
+#[doc(hidden)]
+pub fn parse_record(bytes: &[u8]) -> Option<RingRecord> {
+    let (version, fields) = KIND.parse(Path::new(FILE), bytes).ok()?;
+    let (state, _) = RingState::decode(&fields, version).ok()?;
+    Some(state.record)
+}
+
 async fn load_all(folder: &Path) -> Result<Option<(RingState, Catalog)>, OpenError> {
     let path = folder.join(FILE);
     let Some((version, fields)) = KIND.read(&path).await? else { return Ok(None) };

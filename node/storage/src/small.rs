@@ -42,6 +42,11 @@ impl Kind {
             Err(e) => return Err(OpenError::disk("open", path)(e)),
         };
         let bytes = file.read_at(0, self.bytes_max).await.map_err(OpenError::disk("read", path))?;
+        self.parse(path, &bytes).map(Some)
+    }
+
+    /// Checks the `bytes` of the file at `path`, and returns its version and its fields.
+    pub(super) fn parse(&self, path: &Path, bytes: &[u8]) -> Result<(u32, Vec<u8>), OpenError> {
         let damaged = |what| OpenError::damaged(path, 0, what);
         if bytes.len() < HEADER_BYTES || bytes[..8] != self.magic[..] {
             return Err(damaged(self.foreign));
@@ -58,7 +63,7 @@ impl Kind {
                 known: self.version,
             });
         }
-        Ok(Some((version, fields.to_vec())))
+        Ok((version, fields.to_vec()))
     }
 
     /// Replaces the file `name` by one with these fields, by way of `temp`, in one durable step.
