@@ -14,6 +14,7 @@ pub(crate) mod operator;
 pub(crate) mod policies;
 pub(crate) mod protocol;
 pub(crate) mod registers;
+pub(crate) mod removals;
 
 use std::ops::{Deref, DerefMut};
 
@@ -36,6 +37,7 @@ pub(crate) struct Observed {
     pub(crate) operator: operator::Operator,
     pub(crate) policies: policies::Policies,
     pub(crate) registers: registers::Registers,
+    pub(crate) removals: removals::Removals,
 }
 
 /// The lowest value that a count of work in flight had at the end of a run.

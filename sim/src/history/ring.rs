@@ -144,11 +144,16 @@ impl Evidence {
         earlier.any(|d| (d.start_ns..d.end_ns).contains(&stored_ns))
     }
 
-    /// The number of the ring in the directory that `node` has at `at_ns`, or else of the first.
-    pub(crate) fn ring_of(&self, node: NodeNo, at_ns: u64) -> u64 {
+    /// The ring in the directory that `node` has at `at_ns`, if there is one.
+    pub(crate) fn stored_ring(&self, node: NodeNo, at_ns: u64) -> Option<&RingTaken> {
         let own = self.rings.taken.iter().filter(|ring| ring.node == node && ring.at_ns <= at_ns);
         let mut kept = own.filter(|ring| !self.has_forgotten(node, ring.at_ns, at_ns));
-        kept.next_back().map_or(1, |ring| ring.number)
+        kept.next_back()
+    }
+
+    /// The number of the ring in the directory that `node` has at `at_ns`, or else of the first.
+    pub(crate) fn ring_of(&self, node: NodeNo, at_ns: u64) -> u64 {
+        self.stored_ring(node, at_ns).map_or(1, |ring| ring.number)
     }
 
     /// The rings that a request may have met: the last closed one that the `asked` node had when it

@@ -14,8 +14,6 @@ pub(crate) struct Data {
     pub(crate) replicas: Option<usize>,
     /// True if the plan changes the ring.
     pub(crate) changes_ring: bool,
-    /// The nodes that the operator takes out with `--remove`, so that they hand no data over.
-    pub(crate) removed: Vec<NodeNo>,
     /// True if the room for hints is far above all data of the run.
     pub(crate) has_room_to_salvage: bool,
     /// When a read counted the reply of a fallback; `None`: unknown.

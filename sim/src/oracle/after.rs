@@ -33,7 +33,7 @@ pub(super) fn check(
             if have_other_rings(evidence, reading.op, write.op) {
                 Some("ring-unheard")
             } else if write.op.is_acked() {
-                write.acks.undone(end_ns)
+                view.copies.acks_for(reading.op, write.op, &write.acks).undone(end_ns)
             } else {
                 view.copies.is_threatened(write.op, end_ns).then_some("never-acked")
             }

@@ -119,6 +119,7 @@ impl<'a> Replies<'a> {
             return None;
         }
         let overlap = Some(self.overlap(write, acks)).filter(|overlap| *overlap > 0)?;
+        let acks = &view.copies.acks_for(self.op, write, acks);
         let exemption = self.exemption.or_else(|| match overlap.saturating_sub(acks.hinted) {
             _ if have_other_rings(self.evidence, self.op, write) => Some("ring-unheard"),
             _ if self.meet_an_intact_copy(acks) => None,
@@ -156,21 +157,6 @@ impl<'a> Replies<'a> {
         (local + need).saturating_sub(op.asked.n)
     }
 
-    /// True if the ring of the read has removed each node that stored `write`. Such a node notes no
-    /// loss if the cluster forgets that ring before it hears of it. The write must then come back.
-    fn lack_all_copies(self, view: &KeyView<'_>, write: &Operation) -> bool {
-        let Self { evidence, op, .. } = self;
-        let number = evidence.ring_of(op.node, op.start_ns);
-        let ring = evidence.rings.seen.iter().find(|ring| ring.number == number);
-        let (Some(ring), Some(kept)) = (ring, view.copies.kept_during(write)) else { return false };
-        let is_removed = |node: NodeNo| {
-            evidence.data.removed.contains(&node)
-                && !ring.owners.contains(&node)
-                && evidence.ring_of(node, u64::MAX) < number
-        };
-        !kept.is_empty() && kept.iter().all(|copy| is_removed(copy.node))
-    }
-
     /// The exemption, if all of `overlap` home replicas may reply without `write`.
     fn lost(
         self,
@@ -189,8 +175,6 @@ impl<'a> Replies<'a> {
             return Some(loss.reason);
         } else if has_lost_copies(evidence, write, end_ns) {
             return Some(DISASTER);
-        } else if self.lack_all_copies(view, write) {
-            return Some("data-lost");
         }
         if losses.len() < overlap {
             return None;

@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling::domain::key::Token;
 use starling_world::trace::{Event, Trace};
 
+use super::removals::Discards;
 use crate::events::{Words, match_event, node, world};
 use crate::history::{
-    Belief, Cleared, Effect, Ending, Evidence, Health, Held, HintChange, HintNote, Kept, KeyIndex,
-    KeyInfo, Process, Pruned, Removed, RingTaken,
+    Belief, Cleared, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex, KeyInfo, Process,
+    Pruned, RingTaken,
 };
 use crate::machine::NodeNo;
 use crate::plan::Plan;
@@ -31,7 +32,7 @@ pub(super) struct Claims {
     pub(super) rings: Vec<RingTaken>,
     pub(super) held: Vec<Held>,
     pub(super) cleared: Vec<Cleared>,
-    pub(super) removed: Vec<Removed>,
+    pub(super) discards: Discards,
     /// When a write was found whose coordinator was lost.
     pub(super) found: Vec<(KeyIndex, u64)>,
 }
@@ -53,41 +54,6 @@ impl Claims {
         claims.minted = actors.minted(&words);
         claims.pruned = actors.pruned(&words);
         claims
-    }
-
-    /// Adds the removal of `node` if its directory was replaced before it heard of that. It starts
-    /// with the new ring then, and notes nothing.
-    pub(super) fn add_unnoted_removal(&mut self, node: NodeNo, evidence: &Evidence) {
-        let mut rings = evidence.rings.seen.iter().skip_while(|ring| !ring.owners.contains(&node));
-        let Some(without) = rings.find(|ring| !ring.owners.contains(&node)) else { return };
-        let taken = || self.rings.iter().filter(|taken| taken.number >= without.number);
-        let Some((first, own)) = taken().next().zip(taken().find(|taken| taken.node == node))
-        else {
-            return;
-        };
-        let (from_ns, heard_ns) = (first.at_ns, own.at_ns);
-        let is_replaced = evidence.disturbances.iter().any(|d| {
-            d.fault == Effect::RolledBack.on(node) && (from_ns..=heard_ns).contains(&d.end_ns)
-        });
-        if is_replaced && self.removed.iter().all(|removed| removed.node != node) {
-            self.removed.push(Removed { node, from_ns, heard_ns });
-        }
-    }
-
-    /// Lets each removal begin no later than the first ring without its node. One that was restored
-    /// may note its removal after it has had that ring.
-    pub(super) fn date_removals(&mut self, evidence: &Evidence) {
-        for Removed { node, from_ns, heard_ns } in &mut self.removed {
-            for ring in evidence.rings.seen.iter().rev() {
-                let first = self.rings.iter().find(|taken| taken.number == ring.number);
-                let Some(first) = first.filter(|taken| taken.at_ns <= *heard_ns) else { continue };
-                let holders = ring.holders.iter().flatten().flatten();
-                if ring.owners.iter().chain(holders).any(|other| other == node) {
-                    break;
-                }
-                *from_ns = first.at_ns.min(*from_ns);
-            }
-        }
     }
 
     fn take(&mut self, words: &Words, node: NodeNo, event: &Event) {
@@ -120,16 +86,8 @@ impl Claims {
             node::PartitionRemoval { partition } => {
                 self.cleared.push(Cleared { partition: partition.into(), node, at_ns });
             },
-            node::RemovedFromRing { ring } => {
-                // On a replaced directory it names an older ring than it once had.
-                let own = self.rings.iter().filter(|taken| taken.node == node);
-                let started_ns = self.processes.iter().rfind(|one| one.node == node);
-                let started_ns = started_ns.map_or(0, |process| process.start_ns);
-                let own = own.filter(|taken| taken.at_ns < started_ns).map(|taken| taken.number);
-                let last = own.fold(ring.word(), u64::max);
-                let newer = self.rings.iter().filter(|taken| taken.number > last);
-                let from_ns = newer.map(|taken| taken.at_ns).min().unwrap_or(at_ns);
-                self.removed.push(Removed { node, from_ns, heard_ns: at_ns });
+            node::RemovedFromRing => {
+                self.discards.insert((node, at_ns));
             },
             world::ProcessStart => {
                 self.processes.push(Process { node, start_ns: at_ns, end: None });
@@ -234,47 +192,4 @@ fn hint_change(event: &Event) -> Option<(Token, node::Member, HintChange)> {
         node::HintReresolved { key, owner } => (key, owner, HintChange::Reresolved),
         _ => return None,
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::history::{Disturbance, Ring};
-
-    fn ring(number: u64, nodes: usize) -> Ring {
-        Ring {
-            number,
-            is_closed: true,
-            owners: NodeNo::first(nodes).collect(),
-            holders: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn a_removal_begins_with_the_first_ring_that_no_longer_has_the_node() {
-        let mut evidence = Evidence::default();
-        evidence.rings.seen = vec![ring(1, 1), ring(2, 2), ring(3, 1), ring(4, 1), ring(5, 2)];
-        let taken = |number| RingTaken { node: NodeNo(1), number, digest: 0, at_ns: 10 * number };
-        let mut claims = Claims { rings: (1..=5).map(taken).collect(), ..Claims::default() };
-        claims.removed.push(Removed { node: NodeNo(2), from_ns: 45, heard_ns: 45 });
-        claims.date_removals(&evidence);
-        assert_eq!(claims.removed[0].from_ns, 30);
-    }
-
-    #[test]
-    fn a_removal_needs_no_note_only_if_the_directory_was_replaced_meanwhile() {
-        let taken = |node, at_ns| RingTaken { node: NodeNo(node), number: 2, digest: 0, at_ns };
-        for (end_ns, removals) in [(9, 0), (10, 1), (20, 1), (21, 0)] {
-            let fault = Effect::RolledBack.on(NodeNo(2));
-            let mut evidence = Evidence {
-                disturbances: vec![Disturbance { fault, start_ns: 0, end_ns }],
-                ..Evidence::default()
-            };
-            evidence.rings.seen = vec![ring(1, 2), ring(2, 1)];
-            let mut claims =
-                Claims { rings: vec![taken(1, 10), taken(2, 20)], ..Claims::default() };
-            claims.add_unnoted_removal(NodeNo(2), &evidence);
-            assert_eq!(claims.removed.len(), removals, "replaced at {end_ns}");
-        }
-    }
 }

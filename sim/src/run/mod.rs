@@ -56,6 +56,7 @@ mod probes;
 mod processes;
 mod recorder;
 mod registers;
+mod removals;
 mod rest;
 mod ring;
 mod samples;
@@ -78,7 +79,7 @@ use starling_world::trace::{Event, Trace};
 
 use crate::coverage;
 use crate::events;
-use crate::history::{Disturbance, Effect, Evidence, Kind, Outcome, ValueId};
+use crate::history::{Evidence, Kind, Outcome, ValueId};
 use crate::machine::NodeNo;
 use crate::measure::quality::Quality;
 use crate::observed::Observed;
@@ -286,12 +287,7 @@ fn describe(event: &Event) -> Option<String> {
 /// Adds to the evidence what nodes noted, as far as it has a place for it.
 fn take_claims(plan: &Plan, driven: &mut Driven, trace: &Trace) {
     let Driven { evidence: Observed { evidence, .. }, values, tells_steps, .. } = driven;
-    let mut claims = Claims::read(plan, &evidence.history.keys, trace);
-    if !trace.events().any(|event| event.kind == events::SkippedRemoval::NAME) {
-        let removed = plan.changes.iter().flat_map(|change| &change.remove);
-        removed.for_each(|node| claims.add_unnoted_removal(*node, evidence));
-    }
-    claims.date_removals(evidence);
+    let claims = Claims::read(plan, &evidence.history.keys, trace);
     let most_siblings = samples::most_siblings(plan, &evidence.history, &claims.found);
     evidence.samples.extend(most_siblings);
     if *tells_steps {
@@ -313,15 +309,7 @@ fn take_claims(plan: &Plan, driven: &mut Driven, trace: &Trace) {
     evidence.rings.taken = claims.rings;
     evidence.rings.held = claims.held;
     evidence.rings.cleared = claims.cleared;
-    // To be removed is like getting an empty disk, at the latest when the node hears of it.
-    let emptied = claims.removed.iter().map(|removed| Disturbance {
-        fault: Effect::RolledBack.on(removed.node),
-        start_ns: 0,
-        end_ns: removed.heard_ns,
-    });
-    evidence.disturbances.extend(emptied);
-    evidence.disturbances.sort_by_key(|d| (d.start_ns, d.end_ns));
-    evidence.rings.removed = claims.removed;
+    removals::record(&mut driven.evidence, &claims.discards);
 }
 
 /// What a run leaves for the oracle.

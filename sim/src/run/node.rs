@@ -453,7 +453,7 @@ fn key(name: &str) -> Key {
     Key::new(bucket, name).expect("a plan's keys are valid")
 }
 
-fn node_no(name: &str) -> NodeNo {
+pub(super) fn node_no(name: &str) -> NodeNo {
     NodeNo::try_from(name.to_owned()).expect("members are named like the plan's nodes")
 }
 

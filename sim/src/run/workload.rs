@@ -12,6 +12,7 @@ use super::heal::{self, Healed};
 use super::nodes::Abilities;
 use super::processes::Processes;
 use super::recorder::Recorder;
+use super::removals::RingFiles;
 use super::ring::Changes;
 use super::{
     Driven, buckets, budget, client, core, crowd, extras, film, outsiders, policies, registers,
@@ -47,6 +48,7 @@ pub(super) struct Workload {
     healed: Healed,
     leftovers: Vec<Leftover>,
     rings: Vec<Ring>,
+    ring_files: RingFiles,
     buckets: Option<BucketProbe>,
     registers: Option<registers::Workload>,
     policies: Option<policies::Workload>,
@@ -83,6 +85,7 @@ impl Workload {
             registers: None,
             policies: None,
             rings: Vec::new(),
+            ring_files: RingFiles::default(),
             wrong: Vec::new(),
         }
     }
@@ -131,6 +134,9 @@ impl run::Workload for Workload {
         extras::start(cluster, start_ns);
         self.clients = Some(client::start_all(plan, cluster, recorder, start_ns));
         self.changes = abilities.changes_ring.then(|| Changes::start(cluster, faults, start_ns));
+        for node in plan.node_numbers() {
+            self.ring_files.clone().watch(cluster.node_machine(node));
+        }
     }
 
     async fn before_healing(&mut self) {
@@ -184,6 +190,7 @@ impl run::Workload for Workload {
             recorder,
             healed,
             rings,
+            ring_files,
             wrong,
             buckets,
             registers,
@@ -210,6 +217,7 @@ impl run::Workload for Workload {
         let mut evidence = Observed::from(evidence);
         evidence.terms = terms;
         evidence.core = core;
+        evidence.removals.lists = ring_files.take();
         evidence.crowd = crowd;
         evidence.leftovers = leftovers;
         evidence.operator.buckets = buckets;

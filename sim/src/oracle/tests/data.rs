@@ -5,6 +5,7 @@ use crate::history::{Effect, Held, Kept, KeyIndex, Removed, Ring, RingTaken, Val
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::data::{Clock, Notes, Spread};
+use crate::observed::removals::Unheard;
 use crate::oracle::judge_observed;
 
 /// A history of five nodes with correct clocks, in which no fallback replied.
@@ -340,21 +341,45 @@ fn the_ack_of_a_removed_node_is_lost_only_until_the_others_refuse_it() {
     }
 }
 
+/// From this time on, the ring of n3 lists a removal of n1, which never hears of it.
+fn remove_unheard(run: &mut Observed, from_ms: u64) {
+    let (node, from_ns) = (NodeNo(1), from_ms * MS);
+    run.rings.taken.push(RingTaken { node: NodeNo(3), number: 2, digest: 2, at_ns: from_ns });
+    run.removals.lists.insert(2, [(node, 2)].into());
+    run.removals.unheard.push(Unheard { node, from_ns, until_ns: 800 * MS });
+}
+
 #[test]
-fn a_removal_that_its_nodes_never_hear_of_exempts_only_reads_under_its_ring() {
-    for (removed, taken_ms, expected) in
-        [(&[1, 2][..], 590, "data-lost"), (&[1, 2], 620, "violation"), (&[1], 590, "violation")]
-    {
-        let mut run = missed(&[]);
-        run.history.ops[1].node = NodeNo(3);
-        let owners = [3, 4, 5].map(NodeNo).to_vec();
-        let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
-        run.rings.seen = vec![Ring { number: 2, is_closed: true, owners, holders }];
-        run.rings.taken =
-            vec![RingTaken { node: NodeNo(3), number: 2, digest: 0, at_ns: taken_ms * MS }];
-        run.data.removed = removed.iter().copied().map(NodeNo).collect();
-        assert_eq!(verdict(&run, "stale-read"), expected, "{removed:?} {taken_ms}");
+fn an_unheard_removal_undoes_one_ack_and_only_for_reads_under_its_ring() {
+    for (damaged, asked, from_ms, expected) in [
+        (2, 3, 605, "data-lost"),
+        (2, 3, 615, "violation"),
+        (2, 4, 605, "violation"),
+        (1, 3, 605, "violation"),
+    ] {
+        let mut run = missed(&[(200, Effect::Damaged, damaged)]);
+        run.history.ops[1].node = NodeNo(asked);
+        remove_unheard(&mut run, from_ms);
+        assert_eq!(verdict(&run, "stale-read"), expected, "n{damaged} n{asked} {from_ms}");
         assert_eq!(verdict(&run, "lost-write"), "violation");
+    }
+}
+
+#[test]
+fn a_replica_stays_intact_unless_it_takes_the_ring_that_moves_it() {
+    for (taker, expected) in [(4, "violation"), (3, "data-lost")] {
+        let mut run = missed(&[(200, Effect::Damaged, 1), (300, Effect::Damaged, 2)]);
+        let stored = vec![(NodeNo(3), 150 * MS)];
+        let write = Spread { minted_ns: 102 * MS, stamp_ns: None, stored };
+        run.data.spread.insert(KeyIndex(0), vec![write]);
+        for (number, third) in [(1, 3), (2, 4)] {
+            let owners = [1, 2, third].map(NodeNo).to_vec();
+            let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
+            run.rings.seen.push(Ring { number, is_closed: true, owners, holders });
+        }
+        run.rings.taken =
+            vec![RingTaken { node: NodeNo(taker), number: 2, digest: 0, at_ns: 700 * MS }];
+        assert_eq!(verdict(&run, "lost-write"), expected, "n{taker}");
     }
 }
 

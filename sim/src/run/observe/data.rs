@@ -28,9 +28,6 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         has_room_to_salvage: plan.settings.hint_bytes_max.is_none(),
         ..Data::default()
     };
-    if !trace.events().any(|event| event.kind == crate::events::SkippedRemoval::NAME) {
-        data.removed = plan.changes.iter().flat_map(|change| &change.remove).copied().collect();
-    }
     let words = Words::new(plan, &observed.history.keys);
     let mints = mints(&words, events());
     let values: BTreeMap<u64, Option<ValueId>> = mints
