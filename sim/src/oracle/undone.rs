@@ -244,9 +244,8 @@ impl<'a> Copies<'a> {
             Some(kept) => kept.iter().any(|kept| kept.node == node && (is_hinted || !kept.hinted)),
             None => is_hinted || homes.contains(&node),
         };
-        // No replica moves to a node that was removed before the write.
         let may_inherit = |loss: &Loss| {
-            homes.contains(&loss.node) && (is_hinted || has_moved && loss.at_ns >= op.start_ns)
+            homes.contains(&loss.node) && (is_hinted || has_moved && self.may_receive(op, loss))
         };
         losses.retain(|loss| may_have_acked(loss.node) || may_inherit(loss));
         losses.retain(|loss| !self.is_fenced_off(op, loss.node));
@@ -263,6 +262,21 @@ impl<'a> Copies<'a> {
         });
         losses.sort_by_key(|loss| loss.at_ns);
         losses
+    }
+
+    /// True if a replica with the write `op` may have moved to the node of `loss` before it. None
+    /// moves to a node that was removed before the write, or kept a closed ring until its removal.
+    fn may_receive(&self, op: &Operation, loss: &Loss) -> bool {
+        let (evidence, Loss { node, at_ns, .. }) = (self.evidence, *loss);
+        if at_ns < op.start_ns {
+            return false;
+        }
+        if !evidence.removed_unawares(at_ns, at_ns).contains(&node) {
+            return true;
+        }
+        let Some(own) = evidence.stored_ring(node, at_ns) else { return true };
+        let is_closed = |ring: &Ring| ring.number == own.number && ring.is_closed;
+        own.at_ns >= op.start_ns || !evidence.rings.seen.iter().any(is_closed)
     }
 
     /// True if `node` was removed, and all others that stored `op` knew that before it began. They

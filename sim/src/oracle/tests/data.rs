@@ -384,6 +384,28 @@ fn a_replica_stays_intact_unless_it_takes_the_ring_that_moves_it() {
 }
 
 #[test]
+fn a_removed_node_inherits_an_ack_only_under_an_open_ring() {
+    for (number, taken_ms, expected) in
+        [(1, 50, "violation"), (2, 50, "data-lost"), (1, 150, "data-lost")]
+    {
+        let mut run = missed(&[(200, Effect::Damaged, 1)]);
+        let [n1, n2, n3, n4] = [1, 2, 3, 4].map(NodeNo);
+        for (number, second) in [(1, vec![n2]), (2, vec![n2, n4]), (3, vec![n2])] {
+            let holders = vec![vec![vec![n1], second, vec![n3]]; 2];
+            let owners = vec![n1, n2, n3];
+            run.rings.seen.push(Ring { number, is_closed: number != 2, owners, holders });
+        }
+        run.rings.taken = vec![
+            RingTaken { node: n2, number: 2, digest: 0, at_ns: 40 * MS },
+            RingTaken { node: n4, number, digest: 0, at_ns: taken_ms * MS },
+        ];
+        run.rings.removed = vec![Removed { node: n4, from_ns: 300 * MS, heard_ns: 800 * MS }];
+        run.disturbances.push(during(0, 800, Effect::RolledBack.on(node(4))));
+        assert_eq!(verdict(&run, "lost-write"), expected, "ring {number} at {taken_ms}");
+    }
+}
+
+#[test]
 fn a_lower_replication_factor_leaves_fewer_copies_to_lose() {
     for (homes, expected) in [(&[1][..], "data-lost"), (&[1, 3], "violation")] {
         let mut run = missed(&[(300, Effect::Damaged, 1)]);
