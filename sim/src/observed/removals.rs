@@ -27,6 +27,22 @@ pub(crate) struct Unheard {
 }
 
 impl Observed {
+    /// The nodes that were removed and did not know it, at some time from `from_ns` to `to_ns`.
+    pub(crate) fn removed_unawares(&self, from_ns: u64, to_ns: u64) -> Vec<NodeNo> {
+        let mut nodes = Vec::new();
+        for removal in &self.rings.removed {
+            if removal.from_ns <= to_ns && from_ns <= removal.heard_ns {
+                nodes.push(removal.node);
+            }
+        }
+        for removal in &self.removals.unheard {
+            if removal.from_ns <= to_ns && from_ns <= removal.until_ns {
+                nodes.push(removal.node);
+            }
+        }
+        nodes
+    }
+
     /// The number of the ring that removed `node`, according to the ring of `observer` at `at_ns`.
     pub(crate) fn known_removal(&self, observer: NodeNo, node: NodeNo, at_ns: u64) -> Option<u32> {
         let ring = self.stored_ring(observer, at_ns)?;

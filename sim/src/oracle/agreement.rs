@@ -8,7 +8,8 @@
 //!
 //! A run that was cut short has no lists.
 //!
-//! Exemption `removed-node`: The node held the replica between its removal and learning of it.
+//! Exemption `removed-node`: The node held the replica between its removal and learning of it. If
+//! all others lose that ring first, the node is checked again from then on.
 //!
 //! Exemption `older-image`: The node runs on a disk image from before the replica moved. It
 //! serves that until it meets an intact node, so for at most 15 s without a fault of either holder.
@@ -90,6 +91,27 @@ fn is_removed(rings: &Rings, held: &Held) -> bool {
     })
 }
 
+/// The parts of `held` before, between and after the removals that never reached its node.
+fn while_in_the_ring(evidence: &Observed, mut held: Held) -> Vec<Held> {
+    let to_ns = held.to_ns.unwrap_or(u64::MAX);
+    let mut parts = Vec::new();
+    for removal in &evidence.removals.unheard {
+        if removal.node != held.node || removal.until_ns <= held.from_ns || to_ns <= removal.from_ns
+        {
+            continue;
+        }
+        if held.from_ns < removal.from_ns {
+            parts.push(Held { to_ns: Some(removal.from_ns), ..held });
+        }
+        if to_ns <= removal.until_ns {
+            return parts;
+        }
+        held.from_ns = removal.until_ns;
+    }
+    parts.push(held);
+    parts
+}
+
 /// True if the node runs on a disk image from before this replica moved, and lets go in
 /// time. It serves what the image holds until it learns better.
 fn is_from_image(evidence: &Observed, held: &Held) -> bool {
@@ -132,7 +154,7 @@ fn lets_go(evidence: &Observed, held: &Held) -> bool {
 /// Two nodes that held the same replica at the same time. A removed node does until it hears of it.
 fn two_holders(evidence: &Observed, found: &mut Ledger) {
     let rings = &evidence.rings;
-    let mut last: BTreeMap<(u64, u64), &Held> = BTreeMap::new();
+    let mut checked = Vec::new();
     for held in &rings.held {
         let why = first_of([
             (is_removed(rings, held), "removed-node"),
@@ -142,6 +164,15 @@ fn two_holders(evidence: &Observed, found: &mut Ledger) {
         if !found.count(ONE_HOLDER, why) {
             continue;
         }
+        let parts = while_in_the_ring(evidence, *held);
+        if parts != [*held] {
+            found.count(ONE_HOLDER, Some("removed-node"));
+        }
+        checked.extend(parts);
+    }
+    checked.sort_by_key(|held| held.from_ns);
+    let mut last: BTreeMap<(u64, u64), &Held> = BTreeMap::new();
+    for held in &checked {
         let before = last.insert((held.partition, held.replica), held);
         if let Some(before) = before.filter(|before| before.node != held.node)
             && before.to_ns.is_none_or(|to_ns| to_ns > held.from_ns)

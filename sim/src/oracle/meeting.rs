@@ -209,8 +209,7 @@ fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static 
     }
     // Storage nodes that stay know of a removal before it takes effect. Proxies may not.
     let stays = || evidence.rings.seen.iter().all(|ring| ring.owners.contains(&op.node));
-    let mut removed = evidence.rings.removed.iter();
-    let is_unaware = removed.any(|node| node.from_ns <= end_ns && node.heard_ns >= op.start_ns);
+    let is_unaware = !evidence.removed_unawares(op.start_ns, end_ns).is_empty();
     (need == 1 && is_unaware && !stays()).then_some("sloppy-at-removed-node")
 }
 

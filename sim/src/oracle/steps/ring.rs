@@ -112,9 +112,10 @@ fn not_found(evidence: &Observed, found: &mut Ledger) {
 /// True if some replica of `partition` did not have one holder throughout this time.
 fn is_vacant(evidence: &Observed, partition: u64, (from_ns, to_ns): (u64, u64)) -> bool {
     let rings = &evidence.rings;
+    let removed = evidence.removed_unawares(from_ns, to_ns);
     let mut replicas: BTreeMap<u64, bool> = BTreeMap::new();
     for held in rings.held.iter().filter(|held| held.partition == partition) {
-        let is_removed = rings.removed.iter().any(|r| r.node == held.node && r.from_ns <= to_ns);
+        let is_removed = removed.contains(&held.node);
         let lasts = held.from_ns <= from_ns && held.to_ns.is_none_or(|end_ns| end_ns > to_ns);
         *replicas.entry(held.replica).or_default() |= lasts && !is_removed;
     }

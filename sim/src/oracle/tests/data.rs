@@ -248,6 +248,9 @@ fn a_removed_node_may_answer_only_sloppy_reads_of_one_replica() {
         run.rings.removed =
             vec![Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: heard_ms * MS }];
         assert_eq!(verdict(&run, "stale-read"), expected, "{read}");
+        let Removed { node, from_ns, heard_ns } = run.rings.removed.remove(0);
+        run.removals.unheard = vec![Unheard { node, from_ns, until_ns: heard_ns }];
+        assert_eq!(verdict(&run, "stale-read"), expected, "{read}, never heard");
     }
 }
 
