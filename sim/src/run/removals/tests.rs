@@ -1,3 +1,5 @@
+//! When removals begin and end, in short stories of three nodes and in one whole run.
+
 use super::*;
 use crate::history::RingTaken;
 use crate::plan::Scenario;
