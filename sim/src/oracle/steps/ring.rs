@@ -9,7 +9,8 @@
 //!
 //! Exemption `voter-lost-state`: A voter has lost its Paxos state.
 //!
-//! Exemption `no-holder`: A replica of the partition was being handed over, or its holder was down.
+//! Exemption `no-holder`: A replica of the partition was being handed over, or its holder was down,
+//! or was removed and had not learned of that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
