@@ -106,7 +106,7 @@ async fn exec(words: Vec<String>) -> Exit {
     command.extras.installed.extend(executable::path_of(&program).map(Path::to_owned));
     command.extras.searches_path = true;
     let machine = job::machine_for(&command);
-    let job = Job { output: LastLines::new(1).into(), refusals: Refusals::default() };
+    let job = Job { output: LastLines::new(1).into(), refusals: Refusals::default(), mark: None };
     let first = Process::start_in(&machine, command, None, Some(job.into()));
     let (terminal, entry) = (Terminal::open(first.id), Rc::clone(&first.entry));
     for number in 0..3 {

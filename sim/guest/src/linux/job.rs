@@ -9,6 +9,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use libc::{O_RDONLY, O_WRONLY};
+use starling_world::net::divert::Mark;
 use starling_world::process::{self, ProcessId};
 use starling_world::system;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -74,22 +75,36 @@ impl Child {
     /// Starts `program` on the current machine. With `is_reply` it has an input, and the lines of
     /// its stdout that this picks come from [`next`](Self::next).
     pub fn start(program: Program, is_reply: Option<fn(&[u8]) -> bool>) -> Self {
-        Self::with_room(program, is_reply, UNREAD_MAX)
+        Self::marked(program, is_reply, None)
+    }
+
+    /// Like [`start`](Self::start). The harness gets the connections of a job with a `mark`.
+    pub fn marked(
+        program: Program,
+        is_reply: Option<fn(&[u8]) -> bool>,
+        mark: Option<Mark>,
+    ) -> Self {
+        Self::with_room(program, is_reply, UNREAD_MAX, mark)
     }
 
     /// Starts `command` with the files and variables of `program`. Each line of its stdout is a
     /// reply, and so many may wait.
     pub fn beside(program: &Program, command: &Program, lines_max: usize) -> Self {
-        Self::with_room(program.surrounding(command), Some(|_| true), lines_max)
+        Self::with_room(program.surrounding(command), Some(|_| true), lines_max, None)
     }
 
-    fn with_room(program: Program, is_reply: Option<fn(&[u8]) -> bool>, unread_max: usize) -> Self {
+    fn with_room(
+        program: Program,
+        is_reply: Option<fn(&[u8]) -> bool>,
+        unread_max: usize,
+        mark: Option<Mark>,
+    ) -> Self {
         let ((input, incoming), (outgoing, lines)) =
             (mpsc::unbounded_channel(), mpsc::channel(unread_max));
         let ((mut ended, exit), output) =
             (oneshot::channel(), Arc::new(LastLines::new(LAST_LINES)));
         let machine = machine_for(&program);
-        let job = Rc::new(Job { output: Arc::clone(&output), refusals: Refusals::default() });
+        let job = Rc::new(Job { output: Arc::clone(&output), refusals: Refusals::default(), mark });
         let first = Process::start_in(&machine, program.may_exit(), None, Some(Rc::clone(&job)));
         if let Some(is_reply) = is_reply {
             let output = Arc::clone(&output);

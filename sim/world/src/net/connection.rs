@@ -134,6 +134,8 @@ pub(crate) struct Incoming {
     announced_ack: u64,
     announced_edge: u64,
     pub(crate) retry_armed: bool,
+    /// A read gets the bytes of one segment at most.
+    pub(crate) keeps_segments: bool,
 }
 
 impl Connection {
@@ -300,6 +302,7 @@ impl Incoming {
             announced_ack: 0,
             announced_edge: window as u64,
             retry_armed: false,
+            keeps_segments: false,
         }
     }
 
@@ -366,7 +369,7 @@ impl Incoming {
                 self.ready.pop_front();
             }
             self.ready_bytes -= take;
-            left -= take;
+            left = if self.keeps_segments { 0 } else { left - take };
         }
     }
 

@@ -10,7 +10,7 @@ use crate::world::{self, World};
 
 /// A connection, known by the end that has opened it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ConnectionId(ConnId);
+pub struct ConnectionId(pub(super) ConnId);
 
 impl ConnectionId {
     /// False once the program that has opened it has closed it, or it is broken.

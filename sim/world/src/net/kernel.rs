@@ -8,6 +8,7 @@ use starling_events::world::{self as events, Label};
 
 use super::connection::{ConnId, Connection, Segment};
 use super::dead::Cause;
+use super::divert::Diversions;
 use super::listener::{Listener, ListenerId};
 use super::middlebox::Middleboxes;
 use super::time_wait::TimeWait;
@@ -33,6 +34,7 @@ pub(crate) struct Net {
     pub(crate) listeners: Slab<Listener>,
     pub(crate) sockets: Slab<Socket>,
     pub(crate) middleboxes: Middleboxes,
+    pub(crate) diversions: Diversions,
     /// Random numbers that cut reads and writes short, and reset connections.
     pub(crate) rng: Rng,
 }
@@ -63,6 +65,7 @@ impl Net {
             listeners: Slab::new(),
             sockets: Slab::new(),
             middleboxes: Middleboxes::new(),
+            diversions: Diversions::default(),
             rng: rng::stream(seed, "short-io", &[]),
         }
     }

@@ -9,6 +9,8 @@ pub(crate) mod connection;
 pub mod dead;
 mod delayed_ack;
 pub(crate) mod direction;
+#[doc(hidden)]
+pub mod divert;
 pub(crate) mod kernel;
 pub(crate) mod listener;
 #[doc(hidden)]

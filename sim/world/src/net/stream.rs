@@ -213,7 +213,7 @@ impl Drop for End {
 }
 
 impl End {
-    fn poll_connected(&self, cx: &Context<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll_connected(&self, cx: &Context<'_>) -> Poll<io::Result<()>> {
         world::with(|w| {
             let Some(c) = w.net.connections.get_mut(self.id) else { return Poll::Pending };
             match (c.state, c.error.take()) {
@@ -265,6 +265,11 @@ impl End {
                 return Poll::Ready(Ok(wanted));
             }
             let buffer = c.tuning.send_buffer(&w.net.tcp);
+            if (c.incoming.fin || c.state == State::Broken)
+                && w.net.hosts[c.here.0 as usize].active.contains(&c.local.port())
+            {
+                w.net.diversions.stale_writes += 1;
+            }
             if let Err(error) = c.check_writable() {
                 return Poll::Ready(Err(os_error(error)));
             }
@@ -327,6 +332,21 @@ impl World {
         bound: Option<u16>,
         tuning: Tuning,
     ) -> io::Result<End> {
+        let end = self.new_end(owner, remote, bound, tuning)?;
+        if !self.divert(end.id, owner, tuning) {
+            self.send_syn(end.id, 0);
+        }
+        Ok(end)
+    }
+
+    /// Like [`open`](Self::open), but it sends nothing.
+    pub(super) fn new_end(
+        &mut self,
+        owner: ProcessId,
+        remote: SocketAddr,
+        bound: Option<u16>,
+        tuning: Tuning,
+    ) -> io::Result<End> {
         if owner == ProcessId::HARNESS {
             return Err(os_error(errno::ENETUNREACH));
         }
@@ -352,7 +372,6 @@ impl World {
         let ends = Ends { here: owner.machine, there, local, remote };
         let new = Connection::new(ends, tuning, &self.net.tcp, self.now());
         let id = self.net.connections.insert(Connection { owner: Some(owner), ..new });
-        self.send_syn(id, 0);
         Ok(End { id, local, remote })
     }
 }

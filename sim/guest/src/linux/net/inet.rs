@@ -371,6 +371,9 @@ impl Protocol for Inet {
 
     fn connect<'a>(&'a self, io: Io<'a>, address: &'a Address) -> Waiting<'a, ()> {
         Box::pin(async move {
+            let mut tuning = self.tuning.get();
+            tuning.mark = io.t.process.entry.job.as_ref().and_then(|job| job.mark);
+            self.tuning.set(tuning);
             let begun = self.begin(address);
             if begun != errno(libc::EALREADY) || io.has(libc::O_NONBLOCK) {
                 begun?;

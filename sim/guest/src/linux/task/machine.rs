@@ -50,6 +50,8 @@ pub(crate) const MEMORY_BYTES: u64 = 4 << 30;
 pub(crate) struct Job {
     pub(crate) output: Arc<LastLines>,
     pub(crate) refusals: Refusals,
+    /// That of the connections of its processes.
+    pub(crate) mark: Option<starling_world::net::divert::Mark>,
 }
 
 /// Runs a thread to its end. The layer of calls provides it.
