@@ -114,6 +114,8 @@ pub mod internal {
     pub use crate::plan::date::Date;
     pub use crate::plan::step::Step;
     #[cfg(madsim)]
+    pub use crate::run::http::decode as decode_http;
+    #[cfg(madsim)]
     pub use crate::run::steps::protocol::{Detector, Protocol};
     pub use crate::sim::describe::clients::explain;
     pub use crate::sim::describe::control::{Command, with_causes};

@@ -14,6 +14,7 @@
 
 mod cluster;
 mod faults;
+pub(crate) mod http;
 mod logs;
 pub(crate) mod pcap;
 pub(crate) mod steps;

@@ -3,13 +3,12 @@
 //! The first bytes of the client tell the protocol. Decoding ends at the first message that is
 //! broken or cut short, and the page shows the rest as text.
 
-mod http;
 mod postgresql;
 mod resp;
 #[cfg(test)]
 mod tests;
 
-use starling_harness::internal::{Decoded, Protocol};
+use starling_harness::internal::{Decoded, Protocol, decode_http};
 
 /// The length and the words of the message with which some bytes begin.
 type Next = Option<(usize, String)>;
@@ -21,7 +20,7 @@ pub(super) fn decode(streams: [&[u8]; 2]) -> [Decoded; 2] {
         (_, Some(mut protocol)) => {
             [protocol.decode(false, streams[0]), protocol.decode(true, streams[1])]
         }
-        (_, None) => http::decode(streams),
+        (_, None) => decode_http(streams),
     }
 }
 
