@@ -209,6 +209,24 @@ pub trait Exploring<P>: Sync {
 
     /// `plan` with `fault` behind its others. That [begins](Plan::step) at `step`.
     fn with_fault(&self, plan: &P, fault: Fault, step: Step) -> P;
+
+    /// The kinds of fault that any node may have.
+    fn allowed_kinds(&self) -> Vec<crate::plan::rows::Fault>;
+
+    /// The patterns of repeatable requests that fit none of the `requests` to their nodes, in words.
+    fn unused_patterns(&self, plan: &P, requests: &[(NodeNo, &str)]) -> Vec<String>;
+
+    /// `plan`, with its tests carried through each outage. It has the same run up to its faults.
+    fn carried(&self, plan: &P) -> P;
+
+    /// `trial` on a new installation, in which no test has run before.
+    fn first_run(&self, trial: &P) -> P;
+
+    /// The nodes whose first start may have faults.
+    fn nodes_with_first_start(&self, plan: &P) -> Vec<NodeNo>;
+
+    /// A trial that demands less, for one that fails without faults, and what it does not check.
+    fn weaker(&self, trial: &P) -> Option<(P, &'static str)>;
 }
 
 /// Returns the text of a plan. It may fork, and return once in each process.

@@ -27,6 +27,8 @@ mod faults;
 mod later_changes;
 #[path = "register/mutants.rs"]
 mod mutants;
+#[path = "register/script_verdicts.rs"]
+mod script_verdicts;
 #[path = "register/scripts.rs"]
 mod scripts;
 

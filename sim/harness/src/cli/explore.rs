@@ -7,9 +7,10 @@ use super::arguments::{ExploreArguments, Shard};
 use super::{Cli, CommandError};
 use crate::explore::choices;
 use crate::explore::coverage::{Coverage, counted};
+use crate::explore::first_start::Wanted;
+use crate::explore::gaps::{self, Gap};
 use crate::explore::search::{Results as _, Search, Settings};
 use crate::output;
-use crate::page::sequence::Outcome;
 use crate::plan::Plan;
 use crate::plan::step::called;
 use crate::report::steps::Taken;
@@ -21,7 +22,7 @@ impl<S: Subject> Cli<'_, S> {
         arguments.mutant.as_deref().map(|names| self.check_mutants(names)).transpose()?;
         let Some(subject) = self.subject.exploring() else { return self.explore_seeds(arguments) };
         let trial = subject.trial(arguments.seed).map_err(CommandError::Flag)?;
-        let trial = trial.with(|header| header.mutant.clone_from(&arguments.mutant));
+        let mut trial = trial.with(|header| header.mutant.clone_from(&arguments.mutant));
         output::line(&format!("explore    {}", subject.about(&trial)));
         let settings = Settings {
             jobs: super::jobs(arguments.jobs),
@@ -31,37 +32,59 @@ impl<S: Subject> Cli<'_, S> {
             prints_each: arguments.verbose,
         };
         let results = Results::new(self, arguments);
-        let mut search = Search::new(self.runner(), subject, &trial, settings, results);
-        let mut calm = search.run_whole(&trial)?;
+        let mut search = Search::new(self.runner(), subject, settings, results);
+        let mut calm = search.begin(&trial)?;
+        if let Some((weaker, gap)) = subject.weaker(&trial).filter(|_| calm.verdict != Verdict::Ok)
+        {
+            (calm, trial) = (search.begin(&weaker)?, weaker);
+            search.results.note_gap(Gap::Other(gap.to_owned()));
+        }
         if calm.verdict != Verdict::Ok {
             return search.results.finish_without_fault(&trial, calm).map(Verdict::exit_code);
         }
         let steps = std::mem::take(&mut calm.steps);
-        let choices::Choices { all, forbidden } = choices::of(subject, &trial, &steps);
-        let outcomes = vec![Outcome::OtherShard; all.len()];
-        let mut coverage = Coverage { steps, choices: all, outcomes };
-        announce(&trial, &coverage, arguments.verbose);
-        if !forbidden.is_empty() {
-            let kinds = Vec::from_iter(forbidden).join(", ");
-            search.results.note_gap(format!("the kinds of fault that no service has: {kinds}"));
+        let choices::Choices { all, mut forbidden } = choices::of(subject, &trial, &steps);
+        let mut coverage = Coverage::new(steps, all);
+        announce("steps", &trial, &coverage, arguments.verbose);
+        let Shard { number, of } = arguments.shard;
+        let is_own = |at: usize| at as u64 % of == number - 1;
+        search.cover(&trial, &mut coverage, is_own)?;
+
+        let nodes = subject.nodes_with_first_start(&trial);
+        let has_no_new_data = calm.tests.has_no_new_data;
+        let wanted = Wanted { warm: &coverage, nodes: &nodes, has_no_new_data };
+        if wanted.hides_losses() {
+            let what = "lost writes, since each run of the tests writes the same data: let them \
+                        make new ids, or allow first_start";
+            search.results.note_gap(Gap::Other(what.to_owned()));
         }
-        if let Some(count) = calm.events.get(STEPS_DROPPED) {
-            search.results.note_gap(format!("the last {count} steps, since the run has too many"));
+        let first_run = subject.first_run(&trial);
+        if let Some(more) = search.first_run(&first_run, &wanted)? {
+            announce("first run", &trial, &more, arguments.verbose);
+            let known = coverage.choices.len();
+            coverage.append(more);
+            search.cover(&first_run, &mut coverage, |at| at >= known && is_own(at))?;
         }
 
-        let Shard { number, of } = arguments.shard;
-        let line = search.cover(&trial, &mut coverage, |at| at as u64 % of == number - 1)?;
-        search
-            .results
-            .finish(&trial, &coverage, &line, search.started.elapsed())
-            .map(Verdict::exit_code)
+        let mut gaps = gaps::of(subject, &trial, &coverage);
+        forbidden.extend(nodes.is_empty().then_some("first_start"));
+        if !forbidden.is_empty() {
+            gaps.push(Gap::ForbiddenKinds(forbidden.into_iter().collect()));
+        }
+        if let Some(count) = calm.events.get(STEPS_DROPPED) {
+            gaps.push(Gap::Other(format!("the last {count} steps, since the run has too many")));
+        }
+        for gap in gaps {
+            search.results.note_gap(gap);
+        }
+        search.results.finish(&trial, &coverage, search.started.elapsed()).map(Verdict::exit_code)
     }
 }
 
-fn announce(trial: &impl Plan, coverage: &Coverage, is_verbose: bool) {
+fn announce(title: &str, trial: &impl Plan, coverage: &Coverage, is_verbose: bool) {
     let (stage, all) = (trial.stage(), coverage.steps.iter().map(|one| one.times).sum::<u64>());
     output::line(&format!(
-        "steps      {} different ones among {all}, with {}",
+        "{title:<10} {} different ones among {all}, with {}",
         coverage.steps.len(),
         counted(coverage.choices.len(), "fault")
     ));

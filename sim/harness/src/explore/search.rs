@@ -4,11 +4,13 @@ use std::time::{Duration, Instant};
 
 use super::caused;
 use super::choices::{self, Choice};
-use super::coverage::{Coverage, counted, in_words};
+use super::coverage::{Coverage, counted};
+use super::first_start::Wanted;
+use super::gaps::Gap;
 use crate::output::Status;
 use crate::page::sequence::Outcome;
 use crate::plan::Plan;
-use crate::report::steps::Taken;
+use crate::report::steps::{Doubt, Taken, TestResult};
 use crate::report::{Report, Verdict};
 use crate::runner::{Runner, SearchError};
 use crate::subject::{Exploring, Subject};
@@ -35,11 +37,14 @@ pub(crate) trait Results<P> {
     /// Adds the run of a branch.
     fn add(&mut self, name: &str, plan: P, report: Report) -> Result<Outcome, SearchError>;
 
+    /// Notes a fault whose test has no verdict.
+    fn note_doubt(&mut self, name: &str, sentence: &str, doubt: Doubt);
+
     /// Notes a fault that was not tried.
     fn skip(&mut self, name: &str, sentence: &str, why: &str);
 
     /// Notes anything else that was left out.
-    fn note_gap(&mut self, what: String);
+    fn note_gap(&mut self, gap: Gap);
 
     /// The number of failed runs.
     fn failures(&self) -> usize;
@@ -60,24 +65,28 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
     pub(crate) fn new(
         runner: Runner<'a, S>,
         subject: &'a dyn Exploring<S::Plan>,
-        trial: &S::Plan,
         settings: Settings,
         results: R,
     ) -> Self {
-        let started = Instant::now();
-        runner.before_runs(trial);
-        let trunk = runner.subject.branching().map(|_| Trunk::new(trial.clone(), None));
-        Self { runner, subject, settings, started, trunk, results, status: Status::default() }
+        let (started, status) = (Instant::now(), Status::default());
+        Self { runner, subject, settings, started, trunk: None, results, status }
+    }
+
+    /// Runs `trial` without faults. Later runs share its start.
+    pub(crate) fn begin(&mut self, trial: &S::Plan) -> Result<Report, SearchError> {
+        self.runner.before_runs(trial);
+        self.trunk = self.runner.subject.branching().map(|_| Trunk::new(trial.clone(), None));
+        self.run_whole(trial)
     }
 
     /// Tries the choices of `coverage` at the places that `is_own` picks, and notes their outcomes
-    /// there. Returns a line that sums them up.
+    /// there.
     pub(crate) fn cover(
         &mut self,
         trial: &S::Plan,
         coverage: &mut Coverage,
         is_own: impl Fn(usize) -> bool,
-    ) -> Result<String, SearchError> {
+    ) -> Result<(), SearchError> {
         let own = Vec::from_iter((0..coverage.choices.len()).filter(|at| is_own(*at)));
         let named = |at: &usize| ((at + 1).to_string(), coverage.choices[*at].clone());
         let first = Vec::from_iter(own.iter().map(named));
@@ -85,16 +94,44 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         let mut passed = Vec::new();
         for ((place, outcome), fault) in own.into_iter().zip(outcomes).zip(first) {
             coverage.outcomes[place] = outcome;
-            passed.extend((outcome == Outcome::Passed).then_some(fault));
+            if matches!(outcome, Outcome::Passed | Outcome::Inconclusive) {
+                passed.push(fault);
+            }
         }
-        let mut line = coverage.line();
         if self.settings.has_second_faults {
             let outcomes = self.try_second_faults(trial, &coverage.steps, &passed)?;
-            line += &format!(". {}", in_words(&outcomes, "second fault"));
+            coverage.second.get_or_insert_default().extend(outcomes);
         }
         self.status.clear();
         self.trunk = None;
-        Ok(line)
+        Ok(())
+    }
+
+    /// Begins `trial`, which is a first run. Returns its `wanted` faults, if there are any.
+    pub(crate) fn first_run(
+        &mut self,
+        trial: &S::Plan,
+        wanted: &Wanted<'_>,
+    ) -> Result<Option<Coverage>, SearchError> {
+        if wanted.nodes.is_empty() {
+            return Ok(None);
+        }
+        let calm = if self.may_go_on() { Some(self.begin(trial)?) } else { None };
+        let Some(calm) = calm.filter(|_| self.may_go_on()) else {
+            let what = "the steps of first_start, since the search has stopped before them";
+            self.results.note_gap(Gap::Other(what.to_owned()));
+            return Ok(None);
+        };
+        if calm.verdict != Verdict::Ok {
+            let plan = trial.clone().with(|header| header.about = "first_start: no fault".into());
+            self.results.add("0", plan, calm)?;
+            let what = "the steps of first_start, since the first run fails without faults";
+            self.results.note_gap(Gap::Other(what.to_owned()));
+            return Ok(None);
+        }
+        let choices = choices::of(self.subject, trial, &calm.steps).all;
+        let part = wanted.part_of(&Coverage::new(calm.steps, choices));
+        Ok((!part.choices.is_empty()).then_some(part))
     }
 
     /// After each of the `first` faults, tries all at the steps that it causes.
@@ -108,7 +145,7 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         for (done, (name, choice)) in first.iter().enumerate() {
             if !self.may_go_on() {
                 let left = counted(first.len() - done, "first fault");
-                self.results.note_gap(format!("all second faults after {left}"));
+                self.results.note_gap(Gap::Other(format!("all second faults after {left}")));
                 break;
             }
             // It runs again, so that the steps of only one branch are in memory.
@@ -124,7 +161,7 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
     }
 
     /// Runs `plan` from the shared start. If only a start of its own works, all later runs get one.
-    pub(crate) fn run_whole(&mut self, plan: &S::Plan) -> Result<Report, SearchError> {
+    fn run_whole(&mut self, plan: &S::Plan) -> Result<Report, SearchError> {
         if let Some((trunk, branching)) = self.trunk.as_mut().zip(self.runner.subject.branching()) {
             let reports = trunk.run(branching, std::slice::from_ref(plan), 1, self.runner.limit);
             match reports.map_err(SearchError::System)?.remove(0) {
@@ -135,22 +172,54 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         Ok(self.runner.run_all(vec![plan.clone()], 1)?.remove(0))
     }
 
-    /// Runs `plan` once with each of `faults`. `title` says what they are.
+    /// Runs `plan` with each of `faults`. `title` says what they are.
+    ///
+    /// A user may give up after an error, or try again. Trying again can repair damage that an
+    /// audit would find. So the tests give up first, and are carried in a second run.
     fn try_all(
         &mut self,
         plan: &S::Plan,
         faults: &[Named],
         title: &str,
     ) -> Result<Vec<Outcome>, SearchError> {
-        let mut outcomes = vec![Outcome::Untried; faults.len()];
+        let mut all = self.run_each(plan, faults, title)?;
+        let is_open = |at: &usize| all[*at].0 == Outcome::Inconclusive && all[*at].1.may_carry;
+        let open = Vec::from_iter((0..faults.len()).filter(is_open));
+        let again = Vec::from_iter(open.iter().map(|at| faults[*at].clone()));
+        let title = format!("{title} again, with the tests carried");
+        let carried = self.run_each(&self.subject.carried(plan), &again, &title)?;
+        for (place, (outcome, tests)) in open.into_iter().zip(carried) {
+            if outcome.gap().is_none() {
+                all[place] = (outcome, tests);
+            }
+        }
+        for ((name, choice), (outcome, tests)) in faults.iter().zip(&all) {
+            if let Some(why) = outcome.gap() {
+                self.results.skip(name, &choice.sentence, why);
+            } else if let Some(doubt) = tests.doubt.filter(|_| *outcome == Outcome::Inconclusive) {
+                self.results.note_doubt(name, &choice.sentence, doubt);
+            }
+        }
+        Ok(all.into_iter().map(|(outcome, _)| outcome).collect())
+    }
+
+    /// Runs `plan` once with each of `faults`.
+    fn run_each(
+        &mut self,
+        plan: &S::Plan,
+        faults: &[Named],
+        title: &str,
+    ) -> Result<Vec<(Outcome, TestResult)>, SearchError> {
+        let mut outcomes = vec![(Outcome::Untried, TestResult::default()); faults.len()];
         let (mut done, mut saved) = (0, Ok(()));
         let mut note = |this: &mut Self, place: usize, report: Report| {
             let (name, choice) = &faults[place];
             if report.verdict != Verdict::Ok || this.settings.prints_each {
                 this.status.clear();
             }
+            let tests = report.tests;
             match this.results.add(name, this.branch(plan, choice), report) {
-                Ok(outcome) => outcomes[place] = outcome,
+                Ok(outcome) => outcomes[place] = (outcome, tests),
                 Err(error) => saved = Err(error),
             }
             done += 1;
@@ -170,11 +239,6 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
             }
         }
         saved?;
-        for ((name, choice), outcome) in faults.iter().zip(&outcomes) {
-            if let Some(why) = outcome.gap() {
-                self.results.skip(name, &choice.sentence, why);
-            }
-        }
         Ok(outcomes)
     }
 

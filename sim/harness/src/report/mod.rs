@@ -76,6 +76,8 @@ pub struct Report {
     /// In a trial: one step of each shape since its last fault began.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) steps: Vec<crate::report::steps::Taken>,
+    #[serde(default, skip_serializing_if = "crate::plan::is_default")]
+    pub(crate) tests: steps::TestResult,
 }
 
 /// Lines from a machine: its lost writes, its output, or a log file.
@@ -164,6 +166,7 @@ impl Report {
             called_ms: Vec::new(),
             start_ns: None,
             steps: Vec::new(),
+            tests: steps::TestResult::default(),
         }
     }
 

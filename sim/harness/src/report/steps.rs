@@ -12,6 +12,8 @@ pub(crate) struct Taken {
     /// The step that its machine took before.
     pub(crate) previous: Option<Step>,
     pub(crate) medium: Medium,
+    /// Of a client's message: why it has no proper name.
+    pub(crate) undecoded: Option<Undecoded>,
     /// With its values.
     pub(crate) text: String,
     /// The number of its connection.
@@ -44,12 +46,70 @@ pub(crate) enum Medium {
     Disk,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Undecoded {
+    Tls,
+    Unknown,
+}
+
 /// The repeatable request under way at a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Repeat {
     /// Its receiver.
     pub(crate) node: NodeNo,
     pub(crate) name: String,
+    /// Its method and its path.
+    pub(crate) request: String,
     /// The step is that request, or its response.
     pub(crate) is_own: bool,
+}
+
+/// What the tests of a trial have shown, beside its verdict.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TestResult {
+    /// Why a test that has met the fault has no verdict.
+    pub(crate) doubt: Option<Doubt>,
+    /// It may get one if it is carried through the outage.
+    pub(crate) may_carry: bool,
+    /// The tests have sent what they sent before the faults, so a lost write would not show.
+    pub(crate) has_no_new_data: bool,
+}
+
+/// Why the failure of a test is exempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Doubt {
+    Disturbed,
+    Unseen,
+    NoResult,
+    Waiting,
+    SharedData,
+    Resent,
+    Held,
+}
+
+impl Doubt {
+    /// The name of the exemption.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Disturbed => "disturbed",
+            Self::Unseen => "unseen",
+            Self::NoResult => "inconclusive",
+            Self::Waiting => "waiting",
+            Self::SharedData => "shared-data",
+            Self::Resent => "resent",
+            Self::Held => "held",
+        }
+    }
+
+    pub(crate) const fn sentence(self) -> &'static str {
+        match self {
+            Self::Disturbed => "a request of the test met an error, a delay or a copy",
+            Self::Unseen => "the simulator cannot follow the requests of the test",
+            Self::NoResult => "the test timed out, or called itself inconclusive",
+            Self::Waiting => "the test stopped waiting for work that the fault had delayed",
+            Self::SharedData => "the test shares its data with the other client",
+            Self::Resent => "a resent write may have counted twice, or the test needs its response",
+            Self::Held => "the test cannot bear a pause as long as the outage",
+        }
+    }
 }

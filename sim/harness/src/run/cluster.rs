@@ -1,6 +1,6 @@
 //! The machines of a run: nodes, which are started again when they end, clients, and the observer.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::faults::Overtaking;
 use super::steps::Steps;
-use super::steps::protocol::Detector;
+use super::steps::protocol::{Detector, without_query};
 use super::{BoxFuture, Faults, Overseer, lock};
 use crate::effect::{Disturbance, Effect};
 use crate::machine::{ClientNo, Machine, NodeNo};
@@ -102,7 +102,7 @@ pub struct Cluster {
     pub(crate) overseer: OnceLock<Weak<dyn Overseer>>,
     /// Those of the plan that the run follows. A branch replaces them.
     pub(crate) faults: Mutex<Weak<Faults>>,
-    pub(super) steps: Mutex<Steps>,
+    pub(crate) steps: Mutex<Steps>,
     pub(crate) overtaking: Mutex<Overtaking>,
 }
 
@@ -206,6 +206,14 @@ impl Cluster {
         let number = |all: &[MachineId]| all.binary_search(&machine).ok().map(|at| at as u32 + 1);
         let node = number(&self.nodes).map(|node| Machine::Node(NodeNo(node)));
         node.or_else(|| Some(Machine::Client(ClientNo(number(&self.clients)?))))
+    }
+
+    /// True if the node at `address` may get the HTTP `request` twice.
+    pub(crate) fn is_repeatable_at(&self, address: SocketAddr, request: &str) -> bool {
+        self.stage.node_numbers().into_iter().any(|node| {
+            machine::ip(self.node_machine(node)) == address.ip()
+                && self.servers.is_repeatable(node, without_query(request))
+        })
     }
 
     /// The machine that probes nodes, and makes the last requests.

@@ -15,7 +15,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// After its faults, a trial ends when no step with a new name has come for this long.
 const QUIET: Duration = Duration::from_secs(2);
 /// The same before a fault. It is longer, so that the polls of slow workers are seen.
-const QUIET_BEFORE_FAULT: Duration = Duration::from_secs(10);
+pub(crate) const QUIET_BEFORE_FAULT: Duration = Duration::from_secs(10);
 /// New names count for this long after the clients have finished. They may never stop coming.
 const NEWS_NS_MAX: u64 = 60_000_000_000;
 

@@ -62,7 +62,7 @@ fn each_branch_is_the_run_of_its_plan_from_the_start() {
         let [forked, alone] = ["FORKED", "UNFORKED"].map(|variable| explore(flags, variable));
         let digest = forked.lines().find(|line| line.starts_with("digest")).unwrap();
         assert!(alone.contains(digest), "{forked}\n{alone}");
-        assert!(forked.contains("faults, all tried; none fails"), "{forked}");
+        assert!(forked.contains(" 0 left out; not covered"), "{forked}");
         if flags == "-v" {
             assert_eq!(forked.matches("`alive` from heart to db is lost").count(), 1, "{forked}");
         }

@@ -443,6 +443,12 @@ pub(super) const SCRIPT: &[Key] = &[
         "With `false` it is an [audit](explore.md#tests-and-audits), which `explore` does not \
          disturb.",
     ),
+    (
+        "carry",
+        Text,
+        "With `false`, `explore` does not [carry it through an outage](verdicts.md#through-the-outage), \
+         and repeats none of its requests.",
+    ),
     ("runs", Text, "Each seed draws 1 to so many runs under faults. Default: 10."),
     ("timeout", Text, "It is killed after this time, and is inconclusive. Default: 60s."),
     (

@@ -26,6 +26,8 @@ pub(crate) struct Script {
     pub(crate) when: When,
     /// `explore` disturbs it. Else it is an audit there.
     pub(crate) is_explored: bool,
+    /// `explore` may hold it up, and send its requests again.
+    pub(crate) is_carried: bool,
     pub(crate) timeout: Duration,
     pub(crate) inconclusive: Vec<u16>,
     /// The places of the services that it may stop and start.
@@ -84,6 +86,7 @@ pub(super) fn read(context: &Context<'_>, entries: &[(Node, Node)]) -> Read<Vec<
             is_explored: node
                 .optional("explore", Node::flag)?
                 .unwrap_or(are_all_last || when != When::AfterHealing),
+            is_carried: node.optional("carry", Node::flag)?.unwrap_or(true),
             timeout: node
                 .optional("timeout", |time| time.time(1))?
                 .unwrap_or(Duration::from_secs(60)),

@@ -4,6 +4,7 @@ use starling_guest::Program;
 use starling_harness::Sim;
 use starling_harness::internal::{Demand, Job, Stated};
 use starling_world::net::TcpListener;
+use starling_world::net::divert::Mark;
 use starling_world::{event, time};
 
 use super::assertions::state_once;
@@ -20,10 +21,14 @@ pub(super) fn add(sim: &mut Sim, file: &'static File, script: &'static Script, w
         When::Throughout => Some(1),
     };
     let job = Job::new(&script.name, runs, script.timeout, move || {
-        attempt(file, script, runs.is_none(), |stated| event::observe(|| stated))
+        attempt(file, script, runs.is_none(), None, |stated| event::observe(|| stated))
     });
-    let job =
-        job.in_trials(script.is_explored, move || attempt(file, script, true, |stated| stated));
+    let job = job
+        .in_trials(script.is_explored, move || attempt(file, script, true, None, |stated| stated));
+    // A service that the script has stopped would hold it up for ever.
+    let is_carried = script.is_carried && script.controls.is_empty();
+    let job = job
+        .relayed(is_carried, move |mark| attempt(file, script, true, Some(mark), |stated| stated));
     let job = if script.controls.is_empty() { job } else { job.operating(control::start_all) };
     sim.job(match when {
         When::AfterHealing | When::DuringFaults { .. } => job,
@@ -37,12 +42,13 @@ async fn attempt<T>(
     file: &'static File,
     script: &'static Script,
     restores: bool,
+    mark: Option<Mark>,
     ended: fn(Stated) -> T,
 ) -> Result<T, String> {
     let Some(program) = script.runner.program().filter(|_| !script.controls.is_empty()) else {
-        return run(script, &script.runner, ended).await;
+        return run(script, &script.runner, mark, ended).await;
     };
-    let result = operate(file, script, program, ended).await;
+    let result = operate(file, script, program, mark, ended).await;
     if restores {
         control::start_all();
         let late = |_| "leaves a service that does not get ready".to_owned();
@@ -56,6 +62,7 @@ async fn operate<T>(
     file: &'static File,
     script: &'static Script,
     program: &Program,
+    mark: Option<Mark>,
     ended: fn(Stated) -> T,
 ) -> Result<T, String> {
     let no_port = |error| format!("gets no port for `starling-service`: {error}");
@@ -64,17 +71,23 @@ async fn operate<T>(
     let runner = Runner::Own(program.clone().env("STARLING_SERVICE_PORT", port).into());
     tokio::select! {
         biased;
-        result = run(script, &runner, ended) => result,
+        result = run(script, &runner, mark, ended) => result,
         never = control::listen(listener, file, &script.controls) => match never {},
     }
 }
 
 /// The error says why it is inconclusive.
-async fn run<T>(script: &Script, runner: &Runner, ended: fn(Stated) -> T) -> Result<T, String> {
+async fn run<T>(
+    script: &Script,
+    runner: &Runner,
+    mark: Option<Mark>,
+    ended: fn(Stated) -> T,
+) -> Result<T, String> {
     let stated = |holds, details| Stated::new(&script.name, Demand::Always, holds, details);
     state_once(stated(None, String::new()));
     let deadline = time::now() + script.timeout;
-    let Ok(Some(mut child)) = time::timeout_at(deadline, service::start(runner, None)).await else {
+    let start = service::start_marked(runner, None, mark);
+    let Ok(Some(mut child)) = time::timeout_at(deadline, start).await else {
         return Err("cannot start, since its service is down".to_owned());
     };
     let Ok(exit) = time::timeout_at(deadline, child.wait()).await else {

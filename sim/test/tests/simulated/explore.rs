@@ -32,8 +32,8 @@ fn read(project: &Project, name: &str) -> String {
 #[test]
 fn a_correct_app_passes_although_its_test_fails_under_faults() {
     let Some(project) = bank() else { return };
-    let parts = ["7 steps, ", "faults, all tried; none fails", " test:disturbed"];
-    assert!(!project.expect("explore", 0, &parts).contains("left out"));
+    let parts = ["7 steps, ", " 0 left out", "only `sweep` has: partition", " test:disturbed"];
+    assert!(!project.expect("explore", 0, &parts).contains("all tried"));
     assert!(read(&project, "target/sim-failures/explore.html").contains("renames /data/"));
 }
 
@@ -60,7 +60,7 @@ fn each_kind_of_fault_finds_its_mistake_and_replays() {
         ("duplicate_request", "books-twice", "`POST /pay/*` is sent twice\n"),
         ("overtaking", "no-lock", "app waits after it syncs /data/*, before it renames"),
     ] {
-        let parts = [sentence, "all tried", "left out   the kinds of fault"];
+        let parts = [sentence, " 0 left out", "left out   the kinds of fault"];
         let text = project.expect(&format!("ONLY={kind} BUG={bug} explore -v"), 1, &parts);
         assert!(text.split_once("like this").unwrap().1.contains(sentence), "{text}");
         assert!(!text.contains("unstable"), "{text}");
@@ -71,7 +71,11 @@ fn each_kind_of_fault_finds_its_mistake_and_replays() {
 fn a_failure_is_a_plan_for_reports_and_regression_tests() {
     let Some(project) = bank() else { return };
     let wrong = "ONLY=http_error BUG=ignores-status";
-    project.expect(&format!("{wrong} explore"), 1, &["2 like this", "3 faults, all tried; 2 fail"]);
+    project.expect(
+        &format!("{wrong} explore"),
+        1,
+        &["2 like this", "3 faults: 3 checked", "all tried; 2 fail"],
+    );
     let plan = "'my app/target/sim-failures/explore-1.json'";
     project.expect(&format!("{wrong} replay {plan}"), 1, &["as recorded"]);
     let parts = ["fault: app gets 503 from bank", "503 Service Unavailable"];
@@ -88,7 +92,7 @@ fn a_second_fault_hits_the_retry() {
     let Some(project) = bank() else { return };
     let line = "ONLY=http_error BUG=tries-twice explore --shard 1/3";
     project.expect(line, 0, &[]);
-    let parts = ["without effect; then app gets 429", "3 second faults, all tried; 2 fail"];
+    let parts = ["without effect; then app gets 429", "3 second faults: ", "; 2 fail"];
     assert!(!project.expect(&format!("{line} --depth 2"), 1, &parts).contains("unstable"));
 }
 
@@ -96,9 +100,13 @@ fn a_second_fault_hits_the_retry() {
 fn a_search_says_what_it_has_left_out() {
     let Some(project) = bank() else { return };
     let line = "ONLY=http_error explore --junit 'my app/junit.xml'";
-    project.expect(&format!("{line} --shard 2/2"), 0, &["3 faults, 1 tried, 2 in other shards"]);
+    project.expect(
+        &format!("{line} --shard 2/2"),
+        0,
+        &["1 checked, 0 inconclusive, 2 left out (2 in other"],
+    );
     assert!(read(&project, "junit.xml").contains("name=\"2: app gets 429"));
-    project.expect(&format!("{line} --shard 4/4"), 0, &["0 tried"]);
+    project.expect(&format!("{line} --shard 4/4"), 0, &[" 0 checked"]);
     project.expect(
         &format!("{line} --time-budget 0s"),
         4,

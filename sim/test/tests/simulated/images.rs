@@ -215,7 +215,11 @@ fn a_run_with_an_image_has_neither_other_files_nor_other_variables() {
 fn explore_forks_a_confined_run() {
     let keys = "workload: { protocol: http, target: 'app:80', requests: { get: GET /data/seed } }";
     let Some(project) = scripted(keys, "exec httpd -f -h /") else { return };
-    project.expect("explore -v", 0, &["app dies before the response", "all tried; none fails"]);
+    project.expect(
+        "explore -v",
+        0,
+        &["app dies before the response", " 0 inconclusive, 0 left out"],
+    );
 }
 
 #[test]

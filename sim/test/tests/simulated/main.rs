@@ -30,6 +30,7 @@ mod starts;
 mod strict;
 mod test_commands;
 mod tiny;
+mod verdicts;
 mod volumes;
 mod workloads;
 

@@ -1,17 +1,19 @@
 //! Collects the runs of `explore`: it groups their failures, and writes plans, the page and JUnit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::cli::arguments::ExploreArguments;
 use crate::cli::{Cli, CommandError, screen};
 use crate::explore::coverage::Coverage;
+use crate::explore::gaps::Gap;
 use crate::explore::search::{self, Results as _};
 use crate::page::sequence::Outcome;
 use crate::page::{Page, Story};
 use crate::plan::Plan as _;
 use crate::report::recording::recorded;
+use crate::report::steps::Doubt;
 use crate::report::{NOT_INJECTED, Report, Verdict};
 use crate::runner::{SearchError, save, save_failure};
 use crate::subject::Subject;
@@ -35,7 +37,9 @@ pub(super) struct Results<'a, S> {
     known: Tolerated<'a>,
     groups: Vec<Group>,
     /// What was left out beside single faults.
-    gaps: Vec<String>,
+    gaps: BTreeSet<Gap>,
+    /// The runs whose tests have no verdict, by their reasons.
+    doubts: BTreeMap<Doubt, Vec<String>>,
     /// For JUnit: the names of all that was left out, each with its reason.
     skipped: Vec<(String, String)>,
     runs: u64,
@@ -59,7 +63,9 @@ impl<S: Subject> search::Results<S::Plan> for Results<'_, S> {
         self.count(&report);
         let run = format!("{name}: {}", plan.header().about);
         if self.arguments.verbose {
-            output::line(&format!("{:<10} {run}  ({} ms)", report.verdict.name(), report.cpu_ms));
+            let doubt = report.tests.doubt.filter(|_| report.verdict == Verdict::Ok);
+            let word = doubt.map_or(report.verdict.name(), Doubt::name);
+            output::line(&format!("{word:<10} {run}  ({} ms)", report.cpu_ms));
         }
         if report.verdict != Verdict::Ok {
             let finding = self.save(name, plan, &report)?;
@@ -71,19 +77,27 @@ impl<S: Subject> search::Results<S::Plan> for Results<'_, S> {
             return Ok(Outcome::Known);
         } else if report.events.keys().any(|event| event.starts_with(NOT_INJECTED)) {
             return Ok(Outcome::NotBegun);
-        } else if self.arguments.junit.is_some() {
-            self.findings.passed.insert(run, Duration::from_millis(report.cpu_ms));
+        } else if report.tests.doubt.is_some() {
+            return Ok(Outcome::Inconclusive);
         }
+        self.findings.passed.insert(run, Duration::from_millis(report.cpu_ms));
         Ok(Outcome::Passed)
+    }
+
+    fn note_doubt(&mut self, name: &str, sentence: &str, doubt: Doubt) {
+        self.skip(name, sentence, &format!("inconclusive: {}", doubt.sentence()));
+        self.doubts.entry(doubt).or_default().push(format!("{name}: {sentence}"));
     }
 
     fn skip(&mut self, name: &str, sentence: &str, why: &str) {
         self.skipped.push((format!("{name}: {sentence}"), why.to_owned()));
     }
 
-    fn note_gap(&mut self, what: String) {
-        self.skipped.push((what.clone(), "left out".to_owned()));
-        self.gaps.push(what);
+    fn note_gap(&mut self, gap: Gap) {
+        let sentence = gap.sentence();
+        if self.gaps.insert(gap) {
+            self.skipped.push((sentence, "left out".to_owned()));
+        }
     }
 
     fn failures(&self) -> usize {
@@ -100,7 +114,8 @@ impl<'a, S: Subject> Results<'a, S> {
             findings: Findings::default(),
             known: Tolerated::new(cli.subject.known_failures()),
             groups: Vec::new(),
-            gaps: Vec::new(),
+            gaps: BTreeSet::new(),
+            doubts: BTreeMap::new(),
             skipped: Vec::new(),
             runs: 0,
             cpu_ms: 0,
@@ -189,12 +204,11 @@ impl<'a, S: Subject> Results<'a, S> {
         Ok(report.verdict)
     }
 
-    /// Prints the groups and what was left out. The last line is `summary`.
+    /// Prints the groups and what was left out.
     pub(super) fn finish(
         mut self,
         trial: &S::Plan,
         coverage: &Coverage,
-        summary: &str,
         took: Duration,
     ) -> Result<Verdict, CommandError> {
         let jobs = crate::cli::jobs(self.arguments.jobs);
@@ -203,7 +217,7 @@ impl<'a, S: Subject> Results<'a, S> {
         self.cli.repeat_groups(&mut self.findings, options)?;
         let mut paragraphs = Vec::from_iter(self.groups.iter().map(|group| self.paragraph(group)));
         paragraphs.extend(self.known.lines().map(|line| format!("known      {line}")));
-        paragraphs.extend(self.gaps.iter().map(|gap| format!("left out   {gap}")));
+        paragraphs.extend(self.reservations());
         if let Some(why) = untested(coverage) {
             paragraphs.push(format!("FAILED     {why}"));
             // Else the file for CI would show a green search.
@@ -217,6 +231,10 @@ impl<'a, S: Subject> Results<'a, S> {
                 needs: None,
             });
         }
+        let mut summary = coverage.line(&self.gaps);
+        if self.failures() > coverage.tally().failed {
+            summary += ", but the search fails";
+        }
         let verdicts = self.findings.failed.iter().map(|finding| finding.report.verdict);
         let verdict = verdicts.min().unwrap_or(Verdict::Ok);
         self.print_counts();
@@ -224,7 +242,7 @@ impl<'a, S: Subject> Results<'a, S> {
         self.write_junit()?;
 
         let mut story = Story::new(trial, Report::broken(verdict, String::new()), Vec::new());
-        (story.sentence, story.details) = (summary.to_owned(), paragraphs);
+        (story.sentence, story.details) = (summary.clone(), paragraphs);
         story.sequence = coverage.sequence(&trial.stage());
         self.write_page(&story)?;
         output::line(&format!(
@@ -232,21 +250,35 @@ impl<'a, S: Subject> Results<'a, S> {
             took.as_secs_f64(),
             self.cpu_ms as f64 / 1e3 / self.runs.max(1) as f64
         ));
-        output::line(summary);
+        output::line(&summary);
         Ok(verdict)
     }
 
     fn paragraph(&self, Group { title, places, .. }: &Group) -> String {
-        let mut lines = vec![format!("failed     {} like this: {title}", places.len())];
+        let runs = Vec::from_iter(places.iter().map(|at| self.findings.failed[*at].run.clone()));
+        let again = &self.findings.failed[places[0]].again;
+        format!("failed     {}\nagain      {again}", self.listed(title, &runs))
+    }
+
+    /// A paragraph for each reason why faults are inconclusive, and a line for each gap.
+    fn reservations(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for (doubt, runs) in &self.doubts {
+            all.push(format!("no verdict {}", self.listed(doubt.sentence(), runs)));
+        }
+        all.extend(self.gaps.iter().map(|gap| format!("left out   {}", gap.sentence())));
+        all
+    }
+
+    /// `title`, and below it the first `runs`.
+    fn listed(&self, title: &str, runs: &[String]) -> String {
+        let mut lines = vec![format!("{} like this: {title}", runs.len())];
         let most = if self.arguments.verbose { usize::MAX } else { SENTENCES_MAX };
-        for place in places.iter().take(most) {
-            lines.push(format!("           {}", self.findings.failed[*place].run));
+        lines.extend(runs.iter().take(most).cloned());
+        if runs.len() > most {
+            lines.push(format!("and {} more", runs.len() - most));
         }
-        if places.len() > most {
-            lines.push(format!("           and {} more", places.len() - most));
-        }
-        lines.push(format!("again      {}", self.findings.failed[places[0]].again));
-        lines.join("\n")
+        lines.join("\n           ")
     }
 
     fn write_junit(&self) -> Result<(), CommandError> {

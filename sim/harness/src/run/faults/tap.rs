@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use starling_world::disk::Disk;
-use starling_world::process::{self, MachineId};
+use starling_world::process::{MachineId, ProcessId};
 use starling_world::tap::{self, Tap, Wait, Write};
-use starling_world::{system, volume};
+use starling_world::{machine, system, volume};
 
 use super::Faults;
 use super::messages::Fate;
+use crate::machine::Machine;
 use crate::plan::FaultKind;
 use crate::plan::step::{Keeps, Step};
 use crate::run::lock;
@@ -30,12 +31,13 @@ impl Faults {
         }
     }
 
-    /// Leaves nothing of the death at `step` to chance. It runs in the process that takes the step.
+    /// Leaves nothing of the death at `step` to chance.
     pub(super) fn prepare_death(&self, step: &Step, kind: &FaultKind) {
-        if let Some(keeps) = step.keeps {
+        if let (Some(keeps), Machine::Node(node)) = (step.keeps, step.machine) {
+            let machine = self.cluster.node_machine(node);
             let prepare = |disk: &mut Disk| disk.lose_data_at_power_loss(keeps == Keeps::Names);
-            system::with_disk(process::current(), prepare);
-            volume::edit_all(process::current().machine, prepare);
+            system::with_disk(ProcessId { machine, epoch: machine::epoch(machine) }, prepare);
+            volume::edit_all(machine, prepare);
         } else if let FaultKind::Crash { node } = kind
             && step.machine == (*node).into()
         {

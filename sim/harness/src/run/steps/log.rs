@@ -21,7 +21,7 @@ use super::protocol::{Label, masked};
 use crate::machine::Machine;
 use crate::plan::Stage;
 use crate::plan::step::Step;
-use crate::report::steps::{Medium, Repeat, Taken};
+use crate::report::steps::{Medium, Repeat, Taken, Undecoded};
 use crate::text::shorten;
 
 const STEPS_MAX: usize = 100_000;
@@ -49,6 +49,7 @@ pub(super) struct Log {
 pub(super) struct Entry {
     label: Label,
     pub(super) connection: usize,
+    pub(super) undecoded: Option<Undecoded>,
     pub(super) last_exchange: String,
     /// The name of the request that its machine is handling.
     pub(super) handler: Option<String>,
@@ -73,6 +74,7 @@ impl Entry {
         Self {
             label,
             connection: 0,
+            undecoded: None,
             last_exchange: String::new(),
             handler: None,
             request: None,
@@ -119,6 +121,7 @@ impl Log {
         let repeat = seen.repeatable.as_ref().map(|request| Repeat {
             node: request.node,
             name: request.name.clone(),
+            request: request.request.clone(),
             is_own: seen.is_repeatable(),
         });
         let status = (seen.medium == Medium::Http).then_some(&entry.label.name);
@@ -127,6 +130,7 @@ impl Log {
             step: step.clone(),
             previous,
             medium: seen.medium,
+            undecoded: entry.undecoded,
             text: entry.label.text,
             connection: entry.connection,
             at_ns: now_ns,

@@ -5,7 +5,7 @@
 mod log;
 pub(crate) mod protocol;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
@@ -36,6 +36,8 @@ pub(crate) struct Steps {
     old_changes: BTreeMap<MachineId, u64>,
     /// Only a trial has one.
     log: Option<Log>,
+    /// The machines that have sent or got a datagram.
+    with_datagrams: BTreeSet<MachineId>,
 }
 
 /// What was said on one connection.
@@ -66,6 +68,8 @@ pub(super) struct Repeatable {
     pub(super) node: NodeNo,
     pub(super) address: SocketAddr,
     name: String,
+    /// Its method and its path.
+    request: String,
     /// What its client has written so far.
     pub(super) bytes: Mutex<Vec<u8>>,
 }
@@ -115,6 +119,10 @@ impl Steps {
         self.log.as_ref().map_or(0, |log| log.last_news_ns)
     }
 
+    pub(crate) fn has_datagrams(&self, machine: MachineId) -> bool {
+        self.with_datagrams.contains(&machine)
+    }
+
     /// Notes that a fault has begun.
     pub(super) fn note_fault(&mut self) {
         self.log.iter_mut().for_each(Log::note_fault);
@@ -129,6 +137,7 @@ impl Steps {
     pub(super) fn write(&mut self, cluster: &Cluster, write: &Write<'_>) -> Option<Seen> {
         let ends = [cluster.planned(write.from)?, cluster.planned(write.to)?];
         let Some(direction) = write.direction else {
+            self.with_datagrams.extend([write.from, write.to]);
             let label = protocol::unknown(write.bytes);
             let seen = self.seen(ends[0], Some(ends[1]), &label.name, Medium::Datagram);
             return self.count(cluster, write.from, seen, Entry::new(label));
@@ -140,7 +149,10 @@ impl Steps {
                 let mut seen = self.seen(ends[0], Some(ends[1]), &label.name, Medium::Stream);
                 seen.direction = Some(direction);
                 let repeatable = Repeatable::of(cluster, write, &label);
-                let entry = conversation.begin_message(&mut seen, label, repeatable);
+                let mut entry = conversation.begin_message(&mut seen, label, repeatable);
+                if !direction.is_reply {
+                    entry.undecoded = conversation.reader.undecoded(write.bytes);
+                }
                 conversation.last[side] = self.count(cluster, write.from, seen, entry);
                 conversation.last[side].clone()
             }
@@ -274,6 +286,7 @@ impl Repeatable {
                 node,
                 address: direction.server_address,
                 name: label.name.clone(),
+                request: request.to_owned(),
                 bytes: Mutex::default(),
             })
         })

@@ -5,6 +5,7 @@
 //! message, named by its first words or by its size.
 
 use crate::page::sequence::Decoded;
+use crate::report::steps::Undecoded;
 use crate::text::{as_text, shorten};
 
 const NAME_CHARS_MAX: usize = 100;
@@ -81,6 +82,12 @@ impl Reader {
         })
     }
 
+    /// Why it could not decode `bytes`, which it has just read.
+    pub(super) fn undecoded(&self, bytes: &[u8]) -> Option<Undecoded> {
+        let what = if is_tls(bytes) { Undecoded::Tls } else { Undecoded::Unknown };
+        matches!(self, Self::Unknown).then_some(what)
+    }
+
     fn read_http(&mut self, is_reply: bool, bytes: &[u8]) -> Part {
         let head = if is_reply { http_status(bytes) } else { http_target(bytes) };
         let Some(head) = head else { return Part::More(as_text(bytes)) };
@@ -143,7 +150,7 @@ pub(super) fn unknown(bytes: &[u8]) -> Label {
     Label { name, text: format!("{len} {unit}"), opaque_len: Some(len) }
 }
 
-fn is_tls(bytes: &[u8]) -> bool {
+pub(crate) fn is_tls(bytes: &[u8]) -> bool {
     matches!(bytes, [20..=23, 3, 0..=4, ..])
 }
 
@@ -152,7 +159,7 @@ fn first_line(bytes: &[u8]) -> Option<&str> {
 }
 
 /// The method and the target of the request with which `bytes` begin.
-pub(super) fn http_target(bytes: &[u8]) -> Option<&str> {
+pub(crate) fn http_target(bytes: &[u8]) -> Option<&str> {
     let (request, version) = first_line(bytes)?.rsplit_once(' ')?;
     let is_method = request.split_once(' ')?.0.bytes().all(|byte| byte.is_ascii_uppercase());
     (is_method && version.starts_with("HTTP/1.")).then_some(request)
@@ -162,12 +169,12 @@ fn http_status(bytes: &[u8]) -> Option<&str> {
     Some(first_line(bytes)?.strip_prefix("HTTP/1.")?.split_once(' ')?.1)
 }
 
-pub(super) fn without_query(request: &str) -> &str {
+pub(crate) fn without_query(request: &str) -> &str {
     request.split_once('?').map_or(request, |(path, _)| path)
 }
 
 /// `text` with a star for each literal in single quotes, and for each id.
-pub(super) fn name_of(text: &str) -> String {
+pub(crate) fn name_of(text: &str) -> String {
     // Two quotes in a row stand for one within a literal.
     let text = as_text(text.as_bytes()).replace("''", "");
     let bare = Vec::from_iter(text.split('\'').step_by(2)).join("*");

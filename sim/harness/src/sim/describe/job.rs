@@ -6,6 +6,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(madsim)]
+use starling_world::net::divert::Mark;
+
 use super::stated::Stated;
 
 /// An attempt under way. The error says why it came to no result.
@@ -33,6 +36,11 @@ pub struct Job {
     /// Faults hit it in a trial. Else it is an audit, and runs only after them.
     pub(crate) is_test: bool,
     pub(crate) in_trial: Option<Arc<dyn Fn() -> Unstated + Send + Sync>>,
+    /// The same with a mark on its connections.
+    #[cfg(madsim)]
+    pub(crate) relayed: Option<Arc<dyn Fn(Mark) -> Unstated + Send + Sync>>,
+    /// A trial may hold it, and repeat its requests.
+    pub(crate) is_carried: bool,
 }
 
 impl Job {
@@ -55,6 +63,9 @@ impl Job {
             restore: None,
             is_test: runs.is_some(),
             in_trial: None,
+            #[cfg(madsim)]
+            relayed: None,
+            is_carried: false,
             run: Arc::new(move || Box::pin(run())),
         }
     }
@@ -67,6 +78,17 @@ impl Job {
         run: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
         Self { is_test, in_trial: Some(Arc::new(move || Box::pin(run()))), ..self }
+    }
+
+    /// Lets trials follow the requests of this test. `run` must give its connections the mark.
+    #[cfg(madsim)]
+    #[must_use]
+    pub fn relayed<F: Future<Output = Result<Stated, String>> + Send + 'static>(
+        self,
+        is_carried: bool,
+        run: impl Fn(Mark) -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self { is_carried, relayed: Some(Arc::new(move |mark| Box::pin(run(mark)))), ..self }
     }
 
     /// It may stop nodes. So healing waits for its end, and then calls `restore` to start them.

@@ -114,7 +114,7 @@ pub struct Role {
     pub(crate) has_zero_downtime: bool,
     pub(crate) is_dependency: bool,
     pub(crate) host: Option<usize>,
-    repeatable: Vec<String>,
+    pub(crate) repeatable: Vec<String>,
     pub(crate) migration: Vec<Arc<dyn Fn() -> Attempt + Send + Sync>>,
 }
 
@@ -289,7 +289,7 @@ impl Role {
 }
 
 /// True if `text` is `pattern` with any text in place of each star.
-fn fits(pattern: &str, text: &str) -> bool {
+pub(crate) fn fits(pattern: &str, text: &str) -> bool {
     let parts = Vec::from_iter(pattern.split('*'));
     let [first, middle @ .., last] = &parts[..] else { return pattern == text };
     let mut rest = text.strip_prefix(first);

@@ -65,6 +65,7 @@ pub(crate) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
             0
         },
         trial: false,
+        testing: None,
         length: Length { faults_ms, total_ms: faults_ms },
         nodes: nodes(sim, machines),
         links: draw::links(machines, false),

@@ -60,6 +60,8 @@ pub struct Script {
     /// See [`Plan::is_trial`]. Its scripts run [as tests and audits](super::trial).
     #[serde(default)]
     pub(crate) trial: bool,
+    /// `None`: each failure of a test that has met a fault is exempt.
+    pub(crate) testing: Option<Testing>,
     pub(crate) length: Length,
     pub(crate) nodes: Vec<Node>,
     pub(crate) links: Links,
@@ -75,6 +77,21 @@ pub struct Script {
     /// The digests of the images that it runs with, by their names.
     #[serde(default)]
     pub(crate) images: Digests,
+}
+
+/// How a trial runs its tests or its script. Their failures need evidence to be exempt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Testing {
+    /// Before the plan's times begin, the tests run once and all disks become durable.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) warm: bool,
+    /// The tests are held during an outage, and their broken requests are resent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) carry: bool,
+    /// The script passes again, wherever its last run has stopped.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) repeats: bool,
 }
 
 /// A [`Fault`] that may have an aim or a step.
@@ -178,6 +195,9 @@ impl Script {
             } else if op.overtakes && !self.trial {
                 return Err(format!("operation {} `overtakes`, which needs a `trial`", op.id));
             }
+        }
+        if self.testing.is_some() && !self.trial {
+            return Err("`testing` needs a `trial`".to_owned());
         }
         let is_free = |client: &ClientNo| self.operations.iter().all(|op| op.client != *client);
         if sim.script.is_some() && !self.clients.last().is_some_and(is_free) {
@@ -369,6 +389,7 @@ impl Plan for Script {
             (self.timer_slack_us > 0).then(|| field("timer_slack_us", &self.timer_slack_us)),
         );
         fields.extend(self.trial.then(|| field("trial", &true)));
+        fields.extend(self.testing.map(|testing| field("testing", &testing)));
         fields.extend([
             field("length", &self.length),
             lines("nodes", &self.nodes),

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::script::{JobRun, Operation, Planned, Script, kind_of};
+use super::script::{JobRun, Operation, Planned, Script, Testing, kind_of};
 use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::step::Step;
 use crate::plan::{Fault, Link, Links};
 use crate::sim::describe::clients::Clients;
+use crate::sim::describe::role::fits;
 use crate::sim::describe::{LENGTHS, Sim};
 use crate::sim::draw;
 use crate::subject::Exploring;
@@ -39,6 +40,7 @@ impl Exploring<Script> for Sim {
         }
         let mut plan = draw::empty(self, (seed, seed), LENGTHS.end().as_millis() as u64);
         plan.trial = true;
+        plan.testing = Some(Testing { warm: true, carry: false, repeats: self.script.is_some() });
         plan.timer_slack_us = if self.has_timer_slack { 1_000 } else { 0 };
         plan.links = Links { within_zone: LINK, across_zones: LINK, clients: LINK, ..plan.links };
         plan.nodes.iter_mut().for_each(|node| node.drift_ppm = 0);
@@ -90,6 +92,47 @@ impl Exploring<Script> for Sim {
         let (mut plan, Fault { id, at, for_ms, what }) = (plan.clone(), fault);
         plan.faults.push(Planned { id, at, aim: None, step: Some(step), for_ms, what });
         plan
+    }
+
+    fn allowed_kinds(&self) -> Vec<crate::plan::rows::Fault> {
+        let (all, names) = (crate::plan::rows::Fault::ALL.iter().copied(), self.faults.names());
+        all.filter(|kind| names.contains(&kind.name())).collect()
+    }
+
+    fn unused_patterns(&self, plan: &Script, requests: &[(NodeNo, &str)]) -> Vec<String> {
+        let mut unused = Vec::new();
+        for role in &self.roles {
+            let nodes = plan.nodes_of(Some(&role.name));
+            for pattern in &role.repeatable {
+                if !requests
+                    .iter()
+                    .any(|(to, request)| nodes.contains(to) && fits(pattern, request))
+                {
+                    unused.push(format!("the `repeatable` {pattern:?} of {}", role.name));
+                }
+            }
+        }
+        unused
+    }
+
+    fn carried(&self, plan: &Script) -> Script {
+        Script { testing: plan.testing.map(|old| Testing { carry: true, ..old }), ..plan.clone() }
+    }
+
+    fn first_run(&self, trial: &Script) -> Script {
+        Script { testing: trial.testing.map(|old| Testing { warm: false, ..old }), ..trial.clone() }
+    }
+
+    fn nodes_with_first_start(&self, plan: &Script) -> Vec<NodeNo> {
+        let roles = self.roles.iter().filter(|role| !role.spares_first_start);
+        roles.flat_map(|role| plan.nodes_of(Some(&role.name))).collect()
+    }
+
+    fn weaker(&self, trial: &Script) -> Option<(Script, &'static str)> {
+        let testing = Testing { repeats: false, ..trial.testing.filter(|old| old.repeats)? };
+        let gap = "a whole second run of the script after an error, since it needs an empty \
+                   system: only its first request must get a response";
+        Some((Script { testing: Some(testing), ..trial.clone() }, gap))
     }
 }
 

@@ -1,8 +1,4 @@
 //! Runs the script of a scripted test, and carries out its [commands](Command).
-//!
-//! The check `script` has one exemption. An error is `disturbed` if a fault of the plan has been
-//! active within the time for readiness before it: any request may fail then. The script's own
-//! faults exempt nothing, and a panic or a missed deadline is never exempt.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,14 +10,11 @@ use tokio::sync::mpsc;
 
 use super::Shared;
 use super::orchestrator::Orchestrator;
+use super::script_runs::Staged;
 use crate::machine::{Machine, NodeNo};
 use crate::output::plain;
 use crate::run::{Cluster, Death, Faults, LinkFault, lock};
-use crate::sim::describe::control::{Action, AnyScript, Change, Command, Control, with_causes};
-use crate::sim::describe::stated::{Demand, Stated};
-
-/// The name of the check.
-const CHECK: &str = "script";
+use crate::sim::describe::control::{Action, Change, Command, Control, with_causes};
 
 /// The name by which a script knows its own machine, unless a role has it.
 const OWN_MACHINE: &str = "client";
@@ -41,8 +34,10 @@ impl fmt::Debug for Line {
 }
 
 /// How a script has ended.
-enum End {
+pub(super) enum End {
     Passed,
+    /// The harness has ended it.
+    Stopped,
     Error(String),
     /// This has not happened in time.
     Late(String),
@@ -71,38 +66,48 @@ fn control() -> Control {
     Control::new(execute, |time| Box::pin(time::sleep(time)))
 }
 
-/// Runs `script` on the calling machine, and then ends its faults. The error says what has not
-/// happened in time.
-pub(super) async fn direct(
-    script: AnyScript,
-    shared: Arc<Shared>,
-    cluster: Arc<Cluster>,
-    orchestrator: Arc<Orchestrator>,
-) -> Result<(), String> {
+/// Runs the script once on the calling machine, until it ends or `stop` does. `check` gets its end,
+/// and then the script's faults end.
+pub(super) async fn play<T>(
+    staged: &Staged,
+    stop: impl Future<Output = ()>,
+    check: impl FnOnce(End) -> T,
+) -> T {
     let (end, mut ended) = mpsc::unbounded_channel();
-    let faults = lock(&cluster.faults).upgrade().expect("the driver keeps the faults");
     let director = Arc::new(Director {
-        shared,
-        cluster,
-        faults,
-        orchestrator,
+        shared: Arc::clone(&staged.shared),
+        cluster: Arc::clone(&staged.cluster),
+        faults: staged.faults(),
+        orchestrator: Arc::clone(&staged.orchestrator),
         starting: Mutex::default(),
         last_line: Mutex::default(),
         end,
     });
     DIRECTOR.set(Arc::downgrade(&director));
-    let inside = Arc::clone(&director);
+    let (inside, script) = (Arc::clone(&director), Arc::clone(&staged.script));
     // As a local task, the script need not be `Send`.
     system::spawn_local(async move {
-        let end = match script(control()).await {
+        let result = tokio::select! {
+            biased;
+            () = inside.end.closed(), if inside.shared.relay.get().is_some() => return,
+            result = script(control()) => result,
+        };
+        let end = match result {
             Ok(()) => End::Passed,
-            Err(error) => End::Error(with_causes(&*error)),
+            Err(error) => {
+                let error = plain(with_causes(&*error).as_bytes());
+                End::Error(format!("it returns an error{}: {error}", inside.position()))
+            }
         };
         inside.end.send(end).ok();
     });
     let limit = director.shared.script_limit;
-    let end = time::timeout(limit, ended.recv()).await.ok().flatten();
-    let result = director.check(end.unwrap_or_else(|| {
+    let end = tokio::select! {
+        biased;
+        () = stop => Some(End::Stopped),
+        end = time::timeout(limit, ended.recv()) => end.ok().flatten(),
+    };
+    let result = check(end.unwrap_or_else(|| {
         End::Late(format!(
             "the script does not end within {limit:?}{}. Does each request have a timeout?",
             director.position()
@@ -113,24 +118,6 @@ pub(super) async fn direct(
 }
 
 impl Director {
-    fn check(&self, end: End) -> Result<(), String> {
-        let mut stated = Stated::new(CHECK, Demand::NeverFalse, None, String::new());
-        match end {
-            End::Late(what) => return Err(plain(what.as_bytes())),
-            End::Passed => stated.holds = Some(true),
-            End::Error(_) if !self.faults.is_calm_for(self.shared.ready_within) => {
-                stated.cases = vec![(Some("disturbed".to_owned()), 1)];
-            }
-            End::Error(error) => {
-                stated.holds = Some(false);
-                stated.details =
-                    format!("it returns an error{}: {}", self.position(), plain(error.as_bytes()));
-            }
-        }
-        event::observe(|| stated);
-        Ok(())
-    }
-
     /// How far the script has come, as the end of a sentence.
     fn position(&self) -> String {
         lock(&self.last_line).as_ref().map(|line| format!(" after \"{line}\"")).unwrap_or_default()

@@ -4,8 +4,11 @@ pub(crate) mod director;
 pub(crate) mod orchestrator;
 mod phases;
 mod probes;
+mod relay;
+mod script_runs;
 mod servers;
 pub(crate) mod shared_start;
+mod test_rounds;
 mod trial_work;
 pub(crate) mod verdict;
 mod work;
@@ -59,6 +62,9 @@ struct Shared {
     /// All nodes have been ready.
     has_started: AtomicBool,
     progress: Mutex<trial_work::Progress>,
+    /// Only a plan with `testing` has one.
+    relay: OnceLock<Arc<relay::Relay>>,
+    findings: Mutex<test_rounds::Findings>,
     /// Each run of a job, and whether it came to a result.
     attempts: Mutex<Vec<(String, bool)>>,
     /// `to_ns` is `u64::MAX` while a call is under way.
@@ -137,6 +143,10 @@ pub(super) fn run(
     }
     checked.check_observations(sim);
     checked.check_stated(sim);
+    if shared.may_have_doubled() {
+        checked.keep_only_tests(&shared.relayed_tests());
+    }
+    checked.run.report.tests = lock(&shared.findings).result;
     checked.conclude(sim);
     if checked.run.report.verdict != Verdict::Ok {
         checked.run.report.called_ms = std::mem::take(&mut *lock(&shared.called_ms));
@@ -165,6 +175,8 @@ impl Shared {
             detector: sim.detector,
             has_started: AtomicBool::new(false),
             progress: Mutex::default(),
+            relay: OnceLock::new(),
+            findings: Mutex::default(),
             attempts: Mutex::default(),
             calls: Mutex::default(),
             called_ms: Mutex::default(),

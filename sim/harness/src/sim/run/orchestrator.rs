@@ -109,6 +109,9 @@ impl Overseer for Orchestrator {
         let limited = victims.into_iter().filter(|node| self.limits.covers(*node));
         self.state().failing.extend(limited.map(|node| (place, node)));
         note_disturbance();
+        if let Some(relay) = self.shared.relay.get() {
+            relay.note_fault(what.kind());
+        }
         true
     }
 

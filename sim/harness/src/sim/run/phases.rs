@@ -4,17 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use starling_world::disk::{self, Disk};
 use starling_world::process::MachineId;
-use starling_world::{link, machine, time};
+use starling_world::{link, machine, time, volume};
 use tokio::sync::oneshot;
 
 use super::Shared;
-use super::director::direct;
 use super::orchestrator::Orchestrator;
 use super::probes::Baseline;
+use super::relay::Relay;
+use super::script_runs::Staged;
 use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
 use crate::machine::ClientNo;
+use crate::run::trial::QUIET_BEFORE_FAULT;
 use crate::run::{Cluster, Workload, lock};
+use crate::sim::draw::script::Testing;
 
 /// The phases of a run.
 pub(super) struct Running {
@@ -78,6 +82,53 @@ impl Running {
         }
     }
 
+    /// Starts the relay, and makes the system one that has been running, if `testing` says so.
+    async fn prepare_tests(&self, testing: Testing) {
+        let (shared, cluster) = (&self.shared, &self.cluster);
+        let has_tests = shared.script.is_some() || shared.jobs.iter().any(|job| job.is_test);
+        if let Some(client) = shared.plan().clients.last().filter(|_| has_tests) {
+            let machine = cluster.client_machine(*client);
+            shared.relay.get_or_init(|| {
+                Relay::start(
+                    cluster,
+                    &self.orchestrator,
+                    machine,
+                    shared.ready_within,
+                    shared.settle,
+                )
+            });
+        }
+        if testing.warm && !shared.relayed_tests().is_empty() {
+            self.on_last_client(Arc::clone(shared).warm_up()).await;
+            time::sleep(QUIET_BEFORE_FAULT.max(shared.settle)).await;
+        }
+        for node in cluster.stage().node_numbers() {
+            if testing.warm || shared.role(node).spares_first_start {
+                disk::edit(cluster.node_machine(node), Disk::sync_everything);
+                volume::edit_all(cluster.node_machine(node), Disk::sync_everything);
+            }
+        }
+    }
+
+    fn staged_script(&self) -> Option<Staged> {
+        Some(Staged {
+            script: self.shared.script.clone()?,
+            shared: Arc::clone(&self.shared),
+            cluster: Arc::clone(&self.cluster),
+            orchestrator: Arc::clone(&self.orchestrator),
+        })
+    }
+
+    /// Runs `work` on the machine of the jobs and the script.
+    async fn on_last_client<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let client = *self.shared.plan().clients.last().expect("the plan was checked");
+        let result = start_on(self.cluster.client_machine(client), work);
+        result.await.expect("a client's machine is never stopped")
+    }
+
     async fn observe<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -102,6 +153,9 @@ impl Workload for Running {
         if self.shared.recovery().is_some() {
             self.baseline = self.observe(Arc::clone(&self.shared).baseline()).await;
         }
+        if let Some(testing) = self.shared.plan().testing {
+            self.prepare_tests(testing).await;
+        }
     }
 
     async fn prepare(&mut self) -> Vec<String> {
@@ -113,11 +167,10 @@ impl Workload for Running {
             let (shared, cluster) = (Arc::clone(&self.shared), Arc::clone(&self.cluster));
             let machine = cluster.client_machine(client);
             let is_last = shared.plan().clients.last() == Some(&client);
-            let done = match shared.script.clone() {
+            let done = match self.staged_script() {
                 Some(script) if is_last => {
                     lock(&shared.progress).finish(client);
-                    let orchestrator = Arc::clone(&self.orchestrator);
-                    let end = direct(script, Arc::clone(&shared), cluster, orchestrator);
+                    let end = script.direct();
                     start_on(machine, async move { drop(shared.script_end.set(end.await)) })
                 }
                 _ if shared.plan().trial => {
@@ -175,14 +228,21 @@ impl Workload for Running {
             if !self.shared.settle.is_zero() {
                 time::sleep(self.shared.settle).await;
             }
+            if !self.shared.relayed_tests().is_empty() && self.shared.relay().fault_ns().is_some() {
+                self.on_last_client(Arc::clone(&self.shared).review()).await;
+            }
             let last = Arc::clone(&self.shared).work_last(self.baseline.clone());
             stuck.extend(self.observe(last).await.err());
         }
         let has_jobs = stuck.is_empty() && !self.shared.jobs.is_empty();
-        if let Some(client) = self.shared.plan().clients.last().filter(|_| has_jobs) {
-            let jobs = Arc::clone(&self.shared).last_jobs();
-            let last = start_on(self.cluster.client_machine(*client), jobs);
-            stuck.extend(last.await.expect("a client's machine is never stopped").err());
+        if has_jobs && !self.shared.plan().clients.is_empty() {
+            stuck.extend(self.on_last_client(Arc::clone(&self.shared).last_jobs()).await.err());
+        }
+        if stuck.is_empty()
+            && self.shared.plan().testing.is_some()
+            && let Some(staged) = self.staged_script()
+        {
+            stuck.extend(self.on_last_client(staged.check_recovery()).await.err());
         }
         if stuck.is_empty() && self.shared.plan().awaits_uptime {
             stuck = self.await_uptime().await;

@@ -5,8 +5,9 @@
 //!   └ if a step waits for another client: its operations, and the tests once more
 //! ```
 //!
-//! A script has two exemptions. It is `disturbed` if a fault has begun before its first run has
-//! ended. It is `recovering` if it fails later, and passes within the time for readiness.
+//! A script is exempt as `recovering` if it fails after the faults, and passes within the time for
+//! readiness. [`test_rounds`](super::test_rounds) checks the tests that meet a fault. In a plan
+//! without `testing`, each failure of those is exempt as `disturbed`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -102,25 +103,35 @@ impl Shared {
 
     /// Runs each test, if `client` is the one for jobs.
     async fn run_tests(&self, client: ClientNo, start_ns: u64) {
-        for planned in
-            self.plan().scripts.iter().filter(|_| self.plan().clients.last() == Some(&client))
-        {
+        if self.plan().clients.last() != Some(&client) {
+            return;
+        }
+        for planned in &self.plan().scripts {
             let Some((job, at_ms)) = self.job(&planned.name).zip(planned.at_ms) else { continue };
             run::sleep_until(start_ns + at_ms.min(self.plan().length.faults_ms) * 1_000_000).await;
-            // One that comes to no result gets its turn again after the faults.
-            self.insist_on(job, is_disturbed).await.ok();
+            if self.relayed_tests().iter().all(|test| test.name != job.name) {
+                // One that comes to no result gets its turn again after the faults.
+                self.insist_on(job, is_disturbed).await.ok();
+            }
         }
+        self.run_disturbed_round().await;
     }
 
     /// Runs the jobs after the faults, up to the first one that fails.
     pub(super) async fn last_jobs_in_trial(&self) -> Result<(), String> {
         let last = self.plan().scripts.iter().filter(|run| run.at_ms.is_none());
         for job in last.filter_map(|run| self.job(&run.name)) {
-            let stuck = |why| format!("after all faults, the script {} {why}", job.name);
-            if !self.insist_on(job, || false).await.map_err(stuck)? {
+            // A test is carried only after a run with the same fault, in which all these passed.
+            let has_served = job.is_test && self.carries() && self.have_tests_passed();
+            if has_served || self.may_have_doubled() || lock(&self.findings).is_broken {
                 break;
             }
+            let stuck = |why| format!("after all faults, the script {} {why}", job.name);
+            if !self.insist_on(job, || false).await.map_err(stuck)? {
+                return Ok(());
+            }
         }
+        self.try_suspicions().await;
         Ok(())
     }
 

@@ -6,10 +6,12 @@ use starling_events::world;
 use starling_world::trace;
 
 use crate::page::seconds;
+use crate::report::steps::Doubt;
 use crate::report::{Report, Verdict};
 use crate::run::Run;
 use crate::sim::describe::check::{Call, Outcome, Violation};
 use crate::sim::describe::clients::{AnyCall, Clients};
+use crate::sim::describe::job::Job;
 use crate::sim::describe::stated::Stated;
 use crate::sim::describe::{PROGRESS, Sim};
 use crate::sim::draw::script::kind_of;
@@ -143,6 +145,15 @@ impl Checked {
                     observation: Some(place),
                 });
             }
+        }
+    }
+
+    /// Exempts the violations of all checks but the `tests`. A request that the harness has resent
+    /// may have caused them, and only the tests have a control run that would tell.
+    pub(super) fn keep_only_tests(&mut self, tests: &[&Job]) {
+        let is_other = |found: &mut Found| tests.iter().all(|test| test.name != found.invariant.1);
+        for found in self.found.extract_if(.., is_other) {
+            self.run.report.count(&found.invariant.1, Some(Doubt::Resent.name()), 1);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use starling_guest::internal::{Child, has_started};
+use starling_world::net::divert::Mark;
 use starling_world::{process, system, time};
 use tokio::sync::{mpsc, oneshot};
 
@@ -19,18 +20,28 @@ type IsReply = fn(&[u8]) -> bool;
 pub(super) struct Order {
     caller: Caller,
     is_reply: Option<IsReply>,
+    mark: Option<Mark>,
     started: oneshot::Sender<Child>,
 }
 
 /// `None`: its service is down. This waits while that is paused.
 pub(in crate::run) async fn start(runner: &Runner, is_reply: Option<IsReply>) -> Option<Child> {
+    start_marked(runner, is_reply, None).await
+}
+
+/// Like [`start`]. With a `mark`, the harness relays the connections of the program.
+pub(in crate::run) async fn start_marked(
+    runner: &Runner,
+    is_reply: Option<IsReply>,
+    mark: Option<Mark>,
+) -> Option<Child> {
     let ((place, index), caller) = match runner {
-        Runner::Own(program) => return Some(Child::start(tapped(program), is_reply)),
+        Runner::Own(program) => return Some(Child::marked(tapped(program), is_reply, mark)),
         Runner::InService(replica, caller) => (*replica, caller.clone()),
     };
     let (started, child) = oneshot::channel();
     let orders = state(place, index.into(), |state| state.orders.clone())?;
-    orders.send(Order { caller, is_reply, started }).ok()?;
+    orders.send(Order { caller, is_reply, mark, started }).ok()?;
     child.await.ok()
 }
 
@@ -42,13 +53,13 @@ impl Process {
         }
         let (orders, mut received) = mpsc::unbounded_channel();
         self.own(|state| state.orders = Some(orders));
-        while let Some(Order { caller, is_reply, started }) = received.recv().await {
+        while let Some(Order { caller, is_reply, mark, started }) = received.recv().await {
             let is_up = has_started() && !system::is_dying(process::current().machine);
             if let Some(program) = self.replica().commands.get(&caller)
                 && is_up
                 && !started.is_closed()
             {
-                started.send(Child::start(tapped(program), is_reply)).ok();
+                started.send(Child::marked(tapped(program), is_reply, mark)).ok();
             }
         }
         std::future::pending().await

@@ -1,0 +1,72 @@
+//! Picks the faults that only the first run of the tests can show, on a new installation.
+
+use std::collections::BTreeSet;
+
+use super::choices::Choice;
+use super::coverage::Coverage;
+use crate::machine::{Machine, NodeNo};
+use crate::plan::step::Step;
+
+/// What makes two steps of different runs the same.
+type Identity<'a> = (Machine, Option<Machine>, &'a str, bool);
+
+/// Which faults of the first run are wanted.
+pub(crate) struct Wanted<'a> {
+    /// The faults of the system that has been running.
+    pub(crate) warm: &'a Coverage,
+    /// The nodes whose first start may have faults.
+    pub(crate) nodes: &'a [NodeNo],
+    /// The tests write the same data in each run. So only the first one can lose it.
+    pub(crate) has_no_new_data: bool,
+}
+
+impl Wanted<'_> {
+    /// True if the warm-up would hide a lost write, and no first run makes up for that.
+    pub(crate) fn hides_losses(&self) -> bool {
+        let is_hidden =
+            |choice: &Choice| loses_data(choice, self.warm) && !self.allows(&choice.step);
+        self.has_no_new_data && self.warm.choices.iter().any(is_hidden)
+    }
+
+    /// The part of `first` that is wanted. Each sentence says that it is of the first start.
+    pub(crate) fn part_of(&self, first: &Coverage) -> Coverage {
+        let steps = BTreeSet::from_iter(self.warm.steps.iter().map(|one| identity(&one.step)));
+        let tried = self.warm.choices.iter().map(|one| (identity(&one.step), &one.label));
+        let tried = BTreeSet::from_iter(tried);
+        let (mut places, mut choices) = (Vec::new(), Vec::new());
+        for choice in &first.choices {
+            // Such as the `COMMIT` of a migration.
+            let previous = first.steps[choice.place].previous.as_ref();
+            let follows_new = previous.is_some_and(|step| !steps.contains(&identity(step)));
+            let is_new = follows_new || !tried.contains(&(identity(&choice.step), &choice.label));
+            let is_wanted = is_new || self.has_no_new_data && loses_data(choice, first);
+            if !is_wanted || !self.allows(&choice.step) {
+                continue;
+            }
+            places.push(choice.place);
+            places.dedup();
+            let (place, sentence) = (places.len() - 1, format!("first_start: {}", choice.sentence));
+            choices.push(Choice { place, sentence, ..choice.clone() });
+        }
+        Coverage::new(places.into_iter().map(|at| first.steps[at].clone()).collect(), choices)
+    }
+
+    /// A message belongs to the start of the node that has asked, or else of its server.
+    fn allows(&self, step: &Step) -> bool {
+        let mut ends = [Some(step.machine), step.to];
+        if step.response {
+            ends.reverse();
+        }
+        let owner = ends.into_iter().flatten().find(|end| matches!(end, Machine::Node(_)));
+        self.nodes.iter().any(|node| owner == Some((*node).into()))
+    }
+}
+
+fn loses_data(choice: &Choice, coverage: &Coverage) -> bool {
+    let taken = &coverage.steps[choice.place];
+    choice.step.keeps.is_some() && (taken.has_unsynced_names || taken.has_unsynced_data)
+}
+
+fn identity(step: &Step) -> Identity<'_> {
+    (step.machine, step.to, &step.name, step.response)
+}

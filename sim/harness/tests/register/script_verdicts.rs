@@ -1,0 +1,80 @@
+//! `explore` on scripts that return at their first error.
+
+use std::process::Command;
+use std::time::Duration;
+
+use starling_harness::{Fault, Faults, ScriptResult, Server, Sim};
+use starling_runtime::net::{TcpListener, TcpStream};
+use starling_runtime::{fs, time};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+fn is_set(name: &str) -> bool {
+    std::env::var_os(name).is_some()
+}
+
+/// Counts its requests, and holds a lock file during each. A response of 0 is an error.
+async fn serve(server: Server) -> ScriptResult {
+    let (lock, count) = (server.folder.join("lock"), server.folder.join("count"));
+    if is_set("FORGETS") {
+        fs::remove_file(&count).await.ok();
+    }
+    let listener = TcpListener::bind("0.0.0.0:80").await?;
+    loop {
+        let (mut stream, _) = listener.accept().await?;
+        let Ok(Ok(_)) = time::timeout(Duration::from_secs(1), stream.read_u8()).await else {
+            continue;
+        };
+        let is_locked = fs::try_exists(&lock).await?;
+        if is_locked && is_set("REFUSES") {
+            stream.write_u8(0).await.ok();
+        } else if !(is_locked && is_set("CLOSES")) {
+            let next = fs::read(&count).await.map_or(1, |bytes| bytes[0] + 1);
+            fs::write(&lock, [next]).await?;
+            fs::rename(&lock, &count).await?;
+            stream.write_u8(next).await.ok();
+        }
+    }
+}
+
+async fn next() -> ScriptResult<u8> {
+    let mut stream = TcpStream::connect("app:80").await?;
+    stream.write_u8(1).await?;
+    match time::timeout(Duration::from_secs(5), stream.read_u8()).await?? {
+        0 => Err("locked".into()),
+        count => Ok(count),
+    }
+}
+
+/// With `EMPTY`, it needs an empty system.
+#[starling_harness::test(seeds = 1)]
+fn counts(sim: &mut Sim) {
+    sim.role("app", 1, serve).ready_on(80);
+    sim.faults(Faults::none().with(Fault::Crash).with(Fault::IdleDrop));
+    sim.script(async |control| {
+        let first = next().await?;
+        assert!(first == 1 || !is_set("EMPTY"));
+        control.sleep(Duration::from_secs(5)).await;
+        if next().await? > first { Ok(()) } else { Err("the count is lost".into()) }
+    });
+}
+
+#[test]
+fn an_error_needs_evidence_and_the_system_must_serve_after_it() {
+    let folder = tempfile::tempdir().unwrap();
+    for (variables, passes, words) in [
+        ("", true, "script:disturbed"),
+        ("EMPTY", true, "it needs an empty system"),
+        ("CLOSES", false, "the script runs again"),
+        ("CLOSES EMPTY", false, "the script runs again"),
+        ("REFUSES", false, "locked"),
+        ("FORGETS", false, "the count is lost"),
+    ] {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["--exact", "script_verdicts::counts", "--nocapture"]).current_dir(&folder);
+        command.envs(variables.split_whitespace().map(|name| (name, "1")));
+        let output = command.env("STARLING_SIM", "explore").output().unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success() == passes && text.contains(words), "{variables}: {text}");
+        assert!(!text.contains("without faults fails"), "{variables}: {text}");
+    }
+}
