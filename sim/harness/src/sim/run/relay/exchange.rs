@@ -174,7 +174,9 @@ impl Exchange {
     /// out, so that the test cannot go on with the data of another round.
     fn stand_in(&self, usual: &Self) -> Message {
         const OF_BODY: [&str; 3] = ["content-length", "content-encoding", "transfer-encoding"];
-        let mut text = format!("HTTP/1.1 {}\r\n", usual.response.line());
+        // The version says whether the connection stays open.
+        let version = if usual.response.bytes.starts_with(b"HTTP/1.0") { "1.0" } else { "1.1" };
+        let mut text = format!("HTTP/{version} {}\r\n", usual.response.line());
         for (name, value) in usual.response.head.iter().flat_map(|head| &head.headers) {
             let value = match &*name.to_lowercase() {
                 "content-type" => Some(value.clone()),
