@@ -67,6 +67,7 @@ pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, plan: &P, steps: &[Taken])
             Medium::Disk => chooser.races(),
             Medium::Http | Medium::Stream => {
                 chooser.connection();
+                chooser.cuts();
                 chooser.http_errors();
                 chooser.races();
             }
@@ -137,6 +138,25 @@ impl<P: Plan> Chooser<'_, P> {
             let inbound = step.machine != node.into();
             let what = FaultKind::StalledConnection { node, clients, inbound };
             self.add("late", what, step.clone(), HELD_MS);
+        }
+    }
+
+    /// Cuts a message of several writes behind its first write, and before its last.
+    fn cuts(&mut self) {
+        let (Taken { step, writes, .. }, ends) = (self.taken, self.ends());
+        if *writes < 2 {
+            return;
+        }
+        let clients = ends.iter().any(|end| matches!(end, Some(Machine::Client(_))));
+        for after_writes in BTreeSet::from([1, writes - 1]) {
+            let step = Step { after_writes, cuts: true, ..step.clone() };
+            if let Some(node) = self.allowed(Fault::Crash, &[Some(step.machine)]) {
+                self.add("kill within", FaultKind::Crash { node }, step.clone(), DOWN_MS);
+            }
+            if let Some(node) = self.allowed(Fault::ConnectionReset, &ends) {
+                let what = FaultKind::ConnectionReset { node, clients, share_ppm: 0 };
+                self.add("reset within", what, step, EFFECT_MS);
+            }
         }
     }
 

@@ -27,6 +27,9 @@ pub struct Step {
     /// So many writes of the message come before the fault.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) after_writes: u32,
+    /// The message has more writes than those, and the fault cuts it short.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) cuts: bool,
     /// What a power loss leaves of the unsynced changes. `None`: a random part.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) keeps: Option<Keeps>,
@@ -84,6 +87,8 @@ impl Step {
             Err("has a `step`, which counts from the start: set `at` to {\"ms\": 0}".to_owned())
         } else if self.to.is_none() && needs_message {
             Err("needs a message: give its `step` a `to`".to_owned())
+        } else if self.cuts && self.after_writes == 0 {
+            Err("`cuts` its message, which needs `after_writes`".to_owned())
         } else if self.keeps.is_some() && !is_own_power_loss {
             Err(format!("has `keeps`, which needs a `power_loss` of {}", self.machine))
         } else {
@@ -104,6 +109,9 @@ impl Step {
         let (client, server) = if self.response { (&peer, &who) } else { (&who, &peer) };
         let (name, message) = (self.quoted(), format!("{} from {who} to {peer}", self.phrase()));
         let when = match around.previous.filter(|previous| !previous.response) {
+            _ if self.cuts => {
+                format!("in the middle of {}, after write {}", self.phrase(), self.after_writes)
+            }
             _ if self.after_writes > 0 => format!("right after {}", self.phrase()),
             Some(previous) => format!("after {}, before {}", previous.phrase(), self.phrase()),
             None => format!("before {}", self.phrase()),
@@ -120,7 +128,9 @@ impl Step {
                 };
                 format!("{who} loses its power{lost} {when}")
             }
-            FaultKind::ConnectionReset { .. } if self.response || self.after_writes > 0 => {
+            FaultKind::ConnectionReset { .. }
+                if !self.cuts && (self.response || self.after_writes > 0) =>
+            {
                 format!(
                     "the connection from {client} to {server} is reset after {name} took effect"
                 )

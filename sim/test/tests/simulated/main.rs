@@ -7,6 +7,7 @@ mod causes;
 mod commands;
 mod compose;
 mod connections;
+mod coverage;
 mod debugging;
 mod dependencies;
 mod deploys;

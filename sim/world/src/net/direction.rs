@@ -44,6 +44,11 @@ impl Direction {
         world::with(|w| [self.client, self.server].map(|end| w.reset_both_ends(end)));
     }
 
+    /// Resets only the sender's end. What it has sent so far still arrives.
+    pub fn reset_sender(self) {
+        world::with(|w| w.reset_arrives(if self.is_reply { self.server } else { self.client }));
+    }
+
     /// From now on no packet of the connection arrives.
     pub fn drop_in_silence(self) {
         world::with(|w| w.drop_connection([self.client, self.server]));

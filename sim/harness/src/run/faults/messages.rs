@@ -101,7 +101,11 @@ impl Faults {
     pub(super) fn hit(&self, place: usize, seen: &Seen, fate: &mut Fate) {
         let Some(kind) = self.common(place) else { return };
         let (gate, wait) = oneshot::channel();
+        let cuts = self.course().steps[place].as_ref().is_some_and(|step| step.cuts);
         match (kind, seen.direction) {
+            (FaultKind::ConnectionReset { .. }, Some(direction)) if cuts => {
+                direction.reset_sender()
+            }
             // It must take effect first, so the reset comes when the fault ends.
             (FaultKind::ConnectionReset { .. }, _) if seen.step.after_writes > 0 => {}
             (FaultKind::ConnectionReset { .. }, Some(direction)) => direction.reset(),

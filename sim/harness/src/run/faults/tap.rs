@@ -52,7 +52,7 @@ impl<F: Fn(usize)> Watcher<F> {
         let (faults, mut fate) = (&self.faults, Fate::default());
         for (place, step) in faults.course().steps.iter().enumerate() {
             let is_due = match step {
-                Some(step) => Step { keeps: None, ..step.clone() } == seen.step,
+                Some(step) => Step { keeps: None, cuts: false, ..step.clone() } == seen.step,
                 None => faults.is_waiting_for(place, seen),
             };
             if is_due && step.is_some() {

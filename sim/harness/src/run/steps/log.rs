@@ -17,7 +17,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use starling_world::tap::Unsynced;
 
 use super::Seen;
-use super::protocol::{Label, masked};
+use super::protocol::{self, Label, masked};
 use crate::machine::Machine;
 use crate::plan::Stage;
 use crate::plan::step::Step;
@@ -28,6 +28,8 @@ const STEPS_MAX: usize = 100_000;
 const TEXT_CHARS_MAX: usize = 600;
 /// The most shapes that differ only in their words. Those may be random.
 const VARIANTS_MAX: usize = 8;
+/// The most operations at one HTTP route. Each has its own variants.
+const OPERATIONS_MAX: usize = 64;
 /// A shape that comes more often is a poll or a loop.
 const FEW: u64 = 4;
 
@@ -65,6 +67,8 @@ struct Row {
     outline: u64,
     /// The hash of what its text does not tell once it is masked: a size, or a status.
     mark: u64,
+    /// Of an HTTP request: the hash of all the words that can name its operation.
+    operation: u64,
     /// The place of its request or its response.
     partner: Option<usize>,
 }
@@ -145,7 +149,7 @@ impl Log {
             shape_times: 0,
             times: 0,
         };
-        self.rows.push(Row { taken, outline, mark, partner: entry.request });
+        self.rows.push(Row { taken, outline, mark, operation: 0, partner: entry.request });
         Some(place)
     }
 
@@ -154,6 +158,12 @@ impl Log {
         let taken = &mut self.rows[place].taken;
         taken.writes += 1;
         taken.text = shorten(&format!("{} {text}", taken.text.trim_end()), TEXT_CHARS_MAX);
+    }
+
+    /// Adds a write to the operation of the HTTP request at `place`.
+    pub(super) fn extend_operation(&mut self, place: usize, bytes: &[u8]) {
+        let row = &mut self.rows[place];
+        row.operation = hash((row.operation, hash_words(&protocol::operation(bytes))));
     }
 
     /// The first step of each shape since the last fault began.
@@ -183,13 +193,13 @@ impl Log {
     fn shapes(&self) -> Vec<u64> {
         let words = Vec::from_iter(self.rows.iter().map(Row::words));
         let (mut variants, mut shapes) = (BTreeMap::<u64, Vec<u64>>::new(), Vec::new());
+        let mut operations = BTreeMap::<u64, Vec<u64>>::new();
         for (place, row) in self.rows.iter().enumerate() {
-            let shape = hash((row.outline, words[place], row.partner.map(|at| words[at])));
-            let known = variants.entry(row.outline).or_default();
-            if !known.contains(&shape) && known.len() < VARIANTS_MAX {
-                known.push(shape);
-            }
-            shapes.push(if known.contains(&shape) { shape } else { known[0] });
+            let operation = row.operation.max(row.partner.map_or(0, |at| self.rows[at].operation));
+            let known = operations.entry(row.outline).or_default();
+            let outline = hash((row.outline, admit(known, operation, OPERATIONS_MAX)));
+            let shape = hash((outline, words[place], row.partner.map(|at| words[at])));
+            shapes.push(admit(variants.entry(outline).or_default(), shape, VARIANTS_MAX));
         }
         shapes
     }
@@ -201,10 +211,22 @@ impl Row {
         let Taken { text, step, .. } = &self.taken;
         // Such as the number of rows that an update has changed.
         let is_zero = step.response && text.rsplit(' ').next() == Some("0");
-        let text = masked(text);
-        let words = text.split(|c: char| !c.is_alphabetic() && c != '*');
-        hash((BTreeSet::from_iter(words.filter(|word| !word.is_empty())), is_zero, self.mark))
+        hash((hash_words(text), is_zero, self.mark))
     }
+}
+
+fn hash_words(text: &str) -> u64 {
+    let text = masked(text);
+    let words = text.split(|c: char| !c.is_alphabetic() && c != '*');
+    hash(BTreeSet::from_iter(words.filter(|word| !word.is_empty())))
+}
+
+/// `value` if it is among the `known` ones or they have room for it, and else the first of them.
+fn admit(known: &mut Vec<u64>, value: u64, most: usize) -> u64 {
+    if !known.contains(&value) && known.len() < most {
+        known.push(value);
+    }
+    if known.contains(&value) { value } else { known[0] }
 }
 
 /// The name of a machine without its number.

@@ -29,6 +29,8 @@ pub(crate) struct Steps {
     /// With more conversations than this, the closed ones go.
     conversations_max: usize,
     opened: usize,
+    /// Decoding goes on behind a large message. Older plans have other names for those steps.
+    pub(crate) skips_large: bool,
     /// When the plan's times began, as long as steps count.
     start_ns: Option<u64>,
     counts: BTreeMap<(Machine, Option<Machine>, String, bool), u64>,
@@ -144,7 +146,11 @@ impl Steps {
         };
         let mut conversation = self.take_conversation(direction.connection());
         let (side, detector) = (usize::from(direction.is_reply), cluster.servers.detector());
-        let seen = match conversation.reader.read(direction.is_reply, write.bytes, detector) {
+        let part = match self.skips_large && conversation.reader.skips(direction.is_reply) {
+            true => Part::More(String::new()),
+            false => conversation.reader.read(direction.is_reply, write.bytes, detector),
+        };
+        let seen = match part {
             Part::First(label) => {
                 let mut seen = self.seen(ends[0], Some(ends[1]), &label.name, Medium::Stream);
                 seen.direction = Some(direction);
@@ -165,6 +171,11 @@ impl Steps {
             }),
             Part::Silent => None,
         };
+        if let Some(Seen { medium: Medium::Http, place: Some(place), .. }) = &seen
+            && let Some(log) = self.log.as_mut().filter(|_| !direction.is_reply)
+        {
+            log.extend_operation(*place, write.bytes);
+        }
         if let Some(Request { repeatable: Some(request), .. }) = &conversation.open
             && !direction.is_reply
             && lock(&request.bytes).len() < REQUEST_BYTES_MAX
@@ -212,8 +223,16 @@ impl Steps {
     /// A step that has no count yet.
     fn seen(&self, machine: Machine, to: Option<Machine>, name: &str, medium: Medium) -> Seen {
         let name = name.to_owned();
-        let step =
-            Step { machine, to, name, response: false, count: 0, after_writes: 0, keeps: None };
+        let step = Step {
+            machine,
+            to,
+            name,
+            response: false,
+            count: 0,
+            after_writes: 0,
+            cuts: false,
+            keeps: None,
+        };
         let request = self.latest_request(|request| request.repeatable.is_some());
         let repeatable = request.and_then(|request| request.repeatable.clone());
         Seen { step, medium, direction: None, repeatable, place: None }

@@ -6,12 +6,15 @@
 
 use crate::page::sequence::Decoded;
 use crate::report::steps::Undecoded;
+use crate::run::http::{Expected, Head};
 use crate::text::{as_text, shorten};
 
 const NAME_CHARS_MAX: usize = 100;
 /// A protocol is given up if it finds no message in so many writes in a row, or bytes.
 const PENDING_WRITES_MAX: u32 = 64;
 const PENDING_BYTES_MAX: usize = 1 << 20;
+/// So many responses to earlier requests may come during a large message.
+const SKIPPED_TURNS_MAX: u32 = 4;
 
 /// The decoder of one connection.
 pub trait Protocol: Send {
@@ -59,6 +62,12 @@ pub(super) enum Reader {
 pub(super) struct Pending {
     bytes: Vec<u8>,
     writes: u32,
+    /// How often the other side has taken its turn since the message began.
+    turns: u32,
+    /// The other side has written since the last write of this one.
+    is_answered: bool,
+    /// The message is too large to keep, and is skipped.
+    is_skipped: bool,
 }
 
 impl Reader {
@@ -80,6 +89,21 @@ impl Reader {
             *self = Self::Unknown;
             Part::First(unknown(bytes))
         })
+    }
+
+    /// True if the next write is more of a message that is too large to decode. Such a message ends
+    /// when the other side responds. If that has responded all along, the protocol is another one.
+    pub(super) fn skips(&mut self, is_reply: bool) -> bool {
+        let Self::Decoded(_, pending) = self else { return false };
+        pending[usize::from(!is_reply)].is_answered = true;
+        let own = &mut pending[usize::from(is_reply)];
+        let is_answered = std::mem::take(&mut own.is_answered);
+        if own.is_stuck() && own.turns <= SKIPPED_TURNS_MAX {
+            *own = Pending { is_skipped: true, ..Pending::default() };
+        }
+        own.turns = if own.bytes.is_empty() { 0 } else { own.turns + u32::from(is_answered) };
+        own.is_skipped &= !is_answered;
+        own.is_skipped
     }
 
     /// Why it could not decode `bytes`, which it has just read.
@@ -104,11 +128,14 @@ impl Reader {
 }
 
 impl Pending {
+    const fn is_stuck(&self) -> bool {
+        self.writes >= PENDING_WRITES_MAX || self.bytes.len() > PENDING_BYTES_MAX
+    }
+
     /// `None`: the protocol cannot read the stream from here on.
     fn read(&mut self, protocol: &mut dyn Protocol, is_reply: bool, bytes: &[u8]) -> Option<Part> {
         let is_first = self.bytes.is_empty();
-        let is_stuck = self.writes >= PENDING_WRITES_MAX || self.bytes.len() > PENDING_BYTES_MAX;
-        if is_stuck || is_first && is_tls(bytes) {
+        if self.is_stuck() || is_first && is_tls(bytes) {
             return None;
         }
         self.bytes.extend_from_slice(bytes);
@@ -163,6 +190,22 @@ pub(crate) fn http_target(bytes: &[u8]) -> Option<&str> {
     let (request, version) = first_line(bytes)?.rsplit_once(' ')?;
     let is_method = request.split_once(' ')?.0.bytes().all(|byte| byte.is_ascii_uppercase());
     (is_method && version.starts_with("HTTP/1.")).then_some(request)
+}
+
+/// The part of a write of an HTTP request that can tell the operations of one route apart: the
+/// query, a body of text, and headers such as `X-Amz-Target` and `SOAPAction`.
+pub(super) fn operation(bytes: &[u8]) -> String {
+    const HEADER_ENDS: [&str; 5] = ["target", "action", "operation", "method", "override"];
+    let (mut text, mut body) = (String::new(), bytes);
+    if let Ok((head, len)) = Head::parse(bytes, Expected::Request) {
+        (text, body) = (head.line, &bytes[len..]);
+        for (name, value) in &head.headers {
+            if HEADER_ENDS.iter().any(|end| name.to_lowercase().ends_with(end)) {
+                text.extend([" ", value]);
+            }
+        }
+    }
+    text + " " + str::from_utf8(body).unwrap_or_default()
 }
 
 fn http_status(bytes: &[u8]) -> Option<&str> {

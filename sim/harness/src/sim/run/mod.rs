@@ -101,6 +101,7 @@ pub(super) fn run(
     let (inside, limits) = (Arc::clone(&shared), Limits::of(sim, plan));
     let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
         equip(&inside, cluster);
+        lock(&cluster.steps).skips_large = inside.plan().testing.is_some();
         if inside.clients.is_some() {
             starling_world::capture::keep();
         }
