@@ -250,9 +250,28 @@ pub(super) struct ExploreArguments {
     /// Where the page and the plans of failures are written; default: target/sim-failures.
     #[arg(long)]
     pub(super) failures: Option<PathBuf>,
-    /// Writes all faults to this file, as JUnit XML. Those that are left out are skipped tests.
+    /// Writes all faults to this file, as JUnit XML. Those without a verdict are skipped tests.
     #[arg(long)]
     pub(super) junit: Option<PathBuf>,
+    /// Writes the failures, the counts and what was left out to this file, as JSON.
+    #[arg(long)]
+    pub(super) json: Option<PathBuf>,
+    /// Appends the failures and what was left out to this file, as Markdown.
+    #[arg(long)]
+    pub(super) summary: Option<PathBuf>,
+}
+
+impl ExploreArguments {
+    pub(super) fn outputs(&self) -> OutputArguments {
+        OutputArguments {
+            verbose: self.verbose,
+            failures: self.failures.clone(),
+            junit: self.junit.clone(),
+            json: self.json.clone(),
+            summary: self.summary.clone(),
+            ..OutputArguments::default()
+        }
+    }
 }
 
 /// One of several machines that share a sweep.

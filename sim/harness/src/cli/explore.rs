@@ -14,13 +14,24 @@ use crate::output;
 use crate::plan::Plan;
 use crate::plan::step::called;
 use crate::report::steps::Taken;
-use crate::report::{STEPS_DROPPED, Verdict};
-use crate::subject::Subject;
+use crate::report::{Report, STEPS_DROPPED, Verdict};
+use crate::subject::{Exploring, Subject};
+use crate::sweep::interrupt;
 
 impl<S: Subject> Cli<'_, S> {
     pub(super) fn explore(&self, arguments: &ExploreArguments) -> Result<u8, CommandError> {
         arguments.mutant.as_deref().map(|names| self.check_mutants(names)).transpose()?;
         let Some(subject) = self.subject.exploring() else { return self.explore_seeds(arguments) };
+        interrupt::catch();
+        let verdict = self.explore_trial(subject, arguments)?;
+        Ok(interrupt::exit_code().unwrap_or(verdict.exit_code()))
+    }
+
+    fn explore_trial(
+        &self,
+        subject: &dyn Exploring<S::Plan>,
+        arguments: &ExploreArguments,
+    ) -> Result<Verdict, CommandError> {
         let trial = subject.trial(arguments.seed).map_err(CommandError::Flag)?;
         let mut trial = trial.with(|header| header.mutant.clone_from(&arguments.mutant));
         output::line(&format!("explore    {}", subject.about(&trial)));
@@ -32,15 +43,16 @@ impl<S: Subject> Cli<'_, S> {
             prints_each: arguments.verbose,
         };
         let results = Results::new(self, arguments);
+        results.remove_page();
         let mut search = Search::new(self.runner(), subject, settings, results);
+        let has_failed = |calm: &Report| calm.verdict != Verdict::Ok && !interrupt::has_come();
         let mut calm = search.begin(&trial)?;
-        if let Some((weaker, gap)) = subject.weaker(&trial).filter(|_| calm.verdict != Verdict::Ok)
-        {
+        if let Some((weaker, gap)) = subject.weaker(&trial).filter(|_| has_failed(&calm)) {
             (calm, trial) = (search.begin(&weaker)?, weaker);
             search.results.note_gap(Gap::Other(gap.to_owned()));
         }
-        if calm.verdict != Verdict::Ok {
-            return search.results.finish_without_fault(&trial, calm).map(Verdict::exit_code);
+        if has_failed(&calm) {
+            return search.results.finish_without_fault(&trial, calm);
         }
         let steps = std::mem::take(&mut calm.steps);
         let choices::Choices { all, mut forbidden } = choices::of(subject, &trial, &steps);
@@ -77,7 +89,7 @@ impl<S: Subject> Cli<'_, S> {
         for gap in gaps {
             search.results.note_gap(gap);
         }
-        search.results.finish(&trial, &coverage, search.started.elapsed()).map(Verdict::exit_code)
+        search.results.finish(&trial, &coverage, search.started.elapsed())
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod arguments;
 pub(crate) mod case;
+mod ci_files;
 mod demo;
 mod explore;
 pub(crate) mod gdb;

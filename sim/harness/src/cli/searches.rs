@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::arguments::{ExploreArguments, OutputArguments, Shard};
+use super::arguments::{ExploreArguments, Shard};
 use super::case::{Case, OtherSeed};
 use super::sweep::{Demands, jobs};
 use super::{Cli, CommandError};
@@ -80,12 +80,7 @@ impl<'a, S: Subject> Cli<'a, S> {
             case_limit: self.run_limit,
             keep_going: !arguments.fail_fast,
         };
-        let outputs = OutputArguments {
-            verbose: arguments.verbose,
-            failures: arguments.failures.clone(),
-            junit: arguments.junit.clone(),
-            ..OutputArguments::default()
-        };
+        let outputs = arguments.outputs();
         Ok(self.go(seeds.map(case), total, options, &outputs, &Demands::NONE)?.exit_code())
     }
 

@@ -1,11 +1,11 @@
 //! The commands `sweep` and `corpus`.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::arguments::{OutputArguments, Shard, SweepArguments};
 use super::case::{self, Case, OtherSeed};
+use super::ci_files::CiFiles;
 use super::minimize::Effort;
 use super::{Cli, CommandError, screen};
 use crate::corpus::{guards, known};
@@ -13,7 +13,7 @@ use crate::output::{self, Status};
 use crate::plan::Plan;
 use crate::report::recording::recorded;
 use crate::report::{Report, Verdict};
-use crate::runner::{make_folder_of, save_failure};
+use crate::runner::save_failure;
 use crate::subject::{Branching, Keeping, Subject};
 use crate::summary::Summary;
 use crate::summary::checks::Checks;
@@ -267,7 +267,14 @@ impl<S: Subject> Cli<'_, S> {
             let (run, again) = ("sweep".to_owned(), self.program.line(&["sweep"]));
             findings.failed.push(Finding { run, plan: PathBuf::new(), again, report, needs: None });
         }
-        write(&findings, &known, &summary, outputs)?;
+        let mut remarks = String::new();
+        if findings.failed.is_empty() {
+            remarks
+                .extend(summary.reservations().iter().map(|one| format!("\nBut {}.\n", span(one))));
+        }
+        let own = [("never_overlapped", summary.never_overlapped_json())];
+        let (findings, known, summary) = (&findings, &known, &summary);
+        CiFiles { findings, known, summary, skipped: &[], own: &own, remarks }.write(outputs)?;
         let page = if outputs.verbose {
             let figures = figures.map(|figures| figures.render()).unwrap_or_default();
             summary.render(&figures, took, options.jobs)
@@ -309,7 +316,7 @@ impl<S: Subject> Cli<'_, S> {
         }
         let compare = |(at, _): &(usize, _), again: &Report| {
             let Finding { run, report, .. } = &mut findings.failed[*at];
-            if again.digest != report.digest {
+            if again.digest != report.digest && !sweep::interrupt::has_come() {
                 let text = format!(
                     "{UNREPEATABLE}: a second run has another digest, and the verdict {}. \
                      `check-determinism` shows where they part",
@@ -413,41 +420,6 @@ impl<S: Subject> Cli<'_, S> {
 
         Ok(Finding { run: case.name(), plan: file, again, report: report.clone(), needs: None })
     }
-}
-
-/// Writes what other programs read.
-fn write(
-    findings: &Findings,
-    known: &Tolerated<'_>,
-    summary: &Summary,
-    outputs: &OutputArguments,
-) -> Result<(), CommandError> {
-    let write = |file: &Option<PathBuf>, text: &dyn Fn(&Findings) -> String, adds: bool| {
-        let Some(file) = file else { return Ok(()) };
-        let mut options = std::fs::OpenOptions::new();
-        options.create(true).write(true).append(adds).truncate(!adds);
-        make_folder_of(file)
-            .and_then(|()| options.open(file))
-            .and_then(|mut opened| opened.write_all(text(findings).as_bytes()))
-            .map_err(|error| CommandError::Output(file.clone(), error))
-    };
-    write(&outputs.junit, &|all| all.junit_with(known, &[]), false)?;
-    let json = |findings: &Findings| {
-        let mut value = findings.value();
-        value["known_failures"] = known.json();
-        value["checks"] = summary.checks_json();
-        value["never_overlapped"] = summary.never_overlapped_json();
-        format!("{value:#}\n")
-    };
-    write(&outputs.json, &json, false)?;
-    let markdown = |findings: &Findings| {
-        let mut text = findings.markdown_with(known);
-        if findings.failed.is_empty() {
-            text.extend(summary.reservations().iter().map(|one| format!("\nBut {}.\n", span(one))));
-        }
-        text
-    };
-    write(&outputs.summary, &markdown, true)
 }
 
 fn print_failure(name: &str, report: &Report, verbose: bool) {

@@ -14,6 +14,7 @@ use crate::report::steps::{Doubt, Taken, TestResult};
 use crate::report::{Report, Verdict};
 use crate::runner::{Runner, SearchError};
 use crate::subject::{Exploring, Subject};
+use crate::sweep::interrupt;
 use crate::sweep::trunk::{Branch, Order, Trunk};
 
 /// The most branches of one run of a trial. Each run costs less than one of them.
@@ -235,7 +236,9 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
             for (place, report) in
                 places.iter().zip(self.runner.run_all(plans, self.settings.jobs)?)
             {
-                note(self, *place, report);
+                if !interrupt::has_come() {
+                    note(self, *place, report);
+                }
             }
         }
         saved?;
@@ -286,7 +289,9 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
 
     fn may_go_on(&self) -> bool {
         let has_time = self.settings.time_budget.is_none_or(|time| self.started.elapsed() < time);
-        has_time && !(self.settings.fail_fast && self.results.failures() > 0)
+        has_time
+            && !interrupt::has_come()
+            && !(self.settings.fail_fast && self.results.failures() > 0)
     }
 }
 

@@ -259,7 +259,7 @@ pub(crate) fn span(text: &str) -> String {
 }
 
 /// `text` as a block of code, with a fence that it cannot end.
-fn block(text: &str) -> String {
+pub(crate) fn block(text: &str) -> String {
     let fence = "`".repeat(text.split(|c| c != '`').map(str::len).fold(2, usize::max) + 1);
     format!("{fence}\n{text}\n{fence}")
 }

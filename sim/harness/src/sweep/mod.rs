@@ -8,6 +8,8 @@
 #[cfg(madsim)]
 pub(crate) mod branches;
 mod guard;
+#[expect(unsafe_code, reason = "a child must get the default action back, which no wrapper does")]
+pub(crate) mod interrupt;
 #[expect(unsafe_code, reason = "fork has no safe wrapper")]
 mod process;
 pub(crate) mod trunk;
@@ -229,7 +231,8 @@ fn collect<C>(running: &mut [Running<C>], case_limit: Duration) -> io::Result<Ve
     let mut through = Vec::new();
     for (index, (run, readable)) in running.iter_mut().zip(readable).enumerate() {
         run.watch.sample();
-        if !run.overdue && run.started.elapsed() > run.watch.limit(case_limit) {
+        let is_late = run.started.elapsed() > run.watch.limit(case_limit);
+        if !run.overdue && (is_late || interrupt::has_come()) {
             run.overdue = true;
             run.child.kill();
         }

@@ -80,6 +80,7 @@ fn fork_with_threads(most: usize, job: impl FnOnce() -> Vec<u8>) -> io::Result<C
     match unsafe { libc::fork() } {
         -1 => Err(io::Error::last_os_error()),
         0 => {
+            super::interrupt::release();
             drop(output);
             *TO_PARENT.lock().unwrap_or_else(PoisonError::into_inner) = Some(input);
             finish(job)

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Running, collect};
+use super::{Running, collect, interrupt};
 use crate::plan::step::Step;
 use crate::plan::{Fault, Plan};
 use crate::report::Report;
@@ -118,7 +118,7 @@ impl<P: Plan + Sync> Trunk<P> {
                 self.is_broken |= !case.is_there;
                 child.reap()?;
             }
-            if !goes_on {
+            if !goes_on || interrupt::has_come() {
                 self.stop();
                 break;
             }

@@ -1,5 +1,9 @@
 //! The command `explore`, and the faults of requests.
 
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+
 use starling_tests::needs;
 
 use super::Project;
@@ -158,4 +162,36 @@ fn sweeps_draw_the_faults_of_requests() {
             &["[audit]"],
         );
     }
+}
+
+#[test]
+fn the_page_and_the_files_for_ci_are_those_of_the_last_search() {
+    let Some(project) = bank() else { return };
+    let line = "ONLY=http_error explore --shard 1/3 --json 'my app/a.json' --summary 'my app/a.md'";
+    let json = || read(&project, "a.json").parse::<serde_json::Value>().unwrap();
+    project.expect(line, 0, &[]);
+    assert!(json()["faults"]["checked"] == 1 && json()["faults"]["left_out"] == 2, "{}", json());
+    assert!(read(&project, "a.md").contains("2 left out"));
+    project.expect(&format!("AUDIT=false {line}"), 1, &[]);
+    assert_eq!(json()["groups"][0]["invariants"][0], "audit");
+    let page = read(&project, "target/sim-failures/explore.html");
+    assert!(page.contains("without faults fails") && !page.contains("none fails"));
+}
+
+#[test]
+fn an_interrupted_search_keeps_its_results() {
+    let Some(project) = bank() else { return };
+    let mut command = Command::new(env!("CARGO_BIN_EXE_starling-test"));
+    command.args(["explore", "-v", "--depth", "2", "--junit", "junit.xml"]).env("PATH", "/usr/bin");
+    command.current_dir(project.path("")).process_group(0).stdout(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    lines.find(|line| line.starts_with("ok ")).unwrap();
+    // A test runner in the background ignores SIGINT, and so do its children.
+    project.shell(&format!("kill -TERM -{}", child.id()));
+    let last = lines.last().unwrap();
+    assert!(last.starts_with("interrupted: ") && last.ends_with("none fails"), "{last}");
+    assert_eq!(child.wait().unwrap().code(), Some(143));
+    assert!(read(&project, "junit.xml").contains("<skipped message=\"not reached"));
+    assert!(read(&project, "target/sim-failures/explore.html").contains("interrupted: "));
 }

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use serde_json::json;
+
 use crate::cli::arguments::ExploreArguments;
+use crate::cli::ci_files::CiFiles;
 use crate::cli::{Cli, CommandError, screen};
 use crate::explore::coverage::Coverage;
 use crate::explore::gaps::Gap;
@@ -17,14 +20,17 @@ use crate::report::steps::Doubt;
 use crate::report::{NOT_INJECTED, Report, Verdict};
 use crate::runner::{SearchError, save, save_failure};
 use crate::subject::Subject;
-use crate::summary::findings::{Finding, Findings};
+use crate::summary::Summary;
+use crate::summary::findings::{Finding, Findings, block};
 use crate::summary::tolerated::Tolerated;
-use crate::sweep::Options;
+use crate::sweep::{Options, interrupt};
 use crate::text::shorten;
 use crate::{output, symptom};
 
 /// The most sentences of a group that are printed without `--verbose`.
 const SENTENCES_MAX: usize = 5;
+
+const PAGE: &str = "explore.html";
 
 /// How the events of [`Report::count`] begin.
 const CASES: [&str; 2] = ["checked:", "exempt:"];
@@ -35,6 +41,7 @@ pub(super) struct Results<'a, S> {
     folder: PathBuf,
     findings: Findings,
     known: Tolerated<'a>,
+    summary: Summary,
     groups: Vec<Group>,
     /// What was left out beside single faults.
     gaps: BTreeSet<Gap>,
@@ -61,6 +68,7 @@ struct Group {
 impl<S: Subject> search::Results<S::Plan> for Results<'_, S> {
     fn add(&mut self, name: &str, plan: S::Plan, report: Report) -> Result<Outcome, SearchError> {
         self.count(&report);
+        self.summary.add(name, &report);
         let run = format!("{name}: {}", plan.header().about);
         if self.arguments.verbose {
             let doubt = report.tests.doubt.filter(|_| report.verdict == Verdict::Ok);
@@ -113,6 +121,7 @@ impl<'a, S: Subject> Results<'a, S> {
             folder: arguments.failures.clone().unwrap_or_else(|| cli.program.failures()),
             findings: Findings::default(),
             known: Tolerated::new(cli.subject.known_failures()),
+            summary: Summary::expecting(&cli.catalog),
             groups: Vec::new(),
             gaps: BTreeSet::new(),
             doubts: BTreeMap::new(),
@@ -196,11 +205,11 @@ impl<'a, S: Subject> Results<'a, S> {
     ) -> Result<Verdict, CommandError> {
         let plan = trial.clone().with(|header| header.about = "no fault".to_owned());
         self.add_failure(self.save("0", plan, &report)?, &report);
-        self.write_junit()?;
-        output::line(
-            "The run without faults fails, so no fault was tried. A test must pass twice in a row, \
-             and an audit after each time.",
-        );
+        let line = "The run without faults fails, so no fault was tried. A test must pass twice in a \
+                    row and then again, and an audit after each time.";
+        let details = self.groups.iter().map(|group| self.paragraph(group)).collect();
+        self.write_all(trial, &Coverage::new(Vec::new(), Vec::new()), line, details)?;
+        output::line(line);
         Ok(report.verdict)
     }
 
@@ -214,7 +223,9 @@ impl<'a, S: Subject> Results<'a, S> {
         let jobs = crate::cli::jobs(self.arguments.jobs);
         let options =
             Options { jobs, time_budget: None, case_limit: self.cli.run_limit, keep_going: true };
-        self.cli.repeat_groups(&mut self.findings, options)?;
+        if !interrupt::has_come() {
+            self.cli.repeat_groups(&mut self.findings, options)?;
+        }
         let mut paragraphs = Vec::from_iter(self.groups.iter().map(|group| self.paragraph(group)));
         paragraphs.extend(self.known.lines().map(|line| format!("known      {line}")));
         paragraphs.extend(self.reservations());
@@ -235,23 +246,19 @@ impl<'a, S: Subject> Results<'a, S> {
         if self.failures() > coverage.tally().failed {
             summary += ", but the search fails";
         }
-        let verdicts = self.findings.failed.iter().map(|finding| finding.report.verdict);
-        let verdict = verdicts.min().unwrap_or(Verdict::Ok);
+        if interrupt::has_come() {
+            summary.insert_str(0, "interrupted: ");
+        }
         self.print_counts();
         paragraphs.iter().for_each(|paragraph| output::line(paragraph));
-        self.write_junit()?;
-
-        let mut story = Story::new(trial, Report::broken(verdict, String::new()), Vec::new());
-        (story.sentence, story.details) = (summary.clone(), paragraphs);
-        story.sequence = coverage.sequence(&trial.stage());
-        self.write_page(&story)?;
+        self.write_all(trial, coverage, &summary, paragraphs)?;
         output::line(&format!(
             "time       {:.1} s with {jobs} at once, and {:.2} CPU s for a branch",
             took.as_secs_f64(),
             self.cpu_ms as f64 / 1e3 / self.runs.max(1) as f64
         ));
         output::line(&summary);
-        Ok(verdict)
+        Ok(self.verdict())
     }
 
     fn paragraph(&self, Group { title, places, .. }: &Group) -> String {
@@ -281,10 +288,45 @@ impl<'a, S: Subject> Results<'a, S> {
         lines.join("\n           ")
     }
 
-    fn write_junit(&self) -> Result<(), CommandError> {
-        let Some(file) = &self.arguments.junit else { return Ok(()) };
-        let text = self.findings.junit_with(&self.known, &self.skipped);
-        save(file, &text).map_err(|error| CommandError::Output(file.clone(), error))
+    /// Removes the page of an earlier search, which would outlast one that is killed.
+    pub(super) fn remove_page(&self) {
+        // If it cannot be removed, it cannot be written either, and that is reported.
+        std::fs::remove_file(self.folder.join(PAGE)).ok();
+    }
+
+    /// Writes the files for CI and the page. `line` is the verdict, and `details` explain it.
+    fn write_all(
+        &mut self,
+        trial: &S::Plan,
+        coverage: &Coverage,
+        line: &str,
+        details: Vec<String>,
+    ) -> Result<(), CommandError> {
+        self.findings.digest = format!("{:016x}", self.digest as u64);
+        let doubts =
+            BTreeMap::from_iter(self.doubts.iter().map(|(doubt, runs)| (doubt.name(), runs)));
+        let own = [
+            ("faults", json!(coverage.tally())),
+            ("inconclusive", json!(doubts)),
+            ("left_out", self.gaps.iter().map(Gap::sentence).collect()),
+            ("interrupted", interrupt::has_come().into()),
+        ];
+        let remarks = [self.reservations(), vec![line.to_owned()]].concat().join("\n");
+        let Self { findings, known, summary, skipped, .. } = &*self;
+        let remarks = format!("\n{}\n", block(&remarks));
+        CiFiles { findings, known, summary, skipped, own: &own, remarks }
+            .write(&self.arguments.outputs())?;
+
+        let mut story =
+            Story::new(trial, Report::broken(self.verdict(), String::new()), Vec::new());
+        (story.sentence, story.details) = (line.to_owned(), details);
+        story.sequence = coverage.sequence(&trial.stage());
+        self.write_page(&story)
+    }
+
+    fn verdict(&self) -> Verdict {
+        let verdicts = self.findings.failed.iter().map(|finding| finding.report.verdict);
+        verdicts.min().unwrap_or(Verdict::Ok)
     }
 
     fn write_page(&self, story: &Story) -> Result<(), CommandError> {
@@ -294,7 +336,7 @@ impl<'a, S: Subject> Results<'a, S> {
             commands.push(("explain this failure", self.cli.program.line(&["report", &plan])));
         }
         let page = Page { story, is_minimal: false, commands: &commands }.coverage_html();
-        let file = self.folder.join("explore.html");
+        let file = self.folder.join(PAGE);
         save(&file, &page).map_err(|error| CommandError::Output(file.clone(), error))?;
         output::line(&format!("page       {}", file.display()));
         Ok(())
@@ -304,7 +346,9 @@ impl<'a, S: Subject> Results<'a, S> {
 /// Why a search has tested nothing. With more shards than faults, the other shards do the testing.
 fn untested(Coverage { steps, outcomes, .. }: &Coverage) -> Option<&'static str> {
     let is_spare = outcomes.iter().all(|outcome| *outcome == Outcome::OtherShard);
-    if steps.is_empty() {
+    if steps.is_empty() && interrupt::has_come() {
+        Some("the run without faults has not ended")
+    } else if steps.is_empty() {
         Some("the run has no step: no message between machines, and no sync, rename or unlink")
     } else if outcomes.is_empty() {
         Some("none of the allowed faults fits a step")
