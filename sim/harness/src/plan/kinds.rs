@@ -767,6 +767,21 @@ enum Later {
         needs: Peer,
         draw: |d| FaultKind::Overtaking { node: d.node, skipped: d.die.within(0, 9) as u32 },
     },
+    /// All links of a node have little bandwidth, both ways.
+    NarrowLink {
+        /// The node.
+        node: NodeNo,
+        /// The bandwidth of each link.
+        bytes_per_s: u64,
+    } = Row {
+        name: "narrow_link",
+        words: |n| format!("each link of {} carries {bytes_per_s} bytes a second", n.one(node)),
+        usual: true,
+        needs: Peer,
+        draw: |d| {
+            FaultKind::NarrowLink { node: d.node, bytes_per_s: d.die.magnitude(512 << 10, 8 << 20) }
+        },
+    },
 }
 
 } } }

@@ -290,6 +290,7 @@ impl Faults {
             | FaultKind::Isolate { .. }
             | FaultKind::ZoneSplit { .. }
             | FaultKind::SlowLink { .. }
+            | FaultKind::NarrowLink { .. }
             | FaultKind::LossyLink { .. }
             | FaultKind::FlappingLink { .. }
             | FaultKind::LossyDatagrams { .. }

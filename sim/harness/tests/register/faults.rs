@@ -104,6 +104,7 @@ fn signs(name: &str) -> &'static [&'static str] {
         "dns_down" => &["lookup_failed"],
         "stale_dns" => &["lookup_stale"],
         "slow_link" => &["observed"],
+        "narrow_link" => &["packet_delayed"],
         "short_io" => &["tcp_short_read", "tcp_short_write"],
         "connection_reset" => &["middlebox_reset"],
         "accept_and_close" => &["middlebox_closed"],

@@ -282,3 +282,12 @@ while True:
     );
     project.expect("sweep --seeds 1..21", 0, &[]);
 }
+
+#[test]
+fn a_link_is_narrow_only_as_a_fault() {
+    let project =
+        Project::new("services: { a: { command: sleep 999, scale: 2 } }\nfaults: [narrow_link]");
+    let plans =
+        String::from_iter((1..21).map(|seed| project.expect(&format!("plan {seed}"), 0, &[])));
+    assert!(plans.contains("narrow_link") && !plans.contains("bandwidth"));
+}

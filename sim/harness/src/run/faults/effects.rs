@@ -66,6 +66,8 @@ impl Faults {
             FaultKind::HttpError { node, .. }
             | FaultKind::DuplicateRequest { node, .. }
             | FaultKind::Overtaking { node, .. } => self.middlebox_effects(*node, true),
+            // Packets only queue, so these links are as rough as those of a middlebox.
+            FaultKind::NarrowLink { node, .. } => self.middlebox_effects(*node, true),
             // Small packets pass. The trace names each one that does not.
             FaultKind::MtuBlackHole { node, .. } => {
                 let inbound = self.cluster.node_pairs().into_iter().filter(|(_, to)| to == node);

@@ -59,6 +59,11 @@ impl Faults {
         {
             delay(spec, *extra_ms);
         }
+        if let FaultKind::NarrowLink { node, bytes_per_s } = kind
+            && [a, b].contains(node)
+        {
+            narrow(spec, *bytes_per_s);
+        }
         if let FaultKind::LossyDatagrams { loss_ppm, duplicate_ppm } = kind {
             raise(&mut spec.datagram_loss, *loss_ppm);
             raise(&mut spec.datagram_duplicate, *duplicate_ppm);
@@ -99,6 +104,7 @@ fn worsen_at_clients(spec: &mut LinkSpec, kind: &FaultKind, is_to_clients: bool)
         | FaultKind::ClientFlappingLink { .. } => spec.blocked = true,
         FaultKind::ClientOneWay { to_clients, .. } => spec.blocked |= to_clients == is_to_clients,
         FaultKind::ClientSlowLink { extra_ms, .. } => delay(spec, extra_ms),
+        FaultKind::NarrowLink { bytes_per_s, .. } => narrow(spec, bytes_per_s),
         FaultKind::ClientLossyLink { loss_ppm, .. } => raise(&mut spec.loss, loss_ppm),
         FaultKind::ClientLossyDatagrams { loss_ppm, duplicate_ppm, .. } => {
             raise(&mut spec.datagram_loss, loss_ppm);
@@ -111,6 +117,11 @@ fn worsen_at_clients(spec: &mut LinkSpec, kind: &FaultKind, is_to_clients: bool)
 fn delay(spec: &mut LinkSpec, extra_ms: u64) {
     spec.delay_min += Duration::from_millis(extra_ms);
     spec.delay_max += 2 * Duration::from_millis(extra_ms);
+}
+
+fn narrow(spec: &mut LinkSpec, bytes_per_s: u64) {
+    spec.bandwidth_bytes_per_s =
+        Some(bytes_per_s.min(spec.bandwidth_bytes_per_s.unwrap_or(u64::MAX)));
 }
 
 fn raise(share: &mut f64, ppm: u32) {

@@ -14,7 +14,7 @@ use self::script::{JobRun, LastOperation, Node, Operation, Script};
 use crate::dice::{Dice, Die};
 use crate::machine::ClientNo;
 use crate::plan::draw::{self, Size};
-use crate::plan::{Guards, Length, Reseed, VERSION};
+use crate::plan::{Guards, Length, Links, Reseed, VERSION};
 use crate::sim::describe::Sim;
 use crate::sim::describe::clients::Clients;
 
@@ -68,7 +68,7 @@ pub(crate) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
         testing: None,
         length: Length { faults_ms, total_ms: faults_ms },
         nodes: nodes(sim, machines),
-        links: draw::links(machines, false),
+        links: wide_links(machines),
         clients: Vec::new(),
         faults: Vec::new(),
         operations: Vec::new(),
@@ -118,6 +118,16 @@ pub(crate) fn largest(sim: &Sim) -> Size {
     let nodes = sim.roles.iter().map(|role| role.count.0.end()).sum();
     let clients = sim.clients.as_ref().map_or(0, |clients| *clients.count.0.end());
     Size { nodes, clients: clients + usize::from(!sim.jobs.is_empty()), zones: ZONES_MAX }
+}
+
+/// Links without a limit of bandwidth. A narrow link can time out a correct service, so it is a
+/// fault of its own.
+fn wide_links(dice: Dice) -> Links {
+    let mut links = draw::links(dice, false);
+    for link in [&mut links.within_zone, &mut links.across_zones, &mut links.clients] {
+        link.bandwidth_bytes_per_s = None;
+    }
+    links
 }
 
 fn nodes(sim: &Sim, dice: Dice) -> Vec<Node> {
